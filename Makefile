@@ -38,7 +38,7 @@ BUILD := --release --workspace $(LOCKED)
 BIN := $(CARGO_TARGET_DIR)/release/quire
 TIMED := scripts/timed.sh
 
-.PHONY: help setup setup-tests checkout release package demo cluster-demo dev test check fmt python javascript clippy deny build warnings packages tests docs chaos contention contention-slice elastic elastic-slice elastic-demo distributed distributed-slice distributed-sql branches lake migrate migrate-slice upgrade sim random-queries clients applications applications-slice isolation isolation-slice console chart manifests kubernetes fuzz bench bench-tpch bench-tpcds bench-clicks bench-results bench-cold bench-delta bench-statements bench-links bench-steady bench-documents bench-load bench-start bench-floors bench-scaling bench-tpch-tests bench-commits bench-pgbench bench-versions bench-planning clean cargo rocksdb
+.PHONY: help setup setup-tests checkout release package demo cluster-demo dev test check fmt python javascript clippy deny build warnings packages tests docs chaos contention contention-slice elastic elastic-slice elastic-demo distributed distributed-slice distributed-sql branches lake migrate migrate-slice upgrade sim random-queries clients applications applications-slice isolation isolation-slice console chart manifests kubernetes fuzz bench bench-tpch bench-tpcds bench-clicks bench-results bench-cold bench-delta bench-statements bench-links bench-steady bench-documents bench-load bench-start bench-floors bench-scaling bench-tpch-tests bench-commits bench-applications bench-pgbench bench-versions bench-planning clean cargo rocksdb
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
@@ -154,7 +154,7 @@ sim: checkout rocksdb ## the storage group in worlds that seeds decide: SEEDS=7 
 upgrade: setup build ## a rolling upgrade under load, from the program FROM=PATH to this one
 	@QUIRE_BEFORE=$(abspath $(FROM)) cargo test $(BUILD) --test e2e upgrades -- --nocapture
 
-random-queries: setup-tests release ## random statements on PostgreSQL and on Quire, SECONDS=100 or COUNT= of each FAMILY (queries, changes, expressions, stacks, awkward_values; every_type, type_matrix); SEED= repeats, GAPS=1 with known defects
+random-queries: setup-tests release ## random statements on PostgreSQL and on Quire, SECONDS=100 or COUNT= of each FAMILY (queries, changes, expressions, stacks, awkward_values, row_programs; every_type, type_matrix); SEED= repeats, GAPS=1 with known defects
 	@QUIRE_SEED=$(SEED) QUIRE_RANDOM_COUNT=$(COUNT) QUIRE_RANDOM_SECONDS=$(or $(SECONDS),$(if $(COUNT),,100)) QUIRE_RANDOM_GAPS=$(GAPS) \
 		cargo test $(BUILD) --test random $(FAMILY) -- --nocapture --test-threads=1
 
@@ -266,6 +266,9 @@ bench-commits: setup release ## only commits
 
 bench-pgbench: setup-tests release ## pgbench (SCALE=10, DURATION=10, ROUNDS=1) in turn on PostgreSQL with two synchronous standbys and on Quire
 	@scripts/bench.sh $(BIN) pgbench
+
+bench-applications: setup-tests release ## functions, triggers, indexes and many clients, in turn with PostgreSQL; ONLY='statements pgbench sysbench tpcc large_table'
+	@scripts/bench.sh $(BIN) oltp
 
 bench-versions: setup-tests release ## pgbench in turn on the program FROM=PATH and on this one
 	@scripts/bench.sh $(BIN) versions --before $(abspath $(FROM))

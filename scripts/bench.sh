@@ -11,4 +11,4 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 venv=${XDG_CACHE_HOME:-$HOME/.cache}/quire/bench-venv
 [ -x "$venv/bin/python" ] || python3 -m venv "$venv"
 "$venv/bin/pip" install --quiet --disable-pip-version-check -r benches/requirements.txt
-exec env PYTHONPATH=benches PYTHONDONTWRITEBYTECODE=1 "$venv/bin/python" -m "${2:?which measurement?}" --quire "$quire" "${@:3}"
+exec env PYTHONPATH=benches:tests PYTHONDONTWRITEBYTECODE=1 "$venv/bin/python" -m "${2:?which measurement?}" --quire "$quire" "${@:3}"

@@ -9,7 +9,7 @@ set -euo pipefail
 url=${1:?the URL of a PostgreSQL 15}
 cd "$(dirname "${BASH_SOURCE[0]}")/../crates"
 credit="# From the catalogs of PostgreSQL 15 (PostgreSQL License), written by scripts/builtins.sh."
-extensions=$(printf 'CREATE EXTENSION "%s"; ' citext hstore pgcrypto pg_trgm unaccent uuid-ossp pg_stat_statements)
+extensions=$(printf 'CREATE EXTENSION "%s"; ' citext hstore pgcrypto pg_trgm unaccent uuid-ossp pg_stat_statements ltree fuzzystrmatch tablefunc moddatetime)
 
 # write FILE QUERY [SETUP]: the query's rows in COPY's text format, with a header. The setup is rolled back.
 write() {
@@ -21,9 +21,11 @@ write() {
 # Quire gives the types of extensions fixed oids, and their functions and operators none.
 setup="$extensions
     CREATE TEMP VIEW types AS
-        SELECT *, coalesce(13979 + array_position('{citext,_citext,hstore,_hstore}', typname::text), oid::int) AS id FROM pg_type
+        SELECT *, coalesce(13979 + array_position('{citext,_citext,hstore,_hstore}', typname::text),
+                           13999 + array_position('{ltree,_ltree,lquery,_lquery,ltxtquery,_ltxtquery}', typname::text), oid::int) AS id
+        FROM pg_type
         WHERE oid < 10000 AND typtype <> 'c' AND typelem NOT IN (SELECT oid FROM pg_type WHERE typtype = 'c')
-           OR typname ~ '^_?(citext|hstore)$';
+           OR typname ~ '^_?(citext|hstore|ltree|lquery|ltxtquery)$';
     CREATE FUNCTION pg_temp.names(types oid[]) RETURNS text
         RETURN (SELECT string_agg(typname, ',' ORDER BY n) FROM unnest(types) WITH ORDINALITY t (id, n) JOIN pg_type ON oid = id);
     CREATE FUNCTION pg_temp.name(type oid) RETURNS text RETURN pg_temp.names(ARRAY[type]);

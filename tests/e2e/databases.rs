@@ -123,3 +123,30 @@ async fn a_database_keeps_the_locale_c() -> Result<()> {
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn collations_and_configurations_outlast_a_branch_and_a_restart() -> Result<()> {
+    const SCHEMA: &str = r#"CREATE COLLATION nocase (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
+        CREATE TEXT SEARCH CONFIGURATION own (COPY = german);
+        CREATE TABLE t (a text PRIMARY KEY, b text COLLATE "C", c text COLLATE nocase UNIQUE, config regconfig DEFAULT 'own');
+        INSERT INTO t SELECT x, x, x FROM unnest('{Z,ä,b}'::text[]) x"#;
+    const ORDERS: &str = "SELECT concat_ws(' ', string_agg(a, '' ORDER BY a), string_agg(b, '' ORDER BY b), count(*) FILTER (WHERE c = 'z'), \
+        (SELECT a FROM t WHERE a > 'a' ORDER BY a LIMIT 1), min(to_tsvector(config, 'Häuser')::text)) FROM t";
+    let mut quire = Quire::builder().start().await?;
+    let first = quire.connect().await?;
+    for (name, locale) in [("german", "LOCALE_PROVIDER icu ICU_LOCALE 'de-DE'"), ("swedish", "LOCALE 'sv_SE.UTF-8'")] {
+        first.batch_execute(&format!("CREATE DATABASE {name} {locale} TEMPLATE template0")).await?;
+        quire.connect_in(0, name).await?.batch_execute(SCHEMA).await?;
+    }
+    first.batch_execute("CREATE DATABASE branch TEMPLATE german").await?;
+    assert_eq!(refused(&first, "CREATE DATABASE other TEMPLATE german ICU_LOCALE 'sv'").await?, "22023");
+    first.batch_execute("DROP DATABASE german WITH (FORCE)").await?;
+    quire.stop().await?;
+    quire.restart().await?;
+    for (database, orders) in [("branch", "äbZ Zbä 1 ä 'haus':1"), ("swedish", "bZä Zbä 1 b 'haus':1")] {
+        let client = quire.connect_in(0, database).await?;
+        assert_eq!(one(&client, ORDERS).await?, orders, "{database}");
+        assert_eq!(refused(&client, "INSERT INTO t VALUES ('x', 'x', 'Ä')").await?, "23505");
+    }
+    Ok(())
+}

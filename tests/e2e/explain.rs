@@ -133,6 +133,7 @@ async fn a_long_list_reads_the_row_groups_that_have_its_values() -> Result<()> {
     client
         .batch_execute("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t SELECT i FROM generate_series(1, 600000) AS s(i) ORDER BY i")
         .await?;
+    client.batch_execute("SET quire.row_programs = off").await?;
     let ids: Vec<String> = (1..=50).chain(599_990..600_040).map(|id| id.to_string()).collect();
     let sql = format!("SELECT count(*) FROM t WHERE id IN ({}, NULL)", ids.join(", "));
     ensure!(lines(&client, &sql).await? == ["61"]);

@@ -127,6 +127,24 @@ async fn a_unique_key_is_looked_for_without_its_column() -> Result<()> {
 }
 
 #[tokio::test]
+async fn scattered_rows_are_picked_by_storage_once() -> Result<()> {
+    let mut cluster = loaded().await?;
+    let sql = "SELECT id, tags[1] FROM by_number WHERE code >= 'a' ORDER BY code LIMIT 30";
+    let expected = lines(&cluster.connect(0).await?, &sql.replace("code", "code || ''")).await?;
+    forget(&mut cluster, true).await?;
+    let client = cluster.connect(0).await?;
+    let mut picks = vec![];
+    for _ in 0..2 {
+        ensure!(lines(&client, sql).await? == expected);
+        picks.push(program::metric(&cluster.storage(0).metrics().await?, "quire_storage_picks_total", &[]));
+    }
+    ensure!(picks[0] > 0 && picks[0] == picks[1], "{picks:?}");
+    let bytes = program::metric(&cluster.compute(0).metrics().await?, "quire_cache_remote_bytes_total", &[]);
+    ensure!(bytes < ROWS * 32 / 3, "{bytes} bytes");
+    cluster.stop().await
+}
+
+#[tokio::test]
 async fn pages_in_caches_serve_lookups_without_the_object_store() -> Result<()> {
     let mut cluster = loaded().await?;
     cluster.allow_log("cannot read strips, reading whole pages");

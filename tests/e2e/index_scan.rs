@@ -16,10 +16,15 @@ async fn plan(client: &Client, sql: &str) -> Result<String> {
     Ok(lines(client, sql).await?.join("\n"))
 }
 
-/// A figure of the first scan.
+/// A figure, summed over all scans. A row program has a scan for each arm of an OR.
 fn counted(run: &str, figure: &str) -> Result<u64> {
-    let counted = run.split(&format!(" {figure}=")).nth(1).and_then(|rest| rest.split([',', '\n']).next());
-    Ok(counted.with_context(|| format!("no {figure}: {run}"))?.parse()?)
+    let label = format!(" {figure}=");
+    ensure!(run.contains(&label), "no {figure}: {run}");
+    let mut sum = 0;
+    for rest in run.split(&label).skip(1) {
+        sum += rest.split([',', '\n']).next().unwrap_or(rest).parse::<u64>()?;
+    }
+    Ok(sum)
 }
 
 #[tokio::test]

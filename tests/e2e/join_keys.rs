@@ -67,6 +67,7 @@ async fn answers_are_the_same_with_keys_and_without() -> Result<()> {
     let quire = Quire::dev().await?;
     let test = async {
         let client = quire.connect().await?;
+        client.batch_execute("SET quire.row_programs = off").await?;
         client.batch_execute(TABLES).await?;
         check(&client, "loaded").await?;
         for partitions in [1, 5] {
@@ -97,6 +98,7 @@ async fn answers_are_the_same_with_keys_and_without() -> Result<()> {
 async fn a_branch_is_not_evaluated_for_what_its_condition_keeps_from_it() -> Result<()> {
     let quire = Quire::dev().await?;
     let client = quire.connect().await?;
+    client.batch_execute("SET quire.row_programs = off").await?;
     client.batch_execute("CREATE TABLE t (k int, x int); INSERT INTO t SELECT g % 2, CASE g % 2 WHEN 1 THEN g % 100 ELSE 5000 END FROM generate_series(1, 200000) AS s(g)").await?;
     // 5000 is no numeric(5, 2).
     let guarded = "SELECT count(*) FROM t WHERE CASE k WHEN 1 THEN x::numeric(5, 2) > 1.50 ELSE false END";

@@ -42,7 +42,7 @@ const QUERIES: [(Expected, &str); 10] = [
 
 async fn switch(client: &Client, on: bool) -> Result<()> {
     let value = if on { "on" } else { "off" };
-    Ok(client.batch_execute(&format!("SET quire.ordered_grouping = {value}")).await?)
+    Ok(client.batch_execute(&format!("SET quire.row_programs = off; SET quire.ordered_grouping = {value}")).await?)
 }
 
 async fn plan(client: &Client, sql: &str) -> Result<String> {

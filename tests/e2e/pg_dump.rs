@@ -11,6 +11,13 @@ CREATE TABLE parent (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, name varch
     price numeric(10,2) CHECK (price > 0));
 CREATE TABLE child (id serial PRIMARY KEY, parent int REFERENCES parent ON DELETE CASCADE, day date);
 CREATE INDEX child_day ON child (day);
+CREATE COLLATION nocase (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
+CREATE TEXT SEARCH DICTIONARY stems (TEMPLATE = snowball, language = german);
+CREATE TEXT SEARCH CONFIGURATION own (COPY = french);
+ALTER TEXT SEARCH CONFIGURATION own ALTER MAPPING FOR word WITH stems;
+CREATE TABLE worded (a text COLLATE nocase UNIQUE, b text COLLATE \"de-x-icu\", config regconfig DEFAULT 'own');
+CREATE INDEX ON worded (b COLLATE nocase);
+INSERT INTO worded VALUES ('a', 'b');
 CREATE UNIQUE INDEX ON parent (lower(name)) WHERE price > 0;
 CREATE INDEX ON child ((parent + 1), day DESC NULLS LAST) INCLUDE (id);
 CREATE UNIQUE INDEX ON child (day, parent) NULLS NOT DISTINCT;
@@ -165,6 +172,9 @@ async fn a_dump_leaves_out_what_extensions_bring() -> Result<()> {
         SET search_path = public, added;
         CREATE TABLE u (id uuid DEFAULT uuid_generate_v5(uuid_ns_dns(), 'a'), mail citext CHECK (mail <> 'NONE'), tags hstore);
         CREATE VIEW tagged AS SELECT id, digest(tags -> 'a', 'md5') FROM u WHERE tags ? 'a';
+        CREATE TABLE v (path ltree CHECK (path ~ 'a.*'), wanted lquery, changed timestamptz);
+        CREATE INDEX ON v USING gist (path);
+        CREATE TRIGGER stamp BEFORE UPDATE ON v FOR EACH ROW EXECUTE FUNCTION moddatetime(changed);
         CREATE MATERIALIZED VIEW empty AS SELECT room FROM t WITH NO DATA;";
     let look = "
         SELECT extname, extnamespace::regnamespace FROM pg_extension ORDER BY 1;

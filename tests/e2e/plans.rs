@@ -20,6 +20,8 @@ struct Served {
 impl Served {
     async fn start() -> Result<Served> {
         let quire = Quire::builder().start().await?;
+        // Over these small tables, row programs would answer without any plan.
+        quire.connect().await?.batch_execute("ALTER DATABASE quire SET quire.row_programs = off").await?;
         let client = quire.connect().await?;
         client.batch_execute(TABLES).await?;
         Ok(Served { quire, client })

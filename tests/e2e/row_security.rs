@@ -119,3 +119,38 @@ async fn what_is_hidden_comes_out_on_no_other_way() -> Result<()> {
     app.batch_execute("COMMIT").await?;
     quire.stop().await
 }
+
+#[tokio::test]
+async fn policies_of_parents_hold_for_partitions_and_children() -> Result<()> {
+    let quire = Quire::builder().start().await?;
+    let admin = quire.connect_to(0).await?;
+    let tables = "
+        CREATE ROLE app LOGIN;
+        CREATE TABLE parted (id int, tenant int) PARTITION BY RANGE (id);
+        CREATE TABLE low PARTITION OF parted FOR VALUES FROM (0) TO (10);
+        CREATE TABLE high (tenant int, id int);
+        ALTER TABLE parted ATTACH PARTITION high DEFAULT;
+        INSERT INTO parted VALUES (1, 1), (2, 2), (11, 1), (12, 2);
+        CREATE TABLE parent AS SELECT * FROM low;
+        CREATE TABLE child (note text) INHERITS (parent);
+        INSERT INTO child SELECT id, tenant FROM high;";
+    admin.batch_execute(tables).await?;
+    let app = enter(&quire.addresses()[0]).await?;
+    for t in ["parted", "parent"] {
+        admin
+            .batch_execute(&format!(
+                "GRANT ALL ON {t} TO app; CREATE POLICY own ON {t} USING (tenant = 1); ALTER TABLE {t} ENABLE ROW LEVEL SECURITY"
+            ))
+            .await?;
+        for programs in ["on", "off"] {
+            app.batch_execute(&format!("SET quire.row_programs = {programs}")).await?;
+            ensure!(count(&app, &format!("SELECT count(*) FROM {t} WHERE 1 / (2 - tenant) = 1")).await? == 2);
+            ensure!(code(&app, &format!("INSERT INTO {t} VALUES (3, 2)")).await? == "42501");
+            ensure!(code(&app, &format!("UPDATE {t} SET tenant = 2, id = 3 WHERE id > 10")).await? == "42501");
+            ensure!(app.execute(&format!("UPDATE {t} SET id = id + 5"), &[]).await? == 2);
+        }
+        ensure!(app.execute(&format!("DELETE FROM {t}"), &[]).await? == 2);
+        ensure!(count(&admin, &format!("SELECT sum(id) FROM {t}")).await? == 14);
+    }
+    Ok(())
+}

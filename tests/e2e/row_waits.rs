@@ -48,4 +48,4 @@ macro_rules! files {
     };
 }
 
-files!(changes, keys, foreign_keys, routines, deadlocks, ends_of_waits, many_rows);
+files!(changes, keys, foreign_keys, routines, postponed_locks, deadlocks, ends_of_waits, many_rows);

@@ -55,7 +55,7 @@ struct Variant {
 }
 
 async fn session(quire: &Quire, on: impl Fn(&str) -> bool) -> Result<Session> {
-    let mut session = Session::open(quire.address()).await?;
+    let mut session = Session::open_with(quire.address(), "quire", &[("quire.row_programs", "off")]).await?;
     for rule in RULES {
         let value = if on(rule) { "on" } else { "off" };
         session.run(Protocol::Simple, &format!("SET quire.{rule} = {value}")).await?;

@@ -65,7 +65,7 @@ def started(name: str, quire: pathlib.Path, log: pathlib.Path) -> Iterator[Calla
             yield lambda: case
     else:
         with running(Quire(quire), 1, log.parent, False) as [server]:
-            server.run(TABLES, "CREATE EXTENSION IF NOT EXISTS hstore")
+            server.run(TABLES, "CREATE EXTENSION IF NOT EXISTS hstore", "CREATE EXTENSION IF NOT EXISTS ltree")
             connect = partial(Connection, server.port, ANSWER_SECONDS_MAX)
             yield partial(TARGETS[name], connect)
             connect().close()

@@ -1,4 +1,4 @@
-"""Targets for the calls that a query makes between nodes: scans on a storage node, and tasks on a compute node.
+"""Targets for the calls that a query makes between nodes: scans, picks and runs on a storage node, and tasks on a compute node.
 
 A call may be refused. After each case, an unchanged call must be answered as before.
 """
@@ -40,6 +40,7 @@ from .targets import Case
 from .wire import ANSWER_SECONDS_MAX, HOST, Connection
 
 SCAN = b"/quire.v1.Pages/Scan"
+PICK, ADD_RUNS = b"/quire.v1.Indexes/Pick", b"/quire.v1.Indexes/AddRuns"
 START_TASK, READ_TASK = b"/worker.WorkerService/CoordinatorChannel", b"/worker.WorkerService/ExecuteTask"
 TOKEN, VERSION, QUERY, SETTINGS = b"quire-token", b"quire-version", b"quire-query", b"quire-settings"
 # The first field of a ScanReply with rows.
@@ -149,6 +150,62 @@ def storage_scans(quire: pathlib.Path, work: pathlib.Path, log: pathlib.Path) ->
                 request = field_mutated(request, rng) if choice < 0.2 else mutated(request, [request], rng)
             scan(request)
             return request, None if first_column(table, segment) == expected else "the unchanged request gets another answer"
+
+        yield run
+        if [rows_of(session, query) for query in QUERIES] != answers:
+            raise Failed("queries get other answers than before")
+
+
+def fixed(field: int, number: int) -> bytes:
+    return encoded([(field, FIXED64, number.to_bytes(8, "little"))])
+
+
+def pick_request(table: int, segment: int, positions: list[int], columns: list[tuple[int, str]]) -> bytes:
+    rows = fixed(1, segment) + proto((2, b"".join(map(varint, positions))))
+    return proto((1, table), (2, rows), *((3, proto((1, column), (2, proto((1, name.encode()))))) for column, name in columns))
+
+
+def broken_run(rng: random.Random) -> bytes:
+    """A run of one leaf, with a change in the leaf or in the root. A node parses a leaf before it compares the checksum."""
+    kind, keys = rng.choice([0, 2]), struct.pack("<HI2s3H3s", 2, 2, b"\1a", 0xFFFF, 1, 3, b"\0b\0")
+    leaf = bytes([kind]) + keys + b"\3\0\1\0\0\0\0\0"
+    if in_leaf := rng.random() < 0.5:
+        leaf = mutated(leaf, [leaf], rng)
+    root = bytes([kind | 1]) + keys + struct.pack("<H16xIIQ", 16, 2, len(leaf), 0)
+    root = root if in_leaf else mutated(root, [root], rng)
+    return leaf + root + struct.pack("<I", len(root))
+
+
+@contextmanager
+def storage_indexes(quire: pathlib.Path, work: pathlib.Path, log: pathlib.Path) -> Iterator[Case]:
+    """Requests for single rows of a real segment, and broken runs for another one."""
+    with sealed_table(quire, work, log) as (session, port):
+
+        def call(path: bytes, request: bytes) -> Stream:
+            with closing(Channel(port)) as channel:
+                return channel.call(path, {}, request)
+
+        def first_text(table: int, segment: int) -> bytes:
+            return call(PICK, pick_request(table, segment, [0], [(1, "integer"), (3, "text")])).first_message()
+
+        def segments() -> list[tuple[int, int]]:
+            ids = [(int(file.parent.name), int(file.name[:16], 16)) for file in (work / "objects").rglob("segments/*/*.parquet")]
+            return [pair for pair in ids if b"row " in first_text(*pair)]
+
+        until(lambda: len(segments()) == 3, "no unchanged request finds rows")
+        (table, segment), (_, other), _ = sorted(segments(), key=lambda pair: first_text(*pair))
+        expected, answers = first_text(table, segment), [rows_of(session, query) for query in QUERIES]
+
+        def run(rng: random.Random) -> tuple[bytes, str | None]:
+            if rng.random() < 0.5:
+                path, request = ADD_RUNS, proto((1, table), (3, fixed(1, 1 << 63) + proto((2, broken_run(rng))))) + fixed(2, other)
+            else:
+                positions = sorted(rng.randrange(ROWS // 3) if rng.random() < 0.95 else rng.choice(NUMBERS) for _ in range(4))
+                columns = [(at, name if rng.random() < 0.9 else rng.choice(OTHER_TYPES)) for at, (name, _, _) in enumerate(COLUMNS, 1)]
+                path, request = PICK, pick_request(table, segment, positions, rng.sample(columns, 3))
+            request = field_mutated(request, rng) if rng.random() < 0.2 else request
+            call(path, request)
+            return request, None if first_text(table, segment) == expected else "the unchanged request gets another answer"
 
         yield run
         if [rows_of(session, query) for query in QUERIES] != answers:
@@ -276,4 +333,4 @@ def peer_tasks(quire: pathlib.Path, work: pathlib.Path, log: pathlib.Path) -> It
                 raise Failed("queries get other answers than before")
 
 
-CALL_TARGETS: dict[str, Target] = {"storage-scans": storage_scans, "peer-tasks": peer_tasks}
+CALL_TARGETS: dict[str, Target] = {"storage-scans": storage_scans, "storage-indexes": storage_indexes, "peer-tasks": peer_tasks}

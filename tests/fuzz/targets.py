@@ -227,6 +227,23 @@ def statements(connect: Connect) -> Case:
     return run
 
 
+def templates(connect: Connect) -> Case:
+    """Each query string comes twice, so that the session tries to take its constants out."""
+    session = Session(connect)
+    samples = [b"1 = -2, 3 + 4.50 BETWEEN 5 AND 3000000000", "'é' IN ('a''b', '') AS \"c = 1\"".encode(), b"* FROM (VALUES (1), ('2')) v"]
+
+    def run(rng: random.Random) -> tuple[bytes, str | None]:
+        sent = b"SELECT " + mutated(rng.choice(samples), samples, rng).replace(b"\0", b"")
+        connection = session.get()
+        for _ in range(2):
+            connection.send(message(b"Q", sent + b"\0"))
+            if fault := internal(connection.answer()):
+                return sent, fault
+        return sent, None
+
+    return run
+
+
 def parameter(sql: bytes, texts: list[str]) -> Callable[[Connect], Case]:
     """Mutations of these texts as the parameter of a statement."""
 
@@ -263,4 +280,5 @@ TARGETS: dict[str, Callable[[Connect], Case]] = {
     "regular-expressions": parameter("SELECT regexp_match('José 12_ab', $1), 'ab' SIMILAR TO $1".encode(), REGULAR_EXPRESSIONS),
     "time-zones": parameter(b"SELECT timezone($1, now()), timezone($1, localtimestamp), set_config('timezone', $1, true)", TIME_ZONES),
     "statements": statements,
+    "templates": templates,
 }

@@ -9,7 +9,7 @@ use quire_tests::{Quire, Random};
 use crate::compare::{Reading, difference};
 use crate::findings::shown;
 use crate::sending::Sent;
-use crate::servers::{Outcome, Servers};
+use crate::servers::{Engine, Outcome, Servers};
 use crate::{Length, known};
 
 const FORMS: &str = include_str!("awkward_values.sql");
@@ -79,9 +79,9 @@ const TYPES: &[(&str, &str)] = &[
     ("pair[]", "{\"(1,a)\"}|{\"(1,)\"}|{\"(10,a)\"}|{\"(9,b)\"}|{NULL}|{}"),
 ];
 
-pub(crate) async fn run(mut length: Length) -> Result<()> {
+pub(crate) async fn run(mut length: Length, engine: Engine) -> Result<()> {
     let quire = Quire::builder().seal_rows(1).seal_age(Duration::from_millis(50)).allow_log("");
-    let mut servers = Servers::start(quire.start().await?).await?;
+    let mut servers = Servers::start(quire.start().await?, engine).await?;
     servers.on_both(DEFINED).await?;
     let forms: Vec<&str> = FORMS.lines().filter(|line| !line.starts_with("--")).collect();
     let (mut cases, mut found) = (0, 0);

@@ -9,7 +9,7 @@ use crate::compare::{Kind, Reading, difference};
 use crate::findings::shown;
 use crate::known;
 use crate::sending::Sent;
-use crate::servers::{Outcome, Servers};
+use crate::servers::{Engine, Outcome, Servers};
 
 const FORMS: &str = include_str!("every_type.sql");
 
@@ -64,10 +64,10 @@ const TYPES: &[(&str, &str, &str)] = &[
 ];
 
 /// Compares all statements that PostgreSQL answers, or a share of them.
-pub(crate) async fn run(is_short: bool) -> Result<()> {
+pub(crate) async fn run(is_short: bool, engine: Engine) -> Result<()> {
     // The first statements read the delta, the others segments.
     let quire = Quire::builder().seal_rows(1).seal_age(Duration::from_millis(50)).allow_log("");
-    let mut servers = Servers::start(quire.start().await?).await?;
+    let mut servers = Servers::start(quire.start().await?, engine).await?;
     servers.on_both(DEFINED).await?;
     let forms: Vec<&str> = FORMS.lines().filter(|line| !line.starts_with("--")).collect();
     let (mut compared, mut found) = (0, 0);

@@ -2,12 +2,13 @@
 //!
 //!     QUIRE_SEED=…             the seed; each difference names the one that repeats it
 //!     QUIRE_RANDOM_COUNT=…     how many statements
-//!     QUIRE_RANDOM_SECONDS=…   or how long
+//!     QUIRE_RANDOM_SECONDS=…   or how long; either counts once with `quire.row_programs` off and once with it on
 //!     QUIRE_RANDOM_GAPS=1      also those that run into defects which `known` lists
 //!
 //! Without them, a short run of fixed seeds. There are three tests: queries over many rows, sequences that change rows, and expressions
 //! over the ends of what types hold, whose errors count too. Three more stand by themselves: `stacks` puts sorts, limits and windows above each
 //! other, `every_type` has fixed statements for all types, and `awkward_values` sorts, groups and joins what is hard to compare.
+//! `row_programs` needs no PostgreSQL: it compares row programs with DataFusion over indexed tables.
 //!
 //! A round has its own seed, its own `tables` and some tens of cases over them. `queries`, `changes` and `expressions` make a syntax tree
 //! (`tree`), which knows its types, so that PostgreSQL accepts nearly all of it. `case` puts it to both servers, `compare` says how the
@@ -28,6 +29,7 @@ mod mend;
 mod postgres;
 mod queries;
 mod reduce;
+mod row_programs;
 mod sending;
 mod servers;
 mod shrink;
@@ -51,7 +53,7 @@ use crate::compare::Kind;
 use crate::expressions::Maker;
 use crate::findings::{BAD, Findings};
 use crate::sending::Way;
-use crate::servers::Servers;
+use crate::servers::{Engine, Servers};
 use crate::statements::Statement;
 use crate::tables::Table;
 
@@ -73,37 +75,54 @@ enum Family {
 
 #[tokio::test]
 async fn queries() -> Result<()> {
-    run(Family::Queries, 600).await
+    with_each_engine(async |engine| run(Family::Queries, 600, engine).await).await
 }
 
 #[tokio::test]
 async fn changes() -> Result<()> {
-    run(Family::Changes, 100).await
+    with_each_engine(async |engine| run(Family::Changes, 100, engine).await).await
 }
 
 #[tokio::test]
 async fn expressions() -> Result<()> {
-    run(Family::Expressions, 3000).await
+    with_each_engine(async |engine| run(Family::Expressions, 3000, engine).await).await
 }
 
 #[tokio::test]
 async fn every_type() -> Result<()> {
-    every_type::run(number("QUIRE_RANDOM_COUNT")?.or(number("QUIRE_RANDOM_SECONDS")?).is_none()).await
+    with_each_engine(async |engine| {
+        every_type::run(number("QUIRE_RANDOM_COUNT")?.or(number("QUIRE_RANDOM_SECONDS")?).is_none(), engine).await
+    })
+    .await
 }
 
 #[tokio::test]
 async fn type_matrix() -> Result<()> {
-    type_matrix::run(number("QUIRE_RANDOM_COUNT")?.or(number("QUIRE_RANDOM_SECONDS")?).is_none()).await
+    with_each_engine(async |engine| {
+        type_matrix::run(number("QUIRE_RANDOM_COUNT")?.or(number("QUIRE_RANDOM_SECONDS")?).is_none(), engine).await
+    })
+    .await
 }
 
 #[tokio::test]
 async fn stacks() -> Result<()> {
-    stacks::run(Length::of(1000)?).await
+    with_each_engine(async |engine| stacks::run(Length::of(1000)?, engine).await).await
 }
 
 #[tokio::test]
 async fn awkward_values() -> Result<()> {
-    awkward_values::run(Length::of(600)?).await
+    with_each_engine(async |engine| awkward_values::run(Length::of(600)?, engine).await).await
+}
+
+#[tokio::test]
+async fn row_programs() -> Result<()> {
+    row_programs::run(Length::of(600)?).await
+}
+
+/// Nearly all tables here are small enough for row programs, so each family runs once without them.
+async fn with_each_engine(family: impl AsyncFn(Engine) -> Result<()>) -> Result<()> {
+    let planned = family(Engine::DataFusion).await.context("with quire.row_programs off");
+    planned.and(family(Engine::RowPrograms).await)
 }
 
 /// Where a run begins and ends.
@@ -134,11 +153,11 @@ impl Length {
     }
 }
 
-async fn run(family: Family, cases: u64) -> Result<()> {
+async fn run(family: Family, cases: u64, engine: Engine) -> Result<()> {
     let mut length = Length::of(cases)?;
     // Rows are sealed while the statements go on: the first ones read the delta, the others segments.
     let quire = Quire::builder().seal_rows(1).seal_age(Duration::from_millis(50)).allow_log("");
-    let mut servers = Servers::start(quire.start().await?).await?;
+    let mut servers = Servers::start(quire.start().await?, engine).await?;
     let mut findings = Findings::new(number("QUIRE_RANDOM_GAPS")?.is_some(), if length.is_short { BAD } else { Kind::NotSupported });
     for seed in length.first_seed.. {
         let tables = family.tables(seed);

@@ -39,7 +39,15 @@ pub(crate) enum Outcome {
     Lost(String),
 }
 
+/// What runs Quire's small statements.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Engine {
+    DataFusion,
+    RowPrograms,
+}
+
 pub(crate) struct Servers {
+    engine: Engine,
     quire: Quire,
     _postgres: Postgres,
     ours: Session,
@@ -56,13 +64,14 @@ pub(crate) struct Servers {
 }
 
 impl Servers {
-    pub(crate) async fn start(quire: Quire) -> Result<Servers> {
+    pub(crate) async fn start(quire: Quire, engine: Engine) -> Result<Servers> {
+        println!("-- {engine:?}");
         let postgres = Postgres::start()?;
-        let ours = our_session(&quire).await?;
+        let ours = our_session(&quire, engine).await?;
         let theirs = their_session(&postgres, "").await?;
         let otherwise = their_session(&postgres, OTHERWISE).await?;
         let mut servers =
-            Servers { quire, _postgres: postgres, ours, theirs, otherwise, tables: vec![], cut: CUTS[0], changed: false, late: 0 };
+            Servers { engine, quire, _postgres: postgres, ours, theirs, otherwise, tables: vec![], cut: CUTS[0], changed: false, late: 0 };
         let functions = forms::functions();
         servers.everywhere(&functions, &functions).await?;
         Ok(servers)
@@ -166,20 +175,24 @@ impl Servers {
 
     async fn new_session(&mut self) -> Result<Session> {
         while self.quire.process().is_running() {
-            match our_session(&self.quire).await {
+            match our_session(&self.quire, self.engine).await {
                 Ok(session) => return Ok(session),
                 // It may be about to end.
                 Err(_) => tokio::time::sleep(POLL).await,
             }
         }
         self.quire.restart().await?;
-        our_session(&self.quire).await
+        our_session(&self.quire, self.engine).await
     }
 }
 
-async fn our_session(quire: &Quire) -> Result<Session> {
+async fn our_session(quire: &Quire, engine: Engine) -> Result<Session> {
     let mut session = Session::open(quire.address()).await?;
-    run(&mut session, &format!("SET statement_timeout = '{STATEMENT_SECONDS_MAX}s'; {ZONE}")).await?;
+    run(
+        &mut session,
+        &format!("SET statement_timeout = '{STATEMENT_SECONDS_MAX}s'; {ZONE}; SET quire.row_programs = {}", engine == Engine::RowPrograms),
+    )
+    .await?;
     Ok(session)
 }
 

@@ -5,7 +5,7 @@ use anyhow::{Result, ensure};
 use quire_tests::Quire;
 
 use crate::sending::Sent;
-use crate::servers::{Outcome, Servers};
+use crate::servers::{Engine, Outcome, Servers};
 
 /// The shares that must agree, of the statements that PostgreSQL answers and of those that it refuses.
 const ANSWERS_MIN: f64 = 0.995;
@@ -124,8 +124,8 @@ impl Tally {
     }
 }
 
-pub(crate) async fn run(is_short: bool) -> Result<()> {
-    let mut servers = Servers::start(Quire::builder().allow_log("").start().await?).await?;
+pub(crate) async fn run(is_short: bool, engine: Engine) -> Result<()> {
+    let mut servers = Servers::start(Quire::builder().allow_log("").start().await?, engine).await?;
     servers.on_both("CREATE TYPE mood AS ENUM ('sad', 'ok')").await?;
     servers.on_both(&format!("CREATE TABLE m ({})", COLUMNS.map(|(name, ty, _)| format!("{name} {ty}")).join(", "))).await?;
     servers.on_both(&format!("INSERT INTO m VALUES ({})", COLUMNS.map(|(.., value)| format!("'{value}'")).join(", "))).await?;

@@ -1,6 +1,7 @@
 //! SQL behaviour. The files beside this one hold statements and the answers that PostgreSQL gives to them.
 //!
-//! Each file runs twice, each time in an empty database (see `servers`): through the simple protocol, with rows that stay in the log, and through
+//! Each file runs three times, each time in an empty database (see `servers`): through the simple protocol, with rows that stay in the log; the same
+//! with `quire.row_programs` off (`planned::`); and through
 //! the extended protocol, on a server that seals rows into segments as soon as it can. The answers are PostgreSQL 15's:
 //! `against_postgres.py` checks that, and writes them for new statements. Where Quire differs on purpose, a record says
 //! `onlyif quire` or `skipif quire`, and a comment says why; where it is only not there yet, `known_gaps.txt` says so (see `gaps`). A file goes on after a difference, so that one run shows them all.
@@ -36,20 +37,35 @@ use sqllogictest::{QueryExpect, Record, Runner, SortMode, StatementExpect, TestE
 /// Files of one test under nextest: they take well under a minute.
 const GROUP_FILES: usize = 12;
 
-/// A test for each file and protocol. nextest gives each test a process of its own, so there a test is a group of files, which share a server.
+/// One way to run all files.
+#[derive(Clone, Copy)]
+struct Pass {
+    name: &'static str,
+    protocol: Protocol,
+    /// Settings of the start-up message, which RESET keeps.
+    settings: &'static [(&'static str, &'static str)],
+}
+
+const PASSES: [Pass; 3] = [
+    Pass { name: "simple", protocol: Protocol::Simple, settings: &[] },
+    Pass { name: "planned", protocol: Protocol::Simple, settings: &[("quire.row_programs", "off")] },
+    Pass { name: "extended", protocol: Protocol::Extended, settings: &[] },
+];
+
+/// A test for each file and pass. nextest gives each test a process of its own, so there a test is a group of files, which share a server.
 fn main() -> Result<ExitCode> {
     let files = files()?;
     let group_files = if std::env::var_os("NEXTEST").is_some() { GROUP_FILES } else { 1 };
     let servers = Arc::new(Servers::default());
     let mut trials = vec![];
-    for protocol in [Protocol::Simple, Protocol::Extended] {
+    for pass in PASSES {
         for group in files.chunks(group_files) {
             let name = match group {
-                [first, .., last] => format!("{}::{first}..{last}", protocol.label()),
-                one => format!("{}::{}", protocol.label(), one.concat()),
+                [first, .., last] => format!("{}::{first}..{last}", pass.name),
+                one => format!("{}::{}", pass.name, one.concat()),
             };
             let (servers, group) = (servers.clone(), group.to_vec());
-            trials.push(Trial::test(name, move || Ok(run_group(&servers, &group, protocol)?)));
+            trials.push(Trial::test(name, move || Ok(run_group(&servers, &group, pass)?)));
         }
     }
     Ok(libtest_mimic::run(&Arguments::from_args(), trials).exit_code())
@@ -70,12 +86,12 @@ fn files() -> Result<Vec<String>> {
 }
 
 /// Runs every file of the group, also after a failure.
-fn run_group(servers: &Servers, files: &[String], protocol: Protocol) -> Result<()> {
+fn run_group(servers: &Servers, files: &[String], pass: Pass) -> Result<()> {
     let mut failures = vec![];
     for name in files {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         // A server that is dropped with an unexpected line in its log panics.
-        let outcome = catch_unwind(AssertUnwindSafe(|| runtime.block_on(run(servers, name, protocol))));
+        let outcome = catch_unwind(AssertUnwindSafe(|| runtime.block_on(run(servers, name, pass))));
         if let Err(error) = outcome.unwrap_or_else(|_| Err(anyhow!("the test panicked"))) {
             failures.push(format!("{name}: {error:#}"));
         }
@@ -89,11 +105,11 @@ fn directory() -> PathBuf {
 }
 
 /// Runs a file in a database of its own.
-async fn run(servers: &Servers, name: &str, protocol: Protocol) -> Result<()> {
+async fn run(servers: &Servers, name: &str, pass: Pass) -> Result<()> {
     let text = std::fs::read_to_string(directory().join(format!("{name}.slt")))?;
-    let mut database = servers.database_for(name, &text, protocol).await?;
+    let mut database = servers.database_for(name, &text, pass.protocol).await?;
     let before = database.distributed().await?;
-    run_records(&database, name, &text, protocol).await?;
+    run_records(&database, name, &text, pass).await?;
     if let Some((before, after)) = before.zip(database.distributed().await?) {
         println!("distributed: {} queries of {name}.slt, of which {} ran again on one node", after.0 - before.0, after.1 - before.1);
     }
@@ -101,12 +117,13 @@ async fn run(servers: &Servers, name: &str, protocol: Protocol) -> Result<()> {
 }
 
 /// Runs a file to its end and fails with everything that was not as it says.
-async fn run_records(database: &Database, name: &str, text: &str, protocol: Protocol) -> Result<()> {
+async fn run_records(database: &Database, name: &str, text: &str, pass: Pass) -> Result<()> {
+    let protocol = pass.protocol;
     let records = sqllogictest::parse_with_name(text, directory().join(format!("{name}.slt")).display().to_string())?;
     let mut runner = Runner::new(|| {
         let (address, database) = (database.address().to_string(), database.name().to_string());
         async move {
-            let mut session = Session::open_in(&address, &database).await?;
+            let mut session = Session::open_with(&address, &database, pass.settings).await?;
             if let Ok(settings) = std::env::var("QUIRE_SLT_SET") {
                 session.run(Protocol::Simple, &settings).await?;
             }
@@ -149,7 +166,7 @@ async fn run_records(database: &Database, name: &str, text: &str, protocol: Prot
             }
         }
     }
-    let (differences, healed) = gaps::compare(&directory(), name, protocol.label(), &differing, differences)?;
+    let (differences, healed) = gaps::compare(&directory(), name, pass.name, &differing, differences)?;
     if !healed.is_empty() {
         bail!("{name}.slt: these records do not differ any more, take them out of known_gaps.txt: {}", healed.join(", "));
     }

@@ -12,11 +12,12 @@ pub fn newest_log(data_dir: &Path) -> Result<PathBuf> {
     logs.max().context("no write-ahead log")
 }
 
-/// Changes eight bytes in the middle of what it has.
+/// Changes eight bytes among its acknowledged entries. More than its last half may be state that a stopping node has written without an
+/// fsync, and that the entries replay.
 pub fn damage(data_dir: &Path) -> Result<()> {
     let log = newest_log(data_dir)?;
     let mut bytes = fs::read(&log)?;
     let end = bytes.iter().rposition(|byte| *byte != 0).context("an empty log")?;
-    bytes[end / 2..end / 2 + 8].iter_mut().for_each(|byte| *byte ^= 0x5a);
+    bytes[end / 5..end / 5 + 8].iter_mut().for_each(|byte| *byte ^= 0x5a);
     Ok(fs::write(&log, bytes)?)
 }

@@ -93,12 +93,18 @@ impl Session {
 
     /// Connects to another database than the first.
     pub async fn open_in(address: &str, database: &str) -> Result<Session, PgError> {
+        Session::open_with(address, database, &[]).await
+    }
+
+    /// A session whose start-up message has these settings.
+    pub async fn open_with(address: &str, database: &str, settings: &[(&str, &str)]) -> Result<Session, PgError> {
+        let settings: String = settings.iter().map(|(name, value)| format!("{name}\0{value}\0")).collect();
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         let mut session = Session { stream: BufReader::new(stream) };
         let mut body = PROTOCOL_3_0.to_be_bytes().to_vec();
         let options = if crate::workers::count() > 0 { crate::workers::OPTIONS } else { "" };
-        body.extend_from_slice(format!("user\0quire\0database\0{database}\0{options}\0").as_bytes());
+        body.extend_from_slice(format!("user\0quire\0database\0{database}\0{options}{settings}\0").as_bytes());
         session.send(&[&(body.len() as u32 + 4).to_be_bytes()[..], &body].concat()).await?;
         session.answer().await?;
         Ok(session)

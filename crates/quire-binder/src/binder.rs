@@ -16,6 +16,7 @@ pub struct Binder<'a> {
     pub(crate) records: Vec<Vec<(String, Type)>>,
     pub(crate) findings: Findings,
     pub(crate) exprs: crate::expr::State,
+    pub(crate) collations: crate::collations::State,
 }
 
 /// How a text is bound.
@@ -45,6 +46,8 @@ pub struct Findings {
     pub system_catalogs: Vec<(Option<RoleId>, &'static str)>,
     /// The tables with an applied policy that has a subquery or calls a user's function.
     pub querying_policies: Vec<String>,
+    /// The collations of the result's columns; empty if the statement has met none.
+    pub collations: Vec<Option<quire_types::Collation>>,
 }
 
 /// A table or a view that a locking clause applies to.
@@ -134,7 +137,16 @@ impl<'a> Binder<'a> {
     /// `parameters` are the types of `$1`, `$2` and so on; `unknown` leaves a type to the binder.
     pub fn new(env: &'a dyn Environment, options: Options<'a>, parameters: Vec<Type>) -> Binder<'a> {
         let findings = Findings { parameters, ..Findings::default() };
-        Binder { env, catalog: env.catalog(), options, scope: Scope::default(), records: vec![], findings, exprs: Default::default() }
+        Binder {
+            env,
+            catalog: env.catalog(),
+            options,
+            scope: Scope::default(),
+            records: vec![],
+            findings,
+            exprs: Default::default(),
+            collations: Default::default(),
+        }
     }
 
     pub fn catalog(&self) -> &'a Catalog {

@@ -69,6 +69,7 @@ impl Binder<'_> {
     /// A variable, or the field that these names lead to; `None` if there is no such field.
     pub fn variable(&mut self, mut value: Expr, fields: &[String]) -> Result<Option<Expr>> {
         let at = value.at;
+        self.note_collation_of(value.ty);
         for name in fields {
             if !self.fields(value.ty).is_some_and(|known| known.iter().any(|(field, _)| field == name)) {
                 return Ok(None);
@@ -110,6 +111,7 @@ impl Binder<'_> {
                     case.operand.iter_mut().for_each(|(id, _)| *id = *operands.entry(*id).or_insert_with(|| self.new_id()))
                 }
                 ExprKind::Column(id) => *id = operands[&*id],
+                ExprKind::Collate(..) => self.collations.is_met = true,
                 _ => {}
             }
             true

@@ -84,7 +84,8 @@ pub fn schemas(catalog: &Catalog, path: &[String], schema: Option<&str>) -> Vec<
 /// The names of the schemas in which a name is looked up, the system's included.
 pub(crate) fn searched<'n>(path: &'n [String], schema: Option<&'n str>) -> impl Iterator<Item = &'n str> {
     let system = (!path.iter().any(|name| name == "pg_catalog")).then_some("pg_catalog");
-    let unqualified = [TEMP_ALIAS].into_iter().chain(system).chain(path.iter().map(String::as_str));
+    let distinct = path.iter().enumerate().filter(|(place, name)| !path[..*place].contains(name)).map(|(_, name)| name.as_str());
+    let unqualified = [TEMP_ALIAS].into_iter().chain(system).chain(distinct);
     schema.into_iter().chain(unqualified.filter(move |_| schema.is_none()))
 }
 

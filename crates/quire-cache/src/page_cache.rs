@@ -1,6 +1,7 @@
 //! The page cache: looks a page up in memory, then on disk, then asks its source.
 
 use std::collections::{HashMap, HashSet};
+use std::hash::{BuildHasherDefault, Hasher};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -85,6 +86,31 @@ struct Counters {
     corrupt: AtomicU64,
 }
 
+type PageHashes = BuildHasherDefault<PageHasher>;
+
+/// One multiplication for each number of a page's id. A lookup by key finds a page for each column, and no client chooses the ids.
+#[derive(Default)]
+struct PageHasher(u64);
+
+impl Hasher for PageHasher {
+    fn write(&mut self, bytes: &[u8]) {
+        bytes.iter().for_each(|byte| self.write_u64(u64::from(*byte)));
+    }
+
+    fn write_u32(&mut self, number: u32) {
+        self.write_u64(u64::from(number));
+    }
+
+    fn write_u64(&mut self, number: u64) {
+        let product = u128::from(self.0 ^ number) * 0x9E37_79B9_7F4A_7C15;
+        self.0 = (product >> 64) as u64 ^ product as u64;
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
+    }
+}
+
 /// The two tiers and the source behind them. Cheap to clone.
 #[derive(Clone)]
 pub struct PageCache {
@@ -93,7 +119,8 @@ pub struct PageCache {
 
 struct Inner {
     name: &'static str,
-    memory: Cache<PageId, ArrayRef>,
+    memory: Cache<PageId, ArrayRef, PageHashes>,
+    memory_bytes_max: u64,
     /// The pages that were put into `memory`, which cannot be listed; some are evicted by now.
     inserted: Mutex<HashMap<SegmentId, HashSet<PageId>>>,
     disk: Option<DiskTier>,
@@ -123,6 +150,7 @@ impl PageCache {
         // S3-FIFO: a page must be asked for twice to push out those that were, so one scan larger than memory leaves the working set alone.
         let memory = CacheBuilder::new(options.memory_bytes as usize)
             .with_name(options.name)
+            .with_hash_builder(PageHashes::default())
             .with_shards(if options.memory_bytes == 0 { 1 } else { 16 })
             .with_eviction_config(S3FifoConfig::default())
             .with_weighter(|_: &PageId, array: &ArrayRef| array.get_array_memory_size() + 128)
@@ -133,6 +161,7 @@ impl PageCache {
             pages: ["memory", "disk", "remote"].map(pages),
             name: options.name,
             memory,
+            memory_bytes_max: options.memory_bytes,
             inserted: Mutex::default(),
             disk,
             source,
@@ -243,6 +272,11 @@ impl PageCache {
     /// next. Zero before the first one.
     pub fn remote_latency(&self) -> Duration {
         Duration::from_micros(self.inner.remote_micros.load(Ordering::Relaxed))
+    }
+
+    /// The decoded bytes that it was opened to keep.
+    pub fn memory_bytes_max(&self) -> u64 {
+        self.inner.memory_bytes_max
     }
 
     /// Bytes of decoded pages in memory now.

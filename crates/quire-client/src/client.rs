@@ -58,6 +58,8 @@ pub(crate) struct Inner {
     pub(crate) locks: LockConnections,
     /// Set when a scan has failed at storage.
     pub(crate) scans_paused_until: parking_lot::Mutex<Option<quire_kit::clock::Instant>>,
+    /// Likewise for rows that it picks.
+    pub(crate) picks_paused_until: parking_lot::Mutex<Option<quire_kit::clock::Instant>>,
     /// Who waits to commit.
     pub(crate) commits: Commits,
     /// Delta rows that came with snapshots.
@@ -95,6 +97,7 @@ impl StorageClient {
             snapshots: Snapshots::default(),
             locks: LockConnections::default(),
             scans_paused_until: parking_lot::Mutex::default(),
+            picks_paused_until: parking_lot::Mutex::default(),
             commits: Commits::default(),
             recent_rows: RecentRows::default(),
             reader: quire_kit::random::u128(),

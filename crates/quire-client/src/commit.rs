@@ -156,7 +156,10 @@ impl Drop for Sending {
 async fn send_waiting(inner: Arc<Inner>, log_id: String) {
     let mut sending = Sending { inner: inner.clone(), ended: false };
     loop {
-        gather(&inner.commits).await;
+        // A commit that waits keeps its locks, and those who wait for them cannot come.
+        if !inner.locks.has_waiters() {
+            gather(&inner.commits).await;
+        }
         let waiting = {
             let mut queue = inner.commits.queue.lock();
             if queue.waiting.is_empty() {
@@ -255,10 +258,7 @@ async fn send_one(
 
 /// One answer for each commit of the request.
 async fn ask(inner: &Inner, request: &v1::CommitRequest) -> Result<Vec<Answer>, Failed> {
-    let attempt = |node: Arc<Node>| {
-        let request = request.clone(); // shares the rows
-        async move { send(&node, request).await }
-    };
+    let attempt = |node: Arc<Node>| async move { send(&node, request).await };
     inner.leader.call(inner.deadlines.commit, attempt).await
 }
 
@@ -281,7 +281,7 @@ impl StorageClient {
         if let Some(log_id) = self.log_id() {
             return Ok(log_id);
         }
-        self.snapshot().await?;
+        Box::pin(self.snapshot()).await?;
         Ok(self.log_id().unwrap_or_default())
     }
 
@@ -305,11 +305,24 @@ impl StorageClient {
     }
 }
 
-async fn send(node: &Node, request: v1::CommitRequest) -> Result<Vec<Answer>, Status> {
-    let asked = request.commits.len();
+/// The node's reply. Shared requests follow each other on one call; any other has a call of its own, and so holds up none of them.
+async fn reply_to(node: &Node, request: &v1::CommitRequest) -> Result<v1::CommitReply, Status> {
+    let is_large = request.encoded_len() > LARGE_BYTES;
+    let open = |requests| async move { node.storage()?.commits(requests).await };
+    if request.lets_wait
+        && !is_large
+        && let Some(reply) = node.commits.ask(request, open).await?
+    {
+        return Ok(reply);
+    }
     // What is small never waits behind megabytes.
-    let mut client = if request.encoded_len() > LARGE_BYTES { node.storage_bulk()? } else { node.storage()? };
-    let v1::CommitReply { outcomes, wait_ms } = client.commit(request).await?.into_inner();
+    let mut client = if is_large { node.storage_bulk()? } else { node.storage()? };
+    Ok(Box::pin(client.commit(request.clone())).await?.into_inner())
+}
+
+async fn send(node: &Node, request: &v1::CommitRequest) -> Result<Vec<Answer>, Status> {
+    let asked = request.commits.len();
+    let v1::CommitReply { outcomes, wait_ms } = reply_to(node, request).await?;
     if outcomes.len() != asked || (!wait_ms.is_empty() && wait_ms.len() != asked) {
         return Err(Status::data_loss("a commit without an outcome"));
     }

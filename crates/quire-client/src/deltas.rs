@@ -25,10 +25,15 @@ const BACKOFF_FIRST: Duration = Duration::from_millis(10);
 const BACKOFF_MAX: Duration = Duration::from_millis(300);
 
 impl StorageClient {
+    /// The encoded rows of delta batches, if all of them came with the latest snapshots.
+    pub fn deltas_at_hand(&self, table: TableId, deltas: &[DeltaMeta]) -> Option<Vec<Bytes>> {
+        self.inner.recent_rows.all(table, deltas)
+    }
+
     /// The rows of delta batches, each encoded (`quire_segment::encode_rows`), in the order of `deltas`. `None` for a batch that was sealed
     /// or truncated since the view was taken: take a new snapshot.
     pub async fn deltas(&self, table: TableId, deltas: &[DeltaMeta], lsn: Lsn) -> Result<Vec<Option<Bytes>>, ClientError> {
-        if let Some(rows) = self.inner.recent_rows.all(table, deltas) {
+        if let Some(rows) = self.deltas_at_hand(table, deltas) {
             return Ok(rows.into_iter().map(Some).collect());
         }
         let requests: Vec<_> = requests(deltas)

@@ -72,6 +72,9 @@ mod pages;
 mod scans;
 pub use scans::ScanReply;
 
+mod indexes;
+pub use quire_types::PICKED_ROWS_MAX;
+
 mod scan_share;
 pub use scan_share::ScanShare;
 

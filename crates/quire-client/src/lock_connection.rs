@@ -5,6 +5,7 @@
 //! transactions go on, and the log certifies them. The next request for a lock opens a new connection.
 
 use std::collections::{BTreeMap, HashMap};
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -41,6 +42,8 @@ pub(crate) struct LockConnections {
     is_supported: AtomicBool,
     /// The last number given to a transaction or a request.
     pub(crate) numbers: AtomicU64,
+    /// Each transaction that waits for a lock holds a clone.
+    pub(crate) waiters: Arc<()>,
 }
 
 #[derive(Debug)]
@@ -55,7 +58,8 @@ pub(crate) struct Connection {
     pub(crate) owners: BTreeMap<u64, Owner>,
     /// Who waits for the answer to a request, and for the event that ends its wait.
     pub(crate) answers: HashMap<u64, oneshot::Sender<v1::LockAnswer>>,
-    pub(crate) events: HashMap<u64, oneshot::Sender<v1::LockAnswer>>,
+    /// With a grant comes the LSN of a snapshot from after it, if the client has one.
+    pub(crate) events: HashMap<u64, oneshot::Sender<(v1::LockAnswer, Option<Lsn>)>>,
     /// Dropped with this, which ends the task that reads the events.
     _is_open: oneshot::Sender<()>,
 }
@@ -126,6 +130,10 @@ impl LockConnections {
         self.is_supported.load(Ordering::Relaxed)
     }
 
+    pub(crate) fn has_waiters(&self) -> bool {
+        Arc::strong_count(&self.waiters) > 1
+    }
+
     /// What goes with the request for a snapshot that is made now.
     pub(crate) fn next_message(&self) -> Option<v1::LockOperations> {
         let mut current = self.current.lock();
@@ -169,9 +177,7 @@ impl LockConnections {
 /// Opens a connection if there is none. False while storage has no locks for transactions.
 pub(crate) async fn connect(inner: &Arc<Inner>) -> Result<bool, ClientError> {
     let locks = &inner.locks;
-    if locks.current.lock().is_some() {
-        return Ok(true);
-    }
+
     let deadline = inner.deadlines.snapshot;
     let late = |_| ClientError::Unavailable { reason: format!("no connection for locks within {} s", deadline.as_secs()) };
     let mut not_before = clock::timeout(deadline, locks.opening.lock()).await.map_err(late)?;
@@ -209,27 +215,39 @@ async fn open(node: &Node) -> Result<(u64, Streaming<v1::LockEvent>), Status> {
 
 /// Reads the events of a connection, and keeps it alive.
 async fn listen(inner: Weak<Inner>, id: u64, mut events: Streaming<v1::LockEvent>, mut closed: oneshot::Receiver<()>) {
+    let mut heartbeat = pin!(clock::sleep(HEARTBEAT));
     loop {
         let next = tokio::select! {
             biased;
             _ = &mut closed => return,
-            next = clock::timeout(HEARTBEAT, events.message()) => next,
+            () = &mut heartbeat => None,
+            next = events.message() => Some(next),
         };
         let Some(inner) = inner.upgrade() else { return };
         let event = match next {
-            Ok(Ok(Some(event))) => event.event,
-            Ok(Ok(None)) => return inner.locks.lose(id, "the storage node has ended it"),
-            Ok(Err(status)) => return inner.locks.lose(id, status.message()),
-            Err(_) => None,
+            Some(Ok(Some(event))) => event.event,
+            Some(Ok(None)) => return inner.locks.lose(id, "the storage node has ended it"),
+            Some(Err(status)) => return inner.locks.lose(id, status.message()),
+            None => {
+                heartbeat.set(clock::sleep(HEARTBEAT));
+                None
+            }
+        };
+        let seen = match &event {
+            Some(Event::Answer(answer)) => match snapshot::take_granted(&inner, answer) {
+                Ok(seen) => seen,
+                Err(status) => return inner.locks.lose(id, status.message()),
+            },
+            _ => None,
         };
         let mut current = inner.locks.current.lock();
         let Some(connection) = current.as_mut().filter(|connection| connection.id == id) else { return };
         let is_due = match event {
             Some(Event::Answer(answer)) => {
                 let caller = connection.events.remove(&answer.request);
-                // A caller that has got its lock asks for a snapshot, which shows that the node is alive.
-                let is_granted = answer.status() == v1::lock_answer::Status::Done;
-                !(caller.is_some_and(|caller| caller.send(answer).is_ok()) && is_granted)
+                // A caller that gave up has told the leader so.
+                let _gone = caller.map(|caller| caller.send((answer, seen)));
+                false
             }
             Some(Event::Revoke(table)) => {
                 connection.revoked.push(TableId(table));

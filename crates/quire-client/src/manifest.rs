@@ -146,16 +146,17 @@ impl Manifest {
 impl StorageClient {
     /// A table's rows as a snapshot has them. `None` when it is so old that storage has forgotten what it names: take a new one.
     pub async fn table(&self, view: &View, table: TableId) -> Result<Option<Arc<TableView>>, ClientError> {
-        let Some(rows) = view.tables.get(&table) else { return Ok(Some(Arc::default())) };
-        let segments = match rows.segments.at_hand() {
-            Some(segments) => segments,
-            None => match Box::pin(self.describe(view.lsn, table, &rows.segments)).await? {
-                Some(segments) => segments,
-                None => return Ok(None),
-            },
-        };
-        let (next_row_id, segments) = (rows.next_row_id, segments.clone());
-        Ok(Some(Arc::new(TableView { next_row_id, segments, delta: rows.delta.clone(), deleted: rows.deleted.clone() })))
+        if let Some(rows) = view.tables.get(&table).filter(|rows| rows.segments.at_hand().is_none()) {
+            Box::pin(self.describe(view.lsn, table, &rows.segments)).await?;
+        }
+        Ok(self.table_at_hand(view, table))
+    }
+
+    /// Like [`StorageClient::table`], but `None` also when storage would have to be asked.
+    pub fn table_at_hand(&self, view: &View, table: TableId) -> Option<Arc<TableView>> {
+        let Some(rows) = view.tables.get(&table) else { return Some(Arc::default()) };
+        let (next_row_id, segments) = (rows.next_row_id, rows.segments.at_hand()?.clone());
+        Some(Arc::new(TableView { next_row_id, segments, delta: rows.delta.clone(), deleted: rows.deleted.clone() }))
     }
 
     /// Segments of a snapshot that another compute node has taken. `None` when storage has forgotten one of them.

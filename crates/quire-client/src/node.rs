@@ -3,9 +3,11 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use quire_link::Trust;
+use quire_link::{KeptCall, Trust};
+use quire_proto::v1;
 use quire_proto::v1::admin_client::AdminClient;
 use quire_proto::v1::directory_client::DirectoryClient;
+use quire_proto::v1::indexes_client::IndexesClient;
 use quire_proto::v1::locks_client::LocksClient;
 use quire_proto::v1::members_client::MembersClient;
 use quire_proto::v1::pages_client::PagesClient;
@@ -13,8 +15,6 @@ use quire_proto::v1::storage_client::StorageClient;
 use quire_proto::v1::tables_client::TablesClient;
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
-
-use crate::snapshot_calls::SnapshotCalls;
 
 /// One message, either way: the largest commit with the manifest entries of some billion rows that it loaded, and one page that a single huge value
 /// made larger than others.
@@ -45,13 +45,21 @@ pub(crate) struct Node {
     control: OnceLock<Result<Channel, String>>,
     /// Pages, deltas, uploads.
     bulk: OnceLock<Result<Channel, String>>,
-    pub(crate) snapshot_calls: SnapshotCalls,
+    pub(crate) snapshots: KeptCall<v1::SnapshotRequest, v1::SnapshotReply>,
+    pub(crate) commits: KeptCall<v1::CommitRequest, v1::CommitReply>,
 }
 
 impl Node {
     pub(crate) fn new(address: &str, trust: Option<Arc<Trust>>) -> Node {
         let address = address.trim().to_string();
-        Node { address, trust, control: OnceLock::new(), bulk: OnceLock::new(), snapshot_calls: SnapshotCalls::default() }
+        Node {
+            address,
+            trust,
+            control: OnceLock::new(),
+            bulk: OnceLock::new(),
+            snapshots: KeptCall::default(),
+            commits: KeptCall::default(),
+        }
     }
 
     /// Another of the group.
@@ -95,6 +103,10 @@ impl Node {
 
     pub(crate) fn tables(&self) -> Result<TablesClient<Channel>, Status> {
         Ok(TablesClient::new(self.channel(&self.bulk)?).max_decoding_message_size(MESSAGE_BYTES_MAX))
+    }
+
+    pub(crate) fn indexes(&self) -> Result<IndexesClient<Channel>, Status> {
+        Ok(IndexesClient::new(self.channel(&self.bulk)?).max_decoding_message_size(MESSAGE_BYTES_MAX))
     }
 
     fn channel(&self, slot: &OnceLock<Result<Channel, String>>) -> Result<Channel, Status> {

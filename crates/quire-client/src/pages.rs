@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use quire_kit::{Backoff, clock};
-use quire_types::{PageError, PageId, PageRead, PageSource, SegmentMeta};
+use quire_types::{PageError, PageId, PageRead, PageSource, SegmentId, SegmentMeta};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::client::StorageClient;
@@ -30,6 +30,13 @@ fn order(members: &[Member], page: PageId) -> Vec<Arc<PageQueue>> {
 }
 
 impl StorageClient {
+    /// The first node in rendezvous order for a segment that has not failed a moment ago.
+    pub(crate) fn answering_node(&self, segment: SegmentId) -> Option<Arc<Node>> {
+        let members = self.inner.nodes.members();
+        let best = members.iter().max_by_key(|member| (!member.pages.is_down(), score(member.node.address(), segment.0, 0)));
+        best.map(|member| member.node.clone())
+    }
+
     /// The nodes in rendezvous order for a segment's row group.
     pub(crate) fn nodes_for(&self, segment: u64, row_group: u32) -> Vec<Arc<Node>> {
         let mut nodes: Vec<Arc<Node>> = self.inner.nodes.members().iter().map(|member| member.node.clone()).collect();
@@ -93,7 +100,7 @@ impl PageSource for StorageClient {
 
 #[cfg(test)]
 mod tests {
-    use quire_types::{ColumnId, SegmentId};
+    use quire_types::ColumnId;
 
     use super::*;
     use crate::nodes::Nodes;

@@ -1,12 +1,13 @@
 //! Snapshots: the last view, brought up to date by one request that many callers share.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
 use parking_lot::Mutex;
+use prost::Message;
 use quire_kit::clock::{self, Instant};
 use quire_proto::v1;
 use quire_types::{CatalogChange, Change, Lsn, RowSet, TableId};
@@ -30,6 +31,11 @@ const PURGED_WORDS_MAX: u64 = 1 << 18;
 #[derive(Debug, Default)]
 pub(crate) struct Snapshots {
     state: Mutex<State>,
+    /// Held while the next view is made, of an answer or of what came with a grant.
+    advancing: Mutex<()>,
+    /// Metrics that are looked up once, because nearly every statement adds to one of them.
+    leased: OnceLock<metrics::Counter>,
+    callers: OnceLock<metrics::Histogram>,
 }
 
 #[derive(Debug, Default)]
@@ -92,11 +98,18 @@ impl StorageClient {
     /// Callers share a request only if it was sent after they asked; there is at most one on its way. None is sent while the leader's promise
     /// holds that nothing is committed.
     pub async fn snapshot(&self) -> Result<Arc<View>, ClientError> {
-        if let Some(known) = self.inner.snapshots.state.lock().latest().filter(|known| clock::now() < known.leased_until) {
-            metrics::counter!("quire_client_leased_snapshots_total").increment(1);
-            return Ok(known.view.clone());
+        match self.leased_view() {
+            Some(view) => Ok(view),
+            None => self.ask_leader().await,
         }
-        self.ask_leader().await
+    }
+
+    /// The last snapshot, while the leader's promise holds that nothing is committed.
+    pub fn leased_view(&self) -> Option<Arc<View>> {
+        let snapshots = &self.inner.snapshots;
+        let view = snapshots.state.lock().latest().filter(|known| clock::now() < known.leased_until)?.view.clone();
+        snapshots.leased.get_or_init(|| metrics::counter!("quire_client_leased_snapshots_total")).increment(1);
+        Some(view)
     }
 
     /// A snapshot that comes from the leader, which has by then carried out all operations on locks from before this call.
@@ -209,7 +222,7 @@ async fn serve(inner: Arc<Inner>) {
             }
             std::mem::take(&mut state.waiting)
         };
-        metrics::histogram!("quire_client_snapshot_callers").record(callers.len() as f64);
+        inner.snapshots.callers.get_or_init(|| metrics::histogram!("quire_client_snapshot_callers")).record(callers.len() as f64);
         let result = Box::pin(refresh(inner)).await;
         for caller in callers {
             // a caller that gave up has dropped its end
@@ -229,7 +242,7 @@ async fn refresh(inner: &Arc<Inner>) -> Result<Arc<View>, ClientError> {
         };
         let result = ask(&node, known.as_ref(), locks.clone()).await.and_then(|mut answer| {
             let answers = answer.locks.take();
-            Ok((advance(inner, known, answer, definitions)?, answers))
+            Ok((take_answer(inner, known, answer, definitions)?, answers))
         });
         if let Err(status) = &result {
             inner.snapshots.state.lock().trouble = Some(crate::error::reason(node.address(), status));
@@ -255,9 +268,14 @@ async fn ask(node: &Node, known: Option<&Known>, locks: Option<v1::LockOperation
         names_only: true,
         locks,
     };
-    let mut answer: Option<Answer> = None;
     let asked = clock::now();
-    for part in snapshot_calls::ask(node, request).await? {
+    joined(snapshot_calls::ask(node, request).await?, asked)
+}
+
+/// The answer that these parts are, to a request of that time.
+fn joined(parts: Vec<v1::SnapshotReply>, asked: Instant) -> Result<Answer, Status> {
+    let mut answer: Option<Answer> = None;
+    for part in parts {
         let answer = answer.get_or_insert_with(|| Answer {
             log_id: part.log_id.clone(),
             lsn: Lsn(part.lsn),
@@ -282,6 +300,38 @@ async fn ask(node: &Node, known: Option<&Known>, locks: Option<v1::LockOperation
     answer.ok_or_else(|| Status::data_loss("a snapshot without parts"))
 }
 
+/// Takes the answer to a request that went on from `known`, unless a grant has brought as much since.
+fn take_answer(inner: &Inner, known: Option<Known>, answer: Answer, definitions: u64) -> Result<Arc<View>, Status> {
+    let _advancing = inner.snapshots.advancing.lock();
+    if let (Some(then), Some(now)) = (&known, &mut inner.snapshots.state.lock().known)
+        && then.view.lsn < now.view.lsn
+        && answer.lsn <= now.view.lsn
+        && answer.log_id == now.log_id
+    {
+        now.definitions = definitions;
+        return Ok(now.view.clone());
+    }
+    advance(inner, known, answer, definitions)
+}
+
+/// Takes the snapshot that came with a granted lock. Gives its LSN if the client has that view now, or a later one.
+pub(crate) fn take_granted(inner: &Inner, grant: &v1::LockAnswer) -> Result<Option<Lsn>, Status> {
+    if grant.snapshot.is_empty() {
+        return Ok(None);
+    }
+    let part = v1::SnapshotReply::decode(grant.snapshot.clone()).map_err(|e| Status::data_loss(format!("malformed snapshot: {e}")))?;
+    let (_advancing, lsn) = (inner.snapshots.advancing.lock(), Lsn(part.lsn));
+    let known = inner.snapshots.state.lock().known.clone().filter(|known| known.log_id == part.log_id);
+    match known {
+        Some(known) if known.view.lsn >= lsn => Ok(Some(lsn)),
+        Some(known) if known.view.lsn.0 == grant.snapshot_from => {
+            let definitions = known.definitions;
+            advance(inner, Some(known), joined(vec![part], clock::now())?, definitions).map(|_| Some(lsn))
+        }
+        _ => Ok(None),
+    }
+}
+
 /// Makes the view that `answer` describes, asked for after so many changes of definitions, and keeps it. Readers of the last view keep theirs.
 fn advance(inner: &Inner, known: Option<Known>, answer: Answer, definitions: u64) -> Result<Arc<View>, Status> {
     let dropped = answer.changes.iter().filter_map(|change| match change {
@@ -293,7 +343,7 @@ fn advance(inner: &Inner, known: Option<Known>, answer: Answer, definitions: u64
         inner.recent_rows.forget(|table| answer.full || dropped.contains(&table));
     }
     inner.recent_rows.keep(&answer.log_id, answer.rows);
-    let mut state = inner.snapshots.state.lock();
+    // The caller holds `advancing`, so sessions need not wait while the view is made.
     let view = match known {
         _ if answer.full => {
             let mut view = View::default();
@@ -317,10 +367,11 @@ fn advance(inner: &Inner, known: Option<Known>, answer: Answer, definitions: u64
         }
         _ => {
             // what we know is of no use to this leader: begin again from nothing
-            state.known = None;
+            inner.snapshots.state.lock().known = None;
             return Err(Status::aborted("a snapshot does not continue the last one"));
         }
     };
+    let mut state = inner.snapshots.state.lock();
     state.trouble = None;
     if answer.full {
         (state.purged, state.followed_since) = (HashMap::new(), answer.lsn);
@@ -335,6 +386,8 @@ fn advance(inner: &Inner, known: Option<Known>, answer: Answer, definitions: u64
         }
     }
     dropped.iter().for_each(|table| drop(state.purged.remove(table)));
-    state.known = Some(Known { log_id: answer.log_id, view: view.clone(), definitions, leased_until: answer.leased_until });
+    let earlier = state.known.replace(Known { log_id: answer.log_id, view: view.clone(), definitions, leased_until: answer.leased_until });
+    // The earlier view is freed outside the lock.
+    drop((state, earlier));
     Ok(view)
 }

@@ -57,6 +57,6 @@ impl StorageClient {
     }
 }
 
-fn error(failed: Failed) -> ClientError {
+pub(crate) fn error(failed: Failed) -> ClientError {
     if failed.not_yet { ClientError::NotYet { reason: failed.reason } } else { ClientError::Unavailable { reason: failed.reason } }
 }

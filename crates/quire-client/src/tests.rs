@@ -83,7 +83,7 @@ async fn a_view_is_brought_up_to_date_in_steps() {
 
 #[tokio::test]
 async fn snapshots_share_a_call_where_the_node_keeps_it_open() {
-    for (fault, calls) in [(Fault::None, 1), (Fault::EndSnapshotCalls, 3), (Fault::CallForEachSnapshot, 1)] {
+    for (fault, calls) in [(Fault::None, 1), (Fault::EndCalls, 3), (Fault::CallForEachRequest, 1)] {
         let node = Fake::start().await;
         node.fault(fault);
         let client = client(&[&node]);
@@ -93,6 +93,19 @@ async fn snapshots_share_a_call_where_the_node_keeps_it_open() {
         assert_eq!(node.snapshot_calls.load(SeqCst), calls, "{fault:?}");
         let of_many_parts = StorageClient::new(vec![node.address()]).snapshot().await.unwrap();
         assert_eq!(of_many_parts.catalog.schemas.len(), 3 + 4, "{fault:?}");
+    }
+}
+
+#[tokio::test]
+async fn commits_share_a_call_where_the_node_keeps_it_open() {
+    for (fault, calls) in [(Fault::None, 1), (Fault::EndCalls, 3), (Fault::CallForEachRequest, 1)] {
+        let node = Fake::start().await;
+        node.fault(fault);
+        let client = client(&[&node]);
+        for txn in 1..=3 {
+            assert!(client.commit(commit(txn)).await.unwrap().committed().is_some(), "{fault:?}");
+        }
+        assert_eq!((node.commit_calls.load(SeqCst), node.commits()), (calls, vec![1, 2, 3]), "{fault:?}");
     }
 }
 

@@ -224,7 +224,10 @@ impl TransactionLocks {
     async fn take_all(&self, wanted: &[WantedLock], rows: Bytes, patience: Patience<'_>) -> Result<Taken, LockError> {
         let _asking = self.asking.lock().await;
         for _ in 0..CONNECTIONS_MAX {
-            if !lock_connection::connect(&self.client.inner).await? || self.has_ended.load(Ordering::Relaxed) {
+            let is_connected = self.client.inner.locks.current.lock().is_some();
+            // Opening a connection is rare, and its future is large.
+            let is_connected = is_connected || Box::pin(lock_connection::connect(&self.client.inner)).await?;
+            if !is_connected || self.has_ended.load(Ordering::Relaxed) {
                 let done = if let IfLocked::Skip { enough } = patience.if_locked { enough.min(wanted.len()) } else { wanted.len() };
                 return Ok(Taken { done, ..Taken::default() });
             }
@@ -284,12 +287,12 @@ impl TransactionLocks {
             self.note_answer(connection, wanted, (&places[..done], &answer), patience.if_locked, &mut taken);
             let next = places.get(done).copied();
             if let (Some(next), status @ (Status::Queued | Status::QueuedForSet)) = (next, answer.status()) {
-                let _waiting = (patience.on_wait)(wanted[next].name);
-                let Ok(event) = event.await else { return Ok(None) };
+                let _waiting = ((patience.on_wait)(wanted[next].name), self.client.inner.locks.waiters.clone());
+                let Ok((event, seen)) = event.await else { return Ok(None) };
                 answer = event;
                 if status == Status::Queued && answer.status() == Status::Done {
                     self.note_answer(connection, wanted, (&[next], &answer), patience.if_locked, &mut taken);
-                    taken.has_waited = true;
+                    (taken.since, taken.has_waited) = (seen.unwrap_or(taken.since), seen.is_none());
                 }
             }
             pending.is_over = true;

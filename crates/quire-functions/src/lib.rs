@@ -6,16 +6,18 @@ pub use quire_error::{ErrorObject, RowValues, SqlError, character_position, is_r
 mod geometry;
 mod text_search;
 
+pub mod collation;
 pub mod encodings;
 pub mod functions;
 mod json;
+pub mod scalar;
 pub mod terms;
 pub mod values;
 
 mod sqlstates;
 pub use sqlstates::lasting;
 
-/// The name of a text search configuration, as `regconfig` shows it.
-pub fn text_search_config(name: &str) -> Result<&'static str, SqlError> {
-    Ok(text_search::Config::named(name)?.name())
+/// Checks the options of a text search dictionary.
+pub fn check_dictionary(def: &quire_types::text_search::DictionaryDef) -> Result<(), SqlError> {
+    text_search::Dictionary::new(def).map(drop)
 }

@@ -1,17 +1,54 @@
-//! Inverted indexes (GIN): the terms that values hold, such as the items of an array or the keys of a document, and which rows of a page
-//! hold which.
+//! Inverted indexes (GIN): the terms that values hold, such as the items of an array or the words of a document, and the terms that a
+//! condition asks for.
 //!
-//! An index only narrows: a condition is evaluated on all rows that are found. So terms are hashes, and two things may share one.
+//! An index only narrows: a condition is evaluated on all rows that are found. So a term may be a hash, and two things may share one.
+//! Terms are stored: a change of their bytes needs a new version in the fingerprints of runs.
 
-use arrow::array::UInt64Array;
+use quire_types::SqlType;
 
-/// The hash of something that a value holds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Term(pub(crate) u32);
+/// How values become terms.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scheme {
+    /// The items of an array, which are of this type.
+    Items(SqlType),
+    /// The keys and scalars of a `jsonb`.
+    Document,
+    /// The keys and pairs of an `hstore`.
+    Pairs,
+    /// The words of a `tsvector`.
+    Lexemes,
+    /// The trigrams of a text.
+    Trigrams,
+}
 
-impl Term {
-    pub(crate) fn of(hash: u64) -> Term {
-        Term((hash >> 32) as u32)
+impl Scheme {
+    /// The scheme for an index's key of a type and an operator class. The items of an array must be equal only where their bytes are.
+    pub fn of(ty: SqlType, class: Option<&str>) -> Option<Scheme> {
+        use SqlType::{Bytea, Citext, Date, Enum, Int2, Int4, Int8, Numeric, Text, Timestamp, Timestamptz, Uuid, Varchar};
+        match (ty, ty.element()) {
+            (_, Some(item @ (Int2 | Int4 | Int8 | Numeric { .. } | Date | Timestamp | Timestamptz))) => Some(Scheme::Items(item)),
+            (_, Some(item @ (Text | Varchar(_) | Bytea | Uuid | Enum(_)))) => Some(Scheme::Items(item)),
+            (SqlType::Jsonb, _) => Some(Scheme::Document),
+            (SqlType::Hstore, _) => Some(Scheme::Pairs),
+            (SqlType::Tsvector, _) => Some(Scheme::Lexemes),
+            (Text | Varchar(_) | Citext, _) if class.is_some_and(|class| class.ends_with("_trgm_ops")) => Some(Scheme::Trigrams),
+            _ => None,
+        }
+    }
+
+    /// Whether terms help with an operator that has the indexed value on that side.
+    pub fn answers(self, operator: &str, indexed_is_left: bool) -> bool {
+        let operators: &[&str] = match (self, indexed_is_left) {
+            (Scheme::Items(_), true) => &["@>", "<@", "&&", "="],
+            (Scheme::Items(_), false) => &["@>", "<@", "&&", "=", "= ANY"],
+            (Scheme::Document, true) => &["@>", "?", "?|", "?&", "@?", "@@"],
+            (Scheme::Pairs, true) => &["@>", "?", "?|", "?&"],
+            (Scheme::Document | Scheme::Pairs, false) => &["<@"],
+            (Scheme::Lexemes, _) => &["@@", "@@@"],
+            (Scheme::Trigrams, true) => &["%", "%>", "%>>", "=", "~~", "~~*", "~", "~*"],
+            (Scheme::Trigrams, false) => &["%", "<%", "<<%", "="],
+        };
+        operators.contains(&operator)
     }
 }
 
@@ -19,7 +56,11 @@ impl Term {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Wanted {
     /// This one.
-    Term(Term),
+    Term(Vec<u8>),
+    /// One that begins so.
+    Prefix(Vec<u8>),
+    /// So many of these, and never none.
+    AtLeast(usize, Vec<Vec<u8>>),
     /// What each of these asks for.
     All(Vec<Wanted>),
     /// What one of these asks for.
@@ -28,108 +69,16 @@ pub enum Wanted {
 
 impl Wanted {
     /// Of a condition that may be true of any value.
-    pub(crate) const ANYTHING: Wanted = Wanted::All(vec![]);
+    pub const ANYTHING: Wanted = Wanted::All(vec![]);
+    /// Of a condition that is true of none.
+    pub const NOTHING: Wanted = Wanted::Any(vec![]);
 
     /// Whether there are values that it leaves out.
     pub fn narrows(&self) -> bool {
         match self {
-            Wanted::Term(_) => true,
+            Wanted::Term(_) | Wanted::Prefix(_) | Wanted::AtLeast(..) => true,
             Wanted::All(parts) => parts.iter().any(Wanted::narrows),
             Wanted::Any(parts) => parts.iter().all(Wanted::narrows),
         }
-    }
-}
-
-/// A term that more than one row in so many has is *common*. It is noted without its rows, which are most of what documents would take
-/// and would spare little.
-const ROWS_PER_HOLDER: usize = 4;
-/// Stands for the rows of a common term.
-const COMMON: u32 = u32::MAX;
-
-/// Which rows of a page hold which terms: a term in the upper half of each number and a row's position in the lower, ascending. It is an
-/// Arrow array so that the page cache can keep and count it.
-#[derive(Clone, Debug)]
-pub struct Postings(pub UInt64Array);
-
-impl Postings {
-    /// Of so many rows; `add` adds the terms of the row at a position.
-    pub(crate) fn new<E>(rows: usize, mut add: impl FnMut(usize, &mut Vec<Term>) -> Result<(), E>) -> Result<Postings, E> {
-        let (mut all, mut terms) = (vec![], vec![]);
-        for row in 0..rows {
-            terms.clear();
-            add(row, &mut terms)?;
-            terms.sort_unstable();
-            terms.dedup();
-            all.extend(terms.iter().map(|term| posting(*term, row as u32)));
-        }
-        all.sort_unstable();
-        let mut kept = vec![];
-        for holders in all.chunk_by(|one, next| one >> 32 == next >> 32) {
-            match holders.len() > (rows / ROWS_PER_HOLDER).max(1) {
-                true => kept.push(posting(Term::of(holders[0]), COMMON)),
-                false => kept.extend_from_slice(holders),
-            }
-        }
-        kept.shrink_to_fit();
-        Ok(Postings(kept.into()))
-    }
-
-    /// The positions of the rows that have what is wanted, ascending; `None` when that may be any row.
-    pub fn rows(&self, wanted: &Wanted) -> Option<Vec<u32>> {
-        match wanted {
-            Wanted::Term(term) => {
-                let all = self.0.values();
-                let from = all.partition_point(|other| *other < posting(*term, 0));
-                let holders = all[from..].iter().take_while(|other| Term::of(**other) == *term);
-                let rows: Vec<u32> = holders.map(|holder| *holder as u32).collect();
-                (rows != [COMMON]).then_some(rows)
-            }
-            Wanted::All(parts) => parts.iter().filter_map(|part| self.rows(part)).reduce(|one, other| {
-                let (mut few, many) = if one.len() < other.len() { (one, other) } else { (other, one) };
-                few.retain(|row| many.binary_search(row).is_ok());
-                few
-            }),
-            Wanted::Any(parts) => {
-                let mut rows = parts.iter().map(|part| self.rows(part)).collect::<Option<Vec<_>>>()?.concat();
-                rows.sort_unstable();
-                rows.dedup();
-                Some(rows)
-            }
-        }
-    }
-}
-
-fn posting(term: Term, row: u32) -> u64 {
-    u64::from(term.0) << 32 | u64::from(row)
-}
-
-#[cfg(test)]
-mod tests {
-    use std::convert::Infallible;
-
-    use super::{Postings, Term, Wanted};
-
-    #[test]
-    fn rows_are_found_by_terms_that_are_not_common() {
-        // Each of 16 rows has the term 100, twice, and one of its own; each fourth has the same of 200 to 203.
-        let add = |row: usize, terms: &mut Vec<Term>| {
-            terms.extend([100, row as u32, 200 + row as u32 % 4, 100].map(Term));
-            Ok::<(), Infallible>(())
-        };
-        let postings = Postings::new(16, add).unwrap();
-        let terms = |terms: &[u32]| terms.iter().map(|term| Wanted::Term(Term(*term))).collect::<Vec<_>>();
-        for (wanted, rows) in [
-            (Wanted::All(terms(&[201])), Some(vec![1, 5, 9, 13])),
-            (Wanted::All(terms(&[100, 201, 5])), Some(vec![5])),
-            (Wanted::All(terms(&[201, 99])), Some(vec![])),
-            (Wanted::All(terms(&[100])), None),
-            (Wanted::ANYTHING, None),
-            (Wanted::Any(terms(&[203, 3, 0])), Some(vec![0, 3, 7, 11, 15])),
-            (Wanted::Any(terms(&[3, 100])), None),
-            (Wanted::Any(vec![]), Some(vec![])),
-        ] {
-            assert_eq!(postings.rows(&wanted), rows, "{wanted:?}");
-        }
-        assert_eq!(postings.0.len(), 16 + 16 + 1);
     }
 }

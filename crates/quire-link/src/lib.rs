@@ -17,6 +17,9 @@ pub use trust::{Trust, TrustError, TrustFiles, verify_signed_by};
 mod dial;
 pub use dial::{Duplex, connect_session, dial, dial_peer};
 
+mod kept_call;
+pub use kept_call::{KeptCall, OpenCall};
+
 mod listen;
 pub use listen::{Caller, Connection, incoming};
 

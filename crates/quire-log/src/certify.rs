@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use quire_types::{
     AccessChange, Catalog, CatalogChange, Commit, DatabaseChange, DatabaseId, FIRST_DATABASE, FIRST_ROLE, FunctionChange, Grant, KeyAssert,
-    Lsn, Outcome, PUBLIC, RoleId, RowId, RowIds, SchemaId, TableDef, TableId, TableView, TableWrite, TriggerChange, TypeChange,
+    Lsn, Outcome, PUBLIC, RoleId, RowId, RowIds, SchemaId, TableDef, TableId, TableView, TableWrite, TextObjectChange, TriggerChange,
+    TypeChange,
 };
 
 use crate::State;
@@ -159,6 +160,7 @@ fn redefined_database(before: &Catalog, change: &CatalogChange) -> Option<Databa
     let schema = match change {
         CatalogChange::CreateTable(table) => table.schema,
         CatalogChange::CreateView { view, .. } => view.schema,
+        CatalogChange::TextObject(change) => return Some(change.key()?.0),
         CatalogChange::Type(change) => change.now.as_ref().or(change.was.as_ref())?.schema,
         CatalogChange::Function(change) => change.now.as_ref().or(change.was.as_ref())?.schema,
         CatalogChange::MoveSequence { .. } | CatalogChange::SetComment { .. } | CatalogChange::Access(_) => return None,
@@ -175,7 +177,7 @@ fn broken_reference(catalog: &Catalog) -> Option<String> {
     if let Some((relation, column)) = catalog.column_without_type() {
         return Some(format!("the type of column \"{column}\" of relation \"{relation}\" is gone"));
     }
-    catalog.broken_function()
+    catalog.broken_function().or_else(|| catalog.missing_text_object())
 }
 
 /// Each key with the LSN at which it was checked.
@@ -262,6 +264,7 @@ fn catalog_objection(catalog: &Catalog, change: &CatalogChange, level: Level) ->
                 || catalog.sequences.of(*id).next().is_some()
                 || catalog.types.0.of(*id).next().is_some()
                 || catalog.functions.0.of(*id).next().is_some()
+                || catalog.text_objects.values().any(|object| object.schema == *id)
                 || catalog.extensions.values().any(|schema| schema == id);
             if used { conflict(format!("schema {id} is not empty")) } else { None }
         }
@@ -339,6 +342,7 @@ fn catalog_objection(catalog: &Catalog, change: &CatalogChange, level: Level) ->
                 missing.and_then(|schema| conflict(format!("schema {schema} does not exist")))
             }
         }
+        CatalogChange::TextObject(change) => text_object_objection(catalog, change).map(Outcome::CatalogConflict),
         CatalogChange::Type(change) => type_objection(catalog, change).map(Outcome::CatalogConflict),
         CatalogChange::Function(change) => function_objection(catalog, change).map(Outcome::CatalogConflict),
         CatalogChange::Trigger(TriggerChange { now: Some(trigger), .. }) if level >= Level::EIGHTH && !id_taken(&trigger.table) => {
@@ -379,6 +383,25 @@ fn type_objection(catalog: &Catalog, change: &TypeChange) -> Option<String> {
     }
     let is_taken = catalog.types.named(now.schema, &now.name).is_some_and(|other| other.id != now.id);
     is_taken.then(|| format!("type \"{}\" already exists", now.name))
+}
+
+/// What stands against a change of a text object.
+fn text_object_objection(catalog: &Catalog, change: &TextObjectChange) -> Option<String> {
+    let object = change.now.as_ref().or(change.was.as_ref())?;
+    let named = format!("{} \"{}\"", object.kind().name(), object.name);
+    if catalog.text_objects.get(&change.key()?) != change.was.as_ref() {
+        return Some(format!("{named} was changed by another transaction"));
+    }
+    let now = change.now.as_ref()?;
+    if catalog.schemas.get(&now.schema).is_none_or(|schema| schema.database != now.database)
+        || !catalog.access.roles.contains_key(&now.owner)
+    {
+        return Some(format!("the schema or the owner of {named} is gone"));
+    }
+    catalog
+        .text_object_named(now.kind(), now.schema, &now.name)
+        .filter(|other| other.oid != now.oid)
+        .map(|_| format!("{named} already exists"))
 }
 
 /// What stands against a change of a function.
@@ -431,6 +454,7 @@ fn access_objection(catalog: &Catalog, change: &AccessChange) -> Option<String> 
                 || uses.granted().next().is_some()
                 || uses.defaults().next().is_some()
                 || uses.memberships().next().is_some()
+                || catalog.text_objects.values().any(|object| object.owner == was.id)
                 || catalog.tables.values().any(|table| table.row_security.names(was.id));
             was.id != FIRST_ROLE.0 && !is_used
         }),

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use quire_types::{
     AccessChange, AttributeDef, CatalogChange, ColumnDef, CommentTarget, Commit, ConstraintDef, ConstraintKind, DEFAULT_SCHEMA,
-    EarlierVersions, FIRST_DATABASE, IndexKey, IndexMethod, Inheritance, KeyPart, LogEntry, RangeOver, RightsTarget, RowSecurity, SchemaId,
-    SqlType, TableWrite, TypeDef, TypeKind, ViewOptions,
+    EarlierVersions, FIRST_DATABASE, IndexKey, IndexMethod, Inheritance, KeyPart, LogEntry, RangeOver, Reg, RightsTarget, RowSecurity,
+    SchemaId, SqlType, TableWrite, TypeDef, TypeKind, ViewOptions,
 };
 
 /// What all nodes of a group have agreed to understand: it is raised, by an entry of the log, when every one of them can.
@@ -39,8 +39,10 @@ impl Level {
     /// Tables share segments. The first database is renamed and dropped like any other; a database may be a template, or be published as
     /// Iceberg tables. The state has the drops and large deletes of the history.
     pub const EIGHTH: Level = Level(8);
+    /// Collations, and configurations and dictionaries of text search. Columns of `regconfig` and `ltree`. SET NULL of some columns.
+    pub const NINTH: Level = Level(9);
     /// The newest that this version knows.
-    pub const NEWEST: Level = Level::EIGHTH;
+    pub const NEWEST: Level = Level::NINTH;
 
     /// The level that must be in force before the entry may go into the log.
     pub fn needed_by(entry: &LogEntry) -> Level {
@@ -62,23 +64,26 @@ impl Level {
             KeyPart::Expression { ty, .. } => Level::needed_by_type(*ty),
             KeyPart::Column(_) => Level::FIRST,
         };
-        match &constraint.kind {
+        let of_keys = constraint.kind.index_form().map_or(Level::FIRST, |form| form.keys.iter().map(of_key).fold(Level::THIRD, Level::max));
+        of_keys.max(match &constraint.kind {
+            _ if constraint.has_disabled_triggers || !constraint.set_on_delete.is_empty() => Level::NINTH,
             ConstraintKind::ForeignKey { full: true, .. } => Level::FOURTH,
             _ if constraint.not_valid => Level::FOURTH,
             kind if kind.index_form().is_some_and(|form| form.constraint || !form.options.is_empty()) => Level::FIFTH,
             kind if kind.index_form().is_some_and(|form| form.method == IndexMethod::Bloom) => Level::FOURTH,
-            kind => kind.index_form().map_or(Level::FIRST, |form| form.keys.iter().map(of_key).fold(Level::THIRD, Level::max)),
-        }
+            _ => Level::FIRST,
+        })
     }
 
     fn needed_by_change(change: &CatalogChange) -> Level {
         match change {
-            CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table) if table.earlier != EarlierVersions::default() => {
-                Level::SEVENTH
-            }
+            CatalogChange::TextObject(_) => Level::NINTH,
+            _ if has_collation(change) => Level::NINTH,
+
             CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table) => {
                 let of_rows = if table.row_security == RowSecurity::default() { Level::FIRST } else { Level::THIRD };
                 let of_rows = if table.inheritance == Inheritance::default() { of_rows } else { Level::FIFTH };
+                let of_rows = if table.earlier == EarlierVersions::default() { of_rows } else { Level::SEVENTH };
                 let of_constraints = table.constraints.iter().map(Level::needed_by_constraint);
                 table.columns.iter().map(Level::needed_by_column).chain(of_constraints).fold(of_rows, Level::max)
             }
@@ -167,6 +172,7 @@ impl Level {
 
     fn needed_by_type(ty: SqlType) -> Level {
         match ty {
+            SqlType::Ltree | SqlType::Lquery | SqlType::Ltxtquery => Level::NINTH,
             SqlType::Citext | SqlType::Hstore | SqlType::Bit(_) | SqlType::Varbit(_) => Level::FOURTH,
             SqlType::Timetz | SqlType::Money | SqlType::Macaddr8 | SqlType::Tsvector | SqlType::Tsquery => Level::FOURTH,
             SqlType::Jsonb | SqlType::Jsonpath | SqlType::Exact(_) => Level::THIRD,
@@ -177,9 +183,22 @@ impl Level {
             SqlType::Enum(_) => Level::THIRD,
             SqlType::Composite(_) => Level::FOURTH,
             SqlType::Figure(_) | SqlType::Oid | SqlType::Tid | SqlType::Name | SqlType::QuotedChar | SqlType::Void => Level::FIFTH,
+            SqlType::Reg(Reg::Config | Reg::Dictionary) => Level::NINTH,
             SqlType::Reg(_) => Level::SIXTH,
             _ => Level::FIRST,
         }
+    }
+}
+
+/// Whether a definition has a collation for which the levels before the ninth have no place.
+fn has_collation(change: &CatalogChange) -> bool {
+    match change {
+        CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table) => {
+            table.columns.iter().any(|column| column.collation.is_some()) || table.key_collations().any(|own| own.legacy_name().is_none())
+        }
+        CatalogChange::Type(change) => change.now.iter().filter_map(|ty| ty.domain()).any(|domain| domain.collation.is_some()),
+        CatalogChange::Database(change) => change.now.iter().any(|database| database.collation().is_some()),
+        _ => false,
     }
 }
 

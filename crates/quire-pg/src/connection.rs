@@ -12,7 +12,7 @@ use pgwire::messages::response::{CommandComplete, EmptyQueryResponse, Notificati
 use pgwire::messages::startup::ParameterStatus;
 use pgwire::messages::{PgWireBackendMessage as Out, PgWireFrontendMessage as In};
 use quire_kit::{Shutdown, clock};
-use quire_sql::{Inbox, Parsed, Response, Session, Shared, SqlError, TransactionStatus};
+use quire_sql::{Inbox, Parsed, Request, Response, Session, Shared, SqlError, TransactionStatus};
 
 use crate::extended::Extended;
 use crate::frame::Incoming;
@@ -20,9 +20,10 @@ use crate::logged_text::without_passwords;
 use crate::place::Place;
 use crate::relayed::{ANSWERED, ENDED, Relayed, is_counted, put_control};
 use crate::results::Results;
-use crate::rows::{Formats, row_description};
-use crate::serve::{Door, FAREWELL};
+use crate::rows::Formats;
+use crate::serve::{Door, FAREWELL, Stop};
 use crate::session_slot::SessionSlot;
+use crate::signal::Signal;
 use crate::startup::{Who, refuse, shutting_down};
 use crate::wire::{Wire, WireError, protocol_violation};
 use crate::{copy, fields};
@@ -42,8 +43,10 @@ pub(crate) struct Connection {
     is_at_rest: bool,
     /// What the request under way listens to: triggered by a cancel request.
     pub(crate) cancel: Shutdown,
-    /// Completes when another session has ended this one, with what the client is told.
-    is_to_end: BoxFuture<'static, SqlError>,
+    /// Completes when another session has ended this one or the node abandons it, with what the client is told.
+    is_to_end: Signal<SqlError>,
+    /// Completes when the node drains.
+    drains: Signal<()>,
     /// What others notify the client of.
     inbox: Arc<Inbox>,
     who: Who,
@@ -91,7 +94,14 @@ async fn over(silence: Option<(Duration, SqlError)>) -> SqlError {
 
 impl Connection {
     pub(crate) fn new(door: Arc<Door>, mut wire: Wire, session: Session, who: Who) -> Connection {
-        let (cancel, is_to_end) = (Shutdown::new(), session.is_to_end());
+        let (cancel, is_ended, Stop { drain, abandon, .. }) = (Shutdown::new(), session.is_to_end(), door.stop.clone());
+        let is_to_end = Signal::new(async move {
+            tokio::select! {
+                biased;
+                error = is_ended => error,
+                () = abandon.triggered() => shutting_down(),
+            }
+        });
         session.cancel_handle().stops_also(cancel.clone());
         wire.encoding = session.client_encoding();
         let inbox = session.inbox();
@@ -105,6 +115,7 @@ impl Connection {
             is_at_rest: false,
             cancel,
             is_to_end,
+            drains: Signal::new(async move { drain.triggered().await }),
             inbox,
             who,
             silence: None,
@@ -116,10 +127,10 @@ impl Connection {
     /// Reads and answers until the client leaves, the server stops, or another session ends this one.
     pub(crate) async fn run(&mut self) -> Result<(), WireError> {
         let is_to_end = self.session.is_to_end();
-        let overdue = async {
+        let overdue = Signal::new(async {
             is_to_end.await;
             clock::sleep(FAREWELL).await;
-        };
+        });
         tokio::select! {
             biased;
             ended = self.converse() => ended,
@@ -204,6 +215,7 @@ impl Connection {
 
     /// The client's next message. Meanwhile it is told what others notify it of, while it is in no transaction.
     async fn listen(&mut self) -> Result<Option<Incoming>, WireError> {
+        self.session.await_client();
         let mut silence = std::pin::pin!(over(self.silence.take()));
         loop {
             let is_idle = self.session.transaction_status() == TransactionStatus::Idle;
@@ -213,8 +225,7 @@ impl Connection {
                 biased;
                 // A message that is here already waits for nothing, and is answered.
                 incoming = self.wire.read() => return incoming,
-                () = self.door.stop.drain.triggered(), if may_end => return Err(WireError::Protocol(shutting_down())),
-                () = self.door.stop.abandon.triggered() => return Err(WireError::Protocol(shutting_down())),
+                () = &mut self.drains, if may_end => return Err(WireError::Protocol(shutting_down())),
                 error = &mut self.is_to_end => return Err(WireError::Protocol(error)),
                 error = &mut silence => return Err(WireError::Protocol(error)),
                 () = self.inbox.arrived(), if is_idle => {}
@@ -250,7 +261,7 @@ impl Connection {
     /// Commits what a pipeline of the extended protocol did, or rolls back when part of it failed.
     async fn end_pipeline(&mut self) -> Result<(), WireError> {
         if std::mem::take(&mut self.pipeline)
-            && let Err(error) = self.guarded(Place::of(self.session.ends_briefly()), |session| session.end_implicit().boxed()).await?
+            && let Err(error) = self.guarded(Place::of(self.session.ends_briefly()), |session| session.end_implicit()).await?
         {
             self.send_error(&error);
         }
@@ -307,7 +318,7 @@ impl Connection {
 
     /// A query string: its statements one after the other, up to the first that fails.
     async fn simple(&mut self, sql: String) -> Result<(), WireError> {
-        let statements = match self.split(sql).await? {
+        let statements = match self.requests(sql).await? {
             Ok(statements) => statements,
             Err(error) => {
                 self.send_error(&error);
@@ -325,16 +336,15 @@ impl Connection {
         // The last statement is not complete before the transaction that it shares with the others.
         let mut last_tag = None;
         let mut failed = false;
-        for statement in statements {
+        for request in statements {
             if let Some(tag) = last_tag.take() {
                 self.send_complete(tag);
             }
             let (began, sent) = (clock::now(), self.wire.total());
-            let summary = statement.summary();
-            let place = Place::of(self.session.is_brief(&statement));
-            let outcome = match statement.portal_command().filter(|(name, _)| self.extended.has(name)) {
+            let summary = if is_logging() { request.summary() } else { String::new() };
+            let outcome = match request.portal_command().filter(|(name, _)| self.extended.has(name)) {
                 Some((portal, command)) => Box::pin(self.on_portal(portal, command)).await?,
-                None => match self.guarded(place, |session| session.run(statement).boxed()).await? {
+                None => match self.run_request(request).await? {
                     Ok(response) => self.respond(response).await?,
                     Err(error) => Err(error),
                 },
@@ -350,9 +360,7 @@ impl Connection {
                 }
             }
         }
-        if several
-            && let Err(error) = self.guarded(Place::of(self.session.ends_briefly()), |session| session.end_implicit().boxed()).await?
-        {
+        if several && let Err(error) = self.guarded(Place::of(self.session.ends_briefly()), |session| session.end_implicit()).await? {
             if !failed {
                 self.send_error(&error);
             }
@@ -364,13 +372,33 @@ impl Connection {
         Ok(())
     }
 
+    /// The statements of a query string.
+    async fn requests(&mut self, sql: String) -> Result<Result<Vec<Request>, SqlError>, WireError> {
+        if let Some(known) = self.unless_panicking(|session| session.known_request(&sql)) {
+            return Ok(Ok(vec![known]));
+        }
+        let bytes = sql.len();
+        Ok(self.split(sql).await?.map(|statements| self.session.requests(statements, bytes)))
+    }
+
+    /// Runs a statement here if it is brief, and otherwise where statements run.
+    pub(crate) async fn run_request(&mut self, mut request: Request) -> Result<Result<Response, SqlError>, WireError> {
+        let place = Place::of(self.unless_panicking(|session| session.runs_briefly(&mut request)));
+        self.guarded(place, |session| session.execute(request)).await
+    }
+
+    /// Asks the session about a statement that it may have to prepare first. After a panic the statement is prepared again under guard.
+    fn unless_panicking<T: Default>(&mut self, ask: impl FnOnce(&mut Session) -> T) -> T {
+        std::panic::catch_unwind(AssertUnwindSafe(|| ask(&mut self.session))).unwrap_or_default()
+    }
+
     /// Parses; a failure is in the log.
     pub(crate) async fn split(&mut self, sql: String) -> Result<Result<Vec<Parsed>, SqlError>, WireError> {
         let began = clock::now();
         let sql: Arc<str> = sql.into();
         let text = sql.clone();
         // The session has long texts parsed elsewhere by itself.
-        let parsed = self.guarded(Place::Here, |session| session.parse(text).boxed()).await?;
+        let parsed = self.guarded(Place::Here, |session| session.parse(text)).await?;
         if let Err(error) = &parsed {
             self.log(|| sql.trim().chars().take(LOGGED_CHARACTERS).collect(), began, 0, Err(error));
         }
@@ -390,19 +418,13 @@ impl Connection {
         place: Place,
         work: impl for<'a> FnOnce(&'a mut Session) -> BoxFuture<'a, Result<T, SqlError>> + Send + 'static,
     ) -> Result<Result<T, SqlError>, WireError> {
-        let result = if matches!(place, Place::Here) {
-            let work = AssertUnwindSafe(work(&mut self.session)).catch_unwind();
-            while_wanted(work, &self.wire, &self.door, &mut self.is_to_end).await?
-        } else {
-            let mut session = self.session.take();
-            let work = place.run(async move {
-                let result = AssertUnwindSafe(work(&mut session)).catch_unwind().await;
-                (session, result)
-            });
-            let (session, result) = while_wanted(work, &self.wire, &self.door, &mut self.is_to_end).await?;
-            self.session.put_back(session);
-            result
-        };
+        let mut session = self.session.take();
+        let work = place.run(async move {
+            let result = AssertUnwindSafe(work(&mut session)).catch_unwind().await;
+            (session, result)
+        });
+        let (session, result) = while_wanted(work, &self.wire, &mut self.is_to_end).await?;
+        self.session.put_back(session);
         let result = result.unwrap_or_else(|_| Err(self.panicked()));
         self.unless_ended(result)
     }
@@ -429,7 +451,6 @@ impl Connection {
             next = AssertUnwindSafe(stream.next()).catch_unwind(), if is_wanted => next,
             () = self.cancel.triggered() => Ok(Some(Err(SqlError::cancelled()))),
             () = self.wire.gone() => return Err(WireError::Io(std::io::ErrorKind::ConnectionReset.into())),
-            () = self.door.stop.abandon.triggered() => return Err(WireError::Protocol(shutting_down())),
         };
         let next = next.map_or_else(|_| Err(self.panicked()), Option::transpose);
         self.unless_ended(next)
@@ -443,21 +464,29 @@ impl Connection {
                 Ok(Ok(Done { tag: None, rows: 0 }))
             }
             Response::Complete(tag) => Ok(Ok(Done { tag: Some(tag), rows: 0 })),
+            Response::Count(command, count) => Ok(Ok(Done { tag: Some(tag_of((command, true), count)), rows: 0 })),
             Response::Rows(rows) => {
                 let formats = Formats::all(rows.is_binary(), rows.columns.len());
-                match row_description(&rows.columns, Some(&formats)) {
-                    Ok(description) => self.wire.send(Out::RowDescription(description)),
-                    Err(error) => return Ok(Err(error)),
-                }
-                let mut results = Results::new(rows, formats, self.wire.encoding.clone());
-                match self.send_rows(&mut results, usize::MAX).await? {
-                    Ok(Sent::All(count) | Sent::Some(count)) => Ok(Ok(Done { tag: Some(tag_of(results.tag, count)), rows: count })),
-                    Err(error) => Ok(Err(error)),
-                }
+                let described = self.wire.send_description(&rows.columns, Some(&formats));
+                self.send_all(described.map(|()| Results::new(rows, formats, self.wire.encoding.clone()))).await
+            }
+            Response::Values(values) => {
+                let formats = Formats::all(false, values.columns.len());
+                let described = self.wire.send_description(&values.columns, Some(&formats));
+                self.send_all(described.and_then(|()| Results::of_values(&values, &formats, &self.session))).await
             }
             Response::CopyIn(copy) => Box::pin(copy::copy_in(self, copy)).await,
             Response::CopyOut(copy) => Box::pin(copy::copy_out(self, copy)).await,
         }
+    }
+
+    async fn send_all(&mut self, results: Result<Results, SqlError>) -> Result<Result<Done, SqlError>, WireError> {
+        let mut results = match results {
+            Ok(results) => results,
+            Err(error) => return Ok(Err(error)),
+        };
+        let sent = self.send_rows(&mut results, usize::MAX).await?;
+        Ok(sent.map(|(Sent::All(rows) | Sent::Some(rows))| Done { tag: Some(tag_of(results.tag, rows)), rows }))
     }
 
     /// Sends up to `limit` rows.
@@ -468,6 +497,7 @@ impl Connection {
                 Some(left) => left,
                 // As in Postgres, a limit that is met exactly suspends: whether there is more is not asked.
                 None if sent == limit => return Ok(Ok(Sent::Some(sent as u64))),
+                None if results.is_complete => return Ok(Ok(Sent::All(sent as u64))),
                 None => match self.next(&mut results.pieces).await? {
                     Ok(Some(piece)) => piece,
                     Ok(None) => return Ok(Ok(Sent::All(sent as u64))),
@@ -501,7 +531,7 @@ impl Connection {
             Err(error) => (None, 0, error.code, Some(error)),
         };
         let work = self.session.take_work(seconds, outcome.map(Done::all_rows));
-        if !tracing::enabled!(target: "quire::statement", tracing::Level::INFO) {
+        if !is_logging() {
             return;
         }
         let (sql, error) = without_passwords(sql(), error);
@@ -531,6 +561,11 @@ impl Connection {
     }
 }
 
+/// Whether statements are logged.
+fn is_logging() -> bool {
+    tracing::enabled!(target: "quire::statement", tracing::Level::INFO)
+}
+
 /// The name of the prepared statement that a message uses.
 fn statement_in(message: &In) -> Option<&str> {
     match message {
@@ -541,18 +576,12 @@ fn statement_in(message: &In) -> Option<&str> {
 }
 
 /// The work, unless its client leaves, the server stops, or the session is to end before it is done.
-async fn while_wanted<T>(
-    work: impl Future<Output = T>,
-    wire: &Wire,
-    door: &Door,
-    is_to_end: &mut BoxFuture<'static, SqlError>,
-) -> Result<T, WireError> {
+async fn while_wanted<T>(work: impl Future<Output = T>, wire: &Wire, is_to_end: &mut Signal<SqlError>) -> Result<T, WireError> {
     tokio::select! {
         biased;
         done = work => Ok(done),
         error = is_to_end => Err(WireError::Protocol(error)),
         () = wire.gone() => Err(WireError::Io(std::io::ErrorKind::ConnectionReset.into())),
-        () = door.stop.abandon.triggered() => Err(WireError::Protocol(shutting_down())),
     }
 }
 
@@ -560,6 +589,8 @@ async fn while_wanted<T>(
 pub(crate) fn tag_of((word, counted): (&str, bool), count: u64) -> String {
     match (counted, word) {
         (false, _) => word.to_string(),
+        (true, "INSERT") if count == 1 => "INSERT 0 1".into(),
+        (true, _) if count == 1 => [word, " 1"].concat(),
         (true, "INSERT") => format!("INSERT 0 {count}"),
         (true, _) => format!("{word} {count}"),
     }

@@ -13,14 +13,14 @@ use pgwire::messages::extendedquery::{
 use pgwire::messages::response::EmptyQueryResponse;
 use quire_kit::clock;
 use quire_sql::{
-    CHANGED_RESULT, OutputColumn, ParamValue, PortalCommand, Prepared, Response, Rows, Shared, SqlError, TransactionStatus,
-    lost_transaction,
+    CHANGED_RESULT, OutputColumn, PortalCommand, Prepared, Request, Response, RowValue, Rows, Shared, SqlError, TransactionStatus,
+    ValueResult, lost_transaction,
 };
 
 use crate::connection::{Connection, Done, Sent, tag_of};
 use crate::place::Place;
 use crate::results::Results;
-use crate::rows::{Formats, row_description};
+use crate::rows::Formats;
 use crate::wire::WireError;
 use crate::{copy, params};
 
@@ -36,7 +36,7 @@ pub(crate) struct Extended {
 struct Portal {
     /// Its statement; none for an empty query string.
     prepared: Option<Arc<Prepared>>,
-    parameters: Vec<ParamValue>,
+    parameters: Vec<RowValue>,
     formats: Formats,
     progress: Progress,
 }
@@ -88,7 +88,12 @@ impl Connection {
             return Ok(());
         }
         let sent = self.relayed.is_some().then(|| (parse.query.clone(), parse.type_oids.clone()));
-        let parsed = match self.split(parse.query).await? {
+        let bytes = parse.query.len();
+        let statements = match self.session.known_statement(&parse.query) {
+            Some(known) => Ok(vec![known]),
+            None => self.split(parse.query).await?.map(|statements| statements.into_iter().map(Arc::new).collect()),
+        };
+        let parsed = match statements {
             Ok(mut statements) if statements.len() <= 1 => statements.pop(),
             Ok(_) => {
                 self.reject(&SqlError::syntax("cannot insert multiple commands into a prepared statement"));
@@ -102,15 +107,18 @@ impl Connection {
         let prepared = match parsed {
             None => None,
             Some(statement) => {
-                let summary = statement.summary();
+                let logged = statement.clone();
                 let began = clock::now();
                 let given = parse.type_oids;
                 let kept_as = name.clone();
                 let place = Place::of(self.session.prepares_briefly(&statement));
                 match self.guarded(place, |session| async move { session.prepare(&kept_as, statement, &given).await }.boxed()).await? {
-                    Ok(prepared) => Some(prepared),
+                    Ok(prepared) => {
+                        self.session.remember(&prepared, bytes);
+                        Some(prepared)
+                    }
                     Err(error) => {
-                        self.log(|| summary, began, 0, Err(&error));
+                        self.log(|| logged.summary(), began, 0, Err(&error));
                         self.reject(&error);
                         return Ok(());
                     }
@@ -151,7 +159,7 @@ impl Connection {
         let prepared = self.session.statement_named(bind.statement_name.as_deref().unwrap_or_default())?;
         let types = prepared.as_ref().map(|p| p.parameters.as_slice()).unwrap_or_default();
         let parameters =
-            params::decode(types, &bind.parameter_format_codes, &bind.parameters, &self.session.home(), self.wire.encoding.as_deref())
+            params::decode(types, &bind.parameter_format_codes, &bind.parameters, &self.session, self.wire.encoding.as_deref())
                 .map_err(|error| self.session.in_users_words(error))?;
         let columns = prepared.as_ref().and_then(|p| p.columns.as_ref()).map_or(0, |c| c.len());
         let codes: &[i16] = if columns == 0 { &[] } else { &bind.result_column_format_codes };
@@ -168,9 +176,8 @@ impl Connection {
             && !self.extended.portals.contains_key(&name)
             && let Some(columns) = self.session.cursor_columns(&name)
         {
-            match Formats::new(&[], columns.len()).and_then(|formats| row_description(&columns, Some(&formats))) {
-                Ok(description) => self.wire.send(Out::RowDescription(description)),
-                Err(error) => self.reject(&error),
+            if let Err(error) = self.wire.send_description(&columns, None) {
+                self.reject(&error);
             }
             return Ok(());
         }
@@ -188,10 +195,11 @@ impl Connection {
                     self.wire.send(Out::ParameterDescription(ParameterDescription::new(types)));
                 }
                 match prepared.as_ref().and_then(|p| p.columns.as_ref()) {
-                    Some(columns) => match row_description(columns, formats.as_ref()) {
-                        Ok(description) => self.wire.send(Out::RowDescription(description)),
-                        Err(error) => self.reject(&error),
-                    },
+                    Some(columns) => {
+                        if let Err(error) = self.wire.send_description(columns, formats.as_ref()) {
+                            self.reject(&error);
+                        }
+                    }
                     None => self.wire.send(Out::NoData(NoData::new())),
                 }
             }
@@ -282,9 +290,8 @@ impl Connection {
         columns: &[OutputColumn],
         rows: usize,
     ) -> Result<Result<Done, SqlError>, WireError> {
-        match row_description(columns, Some(&portal.formats)) {
-            Ok(description) => self.wire.send(Out::RowDescription(description)),
-            Err(error) => return Ok(Err(error)),
+        if let Err(error) = self.wire.send_description(columns, Some(&portal.formats)) {
+            return Ok(Err(error));
         }
         let mut sent = Ok(Sent::Some(0));
         if let Progress::Rows(results) = &mut portal.progress {
@@ -332,21 +339,28 @@ impl Connection {
 
     /// Runs what is bound; `None` when it has rows to give.
     async fn start(&mut self, portal: &mut Portal) -> Result<Result<Option<Done>, SqlError>, WireError> {
-        let Some(prepared) = portal.prepared.clone() else {
+        let Some(prepared) = &portal.prepared else {
             self.wire.send(Out::EmptyQueryResponse(EmptyQueryResponse::new()));
             return Ok(Ok(Some(Done { tag: None, rows: 0 })));
         };
-        let parameters = std::mem::take(&mut portal.parameters);
-        let place = Place::of(self.session.runs_briefly(&prepared, &parameters));
-        let ran = self.guarded(place, |session| async move { session.execute(&prepared, parameters).await }.boxed()).await?;
+        let ran = self.run_request(Request::new(prepared, std::mem::take(&mut portal.parameters))).await?;
         portal.progress = Progress::Done;
         match ran {
             Err(error) => Ok(Err(error)),
-            Ok(Response::Rows(rows)) if !same_shape(portal.prepared.as_deref(), &rows) => Ok(Err(SqlError::new("0A000", CHANGED_RESULT))),
+            Ok(Response::Rows(Rows { columns, .. }) | Response::Values(ValueResult { columns, .. }))
+                if !same_shape(portal.prepared.as_deref(), &columns) =>
+            {
+                Ok(Err(SqlError::new("0A000", CHANGED_RESULT)))
+            }
             Ok(Response::Rows(rows)) => {
                 portal.progress = Progress::Rows(Results::new(rows, portal.formats.clone(), self.wire.encoding.clone()));
                 Ok(Ok(None))
             }
+            Ok(Response::Values(values)) => Ok(Results::of_values(&values, &portal.formats, &self.session).map(|results| {
+                portal.progress = Progress::Rows(results);
+                None
+            })),
+            Ok(Response::Count(command, count)) => Ok(Ok(Some(Done { tag: Some(tag_of((command, true), count)), rows: 0 }))),
             Ok(Response::Complete(tag)) => Ok(Ok(Some(Done { tag: Some(tag), rows: 0 }))),
             Ok(Response::Empty) => {
                 self.wire.send(Out::EmptyQueryResponse(EmptyQueryResponse::new()));
@@ -395,7 +409,7 @@ impl Connection {
 
 /// The client was told the result's columns, and chose formats for them, when the statement was prepared. Whether a CASE gives `text` or
 /// `character varying` may depend on its parameters; both are the same bytes.
-fn same_shape(prepared: Option<&Prepared>, rows: &Rows) -> bool {
+fn same_shape(prepared: Option<&Prepared>, columns: &[OutputColumn]) -> bool {
     let told = prepared.and_then(|p| p.columns.as_ref()).map(|c| c.as_slice()).unwrap_or_default();
-    told.len() == rows.columns.len() && told.iter().zip(rows.columns.iter()).all(|(told, given)| told.ty.oid == given.ty.oid)
+    told.len() == columns.len() && told.iter().zip(columns).all(|(told, given)| told.ty.oid == given.ty.oid)
 }

@@ -45,6 +45,7 @@ mod tokens;
 pub use tokens::TOKEN_LIFETIME;
 
 mod session_slot;
+mod signal;
 
 mod place;
 

@@ -1,5 +1,6 @@
-//! Parameters of Bind: bytes to one-row arrays.
+//! Parameters of Bind: bytes to values.
 
+use std::cell::LazyCell;
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, ListArray, new_null_array};
@@ -8,20 +9,20 @@ use arrow::compute::concat;
 use arrow::datatypes::Field;
 use bytes::Bytes;
 use quire_sql::values::{self, Arrays, Shape, TimeContext};
-use quire_sql::{Encoding, ParamValue, SqlError, WireType};
+use quire_sql::{Encoding, RowValue, Session, SqlError, WireType};
 use quire_types::SqlType;
 
 use crate::encoding::decoded;
 use crate::rows::is_text;
 
-/// Decodes the parameters of one Bind: texts are in `encoding`, dates and times are read at `home`.
+/// Decodes the parameters of one Bind: texts are in `encoding`, dates and times are read as the session reads them.
 pub(crate) fn decode(
     types: &[WireType],
     codes: &[i16],
     given: &[Option<Bytes>],
-    home: &TimeContext<'_>,
+    session: &Session,
     encoding: Option<&Encoding>,
-) -> Result<Vec<ParamValue>, SqlError> {
+) -> Result<Vec<RowValue>, SqlError> {
     if given.len() != types.len() {
         let message = format!("bind message supplies {} parameters, but prepared statement requires {}", given.len(), types.len());
         return Err(SqlError::new("08P01", message));
@@ -30,14 +31,18 @@ pub(crate) fn decode(
         return Err(SqlError::new("08P01", format!("bind message has {} parameter formats but {} parameters", codes.len(), given.len())));
     }
     let format = |i: usize| codes.get(if codes.len() == 1 { 0 } else { i }).copied().unwrap_or(0);
-    let mut out = Vec::with_capacity(given.len());
+    let (mut out, home) = (Vec::with_capacity(given.len()), LazyCell::new(|| session.home()));
     for (i, (value, ty)) in given.iter().zip(types).enumerate() {
         let decoded = match (value, format(i)) {
-            (None, _) => Ok(new_null_array(&ty.stored().arrow(), 1)),
-            (Some(bytes), 0) => decoded(bytes, encoding).and_then(|given| text(*ty, &given, home)),
-            (Some(bytes), 1) => {
-                binary(*ty, bytes, encoding, home).map_err(|e| if e.code == "22P03" && e.message == INCORRECT { incorrect(i) } else { e })
-            }
+            (None, _) => Ok(RowValue::Null),
+            (Some(bytes), 0) => decoded(bytes, encoding).and_then(|given| match ty.read_plain_text(&given) {
+                Some(value) => Ok(value),
+                None => text(*ty, &given, &home).map(|array| ty.value_of(&array)),
+            }),
+            (Some(bytes), 1) if let Some(value) = ty.read_plain_binary(bytes).filter(|_| encoding.is_none()) => Ok(value),
+            (Some(bytes), 1) => binary(*ty, bytes, encoding, &home)
+                .map(|array| ty.value_of(&array))
+                .map_err(|e| if e.code == "22P03" && e.message == INCORRECT { incorrect(i) } else { e }),
             (Some(_), other) => Err(SqlError::new("22023", format!("unsupported format code: {other}"))),
         };
         out.push(decoded.map_err(|e: SqlError| e.with_context(format!("unnamed portal parameter ${}", i + 1)))?);

@@ -5,12 +5,16 @@ use std::sync::Arc;
 use arrow::record_batch::RecordBatch;
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
+use pgwire::messages::data::MESSAGE_TYPE_BYTE_DATA_ROW;
 use quire_kit::cancel;
 use quire_sql::values::{Output, Style};
-use quire_sql::{OutputColumn, Rows, SqlError};
+use quire_sql::{OutputColumn, Rows, Session, SqlError, ValueResult};
 
 use crate::encoding::ClientEncoding;
 use crate::rows::{DataRows, Formats, check};
+
+/// A guess at the size of a row, for the first allocation.
+const ROW_BYTES: usize = 128;
 
 /// A result of which some rows may have been sent.
 pub(crate) struct Results {
@@ -19,6 +23,8 @@ pub(crate) struct Results {
     pub(crate) pieces: BoxStream<'static, Result<Piece, SqlError>>,
     /// What a limit has left of a piece.
     pub(crate) left: Option<Piece>,
+    /// No piece follows that one.
+    pub(crate) is_complete: bool,
 }
 
 impl Results {
@@ -27,7 +33,25 @@ impl Results {
         let (tag, columns, style) = ((rows.tag, rows.counted), rows.columns.clone(), rows.style);
         let pieces =
             rows.made_into(move |batches| written(Writer { batches, columns, formats, style, encoding, begun: None, failed: None }));
-        Results { tag, pieces, left: None }
+        Results { tag, pieces, left: None, is_complete: false }
+    }
+
+    /// A few rows that are all there become one piece at once.
+    pub(crate) fn of_values(values: &ValueResult, formats: &Formats, session: &Session) -> Result<Results, SqlError> {
+        let (printer, rows) = (session.printer(&values.columns, formats.are_binary()), values.iter());
+        let (mut bytes, mut ends) = (Vec::with_capacity(rows.len() * ROW_BYTES), Vec::with_capacity(rows.len()));
+        for row in rows {
+            let start = bytes.len();
+            bytes.extend_from_slice(&[MESSAGE_TYPE_BYTE_DATA_ROW, 0, 0, 0, 0]);
+            bytes.extend_from_slice(&(formats.len() as i16).to_be_bytes());
+            printer.write(row, &mut bytes)?;
+            let length =
+                i32::try_from(bytes.len() - start - 1).map_err(|_| SqlError::new("54000", "a row is larger than a message may be"))?;
+            bytes[start + 1..start + Output::HEADER_BYTES].copy_from_slice(&length.to_be_bytes());
+            ends.push(bytes.len());
+        }
+        let left = Some(Piece { bytes, ends, taken: 0 });
+        Ok(Results { tag: (values.tag, true), pieces: stream::empty().boxed(), left, is_complete: true })
     }
 }
 

@@ -3,12 +3,14 @@
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::datatypes::{DataType, TimeUnit};
 use arrow::record_batch::RecordBatch;
-use pgwire::messages::data::{FieldDescription, MESSAGE_TYPE_BYTE_DATA_ROW, RowDescription};
+use bytes::{BufMut, BytesMut};
+use pgwire::messages::data::{MESSAGE_TYPE_BYTE_DATA_ROW, MESSAGE_TYPE_BYTE_ROW_DESCRITION};
 use quire_sql::values::{Output, Printer, Shape, Style};
 use quire_sql::{Encoding, OutputColumn, SqlError, WireType, values};
 use quire_types::{SqlType, TypeId};
 
 use crate::encoding::encode_end;
+use crate::frame::HEADER_BYTES;
 
 /// Columns of a result: the protocol counts them in 16 bits.
 const COLUMNS_MAX: usize = i16::MAX as usize;
@@ -51,16 +53,26 @@ impl Formats {
     }
 }
 
-pub(crate) fn row_description(columns: &[OutputColumn], formats: Option<&Formats>) -> Result<RowDescription, SqlError> {
+/// Writes a RowDescription into an empty buffer.
+pub(crate) fn row_description(columns: &[OutputColumn], formats: Option<&Formats>, out: &mut BytesMut) -> Result<(), SqlError> {
     if columns.len() > COLUMNS_MAX {
         return Err(SqlError::new("54011", format!("a result has at most {COLUMNS_MAX} columns")));
     }
-    let fields = columns.iter().enumerate().map(|(i, column)| {
-        let (type_id, type_size, type_modifier) = (column.ty.oid, values::typlen(column.ty.stored()), column.ty.modifier());
-        let format = formats.is_some_and(|f| f.0[i]).into();
-        FieldDescription::new(column.name.clone(), column.table_oid as i32, column.column_number, type_id, type_size, type_modifier, format)
-    });
-    Ok(RowDescription::new(fields.collect()))
+    out.put_slice(&[MESSAGE_TYPE_BYTE_ROW_DESCRITION, 0, 0, 0, 0]);
+    out.put_u16(columns.len() as u16);
+    for (i, column) in columns.iter().enumerate() {
+        out.put_slice(column.name.as_bytes());
+        out.put_u8(0);
+        out.put_u32(column.table_oid);
+        out.put_i16(column.column_number);
+        out.put_u32(column.ty.oid);
+        out.put_i16(values::typlen(column.ty.stored()));
+        out.put_i32(column.ty.modifier());
+        out.put_i16(formats.is_some_and(|f| f.0[i]).into());
+    }
+    let length = out.len() as u32 - 1;
+    out[1..HEADER_BYTES].copy_from_slice(&length.to_be_bytes());
+    Ok(())
 }
 
 /// Whether a batch is of the types that the columns promise: encoding relies on it.

@@ -17,6 +17,7 @@ use tokio::sync::{Semaphore, mpsc};
 use crate::access::Access;
 use crate::connections_starting::ConnectionsStarting;
 use crate::proxy::{Proxy, ProxyOptions};
+use crate::signal::Signal;
 use crate::wire::WireError;
 use crate::{relayed, startup};
 
@@ -166,10 +167,11 @@ impl Door {
     fn spawn<F: Future<Output = ()> + Send + 'static>(self: &Arc<Door>, connection: impl FnOnce(Arc<Door>) -> F) {
         let (counted, connection) = (Counted::new(self), connection(self.clone()));
         task::spawn("connection", async move {
-            let overdue = async {
-                counted.0.stop.abandon.triggered().await;
+            let abandon = counted.0.stop.abandon.clone();
+            let overdue = Signal::new(async move {
+                abandon.triggered().await;
                 clock::sleep(FAREWELL).await;
-            };
+            });
             tokio::select! {
                 () = connection => {}
                 () = overdue => tracing::info!("connection dropped at shutdown: its client does not read"),

@@ -2,16 +2,17 @@
 
 use std::ops::{Deref, DerefMut};
 
-use quire_sql::Session;
+use quire_sql::{CancelHandle, Session};
 
 const AWAY: &str = "a connection waits for the statement that has its session, or ends";
 
 /// Whoever takes it puts it back before the connection does anything else.
-pub(crate) struct SessionSlot(Option<Box<Session>>);
+pub(crate) struct SessionSlot(Option<Box<Session>>, CancelHandle);
 
 impl SessionSlot {
     pub(crate) fn new(session: Session) -> SessionSlot {
-        SessionSlot(Some(Box::new(session)))
+        let cancel = session.cancel_handle();
+        SessionSlot(Some(Box::new(session)), cancel)
     }
 
     pub(crate) fn take(&mut self) -> Box<Session> {
@@ -24,8 +25,9 @@ impl SessionSlot {
 
     /// Ends it, unless it is with a statement that was told to end, and ends with that.
     pub(crate) fn close(&mut self) {
-        if let Some(session) = &mut self.0 {
-            session.close();
+        match &mut self.0 {
+            Some(session) => session.close(),
+            None => self.1.cancel(),
         }
     }
 }

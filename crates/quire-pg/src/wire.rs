@@ -6,13 +6,14 @@ use std::net::SocketAddr;
 use bytes::{Buf, Bytes, BytesMut};
 use pgwire::messages::{DecodeContext, PgWireBackendMessage, PgWireFrontendMessage, ProtocolVersion};
 use quire_link::Duplex;
-use quire_sql::{Keepalive, SqlError};
+use quire_sql::{Keepalive, OutputColumn, SqlError};
 
 use crate::encoding::{self, ClientEncoding};
 use crate::frame::{self, Incoming, LoginMessage};
 use crate::keepalive;
 use crate::proxy::pipe::Pipe;
 use crate::relayed::{CONTROL, is_counted};
+use crate::rows::{Formats, row_description};
 use crate::stream::Stream;
 use crate::tls::{Encrypted, Tls};
 
@@ -258,10 +259,22 @@ impl Wire {
     /// Puts a message into the output.
     pub(crate) fn send(&mut self, message: PgWireBackendMessage) {
         self.scratch.clear();
-        match (message.encode(&mut self.scratch), &self.encoding) {
-            (Ok(()), Some(encoding)) => encoding::message(&self.scratch, encoding, &mut self.output),
-            (Ok(()), None) => self.output.extend_from_slice(&self.scratch),
-            (Err(error), _) => tracing::warn!(%error, "a message could not be encoded"),
+        match message.encode(&mut self.scratch) {
+            Ok(()) => self.send_scratch(),
+            Err(error) => tracing::warn!(%error, "a message could not be encoded"),
+        }
+    }
+
+    /// Puts a RowDescription into the output. Without formats it is that of a statement.
+    pub(crate) fn send_description(&mut self, columns: &[OutputColumn], formats: Option<&Formats>) -> Result<(), SqlError> {
+        self.scratch.clear();
+        row_description(columns, formats, &mut self.scratch).map(|()| self.send_scratch())
+    }
+
+    fn send_scratch(&mut self) {
+        match &self.encoding {
+            Some(encoding) => encoding::message(&self.scratch, encoding, &mut self.output),
+            None => self.output.extend_from_slice(&self.scratch),
         }
     }
 

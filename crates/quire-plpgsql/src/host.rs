@@ -5,12 +5,14 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 
-use quire_types::SqlType;
+use quire_functions::scalar::RowValue;
+use quire_types::{SqlType, TypeId};
 
 use crate::error::{Error, Sqlstate};
 use crate::parser::Sql;
-use crate::tree::{Conflict, Prepared};
-use crate::value::{Scalar, Type, Value};
+use crate::query::Query;
+use crate::tree::Conflict;
+use crate::value::Value;
 
 /// How far a message reaches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,50 +47,42 @@ impl Notice {
     }
 }
 
-/// Rows of a statement, and what it did.
+/// The names and types of a result's columns.
+pub type Columns = Arc<[(Arc<str>, SqlType)]>;
+
+/// The first row of a statement, and what the statement did.
 #[derive(Clone, Debug, Default)]
 pub struct Outcome {
-    /// Names of its columns; `None` for a statement that gives no rows.
-    pub columns: Option<Vec<Arc<str>>>,
-    /// The types of these.
-    pub types: Vec<SqlType>,
-    /// Rows, as many as were asked for.
-    pub rows: Vec<Vec<Value>>,
+    /// `None` for a statement that gives no rows.
+    pub columns: Option<Columns>,
+    /// The first row, if rows were asked for.
+    pub row: Option<Vec<Value>>,
     /// Rows that it gave or changed.
     pub count: u64,
     /// A SELECT, or what is one to a user.
     pub is_select: bool,
 }
 
-/// SQL to run, with the values of its parameters.
-#[derive(Clone, Copy)]
-pub enum Query<'a> {
-    /// Prepared.
-    Prepared(&'a Prepared),
-    /// As text, with `$1` and so on.
-    Text(&'a str),
+/// What the host makes of an expression without awaiting anything.
+pub enum Computed {
+    /// The expression's value.
+    Value(Value),
+    /// The value is the list that the interpreter has named, with this element appended.
+    Appended(Value),
+    /// Nothing has been computed.
+    NeedsQuery,
 }
 
 /// A name in SQL that a variable has. The host decides whether the name means the variable where it stands.
 pub struct Mention {
     /// The parts of the dotted name.
     pub name: Vec<String>,
-    /// See [`Scalar::declared`].
+    /// See [`crate::Scalar::declared`].
     pub declared: Option<(u32, i32)>,
-}
-
-/// The values of a statement's parameters.
-pub struct Arguments {
-    /// In the order of the parameters.
-    pub values: Vec<Value>,
-    /// The places of fields that their records do not have, with the error for SQL that reads them.
-    pub missing: Vec<(usize, Error)>,
-}
-
-impl From<Vec<Value>> for Arguments {
-    fn from(values: Vec<Value>) -> Arguments {
-        Arguments { values, missing: vec![] }
-    }
+    /// The name of the variable's collation, as it is written.
+    pub collation: Option<String>,
+    /// For a field: the declared type of its row, if there is one.
+    pub row: Option<TypeId>,
 }
 
 /// Where FETCH and MOVE go.
@@ -121,8 +115,8 @@ pub enum Part {
 
 /// Rows that come a few at a time.
 pub trait RowSource: Send {
-    /// Names of the columns.
-    fn columns(&self) -> &[Arc<str>];
+    /// The columns.
+    fn columns(&self) -> Columns;
     /// Some rows; none at the end.
     fn next(&mut self) -> BoxFuture<'_, Result<Vec<Vec<Value>>, Error>>;
 }
@@ -130,40 +124,38 @@ pub trait RowSource: Send {
 /// The session that a function runs in.
 pub trait Host: Send {
     /// Parses SQL. Each run gets one value for each of the `mentions`.
-    fn prepare(&mut self, sql: &str, kind: Sql, mentions: Vec<Mention>, conflict: Conflict) -> Result<Arc<dyn Any + Send + Sync>, Error>;
+    fn prepare(&mut self, sql: &str, kind: Sql, mentions: Vec<Mention>, conflict: Conflict) -> Result<Box<dyn Any + Send + Sync>, Error>;
 
-    /// Runs SQL to its end. At most `rows_max` rows are kept, all are counted.
-    fn run<'a>(&'a mut self, query: Query<'a>, values: Arguments, rows_max: usize) -> BoxFuture<'a, Result<Outcome, Error>>;
+    /// Computes an expression if that needs no query. `list` is the place of an argument to which the interpreter can append.
+    fn compute(&mut self, query: &Query<'_>, list: Option<usize>) -> Result<Computed, Error>;
+
+    /// Runs SQL. A query ends after `rows_max` rows; with 0 it runs to its end, and its rows are only counted.
+    fn run<'a>(&'a mut self, query: Query<'a>, rows_max: usize) -> BoxFuture<'a, Result<Outcome, Error>>;
 
     /// Begins a query whose rows are wanted a few at a time. It sees the data as it is now.
-    fn rows<'a>(&'a mut self, query: Query<'a>, values: Arguments) -> BoxFuture<'a, Result<Box<dyn RowSource>, Error>>;
+    fn rows<'a>(&'a mut self, query: Query<'a>) -> BoxFuture<'a, Result<Box<dyn RowSource>, Error>>;
 
     /// The value as that type has it, as an assignment does it: 22001, 22003, 42804 and so on if it cannot.
-    fn cast<'a>(&'a mut self, value: Value, to: &'a Scalar) -> BoxFuture<'a, Result<Value, Error>>;
+    /// `declared` is that of a [`crate::Scalar`].
+    fn cast(&mut self, value: Value, to: SqlType, declared: Option<(u32, i32)>) -> Result<Value, Error>;
+
+    /// A composite value or a record as a row with fields.
+    fn expand(&mut self, row: &RowValue, ty: TypeId) -> Result<Value, Error>;
 
     /// What a value looks like as text. `None` for NULL.
     fn text(&mut self, value: &Value) -> Result<Option<String>, Error>;
 
     /// For each OUT and INOUT argument of the procedure that a CALL means: which of the CALL's references is given there, if one is.
-    fn results_of(&mut self, call: &Prepared, values: Arguments) -> Result<Vec<Option<usize>>, Error>;
-
-    /// A type by its name, for values that have none yet.
-    fn type_named(&mut self, name: &str) -> Result<Type, Error>;
+    fn results_of(&mut self, call: Query<'_>) -> Result<Vec<Option<usize>>, Error>;
 
     /// The items of an array, or with `slice` the arrays of so many dimensions that it is made of. 42804 for what is none, 2202E.
     fn items(&mut self, array: &Value, slice: usize) -> Result<Vec<Value>, Error>;
 
     /// The value with one of its parts replaced.
-    fn replace(&mut self, whole: &Value, parts: &[Part], with: &Value) -> Result<Value, Error>;
+    fn replace(&mut self, whole: Value, parts: &[Part], with: Value) -> Result<Value, Error>;
 
     /// Opens a cursor; without a name it gets one. Its name.
-    fn open<'a>(
-        &'a mut self,
-        name: Option<&'a str>,
-        query: Query<'a>,
-        values: Arguments,
-        scroll: Option<bool>,
-    ) -> BoxFuture<'a, Result<String, Error>>;
+    fn open<'a>(&'a mut self, name: Option<&'a str>, query: Query<'a>, scroll: Option<bool>) -> BoxFuture<'a, Result<String, Error>>;
 
     /// Rows of a cursor (34000 if there is none), or with `is_move` only their number.
     fn fetch<'a>(&'a mut self, cursor: &'a str, direction: Direction, is_move: bool) -> BoxFuture<'a, Result<Outcome, Error>>;

@@ -1,6 +1,6 @@
 //! Runs a function.
 //!
-//! Statements that need nobody run one after the other as plain calls ([`Frame::quickly`]); the first that needs the host, and what encloses it,
+//! Statements that await nothing run one after the other as plain calls ([`Frame::quickly`]); the first that has to await, and what encloses it,
 //! becomes a future. So a loop that counts costs no allocation for each of its steps.
 
 mod control;
@@ -14,6 +14,8 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use quire_types::SqlType;
+
 use crate::error::Error;
 use crate::host::Host;
 use crate::tree::{Function, Kind, Special, Statement, Step};
@@ -24,16 +26,16 @@ const STEPS_AT_ONCE: u32 = 2048;
 
 /// What a function is called with.
 #[derive(Clone, Debug, Default)]
-pub struct Call {
+pub struct Call<'a> {
     /// Those that callers give, in order, each of its declared type.
     pub arguments: Vec<Value>,
     /// For a trigger.
-    pub trigger: Option<TriggerCall>,
+    pub trigger: Option<&'a TriggerCall<'a>>,
 }
 
 /// What a trigger's function is told.
 #[derive(Clone, Debug)]
-pub struct TriggerCall {
+pub struct TriggerCall<'a> {
     /// The new row, where there is one.
     pub new: Option<Value>,
     /// The old one.
@@ -41,20 +43,20 @@ pub struct TriggerCall {
     /// The type of the table's rows.
     pub rows: Arc<RowType>,
     /// TG_NAME
-    pub name: String,
+    pub name: &'a str,
     /// TG_WHEN: BEFORE, AFTER, INSTEAD OF
-    pub when: String,
+    pub when: &'a str,
     /// TG_LEVEL: ROW, STATEMENT
-    pub level: String,
+    pub level: &'a str,
     /// TG_OP: INSERT, UPDATE, DELETE, TRUNCATE
-    pub operation: String,
+    pub operation: &'a str,
     /// TG_RELID
     pub relation: i64,
     /// TG_TABLE_NAME
-    pub table: String,
+    pub table: &'a str,
     /// TG_TABLE_SCHEMA
-    pub schema: String,
-    /// TG_ARGV, as an array that begins with 0.
+    pub schema: &'a str,
+    /// TG_ARGV, as an array that begins with 0, if [`Function::reads_trigger_arguments`].
     pub arguments: Value,
     /// TG_NARGS
     pub argument_count: i32,
@@ -72,13 +74,14 @@ pub enum Returned {
 }
 
 /// Runs a function.
-pub async fn run(host: &mut dyn Host, function: &Function, call: Call) -> Result<Returned, Error> {
+pub async fn run(host: &mut dyn Host, function: &Function, call: Call<'_>) -> Result<Returned, Error> {
     let values = function.variables.iter().map(|variable| store::unset(&variable.ty)).collect();
     let mut frame = Frame {
         host,
         function,
         values,
-        no_row: None,
+        trigger_rows: call.trigger.map(|trigger| &trigger.rows),
+        next_branch: 0,
         row_count: 0,
         rows: vec![],
         result: None,
@@ -88,9 +91,9 @@ pub async fn run(host: &mut dyn Host, function: &Function, call: Call) -> Result
         told: 0,
         is_located: false,
     };
-    let returned = frame.call(call).await;
-    frame.host.holds(0)?;
-    returned
+    frame.enter(call)?;
+    let flow = frame.block(&function.body).await?;
+    frame.leave(&flow)
 }
 
 type Pinned<'a, T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send + 'a>>;
@@ -110,8 +113,10 @@ struct Frame<'f, 'h> {
     function: &'f Function,
     /// Of all its variables.
     values: Vec<Value>,
-    /// In a trigger: a row of its table that has only NULLs.
-    no_row: Option<Value>,
+    /// In a trigger: the type of its table's rows.
+    trigger_rows: Option<&'f Arc<RowType>>,
+    /// The branch at which [`Frame::quickly`] has left an IF. The conditions before it must not be computed again.
+    next_branch: usize,
     /// ROW_COUNT
     row_count: u64,
     /// What RETURN NEXT and RETURN QUERY gave.
@@ -130,42 +135,43 @@ struct Frame<'f, 'h> {
 }
 
 impl<'f> Frame<'f, '_> {
-    async fn call(&mut self, call: Call) -> Result<Returned, Error> {
+    fn enter(&mut self, call: Call<'_>) -> Result<(), Error> {
         let function = self.function;
         for (id, value) in function.given.iter().zip(call.arguments) {
-            let stored = self.store(*id, value).await;
+            let stored = self.store(*id, value);
             stored.map_err(|error| self.located(error, None, Some("while storing call arguments into local variables")))?;
         }
         self.values[function.found.0] = Value::bool(false);
         if let Some(trigger) = call.trigger {
             self.tell(trigger);
         }
-        let block = self.block(&function.body);
-        let flow = block.await?;
-        if flow != Flow::Return {
-            let what = if matches!(function.kind, Kind::Trigger | Kind::EventTrigger) { "trigger procedure" } else { "function" };
+        Ok(())
+    }
+
+    fn leave(&mut self, flow: &Flow) -> Result<Returned, Error> {
+        if *flow != Flow::Return {
+            let what = if matches!(self.function.kind, Kind::Trigger | Kind::EventTrigger) { "trigger procedure" } else { "function" };
             let error = Error::new("2F005", format!("control reached end of {what} without RETURN"));
             return Err(self.located(error, None, Some("")));
         }
-        let finished = self.finished().await;
+        let finished = self.finished();
         finished.map_err(|error| self.located(error, None, Some("while casting return value to function's return type")))
     }
 
-    fn tell(&mut self, trigger: TriggerCall) {
-        if trigger.new.is_none() || trigger.old.is_none() {
-            self.no_row = Some(store::nulls(&trigger.rows));
-        }
+    fn tell(&mut self, trigger: &TriggerCall<'_>) {
+        // The row that a trigger lacks is NULL, and yet of the table's type.
+        let no_row = || Value::null(SqlType::Composite(trigger.rows.id));
         for (what, id) in &self.function.special {
             self.values[id.0] = match what {
-                Special::New => trigger.new.clone().unwrap_or(store::unset(&Type::Record)),
-                Special::Old => trigger.old.clone().unwrap_or(store::unset(&Type::Record)),
-                Special::Name => Value::text(trigger.name.as_str()),
-                Special::When => Value::text(trigger.when.as_str()),
-                Special::Level => Value::text(trigger.level.as_str()),
-                Special::Operation | Special::Event | Special::Tag => Value::text(trigger.operation.as_str()),
+                Special::New => trigger.new.clone().unwrap_or_else(no_row),
+                Special::Old => trigger.old.clone().unwrap_or_else(no_row),
+                Special::Name => Value::text(trigger.name),
+                Special::When => Value::text(trigger.when),
+                Special::Level => Value::text(trigger.level),
+                Special::Operation | Special::Event | Special::Tag => Value::text(trigger.operation),
                 Special::RelationId => Value::int8(trigger.relation),
-                Special::RelationName | Special::TableName => Value::text(trigger.table.as_str()),
-                Special::SchemaName => Value::text(trigger.schema.as_str()),
+                Special::RelationName | Special::TableName => Value::text(trigger.table),
+                Special::SchemaName => Value::text(trigger.schema),
                 Special::ArgumentCount => Value::int4(trigger.argument_count),
                 Special::Arguments => trigger.arguments.clone(),
             };
@@ -173,18 +179,18 @@ impl<'f> Frame<'f, '_> {
     }
 
     /// What the caller gets.
-    async fn finished(&mut self) -> Result<Returned, Error> {
+    fn finished(&mut self) -> Result<Returned, Error> {
         match self.function.kind {
             Kind::SetOf => Ok(Returned::Rows(std::mem::take(&mut self.rows))),
-            Kind::Trigger | Kind::EventTrigger => match self.result.take() {
+            Kind::Trigger | Kind::EventTrigger => match self.result.take().map(|row| self.expanded(row)).transpose()? {
                 Some(row) if matches!(row.datum, Datum::Row(_)) => Ok(Returned::Row(Some(row))),
                 Some(Value { datum: Datum::Null, .. }) | None => Ok(Returned::Row(None)),
-                Some(_) => Err(Error::new("42804", "cannot return non-composite value from function returning composite type")),
+                Some(_) => Err(store::no_composite()),
             },
             _ if !self.function.returned.is_empty() => Ok(Returned::Value(self.returned_arguments())),
             _ => {
                 let result = self.result.take().unwrap_or(store::unset(&Type::Record));
-                Ok(Returned::Value(self.converted(result, &self.function.returns).await?))
+                self.converted(result, &self.function.returns).map(Returned::Value)
             }
         }
     }
@@ -227,7 +233,7 @@ impl<'f> Frame<'f, '_> {
         if rest.is_empty() { Ok(flow) } else { self.slowly(rest).await }
     }
 
-    /// Runs statements that need nobody. What is left then, innermost first, begins with one that does.
+    /// Runs statements that await nothing. What is left then, innermost first, begins with one that does.
     fn quickly(&mut self, statements: &'f [Statement], rest: &mut Vec<&'f [Statement]>) -> Result<Flow, Error> {
         for (at, statement) in statements.iter().enumerate() {
             self.steps += 1;
@@ -250,33 +256,25 @@ impl<'f> Frame<'f, '_> {
         Ok(Flow::Next)
     }
 
-    /// A statement that needs nobody, or `None`.
+    /// A statement that awaits nothing, or `None`.
     fn quick(&mut self, step: &'f Step, rest: &mut Vec<&'f [Statement]>) -> Result<Option<Flow>, Error> {
         match step {
-            Step::Assign { place, parts, value } if parts.is_empty() => {
-                let Some(value) = self.computed(value)? else { return Ok(None) };
-                Ok(self.store_quickly(place, value)?.then_some(Flow::Next))
-            }
+            Step::Assign { place, parts, value } if parts.is_empty() => Ok(self.assign_quickly(place, value)?.then_some(Flow::Next)),
             Step::If { branches, otherwise } => {
-                for (condition, body) in branches {
-                    match self.computed(condition)? {
-                        Some(Value { datum: Datum::Bool(true), .. }) => return self.quickly(body, rest).map(Some),
-                        Some(Value { datum: Datum::Bool(false) | Datum::Null, .. }) => {}
-                        // Conditions have no effect: those before may be computed once more.
-                        Some(_) | None => return Ok(None),
+                for (at, (condition, body)) in branches.iter().enumerate() {
+                    match self.computed_truth(condition)? {
+                        Some(true) => return self.quickly(body, rest).map(Some),
+                        Some(false) => {}
+                        None => {
+                            self.next_branch = at;
+                            return Ok(None);
+                        }
                     }
                 }
                 self.quickly(otherwise, rest).map(Some)
             }
             Step::Exit { is_exit, label, when } => {
-                let is_taken = match when {
-                    None => true,
-                    Some(when) => match self.computed(when)? {
-                        Some(Value { datum: Datum::Bool(truth), .. }) => truth,
-                        Some(Value { datum: Datum::Null, .. }) => false,
-                        Some(_) | None => return Ok(None),
-                    },
-                };
+                let Some(is_taken) = when.as_ref().map_or(Ok(Some(true)), |when| self.computed_truth(when))? else { return Ok(None) };
                 let flow = if *is_exit { Flow::Exit } else { Flow::Continue };
                 Ok(Some(if is_taken { flow(label.clone()) } else { Flow::Next }))
             }
@@ -330,7 +328,7 @@ impl<'f> Frame<'f, '_> {
         'f: 's,
     {
         match &statement.step {
-            Step::Block(block) => self.block(block),
+            Step::Block(block) => Box::pin(self.block(block)),
             Step::Assign { place, parts, value } => Box::pin(self.assign(place, parts, value)),
             Step::If { branches, otherwise } => Box::pin(self.conditional(branches, otherwise)),
             Step::Case(case) => Box::pin(self.case(case)),
@@ -346,7 +344,7 @@ impl<'f> Frame<'f, '_> {
                 Box::pin(async { Ok(Flow::Return) })
             }
             Step::ReturnNext(value) => Box::pin(self.return_next(value.as_ref())),
-            Step::ReturnNextVariable(id) => Box::pin(self.return_next_variable(*id)),
+            Step::ReturnNextVariable(id) => Box::pin(std::future::ready(self.return_next_variable(*id))),
             Step::ReturnQuery(source) => Box::pin(self.return_query(source)),
             Step::Raise(raise) => Box::pin(self.raise(raise)),
             Step::Assert { condition, message } => Box::pin(self.assert(condition, message.as_ref())),
@@ -354,7 +352,7 @@ impl<'f> Frame<'f, '_> {
             Step::Execute { text, into, using } => Box::pin(self.execute(text, into.as_ref(), using)),
             Step::Perform(query) => Box::pin(self.perform(query)),
             Step::Call { statement, .. } => Box::pin(self.call_statement(statement)),
-            Step::Diagnostics { is_stacked, items } => Box::pin(self.diagnostics(*is_stacked, items, statement.line)),
+            Step::Diagnostics { is_stacked, items } => Box::pin(std::future::ready(self.diagnostics(*is_stacked, items, statement.line))),
             Step::Open { cursor, scroll, source } => Box::pin(self.open(*cursor, *scroll, source)),
             Step::Fetch { cursor, direction, count, into } => Box::pin(self.fetch(*cursor, *direction, count.as_ref(), into.as_ref())),
             Step::Close(cursor) => Box::pin(self.close(*cursor)),

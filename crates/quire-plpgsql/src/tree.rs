@@ -1,13 +1,13 @@
 //! A function as it was read: statements whose names are settled.
 
 use std::any::Any;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
 use crate::error::Sqlstate;
 use crate::host::{Direction, Severity};
 use crate::parser::Sql;
 use crate::scope::{Reference, Scope, VariableId};
-use crate::simple::Simple;
 use crate::value::Type;
 
 /// What CREATE FUNCTION says beside the body.
@@ -21,12 +21,14 @@ pub struct Signature {
     pub returns: Type,
     /// What kind of function it is.
     pub kind: Kind,
+    /// The declared result is polymorphic, so the body has a variable `$0` of the actual type.
+    pub is_polymorphic: bool,
 }
 
 impl Signature {
     /// That of DO.
     pub fn inline() -> Signature {
-        Signature { name: "inline_code_block".into(), arguments: vec![], returns: Type::Void, kind: Kind::Inline }
+        Signature { name: "inline_code_block".into(), arguments: vec![], returns: Type::Void, kind: Kind::Inline, is_polymorphic: false }
     }
 }
 
@@ -109,11 +111,18 @@ pub struct Function {
     /// OUT arguments and columns of RETURNS TABLE.
     pub(crate) returned: Vec<VariableId>,
     pub(crate) found: VariableId,
-    /// Of triggers.
+    /// The variables of a trigger that the body names.
     pub(crate) special: Vec<(Special, VariableId)>,
     pub(crate) conflict: Conflict,
     pub(crate) prints_strict_parameters: bool,
     pub(crate) body: Block,
+}
+
+impl Function {
+    /// Whether the body names TG_ARGV.
+    pub fn reads_trigger_arguments(&self) -> bool {
+        self.special.iter().any(|(what, _)| *what == Special::Arguments)
+    }
 }
 
 /// Variables that are there without being declared.
@@ -142,6 +151,8 @@ pub(crate) struct Variable {
     pub(crate) is_constant: bool,
     pub(crate) is_not_null: bool,
     pub(crate) default: Option<Expression>,
+    /// The name behind COLLATE, as it is written.
+    pub(crate) collation: Option<String>,
     /// Of a bound cursor.
     pub(crate) cursor: Option<Cursor>,
     pub(crate) line: usize,
@@ -164,18 +175,26 @@ pub struct Expression {
     pub(crate) assignment: Option<(String, usize)>,
     pub(crate) kind: Sql,
     pub(crate) scope: Scope,
-    /// How to compute it without the host.
-    pub(crate) simple: Option<Simple>,
     pub(crate) prepared: OnceLock<Prepared>,
 }
 
+impl Expression {
+    /// Whether the SQL has been prepared, and names no variable.
+    pub(crate) fn is_constant(&self) -> bool {
+        self.prepared.get().is_some_and(|prepared| prepared.references.is_empty())
+    }
+}
+
 /// What a host has made of SQL.
-#[derive(Clone)]
 pub struct Prepared {
     /// The variables that it names, in the order in which their values are to come.
     pub references: Vec<Reference>,
     /// The host's own.
-    pub plan: Arc<dyn Any + Send + Sync>,
+    pub plan: Box<dyn Any + Send + Sync>,
+    /// The expression is its only reference, and nothing else.
+    pub(crate) is_variable: bool,
+    /// The host could not compute the expression at once, and is not asked again.
+    pub(crate) needs_query: AtomicBool,
 }
 
 impl std::fmt::Debug for Prepared {

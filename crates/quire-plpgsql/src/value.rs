@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use arrow::array::ArrayRef;
-use quire_types::{SqlType, TypeId, bytes_of};
+use quire_functions::scalar::RowValue;
+use quire_types::{SqlType, TypeId};
 
 /// What a variable, an argument or a function's result is declared as.
 #[derive(Clone, Debug, PartialEq)]
@@ -26,7 +26,7 @@ impl Type {
 }
 
 /// A type of single values.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Scalar {
     /// What values are kept as.
     pub ty: SqlType,
@@ -57,7 +57,7 @@ impl Scalar {
 }
 
 /// The fields of a composite type or of a relation's rows.
-#[derive(Debug, PartialEq)]
+#[derive(Debug, PartialEq, Eq)]
 pub struct RowType {
     /// As SQL writes it.
     pub name: Arc<str>,
@@ -76,23 +76,34 @@ pub struct Value {
     pub datum: Datum,
 }
 
-/// A value. Those that loops count and compare with are at hand; all others are kept as the host has them.
+/// A value without its type.
 #[derive(Clone, Debug)]
 pub enum Datum {
     /// NULL.
     Null,
-    /// boolean
-    Bool(bool),
-    /// smallint, integer, bigint
-    Int(i64),
-    /// double precision
-    Float(f64),
-    /// All that is kept as text.
-    Text(Arc<str>),
-    /// A row.
+    /// A value as tables store it, and never NULL.
+    Single(RowValue),
+    /// A row whose fields are at hand.
     Row(Arc<Row>),
-    /// Anything else: an array of one item, of the type's Arrow type.
-    Other(ArrayRef),
+}
+
+impl Datum {
+    /// The value, unless it is a row with its fields.
+    #[inline]
+    pub fn as_single(&self) -> Option<&RowValue> {
+        match self {
+            Datum::Null => Some(&RowValue::Null),
+            Datum::Single(value) => Some(value),
+            Datum::Row(_) => None,
+        }
+    }
+}
+
+impl From<(&SqlType, &Datum)> for Value {
+    #[inline]
+    fn from((ty, datum): (&SqlType, &Datum)) -> Value {
+        Value { ty: *ty, datum: datum.clone() }
+    }
 }
 
 /// A row's fields.
@@ -105,29 +116,38 @@ pub struct Row {
 }
 
 impl Value {
+    /// A value of a type, which may be NULL.
+    #[inline]
+    pub fn of(ty: SqlType, value: RowValue) -> Value {
+        Value { ty, datum: if value.is_null() { Datum::Null } else { Datum::Single(value) } }
+    }
+
     /// NULL of a type.
+    #[inline]
     pub fn null(ty: SqlType) -> Value {
         Value { ty, datum: Datum::Null }
     }
 
     /// A text.
-    pub fn text(text: impl Into<Arc<str>>) -> Value {
-        Value { ty: SqlType::Text, datum: Datum::Text(text.into()) }
+    pub fn text(text: &str) -> Value {
+        Value::of(SqlType::Text, RowValue::text(text))
     }
 
     /// An integer.
+    #[inline]
     pub fn int4(number: i32) -> Value {
-        Value { ty: SqlType::Int4, datum: Datum::Int(number.into()) }
+        Value::of(SqlType::Int4, RowValue::Int(number.into()))
     }
 
     /// A bigint.
     pub fn int8(number: i64) -> Value {
-        Value { ty: SqlType::Int8, datum: Datum::Int(number) }
+        Value::of(SqlType::Int8, RowValue::Int(number))
     }
 
     /// A boolean.
+    #[inline]
     pub fn bool(value: bool) -> Value {
-        Value { ty: SqlType::Bool, datum: Datum::Bool(value) }
+        Value::of(SqlType::Bool, RowValue::Bool(value))
     }
 
     /// A row without a declared type.
@@ -136,23 +156,30 @@ impl Value {
     }
 
     /// A row of a declared type.
-    pub fn row(ty: &Arc<RowType>, values: Vec<Value>) -> Value {
+    pub fn row(ty: &Arc<RowType>, values: impl IntoIterator<Item = Value>) -> Value {
         let fields = ty.fields.iter().map(|(name, _)| name.clone()).zip(values).collect();
         Value { ty: SqlType::Composite(ty.id), datum: Datum::Row(Arc::new(Row { ty: Some(ty.clone()), fields })) }
     }
 
     /// Whether it is NULL.
+    #[inline]
     pub fn is_null(&self) -> bool {
         matches!(self.datum, Datum::Null)
     }
 
+    /// The number, if the value is of an integer type.
+    #[inline]
+    pub(crate) fn as_integer(&self) -> Option<i64> {
+        self.datum.as_single()?.as_int().filter(|_| matches!(self.ty, SqlType::Int2 | SqlType::Int4 | SqlType::Int8))
+    }
+
     /// Bytes that it holds beside itself.
+    #[inline]
     pub fn bytes(&self) -> usize {
         match &self.datum {
-            Datum::Null | Datum::Bool(_) | Datum::Int(_) | Datum::Float(_) => 0,
-            Datum::Text(text) => text.len(),
+            Datum::Null => 0,
+            Datum::Single(value) => value.heap_bytes(),
             Datum::Row(row) => row.fields.iter().map(|(_, value)| size_of::<Value>() + value.bytes()).sum(),
-            Datum::Other(array) => size_of_val(array.as_ref()) + bytes_of(array),
         }
     }
 }

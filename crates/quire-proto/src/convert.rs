@@ -111,6 +111,7 @@ impl From<&t::ColumnDef> for p::ColumnDef {
             had_nulls: column.had_nulls,
             domain: column.domain.map_or(0, |id| id.0),
             digits: column.digits.map(u32::from),
+            collation: column.collation.as_ref().map(Into::into),
             generated: column.generated.as_ref().map(|generated| match generated {
                 t::Generated::Identity { sequence, always } => {
                     p::column_def::Generated::Identity(p::Identity { sequence: sequence.0, always: *always })
@@ -131,6 +132,7 @@ impl TryFrom<p::ColumnDef> for t::ColumnDef {
             ty: required(column.r#type, "column.type")?.try_into()?,
             nullable: column.nullable,
             default: column.default_sql,
+            collation: column.collation.map(Into::into),
             missing: column.missing.map(TryInto::try_into).transpose()?,
             had_nulls: column.had_nulls,
             domain: (column.domain != 0).then_some(t::TypeId(column.domain)),
@@ -212,6 +214,8 @@ impl From<&t::ConstraintDef> for p::ConstraintDef {
             kind: Some(kind),
             deferrable: if apart { 0 } else { deferrable },
             not_valid: constraint.not_valid,
+            set_on_delete: constraint.set_on_delete.clone(),
+            has_disabled_triggers: constraint.has_disabled_triggers,
         }
     }
 }
@@ -240,7 +244,14 @@ impl TryFrom<p::ConstraintDef> for t::ConstraintDef {
             Kind::Index(index) => t::ConstraintKind::Index { columns: column_ids(index.columns), unique: index.unique, form: None },
             Kind::FormedIndex(index) => index_form::from_wire(index)?,
         };
-        Ok(t::ConstraintDef { name: constraint.name, kind, deferrable, not_valid: constraint.not_valid })
+        Ok(t::ConstraintDef {
+            name: constraint.name,
+            kind,
+            deferrable,
+            not_valid: constraint.not_valid,
+            set_on_delete: constraint.set_on_delete,
+            has_disabled_triggers: constraint.has_disabled_triggers,
+        })
     }
 }
 
@@ -400,6 +411,7 @@ impl From<&t::CatalogChange> for p::CatalogChange {
             t::CatalogChange::Type(change) => Change::Type(change.into()),
             t::CatalogChange::Function(change) => Change::Function(change.into()),
             t::CatalogChange::Trigger(change) => Change::Trigger(change.into()),
+            t::CatalogChange::TextObject(change) => Change::TextObject(change.into()),
             t::CatalogChange::Extension { database, name, was, now } => Change::Extension(p::ExtensionChange {
                 name: name.clone(),
                 was: was.map(|id| id.0),
@@ -449,6 +461,7 @@ impl TryFrom<p::CatalogChange> for t::CatalogChange {
             Change::Type(change) => t::CatalogChange::Type(change.try_into()?),
             Change::Function(change) => t::CatalogChange::Function(change.try_into()?),
             Change::Trigger(change) => t::CatalogChange::Trigger(change.try_into()?),
+            Change::TextObject(change) => t::CatalogChange::TextObject(change.try_into()?),
             Change::Extension(change) => {
                 let (was, now) = (change.was.map(t::SchemaId), change.now.map(t::SchemaId));
                 t::CatalogChange::Extension { database: t::DatabaseId(change.database), name: change.name, was, now }
@@ -568,7 +581,24 @@ pub fn encode_rows(rows: &t::RowSet) -> Bytes {
     if rows.is_empty() {
         return Bytes::new();
     }
-    bitmap_bytes(rows.iter())
+    match rows.single() {
+        Some(row) => Bytes::copy_from_slice(&single_row_bitmap(row)),
+        None => bitmap_bytes(rows.iter()),
+    }
+}
+
+/// What [`bitmap_bytes`] gives for one id, as most commits delete. Each storage node writes such a set twice for each table of a commit.
+fn single_row_bitmap(row: t::RowId) -> [u8; 30] {
+    let [a, b, c, d, e, f, g, h] = row.0.to_le_bytes();
+    // One bitmap and its upper bits; the cookie; one container, its middle bits, its length less one and its offset; the lower bits.
+    [1, 0, 0, 0, 0, 0, 0, 0, e, f, g, h, 0x3a, 0x30, 0, 0, 1, 0, 0, 0, c, d, 0, 0, 16, 0, 0, 0, a, b]
+}
+
+/// The inverse of [`single_row_bitmap`].
+fn single_row(bytes: &[u8]) -> Option<t::RowId> {
+    let bytes = <[u8; 30]>::try_from(bytes).ok()?;
+    let row = t::RowId(u64::from_le_bytes([28, 29, 20, 21, 8, 9, 10, 11].map(|at| bytes[at])));
+    (single_row_bitmap(row) == bytes).then_some(row)
 }
 
 fn bitmap_bytes(rows: impl Iterator<Item = t::RowId>) -> Bytes {
@@ -582,6 +612,11 @@ fn bitmap_bytes(rows: impl Iterator<Item = t::RowId>) -> Bytes {
 pub fn decode_rows(bytes: &[u8], field: &'static str) -> Result<t::RowSet> {
     if bytes.is_empty() {
         return Ok(t::RowSet::default());
+    }
+    if let Some(row) = single_row(bytes) {
+        let mut set = t::RowSet::default();
+        set.insert(row);
+        return Ok(set);
     }
     let set = RoaringTreemap::deserialize_from(bytes).map_err(|_| Malformed(field))?;
     if set.len() > SET_ROWS_MAX {
@@ -957,6 +992,7 @@ mod row_filter;
 mod sequence;
 mod share;
 mod tables;
+mod text_object;
 mod trigger;
 mod user_type;
 

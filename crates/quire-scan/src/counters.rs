@@ -21,7 +21,7 @@ pub struct ScanCounters {
     pub row_groups_pushed: AtomicU64,
     /// Rows looked at.
     pub rows_scanned: AtomicU64,
-    /// Rows that the order of an indexed column found; of their row groups no others are looked at.
+    /// Rows that an index found; of their row groups no others are looked at.
     pub rows_by_index: AtomicU64,
     /// Rows that predicates removed.
     pub rows_filtered: AtomicU64,

@@ -7,17 +7,17 @@
 //! How data goes through it: a [`Scan`] lists its morsels (row groups, delta batches, own batches); partitions take
 //! morsels from one queue (work sharing); for each, pruning by statistics with the predicates as they are *now* (dynamic filters
 //! sharpen while the query runs), then filter columns, then the mask, then the remaining columns only if rows survive. Where a predicate
-//! compares a column that an index begins with, and the order of its page finds few rows, only these are looked at; likewise
-//! where only the [`FirstRows`] in that order are wanted. A few values of a unique key are read by a [`KeyReader`], without whole pages. Where the keys of a
+//! compares a column that an index begins with, and the index finds few rows, only these are looked at; likewise where only the
+//! [`FirstRows`] in its order are wanted. Very few rows are read without their whole pages. Where the keys of a
 //! join's other side are known ([`BuildKeys`]), they stand for the join's filter. Who wants rows in the order of the clustering key has
 //! partitions take [`KeyRanges`] instead of morsels. With [`Pushdown`], storage filters the row groups that are in no cache.
 #![forbid(unsafe_code)]
 
 mod source;
-pub use source::{ColumnSource, Filtered, KeyRead, KeyReader, PageUse, RowFinder, ScanError, TakenMember, Tier};
+pub use source::{ColumnSource, Filtered, IndexSearch, PageUse, RowFinder, ScanError, TakenMember, Tier};
 
-mod order;
-pub use order::Order;
+mod memory_rows;
+pub use memory_rows::{MemoryRows, OwnBatches};
 
 mod spec;
 pub use spec::{OWN_BATCH_ROWS, OWN_SEGMENT_ROWS, OwnRows, Predicate, Pushdown, ScanSpec, row_id_field};
@@ -36,7 +36,7 @@ mod prune;
 pub use prune::{datum_scalar, unpruned_share};
 
 mod seek;
-pub use seek::indexes_for;
+pub use seek::{Sought, indexes_for};
 
 mod mask;
 

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, BooleanArray, Int64Array, UInt64Array, make_comparator};
-use arrow::compute::sort;
+use arrow::compute::{SortOptions, sort};
 use arrow::datatypes::{DataType, SchemaRef, TimeUnit};
 use datafusion_common::pruning::PruningStatistics;
 use datafusion_common::{Column, Result, ScalarValue};
@@ -17,8 +17,7 @@ use quire_types::{Datum, PageMeta, ROW_ID_COLUMN, RowIds, SegmentMeta, TableDef}
 
 use crate::ScanSpec;
 use crate::branches::any_branch;
-use crate::order::{ASCENDING, Order};
-use crate::seek::constant;
+use crate::seek::{constant, partition_point};
 use crate::spec::is_dynamic;
 
 /// DataFusion's pruning says nothing of a longer list.
@@ -95,9 +94,12 @@ impl Listed {
     /// For each row group, whether one of the values is within its bounds.
     fn prune(&self, statistics: &SegmentStatistics<'_>) -> Result<Vec<bool>> {
         let Some((min, max)) = statistics.min_values(&self.column).zip(statistics.max_values(&self.column)) else { return Ok(vec![]) };
-        let (to_min, to_max) = (make_comparator(&self.values, &min, ASCENDING)?, make_comparator(&self.values, &max, ASCENDING)?);
+        let (to_min, to_max) = (
+            make_comparator(&self.values, &min, SortOptions::default().nulls_last())?,
+            make_comparator(&self.values, &max, SortOptions::default().nulls_last())?,
+        );
         let admits = |group: usize| {
-            let first = Order::Stored.partition_point(self.values.len(), |at| min.is_valid(group) && to_min(at, group).is_lt());
+            let first = partition_point(self.values.len(), |at| min.is_valid(group) && to_min(at, group).is_lt());
             first < self.values.len() && (max.is_null(group) || to_max(first, group).is_le())
         };
         Ok((0..min.len()).map(admits).collect())

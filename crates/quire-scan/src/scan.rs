@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::ops::Range;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use arrow::array::{Array, ArrayRef, AsArray, Int64Array, UInt32Array};
@@ -28,7 +28,7 @@ use crate::spec::is_dynamic;
 use crate::{ColumnSource, Predicate, RowFinder, ScanCounters, ScanError, ScanSpec, Tier};
 
 mod by_index;
-mod by_key;
+
 mod documents;
 mod first_rows;
 mod member_bounds;
@@ -36,7 +36,7 @@ mod output;
 mod prefetch;
 mod pushdown;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod unordered_rows;
 
 use documents::ByParts;
@@ -85,8 +85,12 @@ pub struct Scan {
     indexed: bool,
     /// What to look for in such columns, and the generation of `pruning` that says so.
     seeks: Mutex<Option<(u64, Arc<Vec<Seek>>)>>,
-    /// What finds rows beside orders of columns.
+    /// What finds rows by computed keys and by terms.
     finders: Vec<Arc<dyn RowFinder>>,
+    /// Whether indexes have left too many rows of a row group to read them one by one.
+    has_found_many: AtomicBool,
+    /// The rows of all segments.
+    table_rows: u64,
     /// The first index that has found rows.
     index_used: OnceLock<String>,
     /// Where only the first rows are wanted: a value that enough rows have been found up to.
@@ -166,6 +170,8 @@ impl Scan {
             member_bounds: MemberBounds::of(&spec, &by_parts)?,
             by_parts,
             pushed: Pushed::of(&spec),
+            table_rows: spec.segments().map(|segment| segment.rows).sum(),
+            has_found_many: AtomicBool::new(false),
             spec,
             source,
             counters,
@@ -477,10 +483,8 @@ impl Reader {
             ScanCounters::add(&scan.counters.row_groups_pruned, usize::from(part.is_first()));
             return Ok(());
         }
-        if let Some(sought) = scan.sought_keys(segment, row_group, part)? {
-            return Box::pin(self.by_keys(sought, segment, (row_group, first_row))).await;
-        }
         if scan.pushed.is_some()
+            && !scan.expects_few_rows(segment, row_group)?
             && let Some(found) = scan.pushed_rows(&Morsel::RowGroup { segment: segment.clone(), row_group, first_row, part }).await
         {
             return Box::pin(self.give_pushed((segment, row_group, first_row), found)).await;
@@ -496,7 +500,7 @@ impl Reader {
             return self.give_chosen(segment, row_group, chosen, part.is_first(), &mut columns).await;
         }
         if let Some(first) = &scan.spec.first
-            && self.first_rows(first, segment, (row_group, first_row), &mut columns).await?
+            && Box::pin(self.first_rows(first, segment, (row_group, first_row), &mut columns)).await?
         {
             return Ok(());
         }

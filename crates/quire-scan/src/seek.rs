@@ -1,12 +1,14 @@
-//! What predicates say of columns that indexes begin with: which values to look for in an order.
+//! What predicates say of columns that indexes begin with: which values to look for.
 //!
-//! An order only narrows: every predicate is evaluated on the rows that are found. So what is looked for may be more than what
+//! An index only narrows: every predicate is evaluated on the rows that are found. So what is looked for may be more than what
 //! the predicates leave, and never less.
 
 use std::cmp::Ordering;
+use std::ops::{self, Range};
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, make_comparator};
+use arrow::compute::SortOptions;
 use arrow::datatypes::DataType;
 use datafusion_common::ScalarValue;
 use datafusion_expr_common::operator::Operator;
@@ -15,17 +17,15 @@ use datafusion_physical_expr::expressions::{BinaryExpr, CastExpr, Column, InList
 use datafusion_physical_expr::utils::split_conjunction;
 use quire_types::{Datum, PageMeta, SqlType, TableDef};
 
-use crate::order::ASCENDING;
-use crate::{Order, ScanError, datum_scalar};
+use crate::{ScanError, datum_scalar};
 
 /// Values that are looked for one by one. For more of them the search costs as much as looking at all rows of a row group.
 const VALUES_MAX: usize = 1024;
-/// Values of a dynamic filter that are looked for where that takes an order that somebody has to make.
+/// Values of a dynamic filter that are looked for in a column that rows are not sorted by.
 const DYNAMIC_VALUES_MAX: usize = 16;
-/// Values of a unique key whose rows are read by themselves, one row group after the other. For more, pages are asked for ahead.
-const KEYS_MAX: usize = 4;
-/// A range is looked for in an order when it is at most this share of what a page's bounds span: there are columns of which nobody asks
-/// anything but large ranges, and they need not be sorted.
+/// For so many values few rows are expected. For more, pages are asked for ahead.
+const FEW_VALUES_MAX: usize = 4;
+/// A range is looked for in an index when it is at most this share of what a page's bounds span.
 const RANGE_SHARE_MAX: f64 = 0.25;
 
 /// A column that an index begins with, and the values that predicates leave it.
@@ -35,10 +35,18 @@ pub(crate) struct Seek {
     pub(crate) column: usize,
     pub(crate) index: String,
     wanted: Wanted,
-    /// Whether the column is a unique key by itself.
-    is_key: bool,
+
     /// Whether it is looked for only where rows lie in the column's order.
     pub(crate) only_where_sorted: bool,
+}
+
+/// What an index is asked for. Values have the column's type, and none is NULL.
+#[derive(Debug)]
+pub enum Sought {
+    /// Any of these values.
+    Values(ArrayRef),
+    /// The values between a lower and an upper bound.
+    Between(ops::Bound<ArrayRef>, ops::Bound<ArrayRef>),
 }
 
 #[derive(Debug)]
@@ -61,12 +69,24 @@ impl Seek {
         matches!(self.wanted, Wanted::Values(_))
     }
 
-    /// The values, if they are a few of a unique key.
-    pub(crate) fn few_keys(&self) -> Option<&ArrayRef> {
+    /// Whether it looks for a few values, or for a range with two ends.
+    pub(crate) fn is_narrow(&self) -> bool {
         match &self.wanted {
-            Wanted::Values(values) if self.is_key && values.len() <= KEYS_MAX => Some(values),
-            _ => None,
+            Wanted::Values(values) => values.len() <= FEW_VALUES_MAX,
+            Wanted::Range { low, high } => low.is_some() && high.is_some(),
         }
+    }
+
+    pub(crate) fn sought(&self) -> Result<Sought, ScanError> {
+        let bound = |bound: &Option<Bound>| match bound {
+            Some(Bound { value, inclusive: true }) => value.to_array().map(ops::Bound::Included),
+            Some(Bound { value, inclusive: false }) => value.to_array().map(ops::Bound::Excluded),
+            None => Ok(ops::Bound::Unbounded),
+        };
+        Ok(match &self.wanted {
+            Wanted::Values(values) => Sought::Values(values.clone()),
+            Wanted::Range { low, high } => Sought::Between(bound(low)?, bound(high)?),
+        })
     }
 }
 
@@ -87,8 +107,7 @@ impl Seek {
             if is_searched(def.ty)
                 && let Some(wanted) = Wanted::of(conjuncts, &def.name, &def.ty.arrow())
             {
-                let is_key = table.unique_keys().any(|(_, _, key)| key == [def.id]);
-                seeks.push(Seek { column, index: index.to_string(), wanted, is_key, only_where_sorted: false });
+                seeks.push(Seek { column, index: index.to_string(), wanted, only_where_sorted: false });
             }
         }
         seeks.sort_by_key(|seek| matches!(seek.wanted, Wanted::Range { .. }));
@@ -96,8 +115,8 @@ impl Seek {
     }
 
     /// With what dynamic filters say at the moment: `now` is the conjunction with them as constants, `fixed` what it says without them.
-    /// What they say alone is as much as the other side of a join happens to be. Ranges are left to statistics, and long lists are no
-    /// reason to sort a page.
+    /// What they say alone is as much as the other side of a join happens to be. Ranges are left to statistics, and long lists to
+    /// the filter, unless rows lie in their order.
     pub(crate) fn with_dynamic(now: Vec<Seek>, fixed: &[Seek]) -> Vec<Seek> {
         let seeks = now.into_iter().filter_map(|mut seek| {
             if fixed.iter().any(|fixed| fixed.column == seek.column) {
@@ -124,44 +143,65 @@ impl Seek {
             None => low.is_some() && high.is_some(),
         }
     }
+}
 
-    /// The positions of a page's rows with such values, ascending; `None` when there are more than `most`.
-    pub(crate) fn positions(&self, order: &Order, values: &ArrayRef, most: usize) -> Result<Option<Vec<u32>>, ScanError> {
-        let filled = values.len() - values.null_count();
-        let mut found = vec![];
-        match &self.wanted {
-            Wanted::Values(wanted) => {
-                let compare = make_comparator(values, wanted, ASCENDING)?;
+impl Sought {
+    /// The positions of such values among ascending ones without NULLs; `None` when there are more than `most`.
+    pub(crate) fn among_sorted(&self, values: &ArrayRef, most: usize) -> Result<Option<Vec<u32>>, ScanError> {
+        let rows = values.len();
+        let mut ranges: Vec<Range<usize>> = vec![];
+        match self {
+            Sought::Values(wanted) => {
+                let compare = make_comparator(values, wanted, SortOptions::default())?;
+                let mut left = most;
                 for i in 0..wanted.len() {
-                    let mut rank = order.partition_point(filled, |position| compare(position, i).is_lt());
-                    while rank < filled && compare(order.position(rank), i).is_eq() {
-                        if found.len() == most {
-                            return Ok(None);
-                        }
-                        found.push(order.position(rank) as u32);
-                        rank += 1;
-                    }
+                    let from = partition_point(rows, |row| compare(row, i).is_lt());
+                    let count = (from..rows).take(left + 1).take_while(|row| compare(*row, i).is_eq()).count();
+                    let Some(rest) = left.checked_sub(count) else { return Ok(None) };
+                    left = rest;
+                    ranges.push(from..from + count);
                 }
             }
-            Wanted::Range { low, high } => {
+            Sought::Between(low, high) => {
+                let count = |bound: &ArrayRef, counts: fn(Ordering) -> bool| {
+                    make_comparator(values, bound, SortOptions::default())
+                        .map(|compare| partition_point(rows, |row| counts(compare(row, 0))))
+                };
                 let from = match low {
-                    Some(bound) => bound.split(order, values, filled, !bound.inclusive)?,
-                    None => 0,
+                    ops::Bound::Included(low) => count(low, Ordering::is_lt)?,
+                    ops::Bound::Excluded(low) => count(low, Ordering::is_le)?,
+                    ops::Bound::Unbounded => 0,
                 };
                 let to = match high {
-                    Some(bound) => bound.split(order, values, filled, bound.inclusive)?,
-                    None => filled,
+                    ops::Bound::Included(high) => count(high, Ordering::is_le)?,
+                    ops::Bound::Excluded(high) => count(high, Ordering::is_lt)?,
+                    ops::Bound::Unbounded => rows,
                 };
                 if to.saturating_sub(from) > most {
                     return Ok(None);
                 }
-                found.extend((from..to).map(|rank| order.position(rank) as u32));
+                ranges.push(from..to);
             }
         }
+        let mut found: Vec<u32> = ranges.into_iter().flatten().map(|position| position as u32).collect();
         found.sort_unstable();
         found.dedup();
         Ok(Some(found))
     }
+}
+
+/// The first of so many rows for which `is_before` is false. It is true for all rows before that one.
+pub(crate) fn partition_point(rows: usize, is_before: impl Fn(usize) -> bool) -> usize {
+    let (mut low, mut high) = (0, rows);
+    while low < high {
+        let middle = low.midpoint(high);
+        if is_before(middle) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    low
 }
 
 impl Wanted {
@@ -197,18 +237,9 @@ impl Bound {
             *known = Some(self);
         }
     }
-
-    /// The first rank whose value is above the bound, or (unless `after_equals`) equal to it.
-    fn split(&self, order: &Order, values: &ArrayRef, ranks: usize, after_equals: bool) -> Result<usize, ScanError> {
-        let compare = make_comparator(values, &self.value.to_array()?, ASCENDING)?;
-        Ok(order.partition_point(ranks, |position| {
-            let compared = compare(position, 0);
-            compared.is_lt() || after_equals && compared.is_eq()
-        }))
-    }
 }
 
-/// Types whose values an order compares just as predicates do. Zero has two signs as a float, and an interval many forms.
+/// Types whose values an index compares just as predicates do. Zero has two signs as a float, and an interval many forms.
 pub(crate) fn is_searched(ty: SqlType) -> bool {
     !matches!(ty, SqlType::Float4 | SqlType::Float8 | SqlType::Interval | SqlType::Array(_) | SqlType::Composite(_)) && !ty.has_own_order()
 }

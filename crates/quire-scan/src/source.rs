@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use arrow::array::{ArrayRef, UInt32Array};
+use arrow::compute::SortOptions;
 use arrow::datatypes::Schema;
 use arrow::error::ArrowError;
 use async_trait::async_trait;
@@ -12,7 +13,7 @@ use quire_segment::Member;
 use quire_types::json::Told;
 use quire_types::{ColumnDef, ColumnId, PageError, PageId, RowFilter, SegmentMeta, TableDef};
 
-use crate::{Order, ScanCounters};
+use crate::{ScanCounters, Sought};
 
 /// Where a column's page was found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,37 +104,24 @@ pub trait RowFinder: Send + Sync {
     /// The index's name.
     fn index(&self) -> &str;
 
-    /// The positions of a row group's rows that predicates can leave, ascending, deleted rows among them; `None` when nobody tells, or when they
-    /// are more than `most`.
-    async fn positions(&self, segment: &Arc<SegmentMeta>, row_group: usize, most: usize) -> Result<Option<Vec<u32>>, ScanError>;
+    /// The positions of a row group's rows that predicates can leave, ascending, deleted rows among them; `None` when the index does not
+    /// tell, or when the rows are too many.
+    async fn positions(&self, search: IndexSearch<'_>) -> Result<Option<Vec<u32>>, ScanError>;
 }
 
-/// Reads the rows that have some values of a unique key, without the whole pages that they are in.
-#[async_trait]
-pub trait KeyReader: Send + Sync {
-    /// Whether it can in this segment, for the key that a column is by itself.
-    fn finds(&self, segment: &SegmentMeta, key: ColumnId) -> Result<bool, ScanError>;
-
-    /// The rows' ids, deleted ones among them, and their columns, which may be packed; in the order in which they lie.
-    async fn read(&self, read: KeyRead<'_>) -> Result<(Vec<u64>, Vec<ArrayRef>), ScanError>;
-}
-
-/// What a [`KeyReader`] is asked for.
-pub struct KeyRead<'a> {
+/// A row group in which a scan looks for few rows.
+#[derive(Clone, Copy)]
+pub struct IndexSearch<'a> {
     /// The table.
-    pub table: &'a TableDef,
-    /// One of its segments.
+    pub table: &'a Arc<TableDef>,
+    /// The rows of all its segments.
+    pub table_rows: u64,
+    /// One of these.
     pub segment: &'a Arc<SegmentMeta>,
     /// The row group to look in.
     pub row_group: usize,
-    /// Rows of the segment before it.
-    pub first_row: u64,
-    /// The key's one column.
-    pub key: ColumnId,
-    /// Its values, none of which is NULL.
-    pub values: &'a ArrayRef,
-    /// Positions of the columns that are wanted.
-    pub columns: &'a [usize],
+    /// If more rows are found, it is quicker to look at all.
+    pub most: usize,
     /// Where pages and their parts are counted.
     pub counters: &'a ScanCounters,
 }
@@ -181,15 +169,13 @@ pub trait ColumnSource: Send + Sync + 'static {
     /// Row ids of one row group that keeps them in the hidden column, as Int64.
     async fn row_ids(&self, segment: &Arc<SegmentMeta>, row_group: usize) -> Result<ArrayRef, ScanError>;
 
-    /// In which order the values of a column's page ascend; `None` when nobody keeps that, and every row has to be looked at. Asked only of
-    /// columns that an index begins with.
-    fn order(
-        &self,
-        _segment: &SegmentMeta,
-        _row_group: usize,
-        _column: &ColumnDef,
-        _values: &ArrayRef,
-    ) -> Result<Option<Order>, ScanError> {
+    /// Like [`RowFinder::positions`], by an index that begins with the column at a position of the table.
+    async fn find(&self, _search: IndexSearch<'_>, _column: usize, _sought: &Sought) -> Result<Option<Vec<u32>>, ScanError> {
+        Ok(None)
+    }
+
+    /// The positions of the first `search.most` rows in an order of such a column, in that order; `None` when no index tells.
+    async fn leading(&self, _search: IndexSearch<'_>, _column: usize, _order: SortOptions) -> Result<Option<Vec<u32>>, ScanError> {
         Ok(None)
     }
 
@@ -198,9 +184,15 @@ pub trait ColumnSource: Send + Sync + 'static {
         vec![]
     }
 
-    /// What reads a few rows by their keys; `None` when there are only whole pages.
-    fn key_reader(&self) -> Option<&dyn KeyReader> {
-        None
+    /// Whether [`ColumnSource::few_rows`] gives rows.
+    fn has_strips(&self) -> bool {
+        false
+    }
+
+    /// Some rows of columns, without the whole pages that they are in; `None` when there are only whole pages. The column after the
+    /// table's last is the hidden one with row ids.
+    async fn few_rows(&self, _search: IndexSearch<'_>, _columns: &[usize], _positions: &[u32]) -> Result<Option<Vec<ArrayRef>>, ScanError> {
+        Ok(None)
     }
 
     /// What pages are known by that are kept of what an expression takes out of a column's documents, and how it does; `None` when nobody keeps such.

@@ -17,7 +17,7 @@ use datafusion_physical_expr_common::physical_expr::snapshot_generation;
 use quire_types::{Datum, RowId, RowSet, SegmentId, SegmentMeta, TableDef, TableView, TopRows};
 
 use crate::like::with_patterns;
-use crate::{BuildKeys, FirstRows, KeyRanges, Part};
+use crate::{BuildKeys, FirstRows, KeyRanges, OwnBatches, Part};
 
 /// Rows that the session's own transaction has written and not committed.
 #[derive(Clone, Debug, Default)]
@@ -25,13 +25,12 @@ pub struct OwnRows {
     /// TRUNCATE: nothing of the committed rows is visible.
     pub truncated: bool,
     /// Batches in the table's schema.
-    pub batches: Vec<RecordBatch>,
-    /// How many row ids the transaction has used up before those of `batches`, which have others whenever some of them go: an id that is kept
-    /// over statements means one row or none.
+    pub batches: OwnBatches,
+    /// How many row ids the transaction has used up before those of `batches`. No id is used twice.
     pub used_up: u64,
     /// Segments already uploaded, not yet in the manifest. Their row ids begin at [`OWN_SEGMENT_ROWS`].
     pub segments: Vec<Arc<SegmentMeta>>,
-    /// Committed rows, and rows of `segments`, that the transaction has deleted.
+    /// Committed rows, and rows of `segments` and `batches`, that the transaction has deleted.
     pub deleted: RowSet,
 }
 
@@ -229,12 +228,7 @@ impl ScanSpec {
 
     /// The rows that are read and in no segment, each batch with the id of its first row; the others follow without gap.
     pub(crate) fn rows(&self) -> impl Iterator<Item = (RowId, &RecordBatch)> {
-        let own = self.own.batches.iter().scan(OWN_BATCH_ROWS + self.own.used_up, |next, batch| {
-            let first = *next;
-            *next += batch.num_rows() as u64;
-            Some((RowId(first), batch))
-        });
-        self.delta.iter().map(|(first, rows)| (*first, rows)).chain(own)
+        self.delta.iter().map(|(first, rows)| (*first, rows)).chain(self.own.numbered_batches())
     }
 
     /// The schema of the batches given.

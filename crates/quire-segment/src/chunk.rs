@@ -18,11 +18,8 @@ use quire_types::Datum;
 
 use crate::bounds::Bounds;
 use crate::dictionary::Dictionary;
-use crate::strips::STRIP_BYTES;
+use crate::strips::{STRIP_BYTES, StripSize};
 use crate::{SegmentError, hybrid, plain};
-
-/// Rows of a Parquet data page: the unit that its readers skip by.
-pub(crate) const DATA_PAGE_ROWS: usize = 16_384;
 
 /// A column chunk whose offsets count from its own first byte.
 pub(crate) struct Chunk {
@@ -33,6 +30,7 @@ pub(crate) struct Chunk {
 /// Writes the chunks of one column, with the same buffers for all.
 pub(crate) struct ChunkWriter {
     column: ColumnDescPtr,
+    size: StripSize,
     /// The encoded values of a data page.
     values: Vec<u8>,
     /// A Parquet page before compression.
@@ -41,8 +39,8 @@ pub(crate) struct ChunkWriter {
 }
 
 impl ChunkWriter {
-    pub(crate) fn new(column: ColumnDescPtr) -> ChunkWriter {
-        ChunkWriter { column, values: vec![], body: vec![], chunk: vec![] }
+    pub(crate) fn new(column: ColumnDescPtr, size: StripSize) -> ChunkWriter {
+        ChunkWriter { column, size, values: vec![], body: vec![], chunk: vec![] }
     }
 
     pub(crate) fn write(&mut self, page: &ArrayRef, dictionary: Option<&Dictionary>, bounds: &Bounds) -> Result<Chunk, SegmentError> {
@@ -56,7 +54,7 @@ impl ChunkWriter {
         let (data_offset, mut index) = (self.chunk.len(), OffsetIndexBuilder::new());
         let (mut row, mut coded) = (0, 0);
         while row < page.len() {
-            let mut end = page.len().min(row + DATA_PAGE_ROWS);
+            let mut end = page.len().min(row + self.size.rows_max);
             self.values.clear();
             if let Some(dictionary) = dictionary {
                 let present = end - row - page.nulls().map_or(0, |nulls| nulls.slice(row, end - row).null_count());
@@ -64,7 +62,7 @@ impl ChunkWriter {
                 hybrid::write(&dictionary.codes[coded..coded + present], dictionary.width(), &mut self.values);
                 coded += present;
             } else {
-                end = plain::write(page, self.column.physical_type(), row..end, STRIP_BYTES, &mut self.values)?;
+                end = self.write_plain(page, row..end)?;
             }
             let offset = self.chunk.len();
             let written = self.write_data_page(page, row..end, encoding)?;
@@ -90,6 +88,17 @@ impl ChunkWriter {
         let closed =
             ColumnCloseResult { bytes_written, rows_written, metadata, bloom_filter: None, column_index: None, offset_index: Some(index) };
         Ok(Chunk { bytes: Bytes::copy_from_slice(&self.chunk), closed })
+    }
+
+    /// Encodes as many of the rows as make a strip. Returns the first row that is left.
+    fn write_plain(&mut self, page: &ArrayRef, rows: Range<usize>) -> Result<usize, SegmentError> {
+        let (physical, least) = (self.column.physical_type(), rows.end.min(rows.start + self.size.rows_min));
+        let end = plain::write(page, physical, rows.start..least, STRIP_BYTES, &mut self.values)?;
+        if self.values.len() >= self.size.bytes {
+            Ok(end)
+        } else {
+            plain::write(page, physical, end..rows.end, self.size.bytes, &mut self.values)
+        }
     }
 
     fn write_dictionary_page(&mut self, entries: &ArrayRef) -> Result<PageWriteSpec, SegmentError> {

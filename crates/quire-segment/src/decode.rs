@@ -22,10 +22,10 @@ use parquet::file::serialized_reader::SerializedPageReader;
 use quire_types::{ColumnId, PageRead, SegmentMeta, SqlType, range_column};
 
 use crate::encode::{FORMAT, FORMAT_KEY};
-use crate::key_hashes::{HASHES_KEY, HashedKey};
 use crate::members::{MEMBERS_KEY, Member, read};
 use crate::packed::{NarrowNumbers, PART_ROWS, of_dictionary, pack, repeat_enough};
 use crate::place::{DIRECTORY, Place};
+use crate::run::{RUNS_KEY, RunPlace};
 use crate::strips::STRIPS_KEY;
 use crate::{SegmentError, interval, lists};
 
@@ -38,7 +38,7 @@ pub struct Footer {
     sorted_by: Vec<ColumnId>,
     members: Vec<Member>,
     directory: Option<Place>,
-    pub(crate) hashed: Vec<HashedKey>,
+    pub(crate) runs: Vec<RunPlace>,
 }
 
 impl Footer {
@@ -67,7 +67,7 @@ impl Footer {
                 sorted_by: sorted_by(&metadata, segment),
                 members: members(&metadata, segment)?,
                 directory: said(&metadata, STRIPS_KEY).map(place).transpose()?,
-                hashed: said(&metadata, HASHES_KEY).map_or(Ok(vec![]), HashedKey::parse_all)?,
+                runs: said(&metadata, RUNS_KEY).map_or(Ok(vec![]), RunPlace::parse_all)?,
             })
         };
         guarded("footer", parse)

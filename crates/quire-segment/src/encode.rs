@@ -14,23 +14,25 @@ use parquet::file::properties::{EnabledStatistics, WriterProperties, WriterVersi
 use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::types::ColumnPath;
 use quire_types::{
-    ColumnStats, PAGE_BYTES_MAX, PageMeta, ROW_GROUP_ROWS, ROW_ID_COLUMN, ROW_ID_FIELD, RowGroupMeta, RowId, RowIds, SegmentId,
-    SegmentMeta, SqlType, TableDef, Term, list_items, page_checksum, range_bytes,
+    ColumnId, ColumnStats, PAGE_BYTES_MAX, PageMeta, ROW_GROUP_ROWS, ROW_ID_COLUMN, ROW_ID_FIELD, RowGroupMeta, RowId, RowIds, SegmentId,
+    SegmentMeta, SqlType, TableDef, Term, UPLOAD_BYTES_MAX, list_items, page_checksum, range_bytes,
 };
 
-use crate::chunk::{Chunk, DATA_PAGE_ROWS};
+use crate::chunk::Chunk;
 use crate::encode_column::{EncodedColumn, EncodedPage, encode_column};
 use crate::field_ids::{self, with_field_id};
-use crate::key_hashes::hashes_of_keys;
 use crate::member_columns::MemberColumns;
+use crate::run::{EncodedRun, PlainRun, RUNS_KEY};
 use crate::sort::sorted_by;
-use crate::strips::{DirectoryWriter, STRIP_BYTES};
+use crate::strips::{DirectoryWriter, StripSize};
 use crate::{SegmentError, interval, lists};
 
 /// Says in the file of which format it is.
 pub(crate) const FORMAT_KEY: &str = "quire.format";
 /// The newest format, which is also that of files that do not say.
 pub(crate) const FORMAT: u32 = 1;
+/// A load leaves out the runs that would end beyond this, so that its file can be uploaded. They are added in the background.
+const LOADED_BYTES_MAX: usize = UPLOAD_BYTES_MAX as usize - (16 << 20);
 
 /// How to encode.
 #[derive(Clone, Copy, Debug, Default)]
@@ -64,6 +66,12 @@ pub struct Encoder {
     /// The positions of the columns that no thread has taken. The widest is taken first, so that the threads end together.
     waiting: Mutex<Vec<usize>>,
     encoded: Mutex<Vec<Option<EncodedColumn>>>,
+    /// The positions of the columns that the rows are sorted by.
+    sorted_by: Vec<usize>,
+    strip_size: StripSize,
+    /// The runs that no thread has taken.
+    waiting_runs: Mutex<Vec<PlainRun>>,
+    runs: Mutex<Vec<EncodedRun>>,
 }
 
 impl Encoder {
@@ -78,14 +86,29 @@ impl Encoder {
         let mut waiting: Vec<usize> = (0..columns.len()).collect();
         waiting.sort_unstable_by_key(|position| bytes[*position]);
         let encoded = Mutex::new(columns.iter().map(|_| None).collect());
-        Ok(Encoder { rows, options, columns, group_rows, waiting: Mutex::new(waiting), encoded })
+        let sorted_by = sorted_by(table, &rows)?;
+        let runs = PlainRun::wanted(table, rows.num_rows() as u64, &sorted_by.iter().map(|at| columns[*at].id).collect::<Vec<_>>());
+        let strip_size = StripSize::of(rows.num_rows(), runs.len());
+        let (waiting, waiting_runs) = (Mutex::new(waiting), Mutex::new(runs));
+        Ok(Encoder { rows, options, columns, group_rows, waiting, encoded, sorted_by, strip_size, waiting_runs, runs: Mutex::default() })
     }
 
-    /// Encodes columns until none is left. Any number of threads may call this at once.
+    /// Has the file hold these runs too, beside those over the table's bare columns.
+    pub fn with_runs(mut self, runs: Vec<EncodedRun>) -> Encoder {
+        self.strip_size = StripSize::of(self.rows.num_rows(), self.waiting_runs.get_mut().len() + runs.len());
+        Encoder { runs: Mutex::new(runs), ..self }
+    }
+
+    /// Encodes runs and columns until none is left. Any number of threads may call this at once.
     pub fn encode_columns(&self) -> Result<(), SegmentError> {
+        let next_run = || self.waiting_runs.lock().pop();
+        while let Some(run) = next_run() {
+            let run = run.encode(&self.columns.iter().map(|column| column.id).collect::<Vec<_>>(), self.rows.columns())?;
+            self.runs.lock().push(run);
+        }
         let next = || self.waiting.lock().pop();
         while let Some(position) = next() {
-            let encoded = encode_column(&self.columns[position], self.rows.column(position), self.group_rows)?;
+            let encoded = encode_column(&self.columns[position], self.rows.column(position), self.group_rows, self.strip_size)?;
             self.encoded.lock()[position] = Some(encoded);
         }
         Ok(())
@@ -103,7 +126,9 @@ fn write_file(encoder: &Encoder, mut encoded: Vec<EncodedColumn>, table: &TableD
     let mut columns = encoder.columns.clone();
     let fields: Vec<Field> = columns.iter().map(FileColumn::field).collect();
     let (mut sketches, mut repeats): (Vec<Bytes>, Vec<bool>) = encoded.iter().map(|column| (column.sketch.clone(), column.repeats)).unzip();
-    let sorted_by = sorted_by(table, rows)?;
+    let mut runs = std::mem::take(&mut *encoder.runs.lock());
+    // Threads end in any order. Computed runs stay in the order in which they were given.
+    runs.sort_by_key(|run| Some(run.id).filter(|id| !id.is_computed()));
     // Between the table's columns and the row ids.
     let mut members = MemberColumns::of(table, rows);
     let at = table.columns.len();
@@ -112,11 +137,11 @@ fn write_file(encoder: &Encoder, mut encoded: Vec<EncodedColumn>, table: &TableD
     sketches.splice(at..at, members.members.iter().map(|_| Bytes::new()));
     repeats.splice(at..at, members.repeats.iter().copied());
     let schema = Arc::new(Schema::new(columns.iter().map(FileColumn::field).collect::<Vec<_>>()));
-    let properties = properties(&columns, &repeats, sorting_columns(&sorted_by));
+    let properties = properties(&columns, &repeats, sorting_columns(&encoder.sorted_by), encoder.strip_size);
     let writer_options = ArrowWriterOptions::new().with_properties(properties).with_skip_arrow_metadata(true);
-    let mut out = Vec::with_capacity(file_bytes(&encoded, rows));
+    let mut out = Vec::with_capacity(file_bytes(&encoded, rows) + runs.iter().map(|run| run.bytes.len()).sum::<usize>());
     let (mut writer, factory) = ArrowWriter::try_new_with_options(&mut out, schema.clone(), writer_options)?.into_serialized_writer()?;
-    let mut directory = DirectoryWriter::default();
+    let mut directory = DirectoryWriter::new(encoder.strip_size);
     let mut groups = Vec::new();
     for start in (0..rows.num_rows()).step_by(group_rows) {
         let slice = rows.slice(start, group_rows.min(rows.num_rows() - start));
@@ -133,7 +158,8 @@ fn write_file(encoder: &Encoder, mut encoded: Vec<EncodedColumn>, table: &TableD
     if let Some(members) = members.metadata() {
         writer.append_key_value_metadata(members);
     }
-    write_lookups(&mut writer, directory, table, rows, &sorted_by)?;
+    write_directory(&mut writer, directory, table, encoder)?;
+    write_runs(&mut writer, runs, if options.row_ids { usize::MAX } else { LOADED_BYTES_MAX })?;
     let metadata = writer.close()?;
     let bytes = Bytes::from(out);
     let mut row_groups = Vec::with_capacity(groups.len());
@@ -199,29 +225,38 @@ fn write_row_group(
     Ok(())
 }
 
-/// What serves lookups by key, behind the last row group.
-fn write_lookups(
+/// The directory of strips follows the last row group.
+fn write_directory(
     writer: &mut SerializedFileWriter<&mut Vec<u8>>,
     directory: DirectoryWriter,
     table: &TableDef,
-    rows: &RecordBatch,
-    sorted_by: &[usize],
+    encoder: &Encoder,
 ) -> Result<(), SegmentError> {
     writer.flush().map_err(ParquetError::from)?;
-    let (file, row_groups) = (writer.inner(), writer.flushed_row_groups());
-    let directory = directory.finish(file, row_groups, table, rows, sorted_by)?;
-    let end = file.len() + directory.as_ref().map_or(0, |(bytes, _)| bytes.len());
-    let hashes = hashes_of_keys(table, rows, row_groups, sorted_by, end as u64);
-    for (bytes, place) in directory.into_iter().chain(hashes) {
+    if let Some((bytes, place)) = directory.finish(writer.inner(), writer.flushed_row_groups(), table, &encoder.rows, &encoder.sorted_by)? {
         writer.write_all(&bytes).map_err(ParquetError::from)?;
         writer.append_key_value_metadata(place);
     }
     Ok(())
 }
 
+fn write_runs(writer: &mut SerializedFileWriter<&mut Vec<u8>>, runs: Vec<EncodedRun>, file_bytes_max: usize) -> Result<(), SegmentError> {
+    let mut places = vec![];
+    for run in runs {
+        if writer.bytes_written() + run.bytes.len() <= file_bytes_max {
+            places.push(run.place(writer.bytes_written() as u64)?.to_string());
+            writer.write_all(&run.bytes).map_err(ParquetError::from)?;
+        }
+    }
+    if !places.is_empty() {
+        writer.append_key_value_metadata(KeyValue::new(RUNS_KEY.to_string(), places.join(";")));
+    }
+    Ok(())
+}
+
 #[derive(Clone)]
 pub(crate) struct FileColumn {
-    pub(crate) id: quire_types::ColumnId,
+    pub(crate) id: ColumnId,
     name: String,
     pub(crate) ty: SqlType,
 }
@@ -269,16 +304,16 @@ fn sorting_columns(positions: &[usize]) -> Option<Vec<SortingColumn>> {
     (!positions.is_empty()).then(|| positions.iter().copied().map(column).collect())
 }
 
-fn properties(columns: &[FileColumn], repeats: &[bool], sorting: Option<Vec<SortingColumn>>) -> WriterProperties {
+fn properties(columns: &[FileColumn], repeats: &[bool], sorting: Option<Vec<SortingColumn>>, size: StripSize) -> WriterProperties {
     let mut builder = WriterProperties::builder()
         .set_writer_version(WriterVersion::PARQUET_1_0)
         .set_created_by(concat!("quire ", env!("CARGO_PKG_VERSION")).to_string())
         .set_key_value_metadata(Some(vec![KeyValue::new(FORMAT_KEY.to_string(), FORMAT.to_string())]))
         .set_compression(Compression::LZ4_RAW)
         .set_max_row_group_row_count(None)
-        .set_data_page_row_count_limit(DATA_PAGE_ROWS)
-        .set_data_page_size_limit(STRIP_BYTES)
-        .set_write_batch_size(DATA_PAGE_ROWS)
+        .set_data_page_row_count_limit(size.rows_max)
+        .set_data_page_size_limit(size.bytes)
+        .set_write_batch_size(size.rows_min)
         .set_statistics_enabled(EnabledStatistics::Chunk)
         .set_sorting_columns(sorting)
         .set_dictionary_enabled(false);

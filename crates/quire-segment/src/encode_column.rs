@@ -13,6 +13,7 @@ use crate::dictionary::Dictionary;
 use crate::encode::FileColumn;
 use crate::plain::Values;
 use crate::sketch::{distinct_estimate, sketch, sketch_of_parts};
+use crate::strips::StripSize;
 
 /// A dictionary pays below this share of distinct values: it makes pages smaller and lets predicates look at few values.
 const DICTIONARY_SHARE_MAX: f64 = 0.05;
@@ -31,14 +32,20 @@ pub(crate) struct EncodedPage {
     pub(crate) chunk: Option<Chunk>,
 }
 
-pub(crate) fn encode_column(column: &FileColumn, array: &ArrayRef, group_rows: usize) -> Result<EncodedColumn, SegmentError> {
+pub(crate) fn encode_column(
+    column: &FileColumn,
+    array: &ArrayRef,
+    group_rows: usize,
+    size: StripSize,
+) -> Result<EncodedColumn, SegmentError> {
     let pages: Vec<ArrayRef> =
         (0..array.len()).step_by(group_rows).map(|row| array.slice(row, group_rows.min(array.len() - row))).collect();
     let (mut writer, mut dictionaries) = (None, vec![]);
     if Values::of(array).is_ok() {
-        writer = Some(ChunkWriter::new(ArrowSchemaConverter::new().convert(&Schema::new(vec![column.field()]))?.column(0)));
+        writer = Some(ChunkWriter::new(ArrowSchemaConverter::new().convert(&Schema::new(vec![column.field()]))?.column(0), size));
+        let entries_max = ((array.len() as f64 * DICTIONARY_SHARE_MAX) as usize).min(size.dictionary_entries_max(column.ty));
         for page in &pages {
-            let Some(dictionary) = Dictionary::of(page, (array.len() as f64 * DICTIONARY_SHARE_MAX) as usize)? else { break };
+            let Some(dictionary) = Dictionary::of(page, entries_max)? else { break };
             dictionaries.push(dictionary);
         }
     }

@@ -5,7 +5,7 @@
 //! checksum — and of a column — a distinct-count sketch — is worked out here, while the rows are at hand.
 //!
 //! How data goes through it: [`sort_by_clustering`], then [`encode`] gives the file and its [`quire_types::SegmentMeta`]; later
-//! [`Footer::parse`] once a segment and [`decode`] or [`decode_packed`] once a page; for a few rows, [`SoughtHash`], [`Directory`] and [`decode_strip`].
+//! [`Footer::parse`] once a segment and [`decode`] or [`decode_packed`] once a page; for a few rows, [`Run`], [`Directory`] and [`Pick`].
 //! Rows that are in no segment yet have a format of their own, by
 //! [`encode_rows`] and [`RowDecoder`].
 #![forbid(unsafe_code)]
@@ -66,13 +66,19 @@ pub use decode::{Footer, decode, decode_packed};
 mod place;
 
 mod strips;
-pub use strips::{Directory, Strip, WHOLE_BYTES_MAX};
+pub use strips::{Directory, MARK_ROWS, Strip, WHOLE_BYTES_MAX};
 
 mod strip_decode;
 pub use strip_decode::decode_strip;
 
-mod key_hashes;
-pub use key_hashes::SoughtHash;
+mod pick;
+pub use pick::Pick;
+
+mod run;
+pub use run::{
+    Block, EncodedRun, KEY_BYTES_MAX, KeyOrder, Keys, Leaf, PlainRun, RUN_ROWS_MIN, Run, RunBuilder, RunId, StoredRun, has_direct_keys,
+    key_successor, stored_as,
+};
 
 #[cfg(test)]
 mod tests;

@@ -1,4 +1,4 @@
-//! Bytes of a file that are no page, and are read like one: strips, their directory, hashes of keys.
+//! Bytes of a file that are no page, and are read like one: strips, their directory, the blocks of runs.
 
 use std::fmt;
 
@@ -7,8 +7,8 @@ use quire_types::{ColumnId, PageId, PageRead, SegmentMeta, page_checksum};
 
 // Storage nodes and caches take them for pages of row groups that no segment has.
 pub(crate) const FIRST_STRIP: u32 = 2 << 30;
-pub(crate) const FIRST_BLOCK: u32 = 3 << 30;
-pub(crate) const LIST_OF_BLOCKS: u32 = u32::MAX - 1;
+pub(crate) const FIRST_LEAF: u32 = 3 << 30;
+pub(crate) const ROOT: u32 = u32::MAX - 1;
 pub(crate) const DIRECTORY: u32 = u32::MAX;
 
 /// Where they are, and their checksum.
@@ -45,6 +45,7 @@ impl Place {
     }
 
     /// How to ask for them.
+    #[inline]
     pub(crate) fn as_page(self, segment: &SegmentMeta, row_group: u32, column: ColumnId) -> PageRead {
         let Place { offset, length, checksum } = self;
         let page = PageId { segment: segment.id, row_group, column };

@@ -24,7 +24,12 @@ pub(crate) enum Values<'a> {
 impl<'a> Values<'a> {
     /// Fails for a column of another type.
     pub(crate) fn of(array: &'a ArrayRef) -> Result<Values<'a>, SegmentError> {
-        Ok(match array.data_type() {
+        let wrong = || SegmentError::Inconsistent(format!("values of {} are neither integers nor texts", array.data_type()));
+        Values::try_of(array.as_ref()).ok_or_else(wrong)
+    }
+
+    pub(crate) fn try_of(array: &'a dyn Array) -> Option<Values<'a>> {
+        Some(match array.data_type() {
             DataType::Int16 => Values::Int16(array.as_primitive::<Int16Type>().values()),
             DataType::Int32 => Values::Int32(array.as_primitive::<Int32Type>().values()),
             DataType::Date32 => Values::Int32(array.as_primitive::<Date32Type>().values()),
@@ -33,7 +38,7 @@ impl<'a> Values<'a> {
             DataType::Timestamp(TimeUnit::Microsecond, _) => Values::Int64(array.as_primitive::<TimestampMicrosecondType>().values()),
             DataType::Decimal128(..=DECIMAL64_MAX_PRECISION, _) => Values::Decimal(array.as_primitive::<Decimal128Type>().values()),
             DataType::Utf8View => Values::Text(array.as_string_view()),
-            other => return Err(SegmentError::Inconsistent(format!("values of {other} are neither integers nor texts"))),
+            _ => return None,
         })
     }
 }

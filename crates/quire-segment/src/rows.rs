@@ -3,7 +3,8 @@
 //! An Arrow IPC stream begins with its schema, for one row as for a million. Here columns are named by their ids and SQL types, and the
 //! rows follow as one IPC message. docs/internals/formats.md has it byte by byte.
 
-use std::collections::HashMap;
+use std::cell::RefCell;
+use std::collections::{HashMap, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
@@ -12,28 +13,98 @@ use arrow::buffer::Buffer;
 use arrow::datatypes::{Field, Schema, SchemaRef};
 use arrow::ipc::writer::{DictionaryTracker, IpcDataGenerator, IpcWriteOptions};
 use arrow::ipc::{MetadataVersion, reader, root_as_message};
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes};
 use parking_lot::Mutex;
-use quire_types::{FIELD_COLUMN_ID, SqlType};
+use quire_types::{FIELD_COLUMN_ID, SqlType, compact};
 
+use self::fixed_layout::{Layout, Message};
 use crate::SegmentError;
+
+mod fixed_layout;
 
 /// The first byte.
 const FORMAT: u8 = 1;
 const ALIGNMENT: usize = 8;
 /// Schemas remembered; a table has one, and one more for each time its columns changed while rows were in the delta.
 const SCHEMAS_MAX: usize = 1024;
+/// Schemas that a thread remembers for writing: more tables than an application's usual transactions write.
+const WRITTEN_MAX: usize = 32;
+/// Messages that are joined into one batch: at most 64 MiB, far within the offsets of views.
+const JOINED_MAX: usize = 1024;
+
+thread_local! {
+    /// The schemas in which this thread has last encoded rows, each with its header.
+    static WRITTEN: RefCell<VecDeque<(Shape, Vec<u8>)>> = const { RefCell::new(VecDeque::new()) };
+}
+
+/// A schema, and how few rows of it are laid out.
+#[derive(Debug)]
+struct Shape {
+    schema: SchemaRef,
+    layout: Option<Layout>,
+}
+
+impl Shape {
+    fn of(schema: SchemaRef) -> Shape {
+        Shape { layout: Layout::of(&schema), schema }
+    }
+}
 
 /// Encodes rows of a table, in its schema (`TableDef::arrow_schema`). An error for fields without a column id, or of a type that no column has.
+/// Of buffers that the rows share with others, only their own bytes are written.
 pub fn encode_rows(rows: &RecordBatch) -> Result<Bytes, SegmentError> {
+    WRITTEN.with_borrow_mut(|written| {
+        let known = written.iter().position(|(shape, _)| Arc::ptr_eq(&shape.schema, rows.schema_ref()));
+        if known.is_none() {
+            written.truncate(WRITTEN_MAX - 1);
+            written.push_front((Shape::of(rows.schema()), encode_header(rows.schema_ref())?));
+        }
+        let (shape, header) = &written[known.unwrap_or(0)];
+        match shape.layout.as_ref().and_then(|layout| encode_few(header, layout, rows)) {
+            Some(bytes) => Ok(bytes),
+            None => encode_any(header, rows),
+        }
+    })
+}
+
+fn encode_few(header: &[u8], layout: &Layout, rows: &RecordBatch) -> Option<Bytes> {
+    /// A guess, which saves most rows a second allocation.
+    const VALUE_BYTES: usize = 48;
+    if !(1..=fixed_layout::ROWS_MAX).contains(&rows.num_rows()) {
+        return None;
+    }
+    let body_bytes = (rows.num_rows() * rows.num_columns() * VALUE_BYTES).min(fixed_layout::BODY_BYTES_MAX);
+    let mut out = begin(header, layout.message_bytes(), body_bytes);
+    layout.write(rows, &mut out)?;
+    Some(out.into())
+}
+
+fn encode_any(header: &[u8], rows: &RecordBatch) -> Result<Bytes, SegmentError> {
     let options = IpcWriteOptions::try_new(ALIGNMENT, false, MetadataVersion::V5)?;
     let mut dictionaries = DictionaryTracker::new(true);
-    let (_, encoded) = IpcDataGenerator {}.encode(rows, &mut dictionaries, &options, &mut Default::default())?;
-    let columns = rows.num_columns();
-    let mut out = BytesMut::with_capacity(24 + columns * 32 + encoded.ipc_message.len() + encoded.arrow_data.len());
+    let (_, encoded) = IpcDataGenerator {}.encode(&compact(rows)?, &mut dictionaries, &options, &mut Default::default())?;
+    let mut out = begin(header, encoded.ipc_message.len(), encoded.arrow_data.len());
+    out.put_slice(&encoded.ipc_message);
+    out.resize(out.len().next_multiple_of(ALIGNMENT), 0);
+    out.put_slice(&encoded.arrow_data);
+    Ok(out.into())
+}
+
+/// What comes before the message, with room for the rest.
+fn begin(header: &[u8], message_bytes: usize, body_bytes: usize) -> Vec<u8> {
+    let mut out = Vec::with_capacity(header.len() + 4 + 2 * ALIGNMENT + message_bytes + body_bytes);
+    out.put_slice(header);
+    out.put_u32_le(message_bytes as u32);
+    out.resize(out.len().next_multiple_of(ALIGNMENT), 0);
+    out
+}
+
+fn encode_header(schema: &Schema) -> Result<Vec<u8>, SegmentError> {
+    let columns = schema.fields().len();
+    let mut out = Vec::with_capacity(3 + columns * 32);
     out.put_u8(FORMAT);
     out.put_u16_le(u16::try_from(columns).map_err(|_| inconsistent("too many columns"))?);
-    for field in rows.schema_ref().fields() {
+    for field in schema.fields() {
         let id: Option<u32> = field.metadata().get(FIELD_COLUMN_ID).and_then(|id| id.parse().ok());
         let ty = SqlType::of_field(field).filter(|ty| ty.arrow() == *field.data_type());
         let (Some(id), Some(ty)) = (id, ty) else { return Err(inconsistent("a field that is no column of a table")) };
@@ -42,49 +113,99 @@ pub fn encode_rows(rows: &RecordBatch) -> Result<Bytes, SegmentError> {
         out.put_u8(name.len() as u8);
         out.put_slice(name.as_bytes());
     }
-    out.put_u32_le(encoded.ipc_message.len() as u32);
-    out.put_bytes(0, out.len().next_multiple_of(ALIGNMENT) - out.len());
-    out.put_slice(&encoded.ipc_message);
-    out.put_bytes(0, out.len().next_multiple_of(ALIGNMENT) - out.len());
-    out.put_slice(&encoded.arrow_data);
-    Ok(out.freeze())
+    Ok(out)
 }
 
 /// Decodes rows; remembers schemas, which are the same for most.
 #[derive(Debug, Default)]
 pub struct RowDecoder {
-    schemas: Mutex<HashMap<Bytes, SchemaRef>>,
+    schemas: Mutex<HashMap<Bytes, Arc<Shape>, foldhash::fast::RandomState>>,
 }
 
 impl RowDecoder {
-    /// The inverse of [`encode_rows`]: fields carry column ids and SQL types, and no names. Shares the bytes where they are aligned, and
-    /// believes no length in them.
+    /// The inverse of [`encode_rows`]: fields carry column ids and SQL types, and no names. Many rows share the bytes where these are
+    /// aligned. No length in the bytes is believed.
     pub fn decode(&self, bytes: &Bytes) -> Result<RecordBatch, SegmentError> {
-        let (header, length) = header(bytes)?;
-        let schema = self.schema(bytes.slice(..header))?;
-        let start = (header + 4).next_multiple_of(ALIGNMENT);
-        let end = start.checked_add(length).filter(|end| *end <= bytes.len()).ok_or_else(|| inconsistent("it ends too early"))?;
-        let message = root_as_message(&bytes[start..end]).map_err(|e| inconsistent(&e.to_string()))?;
-        let batch = message.header_as_record_batch().ok_or_else(|| inconsistent("no rows"))?;
-        let body = Buffer::from(bytes.slice(end.next_multiple_of(ALIGNMENT).min(bytes.len())..));
-        let read = || reader::read_record_batch(&body, batch, schema, &HashMap::new(), None, &message.version());
-        // It panics on some malformed messages.
-        let rows = catch_unwind(AssertUnwindSafe(read)).map_err(|_| inconsistent("the decoder panicked"))?;
-        Ok(rows?)
+        let parts = Parts::of(bytes)?;
+        let shape = self.shape(parts.header)?;
+        match shape.recognize(&parts) {
+            Some(message) => shape.read_few(&[message]),
+            None => shape.read_any(bytes, &parts),
+        }
     }
 
-    fn schema(&self, header: Bytes) -> Result<SchemaRef, SegmentError> {
-        let mut schemas = self.schemas.lock();
-        if let Some(schema) = schemas.get(&header) {
-            return Ok(schema.clone());
+    /// The rows of several commits, in order. Small neighbours of one schema become one batch, at little more than the cost of one.
+    pub fn decode_all(&self, encoded: &[Bytes]) -> Result<Vec<RecordBatch>, SegmentError> {
+        let all = encoded.iter().map(|bytes| Ok((bytes, Parts::of(bytes)?))).collect::<Result<Vec<_>, SegmentError>>()?;
+        let mut batches = vec![];
+        for mut alike in all.chunk_by(|(_, a), (_, b)| a.header == b.header) {
+            let shape = self.shape(alike[0].1.header)?;
+            while let Some((bytes, first)) = alike.first() {
+                let few: Vec<_> = alike.iter().take(JOINED_MAX).map_while(|(_, parts)| shape.recognize(parts)).collect();
+                batches.push(if few.is_empty() { shape.read_any(bytes, first)? } else { shape.read_few(&few)? });
+                alike = &alike[few.len().max(1)..];
+            }
         }
-        let schema = Arc::new(schema_of(header.clone())?);
+        Ok(batches)
+    }
+
+    fn shape(&self, header: &[u8]) -> Result<Arc<Shape>, SegmentError> {
+        let mut schemas = self.schemas.lock();
+        if let Some(shape) = schemas.get(header) {
+            return Ok(shape.clone());
+        }
+        let header = Bytes::copy_from_slice(header);
+        let shape = Arc::new(Shape::of(Arc::new(schema_of(header.clone())?)));
         if schemas.len() >= SCHEMAS_MAX {
             schemas.clear();
         }
-        // A copy: the key must not keep the rows behind it.
-        schemas.insert(Bytes::copy_from_slice(&header), schema.clone());
-        Ok(schema)
+        schemas.insert(header, shape.clone());
+        Ok(shape)
+    }
+}
+
+/// The parts of encoded rows.
+struct Parts<'a> {
+    header: &'a [u8],
+    message: &'a [u8],
+    body: &'a [u8],
+}
+
+impl Parts<'_> {
+    fn of(bytes: &Bytes) -> Result<Parts<'_>, SegmentError> {
+        let (header, length) = header(bytes)?;
+        let start = (header + 4).next_multiple_of(ALIGNMENT);
+        let end = start.checked_add(length).filter(|end| *end <= bytes.len()).ok_or_else(|| inconsistent("it ends too early"))?;
+        Ok(Parts {
+            header: &bytes[..header],
+            message: &bytes[start..end],
+            body: &bytes[end.next_multiple_of(ALIGNMENT).min(bytes.len())..],
+        })
+    }
+}
+
+impl Shape {
+    fn recognize<'a>(&self, parts: &Parts<'a>) -> Option<Message<'a>> {
+        self.layout.as_ref()?.recognize(parts.message, parts.body)
+    }
+
+    fn read_few(&self, messages: &[Message<'_>]) -> Result<RecordBatch, SegmentError> {
+        let mut columns = Vec::with_capacity(self.schema.fields().len());
+        for (place, field) in self.schema.fields().iter().enumerate() {
+            let column = self.layout.as_ref().and_then(|layout| layout.read(place, field.data_type(), messages));
+            columns.push(column.ok_or_else(|| inconsistent("a column is damaged"))?);
+        }
+        Ok(RecordBatch::try_new(self.schema.clone(), columns)?)
+    }
+
+    fn read_any(&self, bytes: &Bytes, parts: &Parts<'_>) -> Result<RecordBatch, SegmentError> {
+        let message = root_as_message(parts.message).map_err(|e| inconsistent(&e.to_string()))?;
+        let batch = message.header_as_record_batch().ok_or_else(|| inconsistent("no rows"))?;
+        let body = Buffer::from(bytes.slice_ref(parts.body));
+        let read = || reader::read_record_batch(&body, batch, self.schema.clone(), &HashMap::new(), None, &message.version());
+        // It panics on some malformed messages.
+        let rows = catch_unwind(AssertUnwindSafe(read)).map_err(|_| inconsistent("the decoder panicked"))?;
+        Ok(rows?)
     }
 }
 
@@ -129,7 +250,9 @@ fn inconsistent(reason: &str) -> SegmentError {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use arrow::array::{ArrayRef, BinaryViewArray, BooleanArray, Decimal128Array, Int32Array, StringViewArray};
+    use arrow::array::{
+        ArrayRef, BinaryViewArray, BooleanArray, Decimal128Array, FixedSizeBinaryArray, Int32Array, LargeBinaryArray, StringViewArray,
+    };
     use proptest::prelude::*;
 
     use super::*;
@@ -167,6 +290,40 @@ mod tests {
         }
         assert_eq!(decoder.schemas.lock().len(), 1);
         assert!(encode_rows(&rows(1)).unwrap().len() < 900, "{}", encode_rows(&rows(1)).unwrap().len());
+    }
+
+    /// Earlier versions have only Arrow's reader.
+    #[test]
+    fn arrow_reads_the_fixed_layout() {
+        let field = |ty: SqlType| {
+            let mut field = ty.field("c", true);
+            field.metadata_mut().insert(FIELD_COLUMN_ID.to_string(), "1".to_string());
+            field
+        };
+        let addresses =
+            FixedSizeBinaryArray::try_from_sparse_iter_with_size((0..200).map(|i| (i % 3 > 0).then_some([i as u8; 6])), 6).unwrap();
+        let numbers: LargeBinaryArray = (0..200).map(|i| (i % 4 > 0).then(|| vec![i as u8; i % 7])).collect();
+        let schema = Schema::new(vec![field(SqlType::Macaddr), field(SqlType::Exact(None))]);
+        let others = RecordBatch::try_new(Arc::new(schema), vec![Arc::new(addresses), Arc::new(numbers)]).unwrap();
+        for all in [rows(200), others] {
+            for rows in [all.slice(0, 1), all.slice(3, 1), all.slice(5, 64), all.slice(9, 150)] {
+                let (bytes, decoder) = (encode_rows(&rows).unwrap(), RowDecoder::default());
+                let parts = Parts::of(&bytes).unwrap();
+                let shape = decoder.shape(parts.header).unwrap();
+                assert!(shape.recognize(&parts).is_some());
+                assert_eq!(shape.read_any(&bytes, &parts).unwrap().columns(), rows.columns());
+                assert_eq!(decoder.decode(&bytes).unwrap().columns(), rows.columns());
+            }
+        }
+    }
+
+    #[test]
+    fn small_neighbours_become_one_batch() {
+        let all = rows(1000);
+        let encoded = [(0, 1), (1, 20), (21, 2), (23, 900), (923, 77)].map(|(from, count)| encode_rows(&all.slice(from, count)).unwrap());
+        let batches = RowDecoder::default().decode_all(&encoded).unwrap();
+        let expected = [all.slice(0, 23), all.slice(23, 900), all.slice(923, 77)];
+        assert!(batches.iter().map(RecordBatch::columns).eq(expected.iter().map(RecordBatch::columns)));
     }
 
     #[test]

@@ -8,7 +8,7 @@ use parquet::arrow::arrow_reader::{ParquetRecordBatchReader, RowGroups};
 use parquet::arrow::{ProjectionMask, parquet_to_arrow_field_levels};
 use parquet::column::page::{PageIterator, PageReader};
 use parquet::errors::ParquetError;
-use parquet::file::metadata::{ParquetMetaData, RowGroupMetaData};
+use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData, RowGroupMetaData};
 use parquet::file::serialized_reader::SerializedPageReader;
 use quire_types::{SegmentMeta, SqlType};
 
@@ -24,28 +24,52 @@ pub fn decode_strip(
     ty: SqlType,
     bytes: Bytes,
 ) -> Result<ArrayRef, SegmentError> {
-    let wrong = || SegmentError::Inconsistent(format!("strip {} is not as its directory says", strip.read.page));
     let ordinal = segment.column_ordinal(strip.read.page.column).ok_or_else(wrong)?;
-    let (reader, rows) = (&footer.reader, strip.rows.len());
+    decode_one(footer, &OneStrip::new(footer, row_group, strip.rows.len(), bytes, None), ordinal, ty)
+}
+
+pub(crate) fn decode_one(footer: &Footer, strip: &OneStrip<'_>, ordinal: usize, ty: SqlType) -> Result<ArrayRef, SegmentError> {
+    let reader = &footer.reader;
     let array = guarded("strip", || {
         let mask = ProjectionMask::leaves(reader.parquet_schema(), [ordinal]);
         let levels = parquet_to_arrow_field_levels(reader.parquet_schema(), mask, Some(reader.schema().fields()))?;
-        let source = OneStrip { metadata: reader.metadata(), row_group, rows, bytes };
         // One more, to see that there is none.
-        let batch = ParquetRecordBatchReader::try_new_with_row_groups(&levels, &source, rows + 1, None)?.next().ok_or_else(wrong)??;
+        let batch = ParquetRecordBatchReader::try_new_with_row_groups(&levels, strip, strip.rows + 1, None)?.next().ok_or_else(wrong)??;
         Ok(batch.column(0).clone())
     })?;
-    if array.len() != rows {
+    if array.len() != strip.rows {
         return Err(wrong());
     }
     in_type(&array, ty)
 }
 
-struct OneStrip<'a> {
+fn wrong() -> SegmentError {
+    SegmentError::Inconsistent("a strip is not as its directory says".into())
+}
+
+pub(crate) struct OneStrip<'a> {
     metadata: &'a ParquetMetaData,
     row_group: usize,
     rows: usize,
+    /// The dictionary page, if there is one, and the data page.
     bytes: Bytes,
+}
+
+impl<'a> OneStrip<'a> {
+    pub(crate) fn new(footer: &'a Footer, row_group: usize, rows: usize, strip: Bytes, dictionary: Option<Bytes>) -> OneStrip<'a> {
+        let bytes = match dictionary {
+            Some(dictionary) => [dictionary, strip].concat().into(),
+            None => strip,
+        };
+        OneStrip { metadata: footer.reader.metadata(), row_group, rows, bytes }
+    }
+
+    pub(crate) fn pages(&self, ordinal: usize) -> Result<SerializedPageReader<Bytes>, ParquetError> {
+        let whole = self.metadata.row_group(self.row_group).column(ordinal);
+        let chunk = ColumnChunkMetaData::builder(whole.column_descr_ptr()).set_compression(whole.compression());
+        let chunk = chunk.set_total_compressed_size(self.bytes.len() as i64).build()?;
+        SerializedPageReader::new(Arc::new(self.bytes.clone()), &chunk, self.rows, None)
+    }
 }
 
 impl RowGroups for OneStrip<'_> {
@@ -54,10 +78,7 @@ impl RowGroups for OneStrip<'_> {
     }
 
     fn column_chunks(&self, ordinal: usize) -> Result<Box<dyn PageIterator>, ParquetError> {
-        let whole = self.metadata.row_group(self.row_group).column(ordinal).clone();
-        let chunk = whole.into_builder().set_data_page_offset(0).set_total_compressed_size(self.bytes.len() as i64).build()?;
-        let pages = SerializedPageReader::new(Arc::new(self.bytes.clone()), &chunk, self.rows, None)?;
-        Ok(Box::new(OneChunk(Some(Box::new(pages)))))
+        Ok(Box::new(OneChunk(Some(Box::new(self.pages(ordinal)?)))))
     }
 
     fn row_groups(&self) -> Box<dyn Iterator<Item = &RowGroupMetaData> + '_> {

@@ -2,19 +2,18 @@
 //!
 //! Their directory is in the file before the footer, which says only where: manifests do not grow by it. docs/internals/formats.md has it byte by byte.
 
-use std::cmp::Ordering;
 use std::ops::Range;
 
-use arrow::array::{ArrayRef, RecordBatch, UInt32Array, make_comparator};
-use arrow::compute::{SortOptions, take_record_batch};
+use arrow::array::{RecordBatch, UInt32Array};
+use arrow::compute::take_record_batch;
 use arrow::datatypes::DataType;
 use bytes::{Buf, BufMut, Bytes};
 use parquet::column::writer::ColumnCloseResult;
 use parquet::file::metadata::{KeyValue, RowGroupMetaData};
-use quire_types::{ColumnId, PageRead, SegmentMeta, TableDef, compact};
+use quire_types::{ColumnId, PageRead, SegmentMeta, SqlType, TableDef, compact};
 
 use crate::place::{FIRST_STRIP, Place};
-use crate::{Footer, RowDecoder, SegmentError, encode_rows};
+use crate::{RowDecoder, SegmentError, encode_rows};
 
 /// Says in the footer where the directory is.
 pub(crate) const STRIPS_KEY: &str = "quire.strips";
@@ -23,9 +22,40 @@ pub(crate) const STRIP_BYTES: usize = 64 << 10;
 /// A page of at most so many bytes in the file has no strips: it is read and decoded in about the time that it takes to ask for one.
 pub const WHOLE_BYTES_MAX: u32 = 256 << 10;
 /// The directory has the key of one row in so many, beginning with the first of each row group: a mark.
-const MARK_ROWS: usize = 1024;
+pub const MARK_ROWS: usize = 1024;
 const COUNT_BYTES: usize = 8;
 const ENTRY_BYTES: usize = 12 + Place::BYTES;
+
+/// Bits in the ordinal of an entry for the dictionary of a page, and of those for the strips that need it. Released versions find neither.
+const DICTIONARY: u32 = 1 << 30;
+const CODED: u32 = 1 << 31;
+/// The pages of a smaller segment are soon in memory, however scattered the rows are that an index finds.
+const SMALL_STRIPS_ROWS_MIN: usize = 32_768;
+
+/// Where the data pages of a segment end.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct StripSize {
+    pub(crate) bytes: usize,
+    /// This bounds the directory. A strip of long values ends sooner, at [`STRIP_BYTES`].
+    pub(crate) rows_min: usize,
+    pub(crate) rows_max: usize,
+}
+
+impl StripSize {
+    /// Large strips compress well.
+    pub(crate) const LARGE: StripSize = StripSize { bytes: STRIP_BYTES, rows_min: 16_384, rows_max: 16_384 };
+    /// Each row that a run finds needs a strip of its own. One of these is read and decompressed in a few microseconds.
+    const SMALL: StripSize = StripSize { bytes: 4 << 10, rows_min: 256, rows_max: 2048 };
+
+    pub(crate) fn of(rows: usize, runs: usize) -> StripSize {
+        if runs > 0 && rows >= SMALL_STRIPS_ROWS_MIN { StripSize::SMALL } else { StripSize::LARGE }
+    }
+
+    /// A small strip of numbers gets no dictionary that is larger than itself. Texts keep theirs, which scans work on.
+    pub(crate) fn dictionary_entries_max(self, ty: SqlType) -> usize {
+        if self == StripSize::SMALL && ty.arrow() != DataType::Utf8View { self.bytes / size_of::<i32>() } else { usize::MAX }
+    }
+}
 
 /// A strip in the directory, which is sorted by these fields.
 #[derive(Clone, Copy)]
@@ -52,30 +82,43 @@ impl Entry {
 }
 
 /// Gathers the directory while a file is written.
-#[derive(Default)]
 pub(crate) struct DirectoryWriter {
+    size: StripSize,
     /// Offsets are those within the page, and checksums are not known yet.
     entries: Vec<Entry>,
 }
 
 impl DirectoryWriter {
-    /// Takes the offset index out of a page that is about to be written. One with a dictionary has no strips: each would need that, too.
+    pub(crate) fn new(size: StripSize) -> DirectoryWriter {
+        DirectoryWriter { size, entries: vec![] }
+    }
+
+    /// Takes the offset index out of a page that is about to be written. Large strips are listed only for large pages without a dictionary.
     pub(crate) fn add(&mut self, row_group: usize, ordinal: usize, page: &mut ColumnCloseResult) {
         let Some(index) = page.offset_index.take() else { return };
-        if page.metadata.dictionary_page_offset().is_some() || page.metadata.compressed_size() <= i64::from(WHOLE_BYTES_MAX) {
+        let is_coded = page.metadata.dictionary_page_offset().is_some();
+        if self.size == StripSize::LARGE && (is_coded || page.metadata.compressed_size() <= i64::from(WHOLE_BYTES_MAX)) {
             return;
         }
-        self.entries.extend(index.page_locations().iter().map(|strip| Entry {
+        let entry = |kind: u32, first_row: i64, offset: i64, length: i64| Entry {
             row_group: row_group as u32,
-            ordinal: ordinal as u32,
-            first_row: strip.first_row_index as u32,
-            place: Place { offset: strip.offset as u64, length: strip.compressed_page_size as u32, checksum: 0 },
-        }));
+            ordinal: ordinal as u32 | kind,
+            first_row: first_row as u32,
+            place: Place { offset: offset as u64, length: length as u32, checksum: 0 },
+        };
+        // The data pages lie one after the other at the end of the chunk, behind its dictionary.
+        let lengths = || index.page_locations().iter().map(|strip| i64::from(strip.compressed_page_size));
+        let mut offset = page.metadata.compressed_size() - lengths().sum::<i64>();
+        self.entries.extend(is_coded.then(|| entry(DICTIONARY, 0, 0, offset)));
+        for (strip, length) in index.page_locations().iter().zip(lengths()) {
+            self.entries.push(entry(if is_coded { CODED } else { 0 }, strip.first_row_index, offset, length));
+            offset += length;
+        }
     }
 
     /// The directory, to be written behind the row groups that are in `file`, and what the footer says of it. `sorted_by`: positions of columns.
     pub(crate) fn finish(
-        self,
+        mut self,
         file: &[u8],
         row_groups: &[RowGroupMetaData],
         table: &TableDef,
@@ -87,8 +130,10 @@ impl DirectoryWriter {
         }
         let mut out = Vec::with_capacity(COUNT_BYTES + ENTRY_BYTES * self.entries.len());
         out.put_u64_le(self.entries.len() as u64);
+        self.entries.sort_by_key(|entry| (entry.row_group, entry.ordinal));
         for entry in self.entries {
-            let offset = row_groups[entry.row_group as usize].column(entry.ordinal as usize).byte_range().0 + entry.place.offset;
+            let offset = row_groups[entry.row_group as usize].column((entry.ordinal & !(DICTIONARY | CODED)) as usize).byte_range().0
+                + entry.place.offset;
             let place = Place::of(offset, &file[offset as usize..][..entry.place.length as usize]);
             Entry { place, ..entry }.write(&mut out);
         }
@@ -102,7 +147,7 @@ impl DirectoryWriter {
 }
 
 /// Types whose equal values have the same bytes, and so stand together in sorted rows.
-fn is_marked(data_type: &DataType) -> bool {
+pub(crate) fn is_marked(data_type: &DataType) -> bool {
     use DataType::{BinaryView, Boolean, Date32, Decimal128, Int16, Int32, Int64, Timestamp, Utf8View};
     matches!(data_type, Boolean | Int16 | Int32 | Int64 | Decimal128(..) | Date32 | Timestamp(..) | Utf8View | BinaryView)
 }
@@ -134,7 +179,7 @@ pub struct Directory {
 }
 
 impl Directory {
-    /// Of the bytes that [`Footer::directory`] names.
+    /// Of the bytes that [`crate::Footer::directory`] names.
     pub fn new(mut bytes: Bytes) -> Result<Directory, SegmentError> {
         let length = bytes.try_get_u64_le().ok().and_then(|count| usize::try_from(count).ok()?.checked_mul(ENTRY_BYTES));
         match length.filter(|length| *length <= bytes.len()) {
@@ -145,9 +190,19 @@ impl Directory {
 
     /// The strips that have these rows of a page, in their order; none if the page has no strips.
     pub fn strips(&self, segment: &SegmentMeta, row_group: usize, column: ColumnId, rows: &Range<usize>) -> Vec<Strip> {
+        self.find(0, segment, row_group, column, rows)
+    }
+
+    /// The strip that has a row, and the dictionary that it needs.
+    pub(crate) fn strip(&self, segment: &SegmentMeta, row_group: usize, column: ColumnId, row: usize) -> Option<(Strip, Option<PageRead>)> {
+        let find = |kind: u32| self.find(kind, segment, row_group, column, &(row..row + 1)).pop();
+        find(0).map(|strip| (strip, None)).or_else(|| Some((find(CODED)?, Some(find(DICTIONARY)?.read))))
+    }
+
+    fn find(&self, kind: u32, segment: &SegmentMeta, row_group: usize, column: ColumnId, rows: &Range<usize>) -> Vec<Strip> {
         let (Some(ordinal), Some(group)) = (segment.column_ordinal(column), segment.row_groups.get(row_group)) else { return vec![] };
         let (entries, _) = self.entries.as_chunks::<ENTRY_BYTES>();
-        let page = (row_group as u32, ordinal as u32);
+        let page = (row_group as u32, ordinal as u32 | kind);
         let of_page = |number: usize| entries.get(number).map(Entry::read).filter(|entry| (entry.row_group, entry.ordinal) == page);
         let after_first = entries.partition_point(|entry| {
             let entry = Entry::read(entry);
@@ -164,34 +219,8 @@ impl Directory {
         (after_first.saturating_sub(1)..).map_while(strip).collect()
     }
 
-    /// The rows of a row group outside of which none has these values in these columns. All, where marks say nothing about them.
-    pub fn rows_with(
-        &self,
-        footer: &Footer,
-        segment: &SegmentMeta,
-        row_group: usize,
-        values: &[(ColumnId, &ArrayRef)],
-        decoder: &RowDecoder,
-    ) -> Result<Range<usize>, SegmentError> {
-        let rows = segment.row_groups[row_group].rows as usize;
-        if self.marks.is_empty() {
-            return Ok(0..rows);
-        }
-        let marks = decoder.decode(&self.marks)?;
-        let first: usize = segment.row_groups[..row_group].iter().map(|group| (group.rows as usize).div_ceil(MARK_ROWS)).sum();
-        let of_group: Vec<usize> = (first..first + rows.div_ceil(MARK_ROWS)).collect();
-        if first + of_group.len() > marks.num_rows() {
-            return Err(SegmentError::Inconsistent(format!("segment {} has too few marks", segment.id)));
-        }
-        // A column may have had another type when the segment was written.
-        let pairs = footer.sorted_by().iter().zip(marks.columns()).map_while(|(column, marks)| {
-            let (_, value) = values.iter().find(|(id, value)| id == column && value.data_type() == marks.data_type())?;
-            Some(make_comparator(marks, value, SortOptions::default()))
-        });
-        let comparators = pairs.collect::<Result<Vec<_>, _>>()?;
-        let compared = |mark: usize| comparators.iter().fold(Ordering::Equal, |order, compare| order.then_with(|| compare(mark, 0)));
-        let below = of_group.partition_point(|&mark| compared(mark).is_lt());
-        let not_above = of_group.partition_point(|&mark| compared(mark).is_le());
-        Ok(below.checked_sub(1).map_or(0, |last| last * MARK_ROWS + 1).min(rows)..(not_above * MARK_ROWS).min(rows))
+    /// The marks of all row groups, in the first of the columns that the segment is sorted by.
+    pub fn marks(&self, decoder: &RowDecoder) -> Result<Option<RecordBatch>, SegmentError> {
+        (!self.marks.is_empty()).then(|| decoder.decode(&self.marks)).transpose()
     }
 }

@@ -19,7 +19,8 @@ use crate::{EncodeOptions, EncodedSegment, Footer, decode, decode_packed, distin
 
 mod chunks;
 mod field_ids;
-mod key_hashes;
+mod picks;
+mod runs;
 mod strips;
 
 fn table(types: &[SqlType]) -> TableDef {

@@ -1,7 +1,7 @@
 //! Sessions, catalog, planning and writes: everything between a SQL string and storage.
 //!
 //! An [`Engine`] is a compute node's, a [`Session`] a connection's. A statement goes down through the folders: `session` (which way it goes),
-//! `syntax` (its text), quire-binder (its names and types), `lower` and `planner` or, for few rows by a key, `dml::point_statements`,
+//! `syntax` (its text), quire-binder (its names and types), `lower` and `planner` or, for few rows, `program`,
 //! then `table` (reads) and `transaction` (what is committed). Each folder uses only those below it: `tests/tidy.rs` has the list.
 #![forbid(unsafe_code)]
 // The compiler proves `Send` through all nested futures of a statement, from the session down to the reading of a page.
@@ -12,6 +12,7 @@ pub use quire_functions::{ErrorObject, SqlError, values};
 
 mod base;
 mod postgres;
+mod program;
 mod syntax;
 
 mod execution;
@@ -33,7 +34,9 @@ pub use base::keepalive::Keepalive;
 pub use base::options::{DEFAULT_GROUP, Encryption, EngineOptions, Login, SessionOptions};
 pub use base::parameter::{Parameter, Support};
 pub use base::password;
-pub use base::result::{CHANGED_RESULT, CopyOut, CopyPart, Notice, OutputColumn, ParamValue, Rows};
+pub use base::result::{CHANGED_RESULT, CopyOut, CopyPart, Notice, OutputColumn, Rows, ValueResult};
+pub use base::row_printer::RowPrinter;
+pub use base::row_value::RowValue;
 pub use base::wire_type::WireType;
 pub use base::work::Work;
 pub use dml::copy_format::parquet_process::READ_PARQUET;
@@ -46,7 +49,7 @@ pub use session::connection::Session;
 pub use session::cursors::PortalCommand;
 pub use session::moving::{STATEMENT_KEY, StateEntry, lost_transaction, statement_text};
 pub use session::node::RelayedSession;
-pub use session::prepared::Prepared;
+pub use session::prepared::{Prepared, Request};
 pub use session::transaction_block::{Shared, TransactionStatus};
 pub use syntax::depth_limit::STACK_BYTES;
 pub use syntax::outline::{StatementKind, statement_kinds};

@@ -4,7 +4,7 @@
 //! finds what it deletes, and nothing that was deleted in the meantime comes back: its id stays in the delete set. Old objects stay for
 //! snapshots that name them, until `collect` removes them. An entry that came too late is `Stale` on every replica.
 //!
-//! `choose` decides what is worth it, by bounds; `merge` does it; both are pure.
+//! `choose` decides what is worth it, by bounds; `merge` does it; both are pure. `indexing` adds the runs that a segment lacks.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,16 +16,20 @@ use parking_lot::Mutex;
 use quire_kit::clock::{self, Instant};
 use quire_kit::{Backoff, Shutdown, random, task};
 use quire_objects::{ObjectError, Objects};
-use quire_types::{Compact, LogEntry, Outcome, RowSet, SegmentMeta, TableDef, TableId, TableView};
+use quire_types::{Compact, LogEntry, Outcome, RowSet, SegmentId, SegmentMeta, TableDef, TableId, TableView};
 
 use crate::put::{self, PutError};
 use crate::replica::{ProposeError, Replica};
 
 pub(crate) mod choose;
+mod indexing;
 pub(crate) mod merge;
+pub(crate) mod runs;
 
 use choose::{Counted, CountedRows, Job};
+use indexing::Indexed;
 use merge::{MergeError, Merged};
+use runs::NewRuns;
 
 /// After a failure, with the object store for instance, a table waits.
 const BACKOFF_FIRST: Duration = Duration::from_secs(1);
@@ -46,7 +50,7 @@ impl Default for CompactOptions {
 
 /// Why segments stayed as they are. They are read as before.
 #[derive(Debug, thiserror::Error)]
-enum CompactError {
+pub(crate) enum CompactError {
     /// Only the leader compacts.
     #[error("this node is not the leader")]
     NotLeader,
@@ -77,12 +81,17 @@ pub(crate) struct Compactor {
     options: CompactOptions,
     tables: Mutex<HashMap<TableId, Known>>,
     pass: AtomicU64,
+    /// Since when somebody works on the runs of a segment.
+    claims: Mutex<HashMap<(TableId, SegmentId), Instant>>,
+    /// One merge is in memory at a time, whoever asks for it.
+    turn: tokio::sync::Mutex<()>,
 }
 
 /// What is known of one table.
 #[derive(Default)]
 struct Known {
     counted: CountedRows,
+    indexed: Indexed,
     retry: Option<(Instant, Backoff)>,
 }
 
@@ -106,7 +115,15 @@ pub(crate) async fn run_compactor(compactor: Arc<Compactor>, shutdown: Shutdown)
 impl Compactor {
     /// Does nothing yet: see [`run_compactor`].
     pub(crate) fn new(replica: Arc<Replica>, objects: Objects, options: CompactOptions) -> Compactor {
-        Compactor { replica, objects, options, tables: Mutex::default(), pass: AtomicU64::new(0) }
+        Compactor {
+            replica,
+            objects,
+            options,
+            tables: Mutex::default(),
+            pass: AtomicU64::new(0),
+            claims: Mutex::default(),
+            turn: tokio::sync::Mutex::default(),
+        }
     }
 
     /// Does what there is to do, one thing a table in turn.
@@ -120,11 +137,20 @@ impl Compactor {
             for def in view.catalog.tables.values() {
                 busy |= Box::pin(self.look_at(def, pass)).await;
             }
+            // One segment in a pass, so that no table's merges wait for many.
+            for def in view.catalog.tables.values() {
+                if Box::pin(self.index_next(def)).await {
+                    busy = true;
+                    break;
+                }
+            }
         }
     }
 
     /// Looks at one table until something was written anew, which is said, or there is nothing more to look at.
     async fn look_at(&self, def: &Arc<TableDef>, pass: u64) -> bool {
+        // Taken before a job is chosen, so that its inputs are not replaced while it waits.
+        let _turn = self.turn.lock().await;
         while let Some(job) = self.replica.view().tables.get(&def.id).and_then(|rows| self.next(def, rows, pass)) {
             let kind = job.kind();
             match Box::pin(self.compact(def, job, pass)).await {
@@ -176,7 +202,7 @@ impl Compactor {
         let deleted = view.tables.get(&def.id).ok_or(CompactError::Gone(def.id))?.deleted.clone();
         let (inputs, merged) = match job {
             Job::Merge(inputs) => {
-                let merged = self.merge(def, inputs.clone(), deleted).await?;
+                let merged = self.merge(def, inputs.clone(), deleted, None).await?;
                 (inputs, merged)
             }
             Job::Rewrite(segment) => {
@@ -185,12 +211,24 @@ impl Compactor {
                 self.tables.lock().entry(def.id).or_default().counted.insert(segment.id, counted);
                 let merged = match dropped.len() {
                     all if all == segment.rows => Merged { segments: vec![], dropped },
-                    some if choose::is_worn(some, segment.rows) => self.merge(def, vec![segment.clone()], deleted).await?,
+                    some if choose::is_worn(some, segment.rows) => self.merge(def, vec![segment.clone()], deleted, None).await?,
                     _ => return Ok(false),
                 };
                 (vec![segment], merged)
             }
         };
+        self.swap(def, &inputs, merged, kind, start).await.map(|()| true)
+    }
+
+    /// Puts the outputs of a merge, and has the log take them for its inputs.
+    async fn swap(
+        &self,
+        def: &TableDef,
+        inputs: &[Arc<SegmentMeta>],
+        merged: Merged,
+        kind: &'static str,
+        start: Instant,
+    ) -> Result<(), CompactError> {
         let Merged { segments, dropped } = merged;
         let outputs = put::all(&self.objects, segments, "compact").await?;
         let (read, written) = (inputs.iter().map(|s| s.bytes).sum::<u64>(), outputs.iter().map(|s| s.bytes).sum::<u64>());
@@ -217,7 +255,7 @@ impl Compactor {
                 metrics::counter!("quire_storage_compacted_segments_total").increment(inputs.len() as u64);
                 metrics::counter!("quire_storage_purged_rows_total").increment(left_out);
                 metrics::histogram!("quire_storage_compaction_seconds").record(clock::since(start).as_secs_f64());
-                Ok(true)
+                Ok(())
             }
             Outcome::Stale => {
                 put::remove(&self.objects, &outputs).await;
@@ -239,7 +277,13 @@ impl Compactor {
     }
 
     /// Reads the segments and merges them, off the runtime's threads.
-    async fn merge(&self, def: &Arc<TableDef>, inputs: Vec<Arc<SegmentMeta>>, deleted: RowSet) -> Result<Merged, CompactError> {
+    async fn merge(
+        &self,
+        def: &Arc<TableDef>,
+        inputs: Vec<Arc<SegmentMeta>>,
+        deleted: RowSet,
+        new: Option<NewRuns>,
+    ) -> Result<Merged, CompactError> {
         if !self.replica.is_leader() {
             return Err(CompactError::NotLeader);
         }
@@ -250,7 +294,7 @@ impl Compactor {
             read.push((segment, bytes));
         }
         let def = def.clone();
-        Ok(task::blocking(move || merge::merge(&def, &read, &deleted, term, random::u64)).await?)
+        Ok(task::blocking(move || merge::merge(&def, &read, &deleted, new.as_ref(), term, random::u64)).await?)
     }
 }
 

@@ -26,6 +26,8 @@ mod replica;
 
 mod read_leases;
 
+mod leader_lease;
+
 mod raft;
 
 mod persist;
@@ -84,6 +86,8 @@ mod publish;
 mod report;
 
 mod pages;
+
+mod picks;
 
 pub mod simulation;
 

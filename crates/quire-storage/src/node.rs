@@ -28,6 +28,7 @@ use crate::compact::{Compactor, run_compactor};
 use crate::environment::Surroundings;
 use crate::log_damage::{self, Opened};
 use crate::pages::PageStore;
+use crate::picks::Picker;
 use crate::publish::Publisher;
 use crate::raft::cluster::Cluster;
 use crate::raft::follower_lag::Heard;
@@ -45,6 +46,7 @@ use crate::rpc::MESSAGE_BYTES_MAX;
 use crate::rpc::admin::AdminService;
 use crate::rpc::directory::DirectoryService;
 use crate::rpc::holds::Holds;
+use crate::rpc::indexes::IndexService;
 use crate::rpc::locks::LockService;
 use crate::rpc::members::MembersService;
 use crate::rpc::pages::PageService;
@@ -64,7 +66,8 @@ const HEARTBEAT_MS: u64 = 150;
 /// votes when it and a random time between the two have passed in silence: after 1.5 to 2 s, so that the group goes on within three. That is ten
 /// heartbeats: a busy two-core machine delays a few now and then.
 const ELECTION_MS: (u64, u64) = (500, 1000);
-/// Nobody else leads while a [read lease](crate::read_leases) holds, if a majority has answered what the leader sent so long before it began.
+/// Nobody else leads while a [read lease](crate::read_leases) or the [leader's own](crate::leader_lease) holds, if a majority has answered what
+/// the leader sent so long before the lease began.
 pub(crate) const LEASED_ANSWER_AGE_MAX: Duration = Duration::from_millis(ELECTION_MS.1 - 100);
 const _: () = assert!(ELECTION_MS.0 + ELECTION_MS.1 >= 10 * HEARTBEAT_MS, "a late heartbeat is no reason for an election");
 /// Between two looks at whether Raft still runs. Who waits for its figures to change is woken several times a commit.
@@ -132,7 +135,7 @@ impl StorageNode {
         let log = LogStore::new(store.clone(), published.agreed().clone()).map_err(|e| dir_error(e.to_string()))?;
         let entry_sizes = log.sizes();
         let config = raft_config(cluster.started_with()).map_err(StorageError::Raft)?;
-        let network = Network::new(cluster.clone(), reach.clone(), published.agreed().clone());
+        let network = Network::new(cluster.clone(), reach.clone(), published.clone());
         let ahead = network.ahead();
         let raft = Raft::new(options.node_id.0, config, network, log, machine);
         let raft = raft.await.map_err(|e| StorageError::Raft(e.to_string()))?;
@@ -168,6 +171,9 @@ impl StorageNode {
         let pages = Arc::new(pages);
         let page_service = PageService::new(pages.clone(), Arc::new(move || term.published().log_name().map(|_| term.term())), scans);
         let heard = Arc::new(Heard::default());
+
+        let locks = LockService::new(replica.clone(), options.forget_locks_percent);
+        let shutdown = locks.delayed_for_transactions(shutdown);
         let raft_service = RaftService {
             raft: raft.clone(),
             cluster: cluster.clone(),
@@ -175,11 +181,13 @@ impl StorageNode {
             heard: heard.clone(),
             arrived: Arc::default(),
             space: space.clone(),
+            lease: replica.leader_lease.clone(),
+            stopping: shutdown.clone(),
         };
-        let locks = LockService::new(replica.clone(), options.forget_locks_percent);
-        let shutdown = locks.delayed_for_transactions(shutdown);
         let publisher = Publisher::new(replica.clone(), objects.clone(), pages.clone(), retired.clone(), &options.keep);
         let tables = TablesService::new(replica.clone(), objects.clone(), publisher.publications.clone());
+        let compactor = Arc::new(Compactor::new(replica.clone(), objects.clone(), options.compact.clone()));
+        let indexes = IndexService { replica: replica.clone(), picker: Picker::new(pages.clone()), compactor: compactor.clone() };
         let changes = Changes::new(replica.clone(), reach.clone());
         let services = Routes::new(sized_storage(StorageService::new(replica.clone(), guards, locks.clone(), shutdown.clone())))
             .add_service(
@@ -202,6 +210,7 @@ impl StorageNode {
                 v1::directory_server::DirectoryServer::new(DirectoryService::new(replica.clone()))
                     .max_decoding_message_size(MESSAGE_BYTES_MAX),
             )
+            .add_service(v1::indexes_server::IndexesServer::new(indexes).max_decoding_message_size(MESSAGE_BYTES_MAX))
             .add_service(v1::tables_server::TablesServer::new(tables))
             .add_service(v1::locks_server::LocksServer::new(locks.clone()))
             .add_service(v1::admin_server::AdminServer::new(AdminService {
@@ -218,7 +227,6 @@ impl StorageNode {
         let leaving = leadership_transfer::leave(replica.clone(), reach.clone(), shutdown.clone());
         let mut serving = (port.serve)(services, leaving.boxed());
         let sealer = Arc::new(Sealer::new(replica.clone(), objects.clone(), options.seal.clone()));
-        let compactor = Arc::new(Compactor::new(replica.clone(), objects.clone(), options.compact.clone()));
         let uploader = Uploader {
             replica: replica.clone(),
             store: store.clone(),

@@ -69,6 +69,21 @@ impl PageStore {
         }
     }
 
+    /// Small parts of one segment, checksums verified. A directory gives them sooner than the cache could. What is wrong there is read again
+    /// like a page, which finds a good copy or the reason.
+    pub(crate) async fn read_parts(&self, reads: &[PageRead]) -> Result<Vec<Bytes>, PageError> {
+        if let Some(first) = reads.first().filter(|_| self.objects.url().starts_with("file://")) {
+            let ranges: Vec<_> = reads.iter().map(range).collect();
+            if let Ok(parts) = self.objects.get_ranges(&key(first), &ranges).await
+                && reads.iter().zip(&parts).all(|(read, bytes)| is_intact(read, bytes))
+            {
+                return Ok(parts);
+            }
+        }
+        let pages: Vec<_> = reads.iter().map(|read| self.read(*read)).collect();
+        Ok(futures::future::try_join_all(pages).await?.into_iter().map(|(bytes, _)| bytes).collect())
+    }
+
     /// Stores a segment's object. Storing the same bytes again succeeds.
     pub(crate) async fn store(&self, table: TableId, segment: SegmentId, term: Term, bytes: Bytes) -> Result<(), StoreError> {
         let key = SegmentMeta::object_key(table, segment, term);

@@ -7,7 +7,7 @@
 //! and what of it → likewise, `w` schema (0: all), role and kind → default rights, `p` position, `q` number → outcome, `r` LSN → keys, `s`
 //! table → LSNs of its last writes, `t` LSN → purged rows, `u` LSN → locked rows, `x` extension, `y` type, `z` type and what of it → owner,
 //! grants or comment, `B` function, `C` function and what of it → likewise, `R` LSN, table and segment → a segment that left,
-//! `L` LSN and table → a drop or a large delete. Values are
+//! `L` LSN and table → a drop or a large delete, `T` database and oid → text object. Values are
 //! `StateRecord`s. In the family `delta`: table, first row id → encoded rows.
 //!
 //! A commit writes the ids that it deletes and no more (`g`). When rows are purged, the chunks of the delete set that changed since the
@@ -296,6 +296,11 @@ fn catalog_writes(catalog: &CatalogChange, out: &mut Vec<Write>) {
         CatalogChange::Extension { database, name, now: None, .. } => {
             out.push(Write::Delete(Family::State, extension_key(*database, name)))
         }
+        CatalogChange::TextObject(change) => out.extend(change.key().map(|(database, oid)| {
+            let (key, written) =
+                (key(b'T', &[database.0.into(), oid.into()]), quire_types::TextObjectChange { was: None, now: change.now.clone() });
+            if written.now.is_some() { put(key, value(CatalogChange::TextObject(written))) } else { Write::Delete(Family::State, key) }
+        })),
         CatalogChange::Database(change) => out.extend(change.id().map(|id| {
             let key = key(b'A', &[id.0.into()]);
             match change.now.is_some() || Catalog::initial().databases.contains_key(&id) {
@@ -366,6 +371,7 @@ fn comment_writes(change: &CatalogChange, view: &View, out: &mut Vec<Write>) {
         | CatalogChange::MoveSequence { .. }
         | CatalogChange::Access(_)
         | CatalogChange::Extension { .. }
+        | CatalogChange::TextObject(_)
         | CatalogChange::Database(_)
         | CatalogChange::Function(_)
         | CatalogChange::Trigger(_)

@@ -15,6 +15,7 @@ use quire_log::Level;
 use quire_proto::encode_entry;
 use quire_types::{Change, DeltaMeta, LogEntry, LogTime, Lsn, NodeId, Outcome, RowId, TableId, Term, TxnId, View};
 
+use crate::leader_lease::LeaderLease;
 use crate::node::LEASED_ANSWER_AGE_MAX;
 use crate::persist::delta_key;
 use crate::raft::agreed::Agreed;
@@ -64,6 +65,7 @@ struct Shown {
 pub(crate) struct Members {
     pub(crate) as_of: u64,
     pub(crate) addresses: BTreeMap<u64, String>,
+    pub(crate) voters: Arc<[u64]>,
     /// Who did, and does not any more.
     pub(crate) removed: BTreeSet<u64>,
 }
@@ -132,6 +134,11 @@ impl Published {
     /// The members, as far as this node has applied the log.
     pub(crate) fn members(&self) -> Members {
         self.members.lock().clone()
+    }
+
+    /// The members that vote.
+    pub(crate) fn voters(&self) -> Arc<[u64]> {
+        self.members.lock().voters.clone()
     }
 
     /// This node cannot go on, now or after a restart; the first reason counts.
@@ -228,12 +235,21 @@ pub(crate) struct Replica {
     published: Arc<Published>,
     ahead: Arc<Ahead>,
     pub(crate) leases: ReadLeases,
+    pub(crate) leader_lease: Arc<LeaderLease>,
     pub(crate) store_clock: StoreClock,
 }
 
 impl Replica {
     pub(crate) fn new(raft: Raft, store: Arc<dyn OrderedStore>, published: Arc<Published>, ahead: Arc<Ahead>) -> Replica {
-        Replica { raft, store, published, ahead, leases: ReadLeases::new(), store_clock: StoreClock::default() }
+        Replica {
+            raft,
+            store,
+            published,
+            ahead,
+            leases: ReadLeases::new(),
+            leader_lease: Arc::default(),
+            store_clock: StoreClock::default(),
+        }
     }
 
     pub(crate) fn raft(&self) -> &Raft {
@@ -392,7 +408,21 @@ impl Replica {
         if self.leases.grant() && self.votes() {
             return self.confirm(Some(LEASED_ANSWER_AGE_MAX)).await.map(|()| LEASE);
         }
-        self.linearize().await.map(|()| Duration::ZERO)
+        if !self.leader_lease.holds(clock::now()) {
+            Box::pin(self.renew_lease()).await?;
+        }
+        Ok(Duration::ZERO)
+    }
+
+    /// Linearizes, and renews the [leader's lease](crate::leader_lease) if a majority has answered lately enough.
+    async fn renew_lease(&self) -> Result<(), ProposeError> {
+        let (asked, votes) = (clock::now(), self.votes());
+        let at_once = LinearizerOption::new(Some(LEASED_ANSWER_AGE_MAX), false).with_wait_timeout(Duration::ZERO);
+        if votes && self.raft.ensure_linearizable(at_once).await.is_ok() {
+            self.leader_lease.renew(asked);
+            return Ok(());
+        }
+        self.linearize().await
     }
 
     fn votes(&self) -> bool {

@@ -7,7 +7,7 @@ use arrow::compute::filter_record_batch;
 use arrow::datatypes::{DataType, Field, Int64Type, Schema, SchemaRef};
 use arrow::error::ArrowError;
 use bytes::Bytes;
-use quire_segment::{EncodeOptions, SegmentError};
+use quire_segment::{EncodeOptions, EncodedRun, Encoder, SegmentError};
 use quire_types::{ROW_ID_FIELD, RowId, RowSet, SEGMENT_ROWS, SegmentId, SegmentMeta, TableDef, Term};
 
 /// The schema with the row id after the other columns.
@@ -29,11 +29,15 @@ pub(crate) fn without_deleted(rows: RecordBatch, deleted: &RowSet, dropped: &mut
     filter_record_batch(&rows, &live)
 }
 
+/// Gives the runs of a segment's rows that the encoder cannot make.
+type MoreRuns<'a> = dyn Fn(&RecordBatch) -> Result<Vec<EncodedRun>, SegmentError> + 'a;
+
 /// Sorts rows by the clustering key and encodes them, a full segment at a time, or in so many `parts`; none makes no segment.
 pub(crate) fn encode(
     def: &TableDef,
     rows: RecordBatch,
     (term, parts): (Term, usize),
+    more_runs: &MoreRuns<'_>,
     mut segment_id: impl FnMut() -> u64,
 ) -> Result<Vec<(SegmentMeta, Bytes)>, SegmentError> {
     let (rows, _) = quire_segment::sort_by_clustering(def, rows)?;
@@ -41,7 +45,9 @@ pub(crate) fn encode(
     let step = rows.num_rows().div_ceil(parts).clamp(1, SEGMENT_ROWS);
     for start in (0..rows.num_rows()).step_by(step) {
         let part = rows.slice(start, step.min(rows.num_rows() - start));
-        let encoded = quire_segment::encode(def, &part, SegmentId(segment_id()), EncodeOptions { row_ids: true })?;
+        let encoder = Encoder::new(def, part.clone(), EncodeOptions { row_ids: true })?.with_runs(more_runs(&part)?);
+        encoder.encode_columns()?;
+        let encoded = encoder.finish(def, SegmentId(segment_id()))?;
         segments.push((SegmentMeta { term, ..encoded.meta }, encoded.bytes));
     }
     Ok(segments)

@@ -2,6 +2,8 @@
 //!
 //! This is a seam at the edge of the world: RocksDB in production, a map in a simulation.
 
+use std::cell::LazyCell;
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -9,6 +11,7 @@ use bytes::Bytes;
 use futures::channel::mpsc;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, SinkExt, StreamExt, future};
+use parking_lot::Mutex;
 use rocksdb::{ColumnFamilyDescriptor, DB, Direction, IteratorMode, Options, ReadOptions, WriteBatch};
 use tokio::sync::oneshot;
 
@@ -70,6 +73,10 @@ impl Write {
         own + BATCH_HEAD_BYTES
     }
 
+    fn is_append(&self) -> bool {
+        matches!(self, Write::Put(Family::Log, ..))
+    }
+
     /// The one key that it is about.
     fn key(&self) -> Option<(Family, &[u8])> {
         match self {
@@ -89,6 +96,17 @@ pub(crate) fn in_order(mut writes: Vec<Write>) -> Vec<Write> {
     }
     writes.dedup_by(|a, b| a.key().is_some() && a.key() == b.key());
     writes
+}
+
+/// Leaves out each removal of a range that the next one covers. Once the log's window of keys is full, every commit moves the end of one range.
+fn drop_covered_ranges(writes: &mut Vec<Write>) {
+    let mut later: BTreeMap<(Family, Vec<u8>), Vec<u8>> = BTreeMap::new();
+    writes.reverse();
+    writes.retain(|write| match write {
+        Write::DeleteRange(family, start, end) => later.insert((*family, start.clone()), end.clone()).is_none_or(|next| next < *end),
+        Write::Put(..) | Write::Delete(..) => true,
+    });
+    writes.reverse();
 }
 
 /// What the store said when it failed. The node that gets one stops serving.
@@ -147,6 +165,9 @@ const WRITE_AHEAD_BYTES_MAX: u64 = 64 << 20;
 /// RocksDB's diagnostic log and its manifest begin a new file after so many bytes; by default they grow without end and up to 1 GiB.
 const OWN_FILE_BYTES_MAX: usize = 4 << 20;
 
+/// Writes that wait in memory: those of some hundred small commits, which RocksDB takes in a millisecond or two.
+const BEHIND_BYTES_MAX: usize = 128 << 10;
+
 /// An ordered key-value store.
 pub(crate) trait OrderedStore: Send + Sync + 'static {
     /// The value of a key.
@@ -162,6 +183,10 @@ pub(crate) trait OrderedStore: Send + Sync + 'static {
     /// also when only the process ends.
     fn write(&self, writes: Vec<Write>) -> Result<(), StoreFailure>;
 
+    /// Like [`OrderedStore::write`], for what Raft's log can replay. The writes may wait in memory, to go into one batch with later ones.
+    /// They are visible at once, and durable only with the next write that is more than an append to the log.
+    fn write_behind(&self, writes: Vec<Write>) -> Result<(), StoreFailure>;
+
     /// Everything written before the call is durable when it returns.
     fn sync(&self) -> Result<(), StoreFailure>;
 
@@ -176,8 +201,26 @@ pub(crate) trait OrderedStore: Send + Sync + 'static {
 pub(crate) struct RocksStore {
     db: DB,
     note: Note,
+    behind: Mutex<Behind>,
     /// Dropped after `db`, which takes a moment to close: whoever waits for the end waits for this.
     _closed: oneshot::Sender<()>,
+}
+
+/// See [`OrderedStore::write_behind`].
+#[derive(Default)]
+struct Behind {
+    writes: Vec<Write>,
+    bytes: usize,
+    /// Writes were lost, perhaps in a reader's call. No later ones may follow them.
+    failure: Option<StoreFailure>,
+}
+
+impl Drop for RocksStore {
+    fn drop(&mut self) {
+        if let Err(error) = self.catch_up() {
+            tracing::info!(%error, "the last entries will be applied again at the next start");
+        }
+    }
 }
 
 impl RocksStore {
@@ -191,7 +234,7 @@ impl RocksStore {
         let recovered = whole(&db, noted)?;
         let note = Note::begin(dir, recovered)?;
         let (closed, when_closed) = oneshot::channel();
-        Ok((Arc::new(RocksStore { db, note, _closed: closed }), when_closed))
+        Ok((Arc::new(RocksStore { db, note, behind: Mutex::default(), _closed: closed }), when_closed))
     }
 
     /// Looks whether the store has all that was made durable, and changes nothing: opening one that has not would remove what is behind the
@@ -212,6 +255,36 @@ impl RocksStore {
         let db = DB::open_cf_descriptors_read_only(&options(), dir, families(), false)?;
         let handle = db.cf_handle(family.name()).expect("every family was opened with the database");
         Ok(db.get_cf(&handle, key)?.map(Bytes::from))
+    }
+
+    /// Gives RocksDB the writes that wait. The lock is held meanwhile, so that nobody reads or writes past them.
+    fn catch_up(&self) -> Result<(), StoreFailure> {
+        let mut behind = self.behind.lock();
+        if behind.failure.is_none() && !behind.writes.is_empty() {
+            let mut writes = std::mem::take(&mut *behind).writes;
+            drop_covered_ranges(&mut writes);
+            behind.failure = self.write_now(in_order(writes)).err();
+        }
+        behind.failure.clone().map_or(Ok(()), Err)
+    }
+
+    /// Nothing of the log is written behind.
+    fn catch_up_for(&self, family: Family) -> Result<(), StoreFailure> {
+        if family == Family::Log { Ok(()) } else { self.catch_up() }
+    }
+
+    fn write_now(&self, writes: Vec<Write>) -> Result<(), StoreFailure> {
+        // A family is found by its name, under a lock: once a batch.
+        let families = FAMILIES.map(|family| LazyCell::new(move || self.family(family)));
+        let mut batch = WriteBatch::with_capacity_bytes(writes.iter().map(Write::bytes).sum::<usize>() + BATCH_HEAD_BYTES);
+        for write in writes {
+            match write {
+                Write::Put(family, key, value) => batch.put_cf(&*families[family as usize], key, value),
+                Write::Delete(family, key) => batch.delete_cf(&*families[family as usize], key),
+                Write::DeleteRange(family, start, end) => batch.delete_range_cf(&*families[family as usize], start, end),
+            }
+        }
+        Ok(self.db.write(batch)?)
     }
 
     fn family(&self, family: Family) -> Arc<rocksdb::BoundColumnFamily<'_>> {
@@ -257,10 +330,12 @@ fn whole(db: &DB, noted: Option<u64>) -> Result<u64, OpenError> {
 
 impl OrderedStore for RocksStore {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, StoreFailure> {
+        self.catch_up_for(family)?;
         Ok(self.db.get_cf(&self.family(family), key)?.map(Bytes::from))
     }
 
     fn scan(&self, family: Family, start: &[u8], end: Option<&[u8]>, limit: usize) -> Result<Vec<Pair>, StoreFailure> {
+        self.catch_up_for(family)?;
         let mut options = ReadOptions::default();
         if let Some(end) = end {
             options.set_iterate_upper_bound(end.to_vec());
@@ -271,22 +346,25 @@ impl OrderedStore for RocksStore {
     }
 
     fn last(&self, family: Family) -> Result<Option<Pair>, StoreFailure> {
+        self.catch_up_for(family)?;
         let mut iterator = self.db.iterator_cf(&self.family(family), IteratorMode::End);
         Ok(iterator.next().transpose()?.map(|(k, v)| (k.to_vec(), Bytes::from(v.into_vec()))))
     }
 
     fn write(&self, writes: Vec<Write>) -> Result<(), StoreFailure> {
-        // Each is found by its name, under a lock: once a batch.
-        let families = FAMILIES.map(|family| self.family(family));
-        let mut batch = WriteBatch::with_capacity_bytes(writes.iter().map(Write::bytes).sum::<usize>() + BATCH_HEAD_BYTES);
-        for write in writes {
-            match write {
-                Write::Put(family, key, value) => batch.put_cf(&families[family as usize], key, value),
-                Write::Delete(family, key) => batch.delete_cf(&families[family as usize], key),
-                Write::DeleteRange(family, start, end) => batch.delete_range_cf(&families[family as usize], start, end),
-            }
+        if !writes.iter().all(Write::is_append) {
+            self.catch_up()?;
         }
-        Ok(self.db.write(batch)?)
+        self.write_now(writes)
+    }
+
+    fn write_behind(&self, writes: Vec<Write>) -> Result<(), StoreFailure> {
+        let mut behind = self.behind.lock();
+        behind.bytes += writes.iter().map(Write::bytes).sum::<usize>();
+        behind.writes.extend(writes);
+        let is_due = behind.bytes >= BEHIND_BYTES_MAX || behind.failure.is_some();
+        drop(behind);
+        if is_due { self.catch_up() } else { Ok(()) }
     }
 
     fn sync(&self) -> Result<(), StoreFailure> {
@@ -296,6 +374,7 @@ impl OrderedStore for RocksStore {
     }
 
     fn dump(&self, families: &[Family], visit: &mut dyn FnMut(Family, &[u8], &[u8])) -> Result<(), StoreFailure> {
+        self.catch_up()?;
         let snapshot = self.db.snapshot();
         for &family in families {
             for pair in snapshot.iterator_cf(&self.family(family), IteratorMode::Start) {
@@ -310,6 +389,11 @@ impl OrderedStore for RocksStore {
         let (mut batches, read) = mpsc::channel(0);
         // RocksDB's snapshot borrows the database, so a future owns both, and the stream polls that future.
         let reading = async move {
+            if let Err(failure) = self.catch_up() {
+                // A reader that has gone needs no answer.
+                let _gone = batches.send(Err(failure)).await;
+                return;
+            }
             let snapshot = self.db.snapshot();
             for family in families {
                 let mut pairs = snapshot.iterator_cf(&self.family(family), IteratorMode::Start);
@@ -359,6 +443,24 @@ mod tests {
         pairs
     }
 
+    #[test]
+    fn writes_behind_are_read_and_come_before_all_but_appends() -> Result<(), Box<dyn std::error::Error>> {
+        let dir = tempfile::tempdir()?;
+        let (store, _closed) = RocksStore::open(dir.path())?;
+        let put = |family, value: &'static str| vec![Write::Put(family, b"key".to_vec(), Bytes::from(value))];
+        let durable = || RocksStore::peek(dir.path(), Family::State, b"key");
+        store.write_behind(put(Family::State, "first"))?;
+        store.write(put(Family::Log, "entry"))?;
+        store.sync()?;
+        assert_eq!(durable()?, None);
+        assert_eq!(store.get(Family::State, b"key")?, Some(Bytes::from("first")));
+        store.write_behind(put(Family::State, "second"))?;
+        store.write(vec![Write::DeleteRange(Family::Log, vec![], b"z".to_vec())])?;
+        store.sync()?;
+        assert_eq!(durable()?, Some(Bytes::from("second")), "a purged entry cannot be replayed");
+        Ok(())
+    }
+
     proptest! {
         #[test]
         fn writes_in_order_come_to_the_same(steps in prop::collection::vec((0..10, 0..2usize, 0..6u8, any::<u8>()), 0..40)) {
@@ -368,6 +470,9 @@ mod tests {
                 _ => Write::Put(FAMILIES[family], vec![key], vec![value].into()),
             };
             let writes: Vec<Write> = steps.into_iter().map(write).collect();
+            let mut fewer = writes.clone();
+            drop_covered_ranges(&mut fewer);
+            prop_assert_eq!(after(fewer), after(writes.clone()));
             prop_assert_eq!(after(in_order(writes.clone())), after(writes));
         }
     }

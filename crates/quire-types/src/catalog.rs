@@ -39,6 +39,8 @@ pub struct Catalog {
     pub triggers: GroupedMap<(TableId, String), Arc<TriggerDef>>,
     /// Extensions that CREATE EXTENSION added to databases, and the schemas that they are in.
     pub extensions: OrdMap<(DatabaseId, String), SchemaId>,
+    /// The text objects of all databases, by their oids.
+    pub text_objects: OrdMap<(DatabaseId, u32), Arc<crate::TextObject>>,
     /// COMMENT ON: texts by what they are about, which is there.
     pub comments: GroupedMap<CommentTarget, Arc<str>>,
     /// Roles, and who may do what.
@@ -145,6 +147,8 @@ pub struct ColumnDef {
     pub domain: Option<TypeId>,
     /// Digits of a second that its times have at most, as `timestamp(3)` says.
     pub digits: Option<u8>,
+    /// Its own collation or that of its domain; `None` for the database's.
+    pub collation: Option<crate::Collation>,
     /// False for NOT NULL and primary key columns.
     pub nullable: bool,
     /// The DEFAULT expression as SQL text, evaluated for each inserted row.
@@ -183,6 +187,10 @@ pub struct ConstraintDef {
     pub deferrable: Deferrable,
     /// NOT VALID: rows that were there before it need not satisfy it.
     pub not_valid: bool,
+    /// The columns of ON DELETE SET NULL (…) or SET DEFAULT (…), as places among the foreign key's columns; empty for all of them.
+    pub set_on_delete: Vec<u32>,
+    /// DISABLE TRIGGER ALL: a foreign key does not check new rows, and a referenced key may go without checks or actions.
+    pub has_disabled_triggers: bool,
 }
 
 /// What a constraint says, or what an index is over.
@@ -371,6 +379,8 @@ pub enum CatalogChange {
     Function(FunctionChange),
     /// CREATE, ALTER and DROP of a trigger. Likewise.
     Trigger(TriggerChange),
+    /// CREATE, ALTER and DROP of a text object. Likewise.
+    TextObject(crate::TextObjectChange),
     /// CREATE and DROP EXTENSION: the schema that it was in, and the one that it is in then.
     Extension { database: DatabaseId, name: String, was: Option<SchemaId>, now: Option<SchemaId> },
     /// CREATE, ALTER and DROP DATABASE. Refused unless the database is as it says that it was.
@@ -503,6 +513,7 @@ impl Catalog {
                 }
             }
             CatalogChange::Type(change) => self.change_type(change),
+            CatalogChange::TextObject(change) => self.change_text_object(change),
             CatalogChange::Function(change) => self.change_function(change),
             CatalogChange::Trigger(change) => self.change_trigger(change),
             CatalogChange::Extension { database, name, now: Some(schema), .. } => {
@@ -536,6 +547,7 @@ impl CatalogChange {
             | CatalogChange::Type(_)
             | CatalogChange::Function(_)
             | CatalogChange::Extension { .. }
+            | CatalogChange::TextObject(_)
             | CatalogChange::Database(_) => None,
             CatalogChange::Trigger(change) => change.trigger().map(|trigger| trigger.table),
             CatalogChange::Access(change) => change.relation(),
@@ -571,6 +583,7 @@ impl CatalogChange {
             | CatalogChange::MoveSequence { .. }
             | CatalogChange::SetComment { .. }
             | CatalogChange::Extension { .. }
+            | CatalogChange::TextObject(_)
             | CatalogChange::Access(_) => None,
         }
     }
@@ -640,9 +653,23 @@ impl ConstraintKind {
 }
 
 impl ConstraintDef {
+    /// The columns that a foreign key's ON DELETE SET NULL or SET DEFAULT lists; `None` without a list.
+    pub fn columns_set_on_delete(&self) -> Option<Vec<ColumnId>> {
+        let ConstraintKind::ForeignKey { columns, .. } = &self.kind else { return None };
+        (!self.set_on_delete.is_empty())
+            .then(|| self.set_on_delete.iter().filter_map(|place| columns.get(*place as usize).copied()).collect())
+    }
+
     /// A constraint, or an index, that is not deferrable.
     pub fn new(name: impl Into<String>, kind: ConstraintKind) -> ConstraintDef {
-        ConstraintDef { name: name.into(), kind, deferrable: Deferrable::Not, not_valid: false }
+        ConstraintDef {
+            name: name.into(),
+            kind,
+            deferrable: Deferrable::Not,
+            not_valid: false,
+            set_on_delete: vec![],
+            has_disabled_triggers: false,
+        }
     }
 
     /// False for an index that is by itself: it has a constraint's place and is none.
@@ -663,6 +690,7 @@ impl ColumnDef {
             ty,
             domain: None,
             digits: None,
+            collation: None,
             nullable: true,
             default: None,
             missing: None,

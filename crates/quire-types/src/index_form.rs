@@ -34,8 +34,8 @@ pub struct IndexKey {
     pub nulls_first: bool,
     /// The operator class, when it is not its type's own.
     pub class: Option<String>,
-    /// The collation, when it is not its column's.
-    pub collation: Option<String>,
+    /// The collation, when it is not its column's. That of an expression is here also if it is derived.
+    pub collation: Option<crate::Collation>,
 }
 
 /// What a key of an index is.
@@ -64,7 +64,7 @@ pub enum IndexMethod {
     Brin,
     /// By what is in a value.
     Gin,
-    /// By where a value lies. Like the next ones it is kept as a definition, and finds nothing here.
+    /// By where a value lies. Over words, trigrams and `hstore` it works as GIN does; otherwise it is only a definition, like the next ones.
     Gist,
     /// Likewise, in parts that do not overlap.
     Spgist,
@@ -99,7 +99,9 @@ impl IndexForm {
 
     /// Whether a unique one forbids just what UNIQUE over its columns does.
     pub fn is_over_columns(&self) -> bool {
-        self.has_columns_only() && !self.nulls_not_distinct
+        self.has_columns_only()
+            && !self.nulls_not_distinct
+            && self.keys.iter().flat_map(|key| &key.collation).all(|own| own.is_deterministic)
     }
 
     /// The SQL texts that it has: expressions, then the predicate.

@@ -66,6 +66,14 @@ pub use function::{
     TriggerChange, TriggerDef, TriggerEnabled, TriggerEvents, TriggerTiming, UserFunctions,
 };
 
+mod collation;
+pub use collation::{COLLATION_SETTING, Collation, ICU_LOCALE_SETTING};
+
+pub mod text_search;
+
+mod text_object;
+pub use text_object::{TextObject, TextObjectChange, TextObjectDef, TextObjectKind};
+
 mod inheritance;
 pub use inheritance::{Inheritance, PartitionBound, PartitionKey, PartitionStrategy, RangeEnd};
 
@@ -139,6 +147,8 @@ pub const PAGE_BYTES_MAX: usize = 8 << 20;
 const _: () = assert!(PAGE_BYTES_MAX <= READ_BYTES_MAX, "one page always fits in one reply");
 /// The largest segment that a compute node uploads: one of a million rows is well below it.
 pub const UPLOAD_BYTES_MAX: u64 = 512 << 20;
+/// Rows that a storage node picks for one request, in some tens of milliseconds. More are read sooner by pages.
+pub const PICKED_ROWS_MAX: usize = 4096;
 /// Rows of a full row group: the unit of pruning and of work sharing.
 pub const ROW_GROUP_ROWS: usize = 131_072;
 /// Row groups of a full segment.

@@ -15,11 +15,15 @@ pub enum Reg {
     Proc,
     /// Functions, with the types of their arguments.
     Procedure,
+    /// Text search configurations.
+    Config,
+    /// Text search dictionaries.
+    Dictionary,
 }
 
 impl Reg {
     /// All of them.
-    pub const ALL: [Reg; 6] = [Reg::Class, Reg::Type, Reg::Namespace, Reg::Role, Reg::Proc, Reg::Procedure];
+    pub const ALL: [Reg; 8] = [Reg::Class, Reg::Type, Reg::Namespace, Reg::Role, Reg::Proc, Reg::Procedure, Reg::Config, Reg::Dictionary];
 
     /// The type's name.
     pub fn name(self) -> &'static str {
@@ -30,6 +34,8 @@ impl Reg {
             Reg::Role => "regrole",
             Reg::Proc => "regproc",
             Reg::Procedure => "regprocedure",
+            Reg::Config => "regconfig",
+            Reg::Dictionary => "regdictionary",
         }
     }
 

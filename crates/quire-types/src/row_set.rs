@@ -17,6 +17,8 @@ const CHUNK_MASK: u64 = (1 << CHUNK_BITS) - 1;
 const DENSE_ABOVE: u64 = 256;
 /// So many single rows are asked for before that: a commit asks for one or two, and then changes the chunk.
 const LOOKS_MAX: u32 = 64;
+/// So many ids are put into a chunk one by one. For more a merge is quicker.
+const INSERTED_MAX: u64 = 16;
 
 /// A set of row ids. A clone shares everything; a change afterwards copies one chunk (8 KiB at most) and a path of a shallow tree.
 ///
@@ -127,6 +129,12 @@ impl RowSet {
         self.len == 0
     }
 
+    /// The id of a set that has exactly one.
+    pub fn single(&self) -> Option<RowId> {
+        let (number, chunk) = self.chunks.get_min().filter(|_| self.len == 1)?;
+        Some(RowId((*number << CHUNK_BITS) | u64::from(chunk.ids.min()?)))
+    }
+
     /// True when the id is in the set.
     pub fn contains(&self, row: RowId) -> bool {
         let (chunk, low) = split(row.0);
@@ -171,15 +179,20 @@ impl RowSet {
     /// Puts in every id of `other`.
     pub fn add(&mut self, other: &RowSet) {
         for (number, chunk) in &other.chunks {
-            match self.chunks.get(number) {
+            match self.chunks.get_mut(number) {
                 None => {
                     self.chunks.insert(*number, chunk.clone());
                     self.len += chunk.ids.len();
                 }
+                // Commits that are applied together copy a chunk only once.
+                Some(own) if chunk.ids.len() <= INSERTED_MAX => {
+                    let own = Arc::make_mut(own);
+                    self.len += chunk.ids.iter().filter(|low| own.insert(*low)).count() as u64;
+                }
                 Some(own) => {
                     let both = &own.ids | &chunk.ids;
                     self.len += both.len() - own.ids.len();
-                    self.chunks.insert(*number, Arc::new(both.into()));
+                    *own = Arc::new(both.into());
                 }
             }
         }

@@ -102,6 +102,12 @@ pub enum SqlType {
     Citext,
     /// hstore, of the extension: keys with texts, kept in the form in which PostgreSQL prints them
     Hstore,
+    /// ltree, of the extension: labels with dots between them. A dot sorts before any label, so the bytes give the order.
+    Ltree,
+    /// lquery: a pattern of such paths, kept as PostgreSQL prints it
+    Lquery,
+    /// ltxtquery: a condition on their labels, likewise
+    Ltxtquery,
     /// tsvector: words with their places, likewise
     Tsvector,
     /// tsquery: words with operators between them, likewise
@@ -176,6 +182,7 @@ impl SqlType {
             SqlType::Composite(_) | SqlType::Figure(_) | SqlType::Name | SqlType::QuotedChar | SqlType::Void => DataType::Utf8View,
             SqlType::Json | SqlType::Jsonb | SqlType::Jsonpath | SqlType::Citext | SqlType::Hstore => DataType::Utf8View,
             SqlType::Bit(_) | SqlType::Varbit(_) | SqlType::Tsvector | SqlType::Tsquery => DataType::Utf8View,
+            SqlType::Ltree | SqlType::Lquery | SqlType::Ltxtquery => DataType::Utf8View,
             SqlType::Bytea => DataType::BinaryView,
             SqlType::Date => DataType::Date32,
             SqlType::Time => DataType::Time64(TimeUnit::Microsecond),
@@ -244,6 +251,9 @@ impl SqlType {
             SqlType::Macaddr8 => "macaddr8".into(),
             SqlType::Citext => "citext".into(),
             SqlType::Hstore => "hstore".into(),
+            SqlType::Ltree => "ltree".into(),
+            SqlType::Lquery => "lquery".into(),
+            SqlType::Ltxtquery => "ltxtquery".into(),
             SqlType::Tsvector => "tsvector".into(),
             SqlType::Tsquery => "tsquery".into(),
             SqlType::Bit(None) => "bit".into(),
@@ -305,6 +315,9 @@ impl SqlType {
             ("macaddr8", None) => SqlType::Macaddr8,
             ("citext", None) => SqlType::Citext,
             ("hstore", None) => SqlType::Hstore,
+            ("ltree", None) => SqlType::Ltree,
+            ("lquery", None) => SqlType::Lquery,
+            ("ltxtquery", None) => SqlType::Ltxtquery,
             ("tsvector", None) => SqlType::Tsvector,
             ("tsquery", None) => SqlType::Tsquery,
             ("bit", None) => SqlType::Bit(None),
@@ -420,7 +433,7 @@ impl SqlType {
     /// Whether values are kept as text, in a form of their type, and are none to operators and functions.
     pub fn is_document(self) -> bool {
         matches!(self, SqlType::Json | SqlType::Jsonb | SqlType::Jsonpath | SqlType::Hstore | SqlType::Tsvector | SqlType::Tsquery)
-            || matches!(self, SqlType::Figure(_))
+            || matches!(self, SqlType::Figure(_) | SqlType::Ltree | SqlType::Lquery | SqlType::Ltxtquery)
             || self.is_bits()
     }
 
@@ -436,12 +449,17 @@ impl SqlType {
 
     /// Whether values may be equal and be kept in different bytes, or are ordered otherwise than these are, or not at all.
     pub fn has_own_order(self) -> bool {
-        self.is_document() && !self.is_bits() || self == SqlType::Citext
+        self.is_document() && !self.is_bits() && self != SqlType::Ltree || self == SqlType::Citext
     }
 
     /// Whether any text is a value, or becomes one as it comes into a column.
     pub fn is_read_as_text(self) -> bool {
         matches!(self, SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Name | SqlType::QuotedChar)
+    }
+
+    /// Whether values, or the elements of arrays, have a collation.
+    pub fn is_collatable(self) -> bool {
+        matches!(self.element().unwrap_or(self), SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Name | SqlType::Citext)
     }
 
     /// Whether values are strings of bits.
@@ -503,6 +521,9 @@ mod tests {
             SqlType::Macaddr8,
             SqlType::Citext,
             SqlType::Hstore,
+            SqlType::Ltree,
+            SqlType::Lquery,
+            SqlType::Ltxtquery,
             SqlType::Tsvector,
             SqlType::Tsquery,
             SqlType::Bit(None),

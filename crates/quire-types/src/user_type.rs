@@ -65,6 +65,8 @@ pub struct DomainDef {
     pub ty: SqlType,
     /// The domain that it is over, which asks for more itself.
     pub over: Option<TypeId>,
+    /// Its own collation or that of the domain below it; `None` for the database's.
+    pub collation: Option<crate::Collation>,
     /// NOT NULL
     pub not_null: bool,
     /// The DEFAULT expression as SQL text.

@@ -264,6 +264,8 @@ impl<M: Manifest> View<M> {
         let dropped = initial.databases.iter().filter(|(id, _)| !self.catalog.databases.contains_key(id));
         dropped.for_each(|(_, was)| catalog(CatalogChange::Database(DatabaseChange { was: Some(was.clone()), now: None })));
         self.catalog.types.0.values().for_each(|ty| catalog(CatalogChange::Type(TypeChange { was: None, now: Some(ty.clone()) })));
+        let text_objects = self.catalog.text_objects.values().cloned();
+        text_objects.for_each(|object| catalog(CatalogChange::TextObject(crate::TextObjectChange { was: None, now: Some(object) })));
         self.catalog.extensions.iter().for_each(|((database, name), schema)| {
             catalog(CatalogChange::Extension { database: *database, name: name.clone(), was: None, now: Some(*schema) });
         });

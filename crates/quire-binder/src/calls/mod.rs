@@ -9,6 +9,7 @@ mod candidates;
 mod name;
 mod operators;
 mod selection;
+mod tablefunc;
 
 pub(crate) use arguments::Arguments;
 use candidates::{Among, Candidate};
@@ -16,6 +17,7 @@ pub(crate) use name::QualifiedName;
 use quire_types::ArgumentMode;
 use selection::Mismatch;
 use sqlparser::ast;
+pub use tablefunc::TABLEFUNC;
 
 use crate::builtins::{self, FunctionKind, Signature};
 use crate::coerce::{Conversion, conversion};
@@ -74,7 +76,11 @@ impl Binder<'_> {
             self.add_out_arguments(&name, &mut args);
         }
         match self.meaning(&name, &args) {
-            Ok(Meaning::Function(candidate)) if candidate.function.is_procedure() => Ok(self.apply(candidate, args)?.0),
+            Ok(Meaning::Function(candidate)) if candidate.function.is_procedure() => {
+                let (mut call, _) = self.apply(candidate, args)?;
+                call.args.iter_mut().try_for_each(|arg| self.apply_collations(arg).map(drop))?;
+                Ok(call)
+            }
             Ok(_) => {
                 let error = name.at.error("42809", format!("{} is not a procedure", self.shown_call(&name, &args)));
                 Err(error.with_hint("To call a function, use SELECT."))
@@ -201,7 +207,8 @@ impl Binder<'_> {
     }
 
     /// The value of a call that is neither an aggregate nor a window function.
-    fn scalar_call(&mut self, call: Call, ty: Type, at: Position) -> Result<Expr> {
+    fn scalar_call(&mut self, mut call: Call, ty: Type, at: Position) -> Result<Expr> {
+        self.note_collation_of(ty);
         if self.clause() == Clause::FromFunction
             && let Some(at) = call.args.iter().find_map(|argument| self.set_call_in(argument))
         {
@@ -209,6 +216,11 @@ impl Binder<'_> {
         }
         if call.function.returns_set() {
             self.note_set_call(at)?;
+            if self.options.expands
+                && let Some(served) = tablefunc::served(&call.function)
+            {
+                call.function = served;
+            }
         } else if self.options.expands
             && matches!(call.function, Function::User(_))
             && self.clause() != Clause::FromFunction

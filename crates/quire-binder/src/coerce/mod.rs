@@ -135,7 +135,9 @@ impl Binder<'_> {
         if value.ty == Type::UNKNOWN {
             return self.give_type(value, to, context);
         }
-        if let (Type::REGCLASS, Some(&Constant::Integer(oid @ 0..=0xFFFF_FFFF))) = (to, value.as_constant()) {
+        if let (Type::REGCLASS | Type::REGCONFIG | Type::REGDICTIONARY, Some(&Constant::Integer(oid @ 0..=0xFFFF_FFFF))) =
+            (to, value.as_constant())
+        {
             return Ok(self.constant(Constant::Integer(oid), to).at(value.at));
         }
         let from = value.ty.base(self.catalog);
@@ -199,6 +201,12 @@ impl Binder<'_> {
             // An element that is too long is an error. The explicit cast alone would truncate it.
             let array = if array.ty == of_base { array } else { cast_node(array, of_base, CastContext::Assignment) };
             return Ok(cast_node(array, ty, CastContext::Explicit));
+        }
+        // Most names of configurations are one word, which needs no input function.
+        if let Some(kind) = crate::text_objects::kind_of(ty).filter(|_| text.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_'))
+            && let Some(oid) = self.text_names().find(kind, None, text)
+        {
+            return Ok(Expr::integer(oid.into(), ty));
         }
         Ok(self.constant(self.env.read_literal(text, ty)?, ty))
     }

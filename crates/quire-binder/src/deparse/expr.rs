@@ -4,6 +4,7 @@ use quire_types::SqlType;
 
 use super::{Printer, Referent, Style, when};
 use crate::builtins::{self, Operator};
+use crate::text_objects::{builtin_name, kind_of};
 use crate::tree::{Case, CastContext, Choice, Constant, DEFAULT, Expr, ExprKind, Id, Quantifier, Query, Step, SubqueryKind, Test};
 use crate::{SqlError, Type};
 
@@ -49,7 +50,9 @@ impl<'a> Printer<'a> {
                 let array = if is_subquery { self.with_type(array, pair[1].ty) } else { array };
                 format!("{value} {} {} ({array})", self.operator(operator), quantifier_name(*quantifier))
             }
-            ExprKind::Collate(value, name) => format!("{} COLLATE {}", self.operand(value, shows_casts, expr), self.name(name)),
+            ExprKind::Collate(value, collation) => {
+                format!("{} COLLATE {}", self.operand(value, shows_casts, expr), self.collation_name(collation))
+            }
             _ => return self.primary(expr, shows_casts),
         };
         self.enclosed(text)
@@ -106,6 +109,12 @@ impl<'a> Printer<'a> {
             Constant::Null => return ("NULL".into(), ty == Type::UNKNOWN && self.is_stored()),
             Constant::Boolean(value) => return (value.to_string(), true),
             Constant::Integer(value) if ty.is_integer() || ty == Type::OID => value.to_string(),
+            Constant::Integer(oid)
+                if self.is_stored()
+                    && let Some(name) = kind_of(ty).and_then(|kind| builtin_name(kind, *oid as u32)) =>
+            {
+                name
+            }
             Constant::Integer(oid) if self.is_stored() => return (oid.to_string(), false),
             Constant::Text(text) if self.is_stored() && !self.has_dropped_attribute(ty) || ty == Type::UNKNOWN => text.to_string(),
             _ => self.env.show_constant(constant, ty).unwrap_or_else(|error| self.fail(error)),

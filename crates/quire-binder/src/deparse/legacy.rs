@@ -1,10 +1,11 @@
 //! The spellings that releases without a binder need in stored text, so that their nodes can use a new definition during an upgrade.
 //! They hand the text to DataFusion without resolving it again.
 
-use quire_types::{LockMode, SqlType, TypeId};
+use quire_types::{LockMode, SqlType, TextObjectKind, TypeId};
 
 use super::calls::ends_with_array;
 use super::{Printer, Referent, Style, when};
+use crate::text_objects::builtin_name;
 use crate::tree::{Call, Constant, Expr, ExprKind, Function, HiddenColumn, Relation, RowLock, Sample, Source, SubqueryKind, TableFunction};
 use crate::{Type, marks};
 
@@ -39,7 +40,9 @@ impl<'a> Printer<'a> {
             ExprKind::Not(value) if let ExprKind::Distinct(_, pair) = &value.kind => {
                 self.infix([&pair[0], &pair[1]], "IS NOT DISTINCT FROM", value)
             }
-            ExprKind::Constant(Constant::Text(name)) if expr.ty == Type::REGCONFIG => format!("quire_text_config({})", self.literal(name)),
+            ExprKind::Constant(Constant::Integer(oid)) if expr.ty == Type::REGCONFIG => {
+                format!("quire_text_config({})", self.literal(&builtin_name(TextObjectKind::Configuration, *oid as u32)?))
+            }
             ExprKind::Cast(name, _) if expr.ty == Type::REGCONFIG => format!("quire_text_config(CAST({} AS text))", self.hidden(name)),
             ExprKind::Subquery(query, SubqueryKind::Array) => {
                 format!(

@@ -11,9 +11,10 @@ use std::collections::{HashMap, HashSet};
 
 pub use calls::looks_like_call;
 use quire_error::quoted;
-use quire_types::{Catalog, FunctionBody, FunctionDef, SchemaId, SqlType, ViewRead};
+use quire_types::{Catalog, Collation, FunctionBody, FunctionDef, SchemaId, SqlType, TextObjectKind, ViewRead};
 
 use crate::stored::{RETURNED, Site, joined};
+use crate::text_objects::{TextNames, stored_collation};
 use crate::tree::{Aggregate, Body, Column, Expr, Id, Query, Relation, Statement, Window};
 use crate::{Environment, Result, SqlError, Type};
 
@@ -240,6 +241,11 @@ impl<'a> Printer<'a> {
 
     fn schema_name(&self, schema: SchemaId) -> &'a str {
         self.catalog.schemas.get(&schema).map_or("pg_catalog", |schema| &schema.name)
+    }
+
+    fn collation_name(&self, collation: &Collation) -> String {
+        let names = TextNames { catalog: self.catalog, path: self.env.search_path() };
+        if self.is_stored() { self.name(&stored_collation(collation)) } else { names.shown(TextObjectKind::Collation, collation.oid) }
     }
 
     fn searched_schemas(&self) -> Vec<SchemaId> {

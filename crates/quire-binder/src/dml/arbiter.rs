@@ -43,6 +43,10 @@ impl Binder<'_> {
 
     /// The first unique index that has just these keys, and all the rows of which the predicate is true.
     fn infer_index(&mut self, table: &Arc<TableDef>, target: &Relation, keys: &[Expr], predicate: Option<&Expr>) -> Result<usize> {
+        // The expressions of indexes are compared with their collations applied.
+        let (mut keys, mut predicate) = (keys.to_vec(), predicate.cloned());
+        keys.iter_mut().chain(&mut predicate).try_for_each(|given| self.apply_collations(given).map(drop))?;
+        let (keys, predicate) = (&keys[..], predicate.as_ref());
         let has_all = |these: &[Expr], those: &[Expr]| those.iter().all(|one| these.iter().any(|other| is_same(one, other)));
         for (ordinal, constraint) in table.constraints.iter().enumerate() {
             let over_columns = constraint.kind.unique_columns().map(IndexForm::over);
@@ -89,6 +93,18 @@ impl Binder<'_> {
             });
         }
         Ok(BoundIndex { keys, predicate: form.predicate.as_deref().map(|sql| bind(sql, None)).transpose()? })
+    }
+}
+
+impl Expr {
+    /// Whether this expression of a statement computes what a key of an index does.
+    pub fn matches_key(&self, key: &Expr) -> bool {
+        self.ty.is(key.ty) && is_same(self, key)
+    }
+
+    /// Whether `wanted` is certainly true wherever this condition is.
+    pub fn implies(&self, wanted: &Expr) -> bool {
+        implies(self, wanted)
     }
 }
 

@@ -12,8 +12,6 @@ use crate::{Binder, Result, SqlError, Type};
 const PARAMETERS_MAX: usize = u16::MAX as usize;
 /// A decimal literal up to this length is within the limits of `numeric` without being read.
 const PLAIN_DIGITS_MAX: usize = 1000;
-/// The collations that order by bytes.
-const COLLATIONS: [&str; 6] = ["default", "C", "POSIX", "ucs_basic", "C.utf8", "C.UTF-8"];
 
 impl Binder<'_> {
     pub(super) fn literal(&mut self, written: &ast::ValueWithSpan) -> Result<Expr> {
@@ -140,32 +138,14 @@ impl Binder<'_> {
         self.cast(value, ty)
     }
 
-    pub(super) fn collate(&mut self, written: &ast::Expr, collation: &ast::ObjectName) -> Result<Expr> {
-        let (value, collation) = (self.expr(written)?, QualifiedName::of(collation)?);
-        let (at, ty) = (collation.at.back("COLLATE ".len()), value.ty);
-        if !matches!(ty, Type::UNKNOWN | Type::PG_NODE_TREE) && ty.element(self.catalog).unwrap_or(ty).category(self.catalog) != b'S' {
-            return Err(at.error("42804", format!("collations are not supported by type {}", self.shown(ty))));
+    /// `value COLLATE name`
+    pub(super) fn collated(&mut self, value: Expr, name: &ast::ObjectName) -> Result<Expr> {
+        let at = QualifiedName::of(name)?.at.back("COLLATE ".len());
+        if !value.ty.is_collatable(self.catalog) {
+            return Err(at.error("42804", format!("collations are not supported by type {}", self.shown(value.ty))));
         }
-        let checked = if collation.may_be_builtin() { check_collation(&collation.name) } else { Err(no_collation(&collation.to_string())) };
-        checked.map_err(|error| at.locate(error))?;
-        Ok(Expr { at: value.at, ty, kind: ExprKind::Collate(Box::new(value), collation.name) })
+        let collation = self.text_names().collation(name).map_err(|error| at.locate(error))?;
+        self.collations.is_met = true;
+        Ok(Expr { at: value.at, ty: value.ty, kind: ExprKind::Collate(Box::new(value), collation) })
     }
-}
-
-/// Accepts a collation that orders by bytes. That of a language is 0A000, any other name 42704.
-pub fn check_collation(name: &str) -> Result<()> {
-    if COLLATIONS.contains(&name) {
-        return Ok(());
-    }
-    let language = name.split(['_', '-', '.', '@']).next().unwrap_or_default();
-    let is_code = (2..=3).contains(&language.len()) && language.bytes().all(|byte| byte.is_ascii_lowercase());
-    match name == "unicode" || name.ends_with("-x-icu") || is_code && language.len() < name.len() {
-        true => Err(SqlError::new("0A000", format!("collation \"{name}\" is not supported"))
-            .with_hint("Text is ordered by its bytes, as COLLATE \"C\" says. Leave COLLATE out, or sort in your program.")),
-        false => Err(no_collation(name)),
-    }
-}
-
-fn no_collation(name: &str) -> SqlError {
-    SqlError::new("42704", format!("collation \"{name}\" for encoding \"UTF8\" does not exist"))
 }

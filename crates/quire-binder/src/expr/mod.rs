@@ -15,7 +15,6 @@ mod volatility;
 
 use std::fmt::Display;
 
-pub use literals::check_collation;
 pub(crate) use positions::start;
 use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
 
@@ -89,7 +88,7 @@ impl Binder<'_> {
             E::TypedString(typed) => self.typed_literal(typed),
             E::Interval(interval) => self.interval_literal(interval),
             E::Cast { kind, expr, data_type, .. } => self.written_cast(kind, expr, data_type),
-            E::Collate { expr, collation } => self.collate(expr, collation),
+            E::Collate { expr, collation } => self.expr(expr).and_then(|value| self.collated(value, collation)),
             E::UnaryOp { op: UnaryOperator::Not, expr } => Ok(negated_if(true, self.truth(expr, "NOT")?)),
             E::UnaryOp { op, expr } => self.prefix_operation(written, op, expr),
             E::BinaryOp { op: op @ BinaryOperator::And, .. } => self.connected(written, op, "AND").map(Expr::and),

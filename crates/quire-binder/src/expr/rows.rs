@@ -63,6 +63,7 @@ impl Binder<'_> {
     /// `(row).name`
     pub fn field(&mut self, row: Expr, name: &str, at: Position) -> Result<Expr> {
         if let Some((place, field)) = self.fields(row.ty).into_iter().flatten().enumerate().find(|(_, (known, _))| known == name) {
+            [row.ty, field.1].into_iter().for_each(|ty| self.note_collation_of(ty));
             return Ok(field_at(self.as_base(row), place, field));
         }
         self.field_or_call(&row, name, at)?.ok_or_else(|| match self.shown(row.ty) {

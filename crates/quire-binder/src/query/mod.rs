@@ -95,13 +95,19 @@ impl<'q> Clauses<'q> {
 impl Binder<'_> {
     /// Binds a query, or a statement that changes rows.
     pub fn statement(&mut self, statement: &ast::Statement) -> Result<Statement> {
-        self.in_level(|binder| {
+        let mut bound = self.in_level(|binder| {
             binder.scope.level_mut().is_top = true;
             match statement {
                 ast::Statement::Query(query) => binder.query_or_change(query),
                 change => Ok(Statement::Change(Box::new(binder.change(change, None)?))),
             }
-        })
+        })?;
+        if self.options.expands {
+            self.apply_collations_to(&mut bound)?;
+        } else if self.has_collations() {
+            self.apply_collations_to(&mut bound.clone())?;
+        }
+        Ok(bound)
     }
 
     /// Binds a query or a subquery that changes no rows.

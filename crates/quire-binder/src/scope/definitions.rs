@@ -117,9 +117,7 @@ impl Binder<'_> {
         let (Source::Table(table), true) = (&relation.source, self.options.expands) else { return Ok(vec![]) };
         let role = role.map_or_else(|| self.env.role(), Ok)?;
         let Some(mut policies) = self.env.policies(&table.def, role)? else { return Ok(vec![]) };
-        if !table.def.stands_alone() && !table.only {
-            return Err(SqlError::unsupported(format!("row-level security of \"{}\", which has partitions or heirs", table.def.name)));
-        }
+
         policies.retain(|policy| [PolicyCommand::All, command].contains(&policy.command));
         // A policy may read its own table, if the policies for that reading have no subquery.
         let endless = || SqlError::new("42P17", format!("infinite recursion detected in policy for relation \"{}\"", table.def.name));
@@ -161,7 +159,10 @@ impl Binder<'_> {
             let mut own = binder.defined_relation(RelationDef::Table(&table.def.0), &read.name).0;
             let item = item_as_read(&mut own, Some(read), None)?;
             binder.scope.level_mut().items.push(item);
-            let mut condition = binder.stored_condition(&text.sql, Clause::Policy)?;
+            let mut condition = binder.with_stored(&text.sql, |binder, written| binder.condition(written, Clause::Policy, "POLICY"))?;
+            if binder.options.expands {
+                binder.apply_collations(&mut condition)?;
+            }
             if condition.has_subquery() || condition.calls_user_function() {
                 binder.findings.querying_policies.push(table.def.name.clone());
             }

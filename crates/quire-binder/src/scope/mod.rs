@@ -280,6 +280,7 @@ impl Binder<'_> {
 
     /// Brings columns into sight that belong to no table.
     pub fn add_columns(&mut self, name: &str, columns: Vec<(String, Type)>) -> Relation {
+        columns.iter().for_each(|(_, ty)| self.note_collation_of(*ty));
         let relation = self.new_relation(name, columns, Source::Ephemeral(0));
         self.add_relation(&relation);
         relation

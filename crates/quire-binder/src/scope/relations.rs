@@ -164,6 +164,9 @@ impl<'a> Binder<'a> {
             }
         };
         let mut relation = self.new_relation(name, columns, source);
+        if let RelationDef::Table(table) = def {
+            self.note_collations(&relation, table);
+        }
         for hidden in HiddenColumn::ALL {
             let part = if hidden == HiddenColumn::WholeRow { StoredPart::WholeRow } else { StoredPart::SystemColumn };
             self.scope.ids[hidden.id(relation.id).0 as usize].stored = Some((id, part));

@@ -31,7 +31,7 @@ pub(crate) fn joined(current: String, legacy: &str) -> String {
 }
 
 /// The first of two spellings.
-fn current(sql: &str) -> Option<String> {
+pub(crate) fn current(sql: &str) -> Option<String> {
     let (line, _) = sql.strip_prefix(COMMENT)?.split_once('\n')?;
     Some(line.replace("%n", "\n").replace("%r", "\r").replace("%p", "%"))
 }
@@ -95,20 +95,25 @@ impl Binder<'_> {
 
     /// Binds a stored expression in the current scope.
     pub fn stored_expression(&mut self, sql: &str, clause: Clause) -> Result<Expr> {
-        self.with_stored(sql, |binder, expr| binder.expr_in(expr, clause))
+        self.with_stored(sql, |binder, expr| binder.expr_in(expr, clause)).and_then(|value| self.ready_to_run(value))
     }
 
     /// Binds a stored condition in the current scope.
     pub fn stored_condition(&mut self, sql: &str, clause: Clause) -> Result<Expr> {
         self.with_stored(sql, |binder, expr| binder.condition(expr, clause, sites::keyword(clause)))
+            .and_then(|value| self.ready_to_run(value))
     }
 
     /// Binds a stored expression in the current scope, as a value for a column.
     pub fn stored_value(&mut self, sql: &str, clause: Clause, ty: Type, column: &str) -> Result<Expr> {
         self.with_stored(sql, |binder, expr| {
             let value = binder.expr_in(expr, clause)?;
-            binder.assign(value, ty, column)
+            binder.assign(value, ty, column).and_then(|value| binder.ready_to_run(value))
         })
+    }
+
+    fn ready_to_run(&mut self, mut value: Expr) -> Result<Expr> {
+        self.apply_collations(&mut value).map(|_| value)
     }
 
     /// A column's DEFAULT or the next value of its identity, in the column's type.
@@ -124,7 +129,7 @@ impl Binder<'_> {
         }
     }
 
-    fn with_stored(&mut self, sql: &str, bind: impl FnOnce(&mut Self, &ast::Expr) -> Result<Expr>) -> Result<Expr> {
+    pub(crate) fn with_stored(&mut self, sql: &str, bind: impl FnOnce(&mut Self, &ast::Expr) -> Result<Expr>) -> Result<Expr> {
         let outer = self.options;
         self.options = Options { is_stored: true, variables: None, ..outer };
         let bound = expression_text(self.env, sql).and_then(|expr| bind(self, &expr));

@@ -33,6 +33,10 @@ pub struct Definition<'a> {
     /// The expression is a key whose stored type is `numeric` without digits.
     is_numeric_key: bool,
     pub expr: Expr,
+    /// The expression's collation, unless that is the default one.
+    pub collation: Option<quire_types::Collation>,
+    /// The expression with its collations applied, if it has met any.
+    collated: Option<Expr>,
     /// The table, OLD and NEW, or a relation whose one column is VALUE.
     pub relations: Vec<Relation>,
     pub dependencies: Vec<Dependency>,
@@ -91,7 +95,17 @@ impl<'a> Site<'a> {
             Site::Domain(base) => vec![binder.add_columns("", vec![("value".into(), base)])],
         };
         let expr = bind(&mut binder, &relations)?;
-        Ok(Definition { site: self, is_numeric_key: false, expr, relations, dependencies: binder.finish().dependencies })
+        let mut collated = binder.has_collations().then(|| expr.clone());
+        let collation = collated.as_mut().map_or(Ok(None), |expr| binder.apply_collations(expr))?;
+        Ok(Definition {
+            site: self,
+            is_numeric_key: false,
+            expr,
+            collation,
+            collated,
+            relations,
+            dependencies: binder.finish().dependencies,
+        })
     }
 
     fn typed(self, binder: &mut Binder<'_>, written: &ast::Expr) -> Result<Expr> {
@@ -167,7 +181,9 @@ impl Definition<'_> {
     }
 
     /// Replaces whole rows and `tableoid`, so that a batch of the relations' columns has all that the expression reads.
+    /// The expression also gets its collations applied, and is then ready to run.
     pub fn expand_hidden_columns(&mut self) {
+        self.expr = self.collated.take().unwrap_or_else(|| self.expr.take());
         for relation in &self.relations {
             let Source::Table(table) = &relation.source else { continue };
             let fields = || relation.columns.iter().map(|column| (column.name.clone(), column.expr())).collect();

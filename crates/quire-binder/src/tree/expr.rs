@@ -54,8 +54,8 @@ pub enum ExprKind {
     Subquery(Box<Query>, SubqueryKind),
     /// `grouping(…)` of these group keys.
     Grouping(Vec<Id>),
-    /// COLLATE with a collation that orders by bytes.
-    Collate(Box<Expr>, String),
+    /// COLLATE. It leaves the value as it is: [`crate::collations`] has changed the operations above it.
+    Collate(Box<Expr>, quire_types::Collation),
 }
 
 /// A value of a type that is no domain. It already fits the type's modifier.

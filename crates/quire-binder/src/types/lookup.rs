@@ -169,6 +169,7 @@ impl Binder<'_> {
     }
 
     pub(crate) fn depend_on_type(&mut self, ty: Type) {
+        self.note_collation_of(ty);
         if let Some(extension) = ty.extension() {
             self.depend(Dependency::Extension(extension));
         } else if !ty.is_builtin() {

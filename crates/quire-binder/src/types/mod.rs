@@ -68,7 +68,7 @@ static HELD: LazyLock<Vec<(Type, SqlType)>> = LazyLock::new(|| {
     ];
     let others = [Date, Interval, Uuid, Json, Jsonb, Jsonpath, Bytea, Oid, Name, Inet, Cidr, Macaddr, Macaddr8, Citext, Hstore]
         .into_iter()
-        .chain([Tsvector, Tsquery, Bit(None), Money, Tid, Void, Composite(TypeId::RECORD)])
+        .chain([Tsvector, Tsquery, Ltree, Lquery, Ltxtquery, Bit(None), Money, Tid, Void, Composite(TypeId::RECORD)])
         .chain(self::Reg::ALL.map(SqlType::Reg))
         .chain(self::Figure::ALL.map(SqlType::Figure))
         .chain(RangeOver::ALL.into_iter().flat_map(|over| [Range(over), Multirange(over)]));
@@ -264,9 +264,12 @@ impl Type {
         type_info(self.oid).is_some_and(|info| info.is_preferred)
     }
 
-    /// The extension that brings the type or its elements. It has the type's name.
+    /// The extension that brings the type or its elements.
     pub fn extension(self) -> Option<&'static str> {
         let name = type_info(self.oid).filter(|_| self.oid >= Type::CITEXT.oid)?.name;
-        Some(name.trim_start_matches('_'))
+        Some(match name.trim_start_matches('_') {
+            "lquery" | "ltxtquery" => "ltree",
+            own => own,
+        })
     }
 }

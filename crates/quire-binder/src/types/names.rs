@@ -32,7 +32,7 @@ impl Type {
     /// The schema and the name of a type of a user or an extension that is no array.
     pub(crate) fn schema_and_name(self, catalog: &Catalog) -> Option<(SchemaId, &str)> {
         match self.extension() {
-            Some(name) => Some((catalog.extension(name)?, name)),
+            Some(extension) => Some((catalog.extension(extension)?, type_info(self.oid)?.name.trim_start_matches('_'))),
             None => self.definition(catalog).map(|def| (def.schema, def.name.as_str())).or_else(|| self.relation(catalog)),
         }
     }

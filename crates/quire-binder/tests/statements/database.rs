@@ -34,7 +34,10 @@ impl Database {
             ast::Statement::CreateType { name, .. } => self.define_type(&name, TypeKind::Enum(vec![])),
             ast::Statement::CreateDomain(domain) => {
                 let (ty, over) = self.held(&domain.data_type);
-                self.define_type(&domain.name, TypeKind::Domain(DomainDef { ty, over, not_null: false, default: None, checks: vec![] }));
+                self.define_type(
+                    &domain.name,
+                    TypeKind::Domain(DomainDef { ty, over, collation: None, not_null: false, default: None, checks: vec![] }),
+                );
             }
             _ => panic!("the test cannot define this: {sql}"),
         }

@@ -31,9 +31,9 @@ pub(super) enum Fault {
     /// Back-pressure holds up this transaction.
     HoldUp(u128),
     /// Knows no calls that stay open.
-    CallForEachSnapshot,
+    CallForEachRequest,
     /// Ends them after one answer.
-    EndSnapshotCalls,
+    EndCalls,
     NeverAnswerPages,
     FailUploads,
     Full,
@@ -45,6 +45,7 @@ pub(super) struct Inner {
     pub(super) snapshots: AtomicUsize,
     /// Calls for snapshots that were to stay open.
     pub(super) snapshot_calls: AtomicUsize,
+    pub(super) commit_calls: AtomicUsize,
     pub(super) page_requests: AtomicUsize,
     /// How many segments each request asked to describe.
     pub(super) described: Mutex<Vec<usize>>,
@@ -120,6 +121,7 @@ impl Fake {
             hold_snapshots: AtomicBool::new(false),
             snapshots: AtomicUsize::new(0),
             snapshot_calls: AtomicUsize::new(0),
+            commit_calls: AtomicUsize::new(0),
             page_requests: AtomicUsize::new(0),
             described: Mutex::default(),
             named: Mutex::default(),
@@ -234,6 +236,7 @@ type Replies<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 impl v1::storage_server::Storage for Service {
     type SnapshotStream = Replies<v1::SnapshotReply>;
     type SnapshotsStream = Replies<v1::SnapshotReply>;
+    type CommitsStream = Replies<v1::CommitReply>;
     type PastStream = Replies<v1::PastReply>;
     type ListenStream = Replies<v1::ListenReply>;
     type ReadDeltasStream = Replies<v1::ReadDeltasReply>;
@@ -281,10 +284,10 @@ impl v1::storage_server::Storage for Service {
 
     async fn snapshots(&self, request: Request<Streaming<v1::SnapshotRequest>>) -> Result<Response<Self::SnapshotsStream>, Status> {
         self.0.snapshot_calls.fetch_add(1, SeqCst);
-        if self.0.faulty(Fault::CallForEachSnapshot) {
+        if self.0.faulty(Fault::CallForEachRequest) {
             return Err(Status::unimplemented("an earlier version"));
         }
-        let most = if self.0.faulty(Fault::EndSnapshotCalls) { 1 } else { usize::MAX };
+        let most = if self.0.faulty(Fault::EndCalls) { 1 } else { usize::MAX };
         let service = self.clone();
         let replies = request.into_inner().take(most).and_then(move |request| {
             let service = service.clone();
@@ -341,6 +344,20 @@ impl v1::storage_server::Storage for Service {
             return Err(Status::unavailable("the reply was lost"));
         }
         Ok(Response::new(v1::CommitReply { outcomes, wait_ms }))
+    }
+
+    async fn commits(&self, request: Request<Streaming<v1::CommitRequest>>) -> Result<Response<Self::CommitsStream>, Status> {
+        self.0.commit_calls.fetch_add(1, SeqCst);
+        if self.0.faulty(Fault::CallForEachRequest) {
+            return Err(Status::unimplemented("an earlier version"));
+        }
+        let most = if self.0.faulty(Fault::EndCalls) { 1 } else { usize::MAX };
+        let service = self.clone();
+        let replies = request.into_inner().take(most).and_then(move |request| {
+            let service = service.clone();
+            async move { Ok(service.commit(Request::new(request)).await?.into_inner()) }
+        });
+        Ok(Response::new(replies.boxed()))
     }
 
     async fn transaction_outcome(

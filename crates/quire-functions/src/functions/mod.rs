@@ -10,31 +10,34 @@ use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{AggregateUDF, ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility};
 use datafusion::prelude::SessionContext;
 
-mod base;
+pub(crate) mod base;
 pub use base::*;
 mod casts;
 pub use casts::*;
 mod numbers;
 pub use numbers::*;
-mod comparison;
+pub(crate) mod comparison;
 pub use comparison::*;
 mod arrays;
 pub use arrays::*;
 mod rows;
 pub use rows::*;
-mod datetime;
+pub(crate) mod datetime;
 pub use datetime::*;
-mod text;
+pub(crate) mod text;
+pub(crate) use text::unicode::without_accents;
 pub use text::*;
-mod binary;
+pub(crate) mod binary;
 pub use binary::*;
-mod json;
+pub(crate) mod json;
 pub use json::*;
 mod addresses;
 mod aggregates;
 pub use aggregates::*;
 mod ranges;
 pub use ranges::{MULTIRANGE_CONSTRUCTORS, RANGE_CONSTRUCTORS, range_constructor, range_key};
+mod extensions;
+
 mod geometry;
 mod sets;
 mod variadic;
@@ -119,6 +122,7 @@ fn scalar_functions() -> Vec<ScalarUDF> {
         aggregates::udfs(),
         ranges::udfs(),
         geometry::udfs(),
+        extensions::udfs(),
     ]
     .concat();
     all.extend(ranges::operators());

@@ -8,7 +8,21 @@ use quire_types::{Comparison, page_checksum};
 
 use super::order::sort_key;
 use super::path::{Head, Node, Step};
-use crate::terms::{Term, Wanted};
+use crate::terms::Wanted;
+
+/// The hash of something that a document holds.
+#[derive(Clone, Copy)]
+pub(crate) struct Term(pub(crate) [u8; 4]);
+
+impl Term {
+    fn of(hash: u64) -> Term {
+        Term(((hash >> 32) as u32).to_be_bytes())
+    }
+
+    fn wanted(self) -> Wanted {
+        Wanted::Term(self.0.into())
+    }
+}
 
 /// What a value is stored under.
 #[derive(Clone, Copy)]
@@ -29,7 +43,7 @@ fn scalar_term(under: Under, scalar: &str, bytes: &mut Vec<u8>) -> Term {
     // No key has a zero byte, so no key's term is made of these bytes.
     bytes.push(0);
     if let Under::Key(key) = under {
-        bytes.extend_from_slice(&key.0.to_be_bytes());
+        bytes.extend_from_slice(&key.0);
     }
     sort_key(scalar, bytes);
     Term::of(page_checksum(bytes))
@@ -56,12 +70,12 @@ fn add_under(under: Under, value: &str, terms: &mut Vec<Term>, bytes: &mut Vec<u
 pub(crate) fn containing(part: &str) -> Wanted {
     let mut terms = vec![];
     add_terms(part, &mut terms, &mut vec![]);
-    Wanted::All(terms.into_iter().map(Wanted::Term).collect())
+    Wanted::All(terms.into_iter().map(Term::wanted).collect())
 }
 
 /// For `document ? key`, which is true of a string in an array at the top, too.
 pub(crate) fn having(key: &str) -> Wanted {
-    Wanted::Any(vec![Wanted::Term(key_term(key)), Wanted::Term(scalar_term(Under::Top, &quoted(key), &mut vec![]))])
+    Wanted::Any(vec![Term::wanted(key_term(key)), Term::wanted(scalar_term(Under::Top, &quoted(key), &mut vec![]))])
 }
 
 /// For `document @? path`.
@@ -85,7 +99,7 @@ fn reached(node: &Node, current: Option<Under>) -> (Wanted, Option<Under>) {
     for step in &node.steps {
         match step {
             Step::Key(key) => {
-                wanted.push(Wanted::Term(key_term(key)));
+                wanted.push(Term::wanted(key_term(key)));
                 under = Some(Under::Key(key_term(key)));
             }
             Step::AnyItem | Step::Items(_) => {}
@@ -118,7 +132,7 @@ fn holding(node: &Node, current: Option<Under>) -> Wanted {
 fn equal(path: &Node, other: &Node, current: Option<Under>) -> Wanted {
     match (reached(path, current), &other.head) {
         ((wanted, Some(under)), Head::Constant(scalar)) if other.steps.is_empty() => {
-            Wanted::All(vec![wanted, Wanted::Term(scalar_term(under, scalar, &mut vec![]))])
+            Wanted::All(vec![wanted, Term::wanted(scalar_term(under, scalar, &mut vec![]))])
         }
         ((wanted, _), _) => wanted,
     }

@@ -1,90 +1,89 @@
 //! Configurations: which words of a text are looked for, and in which form.
 
-use std::collections::HashSet;
-use std::sync::LazyLock;
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::{Arc, LazyLock};
 
-use rust_stemmers::{Algorithm, Stemmer};
+use quire_types::Catalog;
+use quire_types::text_search::{TokenType, builtin_configurations};
 
+use super::dictionary::{Dictionary, Verdict};
 use super::lexemes::{Lexeme, PLACE_MAX, Place, Vector, WORD_BYTES_MAX};
 use super::parser::{Token, tokens};
 use super::query::{Node, Part, Query, Word};
 use crate::SqlError;
 use crate::values::ValueError;
 
-/// What a text's words are taken for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Config {
-    /// Each word in lower case.
-    Simple,
-    /// Without the commonest English words, and others without their endings.
-    English,
-}
-
-/// What nobody finds an English text by.
-static STOP_WORDS: LazyLock<HashSet<&str>> = LazyLock::new(|| {
-    "i me my myself we our ours ourselves you your yours yourself yourselves he him his himself she her hers herself it its itself they them \
-    their theirs themselves what which who whom this that these those am is are was were be been being have has had having do does did doing a \
-    an the and but if or because as until while of at by for with about against between into through during before after above below to from up \
-    down in out on off over under again further then once here there when where why how all any both each few more most other some such no nor \
-    not only own same so than too very s t can will just don should now"
-        .split_ascii_whitespace()
-        .collect()
-});
-
-/// Languages that PostgreSQL has a configuration for and Quire none.
-const OTHERS: &str = "arabic armenian basque catalan danish dutch finnish french german greek hindi hungarian indonesian irish italian \
-    lithuanian nepali norwegian portuguese romanian russian serbian spanish swedish tamil turkish yiddish";
+/// The dictionaries for each type of token, by the type's number.
+pub(crate) struct Config([Vec<Dictionary>; TokenType::ALL.len() + 1]);
 
 impl Config {
-    /// The one that a text names, with or without its schema.
-    pub(crate) fn named(name: &str) -> Result<Config, SqlError> {
-        let trimmed = name.trim();
-        let bare = trimmed.strip_prefix("pg_catalog.").unwrap_or(trimmed).to_ascii_lowercase();
-        match bare.as_str() {
-            "simple" => Ok(Config::Simple),
-            "english" => Ok(Config::English),
-            other if OTHERS.split_ascii_whitespace().any(|known| known == other) => {
-                let message = format!("text search configuration \"{other}\" is not supported");
-                Err(SqlError::new("0A000", message).with_hint("Use the configuration \"simple\" or \"english\"."))
-            }
-            _ => Err(SqlError::new("42704", format!("text search configuration \"{name}\" does not exist"))),
+    /// The configuration with an oid. The built-in ones need no catalog.
+    pub(crate) fn of(oid: i64, catalog: Option<&Catalog>) -> Result<Arc<Config>, SqlError> {
+        static BUILTIN: LazyLock<Vec<(u32, Arc<Config>)>> = LazyLock::new(|| {
+            let load = |oid| Config::load(oid, &Catalog::default()).expect("built-in dictionaries have valid options");
+            builtin_configurations().map(|(oid, _)| (oid, load(oid))).collect()
+        });
+        match (BUILTIN.iter().find(|(known, _)| i64::from(*known) == oid), catalog) {
+            (Some((_, config)), _) => Ok(config.clone()),
+            (None, Some(catalog)) => Config::load(oid as u32, catalog),
+            (None, None) => Err(SqlError::internal("a user's text search configuration needs a catalog")),
         }
     }
 
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Config::Simple => "simple",
-            Config::English => "english",
+    /// The oid of the built-in configuration that a text names, with or without its schema.
+    pub(crate) fn builtin_oid(name: &str) -> Option<i64> {
+        let bare = name.trim().trim_start_matches("pg_catalog.");
+        builtin_configurations().find(|(_, known)| known.eq_ignore_ascii_case(bare)).map(|(oid, _)| oid.into())
+    }
+
+    fn load(oid: u32, catalog: &Catalog) -> Result<Arc<Config>, SqlError> {
+        let missing = || SqlError::new("42704", format!("text search configuration with OID {oid} does not exist"));
+        let (mut config, mut loaded) = (Config(Default::default()), BTreeMap::new());
+        for (token, oids) in catalog.configuration(oid).ok_or_else(missing)? {
+            for oid in oids {
+                let dictionary = loaded.get(&oid).copied().map_or_else(|| Dictionary::of(oid, catalog), Ok)?;
+                loaded.insert(oid, dictionary);
+                config.0[token as usize].push(dictionary);
+            }
         }
+        Ok(Arc::new(config))
+    }
+
+    /// Asks a token's dictionaries in turn, until one knows the token.
+    fn look_up(&self, token: Token) -> Verdict {
+        let mut text = Cow::Borrowed(token.text);
+        for dictionary in &self.0[token.kind as usize] {
+            match dictionary.look_up(&text) {
+                Verdict::Unknown => {}
+                Verdict::Filtered(filtered) => text = filtered.into(),
+                known => return known,
+            }
+        }
+        Verdict::Unknown
     }
 
     /// What a part of a text is looked for by; nothing for what nobody looks for.
-    pub(super) fn lexeme(self, token: Token) -> Option<String> {
-        let lower: String = token.text.chars().flat_map(char::to_lowercase).collect();
-        match self {
-            Config::English if token.is_word => {
-                let is_common = STOP_WORDS.contains(lower.as_str());
-                (!is_common).then(|| Stemmer::create(Algorithm::English).stem(&lower).into_owned())
-            }
-            _ => Some(lower),
-        }
+    pub(super) fn lexeme(&self, token: Token) -> Option<String> {
+        if let Verdict::Lexeme(lexeme) = self.look_up(token) { Some(lexeme) } else { None }
     }
 
-    /// Gives each word of a text with its place, counted on from `last`. What is left out has a place, too.
-    fn words(self, text: &str, last: &mut usize, found: &mut dyn FnMut(String, usize)) {
+    /// Gives each word of a text with its place, counted on from `last`. A stop word has a place, too.
+    fn words(&self, text: &str, last: &mut usize, found: &mut dyn FnMut(String, usize)) {
         tokens(text, &mut |token| {
             if token.text.len() > WORD_BYTES_MAX {
                 return;
             }
-            *last += 1;
-            if let Some(word) = self.lexeme(token) {
+            let verdict = self.look_up(token);
+            *last += usize::from(!matches!(verdict, Verdict::Unknown));
+            if let Verdict::Lexeme(word) = verdict {
                 found(word, *last);
             }
         });
     }
 
     /// The words of several texts, one behind the other, none of which continues the one before it.
-    pub(crate) fn vector<'a>(self, texts: impl IntoIterator<Item = &'a str>) -> Result<Vector, ValueError> {
+    pub(crate) fn vector<'a>(&self, texts: impl IntoIterator<Item = &'a str>) -> Result<Vector, ValueError> {
         let (mut lexemes, mut last) = (vec![], 0);
         for text in texts {
             let before = lexemes.len();
@@ -99,7 +98,7 @@ impl Config {
     }
 
     /// What a word of a query becomes: the words that a text of it would have, one behind the other.
-    fn phrase(self, like: &Word) -> Part {
+    fn phrase(&self, like: &Word) -> Part {
         let (mut phrase, mut last, mut before) = (Part::default(), 0, 0);
         self.words(&like.text, &mut last, &mut |text, at| {
             let word = Part::of(Some(Node::Word(Word { text, ..like.clone() })));
@@ -111,17 +110,17 @@ impl Config {
     }
 
     /// `to_tsquery`: words with operators between them.
-    pub(crate) fn query(self, text: &str) -> Result<Query, ValueError> {
+    pub(crate) fn query(&self, text: &str) -> Result<Query, ValueError> {
         Query::read_with(text, &mut |word| self.phrase(&word))
     }
 
     /// `phraseto_tsquery`: words one behind the other.
-    pub(crate) fn phrase_query(self, text: &str) -> Query {
+    pub(crate) fn phrase_query(&self, text: &str) -> Query {
         Query(self.phrase(&Word::plain(text)).node)
     }
 
     /// `plainto_tsquery`: all words, wherever they stand.
-    pub(crate) fn plain_query(self, text: &str) -> Query {
+    pub(crate) fn plain_query(&self, text: &str) -> Query {
         let mut all: Option<Node> = None;
         self.words(text, &mut 0, &mut |text, _| {
             let word = Node::Word(Word::plain(&text));
@@ -134,7 +133,7 @@ impl Config {
     }
 
     /// `websearch_to_tsquery`: what people write into search fields. Any text is one.
-    pub(crate) fn web_query(self, text: &str) -> Query {
+    pub(crate) fn web_query(&self, text: &str) -> Query {
         let mut any: Option<Node> = None;
         let mut all: Option<Node> = None;
         let mut rest = text;
@@ -153,7 +152,7 @@ impl Config {
     }
 
     /// A word or words in quotes, and what comes behind them. A hyphen negates what it stands before.
-    fn web_operand(self, text: &str) -> Option<(Option<Node>, &str)> {
+    fn web_operand<'t>(&self, text: &'t str) -> Option<(Option<Node>, &'t str)> {
         let begin = text.find(|c: char| !is_between(c) && c != '-')?;
         let negations = text[..begin].matches('-').count();
         let rest = &text[begin..];

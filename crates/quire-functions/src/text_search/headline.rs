@@ -145,7 +145,7 @@ struct Fragment {
     wanted: usize,
 }
 
-pub(crate) fn headline(config: Config, text: &str, query: &Query, options: &Options) -> String {
+pub(crate) fn headline(config: &Config, text: &str, query: &Query, options: &Options) -> String {
     let mut parts = parts(config, text, query);
     let text = Text { options, cover_max: (options.words_max * COVER_PER_WORD).max(COVER_MIN) * options.fragments_max.max(1), query };
     match (options.all, options.fragments_max) {
@@ -193,7 +193,7 @@ fn written(parts: &[Part<'_>], options: &Options) -> String {
 }
 
 /// All of a text, part by part.
-fn parts<'a>(config: Config, text: &'a str, query: &Query) -> Vec<Part<'a>> {
+fn parts<'a>(config: &Config, text: &'a str, query: &Query) -> Vec<Part<'a>> {
     let mut words: Vec<&Word> = vec![];
     query.0.iter().for_each(|node| node.words(&mut words));
     let mut found: Vec<Token<'a>> = vec![];

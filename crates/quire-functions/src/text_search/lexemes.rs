@@ -61,6 +61,25 @@ impl Vector {
         Vector::of(lexemes)
     }
 
+    /// Reads at least the wanted lexemes of a vector as it is kept.
+    pub(super) fn read_some(kept: &str, is_wanted: impl Fn(&str) -> bool) -> Result<Vector, ValueError> {
+        let Some(entries) = plain_entries(kept) else { return Vector::read(kept) };
+        let mut lexemes = vec![];
+        for (word, rest) in entries.filter(|(word, _)| is_wanted(word)) {
+            lexemes.push(Lexeme { word: word.to_string(), places: Words { text: kept, rest, in_query: false }.places()? });
+        }
+        Ok(Vector(lexemes))
+    }
+
+    /// Calls `take` with each word of a vector as it is kept.
+    pub(crate) fn each_word(kept: &str, mut take: impl FnMut(&str)) -> Result<(), ValueError> {
+        match plain_entries(kept) {
+            Some(entries) => entries.for_each(|(word, _)| take(word)),
+            None => Vector::read(kept)?.0.iter().for_each(|lexeme| take(&lexeme.word)),
+        }
+        Ok(())
+    }
+
     /// As PostgreSQL prints it.
     pub(crate) fn write(&self) -> String {
         let lexeme = |lexeme: &Lexeme| {
@@ -133,6 +152,12 @@ impl Vector {
             out.extend(lexeme.places.iter().flat_map(|place| [(!place.at).to_be_bytes(), [0, !place.weight]].concat()));
         }
     }
+}
+
+/// The words of a printed vector, each with what stands behind it; `None` if a word has an escaped character.
+fn plain_entries(kept: &str) -> Option<impl Iterator<Item = (&str, &str)>> {
+    let mut pieces = kept.strip_prefix('\'').filter(|rest| !rest.contains('\\') && !kept.contains("''"))?.split(['\'']);
+    Some(std::iter::from_fn(move || pieces.next().zip(pieces.next())))
 }
 
 /// One place each, with the greatest weight that it has, and no more of them than there may be.

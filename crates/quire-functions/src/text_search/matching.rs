@@ -4,13 +4,49 @@
 
 use super::lexemes::{Lexeme, Vector};
 use super::query::{Node, Query, Word};
+use crate::terms::Wanted;
+use crate::values::ValueError;
 
 /// Whether a vector has what a query asks for.
 pub(crate) fn matches(vector: &Vector, query: &Query) -> bool {
     query.0.as_ref().is_some_and(|node| node.is_true(vector))
 }
 
+impl Query {
+    /// Whether a vector as it is kept matches. Only the lexemes that the query names are read.
+    pub(crate) fn matches_kept(&self, vector: &str) -> Result<bool, ValueError> {
+        let Some(node) = &self.0 else { return Ok(false) };
+        Ok(node.is_true(&Vector::read_some(vector, |lexeme| node.names(lexeme))?))
+    }
+
+    /// The words that each matching vector has.
+    pub(crate) fn wanted(&self) -> Wanted {
+        self.0.as_ref().map_or(Wanted::NOTHING, Node::wanted)
+    }
+}
+
 impl Node {
+    fn names(&self, lexeme: &str) -> bool {
+        match self {
+            Node::Word(word) if word.is_prefix => lexeme.starts_with(&word.text),
+            Node::Word(word) => lexeme == word.text,
+            Node::Not(inner) => inner.names(lexeme),
+            Node::And(parts) | Node::Or(parts) => parts.iter().any(|part| part.names(lexeme)),
+            Node::Phrase(first, rest) => first.names(lexeme) || rest.iter().any(|(_, part)| part.names(lexeme)),
+        }
+    }
+
+    fn wanted(&self) -> Wanted {
+        match self {
+            Node::Word(word) if word.is_prefix => Wanted::Prefix(word.text.as_str().into()),
+            Node::Word(word) => Wanted::Term(word.text.as_str().into()),
+            Node::Not(_) => Wanted::ANYTHING,
+            Node::And(parts) => Wanted::All(parts.iter().map(Node::wanted).collect()),
+            Node::Or(parts) => Wanted::Any(parts.iter().map(Node::wanted).collect()),
+            Node::Phrase(first, rest) => Wanted::All(rest.iter().map(|(_, part)| part.wanted()).chain([first.wanted()]).collect()),
+        }
+    }
+
     fn is_true(&self, vector: &Vector) -> bool {
         match self {
             Node::Word(word) => word.lexemes(vector).any(|lexeme| lexeme.places.is_empty() || word.places(lexeme).next().is_some()),
@@ -168,6 +204,7 @@ mod tests {
         let check = |vector: &str, query: &str, expected: bool| {
             let (vector_, query_) = (Vector::read(vector).expect(vector), Query::read(query).expect(query));
             assert_eq!(matches(&vector_, &query_), expected, "{vector} @@ {query}");
+            assert_eq!(query_.matches_kept(&vector_.write()), Ok(expected), "{vector} @@ {query}");
         };
         check("cat:1 dog:2", "cat & dog", true);
         check("cat:1 dog:2", "cat <-> dog", true);

@@ -7,6 +7,9 @@ use crate::values::ValueError;
 mod config;
 pub(crate) use config::Config;
 
+mod dictionary;
+pub(crate) use dictionary::{Dictionary, Verdict};
+
 mod lexemes;
 pub(crate) use lexemes::{Lexeme, Vector, joined};
 
@@ -16,7 +19,6 @@ mod query;
 pub(crate) use query::{DISTANCE_MAX, Node, Query};
 
 mod matching;
-pub(crate) use matching::matches;
 
 mod ranking;
 pub(crate) use ranking::{WORTH, rank};

@@ -4,6 +4,7 @@
 
 use std::sync::LazyLock;
 
+use quire_types::text_search::TokenType;
 use regex::Regex;
 
 /// So far is looked for the end of what begins somewhere: no address or file is longer, and a text without ends is gone through once.
@@ -13,8 +14,7 @@ const REACH: usize = 4096;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Token<'a> {
     pub(crate) text: &'a str,
-    /// Whether it has letters only, and may have an ending of its language.
-    pub(crate) is_word: bool,
+    pub(crate) kind: TokenType,
 }
 
 macro_rules! patterns {
@@ -73,35 +73,45 @@ impl<'a> Parser<'a> {
 
     fn next(&mut self, found: &mut dyn FnMut(Token<'a>)) {
         let ahead = self.ahead();
-        let other = |length: usize| Token { text: &ahead[..length], is_word: false };
+        let other = |length: usize, kind| Token { text: &ahead[..length], kind };
         let length = |pattern: &Regex| pattern.find(ahead).map(|found| found.end());
         if let Some(length) = self.markup(ahead) {
             self.at += length;
         } else if self.is_hidden {
-            self.at += ahead[1..].find('<').map_or_else(|| ahead.len(), |at| at + 1);
+            self.at += ahead.bytes().skip(1).position(|byte| byte == b'<').map_or(ahead.len(), |at| at + 1);
+        } else if let Some(word) = plain_word(ahead) {
+            found(word);
+            self.at += word.text.len();
+        } else if ahead.strip_prefix(' ').is_some_and(|rest| rest.starts_with(is_common_letter)) {
+            self.at += 1;
         } else if let Some(length) = length(&PROTOCOL) {
             self.at += length;
-        } else if let Some(length) = length(&SCIENTIFIC).or_else(|| mail(ahead)) {
-            found(other(length));
+        } else if let Some((length, kind)) =
+            length(&SCIENTIFIC).zip(Some(TokenType::Scientific)).or_else(|| mail(ahead).zip(Some(TokenType::Email)))
+        {
+            found(other(length, kind));
             self.at += length;
         } else if let Some(host) = host(ahead) {
             match URL_PATH.find(&ahead[host..]) {
                 Some(path) => {
-                    found(other(host + path.end()));
-                    found(other(host));
-                    found(Token { text: path.as_str(), is_word: false });
+                    found(other(host + path.end(), TokenType::Url));
+                    found(other(host, TokenType::Host));
+                    found(Token { text: path.as_str(), kind: TokenType::UrlPath });
                     self.at += host + path.end();
                 }
                 None => {
-                    found(other(host));
+                    found(other(host, TokenType::Host));
                     self.at += host;
                 }
             }
         } else if let Some(version) = VERSION.captures(ahead) {
-            found(Token { text: version.get(1).map_or("", |version| version.as_str()), is_word: false });
+            found(Token { text: version.get(1).map_or("", |version| version.as_str()), kind: TokenType::Version });
             self.at += version[0].len();
-        } else if let Some(length) = file(ahead).or_else(|| length(&NUMBER)) {
-            found(other(length));
+        } else if let Some(length) = file(ahead) {
+            found(other(length, TokenType::File));
+            self.at += length;
+        } else if let Some(length) = length(&NUMBER) {
+            found(other(length, if ahead[..length].contains('.') { TokenType::Float } else { TokenType::Int }));
             self.at += length;
         } else {
             self.words(ahead, found);
@@ -125,10 +135,9 @@ impl<'a> Parser<'a> {
 
     /// Words, alone or joined by hyphens, of which the whole and the parts are found; or what is none.
     fn words(&mut self, ahead: &'a str, found: &mut dyn FnMut(Token<'a>)) {
-        let word = |text: &'a str| Token { text, is_word: !text.contains(|c: char| c.is_ascii_digit()) };
         if let Some(joined) = HYPHENATED.find(ahead) {
-            found(word(joined.as_str()));
-            joined.as_str().split('-').for_each(|part| found(word(part)));
+            found(word(joined.as_str(), [TokenType::AsciiHyphenated, TokenType::Hyphenated, TokenType::NumHyphenated]));
+            joined.as_str().split('-').for_each(|part| found(word(part, [TokenType::AsciiPart, TokenType::Part, TokenType::NumPart])));
             // Behind it a hyphen is no sign of a number.
             self.at += joined.end();
             if let Some(rest) = ahead[joined.end()..].strip_prefix('-') {
@@ -137,13 +146,38 @@ impl<'a> Parser<'a> {
             return;
         }
         if let Some(alone) = WORD.find(ahead) {
-            found(word(alone.as_str()));
+            found(word(alone.as_str(), WORDS));
             self.at += alone.end();
             return;
         }
         let first = ahead.chars().next().map_or(1, char::len_utf8);
         self.at += first + BETWEEN.find(&ahead[first..]).map_or(0, |between| between.end());
     }
+}
+
+const WORDS: [TokenType; 3] = [TokenType::AsciiWord, TokenType::Word, TokenType::NumWord];
+
+/// A token with the type for words of ASCII letters, of any letters, or of letters and digits.
+fn word(text: &str, [ascii, letters, mixed]: [TokenType; 3]) -> Token<'_> {
+    let kind = match text.bytes().filter(u8::is_ascii_digit).count() {
+        0 if text.is_ascii() => ascii,
+        0 => letters,
+        digits if digits == text.len() => TokenType::Uint,
+        _ => mixed,
+    };
+    Token { text, kind }
+}
+
+/// Latin, Greek and Cyrillic letters, on which all versions of Unicode agree.
+fn is_common_letter(c: char) -> bool {
+    c.is_ascii_alphabetic() || matches!(c, 'À'..='ɏ' | 'Α'..='ѿ') && c.is_alphabetic()
+}
+
+/// Most tokens are a word before a blank, and need no pattern.
+fn plain_word(text: &str) -> Option<Token<'_>> {
+    let end = text.find(|c: char| !is_common_letter(c) && !c.is_ascii_digit()).unwrap_or(text.len());
+    (text.starts_with(is_common_letter) && matches!(text.as_bytes().get(end), None | Some(b' ' | b',' | b'\n')))
+        .then(|| word(&text[..end], WORDS))
 }
 
 /// `sub.example.com:80`: names with dots between them, of which the last has letters only, two at least.

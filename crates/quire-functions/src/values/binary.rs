@@ -41,7 +41,7 @@ pub fn write_binary(array: &ArrayRef, row: usize, ty: SqlType, out: &mut Vec<u8>
         }
         SqlType::Name | SqlType::QuotedChar | SqlType::Void => write_text(array, row, ty, out),
         SqlType::Figure(figure) => geometry::write_binary(array.as_string_view().value(row), figure, out),
-        SqlType::Jsonb | SqlType::Jsonpath => {
+        SqlType::Jsonb | SqlType::Jsonpath | SqlType::Ltree | SqlType::Lquery | SqlType::Ltxtquery => {
             // The version.
             out.push(1);
             write_text(array, row, ty, out);
@@ -78,20 +78,20 @@ pub fn write_binary(array: &ArrayRef, row: usize, ty: SqlType, out: &mut Vec<u8>
 
 /// Days since 1970. The first and the last number are the infinities, here as there.
 #[inline]
-pub(super) fn days_bytes(days: i32) -> [u8; 4] {
+pub(crate) fn days_bytes(days: i32) -> [u8; 4] {
     let days = if matches!(days, i32::MIN | i32::MAX) { days } else { days.saturating_sub(EPOCH_DAYS) };
     days.to_be_bytes()
 }
 
 /// Microseconds since 1970, likewise.
 #[inline]
-pub(super) fn micros_bytes(micros: i64) -> [u8; 8] {
+pub(crate) fn micros_bytes(micros: i64) -> [u8; 8] {
     let micros = if matches!(micros, i64::MIN | i64::MAX) { micros } else { micros.saturating_sub(EPOCH_MICROS) };
     micros.to_be_bytes()
 }
 
 /// Digit groups of 10000: count, weight of the first, sign, digits after the point, groups.
-fn write_numeric(value: i128, scale: i8, out: &mut Vec<u8>) {
+pub(crate) fn write_numeric(value: i128, scale: i8, out: &mut Vec<u8>) {
     let (mut buffer, scale) = (itoa::Buffer::new(), scale.max(0) as usize);
     let digits = buffer.format(value.unsigned_abs()).as_bytes();
     // Zeros on both sides align the point with a group boundary.

@@ -18,7 +18,7 @@ use super::datetime::{TimeContext, parse_date, parse_time, parse_timestamp};
 use super::interval::parse_interval;
 use super::numeric::{parse_decimal, parse_float, parse_int};
 use super::ranges::{self, Span};
-use super::{ValueError, bits, exact, hstore, money, network, records, tid, timetz, trimmed};
+use super::{ValueError, bits, exact, hstore, ltree, money, network, records, tid, timetz, trimmed};
 use crate::{geometry, json, text_search};
 
 mod fields;
@@ -90,6 +90,9 @@ impl ColumnBuilder {
             | SqlType::Jsonpath
             | SqlType::Citext
             | SqlType::Hstore
+            | SqlType::Ltree
+            | SqlType::Lquery
+            | SqlType::Ltxtquery
             | SqlType::Tsvector
             | SqlType::Tsquery
             | SqlType::Bit(_)
@@ -219,7 +222,7 @@ impl ColumnBuilder {
             Inner::Text(b) if ty == SqlType::Uuid => {
                 b.append_value(uuid::Uuid::from_bytes(exactly(bytes)?).hyphenated().to_string());
             }
-            Inner::Text(b) if ty.is_document() && !matches!(ty, SqlType::Json | SqlType::Jsonb | SqlType::Jsonpath) => {
+            Inner::Text(b) if ty.is_document() && ty != SqlType::Json && !has_version(ty) => {
                 let kept = match ty {
                     SqlType::Hstore => hstore::read_binary(bytes)?,
                     SqlType::Tsvector | SqlType::Tsquery => text_search::read_binary(bytes, ty)?,
@@ -359,6 +362,9 @@ fn stored_text(ty: SqlType, text: &str) -> Result<Cow<'_, str>, ValueError> {
         SqlType::Jsonb => Ok(json::canonical(text).map(Cow::Owned)?),
         SqlType::Jsonpath => Ok(json::path_text(text).map(Cow::Owned)?),
         SqlType::Hstore => hstore::canonical(text).map(Cow::Owned),
+        SqlType::Ltree => Ok(ltree::check_path(text).map(|()| Cow::Borrowed(text))?),
+        SqlType::Lquery => Ok(Cow::Owned(ltree::Pattern::parse(text)?.to_string())),
+        SqlType::Ltxtquery => Ok(Cow::Owned(ltree::Condition::parse(text)?.to_string())),
         SqlType::Tsvector | SqlType::Tsquery => text_search::canonical(text, ty).map(Cow::Owned),
         SqlType::Figure(figure) => geometry::canonical(text, figure).map(Cow::Owned),
         SqlType::Name => Ok(Cow::Borrowed(cut_name(text))),
@@ -381,9 +387,13 @@ fn text_of_binary<'a>(ty: SqlType, bytes: &'a [u8], home: &TimeContext<'_>) -> R
     stored_text(ty, text)
 }
 
+fn has_version(ty: SqlType) -> bool {
+    matches!(ty, SqlType::Jsonb | SqlType::Jsonpath | SqlType::Ltree | SqlType::Lquery | SqlType::Ltxtquery)
+}
+
 /// What follows the version, with which the binary forms of some types begin. There is one of each.
 fn versioned(ty: SqlType, bytes: &[u8]) -> Result<&[u8], ValueError> {
-    if !matches!(ty, SqlType::Jsonb | SqlType::Jsonpath) {
+    if !has_version(ty) {
         return Ok(bytes);
     }
     match bytes.split_first() {

@@ -54,7 +54,7 @@ mod array_output;
 pub use array_output::write_array;
 pub(crate) use array_output::{array_literal, is_blank, trimmed};
 
-mod records;
+pub(crate) mod records;
 pub(crate) use records::{Way, composed, filled, joined, part, with_part};
 pub use records::{parts, write_binary_row};
 
@@ -65,6 +65,8 @@ mod bits;
 pub use bits::digits as bit_digits;
 
 pub(crate) mod hstore;
+
+pub(crate) mod ltree;
 
 pub(crate) mod money;
 
@@ -84,7 +86,7 @@ mod arrays;
 pub(crate) use arrays::map_elements;
 pub use arrays::{binary_items, write_binary_items};
 
-mod binary;
+pub(crate) mod binary;
 pub use binary::write_binary;
 
 mod printer;

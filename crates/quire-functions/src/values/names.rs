@@ -36,6 +36,9 @@ pub fn oid_of(ty: SqlType) -> u32 {
         SqlType::Multirange(over) => RANGES.iter().find(|(of, ..)| *of == over).map_or(0, |(.., multirange)| *multirange),
         SqlType::Citext => 13_980,
         SqlType::Hstore => 13_982,
+        SqlType::Ltree => 14_000,
+        SqlType::Lquery => 14_002,
+        SqlType::Ltxtquery => 14_004,
         SqlType::Tsvector => 3614,
         SqlType::Tsquery => 3615,
         SqlType::Bit(_) => 1560,
@@ -63,7 +66,7 @@ pub fn oid_of(ty: SqlType) -> u32 {
 }
 
 /// Types of elements with those of their arrays, and the names of these.
-const ARRAYS: [(u32, u32, &str); 61] = [
+const ARRAYS: [(u32, u32, &str); 66] = [
     (16, 1000, "_bool"),
     (17, 1001, "_bytea"),
     (18, 1002, "_char"),
@@ -76,6 +79,8 @@ const ARRAYS: [(u32, u32, &str); 61] = [
     (2206, 2211, "_regtype"),
     (4089, 4090, "_regnamespace"),
     (4096, 4097, "_regrole"),
+    (3734, 3735, "_regconfig"),
+    (3769, 3770, "_regdictionary"),
     (600, 1017, "_point"),
     (601, 1018, "_lseg"),
     (602, 1019, "_path"),
@@ -125,6 +130,9 @@ const ARRAYS: [(u32, u32, &str); 61] = [
     (4536, 6157, "_int8multirange"),
     (13_980, 13_981, "_citext"),
     (13_982, 13_983, "_hstore"),
+    (14_000, 14_001, "_ltree"),
+    (14_002, 14_003, "_lquery"),
+    (14_004, 14_005, "_ltxtquery"),
 ];
 
 /// What ranges are over, with the ranges and the multiranges.
@@ -138,8 +146,16 @@ const RANGES: [(RangeOver, u32, u32); 6] = [
 ];
 
 /// `regclass` and its kind.
-const REGS: [(Reg, u32); 6] =
-    [(Reg::Proc, 24), (Reg::Procedure, 2202), (Reg::Class, 2205), (Reg::Type, 2206), (Reg::Namespace, 4089), (Reg::Role, 4096)];
+const REGS: [(Reg, u32); 8] = [
+    (Reg::Proc, 24),
+    (Reg::Procedure, 2202),
+    (Reg::Class, 2205),
+    (Reg::Type, 2206),
+    (Reg::Namespace, 4089),
+    (Reg::Role, 4096),
+    (Reg::Config, 3734),
+    (Reg::Dictionary, 3769),
+];
 
 /// Geometric types, with the bytes of their values; -1 for any number.
 const FIGURES: [(Figure, u32, i16); 7] = [
@@ -181,6 +197,9 @@ pub fn sql_type_of_oid(oid: u32) -> Option<SqlType> {
         869 => SqlType::Inet,
         13_980 => SqlType::Citext,
         13_982 => SqlType::Hstore,
+        14_000 => SqlType::Ltree,
+        14_002 => SqlType::Lquery,
+        14_004 => SqlType::Ltxtquery,
         3614 => SqlType::Tsvector,
         3615 => SqlType::Tsquery,
         1560 => SqlType::Bit(None),
@@ -238,6 +257,9 @@ pub fn type_name(ty: SqlType) -> &'static str {
         SqlType::Multirange(over) => over.multirange_name(),
         SqlType::Citext => "citext",
         SqlType::Hstore => "hstore",
+        SqlType::Ltree => "ltree",
+        SqlType::Lquery => "lquery",
+        SqlType::Ltxtquery => "ltxtquery",
         SqlType::Tsvector => "tsvector",
         SqlType::Tsquery => "tsquery",
         SqlType::Bit(_) => "bit",
@@ -277,6 +299,7 @@ pub fn typlen(ty: SqlType) -> i16 {
         SqlType::Numeric { .. } | SqlType::Exact(_) | SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Bytea => -1,
         SqlType::Range(_) | SqlType::Multirange(_) | SqlType::Composite(_) => -1,
         SqlType::Json | SqlType::Jsonb | SqlType::Jsonpath | SqlType::Inet | SqlType::Cidr | SqlType::Array(_) => -1,
+        SqlType::Ltree | SqlType::Lquery | SqlType::Ltxtquery => -1,
         SqlType::Citext | SqlType::Hstore | SqlType::Bit(_) | SqlType::Varbit(_) | SqlType::Tsvector | SqlType::Tsquery => -1,
         SqlType::QuotedChar => 1,
         SqlType::Oid | SqlType::Reg(_) | SqlType::Void => 4,

@@ -28,6 +28,12 @@ impl TimeContext<'_> {
         if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
             return oid(text);
         }
+        // An index may compute this cast where no session is.
+        if of == Reg::Config
+            && let Some(oid) = crate::text_search::Config::builtin_oid(text)
+        {
+            return Ok(oid);
+        }
         let unknown = || ValueError::new("42704", format!("a {} cannot be given by its name here: \"{text}\"", of.name()));
         self.objects().ok_or_else(unknown)?.oid(of, text)
     }

@@ -85,7 +85,7 @@ fn parts_of_literal(text: &str, count: usize) -> Result<Vec<Option<String>>, Val
 }
 
 /// The parts of a value as it is kept.
-fn parts_of_kept(text: &str) -> Result<Vec<Option<String>>, ValueError> {
+pub(crate) fn parts_of_kept(text: &str) -> Result<Vec<Option<String>>, ValueError> {
     let mut rest = opened(text)?;
     let mut parts = vec![];
     loop {
@@ -99,7 +99,7 @@ fn parts_of_kept(text: &str) -> Result<Vec<Option<String>>, ValueError> {
 }
 
 /// Appends a part of a record, in quotes where it would read as something else. NULL is nothing.
-pub(super) fn write_part(value: &[u8], out: &mut Vec<u8>) {
+pub(crate) fn write_part(value: &[u8], out: &mut Vec<u8>) {
     let special = |b: &u8| matches!(b, b'"' | b'\\' | b'(' | b')' | b',') || is_blank(char::from(*b));
     if !value.is_empty() && !value.iter().any(special) {
         return out.extend_from_slice(value);

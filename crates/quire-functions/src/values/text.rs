@@ -59,6 +59,9 @@ impl Style {
             | SqlType::Varchar(_)
             | SqlType::Citext
             | SqlType::Hstore
+            | SqlType::Ltree
+            | SqlType::Lquery
+            | SqlType::Ltxtquery
             | SqlType::Tsvector
             | SqlType::Tsquery
             | SqlType::Bit(_)
@@ -104,7 +107,7 @@ impl Style {
     }
 
     /// A float of so many sure digits; `shortest` are those that tell it apart, in scientific form.
-    fn write_float(self, value: f64, shortest: Arguments<'_>, sure: i32, out: &mut Vec<u8>) {
+    pub(crate) fn write_float(self, value: f64, shortest: Arguments<'_>, sure: i32, out: &mut Vec<u8>) {
         if self.extra_float_digits > 0 {
             return write_float(value, shortest, sure, out);
         }

@@ -5,6 +5,7 @@ use quire_kit::say;
 
 use super::catalog::{Followed, RELATIONS, Table};
 use super::replication::Replication;
+use super::session::Session;
 use super::source::Source;
 
 /// Conditions on the source, each with the message for when it holds.
@@ -31,10 +32,10 @@ const UNSUPPORTED: &Checks = &[("EXISTS (SELECT FROM pg_largeobject_metadata)", 
 
 const NOTES: &Checks = &[
     (
-        "(SELECT datcollate !~ '^(C|POSIX)($|[.])' FROM pg_database WHERE datname = current_database())
-         OR EXISTS (SELECT FROM pg_attribute JOIN pg_collation c ON c.oid = attcollation WHERE collname NOT IN ('default', 'C', 'POSIX'))",
-        "the source orders text by the rules of a language, and Quire orders it by its bytes",
-    ),
+"(SELECT datcollate !~ '^(C|POSIX)($|[.])' AND to_json(d) ->> 'datlocprovider' IS DISTINCT FROM 'i' FROM pg_database d WHERE datname = current_database())
+         OR EXISTS (SELECT FROM pg_attribute JOIN pg_collation c ON c.oid = attcollation WHERE collprovider = 'c' AND collcollate !~ '^(C|POSIX)($|[.])')",
+"the source has collations of libc, for which Quire takes ICU's rules: punctuation may sort differently",
+),
     (
         "EXISTS (SELECT FROM pg_db_role_setting LEFT JOIN pg_database d ON d.oid = setdatabase WHERE setdatabase = 0 OR datname = current_database())",
         "the settings of ALTER DATABASE and ALTER ROLE are not copied: \\drds in psql lists them",
@@ -55,6 +56,19 @@ impl Findings {
         let mut obstacles = failing(source, OBSTACLES).await?;
         obstacles.extend(Replication::open(&source.server).await.err().map(|error| format!("{error:#}")));
         Ok(Findings { obstacles, unsupported: failing(source, UNSUPPORTED).await?, notes: failing(source, NOTES).await? })
+    }
+
+    /// Notes that text without a collation of its own would get another order.
+    pub(super) async fn add_locale(&mut self, source: &Source, target: &Session) -> Result<()> {
+        const OPTIONS: &str = "SELECT CASE WHEN j ->> 'datlocprovider' = 'i'
+                THEN format('LOCALE_PROVIDER icu ICU_LOCALE %L', coalesce(j ->> 'daticulocale', j ->> 'datlocale'))
+                ELSE format('LOCALE %L', regexp_replace(j ->> 'datcollate', '^(C|POSIX)($|[.].*)', 'C')) END
+            FROM (SELECT to_json(d) AS j FROM pg_database d WHERE datname = current_database()) own";
+        let (wanted, found): (String, String) = (source.session.value(OPTIONS, &[]).await?, target.value(OPTIONS, &[]).await?);
+        self.notes.extend(
+            (wanted != found).then(|| format!("the target orders text by another locale than the source: create it with {wanted}")),
+        );
+        Ok(())
     }
 
     pub(super) async fn add_tables(&mut self, source: &Source, tables: &[&Table]) -> Result<()> {

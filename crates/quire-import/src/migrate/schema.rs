@@ -40,6 +40,7 @@ const ROLES: &str = "
 /// With `--check` the transaction is rolled back in any case.
 pub(super) async fn create(source: &Source, target: &Session, args: &MigrateArgs) -> Result<()> {
     let mut findings = Findings::of_server(source).await?;
+    findings.add_locale(source, target).await?;
     let tables = catalog::tables(&source.session).await?;
     for label in args.exclude.iter().chain(&args.recopy) {
         ensure!(tables.contains_key(label), "the source has no table {label}; write it as schema.table");

@@ -9,9 +9,8 @@ use crate::error::Error;
 use crate::keywords::is_reserved;
 use crate::scanner::Kind as TokenKind;
 use crate::scope::{Means, VariableId};
-use crate::simple::Simple;
 use crate::tree::{Cursor, Expression, Kind, Special, Variable};
-use crate::value::{Scalar, Type, Value};
+use crate::value::{Scalar, Type};
 
 impl Parser<'_> {
     /// A new variable of the innermost block.
@@ -19,7 +18,16 @@ impl Parser<'_> {
         let id = VariableId(self.variables.len());
         self.name_variable(name, id, ty.is_row());
         let name = Arc::from(name);
-        self.variables.push(Variable { name, ty, is_constant: false, is_not_null: false, default: None, cursor: None, line });
+        self.variables.push(Variable {
+            name,
+            ty,
+            is_constant: false,
+            is_not_null: false,
+            default: None,
+            collation: None,
+            cursor: None,
+            line,
+        });
         id
     }
 
@@ -50,6 +58,9 @@ impl Parser<'_> {
                 self.returned.push(id);
             }
         }
+        if self.signature.is_polymorphic && self.returned.is_empty() {
+            self.declare("$0", self.signature.returns.clone(), 0);
+        }
         let scalar = |ty: SqlType| Type::Scalar(Scalar::of(ty));
         let mut special = vec![];
         let told: &[(&str, Special, Type)] = match self.signature.kind {
@@ -71,7 +82,9 @@ impl Parser<'_> {
             _ => &[],
         };
         for (name, what, ty) in told {
-            special.push((*what, self.declare(name, ty.clone(), 0)));
+            if self.tokens.iter().any(|token| matches!(&token.kind, TokenKind::Word(word) | TokenKind::Quoted(word) if word == name)) {
+                special.push((*what, self.declare(name, ty.clone(), 0)));
+            }
         }
         let found = self.declare("found", scalar(SqlType::Bool), 0);
         Ok((given, found, special))
@@ -127,9 +140,7 @@ impl Parser<'_> {
         }
         let is_constant = self.word("constant");
         let ty = self.data_type()?;
-        if self.word("collate") {
-            self.names_of_collation()?;
-        }
+        let collation = self.word("collate").then(|| self.collation()).transpose()?;
         let not_null_at = self.start();
         let is_not_null = self.word("not");
         if is_not_null {
@@ -149,17 +160,18 @@ impl Parser<'_> {
         let id = self.declare(&name, ty, line);
         let variable = &mut self.variables[id.0];
         (variable.is_constant, variable.is_not_null, variable.default) = (is_constant, is_not_null, default);
+        variable.collation = collation;
         Ok(())
     }
 
-    /// Texts sort alike everywhere: the name alone has to be one.
-    fn names_of_collation(&mut self) -> Result<(), Error> {
-        let (names, tokens) = self.names();
-        if names.is_empty() {
+    /// The name of a collation, as it is written.
+    fn collation(&mut self) -> Result<String, Error> {
+        let (start, (_, tokens)) = (self.start(), self.names());
+        if tokens == 0 {
             return Err(self.unexpected());
         }
         self.at += tokens;
-        Ok(())
+        Ok(self.text[start..self.tokens[self.at - 1].end].to_string())
     }
 
     /// `a ALIAS FOR b`, `a ALIAS FOR $1`
@@ -274,7 +286,6 @@ impl Parser<'_> {
             assignment: None,
             kind: Sql::Expression,
             scope: self.scope.clone(),
-            simple: Some(Simple::Constant(Value::text(name))),
             prepared: OnceLock::new(),
         });
         Ok(())

@@ -5,7 +5,6 @@ use std::sync::{Arc, OnceLock};
 use super::{Parser, Sql};
 use crate::error::Error;
 use crate::scanner::Kind;
-use crate::simple;
 use crate::tree::{Expression, Into, Place, Step, Subscript, Target};
 
 /// Variables behind one INTO, as in PostgreSQL.
@@ -58,18 +57,13 @@ impl Parser<'_> {
     /// SQL that stands there, if it is some.
     pub(super) fn sql(&self, start: usize, end: usize, kind: Sql) -> Result<Expression, Error> {
         let expression = self.unchecked(start, end, kind);
-        if expression.simple.is_none() {
-            self.check(&expression.text, kind, start)?;
-        }
+        self.check(&expression.text, kind, start)?;
         Ok(expression)
     }
 
     pub(super) fn unchecked(&self, start: usize, end: usize, kind: Sql) -> Expression {
-        let first = self.tokens.partition_point(|token| token.start < start);
-        let last = self.tokens.partition_point(|token| token.end <= end && token.start < end);
-        let simple = (kind == Sql::Expression).then(|| simple::read(self.text, &self.tokens[first..last], &self.scope)).flatten();
         let text = self.text[start..end].to_string();
-        Expression { text, assignment: None, kind, scope: self.scope.clone(), simple, prepared: OnceLock::new() }
+        Expression { text, assignment: None, kind, scope: self.scope.clone(), prepared: OnceLock::new() }
     }
 
     /// An error within the text is one at its place in the body.
@@ -83,7 +77,7 @@ impl Parser<'_> {
         let text = format!("\"{variable}\" IN ({})", &self.text[start..end]);
         self.check(&text, Sql::Expression, start)?;
         let (scope, prepared) = (self.scope.clone(), OnceLock::new());
-        Ok(Expression { text, assignment: None, kind: Sql::Expression, scope, simple: None, prepared })
+        Ok(Expression { text, assignment: None, kind: Sql::Expression, scope, prepared })
     }
 
     /// The variable with which the statement begins, if it is one that something is assigned to.

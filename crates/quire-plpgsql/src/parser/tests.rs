@@ -27,7 +27,7 @@ impl Known for Simple {
 
 fn signature(kind: Kind, returns: Type) -> Signature {
     let argument = Argument { name: Some("a".into()), mode: Mode::In, ty: Type::Scalar(Scalar::of(SqlType::Int4)) };
-    Signature { name: "f(integer)".into(), arguments: vec![argument], returns, kind }
+    Signature { name: "f(integer)".into(), arguments: vec![argument], returns, kind, is_polymorphic: false }
 }
 
 /// `ok`, or the message with what stands at its place.

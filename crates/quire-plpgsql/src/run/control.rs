@@ -2,11 +2,11 @@
 
 use quire_types::SqlType;
 
-use super::{Flow, Frame, Pinned};
+use super::{Flow, Frame};
 use crate::error::{Error, Sqlstate};
-use crate::host::Query;
+use crate::query::Query;
 use crate::tree::{Block, Case, Condition, Expression, ForInteger, Handler, Source, Statement, Target};
-use crate::value::{Datum, Scalar, Type, Value};
+use crate::value::{Datum, Type, Value};
 
 /// Where a loop goes on after its body.
 enum Turn {
@@ -35,40 +35,35 @@ impl Condition {
 }
 
 impl<'f> Frame<'f, '_> {
-    pub(super) fn block<'s>(&'s mut self, block: &'f Block) -> Pinned<'s, Flow>
-    where
-        'f: 's,
-    {
-        Box::pin(async move {
-            self.initialize(block).await?;
-            let flow = match &block.handlers {
-                None => self.body(&block.body).await?,
-                Some(handlers) => {
-                    self.host.begin().await?;
-                    match self.body(&block.body).await {
-                        Ok(flow) => {
-                            self.host.end(true).await?;
-                            flow
-                        }
-                        Err(error) => {
-                            self.host.end(false).await?;
-                            let takes = |handler: &&Handler| handler.conditions.iter().any(|condition| condition.takes(error.code));
-                            let Some(handler) = handlers.handlers.iter().find(takes) else { return Err(error) };
-                            self.is_located = false;
-                            self.values[handlers.sqlstate.0] = Value::text(error.code.as_str());
-                            self.values[handlers.sqlerrm.0] = Value::text(error.message.as_str());
-                            self.errors.push(error);
-                            let flow = self.body(&handler.body).await;
-                            self.errors.pop();
-                            flow?
-                        }
+    pub(super) async fn block(&mut self, block: &'f Block) -> Result<Flow, Error> {
+        self.initialize(block).await?;
+        let flow = match &block.handlers {
+            None => self.body(&block.body).await?,
+            Some(handlers) => {
+                self.host.begin().await?;
+                match self.body(&block.body).await {
+                    Ok(flow) => {
+                        self.host.end(true).await?;
+                        flow
+                    }
+                    Err(error) => {
+                        self.host.end(false).await?;
+                        let takes = |handler: &&Handler| handler.conditions.iter().any(|condition| condition.takes(error.code));
+                        let Some(handler) = handlers.handlers.iter().find(takes) else { return Err(error) };
+                        self.is_located = false;
+                        self.values[handlers.sqlstate.0] = Value::text(error.code.as_str());
+                        self.values[handlers.sqlerrm.0] = Value::text(error.message.as_str());
+                        self.errors.push(error);
+                        let flow = self.body(&handler.body).await;
+                        self.errors.pop();
+                        flow?
                     }
                 }
-            };
-            Ok(match flow {
-                Flow::Exit(Some(named)) if Some(&named) == block.label.as_ref() => Flow::Next,
-                flow => flow,
-            })
+            }
+        };
+        Ok(match flow {
+            Flow::Exit(Some(named)) if Some(&named) == block.label.as_ref() => Flow::Next,
+            flow => flow,
         })
     }
 
@@ -76,10 +71,11 @@ impl<'f> Frame<'f, '_> {
     async fn initialize(&mut self, block: &'f Block) -> Result<(), Error> {
         for id in &block.variables {
             let variable = &self.function.variables[id.0];
-            self.values[id.0] = super::store::unset(&variable.ty);
+            let freed = std::mem::replace(&mut self.values[id.0], super::store::unset(&variable.ty)).bytes();
+            self.count_memory(0, freed)?;
             let Some(default) = &variable.default else { continue };
             let value = match self.value(default).await {
-                Ok(value) => self.store(*id, value).await,
+                Ok(value) => self.store(*id, value),
                 Err(error) => Err(error),
             };
             value
@@ -93,7 +89,7 @@ impl<'f> Frame<'f, '_> {
         branches: &'f [(Expression, Vec<Statement>)],
         otherwise: &'f [Statement],
     ) -> Result<Flow, Error> {
-        for (condition, body) in branches {
+        for (condition, body) in &branches[std::mem::take(&mut self.next_branch)..] {
             if self.is_true(condition).await? {
                 return self.body(body).await;
             }
@@ -159,9 +155,8 @@ impl<'f> Frame<'f, '_> {
     /// A bound of a loop over integers.
     async fn bound(&mut self, expression: &'f Expression, what: &str) -> Result<i32, Error> {
         let value = self.value(expression).await?;
-        let value = self.converted(value, &Type::Scalar(Scalar::of(SqlType::Int4))).await?;
-        match value.datum {
-            Datum::Int(number) => i32::try_from(number).map_err(|_| Error::new("22003", "integer out of range")),
+        match self.cast_plain(value, SqlType::Int4)?.as_integer() {
+            Some(number) => i32::try_from(number).map_err(|_| Error::new("22003", "integer out of range")),
             _ => Err(Error::new("22004", format!("{what} of FOR loop cannot be null"))),
         }
     }
@@ -208,13 +203,13 @@ impl<'f> Frame<'f, '_> {
         let (mut rows, cursor) = match source {
             Source::Query(query) => {
                 let prepared = self.prepared(query)?;
-                let values = self.parameters(prepared);
-                let rows = self.host.rows(Query::Prepared(prepared), values).await;
+                let (host, sql) = self.with_arguments(prepared);
+                let rows = host.rows(sql).await;
                 (rows.map_err(|error| super::evaluate::shown_in(error, query))?, None)
             }
             Source::Text { text, using } => {
                 let (text, values) = self.put_together(text, using).await?;
-                let rows = self.host.rows(Query::Text(&text), values.into()).await;
+                let rows = self.host.rows(Query::Text(&text, &values)).await;
                 (rows.map_err(|error| super::evaluate::shown_in_text(error, &text))?, None)
             }
             Source::Cursor { variable, .. } => {
@@ -222,7 +217,7 @@ impl<'f> Frame<'f, '_> {
                 (self.host.cursor_rows(&name)?, Some((*variable, name)))
             }
         };
-        let columns = rows.columns().to_vec();
+        let columns = rows.columns();
         let mut has_run = false;
         let mut left = Flow::Next;
         'all: loop {
@@ -233,7 +228,7 @@ impl<'f> Frame<'f, '_> {
             for row in next {
                 has_run = true;
                 self.steps += 1;
-                self.store_row(target, &columns, Some(row)).await?;
+                self.store_row(target, &columns, Some(row))?;
                 if let Turn::Leave(flow) = turn(self.body(body).await?, label) {
                     left = flow;
                     break 'all;
@@ -241,7 +236,7 @@ impl<'f> Frame<'f, '_> {
             }
         }
         if !has_run {
-            self.store_row(target, &columns, None).await?;
+            self.store_row(target, &columns, None)?;
         }
         drop(rows);
         if let Some((variable, name)) = cursor {
@@ -284,14 +279,14 @@ impl<'f> Frame<'f, '_> {
         for item in items {
             self.steps += 1;
             match target {
-                Target::Row(id) => self.store(*id, item).await?,
-                Target::List(places) if places.len() == 1 => self.store_at(&places[0], item).await?,
+                Target::Row(id) => self.store(*id, item)?,
+                Target::List(places) if places.len() == 1 => self.store_at(&places[0], item)?,
                 Target::List(_) => {
-                    let Datum::Row(row) = &item.datum else {
+                    let Datum::Row(row) = self.expanded(item)?.datum else {
                         return Err(Error::new("42804", "cannot assign non-composite value to a row variable"));
                     };
                     let values = row.fields.iter().map(|(_, value)| value.clone()).collect();
-                    self.store_row(target, &[], Some(values)).await?;
+                    self.store_row(target, &[], Some(values))?;
                 }
             }
             if let Turn::Leave(flow) = turn(self.body(body).await?, label) {

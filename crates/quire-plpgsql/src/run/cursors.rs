@@ -5,15 +5,16 @@ use quire_types::SqlType;
 use super::evaluate::{shown_in, shown_in_text};
 use super::{Flow, Frame};
 use crate::error::Error;
-use crate::host::{Direction, Query};
+use crate::host::Direction;
+use crate::query::Query;
 use crate::scope::VariableId;
 use crate::tree::{Expression, Source, Target};
-use crate::value::{Datum, Scalar, Type, Value};
+use crate::value::Value;
 
 impl<'f> Frame<'f, '_> {
     /// What a cursor variable calls its cursor.
     fn cursor_name(&self, id: VariableId) -> Option<String> {
-        if let Datum::Text(name) = &self.values[id.0].datum { Some(name.to_string()) } else { None }
+        self.values[id.0].datum.as_single()?.as_str().map(str::to_string)
     }
 
     /// The cursor that a variable means. 22004, 34000.
@@ -41,7 +42,7 @@ impl<'f> Frame<'f, '_> {
             Source::Query(query) => (query, scroll),
             Source::Text { text, using } => {
                 let (text, values) = self.put_together(text, using).await?;
-                let opened = self.host.open(name.as_deref(), Query::Text(&text), values.into(), scroll).await;
+                let opened = self.host.open(name.as_deref(), Query::Text(&text, &values), scroll).await;
                 return self.named(id, opened.map_err(|error| shown_in_text(error, &text))?);
             }
             Source::Cursor { variable, arguments } => {
@@ -49,14 +50,14 @@ impl<'f> Frame<'f, '_> {
                 let bound = bound.ok_or_else(|| Error::new("XX000", "the cursor has no query"))?;
                 for (argument, value) in bound.arguments.iter().zip(arguments) {
                     let value = self.value(value).await?;
-                    self.store(*argument, value).await?;
+                    self.store(*argument, value)?;
                 }
                 (&*bound.query, bound.scroll)
             }
         };
         let prepared = self.prepared(query)?;
-        let values = self.parameters(prepared);
-        let opened = self.host.open(name.as_deref(), Query::Prepared(prepared), values, scroll).await;
+        let (host, sql) = self.with_arguments(prepared);
+        let opened = host.open(name.as_deref(), sql, scroll).await;
         self.named(id, opened.map_err(|error| shown_in(error, query))?)
     }
 
@@ -77,8 +78,7 @@ impl<'f> Frame<'f, '_> {
             None => direction,
             Some(count) => {
                 let value = self.value(count).await?;
-                let value = self.converted(value, &Type::Scalar(Scalar::of(SqlType::Int4))).await?;
-                let Datum::Int(count) = value.datum else {
+                let Some(count) = self.cast_plain(value, SqlType::Int4)?.as_integer() else {
                     return Err(Error::new("22004", "relative or absolute cursor position is null"));
                 };
                 match direction {
@@ -92,7 +92,7 @@ impl<'f> Frame<'f, '_> {
         let fetched = self.host.fetch(&name, direction, into.is_none()).await?;
         if let Some(target) = into {
             let columns = fetched.columns.unwrap_or_default();
-            self.store_first(target, &columns, (fetched.rows, &fetched.types)).await?;
+            self.store_row(target, &columns, fetched.row)?;
         }
         self.row_count = fetched.count;
         self.set_found(fetched.count > 0);

@@ -1,37 +1,64 @@
 //! Values of expressions, and what errors say of the SQL that they come from.
 
+use std::sync::atomic::Ordering;
+
+use quire_functions::scalar::RowValue;
 use quire_types::SqlType;
 
-use super::{Frame, store};
+use super::Frame;
 use crate::error::Error;
-use crate::host::{Arguments, Mention, Outcome, Query};
+use crate::host::{Computed, Host, Mention, Outcome};
 use crate::parser::Sql;
-use crate::scope::Reference;
-use crate::simple::Variables;
+use crate::query::{Query, Variables};
+use crate::scope::{Reference, VariableId};
 use crate::tree::{Expression, Prepared};
-use crate::value::{Datum, Row, Type, Value};
-
-impl Variables for Vec<Value> {
-    fn value(&self, reference: &Reference) -> Option<&Value> {
-        let value = self.get(reference.variable.0)?;
-        match (&reference.field, &value.datum) {
-            (None, _) => Some(value),
-            (Some(field), Datum::Row(row)) => field_of(row, field),
-            (Some(_), _) => None,
-        }
-    }
-}
-
-pub(super) fn field_of<'a>(row: &'a Row, name: &str) -> Option<&'a Value> {
-    row.fields.iter().find(|(field, _)| **field == *name).map(|(_, value)| value)
-}
+use crate::value::{Type, Value};
 
 impl<'f> Frame<'f, '_> {
-    /// The value of an expression that needs nobody.
-    pub(super) fn computed(&self, expression: &Expression) -> Result<Option<Value>, Error> {
-        let Some(simple) = &expression.simple else { return Ok(None) };
-        let value = simple.value(&self.values);
-        value.map_err(|error| if simple.is_constant() { shown_in(error, expression) } else { error })
+    #[inline]
+    pub(super) fn variables(&self) -> Variables<'_> {
+        Variables { function: self.function, values: &self.values, trigger_rows: self.trigger_rows }
+    }
+
+    /// The host, and SQL for it that reads the variables.
+    #[inline]
+    pub(super) fn with_arguments<'s>(&'s mut self, prepared: &'s Prepared) -> (&'s mut dyn Host, Query<'s>) {
+        let variables = Variables { function: self.function, values: &self.values, trigger_rows: self.trigger_rows };
+        (&mut *self.host, Query::Prepared(prepared, variables))
+    }
+
+    /// Computes an expression unless it has to be awaited. The caller can append to the variable `list`.
+    pub(super) fn compute(&mut self, expression: &'f Expression, list: Option<VariableId>) -> Result<Computed, Error> {
+        let prepared = self.prepared(expression)?;
+        if prepared.is_variable
+            && let Ok(value) = self.variables().get(&prepared.references[0])
+        {
+            return Ok(Computed::Value(value.into()));
+        }
+        if prepared.needs_query.load(Ordering::Relaxed) {
+            return Ok(Computed::NeedsQuery);
+        }
+        let list = list.and_then(|list| prepared.references.iter().position(|reference| reference.variable == list));
+        let (host, query) = self.with_arguments(prepared);
+        let computed = host.compute(&query, list).map_err(|error| of_sql(error, expression))?;
+        prepared.needs_query.store(matches!(computed, Computed::NeedsQuery), Ordering::Relaxed);
+        Ok(computed)
+    }
+
+    /// The value of an expression that awaits nothing.
+    #[inline]
+    pub(super) fn computed(&mut self, expression: &'f Expression) -> Result<Option<Value>, Error> {
+        Ok(if let Computed::Value(value) = self.compute(expression, None)? { Some(value) } else { None })
+    }
+
+    /// Whether such a condition is true.
+    pub(super) fn computed_truth(&mut self, condition: &'f Expression) -> Result<Option<bool>, Error> {
+        self.computed(condition)?.map(|value| self.truth(value)).transpose()
+    }
+
+    #[inline]
+    fn truth(&mut self, value: Value) -> Result<bool, Error> {
+        Ok(self.cast_plain(value, SqlType::Bool)?.datum.as_single().is_some_and(RowValue::is_true))
     }
 
     /// The value of an expression.
@@ -39,30 +66,13 @@ impl<'f> Frame<'f, '_> {
         if let Some(value) = self.computed(expression)? {
             return Ok(value);
         }
-        let outcome = self.query(expression, 2).await?;
-        let columns = outcome.columns.as_ref().map_or(0, Vec::len);
-        if columns != 1 {
-            let message = format!("query returned {columns} column{}", if columns == 1 { "" } else { "s" });
-            return Err(Error::syntax(message).with_context(format!("query: {}", expression.text)));
-        }
-        if outcome.rows.len() > 1 {
-            return Err(Error::new("21000", "query returned more than one row").with_context(format!("query: {}", expression.text)));
-        }
-        let row = outcome.rows.into_iter().next().and_then(|row| row.into_iter().next());
-        Ok(row.unwrap_or(Value::null(SqlType::Text)))
+        only_value(self.query(expression, 2).await?).map_err(|error| error.with_context(format!("query: {}", expression.text)))
     }
 
     /// Whether a condition is true.
     pub(super) async fn is_true(&mut self, condition: &'f Expression) -> Result<bool, Error> {
         let value = self.value(condition).await?;
-        match value.datum {
-            Datum::Bool(truth) => Ok(truth),
-            Datum::Null => Ok(false),
-            _ => {
-                let bool = crate::value::Scalar::of(SqlType::Bool);
-                Ok(matches!(self.host.cast(value, &bool).await?.datum, Datum::Bool(true)))
-            }
-        }
+        self.truth(value)
     }
 
     /// A value as text. `None` for NULL.
@@ -72,67 +82,53 @@ impl<'f> Frame<'f, '_> {
     }
 
     /// SQL of the function with the host's preparation.
+    #[inline]
     pub(super) fn prepared(&mut self, expression: &'f Expression) -> Result<&'f Prepared, Error> {
-        if let Some(prepared) = expression.prepared.get() {
-            return Ok(prepared);
-        }
-        let (mentions, references) = (expression.scope.mentioned_in(&expression.text)?.into_iter())
-            .map(|(name, reference)| (Mention { name, declared: self.declared(&reference) }, reference))
-            .unzip();
+        expression.prepared.get().map_or_else(|| self.prepare(expression), Ok)
+    }
+
+    #[cold]
+    fn prepare(&mut self, expression: &'f Expression) -> Result<&'f Prepared, Error> {
+        let named = expression.scope.mentioned_in(&expression.text)?;
+        let is_variable = matches!(&named[..], [(name, _)] if name.join(".").eq_ignore_ascii_case(expression.text.trim()));
+        let (mentions, references) = named.into_iter().map(|(name, reference)| (self.mention(name, &reference), reference)).unzip();
         let plan = self.host.prepare(&expression.text, expression.kind, mentions, self.function.conflict);
         let plan = plan.map_err(|error| shown_in(error, expression))?;
-        Ok(expression.prepared.get_or_init(|| Prepared { references, plan }))
+        Ok(expression.prepared.get_or_init(|| Prepared { references, plan, is_variable, needs_query: false.into() }))
     }
 
-    fn declared(&self, reference: &Reference) -> Option<(u32, i32)> {
-        match (&self.function.variables[reference.variable.0].ty, &reference.field) {
+    fn mention(&self, name: Vec<String>, reference: &Reference) -> Mention {
+        let variable = &self.function.variables[reference.variable.0];
+        let declared = match (&variable.ty, &reference.field) {
             (Type::Scalar(scalar), None) => scalar.declared,
-            (Type::Row(row), Some(field)) => row.fields.iter().find(|(name, _)| name == field)?.1.declared,
+            (Type::Row(row), Some(field)) => row.fields.iter().find(|(name, _)| name == field).and_then(|(_, scalar)| scalar.declared),
             _ => None,
-        }
-    }
-
-    /// The values that SQL wants of its variables.
-    pub(super) fn parameters(&self, prepared: &Prepared) -> Arguments {
-        let mut missing = vec![];
-        let values = prepared.references.iter().enumerate().map(|(at, reference)| {
-            self.referenced(reference).unwrap_or_else(|error| {
-                missing.push((at, error));
-                Value::null(SqlType::Text)
-            })
-        });
-        Arguments { values: values.collect(), missing }
-    }
-
-    fn referenced(&self, reference: &Reference) -> Result<Value, Error> {
-        let value = self.with_fields(reference.variable);
-        let Some(field) = &reference.field else {
-            // The row that a trigger lacks is NULL, and yet of the table's type.
-            return Ok(Value { ty: value.ty, datum: self.values[reference.variable.0].datum.clone() });
         };
-        let name = &self.function.variables[reference.variable.0].name;
-        let is_record = self.function.variables[reference.variable.0].ty == Type::Record;
-        match &value.datum {
-            Datum::Row(row) => {
-                field_of(row, field).cloned().ok_or_else(|| Error::new("42703", format!("record \"{name}\" has no field \"{field}\"")))
-            }
-            Datum::Null if is_record => Err(store::unassigned(name)),
-            _ => Ok(value.into_owned()),
-        }
+        let row = reference.field.as_ref().and(self.variables().row_type(reference.variable)).map(|row| row.id);
+        Mention { name, declared, row, collation: variable.collation.clone() }
     }
 
-    /// Runs SQL of the function, and keeps so many rows.
+    /// Runs SQL of the function, for at most so many rows.
     pub(super) async fn query(&mut self, expression: &'f Expression, rows_max: usize) -> Result<Outcome, Error> {
         let prepared = self.prepared(expression)?;
-        let values = self.parameters(prepared);
-        let is_plain = expression.kind == Sql::Expression && !has_query(&expression.text) && !prepared.references.is_empty();
-        let outcome = self.host.run(Query::Prepared(prepared), values, rows_max).await;
-        outcome.map_err(|error| match is_plain && error.inner.is_none() && !error.code.as_str().starts_with("42") {
-            // PostgreSQL computes it without a query around it.
-            true => error,
-            false => shown_in(error, expression),
-        })
+        let (host, query) = self.with_arguments(prepared);
+        host.run(query, rows_max).await.map_err(|error| of_sql(error, expression))
     }
+}
+
+fn only_value(outcome: Outcome) -> Result<Value, Error> {
+    match outcome.columns.as_deref().unwrap_or_default() {
+        [_] if outcome.count > 1 => Err(Error::new("21000", "query returned more than one row")),
+        [(_, ty)] => Ok(outcome.row.and_then(|mut row| row.pop()).unwrap_or(Value::null(*ty))),
+        columns => Err(Error::syntax(format!("query returned {} columns", columns.len()))),
+    }
+}
+
+/// An error of the host. PostgreSQL computes a plain expression without a query around it, and then does not show the SQL.
+#[cold]
+fn of_sql(error: Error, expression: &Expression) -> Error {
+    let is_plain = expression.kind == Sql::Expression && !has_query(&expression.text) && !expression.is_constant();
+    if is_plain && error.inner.is_none() && !error.code.as_str().starts_with("42") { error } else { shown_in(error, expression) }
 }
 
 /// Whether more than operators and functions are in it.

@@ -91,7 +91,7 @@ impl<'f> Frame<'f, '_> {
         Err(Error::new("P0004", message.unwrap_or_else(|| "assertion failed".into())))
     }
 
-    pub(super) async fn diagnostics(&mut self, is_stacked: bool, items: &'f [(Place, Item)], line: usize) -> Result<Flow, Error> {
+    pub(super) fn diagnostics(&mut self, is_stacked: bool, items: &'f [(Place, Item)], line: usize) -> Result<Flow, Error> {
         let error = match (is_stacked, self.errors.last()) {
             (true, None) => return Err(Error::new("0Z002", "GET STACKED DIAGNOSTICS cannot be used outside an exception handler")),
             (_, error) => error.cloned(),
@@ -102,7 +102,7 @@ impl<'f> Frame<'f, '_> {
                 Item::RowCount => Value::int8(self.row_count as i64),
                 Item::Context => {
                     let name = &self.function.name;
-                    Value::text(format!(
+                    Value::text(&format!(
                         "PL/pgSQL function {name} line {line} at GET {}DIAGNOSTICS",
                         if is_stacked { "STACKED " } else { "" }
                     ))
@@ -118,7 +118,7 @@ impl<'f> Frame<'f, '_> {
                 Item::Table => of_error(|error| error.table.as_deref()),
                 Item::Schema => of_error(|error| error.schema.as_deref()),
             };
-            self.store_at(place, value).await?;
+            self.store_at(place, value)?;
         }
         Ok(Flow::Next)
     }

@@ -5,7 +5,8 @@ use quire_types::SqlType;
 use super::evaluate::{shown_in, shown_in_text};
 use super::{Flow, Frame};
 use crate::error::Error;
-use crate::host::{Outcome, Query};
+use crate::host::Outcome;
+use crate::query::{Query, unassigned};
 use crate::scope::{Reference, VariableId};
 use crate::tree::{Expression, Into, Place, Source};
 use crate::value::{Datum, Type, Value};
@@ -32,7 +33,7 @@ impl<'f> Frame<'f, '_> {
         match into {
             Some(into) => {
                 let parameters = self.named_parameters(statement)?;
-                self.keep_row(into, outcome, changes_rows, parameters).await?;
+                self.keep_row(into, outcome, changes_rows, parameters)?;
             }
             None if outcome.columns.is_some() => {
                 let error = Error::syntax("query has no destination for result data");
@@ -54,7 +55,8 @@ impl<'f> Frame<'f, '_> {
             let name = &self.function.variables[reference.variable.0].name;
             reference.field.as_ref().map_or_else(|| name.to_string(), |field| format!("{name}.{field}"))
         });
-        let (named, values) = (named.collect::<Vec<_>>(), self.parameters(prepared).values);
+        let value = |reference| self.variables().get(reference).map_or(Value::null(SqlType::Text), Value::from);
+        let (named, values) = (named.collect::<Vec<_>>(), prepared.references.iter().map(value).collect::<Vec<_>>());
         self.listed(named.into_iter().zip(values))
     }
 
@@ -68,7 +70,7 @@ impl<'f> Frame<'f, '_> {
     }
 
     /// What INTO does with a statement's rows.
-    async fn keep_row(&mut self, into: &'f Into, outcome: Outcome, changes_rows: bool, parameters: Option<String>) -> Result<(), Error> {
+    fn keep_row(&mut self, into: &'f Into, outcome: Outcome, changes_rows: bool, parameters: Option<String>) -> Result<(), Error> {
         let with_parameters = |error: Error| match parameters {
             Some(parameters) => error.with_detail(format!("parameters: {parameters}")),
             None => error,
@@ -76,14 +78,14 @@ impl<'f> Frame<'f, '_> {
         let Some(columns) = outcome.columns else {
             return Err(Error::syntax("INTO used with a command that cannot return data"));
         };
-        if outcome.rows.is_empty() && into.is_strict {
+        if outcome.row.is_none() && into.is_strict {
             return Err(with_parameters(Error::new("P0002", "query returned no rows")));
         }
-        if outcome.rows.len() > 1 && (into.is_strict || changes_rows) {
+        if outcome.count > 1 && (into.is_strict || changes_rows) {
             let error = Error::new("P0003", "query returned more than one row");
             return Err(with_parameters(error).with_hint("Make sure the query returns a single row, or use LIMIT 1."));
         }
-        self.store_first(&into.target, &columns, (outcome.rows, &outcome.types)).await
+        self.store_row(&into.target, &columns, outcome.row)
     }
 
     pub(super) async fn execute(&mut self, text: &'f Expression, into: Option<&'f Into>, using: &'f [Expression]) -> Result<Flow, Error> {
@@ -92,11 +94,11 @@ impl<'f> Frame<'f, '_> {
             (Some(_), true) => self.listed(values.iter().enumerate().map(|(at, value)| (format!("${}", at + 1), value.clone())))?,
             _ => None,
         };
-        let outcome = self.host.run(Query::Text(&text), values.into(), rows_wanted(into, false)).await;
+        let outcome = self.host.run(Query::Text(&text, &values), rows_wanted(into, false)).await;
         let outcome = outcome.map_err(|error| shown_in_text(error, &text))?;
         self.row_count = outcome.count;
         if let Some(into) = into {
-            self.keep_row(into, outcome, false, shown).await?;
+            self.keep_row(into, outcome, false, shown)?;
         }
         Ok(Flow::Next)
     }
@@ -110,12 +112,12 @@ impl<'f> Frame<'f, '_> {
 
     /// CALL: what the procedure gives goes into the variables that stand in those places.
     pub(super) async fn call_statement(&mut self, statement: &'f Expression) -> Result<Flow, Error> {
-        let Some(results) = self.query(statement, 1).await?.rows.pop() else { return Ok(Flow::Next) };
+        let Some(results) = self.query(statement, 1).await?.row else { return Ok(Flow::Next) };
         let call = self.prepared(statement)?;
-        let values = self.parameters(call);
-        for (given, value) in self.host.results_of(call, values)?.into_iter().zip(results) {
+        let (host, query) = self.with_arguments(call);
+        for (given, value) in host.results_of(query)?.into_iter().zip(results) {
             if let Some(Reference { variable, field, .. }) = given.and_then(|given| call.references.get(given)) {
-                self.store_at(&Place { variable: *variable, field: field.clone() }, value).await?;
+                self.store_at(&Place { variable: *variable, field: field.clone() }, value)?;
             }
         }
         Ok(Flow::Next)
@@ -130,17 +132,14 @@ impl<'f> Frame<'f, '_> {
     }
 
     /// One more member of the set.
-    async fn add(&mut self, value: Value) -> Result<Flow, Error> {
+    fn add(&mut self, value: Value) -> Result<Flow, Error> {
         let value = match (&self.function.returns, &value.datum) {
             (Type::Row(row), Datum::Null) => super::store::nulls(row),
-            (Type::Row(_) | Type::Record, Datum::Row(_) | Datum::Null) | (Type::Scalar(_), _) => {
-                self.converted(value, &self.function.returns).await?
-            }
-            _ => return Err(Error::new("42804", "cannot return non-composite value from function returning composite type")),
+            (Type::Void, _) => return Err(super::store::no_composite()),
+            (returns, _) => self.converted(value, returns)?,
         };
-        self.held += size_of::<Value>() + value.bytes();
+        self.count_memory(size_of::<Value>() + value.bytes(), 0)?;
         self.rows.push(value);
-        self.tell_of_memory()?;
         Ok(Flow::Next)
     }
 
@@ -149,33 +148,33 @@ impl<'f> Frame<'f, '_> {
             Some(value) => self.value(value).await?,
             None => self.returned_arguments(),
         };
-        self.add(value).await
+        self.add(value)
     }
 
-    pub(super) async fn return_next_variable(&mut self, id: VariableId) -> Result<Flow, Error> {
+    pub(super) fn return_next_variable(&mut self, id: VariableId) -> Result<Flow, Error> {
         let value = self.values[id.0].clone();
         if value.is_null() && self.function.variables[id.0].ty == Type::Record {
-            return Err(super::store::unassigned(&self.function.variables[id.0].name));
+            return Err(unassigned(&self.function.variables[id.0].name));
         }
-        self.add(value).await
+        self.add(value)
     }
 
     pub(super) async fn return_query(&mut self, source: &'f Source) -> Result<Flow, Error> {
         let mut rows = match source {
             Source::Text { text, using } => {
                 let (text, values) = self.put_together(text, using).await?;
-                let rows = self.host.rows(Query::Text(&text), values.into()).await;
+                let rows = self.host.rows(Query::Text(&text, &values)).await;
                 rows.map_err(|error| shown_in_text(error, &text))?
             }
             Source::Query(query) => {
                 let prepared = self.prepared(query)?;
-                let values = self.parameters(prepared);
-                let rows = self.host.rows(Query::Prepared(prepared), values).await;
+                let (host, sql) = self.with_arguments(prepared);
+                let rows = host.rows(sql).await;
                 rows.map_err(|error| shown_in(error, query))?
             }
             Source::Cursor { .. } => return Err(Error::new("XX000", "RETURN QUERY has no cursor")),
         };
-        let columns = rows.columns().to_vec();
+        let columns = rows.columns();
         let mut count = 0;
         loop {
             let some = rows.next().await?;
@@ -189,9 +188,10 @@ impl<'f> Frame<'f, '_> {
                 count += 1;
                 let value = match (&self.function.returns, row.len()) {
                     (Type::Scalar(_), 1) => row.into_iter().next().unwrap_or(Value::null(SqlType::Text)),
-                    _ => Value::record(columns.iter().cloned().zip(row).collect()),
+                    (Type::Row(ty), _) => self.shaped(ty, row)?,
+                    _ => Value::record(columns.iter().map(|(name, _)| name.clone()).zip(row).collect()),
                 };
-                self.add(value).await?;
+                self.add(value)?;
             }
         }
         self.row_count = count;

@@ -1,23 +1,24 @@
 //! Assignments.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 
+use quire_functions::scalar::{RowValue, ScalarForm};
 use quire_types::{SqlType, TypeId};
 
-use super::evaluate::{field_of, shown_in};
+use super::evaluate::shown_in;
 use super::{Flow, Frame};
 use crate::error::Error;
-use crate::host::Part;
+use crate::host::{Computed, Part};
+use crate::scanner::{Kind, tokens};
 use crate::scope::VariableId;
-use crate::simple::Simple;
 use crate::tree::{Expression, Place, Subscript, Target};
-use crate::value::{Datum, Row, RowType, Scalar, Type, Value};
+use crate::value::{Datum, RowType, Scalar, Type, Value};
 
 /// The host is told when this much more or less is held: one that assigns small texts does not ask it each time.
 const TOLD_EVERY: usize = 64 << 10;
 
 /// What a variable is before anything was assigned.
+#[inline]
 pub(super) fn unset(ty: &Type) -> Value {
     match ty {
         Type::Scalar(scalar) => Value::null(scalar.ty),
@@ -28,44 +29,23 @@ pub(super) fn unset(ty: &Type) -> Value {
 
 /// A row that is there, and has only NULLs.
 pub(super) fn nulls(row: &Arc<RowType>) -> Value {
-    Value::row(row, row.fields.iter().map(|(_, field)| Value::null(field.ty)).collect())
+    Value::row(row, row.fields.iter().map(|(_, field)| Value::null(field.ty)))
 }
 
-pub(super) fn unassigned(name: &str) -> Error {
-    let error = Error::new("55000", format!("record \"{name}\" is not assigned yet"));
-    error.with_detail("The tuple structure of a not-yet-assigned record is indeterminate.")
+pub(super) fn no_composite() -> Error {
+    Error::new("42804", "cannot return non-composite value from function returning composite type")
 }
 
-/// The value as that type has it, where that is plain.
-fn widened(value: &Value, to: &Scalar) -> Option<Value> {
-    if to.has_own_cast {
-        return None;
-    }
-    let datum = match (&value.datum, value.ty, to.ty) {
-        (Datum::Null, _, _) => Datum::Null,
-        (datum, from, to) if from == to => datum.clone(),
-        (Datum::Int(number), _, SqlType::Int8) => Datum::Int(*number),
-        (Datum::Int(number), _, SqlType::Int4) if i32::try_from(*number).is_ok() => Datum::Int(*number),
-        (Datum::Int(number), _, SqlType::Int2) if i16::try_from(*number).is_ok() => Datum::Int(*number),
-        (Datum::Text(text), SqlType::Text | SqlType::Varchar(_), SqlType::Text | SqlType::Varchar(None)) => Datum::Text(text.clone()),
-        _ => return None,
-    };
-    Some(Value { ty: to.ty, datum })
+/// Whether a value is one of another type as it is.
+#[inline]
+fn fits(value: &Value, to: SqlType) -> bool {
+    value.ty == to
+        || value.is_null()
+        || to == SqlType::Int4 && value.as_integer().is_some_and(|number| i32::try_from(number).is_ok())
+        || ScalarForm::keeps_values(value.ty, to)
 }
 
 impl<'f> Frame<'f, '_> {
-    /// Assigns where neither a cast nor a check needs the host. Whether it did.
-    pub(super) fn store_quickly(&mut self, place: &Place, value: Value) -> Result<bool, Error> {
-        let variable = &self.function.variables[place.variable.0];
-        if place.field.is_some() {
-            return Ok(false);
-        }
-        let Type::Scalar(scalar) = &variable.ty else { return Ok(false) };
-        let Some(value) = widened(&value, scalar) else { return Ok(false) };
-        self.keep(place.variable, value)?;
-        Ok(true)
-    }
-
     /// A variable's new value, which is of its type.
     fn keep(&mut self, id: VariableId, value: Value) -> Result<(), Error> {
         let variable = &self.function.variables[id.0];
@@ -73,13 +53,15 @@ impl<'f> Frame<'f, '_> {
             let message = format!("null value cannot be assigned to variable \"{}\" declared NOT NULL", variable.name);
             return Err(Error::new("22004", message));
         }
-        let before = std::mem::replace(&mut self.values[id.0], value).bytes();
-        self.held = (self.held + self.values[id.0].bytes()).saturating_sub(before);
-        self.tell_of_memory()
+        let (added, freed) = (value.bytes(), self.values[id.0].bytes());
+        self.values[id.0] = value;
+        self.count_memory(added, freed)
     }
 
     /// Tells the host what is held, if that is news.
-    pub(super) fn tell_of_memory(&mut self) -> Result<(), Error> {
+    #[inline]
+    pub(super) fn count_memory(&mut self, added: usize, freed: usize) -> Result<(), Error> {
+        self.held = (self.held + added).saturating_sub(freed);
         if self.held.abs_diff(self.told) < TOLD_EVERY {
             return Ok(());
         }
@@ -87,146 +69,152 @@ impl<'f> Frame<'f, '_> {
         self.host.holds(self.held)
     }
 
+    /// The value as a type without a domain has it.
+    #[inline]
+    pub(super) fn cast_plain(&mut self, value: Value, ty: SqlType) -> Result<Value, Error> {
+        if fits(&value, ty) { Ok(Value { ty, ..value }) } else { self.host.cast(value, ty, None) }
+    }
+
+    #[inline]
+    fn cast_scalar(&mut self, value: Value, to: &Scalar) -> Result<Value, Error> {
+        if !to.has_own_cast && fits(&value, to.ty) { Ok(Value { ty: to.ty, ..value }) } else { self.host.cast(value, to.ty, to.declared) }
+    }
+
+    /// A composite value with its fields at hand. Any other value stays as it is.
+    pub(super) fn expanded(&mut self, value: Value) -> Result<Value, Error> {
+        match (&value.datum, value.ty) {
+            (Datum::Single(row), SqlType::Composite(id)) => self.host.expand(row, id),
+            _ => Ok(value),
+        }
+    }
+
     /// The value as that type has it.
-    pub(super) async fn converted(&mut self, value: Value, ty: &Type) -> Result<Value, Error> {
-        match ty {
-            Type::Scalar(scalar) => match widened(&value, scalar) {
-                Some(value) => Ok(value),
-                None => self.host.cast(value, scalar).await,
-            },
-            Type::Void => Ok(Value::null(SqlType::Text)),
-            Type::Record => match value.datum {
-                Datum::Row(_) | Datum::Null => Ok(value),
-                _ => Err(Error::new("42804", "cannot return non-composite value from function returning composite type")),
-            },
-            Type::Row(row) => match value.datum {
-                Datum::Null => Ok(Value::null(SqlType::Composite(row.id))),
-                Datum::Row(given) => {
-                    let values = given.fields.iter().map(|(_, value)| value.clone()).collect();
-                    self.shaped(row, values).await
-                }
-                _ => Err(Error::new("42804", "cannot return non-composite value from function returning composite type")),
-            },
+    pub(super) fn converted(&mut self, value: Value, ty: &Type) -> Result<Value, Error> {
+        let value = match ty {
+            Type::Scalar(scalar) => return self.cast_scalar(value, scalar),
+            Type::Void => return Ok(Value::null(SqlType::Text)),
+            Type::Record | Type::Row(_) => self.expanded(value)?,
+        };
+        match (ty, &value.datum) {
+            (_, Datum::Single(_)) => Err(no_composite()),
+            (_, Datum::Null) => Ok(unset(ty)),
+            (Type::Row(row), Datum::Row(given)) if given.ty.as_ref() != Some(row) => {
+                self.shaped(row, given.fields.iter().map(|(_, value)| value.clone()).collect())
+            }
+            _ => Ok(value),
         }
     }
 
     /// Values as a row of that type: what is missing is NULL, what is too much is left out.
-    pub(super) async fn shaped(&mut self, ty: &Arc<RowType>, values: Vec<Value>) -> Result<Value, Error> {
-        let mut given = values.into_iter();
-        let mut fields = vec![];
-        for (_, scalar) in &ty.fields {
-            let value = given.next().unwrap_or(Value::null(scalar.ty));
-            fields.push(match widened(&value, scalar) {
-                Some(value) => value,
-                None => self.host.cast(value, scalar).await?,
-            });
+    pub(super) fn shaped(&mut self, ty: &Arc<RowType>, mut values: Vec<Value>) -> Result<Value, Error> {
+        values.resize(ty.fields.len(), Value::null(SqlType::Text));
+        for (value, (_, scalar)) in values.iter_mut().zip(&ty.fields).filter(|(value, (_, to))| to.has_own_cast || value.ty != to.ty) {
+            *value = self.cast_scalar(value.clone(), scalar)?;
         }
-        Ok(Value::row(ty, fields))
+        Ok(Value::row(ty, values))
     }
 
     /// Assigns a value to a variable.
-    pub(super) async fn store(&mut self, id: VariableId, value: Value) -> Result<(), Error> {
-        let variable = &self.function.variables[id.0];
-        let value = match (&variable.ty, value) {
-            (Type::Scalar(_), value) => self.converted(value, &variable.ty).await?,
-            (ty, Value { datum: Datum::Null, .. }) => unset(ty),
-            (ty @ Type::Row(row), value @ Value { datum: Datum::Text(_), .. }) => {
-                let value = self.host.cast(value, &Scalar::of(SqlType::Composite(row.id))).await?;
-                self.converted(value, ty).await?
+    pub(super) fn store(&mut self, id: VariableId, value: Value) -> Result<(), Error> {
+        let ty = &self.function.variables[id.0].ty;
+        let value = match (ty, &value.datum) {
+            (Type::Scalar(scalar), _) => self.cast_scalar(value, scalar)?,
+            (_, Datum::Null) => self.variables().row_type(id).map_or_else(|| unset(ty), |row| Value::null(SqlType::Composite(row.id))),
+            _ if matches!(value.ty, SqlType::Composite(_)) => self.converted(value, ty)?,
+            (Type::Row(row), Datum::Single(RowValue::Text(_))) => {
+                let value = self.cast_plain(value, SqlType::Composite(row.id))?;
+                self.converted(value, ty)?
             }
-            (_, value) if !matches!(value.datum, Datum::Row(_)) => {
-                return Err(Error::new("42804", "cannot assign non-composite value to a record variable"));
-            }
-            (ty, value) => self.converted(value, ty).await?,
+            _ => return Err(Error::new("42804", "cannot assign non-composite value to a record variable")),
         };
         self.keep(id, value)
     }
 
     /// Assigns a value to a variable or a field of one.
-    pub(super) async fn store_at(&mut self, place: &Place, value: Value) -> Result<(), Error> {
-        let Some(field) = &place.field else { return self.store(place.variable, value).await };
-        let (scalar, row) = self.field(place.variable, field)?;
-        let value = self.converted(value, &Type::Scalar(scalar)).await?;
-        let mut row = Row::clone(&row);
-        if let Some((_, old)) = row.fields.iter_mut().find(|(name, _)| name == field) {
-            *old = value;
-        }
-        let ty = self.with_fields(place.variable).ty;
-        self.keep(place.variable, Value { ty, datum: Datum::Row(Arc::new(row)) })
-    }
-
-    /// A variable, for who names a field of it: one of a declared type has them also while it is NULL, and so do NEW and OLD.
-    pub(super) fn with_fields(&self, id: VariableId) -> Cow<'_, Value> {
-        let value = &self.values[id.0];
-        let is_of_trigger = || self.function.special.iter().any(|(_, special)| *special == id);
-        match &self.function.variables[id.0].ty {
-            Type::Row(row) if value.is_null() => Cow::Owned(nulls(row)),
-            _ => Cow::Borrowed(self.no_row.as_ref().filter(|_| value.is_null() && is_of_trigger()).unwrap_or(value)),
+    #[inline]
+    pub(super) fn store_at(&mut self, place: &Place, value: Value) -> Result<(), Error> {
+        match &place.field {
+            None => self.store(place.variable, value),
+            Some(field) => self.store_field(place.variable, field, value),
         }
     }
 
-    /// A field's type, and the row that it is of.
-    fn field(&self, id: VariableId, field: &str) -> Result<(Scalar, Arc<Row>), Error> {
-        let name = &self.function.variables[id.0].name;
-        let whole = self.with_fields(id);
-        let Datum::Row(row) = &whole.datum else { return Err(unassigned(name)) };
-        let missing = || Error::new("42703", format!("record \"{name}\" has no field \"{field}\""));
-        let value = field_of(row, field).ok_or_else(missing)?;
-        let declared = row.ty.as_ref().and_then(|ty| ty.fields.iter().find(|(name, _)| **name == *field));
-        Ok((declared.map_or_else(|| Scalar::of(value.ty), |(_, scalar)| scalar.clone()), row.clone()))
-    }
-
-    /// Assigns the first of a query's rows, or NULLs of its types.
-    pub(super) async fn store_first(
-        &mut self,
-        target: &Target,
-        columns: &[Arc<str>],
-        (rows, types): (Vec<Vec<Value>>, &[SqlType]),
-    ) -> Result<(), Error> {
-        let is_record = matches!(target, Target::Row(id) if self.function.variables[id.0].ty == Type::Record);
-        let nulls = || is_record.then(|| types.iter().copied().map(Value::null).collect());
-        self.store_row(target, columns, rows.into_iter().next().or_else(nulls)).await
+    fn store_field(&mut self, id: VariableId, field: &str, value: Value) -> Result<(), Error> {
+        let ty = *self.variables().field(id, field).map_err(|error| *error)?.0;
+        let row_type = if let Datum::Row(row) = &self.values[id.0].datum { row.ty.clone() } else { self.variables().row_type(id).cloned() };
+        let value = match row_type.iter().flat_map(|row| &row.fields).find(|(name, _)| **name == *field) {
+            Some((_, scalar)) => self.cast_scalar(value, scalar)?,
+            None => self.cast_plain(value, ty)?,
+        };
+        if let Some(row_type) = row_type.filter(|_| self.values[id.0].is_null()) {
+            self.keep(id, nulls(&row_type))?;
+        }
+        let Datum::Row(row) = &mut self.values[id.0].datum else { unreachable!("a variable with this field is a row") };
+        let (_, old) = Arc::make_mut(row).fields.iter_mut().find(|(name, _)| **name == *field).expect("the field was found above");
+        let (added, freed) = (value.bytes(), std::mem::replace(old, value).bytes());
+        self.count_memory(added, freed)
     }
 
     /// Assigns a row of a query; without one, NULLs.
-    pub(super) async fn store_row(&mut self, target: &Target, columns: &[Arc<str>], row: Option<Vec<Value>>) -> Result<(), Error> {
+    pub(super) fn store_row(&mut self, target: &Target, columns: &[(Arc<str>, SqlType)], row: Option<Vec<Value>>) -> Result<(), Error> {
+        let row = row.unwrap_or_else(|| columns.iter().map(|(_, ty)| Value::null(*ty)).collect());
         match target {
             Target::List(places) => {
-                let mut values = row.unwrap_or_default().into_iter();
-                for place in places {
-                    let value = values.next().unwrap_or(Value::null(SqlType::Text));
-                    self.store_at(place, value).await?;
-                }
-                Ok(())
+                let mut values = row.into_iter();
+                places.iter().try_for_each(|place| self.store_at(place, values.next().unwrap_or(Value::null(SqlType::Text))))
             }
-            Target::Row(id) => match (&self.function.variables[id.0].ty, row) {
-                (Type::Row(ty), row) => {
-                    let value = self.shaped(ty, row.unwrap_or_default()).await?;
-                    self.keep(*id, value)
-                }
-                (_, Some(row)) => self.keep(*id, Value::record(columns.iter().cloned().zip(row).collect())),
-                (_, None) => {
-                    // Its fields are known all the same.
-                    let fields = columns.iter().map(|name| (name.clone(), Value::null(SqlType::Text))).collect();
-                    self.keep(*id, Value::record(fields))
-                }
-            },
+            Target::Row(id) => {
+                let value = match &self.function.variables[id.0].ty {
+                    Type::Row(ty) => self.shaped(ty, row)?,
+                    _ => Value::record(columns.iter().map(|(name, _)| name.clone()).zip(row).collect()),
+                };
+                self.keep(*id, value)
+            }
         }
+    }
+
+    /// `place := value`, unless the value has to be awaited. Says whether it has assigned.
+    pub(super) fn assign_quickly(&mut self, place: &Place, expression: &'f Expression) -> Result<bool, Error> {
+        let list = self.list_elements(place).map(|_| place.variable);
+        let stored = match self.compute(expression, list)? {
+            Computed::Value(value) => self.store_at(place, value),
+            Computed::Appended(element) => match self.set_element(place, None, element)? {
+                true => Ok(()),
+                false => Err(Error::new("54000", quire_functions::values::too_many_items().message)),
+            },
+            Computed::NeedsQuery => return Ok(false),
+        };
+        stored.map(|()| true).map_err(|error| in_assignment(error, expression))
+    }
+
+    /// The type of the elements, if the place is a variable with a plain list that may be changed without a check.
+    #[inline]
+    fn list_elements(&self, place: &Place) -> Option<SqlType> {
+        let Type::Scalar(Scalar { ty: SqlType::Array(element), has_own_cast: false, .. }) = &self.function.variables[place.variable.0].ty
+        else {
+            return None;
+        };
+        let is_list = self.values[place.variable.0].datum.as_single().is_some_and(|array| array.shape().is_plain());
+        Some(element.ty()).filter(|element| is_list && *element != SqlType::Composite(TypeId::RECORD))
+    }
+
+    /// Replaces or appends an element in place, so that a loop which fills an array takes linear time. Says whether it could.
+    fn set_element(&mut self, place: &Place, subscript: Option<i64>, value: Value) -> Result<bool, Error> {
+        let Some(element) = self.list_elements(place) else { return Ok(false) };
+        let value =
+            if value.datum.as_single().is_some() { self.cast_plain(value, element)? } else { self.host.cast(value, element, None)? };
+        let (Some(new), variable) = (value.datum.as_single(), &mut self.values[place.variable.0]) else { return Ok(false) };
+        let mut array = if let Datum::Single(array) = &mut variable.datum { std::mem::take(array) } else { RowValue::Null };
+        let length = array.shape().items();
+        let old = array.set_element(subscript, new, element);
+        let added = (array.shape().items() - length) * size_of::<RowValue>() + new.heap_bytes();
+        *variable = Value::of(variable.ty, array);
+        old.map_or(Ok(false), |old| self.count_memory(added, old.heap_bytes()).map(|()| true))
     }
 
     /// `place[…].field := value`
     pub(super) async fn assign(&mut self, place: &'f Place, parts: &'f [Subscript], expression: &'f Expression) -> Result<Flow, Error> {
-        let value = self.value(expression).await?;
-        let stored = match parts.is_empty() {
-            true => self.store_at(place, value).await,
-            false => self.assign_part(place, parts, value).await,
-        };
-        stored.map_err(|error| in_assignment(error, expression))?;
-        Ok(Flow::Next)
-    }
-
-    async fn assign_part(&mut self, place: &'f Place, parts: &'f [Subscript], value: Value) -> Result<(), Error> {
-        let mut known = vec![];
+        let (value, mut known) = (self.value(expression).await?, vec![]);
         for part in parts {
             known.push(match part {
                 Subscript::Index(at) => Part::Index(self.value(at).await?),
@@ -237,31 +225,31 @@ impl<'f> Frame<'f, '_> {
                 Subscript::Field(name) => Part::Field(name.clone()),
             });
         }
-        let whole = match &place.field {
-            Some(field) => {
-                let (scalar, row) = self.field(place.variable, field)?;
-                field_of(&row, field).cloned().unwrap_or(Value::null(scalar.ty))
+        self.store_part(place, &known, value).map(|()| Flow::Next).map_err(|error| in_assignment(error, expression))
+    }
+
+    fn store_part(&mut self, place: &Place, parts: &[Part], value: Value) -> Result<(), Error> {
+        let whole = match (parts, &place.field) {
+            ([], _) => return self.store_at(place, value),
+            ([Part::Index(at)], None) if at.as_integer().is_some() && self.set_element(place, at.as_integer(), value.clone())? => {
+                return Ok(());
             }
-            None => match &self.function.variables[place.variable.0].ty {
-                Type::Scalar(_) => self.values[place.variable.0].clone(),
-                _ => return Err(Error::new("42804", "cannot subscript type record because it does not support subscripting")),
-            },
+            (_, Some(field)) => self.variables().field(place.variable, field).map(Value::from).map_err(|error| *error)?,
+            _ if self.function.variables[place.variable.0].ty.is_row() => {
+                return Err(Error::new("42804", "cannot subscript type record because it does not support subscripting"));
+            }
+            _ => self.values[place.variable.0].clone(),
         };
-        let whole = self.host.replace(&whole, &known, &value)?;
-        self.store_at(place, whole).await
+        let whole = self.host.replace(whole, parts, value)?;
+        self.store_at(place, whole)
     }
 }
 
 /// An error of storing a value: of a constant PostgreSQL finds it while it reads or plans the assignment.
 fn in_assignment(mut error: Error, expression: &Expression) -> Error {
-    match &expression.simple {
-        Some(Simple::Literal(_)) if error.code.as_str().starts_with("22P") && error.inner.is_none() => {
-            error.inner = Some((expression.text.clone(), 1));
-            shown_in(error, expression)
-        }
-        Some(simple) if simple.is_constant() => shown_in(error, expression),
-        None if expression.prepared.get().is_some_and(|prepared| prepared.references.is_empty()) => shown_in(error, expression),
-        _ if matches!(error.code.as_str(), "42703" | "55000") => shown_in(error, expression),
-        _ => error,
+    let is_literal = tokens(&expression.text).is_ok_and(|all| matches!(&all[..], [only, _end] if matches!(only.kind, Kind::Text(_))));
+    if is_literal && error.code.as_str().starts_with("22P") && error.inner.is_none() {
+        error.inner = Some((expression.text.clone(), 1));
     }
+    if expression.is_constant() || matches!(error.code.as_str(), "42703" | "55000") { shown_in(error, expression) } else { error }
 }

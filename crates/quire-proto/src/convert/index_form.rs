@@ -19,7 +19,8 @@ pub(super) fn key_to_wire(key: &t::IndexKey) -> Key {
         descending: key.descending,
         nulls_first: key.nulls_first,
         class: key.class.clone(),
-        collation: key.collation.clone(),
+        collation: key.collation.as_ref().and_then(t::Collation::legacy_name).map(String::from),
+        other_collation: key.collation.as_ref().filter(|collation| collation.legacy_name().is_none()).map(Into::into),
     }
 }
 
@@ -32,7 +33,7 @@ pub(super) fn key_from_wire(key: Key) -> Result<t::IndexKey> {
         descending: key.descending,
         nulls_first: key.nulls_first,
         class: key.class,
-        collation: key.collation,
+        collation: key.other_collation.map(Into::into).or_else(|| t::Collation::builtin(key.collation.as_ref()?).cloned()),
     })
 }
 

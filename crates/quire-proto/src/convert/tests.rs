@@ -27,6 +27,7 @@ fn table() -> TableDef {
         default: default.map(Into::into),
         missing: default.map(|_| Datum::Decimal(700)),
         had_nulls: id == 1,
+        collation: quire_types::Collation::builtin("de-x-icu").filter(|_| id == 2).cloned(),
         generated: Some(match id {
             1 => Generated::Identity { sequence: TableId(9), always: true },
             _ => Generated::Stored("id * 2".into()),
@@ -58,6 +59,8 @@ fn table() -> TableDef {
                 },
                 deferrable: Deferrable::InitiallyDeferred,
                 not_valid: true,
+                set_on_delete: vec![0],
+                has_disabled_triggers: true,
             },
             ConstraintDef::new("by_price", ConstraintKind::Index { columns: vec![ColumnId(4), ColumnId(1)], unique: false, form: None }),
             ConstraintDef::new("one_price", ConstraintKind::Index { columns: vec![ColumnId(4)], unique: true, form: None }),
@@ -82,7 +85,7 @@ fn table() -> TableDef {
 
 fn form() -> IndexForm {
     let half = IndexKey::new(KeyPart::Expression { sql: "price / 2".into(), ty: SqlType::Int4 });
-    let (class, collation) = (Some("numeric_ops".into()), Some("C".into()));
+    let (class, collation) = (Some("numeric_ops".into()), quire_types::Collation::builtin("C").cloned());
     let id = IndexKey { part: KeyPart::Column(ColumnId(1)), descending: true, nulls_first: true, class, collation };
     IndexForm {
         keys: vec![half, id],
@@ -468,4 +471,13 @@ fn contradictions_are_refused() {
     let nothing = v1::SetComment { target: Some(v1::CommentTarget { target: None }), text: None };
     let nothing = v1::CatalogChange { change: Some(v1::catalog_change::Change::SetComment(nothing)) };
     assert_eq!(CatalogChange::try_from(nothing), Err(Malformed("comment_target.target")));
+}
+
+#[test]
+fn a_single_row_is_a_roaring_bitmap_like_any_other() {
+    for row in [0, 1, 65_536, 0x0102_0304_0506_0708, u64::MAX].map(RowId) {
+        let set = RowSet::from_iter([row]);
+        assert_eq!(super::encode_rows(&set), super::bitmap_bytes(set.iter()));
+        assert_eq!(super::decode_rows(&super::encode_rows(&set), "rows").ok(), Some(set));
+    }
 }

@@ -28,6 +28,7 @@ impl From<&t::TypeDef> for p::TypeDef {
                 over: domain.over.map_or(0, |id| id.0),
                 not_null: domain.not_null,
                 default_sql: domain.default.clone(),
+                collation: domain.collation.as_ref().map(Into::into),
                 checks: domain.checks.iter().map(|(name, sql)| Check { name: name.clone(), sql: sql.clone() }).collect(),
             }),
             t::TypeKind::Range(range) => {
@@ -61,6 +62,7 @@ impl TryFrom<p::TypeDef> for t::TypeDef {
                 over: (domain.over != 0).then_some(t::TypeId(domain.over)),
                 not_null: domain.not_null,
                 default: domain.default_sql,
+                collation: domain.collation.map(Into::into),
                 checks: domain.checks.into_iter().map(|check| (check.name, check.sql)).collect(),
             }),
             Kind::Range(range) => t::TypeKind::Range(t::RangeDef {

@@ -22,7 +22,8 @@ use quire_types::{
 
 use super::KeyRanges;
 use crate::morsel::Morsel;
-use crate::{ColumnSource, Order, OwnRows, Predicate, Scan, ScanCounters, ScanError, ScanSpec, Tier, row_id_field};
+use crate::scan::tests::found_by_sorting;
+use crate::{ColumnSource, IndexSearch, OwnRows, Predicate, Scan, ScanCounters, ScanError, ScanSpec, Sought, Tier, row_id_field};
 
 /// A row of the table: the key `k`, and `v`.
 type Row = (i32, i64);
@@ -72,8 +73,9 @@ impl ColumnSource for Segments {
         Ok(Arc::new(Int64Array::from_iter_values(ids.map(|id| id as i64))))
     }
 
-    fn order(&self, _: &SegmentMeta, _: usize, _: &ColumnDef, values: &ArrayRef) -> Result<Option<Order>, ScanError> {
-        Ok(Some(Order::stored(values).map_or_else(|| Order::sorted(values), Ok)?))
+    async fn find(&self, search: IndexSearch<'_>, column: usize, sought: &Sought) -> Result<Option<Vec<u32>>, ScanError> {
+        let (page, ..) = self.column(search.segment, search.row_group, &search.table.columns[column]).await?;
+        found_by_sorting(&page, sought, search.most)
     }
 
     fn sorted_by(&self, _: &SegmentMeta) -> Result<Option<ColumnId>, ScanError> {

@@ -1,4 +1,4 @@
-//! Row groups in which the order of an indexed column finds the few rows that predicates can leave.
+//! Row groups in which an index finds the few rows that predicates can leave.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -17,11 +17,13 @@ use crate::branches::any_branch;
 use crate::mask::Survivors;
 use crate::morsel::{implicit_first, may_have_deletes};
 use crate::seek::Seek;
-use crate::{Order, ScanCounters, ScanError};
+use crate::{IndexSearch, Pushdown, ScanCounters, ScanError};
 
 /// Found rows are few when they are at most one in so many. Taking rows one by one costs several times as much as comparing
 /// them in a row, so for more of them all are looked at.
 pub(super) const ROWS_PER_FOUND: usize = 32;
+/// So many rows of a row group are read without their whole pages. More would need most of a page's strips.
+const SINGLE_ROWS_MAX: usize = 64;
 
 impl Scan {
     /// What the predicates look for in columns that indexes begin with, with dynamic filters as they are now.
@@ -44,7 +46,35 @@ impl Scan {
         Ok(seeks)
     }
 
-    /// The positions of a row group's rows that predicates can leave, deleted rows among them; `None` when no order tells, or when they
+    pub(super) fn search<'a>(&'a self, segment: &'a Arc<SegmentMeta>, row_group: usize) -> IndexSearch<'a> {
+        let most = (segment.row_groups[row_group].rows as usize / ROWS_PER_FOUND).max(1);
+        IndexSearch { table: &self.spec.table, table_rows: self.table_rows, segment, row_group, most, counters: &self.counters }
+    }
+
+    /// Whether an index is likely to find so few rows in a row group that its pages are not worth asking for.
+    pub(super) fn expects_few_rows(&self, segment: &SegmentMeta, row_group: usize) -> Result<bool, ScanError> {
+        if self.has_found_many.load(Ordering::Relaxed) || self.spec.pushdown == Pushdown::Always || !self.source.has_strips() {
+            return Ok(false);
+        }
+        let is_narrow = |seek: &Seek| seek.is_narrow() && self.may_find_few(seek, segment, row_group);
+        Ok(!self.finders.is_empty() || self.indexed && self.seeks()?.iter().any(is_narrow))
+    }
+
+    /// False also for a column that came later than the segment, and so is one value in it.
+    fn may_find_few(&self, seek: &Seek, segment: &SegmentMeta, row_group: usize) -> bool {
+        let column = self.column(seek.column);
+        let page = segment.column_ordinal(column.id).map(|ordinal| &segment.row_groups[row_group].pages[ordinal]);
+        page.is_some_and(|page| seek.may_be_few(page, &column.ty.arrow()))
+    }
+
+    /// Whether the rows of a row group ascend by a column, which has no NULL there.
+    pub(super) fn is_sorted_by(&self, segment: &SegmentMeta, row_group: usize, column: usize) -> Result<bool, ScanError> {
+        let id = self.column(column).id;
+        let has_no_null = segment.column_ordinal(id).is_some_and(|ordinal| segment.row_groups[row_group].pages[ordinal].nulls == 0);
+        Ok(has_no_null && self.source.sorted_by(segment)? == Some(id))
+    }
+
+    /// The positions of a row group's rows that predicates can leave, deleted rows among them; `None` when no index tells, or when they
     /// are many. Columns that were read for it are in `columns` then.
     pub(super) async fn find_by_index(
         &self,
@@ -52,40 +82,71 @@ impl Scan {
         row_group: usize,
         columns: &mut HashMap<usize, ArrayRef>,
     ) -> Result<Option<Vec<u32>>, ScanError> {
-        let seeks = self.seeks()?;
-        let group = &segment.row_groups[row_group];
+        let (seeks, search) = (self.seeks()?, self.search(segment, row_group));
         for finder in &self.finders {
-            if let Some(found) = finder.positions(segment, row_group, (group.rows as usize / ROWS_PER_FOUND).max(1)).await? {
-                self.index_used.get_or_init(|| finder.index().to_string());
+            if let Some(found) = self.noted(finder.index(), finder.positions(search).await?) {
                 return Ok(Some(found));
             }
         }
         for seek in seeks.iter() {
-            let column = self.column(seek.column);
-            // A column that came later is one value here.
-            let Some(ordinal) = segment.column_ordinal(column.id) else { continue };
-            let data_type = column.ty.arrow();
-            if !seek.may_be_few(&group.pages[ordinal], &data_type) {
-                continue;
-            }
-            let is_sorted = group.pages[ordinal].nulls == 0 && self.source.sorted_by(segment)? == Some(column.id);
-            if seek.only_where_sorted && !is_sorted {
-                continue;
-            }
-            self.read_columns(segment, row_group, &[seek.column], columns).await?;
-            let values = unpack(&columns[&seek.column], &data_type)?;
-            if *values.data_type() != data_type {
-                continue;
-            }
-            let order = if is_sorted { Some(Order::Stored) } else { self.source.order(segment, row_group, column, &values)? };
-            let Some(order) = order else { continue };
-            let most = (values.len() / ROWS_PER_FOUND).max(1);
-            if let Some(found) = seek.positions(&order, &values, most)? {
-                self.index_used.get_or_init(|| seek.index.clone());
+            if self.may_find_few(seek, segment, row_group)
+                && let Some(found) = self.noted(&seek.index, self.find_values(seek, search, columns).await?)
+            {
                 return Ok(Some(found));
             }
         }
         Ok(None)
+    }
+
+    fn noted(&self, index: &str, found: Option<Vec<u32>>) -> Option<Vec<u32>> {
+        if found.is_some() {
+            self.index_used.get_or_init(|| index.to_string());
+        }
+        self.has_found_many.store(found.as_ref().is_none_or(|found| found.len() > SINGLE_ROWS_MAX), Ordering::Relaxed);
+        found
+    }
+
+    async fn find_values(
+        &self,
+        seek: &Seek,
+        search: IndexSearch<'_>,
+        columns: &mut HashMap<usize, ArrayRef>,
+    ) -> Result<Option<Vec<u32>>, ScanError> {
+        let IndexSearch { segment, row_group, most, .. } = search;
+        let (column, sought) = (self.column(seek.column), seek.sought()?);
+        if !self.is_sorted_by(segment, row_group, seek.column)? {
+            return if seek.only_where_sorted { Ok(None) } else { self.source.find(search, seek.column, &sought).await };
+        }
+        if seek.is_narrow()
+            && self.source.resident(segment, row_group, column).is_none()
+            && let Some(found) = self.source.find(search, seek.column, &sought).await?
+        {
+            return Ok(Some(found));
+        }
+        self.read_columns(segment, row_group, &[seek.column], columns).await?;
+        let values = unpack(&columns[&seek.column], &column.ty.arrow())?;
+        if *values.data_type() == column.ty.arrow() { sought.among_sorted(&values, most) } else { Ok(None) }
+    }
+
+    /// Some rows of the `wanted` columns. Pages that are read whole for them are in `pages` then.
+    pub(super) async fn rows_at(
+        &self,
+        search: IndexSearch<'_>,
+        wanted: &[usize],
+        positions: &UInt32Array,
+        pages: &mut HashMap<usize, ArrayRef>,
+    ) -> Result<Vec<ArrayRef>, ScanError> {
+        let IndexSearch { segment, row_group, .. } = search;
+        if positions.len() <= SINGLE_ROWS_MAX
+            && wanted
+                .iter()
+                .any(|index| !pages.contains_key(index) && self.source.resident(segment, row_group, self.column(*index)).is_none())
+            && let Some(rows) = self.source.few_rows(search, wanted, positions.values()).await?
+        {
+            return Ok(rows);
+        }
+        self.read_columns(segment, row_group, wanted, pages).await?;
+        Ok(wanted.iter().map(|index| take(&pages[index], positions, None)).collect::<Result<_, _>>()?)
     }
 
     /// The row ids at some positions of a row group.
@@ -102,6 +163,12 @@ impl Scan {
                 Ok(Arc::new(Int64Array::from_iter_values(ids)))
             }
             None => {
+                let (search, hidden) = (self.search(segment, row_group), [self.spec.table.columns.len()]);
+                if (1..=SINGLE_ROWS_MAX).contains(&positions.len())
+                    && let Some(ids) = self.source.few_rows(search, &hidden, positions.values()).await?.and_then(|mut ids| ids.pop())
+                {
+                    return Ok(ids);
+                }
                 let ids = self.source.row_ids(segment, row_group).await?;
                 Ok(take(&ids, positions, None)?)
             }
@@ -161,10 +228,8 @@ impl Reader {
         };
         let mut survivors = Survivors::default();
         if !positions.is_empty() {
-            scan.read_columns(segment, row_group, &scan.filter_columns, columns).await?;
-            for &index in &scan.filter_columns {
-                taken.insert(index, take(&columns[&index], &positions, None)?);
-            }
+            let rows = scan.rows_at(scan.search(segment, row_group), &scan.filter_columns, &positions, columns).await?;
+            taken.extend(scan.filter_columns.iter().copied().zip(rows));
             if scan.row_ids || scan.row_ids_filter {
                 taken.insert(scan.spec.table.columns.len(), scan.ids_at(segment, row_group, first_row, &positions).await?);
             }
@@ -196,11 +261,9 @@ impl Reader {
             return Ok(());
         }
         scan.survived_row_groups.fetch_add(1, Ordering::Relaxed);
-        scan.read_columns(segment, row_group, &scan.payload_columns, columns).await?;
+        let payload = scan.rows_at(scan.search(segment, row_group), &scan.payload_columns, &positions, columns).await?;
         scan.counters.touched(scan.payload_columns.iter().filter_map(|index| columns.get(index)), left, rows);
-        for &index in &scan.payload_columns {
-            taken.insert(index, take(&columns[&index], &positions, None)?);
-        }
+        taken.extend(scan.payload_columns.iter().copied().zip(payload));
         self.give(survivors, taken);
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! ORDER BY … LIMIT by an index: of each row group only the rows are looked at that come first in the order of its page.
+//! ORDER BY … LIMIT by an index: of each row group only the rows are looked at that come first in the index.
 //!
 //! The scan still gives rows in no order, and more than were asked for; the sort above it chooses. What it leaves out are rows that come
 //! strictly after so many others, so ties are the sort's to break.
@@ -6,17 +6,17 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, make_comparator};
+use arrow::array::{Array, ArrayRef, UInt32Array, make_comparator};
 use arrow::compute::SortOptions;
 use datafusion_common::ScalarValue;
 use quire_segment::unpack;
 use quire_types::{SegmentMeta, TableDef};
 
-use super::Reader;
 use super::by_index::ROWS_PER_FOUND;
+use super::{Reader, Scan};
 use crate::morsel::Morsel;
-use crate::seek::is_searched;
-use crate::{Order, ScanCounters, ScanError, ScanSpec, datum_scalar};
+use crate::seek::{is_searched, partition_point};
+use crate::{IndexSearch, ScanCounters, ScanError, ScanSpec, datum_scalar};
 
 /// Where predicates leave too few of the first rows, so many times as many are tried.
 const GROWTH: usize = 4;
@@ -80,33 +80,39 @@ impl FirstRows {
     }
 }
 
-/// A page's rows in the order that is asked for.
-struct Ranked {
+/// The first rows of a row group, in the order that is asked for.
+struct Leading {
+    positions: UInt32Array,
     values: ArrayRef,
-    order: Order,
     options: SortOptions,
 }
 
-impl Ranked {
-    /// The position of the row at a place. `order` ascends, and has NULLs last.
-    fn position(&self, place: usize) -> usize {
-        let (nulls, filled) = (self.values.null_count(), self.values.len() - self.values.null_count());
-        let rank = match place.checked_sub(if self.options.nulls_first { nulls } else { 0 }) {
-            None => filled + place,
-            Some(place) if place < filled && self.options.descending => filled - 1 - place,
-            Some(place) => place,
-        };
-        self.order.position(rank)
-    }
-
-    fn value(&self, place: usize) -> Result<ScalarValue, ScanError> {
-        Ok(ScalarValue::try_from_array(&self.values, self.position(place))?)
-    }
-
-    /// How many rows do not come after a value.
+impl Leading {
+    /// How many of them do not come after a value.
     fn up_to(&self, value: &ScalarValue) -> Result<usize, ScanError> {
         let compare = make_comparator(&self.values, &value.to_array()?, self.options)?;
-        Ok(Order::Stored.partition_point(self.values.len(), |place| compare(self.position(place), 0).is_le()))
+        Ok(partition_point(self.values.len(), |row| compare(row, 0).is_le()))
+    }
+}
+
+impl Scan {
+    /// The first `search.most` rows, which are fewer than the row group has; `None` when no index tells.
+    async fn leading(
+        &self,
+        first: &FirstRows,
+        search: IndexSearch<'_>,
+        pages: &mut HashMap<usize, ArrayRef>,
+    ) -> Result<Option<Leading>, ScanError> {
+        let all = 0..search.segment.row_groups[search.row_group].rows;
+        let positions: Option<Vec<u32>> = match self.is_sorted_by(search.segment, search.row_group, first.column)? {
+            true if first.options.descending => Some(all.rev().take(search.most).collect()),
+            true => Some(all.take(search.most).collect()),
+            false => self.source.leading(search, first.column, first.options).await?,
+        };
+        let Some(positions) = positions.map(UInt32Array::from) else { return Ok(None) };
+        let data_type = self.column(first.column).ty.arrow();
+        let values = unpack(&self.rows_at(search, &[first.column], &positions, pages).await?[0], &data_type)?;
+        Ok((*values.data_type() == data_type).then_some(Leading { positions, values, options: first.options }))
     }
 }
 
@@ -120,8 +126,9 @@ impl Reader {
         columns: &mut HashMap<usize, ArrayRef>,
     ) -> Result<bool, ScanError> {
         let scan = self.scan.clone();
-        let column = scan.column(first.column);
-        let Some(ordinal) = segment.column_ordinal(column.id) else { return Ok(false) };
+        if segment.column_ordinal(scan.column(first.column).id).is_none() {
+            return Ok(false);
+        }
         let group = &segment.row_groups[row_group];
         let last = scan.last_wanted.lock().clone();
         if first.lead(segment, row_group, &scan.spec).zip(last.as_ref()).is_some_and(|(lead, last)| first.compare(&lead, last).is_gt()) {
@@ -129,28 +136,25 @@ impl Reader {
             return Ok(true);
         }
         let most = group.rows as usize / ROWS_PER_FOUND;
-        if first.rows > most {
-            return Ok(false);
-        }
-        scan.read_columns(segment, row_group, &[first.column], columns).await?;
-        let values = unpack(&columns[&first.column], &column.ty.arrow())?;
-        let order = match group.pages[ordinal].nulls == 0 && scan.source.sorted_by(segment)? == Some(column.id) {
-            true => Some(Order::Stored),
-            false => scan.source.order(segment, row_group, column, &values)?,
-        };
-        let Some(order) = order.filter(|_| *values.data_type() == column.ty.arrow()) else { return Ok(false) };
-        let ranked = Ranked { values, order, options: first.options };
-        let mut tried = first.rows;
+        // The rows that are read beyond those that are tried show where the ties of the last one end.
+        let (mut tried, mut beyond) = (first.rows, first.rows);
         while tried <= most {
+            let read = (tried + beyond).min(most + 1);
+            let search = IndexSearch { most: read, ..scan.search(segment, row_group) };
+            let Some(leading) = scan.leading(first, search, columns).await? else { break };
             // Anew each time: once another partition has found enough rows, the sort's own filter leaves none of the later ones.
             let last = scan.last_wanted.lock().clone();
-            let wanted = last.map_or(Ok(ranked.values.len()), |last| ranked.up_to(&last))?;
-            let bound = ranked.value(tried - 1)?;
-            let rows = ranked.up_to(&bound)?.min(wanted);
+            let wanted = last.map_or(Ok(read), |last| leading.up_to(&last))?;
+            let bound = ScalarValue::try_from_array(&leading.values, tried - 1)?;
+            let rows = leading.up_to(&bound)?.min(wanted);
             if rows > most {
                 break;
             }
-            let mut positions: Vec<u32> = (0..rows).map(|place| ranked.position(place) as u32).collect();
+            if rows == read {
+                beyond *= GROWTH * GROWTH;
+                continue;
+            }
+            let mut positions = leading.positions.values()[..rows].to_vec();
             positions.sort_unstable();
             let chosen = self.choose(segment, (row_group, first_row), positions, columns).await?;
             if rows < wanted && chosen.left() < first.rows {

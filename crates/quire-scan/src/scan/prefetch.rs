@@ -172,12 +172,12 @@ impl Scan {
 
     /// Requests pages of at most so many bytes that are not in memory, or has storage filter them.
     fn request(self: &Arc<Self>, morsel: &Morsel, columns: &[usize], bytes_max: u32) -> Result<(), ScanError> {
-        let Morsel::RowGroup { segment, row_group, part, .. } = morsel else { return Ok(()) };
+        let Morsel::RowGroup { segment, row_group, .. } = morsel else { return Ok(()) };
         let is_absent = |index: &usize| self.source.resident(segment, *row_group, self.column(*index)).is_none();
         if self.pushed.is_none() || !columns.iter().any(is_absent) {
             return self.request_pages(morsel, columns, bytes_max);
         }
-        if self.is_pruned(segment, *row_group)? || self.sought_keys(segment, *row_group, *part)?.is_some() || self.is_pushed(morsel) {
+        if self.is_pruned(segment, *row_group)? || self.expects_few_rows(segment, *row_group)? || self.is_pushed(morsel) {
             return Ok(());
         }
         let late = self.late_columns(segment, *row_group);
@@ -208,7 +208,7 @@ impl Scan {
         if missing.is_empty() || !part.is_first() || self.is_pruned(segment, *row_group)? {
             return Ok(());
         }
-        if self.sought_keys(segment, *row_group, *part)?.is_some() {
+        if self.expects_few_rows(segment, *row_group)? {
             return Ok(());
         }
         for (index, column) in missing {

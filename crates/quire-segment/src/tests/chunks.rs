@@ -6,7 +6,7 @@ use parquet::file::statistics::Statistics;
 
 use super::strips::scattered;
 use super::*;
-use crate::chunk::DATA_PAGE_ROWS;
+use crate::strips::StripSize;
 use crate::{Encoder, bounds, sketch};
 
 /// Has `distinct` values at most, which stay the same for `run` rows. Of four such runs, `nulls` are NULL.
@@ -57,7 +57,7 @@ fn runs_nulls_and_slices_of_each_type_are_read_back() {
 #[test]
 fn one_dictionary_serves_several_data_pages() {
     for (ty, run) in [(SqlType::Int4, 11), (SqlType::Text, 1)] {
-        let footer = check(ty, column(ty, 2 * DATA_PAGE_ROWS + 5, 1200, run, 1));
+        let footer = check(ty, column(ty, 2 * StripSize::LARGE.rows_max + 5, 1200, run, 1));
         assert!(footer.reader.metadata().row_group(0).column(0).dictionary_page_offset().is_some());
     }
 }

@@ -1,9 +1,9 @@
-use arrow::array::{Array, ListArray};
-use arrow::compute::concat;
+use arrow::array::{ListArray, UInt32Array};
+use arrow::compute::{concat, take};
 use quire_types::PageRead;
 
 use super::*;
-use crate::{Directory, RowDecoder, WHOLE_BYTES_MAX, decode_strip};
+use crate::{Directory, MARK_ROWS, RowDecoder, WHOLE_BYTES_MAX, decode_strip};
 
 pub(super) const ROWS: usize = ROW_GROUP_ROWS + 70_000;
 
@@ -61,7 +61,7 @@ fn the_strips_of_a_page_are_small_and_have_all_its_rows() {
 }
 
 #[test]
-fn marks_leave_few_rows_and_all_that_have_a_key() {
+fn marks_are_the_keys_of_evenly_spaced_rows() {
     let table = TableDef { clustering: vec![ColumnId(10), ColumnId(11)], ..table(&[SqlType::Int4, SqlType::Text, SqlType::Int8]) };
     // Equal keys reach over marks, and over the end of a row group.
     let (tenant, name) = (|i: usize| (i / 3000) as i32, |i: usize| format!("name number {:06}", i % 3000 / 3));
@@ -70,21 +70,10 @@ fn marks_leave_few_rows_and_all_that_have_a_key() {
         Arc::new(StringViewArray::from_iter_values((0..ROWS).map(name))),
         Arc::new(Int64Array::from_iter_values((0..ROWS).map(scattered))),
     ];
-    let (segment, footer, directory) = opened(&table, columns.clone());
-    let decoder = RowDecoder::default();
-    let rows_with =
-        |row_group, values: &[(ColumnId, &ArrayRef)]| directory.rows_with(&footer, &segment.meta, row_group, values, &decoder).unwrap();
-    for i in (0..ROWS).step_by(512).flat_map(|i| [i.saturating_sub(1), i, i + 1]).chain([ROWS - 1]) {
-        let (row_group, row) = (i / ROW_GROUP_ROWS, i % ROW_GROUP_ROWS);
-        let (tenant, name) = (columns[0].slice(i, 1), columns[1].slice(i, 1));
-        let by_both = rows_with(row_group, &[(ColumnId(11), &name), (ColumnId(10), &tenant)]);
-        assert!(by_both.contains(&row) && by_both.len() <= 2048, "row {i}: {by_both:?}");
-        let by_first = rows_with(row_group, &[(ColumnId(10), &tenant)]);
-        assert!(by_first.contains(&row) && by_first.len() <= 4096, "row {i}: {by_first:?}");
-    }
-    assert_eq!(rows_with(0, &[(ColumnId(11), &columns[1].slice(0, 1))]), 0..ROW_GROUP_ROWS);
-    assert_eq!(rows_with(0, &[(ColumnId(10), &columns[2].slice(0, 1))]), 0..ROW_GROUP_ROWS, "of another type");
-    assert!(rows_with(1, &[(ColumnId(10), &columns[0].slice(0, 1))]).is_empty());
+    let (_, _, directory) = opened(&table, columns.clone());
+    let marks = directory.marks(&RowDecoder::default()).unwrap().unwrap();
+    let marked = UInt32Array::from_iter_values((0..ROWS as u32).step_by(MARK_ROWS));
+    assert_eq!(marks.columns(), [0, 1].map(|at| take(&columns[at], &marked, None).unwrap()));
 }
 
 #[test]

@@ -15,6 +15,10 @@ pub(crate) const BTREE_GIST: &str = "btree_gist";
 pub(crate) const BLOOM: &str = "bloom";
 /// The extension that brings classes of operators for indexes of trigrams.
 pub(crate) const PG_TRGM: &str = "pg_trgm";
+/// The extension of paths in trees, which has classes too.
+pub(crate) const LTREE: &str = "ltree";
+/// An extension, and the trigger function that it brings.
+pub(crate) const MODDATETIME: &str = "moddatetime";
 
 /// An extension of which functions and types are built in.
 pub(crate) struct Extension {
@@ -24,7 +28,7 @@ pub(crate) struct Extension {
 }
 
 /// New ones come last: their oids follow from their places.
-pub(crate) const EXTENSIONS: [Extension; 11] = [
+pub(crate) const EXTENSIONS: [Extension; 15] = [
     Extension { name: PLPGSQL, version: "1.0", comment: "PL/pgSQL procedural language" },
     Extension { name: "pgcrypto", version: "1.3", comment: "cryptographic functions" },
     Extension { name: "uuid-ossp", version: "1.1", comment: "generate universally unique identifiers (UUIDs)" },
@@ -40,6 +44,10 @@ pub(crate) const EXTENSIONS: [Extension; 11] = [
     Extension { name: BLOOM, version: "1.0", comment: "bloom access method - signature file based index" },
     Extension { name: "citext", version: "1.6", comment: "data type for case-insensitive character strings" },
     Extension { name: "hstore", version: "1.8", comment: "data type for storing sets of (key, value) pairs" },
+    Extension { name: LTREE, version: "1.2", comment: "data type for hierarchical tree-like structures" },
+    Extension { name: "fuzzystrmatch", version: "1.1", comment: "determine similarities and distance between strings" },
+    Extension { name: "tablefunc", version: "1.0", comment: "functions that manipulate whole tables, including crosstab" },
+    Extension { name: MODDATETIME, version: "1.0", comment: "functions for tracking last modification time" },
 ];
 
 pub(crate) fn extension(name: &str) -> Option<&'static Extension> {
@@ -55,6 +63,3 @@ pub(crate) const INFORMATION_SCHEMA: SchemaId = SchemaId(13_960);
 /// The schemas that every database has. There is nothing in `pg_toast`.
 pub(crate) const SYSTEM_SCHEMAS: [(SchemaId, &str); 3] =
     [(SchemaId(99), "pg_toast"), (PG_CATALOG, "pg_catalog"), (INFORMATION_SCHEMA, "information_schema")];
-
-/// The collations of PostgreSQL's that order text by its bytes, as Quire does everywhere.
-pub(crate) const COLLATIONS: [&str; 5] = ["default", "C", "POSIX", "ucs_basic", "C.utf8"];

@@ -13,6 +13,7 @@ use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use quire_kit::cancel::{self, Cancel};
+use quire_kit::clock::Instant;
 use quire_kit::task::JoinHandle;
 use quire_kit::{Shutdown, clock, threads};
 
@@ -27,6 +28,7 @@ pub struct CancelHandle {
     running: Arc<Mutex<Stop>>,
     /// See [`CancelHandle::stops_also`].
     request: Arc<Mutex<Shutdown>>,
+    timer: Arc<Mutex<Timer>>,
 }
 
 impl CancelHandle {
@@ -58,11 +60,11 @@ impl CancelHandle {
         Committing(stop)
     }
 
-    /// What the next statement listens to.
-    pub(crate) fn renew(&self) -> Stop {
-        let fresh = Stop::default();
-        *self.running.lock() = fresh.clone();
-        fresh
+    /// Begins the next statement.
+    pub(crate) fn renew(&self, timeout: Option<Duration>) -> Lifetime {
+        let stop = Stop::default();
+        *self.running.lock() = stop.clone();
+        Lifetime { _time_out: timeout.map(|timeout| TimeOut::new(&self.timer, clock::now() + timeout, &stop)), stop }
     }
 }
 
@@ -108,16 +110,6 @@ impl Stop {
         self.0.cancel.cancel();
     }
 
-    /// Stops the statement after a time, unless what this gives is dropped before.
-    fn after(&self, timeout: Duration) -> TimeOut {
-        let stop = self.clone();
-        TimeOut(threads::serve("statement timeout", async move {
-            clock::sleep(timeout).await;
-            stop.0.is_overdue.store(true, Ordering::Relaxed);
-            stop.stop();
-        }))
-    }
-
     /// Completes when the statement is to stop, with the error that says why.
     pub(crate) async fn stopped(&self) -> SqlError {
         self.0.stopped.triggered().await;
@@ -136,12 +128,75 @@ impl Stop {
     }
 }
 
+/// The deadlines of a session's statements. One task sleeps for many statements in turn, since nearly all end long before their deadlines.
+#[derive(Default)]
+struct Timer {
+    /// Suspended portals have theirs beside that of the running statement.
+    deadlines: Vec<(Instant, Stop)>,
+    /// The task, and when it wakes.
+    task: Option<(JoinHandle<()>, Instant)>,
+}
+
+impl Timer {
+    /// Makes sure that a task looks at the deadlines by then. `shared` is this timer.
+    fn wake_by(&mut self, then: Instant, shared: &Arc<Mutex<Timer>>) {
+        if self.task.as_ref().is_some_and(|(_, wakes)| *wakes <= then) {
+            return;
+        }
+        let shared = Arc::downgrade(shared);
+        let task = threads::serve("statement timeout", async move {
+            clock::sleep(then.saturating_duration_since(clock::now())).await;
+            if let Some(shared) = shared.upgrade() {
+                shared.lock().expire(&shared);
+            }
+        });
+        self.abort();
+        self.task = Some((task, then));
+    }
+
+    fn expire(&mut self, shared: &Arc<Mutex<Timer>>) {
+        let now = clock::now();
+        for (_, stop) in self.deadlines.extract_if(.., |(deadline, _)| *deadline <= now) {
+            stop.0.is_overdue.store(true, Ordering::Relaxed);
+            stop.stop();
+        }
+        self.abort();
+        if let Some(next) = self.deadlines.iter().map(|(deadline, _)| *deadline).min() {
+            self.wake_by(next, shared);
+        }
+    }
+
+    fn abort(&mut self) {
+        if let Some((task, _)) = self.task.take() {
+            task.abort();
+        }
+    }
+}
+
+impl Drop for Timer {
+    fn drop(&mut self) {
+        self.abort();
+    }
+}
+
 /// A statement's time, which runs until this is dropped.
-struct TimeOut(JoinHandle<()>);
+struct TimeOut(Arc<Mutex<Timer>>, Stop);
+
+impl TimeOut {
+    fn new(shared: &Arc<Mutex<Timer>>, deadline: Instant, stop: &Stop) -> TimeOut {
+        let mut timer = shared.lock();
+        timer.deadlines.push((deadline, stop.clone()));
+        timer.wake_by(deadline, shared);
+        TimeOut(shared.clone(), stop.clone())
+    }
+}
 
 impl Drop for TimeOut {
     fn drop(&mut self) {
-        self.0.abort();
+        let deadlines = &mut self.0.lock().deadlines;
+        if let Some(place) = deadlines.iter().rposition(|(_, stop)| Arc::ptr_eq(&stop.0, &self.1.0)) {
+            deadlines.swap_remove(place);
+        }
     }
 }
 
@@ -153,10 +208,6 @@ pub(crate) struct Lifetime {
 }
 
 impl Lifetime {
-    pub(crate) fn new(stop: Stop, timeout: Option<Duration>) -> Lifetime {
-        Lifetime { _time_out: timeout.map(|timeout| stop.after(timeout)), stop }
-    }
-
     /// The work, or why it was to stop.
     pub(crate) async fn run<T>(&self, work: impl Future<Output = Result<T, SqlError>>) -> Result<T, SqlError> {
         let mut work = pin!(self.stop.0.cancel.during(work));

@@ -6,8 +6,7 @@ use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::datatypes::{DataType, Int16Type, Int32Type, Int64Type};
 use quire_binder::Type;
 use quire_binder::tree::Constant;
-use quire_functions::text_search_config;
-use quire_types::{Catalog, SqlType};
+use quire_types::{Catalog, Reg, SqlType};
 
 use crate::SqlError;
 use crate::values::{self, Field, Fields, TimeContext};
@@ -39,7 +38,6 @@ pub(crate) fn read(text: &str, ty: Type, catalog: &Arc<Catalog>, home: &TimeCont
     let held = ty.plain().sql_type(catalog);
     let held = held.ok_or_else(|| SqlError::new("0A000", format!("cannot accept a value of type {}", ty.name(catalog))))?;
     let value = match ty.plain() {
-        Type::REGCONFIG => return Ok(Constant::Text(text_search_config(text)?.into())),
         Type::INTERVAL if ty.modifier >= 0 => return read_interval(text, ty),
         Type::INT2VECTOR | Type::OIDVECTOR if !text.starts_with('{') => {
             values::parse_text(held, &format!("{{{}}}", text.split_whitespace().collect::<Vec<_>>().join(",")), home)?
@@ -61,6 +59,7 @@ fn read_interval(text: &str, ty: Type) -> Result<Constant, SqlError> {
 pub(crate) fn is_transient(text: &str, held: SqlType) -> bool {
     let scalar = held.element().unwrap_or(held);
     match scalar.range_over().map_or(scalar, |over| over.element()) {
+        SqlType::Reg(Reg::Config | Reg::Dictionary) => false,
         SqlType::Reg(_) | SqlType::Composite(_) | SqlType::Timetz => true,
         SqlType::Date | SqlType::Time | SqlType::Timestamp | SqlType::Timestamptz => {
             let is_relative = |word: &str| ["now", "today", "tomorrow", "yesterday"].iter().any(|known| word.eq_ignore_ascii_case(known));

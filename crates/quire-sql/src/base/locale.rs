@@ -1,11 +1,13 @@
-//! The locale that CREATE DATABASE gave a database. Applications check it; text is ordered by its bytes in every locale.
+//! The locale that CREATE DATABASE gave a database. It decides the database's default collation.
 //!
 //! The locale is stored among the database's settings under names with a dot. Every release takes such names for a client's own parameters,
 //! so the stored format is the same with and without a locale.
 
-use quire_types::DatabaseDef;
+use quire_types::{COLLATION_SETTING, Collation, DatabaseDef, ICU_LOCALE_SETTING};
 
-/// The locale of a database that was not made with the locale `C`.
+use crate::SqlError;
+
+/// The locale of a database that was made without one.
 const DEFAULT: &str = "C.UTF-8";
 
 /// What a locale decides.
@@ -36,21 +38,51 @@ impl Category {
     }
 
     /// The locale that a database reports.
-    pub(crate) fn of(self, database: &DatabaseDef) -> &'static str {
-        if database.settings.iter().any(|(name, _)| name == self.stored_name()) { "C" } else { DEFAULT }
+    pub(crate) fn of(self, database: &DatabaseDef) -> &str {
+        database.setting(self.stored_name()).unwrap_or(DEFAULT)
     }
 
-    /// Gives a new database a locale. Every locale but `C` and `POSIX` becomes the default one.
+    /// Gives a new database a locale. An unknown locale becomes the default one.
     pub(crate) fn set(self, database: &mut DatabaseDef, locale: &str) {
-        if locale.eq_ignore_ascii_case("C") || locale.eq_ignore_ascii_case("POSIX") {
-            database.settings.push((self.stored_name().to_string(), "C".to_string()));
+        let is_c = locale.eq_ignore_ascii_case("C") || locale.eq_ignore_ascii_case("POSIX");
+        if is_c || language_tag(locale).is_some_and(|tag| !tag.is_empty()) {
+            database.settings.push((self.stored_name().to_string(), if is_c { "C" } else { locale }.to_string()));
         }
     }
 }
 
+/// The language tag for a locale of libc, such as `de_DE.UTF-8`; empty for the order of bytes, and `None` for an unknown locale.
+pub(crate) fn language_tag(locale: &str) -> Option<String> {
+    let known = Collation::builtin(&locale.split(['.', '@']).next()?.replace('-', "_"))?;
+    (!known.is_icu).then(|| known.locale.to_string())
+}
+
+/// The locale that the catalogs show for a built-in collation.
+pub(crate) fn of_builtin(collation: &Collation) -> String {
+    match collation.builtin_name().filter(|_| !collation.is_icu) {
+        None => collation.locale.to_string(),
+        Some("ucs_basic") => "C".into(),
+        Some(name) if collation.is_linguistic() && !name.contains('.') => format!("{name}.utf8"),
+        Some(name) => name.into(),
+    }
+}
+
+/// Gives a new database the default collation of an ICU locale, or else that of its LC_COLLATE.
+pub(crate) fn set_collation(database: &mut DatabaseDef, icu_locale: Option<String>) -> Result<(), SqlError> {
+    let of_icu = icu_locale.as_deref().map(quire_functions::collation::language_tag).transpose()?;
+    let tag = of_icu.or_else(|| language_tag(Category::Collate.of(database))).filter(|tag| !tag.is_empty());
+    database.settings.extend(tag.map(|tag| (COLLATION_SETTING.into(), tag)));
+    database.settings.extend(icu_locale.map(|locale| (ICU_LOCALE_SETTING.into(), locale)));
+    Ok(())
+}
+
 /// Whether a name among a database's settings stands for its locale.
 pub(crate) fn is_stored_name(name: &str) -> bool {
-    Category::ALL.iter().any(|category| category.stored_name().eq_ignore_ascii_case(name))
+    Category::ALL
+        .map(Category::stored_name)
+        .into_iter()
+        .chain([COLLATION_SETTING, ICU_LOCALE_SETTING])
+        .any(|stored| stored.eq_ignore_ascii_case(name))
 }
 
 /// What ALTER DATABASE … SET has set.

@@ -1,6 +1,7 @@
 //! A run-time parameter: what values it takes, when it may be set, and how its values are shown.
 
 use quire_functions::encodings::Encoding;
+use quire_types::text_search::builtin_configurations;
 
 use crate::SqlError;
 
@@ -159,6 +160,9 @@ impl Parameter {
         match &self.kind {
             Kind::DateStyle | Kind::Point => Ok(value.trim().to_string()),
             Kind::Name => Ok(printable(value)),
+            Kind::Text if self.name == TEXT_SEARCH_CONFIG && builtin_configurations().any(|(_, name)| name == value) => {
+                Ok(format!("pg_catalog.{value}"))
+            }
             Kind::Role | Kind::Text | Kind::ReadOnly => Ok(value.to_string()),
             Kind::Bool => self.switch(value).map(str::to_string),
             Kind::Off(why) => match self.switch(value)? {
@@ -434,3 +438,6 @@ pub(crate) fn names_in(list: &str) -> Option<Vec<String>> {
         }
     }
 }
+
+/// The parameter that names a configuration of text search.
+pub(crate) const TEXT_SEARCH_CONFIG: &str = "default_text_search_config";

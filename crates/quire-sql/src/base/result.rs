@@ -11,6 +11,8 @@ use quire_types::{Catalog, ColumnDef, ColumnId, SqlType, TypeId};
 
 use crate::SqlError;
 use crate::base::cancel::Lifetime;
+use crate::base::row_value::RowValue;
+use crate::base::value_rows::ValueRows;
 use crate::base::wire_type::WireType;
 use crate::values::{Style, TimeContext, ValueError, coerce, named};
 
@@ -95,6 +97,22 @@ pub struct Rows {
     pub(crate) run: Run,
 }
 
+/// A result whose rows are all there.
+pub struct ValueResult {
+    /// Columns.
+    pub columns: Arc<Vec<OutputColumn>>,
+    pub(crate) rows: ValueRows,
+    /// First word of the command tag. The number of rows follows it.
+    pub tag: &'static str,
+}
+
+impl ValueResult {
+    /// The rows, each with a value for each column.
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = &[RowValue]> {
+        (0..self.rows.len()).map(|row| self.rows.row(row))
+    }
+}
+
 /// How a result's rows come.
 #[derive(Default)]
 pub(crate) struct Run {
@@ -165,4 +183,4 @@ pub struct CopyPart {
 }
 
 /// A parameter's value: an array of one row in the Arrow type that the parameter's [`WireType`] documents.
-pub type ParamValue = ArrayRef;
+pub(crate) type ParamValue = ArrayRef;

@@ -75,10 +75,14 @@ pub(crate) struct InForce {
     pub(crate) encoding: Option<Arc<Encoding>>,
     /// Not with `plan_cache_mode = force_custom_plan`.
     pub(crate) keeps_plans: bool,
+    /// `quire.row_programs`.
+    pub(crate) row_programs: bool,
     /// Off: a statement whose rows policies would choose fails.
     pub(crate) row_security: bool,
     /// `quire.ordered_sequences`.
     pub(crate) ordered_sequences: bool,
+    /// `session_replication_role` is `replica`.
+    pub(crate) is_replica: bool,
     /// SET SESSION AUTHORIZATION, when it has changed the session's user.
     pub(crate) session_authorization: Option<String>,
     /// SET ROLE, when there is one.
@@ -94,6 +98,8 @@ pub(crate) struct Planning {
     pub(crate) style: Style,
     /// Schemas of the search path, in order; `"$user"` stands for the role's name.
     pub(crate) search_path: Arc<[String]>,
+    /// `default_text_search_config`, as it was written.
+    pub(crate) text_search_config: Arc<str>,
     pub(crate) optimizer: OptimizerOptions,
     /// `quire.target_partitions`, when set.
     pub(crate) target_partitions: Option<usize>,
@@ -188,6 +194,11 @@ impl Settings {
         Ok(value.unwrap_or_else(|| parameter.default.to_string()))
     }
 
+    /// Whether the transaction under way may change nothing.
+    pub(crate) fn only_reads(&self) -> bool {
+        self.in_force().as_of.is_some() || self.modes.as_ref().map_or(self.in_force().read_only, |modes| modes.read_only)
+    }
+
     /// Of the transaction under way, or of one that would begin now.
     fn mode(&self, name: &str) -> String {
         match &self.modes {
@@ -209,6 +220,7 @@ impl Settings {
                 time_zone: time_zone::arrow_name(&self.get("timezone").unwrap_or_default()).into(),
                 style: self.style(),
                 search_path: self.schemas().into(),
+                text_search_config: self.get("default_text_search_config").unwrap_or_default().into(),
                 optimizer: self.optimizer_options(),
                 target_partitions: self.target_partitions(),
                 batch_rows: self.get("quire.batch_rows").ok().and_then(|rows| rows.parse().ok()),
@@ -239,7 +251,9 @@ impl Settings {
                 keepalive: Keepalive::new(|parameter| self.get(parameter).ok()?.parse().ok()),
                 encoding: Encoding::named(&self.get("client_encoding").unwrap_or_default()).filter(|e| !e.is_utf8()).map(Arc::new),
                 keeps_plans: self.get("plan_cache_mode").is_ok_and(|mode| mode != "force_custom_plan"),
+                row_programs: self.get("quire.row_programs").is_ok_and(|value| value == "on"),
                 row_security: self.get("row_security").is_ok_and(|v| v == "on"),
+                is_replica: self.get("session_replication_role").is_ok_and(|value| value == "replica"),
                 ordered_sequences: self.get("quire.ordered_sequences").is_ok_and(|value| value == "on"),
                 session_authorization: self.values.get("session_authorization").filter(|user| **user != self.user).cloned(),
                 role: self.role().map(str::to_string),

@@ -8,7 +8,7 @@ use crate::values;
 /// Types that have four bytes on the wire, as `oid` has.
 const LIKE_OID: [Type; 2] = [Type::XID, Type::CID];
 /// Quire holds these types as texts and lacks their binary formats, so clients are told `text`.
-const ANNOUNCED_AS_TEXT: [Type; 5] = [Type::REGCONFIG, Type::REGDICTIONARY, Type::PG_LSN, Type::PG_SNAPSHOT, Type::TXID_SNAPSHOT];
+const ANNOUNCED_AS_TEXT: [Type; 3] = [Type::PG_LSN, Type::PG_SNAPSHOT, Type::TXID_SNAPSHOT];
 
 /// The type of a result column or parameter.
 ///

@@ -195,9 +195,11 @@ impl StatementContext {
                     .with_hint("Only logical replication reads the identity, and Quire has none yet. Leave the statement out."));
             }
             AlterTableOperation::DisableTrigger { name } => {
+                self.switch_foreign_keys(&mut alteration.builder.def, &name, true, transaction)?;
                 self.enable_triggers(alteration.old.id, &name, TriggerEnabled::Disabled, transaction)?;
             }
             AlterTableOperation::EnableTrigger { name } => {
+                self.switch_foreign_keys(&mut alteration.builder.def, &name, false, transaction)?;
                 self.enable_triggers(alteration.old.id, &name, TriggerEnabled::Origin, transaction)?;
             }
             AlterTableOperation::EnableAlwaysTrigger { name } => {

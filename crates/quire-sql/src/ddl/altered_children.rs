@@ -11,6 +11,7 @@ use quire_types::{ConstraintKind, SqlType, TableDef, TableId};
 use crate::SqlError;
 use crate::ddl::altered_definition::Alteration;
 use crate::ddl::expressions::rebound;
+use crate::ddl::foreign_key_options::is_all;
 use crate::ddl::partition_bounds::key_columns;
 use crate::ddl::policies::redefined;
 use crate::lower::definitions::if_meaningful;
@@ -152,6 +153,11 @@ fn of_child(operation: &AlterTableOperation, table: &TableDef, child: &TableDef)
     };
     Some(match operation {
         AlterTableOperation::RenameColumn { .. } => operation.clone(),
+        AlterTableOperation::DisableTrigger { name } | AlterTableOperation::EnableTrigger { name }
+            if child.is_partition() && is_all(name) =>
+        {
+            operation.clone()
+        }
         AlterTableOperation::AlterColumn { op: AlterColumnOperation::AddGenerated { .. }, .. } => return None,
         AlterTableOperation::AlterColumn { .. } => operation.clone(),
         AlterTableOperation::AddColumn { column_keyword, column_def, column_position, .. } => {

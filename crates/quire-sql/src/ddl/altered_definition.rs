@@ -18,6 +18,7 @@ use crate::lower::definitions::columns_read;
 use crate::lower::environment::SessionEnvironment;
 use crate::names::resolver::Resolver;
 use crate::names::sequence_defaults::sequences_of;
+use crate::syntax::collations::collation_and_using;
 use crate::syntax::identifiers::{fold, relation_exists};
 use crate::transaction::scope::ScopeCell;
 
@@ -247,6 +248,12 @@ impl<'a> Alteration<'a> {
         }
         let mut new = column.clone();
         declared.give_to(&mut new);
+        let ((collation, using), resolver) = (collation_and_using(using), self.builder.resolver);
+        if let Some(name) = collation {
+            new.collation = resolver.collation(&name, ty)?;
+        }
+        // Keys and CHECKs may not hold under other rules.
+        let has_other_rules = resolver.catalog.linguistic(new.collation.as_ref()) != resolver.catalog.linguistic(column.collation.as_ref());
         let domain = new.domain;
         new.default =
             converted_default(&self.builder.cell, &column, Type::of_column(&new, self.builder.resolver.catalog), using.is_some())?;
@@ -254,7 +261,12 @@ impl<'a> Alteration<'a> {
         let has_fewer_digits = digits.is_some_and(|digits| {
             column.digits.is_none_or(|had| digits < had || ty.element().unwrap_or(ty) == SqlType::Interval && digits != had)
         });
-        if using.is_some() || !holds_all(column.ty, ty) || has_fewer_digits || domain.is_some() && domain != column.domain {
+        if using.is_some()
+            || !holds_all(column.ty, ty)
+            || has_fewer_digits
+            || has_other_rules
+            || domain.is_some() && domain != column.domain
+        {
             self.conversions.retain(|(id, _)| *id != column.id);
             self.conversions.push((column.id, using));
             self.rewrite = true;
@@ -268,6 +280,7 @@ impl<'a> Alteration<'a> {
             self.old.column(column.id).is_some_and(|old| {
                 !Type::of_column(old, self.builder.resolver.catalog).is(Type::of_column(column, self.builder.resolver.catalog))
                     || old.ty != column.ty
+                    || old.collation != column.collation
             })
         };
         let retyped: Vec<ColumnId> = self.def().columns.iter().filter(is_retyped).map(|column| column.id).collect();

@@ -14,7 +14,7 @@ use crate::base::errors::datafusion_error;
 use crate::ddl::altered_definition::Alteration;
 use crate::dml::foreign_keys::key_text;
 use crate::dml::key_effects::{MIXED, foreign_key_violated};
-use crate::dml::own_queries::{exists, select, stored_rows};
+use crate::dml::own_queries::{equality_key, exists, select, stored_rows};
 use crate::dml::table_writer::{TableWriter, WriteTarget};
 use crate::lower::definitions::bind_default;
 use crate::lower::environment::SessionEnvironment;
@@ -153,7 +153,7 @@ impl StatementContext {
                     return Err(check_violated(def, &constraint.name));
                 }
             }
-            ConstraintKind::Index { unique: true, form: Some(form), .. } if !form.is_over_columns() => {
+            ConstraintKind::Index { unique: true, form: Some(form), .. } => {
                 if let Some(key) = self.repeated_key(&self.as_scanned(def), form).await? {
                     return Err(not_unique(def, &constraint.name, format!("{key} is duplicated.")));
                 }
@@ -171,8 +171,12 @@ impl StatementContext {
                 let dangling = self.rows_where(def, columns, &|binder, rows| {
                     let (keys, other) = (columns_of(def, columns, rows), stored_rows(binder, &self.as_scanned(&parent)));
                     let pairs = columns_of(&parent, referenced, &other).into_iter().zip(keys.clone());
-                    let same =
-                        pairs.map(|(other, own)| binder.operator("=", vec![other, own], Position::default())).collect::<Result<_, _>>()?;
+                    let equal = |(pair, id): ((Expr, Expr), &ColumnId)| {
+                        let collation = parent.column(*id).and_then(ColumnDef::equality_collation);
+                        let operands = [pair.0, pair.1].map(|value| equality_key(binder, value, collation));
+                        binder.operator("=", operands.into(), Position::default())
+                    };
+                    let same = pairs.zip(referenced).map(equal).collect::<Result<_, _>>()?;
                     Ok(Expr::and([null_tests(keys, false), vec![not(exists(binder, other, Expr::and(same)))]].concat()))
                 })?;
                 if let Some(row) = self.first_row(dangling).await? {
@@ -226,13 +230,14 @@ impl StatementContext {
         transaction.redefine("ALTER TABLE", def.clone(), &origins)?;
         self.cell.set(transaction.scope());
         let def = Arc::new(def);
-        let fresh = PendingWrite { version: def.version, truncate: true, ..PendingWrite::default() };
+        let fresh = PendingWrite::emptied(def.version);
         let mut checked = def.as_ref().clone();
         checked.constraints.retain(|constraint| !constraint.not_valid);
         let target = WriteTarget {
             table: def.clone(),
             checks: self.compile_checks(&checked)?,
             keys: Arc::new(self.unique_keys(&def)?),
+            forms: self.run_forms(&def)?,
             committed: Arc::default(),
             scope: Scope { locks: Locks::default(), ..transaction.scope().without_own_rows() },
             client: self.engine.client.clone(),
@@ -269,7 +274,9 @@ pub(super) fn is_enforced(table: &TableDef, constraint: &ConstraintDef, transact
 
 /// A column's value in its new type. Renamed labels come as text, which only an explicit cast converts.
 fn converted(binder: &mut Binder<'_>, own: Expr, using: Option<&ast::Expr>, column: &ColumnDef, is_label: bool) -> Result<Expr, SqlError> {
-    let (value, ty) = (using.map_or(Ok(own), |using| binder.expr_in(using, Clause::Transform))?, Type::of_column(column, binder.catalog()));
+    let (mut value, ty) =
+        (using.map_or(Ok(own), |using| binder.expr_in(using, Clause::Transform))?, Type::of_column(column, binder.catalog()));
+    binder.apply_collations(&mut value)?;
     binder.coerce(value, ty, if is_label { CastContext::Explicit } else { CastContext::Assignment })?.ok_or_else(|| {
         let message =
             format!("result of USING clause for column \"{}\" cannot be cast automatically to type {}", column.name, binder.shown(ty));

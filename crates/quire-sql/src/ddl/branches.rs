@@ -7,7 +7,7 @@ use std::sync::Arc;
 use quire_client::View;
 use quire_types::{
     AccessChange, Catalog, CatalogChange, CommentTarget, DEFAULT_SCHEMA, DatabaseId, DefaultsFor, FIRST_ROLE, FunctionDef, Grant, PUBLIC,
-    PolicyDef, RightsTarget, RoleId, RowSecurity, SchemaDef, SchemaId, SequenceDef, TableDef, ViewDef, ViewOptions, ViewRead,
+    PolicyDef, RightsTarget, RoleId, RowSecurity, SchemaDef, SchemaId, SequenceDef, TableDef, TextObject, ViewDef, ViewOptions, ViewRead,
 };
 
 use crate::SqlError;
@@ -16,6 +16,7 @@ use crate::base::errors::client_error;
 use crate::ddl::cloned_rows::check_partition_key;
 use crate::ddl::databases::PUBLIC_COMMENT;
 use crate::ddl::renumbering::Renumbering;
+use crate::ddl::text_objects;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::earlier_rights::{check_function, check_relation, history_denied, reads_history};
 use crate::transaction::state::Transaction;
@@ -48,7 +49,7 @@ impl StatementContext {
         let is_owner = owns(role, RightsTarget::Database(id), &catalog, &now.catalog);
         let may_copy = is_owner || as_of.is_none() && present.is_some_and(|database| database.is_template);
         let has_extensions = catalog.extensions.keys().any(|(database, _)| *database == id);
-        if catalog.objects().count() <= 1
+        if catalog.objects().count() + catalog.own_text_objects().count() <= 1
             && !(may_copy && (has_extensions || catalog.own_defaults().any(|(of, _)| of.schema.is_some() || of.database.is_some())))
         {
             return Ok(None);
@@ -83,6 +84,11 @@ impl StatementContext {
             was: None,
             now: Some(schema(*at)),
         }));
+        for old in objects.own_text_objects() {
+            let owner = if objects.access.roles.contains_key(&old.owner) { old.owner } else { FIRST_ROLE.0 };
+            changes
+                .push(text_objects::change(None, Some(TextObject { database, schema: schema(old.schema), owner, ..old.as_ref().clone() })));
+        }
         changes.extend(ids.definitions(&objects));
         changes.extend(ids.rights(&objects));
         for (old, grants) in objects.own_defaults().filter(|(of, _)| of.schema.is_some() || of.database.is_some()) {

@@ -45,7 +45,7 @@ impl StatementContext {
             }
             let delta = TableView { delta: rows.delta.clone(), next_row_id: rows.next_row_id, ..TableView::default() };
             let runs = self.engine.source.delta_runs(old, &delta, source.lsn).await.map_err(scan_error)?;
-            let batches = runs.iter().map(|run| live(&run.rows, run.first, &rows.deleted)).collect::<Result<_, _>>()?;
+            let batches = runs.iter().map(|run| live(&run.rows(), run.first(), &rows.deleted)).collect::<Result<_, _>>()?;
             let batches = renumbered(batches, &new, of_branch)?;
             let bytes: usize = batches.iter().map(bytes_of_rows).sum();
             if logged_bytes + bytes > LOGGED_BYTES_MAX {
@@ -150,7 +150,7 @@ pub(super) fn check_partition_key(table: &TableDef) -> Result<(), SqlError> {
 }
 
 fn names_objects(ty: SqlType) -> bool {
-    matches!(ty.element().unwrap_or(ty), SqlType::Reg(of) if of != Reg::Role)
+    matches!(ty.element().unwrap_or(ty), SqlType::Reg(of) if !matches!(of, Reg::Role | Reg::Config | Reg::Dictionary))
 }
 
 fn has_oids_within(ty: SqlType, catalog: &Catalog) -> bool {

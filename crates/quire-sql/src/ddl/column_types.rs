@@ -8,11 +8,13 @@ use crate::SqlError;
 use crate::names::resolver::Resolver;
 
 /// A type, in the fields of a [`ColumnDef`].
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub(super) struct ColumnType {
     pub(super) ty: SqlType,
     pub(super) domain: Option<TypeId>,
     pub(super) digits: Option<u8>,
+    /// The collation of the domain.
+    pub(super) collation: Option<quire_types::Collation>,
     /// The domain of an array's elements. Only a table's column can store it.
     element_domain: Option<TypeId>,
     /// The elements are of a domain over arrays, for which the catalog has no place.
@@ -27,7 +29,14 @@ impl ColumnType {
         let of_elements = bound.element(catalog).filter(|element| element.is_domain(catalog));
         let loses_domain = of_elements.is_some_and(|element| element.element(catalog).is_some());
         let element_domain = of_elements.filter(|_| !loses_domain).map(|element| TypeId(element.oid));
-        Ok(ColumnType { ty, domain, digits: bound.element(catalog).unwrap_or(bound).column_digits(), element_domain, loses_domain })
+        Ok(ColumnType {
+            ty,
+            domain,
+            collation: bound.domain_collation(catalog).cloned(),
+            digits: bound.element(catalog).unwrap_or(bound).column_digits(),
+            element_domain,
+            loses_domain,
+        })
     }
 
     /// A written type. 0A000 for one that would read back as another, such as `xid`.
@@ -44,6 +53,7 @@ impl ColumnType {
 
     pub(super) fn give_to(self, column: &mut ColumnDef) {
         (column.ty, column.domain, column.digits) = (self.ty, self.domain.or(self.element_domain), self.digits);
+        column.collation = self.collation;
     }
 }
 

@@ -32,6 +32,7 @@ impl TableBuilder<'_> {
             ids.push((column.id, id));
             let new = self.column_mut(id)?;
             new.nullable = column.nullable;
+            new.collation.clone_from(&column.collation);
             (new.domain, new.digits) = (column.domain, column.digits);
             match &column.generated {
                 None if includes("DEFAULTS") => new.default = column.default.clone(),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use datafusion::sql::sqlparser::ast::Ident;
 use quire_types::{
     AccessChange, Catalog, CatalogChange, CommentTarget, DatabaseChange, DatabaseDef, DatabaseId, FunctionChange, Grant, ICEBERG_SETTING,
-    ObjectKind, PUBLIC, Rights, RightsTarget, RoleId, SchemaDef, SchemaId, TEMPLATE_DATABASE, TypeChange,
+    ICU_LOCALE_SETTING, ObjectKind, PUBLIC, Rights, RightsTarget, RoleId, SchemaDef, SchemaId, TEMPLATE_DATABASE, TypeChange,
 };
 
 use crate::SqlError;
@@ -15,6 +15,7 @@ use crate::base::oids::new_oid;
 use crate::base::parameter::truth;
 use crate::base::settings::Settings;
 use crate::ddl::roles::change;
+use crate::ddl::text_objects;
 use crate::dml::response::Response;
 use crate::planner::statement_context::StatementContext;
 use crate::syntax::access::{RoleName, RoleSetting};
@@ -53,13 +54,26 @@ impl CreateDatabase {
 }
 
 /// Gives a new database the locale that its options name, or else the locale of its template.
-fn set_locale(database: &mut DatabaseDef, create: &CreateDatabase, template: Option<&Arc<DatabaseDef>>) {
+fn set_locale(database: &mut DatabaseDef, create: &CreateDatabase, template: Option<&Arc<DatabaseDef>>) -> Result<(), SqlError> {
     for category in Category::ALL {
         let of_template = || template.as_ref().map(|template| category.of(template).to_string());
         if let Some(locale) = create.option(category.name()).or_else(|| create.option("locale")).or_else(of_template) {
             category.set(database, &locale);
         }
     }
+    let of_template = template.and_then(|template| template.setting(ICU_LOCALE_SETTING)).map(String::from);
+    let is_icu = create.option("locale_provider").map_or(of_template.is_some(), |provider| provider.eq_ignore_ascii_case("icu"));
+    let icu_locale = match (is_icu, create.option("icu_locale")) {
+        (false, None) => None,
+        (false, Some(_)) => return Err(SqlError::new("42P17", "ICU locale cannot be specified unless locale provider is ICU")),
+        (true, given) => Some(
+            given
+                .or(of_template)
+                .or_else(|| create.option("locale"))
+                .ok_or_else(|| SqlError::new("22023", "ICU locale must be specified"))?,
+        ),
+    };
+    locale::set_collation(database, icu_locale)
 }
 
 impl StatementContext {
@@ -81,7 +95,10 @@ impl StatementContext {
             match option.as_str() {
                 "owner" if value.text().eq_ignore_ascii_case("default") => {}
                 "owner" => owner = self.role_named(&RoleName::Named(value.ident()), transaction.catalog())?,
-                "template" | "as of" => {}
+                "template" | "as of" | "icu_locale" => {}
+                "locale_provider" if value.text().eq_ignore_ascii_case("icu") => {}
+                "locale" | "lc_collate" | "lc_ctype" if locale::language_tag(&value.text()).is_some() => {}
+                "locale" if create.option("locale_provider").is_some_and(|provider| provider.eq_ignore_ascii_case("icu")) => {}
                 "is_template" => def.is_template = create.option(option).map_or(Ok(false), |value| boolean(option, &value))?,
                 "connection_limit" => def.connection_limit = connection_limit(value)?,
                 other => self.check_option(other, value)?,
@@ -99,7 +116,11 @@ impl StatementContext {
             (None, Some(_)) => return Err(SqlError::syntax("AS OF needs a TEMPLATE")),
         };
         let of_source = source.as_ref().and_then(|source| source.catalog.databases.get(&source.catalog.database));
-        set_locale(&mut def, create, of_source.or_else(|| transaction.catalog().database_named(template.as_ref()?)));
+        set_locale(&mut def, create, of_source.or_else(|| transaction.catalog().database_named(template.as_ref()?)))?;
+        if of_source.is_some_and(|source| source.collation() != def.collation()) {
+            return Err(SqlError::new("22023", "new collation is incompatible with the collation of the template database")
+                .with_hint("Use the same collation as in the template database, or use template0 as template."));
+        }
         def.origin = template.zip(source.as_ref().map(|source| source.lsn));
         let id = def.id;
         transaction.change(WHAT, CatalogChange::Database(DatabaseChange { was: None, now: Some(Arc::new(def)) }))?;
@@ -111,7 +132,7 @@ impl StatementContext {
         Ok(Response::Complete(WHAT.into()))
     }
 
-    /// Options that say how text is kept and ordered: there is one way.
+    /// Options that change nothing, and locales that Quire does not know.
     fn check_option(&mut self, option: &str, value: &OptionValue) -> Result<(), SqlError> {
         let text = value.text();
         let is = |known: &[&str]| known.iter().any(|known| known.eq_ignore_ascii_case(&text));
@@ -285,5 +306,6 @@ fn contents(catalog: &Catalog) -> Vec<CatalogChange> {
         now: None,
     });
     let schemas = catalog.schemas.keys().map(|id| CatalogChange::DropSchema(*id));
-    views.chain(tables).chain(sequences).chain(functions).chain(types).chain(extensions).chain(schemas).collect()
+    let of_text = catalog.own_text_objects().map(|object| text_objects::change(Some(object.clone()), None));
+    views.chain(tables).chain(sequences).chain(functions).chain(types).chain(of_text).chain(extensions).chain(schemas).collect()
 }

@@ -20,7 +20,6 @@ use crate::lower::domain_checks::DomainChecks;
 use crate::lower::environment::SessionEnvironment;
 use crate::names::user_types::domain_default;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::collations;
 use crate::syntax::identifiers::{fold, split};
 use crate::syntax::user_types::{CreateDomain, DomainAction};
 use crate::transaction::state::Transaction;
@@ -58,16 +57,18 @@ struct Asked {
 impl StatementContext {
     pub(crate) fn create_domain(&mut self, create: &CreateDomain, transaction: &mut Transaction) -> Result<Response, SqlError> {
         let name = split(&create.name)?.1;
-        let ColumnType { ty, domain: over, .. } =
+        let ColumnType { ty, domain: over, collation, .. } =
             ColumnType::named(&create.column.data_type, &self.resolver(transaction, &self.search_path()))?;
         if let Some(id) = ty.of_user() {
             self.require(RightsTarget::Type(id), Rights::USAGE, transaction)?;
         }
-        let mut domain = DomainDef { ty, over, not_null: false, default: None, checks: vec![] };
+        let mut domain = DomainDef { ty, over, collation, not_null: false, default: None, checks: vec![] };
         for option in &create.column.options {
             match &option.option {
                 ColumnOption::Null => {}
-                ColumnOption::Collation(collation) => collations::check(collation)?,
+                ColumnOption::Collation(collation) => {
+                    domain.collation = self.resolver(transaction, &self.search_path()).collation(collation, ty)?
+                }
                 ColumnOption::NotNull => domain.not_null = true,
                 ColumnOption::Default(value) => domain.default = default_text(&self.cell, &name, base_of(&domain), value)?,
                 ColumnOption::Check(check) => {

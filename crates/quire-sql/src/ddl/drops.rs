@@ -10,6 +10,7 @@ use crate::SqlError;
 use crate::ddl::alter_table::{depended_on, drop_foreign_keys};
 use crate::ddl::altered_children::{heirs, with_partitions};
 use crate::ddl::sequences::drop_defaults;
+use crate::ddl::text_objects;
 use crate::dml::response::Response;
 use crate::names::dependencies;
 use crate::names::functions::signature;
@@ -169,7 +170,12 @@ impl StatementContext {
             let extensions: Vec<&String> =
                 catalog.extensions.iter().filter(|(_, at)| **at == schema.id).map(|((_, name), _)| name).collect();
             let extensions_there = extensions.iter().map(|name| format!("extension {name}"));
-            let described: Vec<String> = relations.chain(functions_there).chain(types_there).chain(extensions_there).collect();
+            let of_text = catalog
+                .own_text_objects()
+                .filter(|object| object.schema == schema.id)
+                .map(|object| text_objects::described(&catalog, &path, object));
+            let described: Vec<String> =
+                relations.chain(functions_there).chain(of_text).chain(types_there).chain(extensions_there).collect();
             if !cascade && !described.is_empty() {
                 let lines: Vec<String> = described.iter().map(|d| format!("{d} depends on schema {name}")).collect();
                 return Err(SqlError::new("2BP01", format!("cannot drop schema {name} because other objects depend on it"))
@@ -199,6 +205,7 @@ impl StatementContext {
             let functions = functions.iter().map(|function| function.id).collect();
             Box::pin(self.drop_functions(&functions, true, transaction)).await?;
             self.drop_together(types, true, transaction).await?;
+            dropped.extend(self.drop_text_objects(&|object| object.schema == schema.id, true, transaction).await?);
             for name in extensions {
                 Box::pin(self.drop_users_of_extension(name, true, transaction)).await?;
                 let gone = CatalogChange::Extension { database: schema.database, name: name.clone(), was: Some(schema.id), now: None };

@@ -10,7 +10,7 @@ use quire_types::{Catalog, ColumnDef, ColumnId, ConstraintKind, Generated, KeyPa
 use crate::SqlError;
 use crate::ddl::column_types::ColumnType;
 use crate::ddl::composite_types::check_column_type;
-use crate::lower::definitions::{columns_read, compile_default, compile_generated, compile_stored};
+use crate::lower::definitions::{collation_of, columns_read, compile_default, compile_generated, compile_stored};
 use crate::lower::environment::SessionEnvironment;
 use crate::planner::statement_context::StatementContext;
 use crate::syntax::expressions::parse_sql_expression;
@@ -168,8 +168,12 @@ pub(super) fn rebound(cell: &ScopeCell, kind: &ConstraintKind, before: &TableDef
             let mut form = form.as_ref().clone();
             for key in &mut form.keys {
                 if let KeyPart::Expression { sql, .. } = &key.part {
+                    let is_derived = key.collation == collation_of(cell, before, &key.part)?;
                     key.part = key_part(cell, table, Clause::IndexExpression, &written(sql, Clause::IndexExpression)?)
                         .map_err(SqlError::without_place)?;
+                    if is_derived {
+                        key.collation = collation_of(cell, table, &key.part)?;
+                    }
                 }
             }
             form.predicate = form.predicate.as_deref().map(|sql| condition(sql, Clause::IndexPredicate)).transpose()?;

@@ -1,12 +1,15 @@
 //! CREATE, ALTER and DROP EXTENSION. The functions of those that are built in are always there: these say which a database is to have.
 
 use datafusion::sql::sqlparser::ast::{DropExtension, Ident, ReferentialAction};
-use quire_types::{Catalog, CatalogChange, Rights, RightsTarget, TypeId};
+use quire_types::{Catalog, CatalogChange, Rights, RightsTarget, TriggerChange, TypeId};
 
-use crate::base::builtin::{EXTENSIONS, Extension, PLPGSQL, extension};
+use crate::base::builtin::{EXTENSIONS, Extension, MODDATETIME, PLPGSQL, extension};
+use crate::ddl::alter_table::depended_on;
 use crate::dml::response::Response;
+use crate::names::dependencies::described;
 use crate::names::extension_types;
 use crate::planner::statement_context::StatementContext;
+use crate::postgres::builtin_functions::MODDATETIME_OID;
 use crate::syntax::extensions::{ExtensionAction, ExtensionStatement};
 use crate::syntax::identifiers::fold;
 use crate::transaction::state::Transaction;
@@ -100,19 +103,44 @@ impl StatementContext {
         Ok(Response::Complete("DROP EXTENSION".into()))
     }
 
-    /// What is made with the type that an extension brings; 2BP01 without CASCADE. Gives what went, described.
+    /// What is made with the types or the trigger function that an extension brings; 2BP01 without CASCADE. Gives what went, described.
     pub(super) async fn drop_users_of_extension(
         &mut self,
         name: &str,
         cascade: bool,
         transaction: &mut Transaction,
     ) -> Result<Vec<String>, SqlError> {
-        let Some(ty) = extension_types::of_extension(name) else { return Ok(vec![]) };
-        let dropped = self.drop_users_of_type(TypeId(values::oid_of(ty)), &format!("type {name}"), cascade, transaction).await;
-        dropped.map_err(|mut error| {
-            error.message = error.message.replacen("cannot drop type", "cannot drop extension", 1);
-            error
-        })
+        if name == "unaccent" {
+            return Box::pin(self.drop_users_of_unaccent(cascade, transaction)).await;
+        }
+        if name == MODDATETIME {
+            return self.drop_moddatetime_triggers(cascade, transaction);
+        }
+        let mut all = vec![];
+        for ty in extension_types::of_extension(name) {
+            let shown = format!("type {}", ty.name());
+            let dropped = self.drop_users_of_type(TypeId(values::oid_of(ty)), &shown, cascade, transaction).await;
+            all.extend(dropped.map_err(|mut error| {
+                error.message = error.message.replacen(&format!("cannot drop {shown}"), &format!("cannot drop extension {name}"), 1);
+                error
+            })?);
+        }
+        Ok(all)
+    }
+
+    fn drop_moddatetime_triggers(&self, cascade: bool, transaction: &mut Transaction) -> Result<Vec<String>, SqlError> {
+        let (catalog, path) = (transaction.catalog().clone(), self.search_path());
+        let triggers = || catalog.triggers.values().filter(|trigger| trigger.function.0 == MODDATETIME_OID);
+        let users: Vec<String> =
+            triggers().map(|trigger| format!("trigger {} on {}", trigger.name, described(&catalog, &path, trigger.table))).collect();
+        if !cascade && !users.is_empty() {
+            let lines: Vec<String> = users.iter().map(|user| format!("{user} depends on function {MODDATETIME}()")).collect();
+            return Err(depended_on(&format!("extension {MODDATETIME}"), &lines));
+        }
+        for trigger in triggers() {
+            transaction.change("DROP EXTENSION", CatalogChange::Trigger(TriggerChange { was: Some(trigger.clone()), now: None }))?;
+        }
+        Ok(users)
     }
 
     /// What is said about an extension is its own: dumps say it again.

@@ -1,5 +1,5 @@
-//! What calls a function that users define: views, defaults, generated columns, CHECKs, indexes, policies, triggers and aggregates. And
-//! the functions that depend on a relation.
+//! What uses a function or a text object that users define: views, columns, defaults, CHECKs, indexes, policies, triggers and aggregates.
+//! And the functions that depend on a relation.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,25 +22,54 @@ use crate::names::resolver::Resolver;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-fn column_calls(column: &ColumnDef, id: FunctionId) -> bool {
+/// An object that expressions and columns can use.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Used {
+    Function(FunctionId),
+    TextObject(u32),
+}
+
+impl Used {
+    /// Whether a stored text names the object.
+    pub(super) fn is_in(self, sql: &str) -> bool {
+        match self {
+            Used::Function(id) => calls(sql, id),
+            Used::TextObject(oid) => quire_binder::text_objects::is_named_in(sql, oid),
+        }
+    }
+
+    /// Whether the object is this collation.
+    pub(super) fn is(self, collation: Option<&quire_types::Collation>) -> bool {
+        collation.is_some_and(|collation| self == Used::TextObject(collation.oid))
+    }
+}
+
+/// Whether a column that uses an object goes with it. Otherwise only its default does.
+fn goes_with(column: &ColumnDef, used: Used) -> bool {
+    matches!(column.generated, Some(Generated::Stored(_))) || used.is(column.collation.as_ref())
+}
+
+fn column_uses(column: &ColumnDef, used: Used) -> bool {
     let generated = match &column.generated {
         Some(Generated::Stored(sql)) => Some(sql.as_str()),
         _ => None,
     };
-    column.default.as_deref().into_iter().chain(generated).any(|sql| calls(sql, id))
+    used.is(column.collation.as_ref()) || column.default.as_deref().into_iter().chain(generated).any(|sql| used.is_in(sql))
 }
 
-fn domain_calls(kind: &TypeKind, id: FunctionId) -> bool {
+fn domain_uses(kind: &TypeKind, used: Used) -> bool {
     let TypeKind::Domain(domain) = kind else { return false };
-    domain.default.iter().chain(domain.checks.iter().map(|(_, sql)| sql)).any(|sql| calls(sql, id))
+    used.is(domain.collation.as_ref()) || domain.default.iter().chain(domain.checks.iter().map(|(_, sql)| sql)).any(|sql| used.is_in(sql))
 }
 
-fn constraint_calls(kind: &ConstraintKind, id: FunctionId) -> bool {
+fn constraint_uses(kind: &ConstraintKind, used: Used) -> bool {
     match kind {
-        ConstraintKind::Check(sql) => calls(sql, id),
+        ConstraintKind::Check(sql) => used.is_in(sql),
         kind => kind.index_form().is_some_and(|form| {
-            let of_key = form.keys.iter().any(|key| matches!(&key.part, KeyPart::Expression { sql, .. } if calls(sql, id)));
-            of_key || form.predicate.as_deref().is_some_and(|sql| calls(sql, id))
+            let of_key = form.keys.iter().any(|key| matches!(&key.part, KeyPart::Expression { sql, .. } if used.is_in(sql)));
+            of_key
+                || form.keys.iter().any(|key| used.is(key.collation.as_ref()))
+                || form.predicate.as_deref().is_some_and(|sql| used.is_in(sql))
         }),
     }
 }
@@ -54,19 +83,30 @@ impl StatementContext {
         cascade: bool,
         transaction: &mut Transaction,
     ) -> Result<Vec<String>, SqlError> {
-        let (path, id) = (self.search_path(), function.id);
-        let catalog = transaction.catalog().clone();
-        let what = format!("function {}", signature(&catalog, &path, function));
+        let what = format!("function {}", signature(transaction.catalog(), &self.search_path(), function));
+        self.drop_users_of(Used::Function(function.id), what, going, cascade, transaction).await
+    }
+
+    /// Likewise for any object, which messages call `what`.
+    pub(super) async fn drop_users_of(
+        &mut self,
+        used: Used,
+        what: String,
+        going: &BTreeSet<FunctionId>,
+        cascade: bool,
+        transaction: &mut Transaction,
+    ) -> Result<Vec<String>, SqlError> {
+        let (path, catalog) = (self.search_path(), transaction.catalog().clone());
         let mut users = vec![];
         let mut tables: Vec<Arc<TableDef>> = vec![];
         for table in catalog.tables.values() {
             let of_table = described(&catalog, &path, table.id);
-            let columns = table.columns.iter().filter(|column| column_calls(column, id));
-            let of_columns = columns.map(|column| match column.generated {
-                Some(Generated::Stored(_)) => format!("column {} of {of_table}", column.name),
-                _ => format!("default value for column {} of {of_table}", column.name),
+            let columns = table.columns.iter().filter(|column| column_uses(column, used));
+            let of_columns = columns.map(|column| match goes_with(column, used) {
+                true => format!("column {} of {of_table}", column.name),
+                false => format!("default value for column {} of {of_table}", column.name),
             });
-            let constraints = table.constraints.iter().filter(|constraint| constraint_calls(&constraint.kind, id));
+            let constraints = table.constraints.iter().filter(|constraint| constraint_uses(&constraint.kind, used));
             let of_constraints = constraints.map(|constraint| match constraint.is_constraint() {
                 true => format!("constraint {} on {of_table}", constraint.name),
                 false => format!("index {}", constraint.name),
@@ -77,29 +117,31 @@ impl StatementContext {
                 users.extend(found);
             }
         }
-        let views: Vec<_> = catalog.views.values().filter(|view| calls(&view.sql, id)).cloned().collect();
+        let views: Vec<_> = catalog.views.values().filter(|view| used.is_in(&view.sql)).cloned().collect();
         users.extend(views.iter().map(|view| described(&catalog, &path, view.id)));
         let triggers: Vec<_> = catalog
             .triggers
             .values()
-            .filter(|trigger| trigger.function == id || trigger.condition.as_ref().is_some_and(|sql| calls(sql, id)))
+            .filter(|trigger| used == Used::Function(trigger.function) || trigger.condition.as_ref().is_some_and(|sql| used.is_in(sql)))
             .cloned()
             .collect();
         let of_trigger =
             |trigger: &Arc<quire_types::TriggerDef>| format!("trigger {} on {}", trigger.name, described(&catalog, &path, trigger.table));
         users.extend(triggers.iter().map(of_trigger));
         let of_table = |table: &Arc<TableDef>| {
-            let calling = table.row_security.policies.iter().filter(|policy| policy.exprs().any(|expr| calls(&expr.sql, id)));
+            let calling = table.row_security.policies.iter().filter(|policy| policy.exprs().any(|expr| used.is_in(&expr.sql)));
             calling.map(|policy| (table.id, policy.name.clone())).collect::<Vec<PolicyOf>>()
         };
         let policies: Vec<PolicyOf> = catalog.tables.values().flat_map(of_table).collect();
         users.extend(policies.iter().map(|policy| policies::described(&catalog, &path, policy)));
-        let domains: Vec<_> = catalog.types.0.values().filter(|ty| domain_calls(&ty.kind, id)).collect();
+        let domains: Vec<_> = catalog.types.0.values().filter(|ty| domain_uses(&ty.kind, used)).collect();
         users.extend(domains.iter().map(|domain| format!("type {}", domain.name)));
         let needs_it = |other: &&Arc<FunctionDef>| {
-            let in_body = matches!(&other.body, FunctionBody::Parsed { sql, .. } if calls(sql, id))
-                || other.given().filter_map(|argument| argument.default.as_deref()).any(|sql| calls(sql, id));
-            other.id != id && !going.contains(&other.id) && (in_body || other.calls().any(|called| called == id))
+            let in_body = matches!(&other.body, FunctionBody::Parsed { sql, .. } if used.is_in(sql))
+                || other.given().filter_map(|argument| argument.default.as_deref()).any(|sql| used.is_in(sql));
+            used != Used::Function(other.id)
+                && !going.contains(&other.id)
+                && (in_body || other.calls().any(|called| used == Used::Function(called)))
         };
         let functions: Vec<Arc<FunctionDef>> = catalog.functions.0.values().filter(needs_it).cloned().collect();
         users.extend(functions.iter().map(|other| format!("function {}", signature(&catalog, &path, other))));
@@ -129,7 +171,7 @@ impl StatementContext {
         }
         for table in tables {
             if let Some(table) = transaction.catalog().tables.get(&table.id).cloned() {
-                self.without_function(&table, id, transaction).await?;
+                self.without_users(&table, used, transaction).await?;
             }
         }
         Ok(users)
@@ -159,19 +201,19 @@ impl StatementContext {
         Ok(())
     }
 
-    /// A table without what calls a function.
-    async fn without_function(&mut self, table: &Arc<TableDef>, id: FunctionId, transaction: &mut Transaction) -> Result<(), SqlError> {
+    /// A table without what uses an object.
+    async fn without_users(&mut self, table: &Arc<TableDef>, used: Used, transaction: &mut Transaction) -> Result<(), SqlError> {
         let path = self.search_path();
         let catalog = transaction.catalog().clone();
         let resolver = Resolver { catalog: &catalog, search_path: &path };
         let mut alteration = Alteration::new(table.clone(), &resolver, &self.cell);
-        let marked: Vec<bool> = table.constraints.iter().map(|constraint| constraint_calls(&constraint.kind, id)).collect();
+        let marked: Vec<bool> = table.constraints.iter().map(|constraint| constraint_uses(&constraint.kind, used)).collect();
         alteration.drop_constraints(&marked);
-        for column in table.columns.iter().filter(|column| column_calls(column, id)) {
+        for column in table.columns.iter().filter(|column| column_uses(column, used)) {
             let name = Ident::with_quote('"', &column.name);
-            match column.generated {
-                Some(Generated::Stored(_)) => self.drop_column(&mut alteration, &name, false, true, transaction).await?,
-                _ => alteration.set_default(&name, None)?,
+            match goes_with(column, used) {
+                true => self.drop_column(&mut alteration, &name, false, true, transaction).await?,
+                false => alteration.set_default(&name, None)?,
             }
         }
         self.carry_out(alteration, transaction).await

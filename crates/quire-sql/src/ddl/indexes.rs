@@ -6,8 +6,8 @@
 
 use datafusion::sql::sqlparser::ast::{CastKind, CreateIndex, Expr, Ident, IndexColumn, IndexType, ObjectName};
 use quire_binder::Clause;
-use quire_functions::functions::has_terms;
-use quire_types::{ColumnDef, ColumnId, ConstraintKind, IndexForm, IndexKey, IndexMethod, KeyPart, SqlType, TableDef, TableId};
+use quire_functions::terms::Scheme;
+use quire_types::{Collation, ColumnDef, ColumnId, ConstraintKind, IndexForm, IndexKey, IndexMethod, KeyPart, SqlType, TableDef, TableId};
 
 use crate::SqlError;
 use crate::base::builtin::BLOOM;
@@ -20,6 +20,7 @@ use crate::ddl::partitions::check_not_inherited;
 use crate::ddl::table_builder::{TableBuilder, constraint_exists};
 use crate::dml::exclusions::check_operators;
 use crate::dml::response::Response;
+use crate::lower::definitions::collation_of;
 use crate::names::dependencies;
 use crate::names::inherited::constraint_below;
 use crate::names::resolver::{Relation, Resolver};
@@ -83,6 +84,9 @@ impl StatementContext {
         let rows = self.cell.get().view.tables.get(&table.id).map_or(0, |rows| rows.row_count());
         let _shown = self.cell.showing(Progress::new(work, Some(table.id), rows));
         self.carry_out(alteration, transaction).await?;
+        if rows >= quire_segment::RUN_ROWS_MIN {
+            self.engine.source.runs.missed(table.id);
+        }
         if create.concurrently && create.unique {
             Box::pin(self.catch_up_with_writers(table.id, transaction)).await?;
         }
@@ -261,12 +265,8 @@ impl TableBuilder<'_> {
 
 /// Whether rows are found by an index.
 fn is_served(form: &IndexForm, table: &TableDef) -> bool {
-    let is_searched = |key: &IndexKey| match key.part {
-        KeyPart::Column(id) => table.column(id).is_some_and(|column| has_terms(column.ty)),
-        // A class is named for what is not served, as for trigrams.
-        KeyPart::Expression { .. } => key.class.as_ref().is_none_or(|class| class.starts_with("jsonb") || class == "array_ops"),
-    };
-    form.method.is_ordered() || form.method == IndexMethod::Gin && form.keys.iter().any(is_searched)
+    let is_searched = |key: &IndexKey| Scheme::of(crate::table::partitions::part_type(table, &key.part), key.class.as_deref()).is_some();
+    form.method.is_ordered() || matches!(form.method, IndexMethod::Gin | IndexMethod::Gist) && form.keys.iter().any(is_searched)
 }
 
 /// The index that a statement describes.
@@ -357,13 +357,13 @@ fn key(column: &IndexColumn, builder: &TableBuilder<'_>, (method, method_name): 
             (key.part, ty)
         }
     };
-    if let Some(name) = &collation {
-        check_collation(name, ty)?;
-    }
+    let collation = key_collation(&part, ty, collation.as_ref(), builder)?;
     let options = &column.column.options;
     let descending = options.asc == Some(false);
     let mut key = IndexKey { part, descending, nulls_first: options.nulls_first.unwrap_or(descending), class: None, collation };
-    key.collation = key.collation.filter(|name| name != "default");
+    if let Some(class) = class.as_ref().filter(|class| class.ends_with("pattern_ops") && key.equality_collation(&builder.def).is_some()) {
+        return Err(SqlError::new("0A000", format!("nondeterministic collations are not supported for operator class \"{class}\"")));
+    }
     let oid = method_oid(method);
     match class {
         Some(given) => {
@@ -387,12 +387,20 @@ fn key(column: &IndexColumn, builder: &TableBuilder<'_>, (method, method_name): 
     Ok(key)
 }
 
-/// 42804 where there is nothing to collate.
-fn check_collation(name: &str, ty: SqlType) -> Result<(), SqlError> {
-    if !matches!(ty, SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_)) {
-        return Err(SqlError::new("42804", format!("collations are not supported by type {}", ty.name())));
-    }
-    quire_binder::check_collation(name)
+/// See [`IndexKey::collation`].
+fn key_collation(
+    part: &KeyPart,
+    ty: SqlType,
+    written: Option<&ObjectName>,
+    builder: &TableBuilder<'_>,
+) -> Result<Option<Collation>, SqlError> {
+    let derived = collation_of(&builder.cell, &builder.def, part)?;
+    let own = written.map_or_else(|| Ok(derived.clone()), |name| builder.resolver.collation(name, ty))?;
+    Ok(if own == derived {
+        own.filter(|_| matches!(part, KeyPart::Expression { .. }))
+    } else {
+        own.or_else(|| Collation::builtin("default").cloned())
+    })
 }
 
 /// The column that an expression is, with parentheses or without.

@@ -81,6 +81,7 @@ impl TableBuilder<'_> {
                     (new.nullable, new.domain, new.digits, new.default) =
                         (column.nullable, column.domain, column.digits, column.default.clone());
                     // Identity is the parent's: who writes to the child gives a value.
+                    new.collation.clone_from(&column.collation);
                     new.generated = column.generated.clone().filter(|generated| matches!(generated, Generated::Stored(_)));
                 }
             }

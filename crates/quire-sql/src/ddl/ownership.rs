@@ -7,6 +7,7 @@ use quire_types::{AccessChange, Catalog, FIRST_ROLE, Rights, RightsTarget, RoleI
 
 use crate::SqlError;
 use crate::ddl::roles::{change, denied};
+use crate::ddl::text_objects;
 use crate::dml::response::Response;
 use crate::names::materialized_views::query_of;
 use crate::names::resolver::Relation;
@@ -133,6 +134,7 @@ impl StatementContext {
             for target in owned {
                 set_owner("REASSIGN OWNED", target, to, transaction)?;
             }
+            text_objects::reassign(from, to, transaction)?;
         }
         Ok(())
     }
@@ -196,6 +198,7 @@ impl StatementContext {
         self.drop_sequences(&sequences, true, cascade, transaction)?;
         self.drop_functions(&functions, cascade, transaction).await?;
         self.drop_types(&types, true, cascade, transaction).await?;
+        self.drop_text_objects(&|object| object.owner == role, cascade, transaction).await?;
         self.drop_schemas(&schemas, true, cascade, transaction).await?;
         Ok(())
     }

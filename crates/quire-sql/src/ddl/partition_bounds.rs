@@ -16,7 +16,7 @@ use crate::base::errors::datafusion_error;
 use crate::ddl::expressions::key_part;
 use crate::ddl::table_builder::TableBuilder;
 use crate::lower::Lowering;
-use crate::lower::definitions::columns_read;
+use crate::lower::definitions::{collation_of, columns_read};
 use crate::lower::environment::SessionEnvironment;
 use crate::pg_catalog::partitions::range_ends;
 use crate::planner::statement_context::StatementContext;
@@ -55,7 +55,25 @@ impl TableBuilder<'_> {
         if strategy == PartitionStrategy::List && parts.len() > 1 {
             return Err(SqlError::new("42P17", "cannot use \"list\" partition strategy with more than one column"));
         }
+        parts.iter().try_for_each(|key| self.check_key_collation(&key.part, strategy))?;
         self.def.inheritance.key = Some(PartitionKey { strategy, parts });
+        Ok(())
+    }
+
+    /// Rows are sent to their partitions by the bytes of their keys.
+    fn check_key_collation(&mut self, part: &KeyPart, strategy: PartitionStrategy) -> Result<(), SqlError> {
+        let collation = collation_of(&self.cell, &self.def, part)?;
+        let Some(rules) = self.resolver.catalog.linguistic(collation.as_ref()).filter(|_| part_type(&self.def, part).is_collatable())
+        else {
+            return Ok(());
+        };
+        if !rules.is_deterministic {
+            return Err(SqlError::new("0A000", "nondeterministic collations are not supported for partition keys"));
+        }
+        self.notices.extend(
+            (strategy == PartitionStrategy::Range)
+                .then(|| "the bounds of partitions are compared by their bytes, not by the key's collation".into()),
+        );
         Ok(())
     }
 

@@ -299,6 +299,12 @@ impl StatementContext {
                     format!("child table \"{}\" has different type for column \"{}\"", child.name, own.name),
                 ));
             }
+            if own.collation != column.collation && own.collation.iter().chain(&column.collation).any(|own| own.is_linguistic()) {
+                return Err(SqlError::new(
+                    "42P21",
+                    format!("child table \"{}\" has different collation for column \"{}\"", child.name, own.name),
+                ));
+            }
             if own.nullable && !column.nullable {
                 return Err(SqlError::new("42804", format!("column \"{}\" in child table must be marked NOT NULL", own.name)));
             }

@@ -46,6 +46,7 @@ impl StatementContext {
             PgStatement::AttachIndex { index, partition } => self.attach_index(index, partition, transaction),
             PgStatement::Cluster(cluster) => Box::pin(self.cluster(cluster, transaction)).await,
             PgStatement::Vacuum(vacuum) => Box::pin(self.vacuum(vacuum, transaction)).await,
+            PgStatement::TextObject(statement) => Box::pin(self.change_text_object(statement, transaction)).await,
             PgStatement::Extension(extension) => self.change_extension(extension, transaction),
             // What is acknowledged is durable: there is nothing to flush.
             PgStatement::Checkpoint => Ok(Response::Complete("CHECKPOINT".into())),

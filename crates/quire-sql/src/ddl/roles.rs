@@ -391,5 +391,7 @@ fn dependents(catalog: &Catalog, role: RoleId) -> Vec<String> {
     let tables = catalog.tables.values().flat_map(|table| table.row_security.policies.iter().map(move |policy| (table, policy)));
     let policies = tables.filter(|(_, policy)| policy.roles.contains(&role));
     let policies = policies.map(|(table, policy)| format!("target of policy {} on table {}", policy.name, table.name));
+    let text_objects = catalog.text_objects.values().filter(|object| object.owner == role);
+    let owned = owned.chain(text_objects.map(|object| format!("owner of {} {}", object.kind().name(), object.name)));
     owned.chain(granted).chain(defaults).chain(policies).collect()
 }

@@ -17,16 +17,17 @@ use crate::base::oids::new_oid;
 use crate::ddl::column_types::ColumnType;
 use crate::ddl::composite_types::{check_column_type, check_unique_keys};
 use crate::ddl::expressions::{condition_text, default_text, generated_text};
+use crate::ddl::foreign_key_options::set_on_delete;
 use crate::ddl::partition_bounds::check_keys;
 use crate::ddl::plain_table::{COLUMNS_MAX, duplicate_column};
 use crate::lower::definitions::{columns_read, index_column_names};
 use crate::names::resolver::Resolver;
 use crate::names::sequence_defaults::sequence_default;
 use crate::names::user_types::domain_default;
-use crate::syntax::collations;
 use crate::syntax::identifiers::{fold, relation_exists, split};
 use crate::syntax::sequence_options::{SequenceOptions, serial_type};
 use crate::syntax::storage_clauses::key_and_included;
+use crate::syntax::tokens_foreign_keys::referenced_and_set;
 use crate::syntax::{tokens_like, tokens_sequence};
 use crate::transaction::scope::ScopeCell;
 
@@ -202,7 +203,7 @@ impl<'a> TableBuilder<'a> {
             let declared = option.name.as_ref().map(fold);
             match &option.option {
                 ColumnOption::Null => {}
-                ColumnOption::Collation(collation) => self.notices.extend(collations::check_of_column(collation, &name)?),
+                ColumnOption::Collation(collation) => self.set_collation(id, collation)?,
                 ColumnOption::NotNull if column.options.iter().any(|other| other.option == ColumnOption::Null) => {
                     let message = format!("conflicting NULL/NOT NULL declarations for column \"{name}\" of table \"{}\"", self.def.name);
                     return Err(SqlError::syntax(message));
@@ -251,6 +252,18 @@ impl<'a> TableBuilder<'a> {
                 other => return Err(SqlError::unsupported(format!("column \"{name}\": {other}"))),
             }
         }
+        Ok(())
+    }
+
+    /// COLLATE. An inherited column can only repeat its collation.
+    fn set_collation(&mut self, id: ColumnId, name: &ast::ObjectName) -> Result<(), SqlError> {
+        let (resolver, is_merged) = (self.resolver, self.def.inheritance.own_columns.contains(&id));
+        let column = self.column_mut(id)?;
+        let collation = resolver.collation(name, column.ty)?;
+        if is_merged && resolver.catalog.linguistic(collation.as_ref()) != resolver.catalog.linguistic(column.collation.as_ref()) {
+            return Err(SqlError::new("42P21", format!("column \"{}\" has a collation conflict", column.name)));
+        }
+        column.collation = collation;
         Ok(())
     }
 
@@ -472,9 +485,10 @@ impl<'a> TableBuilder<'a> {
         self.bind_expressions()?;
         for DeclaredKey { name, columns, declared, not_valid } in std::mem::take(&mut self.foreign_keys) {
             let name = name.unwrap_or_else(|| self.constraint_name(&columns, "fkey"));
+            let set_on_delete = set_on_delete(&self.def, &columns, &declared)?;
             let kind = self.foreign_key(&name, columns, &declared)?;
             let deferrable = deferrable(declared.characteristics.as_ref())?;
-            self.def.constraints.push(ConstraintDef { deferrable, not_valid, ..ConstraintDef::new(name, kind) });
+            self.def.constraints.push(ConstraintDef { deferrable, not_valid, set_on_delete, ..ConstraintDef::new(name, kind) });
         }
         check_unique_keys(self.resolver.catalog, &self.def)?;
         check_keys(&self.def)?;
@@ -507,7 +521,8 @@ impl<'a> TableBuilder<'a> {
             _ if to_self => self.def.clone(),
             _ => self.resolver.table(&key.foreign_table)?.as_ref().clone(),
         };
-        let referenced = if key.referred_columns.is_empty() {
+        let (listed, _) = referenced_and_set(key);
+        let referenced = if listed.is_empty() {
             let primary = parent.primary_key().map(<[_]>::to_vec);
             primary.ok_or_else(|| SqlError::new("42704", format!("there is no primary key for referenced table \"{}\"", parent.name)))?
         } else {
@@ -516,7 +531,7 @@ impl<'a> TableBuilder<'a> {
                 found
                     .ok_or_else(|| SqlError::new("42703", format!("column \"{name}\" referenced in foreign key constraint does not exist")))
             };
-            key.referred_columns.iter().map(|c| find(fold(c))).collect::<Result<Vec<_>, _>>()?
+            listed.iter().map(|c| find(fold(c))).collect::<Result<Vec<_>, _>>()?
         };
         if referenced.len() != columns.len() {
             return Err(SqlError::new("42830", "number of referencing and referenced columns for foreign key disagree"));
@@ -524,7 +539,7 @@ impl<'a> TableBuilder<'a> {
         if parent.key_over(&referenced).is_none() {
             let same = |key: &[ColumnId]| key.len() == referenced.len() && key.iter().all(|id| referenced.contains(id));
             if parent.unique_keys().any(|(_, _, key)| same(key)) {
-                let key = if key.referred_columns.is_empty() { "primary key" } else { "unique constraint" };
+                let key = if listed.is_empty() { "primary key" } else { "unique constraint" };
                 let message = format!("cannot use a deferrable {key} for referenced table \"{}\"", parent.name);
                 return Err(SqlError::new("55000", message));
             }
@@ -619,7 +634,9 @@ fn comparable(ty: SqlType) -> u64 {
         SqlType::Tsquery => 19,
         SqlType::Oid | SqlType::Reg(_) => 1,
         SqlType::Name | SqlType::QuotedChar | SqlType::Void => 2,
-        SqlType::Range(_) | SqlType::Multirange(_) | SqlType::Figure(_) => crate::values::oid_of(ty).into(),
+        SqlType::Ltree | SqlType::Lquery | SqlType::Ltxtquery | SqlType::Range(_) | SqlType::Multirange(_) | SqlType::Figure(_) => {
+            crate::values::oid_of(ty).into()
+        }
     }
 }
 

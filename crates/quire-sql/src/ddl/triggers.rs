@@ -12,6 +12,7 @@ use quire_types::{
 };
 
 use crate::SqlError;
+use crate::base::builtin::MODDATETIME;
 use crate::base::oids::new_oid;
 use crate::ddl::expressions::renamed;
 use crate::dml::response::Response;
@@ -85,7 +86,8 @@ impl StatementContext {
             Some(function) if function.returns == FunctionType::TRIGGER => Ok(function.id),
             Some(_) => Err(SqlError::new("42P17", format!("function {} must return type trigger", shown()))),
             None => {
-                let builtin = builtin_functions::trigger_function(&shown());
+                let is_there = shown() != MODDATETIME || transaction.catalog().extension(MODDATETIME).is_some();
+                let builtin = builtin_functions::trigger_function(&shown()).filter(|_| is_there);
                 builtin.ok_or_else(|| SqlError::new("42883", format!("function {}() does not exist", shown())))
             }
         }

@@ -13,11 +13,11 @@ use crate::dml::table_writer::{WriteTarget, same};
 use crate::planner::statement_context::StatementContext;
 use crate::table::unique_key::{UniqueKey, arrow_error};
 use crate::transaction::key_locks::key_names;
-use crate::transaction::row_locks::{FoundRows, concurrent, row_key};
+use crate::transaction::row_locks::{FoundKeys, FoundRows, concurrent, row_key};
 use crate::transaction::state::Transaction;
 
 /// A transaction that holds more locks does not lock the keys that go. An insert of such a key then waits only if a bitmap has the row.
-const LEAVING_LOCKS_MAX: usize = 8192;
+pub(super) const LEAVING_LOCKS_MAX: usize = 8192;
 
 impl WriteTarget {
     pub(super) fn row_key(&self) -> Option<&UniqueKey> {
@@ -30,7 +30,7 @@ impl WriteTarget {
             return Ok(None);
         }
         transaction.check_visible(self.table.id, ids)?;
-        let keys = self.row_key().map(|key| key.project(rows).map(|values| (key, values))).transpose()?;
+        let keys = FoundKeys::of(self.row_key(), rows)?;
         Ok(Some(FoundRows { table: &self.table, ids, keys }))
     }
 }
@@ -97,7 +97,7 @@ impl StatementContext {
 impl Transaction {
     /// 40001 if a transaction with one snapshot has met one of these rows on a newer view only: by a key, or by a foreign key's action.
     pub(super) fn check_visible(&self, table: quire_types::TableId, ids: &[u64]) -> Result<(), SqlError> {
-        let Some(rows) = self.view().tables.get(&table).filter(|_| self.is_repeatable()) else { return Ok(()) };
+        let Some(rows) = self.is_repeatable().then(|| self.view().tables.get(&table)).flatten() else { return Ok(()) };
         if ids.iter().any(|id| (rows.next_row_id.0..OWN_SEGMENT_ROWS).contains(id)) { Err(concurrent("update")) } else { Ok(()) }
     }
 }

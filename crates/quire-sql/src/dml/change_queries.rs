@@ -28,6 +28,13 @@ impl StatementContext {
         query.with.splice(..0, change.with.iter().cloned());
         Ok(query)
     }
+
+    /// The query for the `tableoid` of each row that an UPDATE or a DELETE finds, which is its only column.
+    pub(super) fn holders_query(&self, change: &Change) -> Result<Query, SqlError> {
+        let targets = vec![change.target.hidden(HiddenColumn::TableOid)];
+        let query = self.compose_after(change.next_id, |binder| Ok(matching_rows(binder, change, vec![], targets)))?;
+        Ok(Query { with: change.with.clone(), ..query })
+    }
 }
 
 /// The columns of FROM or USING that RETURNING reads.
@@ -59,11 +66,16 @@ fn new_rows(binder: &mut Binder<'_>, insert: &Insert) -> Query {
 }
 
 fn found_rows(binder: &mut Binder<'_>, change: &Change, set: &Assignments) -> Query {
+    let mut targets = id_and_columns(&change.target);
+    targets.extend(set.values.iter().cloned().chain(joined_columns(change).iter().map(Column::expr)));
+    matching_rows(binder, change, set.subqueries.clone(), targets)
+}
+
+/// Selects targets of the rows that meet a change's conditions. The targets read each shared value by its id.
+fn matching_rows(binder: &mut Binder<'_>, change: &Change, shared: Vec<(Id, Expr)>, targets: Vec<Expr>) -> Query {
     let conditions = change.views.iter().flat_map(|(_, condition)| condition).chain(&change.filter).cloned();
-    let (shared, subqueries): (Vec<Id>, Vec<Expr>) = set.subqueries.iter().cloned().unzip();
-    let joined = joined_columns(change).iter().map(Column::expr).collect::<Vec<_>>();
-    let later =
-        conditions.chain(subqueries).chain(id_and_columns(&change.target)).chain(set.values.iter().cloned()).chain(joined).collect();
+    let (shared, subqueries): (Vec<Id>, Vec<Expr>) = shared.into_iter().unzip();
+    let later = conditions.chain(subqueries).chain(targets).collect();
     let mut layers = Layers { from: vec![from_item(change.target.clone())], conditions: vec![], later };
     for (view, condition) in &change.views {
         layers.conditions.extend(condition.as_ref().and_then(|_| layers.later.pop_front()));

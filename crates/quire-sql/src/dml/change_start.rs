@@ -103,15 +103,15 @@ impl StatementContext {
             self.begin_triggers(triggers.as_ref(), operations, transaction).await?;
             return Ok(Begun { triggers, mode: WriteMode::default() });
         }
-        let pin = IdPin::default();
+        let mut pin = IdPin::default();
         for part in parts {
-            transaction.write(what, part.id, part.version)?.pin_ids(&pin);
+            transaction.write(what, part.id, part.version)?.pin_ids(&mut pin);
         }
         let start = transaction.clone();
         self.begin_triggers(triggers.as_ref(), operations, transaction).await?;
         // The query's rows are those from before the statement's triggers, so each has to be looked up again.
         let has_changed = parts.iter().any(|part| {
-            let is_truncated = !transaction.written_to(part.id).is_some_and(|write| write.is_pinned_by(&pin));
+            let is_truncated = !transaction.own().of(part.id).is_some_and(|write| write.is_pinned_by(&pin));
             is_truncated || transaction.write_mark(part.id) != start.write_mark(part.id)
         });
         let checks_each_key = access == TableAccess::Writes && operations == [Operation::Insert];

@@ -14,20 +14,22 @@ use datafusion::datasource::DefaultTableSource;
 use datafusion::logical_expr::LogicalPlan;
 use quire_binder::Type;
 use quire_binder::tree::walk::replacing;
-use quire_binder::tree::{Action, Change, Column, Defined, Id, MergeClause, Query, Relation, Source};
+use quire_binder::tree::{Action, Change, Column, Defined, Id, MergeClause, Relation, Source};
 use quire_types::{Catalog, ColumnDef, TableDef, TableId};
 use quire_walk::PlanWalk;
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
 use crate::dml::change_start::{Begun, Intent, WriteMode};
+use crate::dml::found_rows::Found;
 use crate::dml::merge::merge_operations;
 use crate::dml::on_conflict::conflict_operations;
 use crate::dml::own_queries::spelled_out;
 use crate::dml::partition_rows::{Spread, as_rows_of};
 use crate::dml::returning::{Written, with_joined};
-use crate::dml::update_delete::assignments;
+use crate::dml::update_delete::{assignments, row_ids};
 use crate::dml::upserted_rows::{Upserted, by_numbers};
+use crate::dml::varying_queries::{count_nodes, varies};
 use crate::names::inherited::constraint_below;
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
@@ -126,7 +128,7 @@ impl StatementContext {
     pub(crate) async fn change_parts(&mut self, change: &Change, transaction: &mut Transaction) -> Result<Written, SqlError> {
         let (table, what, scope) = (change.table(), change.command(), self.cell.get());
         let (operations, set) = assignments(change).map_or(([Operation::Delete], vec![]), |set| ([Operation::Update], set.columns.clone()));
-        let concerned = self.tables_found(self.change_query(change)?).await?;
+        let concerned = Box::pin(self.tables_found(change, transaction)).await?;
         let parts: Vec<_> = scope.catalog.with_rows(&table).into_iter().filter(|part| concerned.contains(&part.id)).collect();
         let intent = Intent { what, table: &table, parts: &parts, operations: &operations, set: &set, finds_rows: true };
         let Begun { triggers, mode } = self.begin_change(&intent, None, transaction).await?;
@@ -135,7 +137,8 @@ impl StatementContext {
         self.astray.clear();
         let (mut count, mut rows) = (0, vec![]);
         for part in &parts {
-            let written = Box::pin(self.change_rows(of_part(change, part, &scope.catalog)?, Some(mode.clone()), transaction)).await?;
+            let written =
+                Box::pin(self.change_rows(of_part(change, part, &scope.catalog)?, Found::Nothing, Some(mode.clone()), transaction)).await?;
             count += written.count;
             for batch in written.rows {
                 rows.push(with_joined(&as_rows_of(&batch, part, &table)?, &batch, batch.num_columns() - part.columns.len())?);
@@ -166,11 +169,11 @@ impl StatementContext {
         let mut count = 0;
         for part in parts.iter().filter(|_| !met.is_empty()) {
             let own = of_part(&of_clauses(&met), part, &catalog)?;
-            count += Box::pin(self.merge(&own, Some(mode.clone()), transaction)).await?.count;
+            count += Box::pin(self.merge(&own, Found::Nothing, Some(mode.clone()), transaction)).await?.count;
         }
         if !others.is_empty() {
             let own = Arc::new(of_clauses(&others));
-            count += Box::pin(self.merge(&own, Some(mode.clone()), transaction)).await?.count;
+            count += Box::pin(self.merge(&own, Found::Nothing, Some(mode.clone()), transaction)).await?.count;
         }
         self.put_where_they_belong(&table, ("MERGE", &mode), transaction).await?;
         self.end_triggers(triggers, &operations, transaction).await?;
@@ -192,9 +195,15 @@ impl StatementContext {
         Ok(())
     }
 
-    /// The tables of which a query reads rows, once its conditions have left some out.
-    async fn tables_found(&self, query: Query) -> Result<BTreeSet<TableId>, SqlError> {
-        let planned = query::plan(&self.context, &self.cell, query).await?;
+    /// The tables in which a change finds rows; for many rows, those that its conditions do not rule out.
+    async fn tables_found(&mut self, change: &Change, transaction: &mut Transaction) -> Result<BTreeSet<TableId>, SqlError> {
+        let holders = self.holders_query(change)?;
+        if count_nodes(&|visit| holders.walk(visit), &varies) == 0
+            && let Some(rows) = self.program_rows(holders, transaction).await?
+        {
+            return Ok(row_ids(&rows, 0).into_iter().map(|oid| TableId(oid as u32)).collect());
+        }
+        let planned = query::plan(&self.context, &self.cell, self.change_query(change)?).await?;
         let state = self.context.state();
         let plan = state.optimizer().optimize(planned.plan, &state, |_, _| {}).map_err(datafusion_error)?;
         let mut found = BTreeSet::new();

@@ -1,28 +1,21 @@
-//! Finds the rows that new ones meet in ON CONFLICT: a few by their keys, many by a join.
+//! Finds the rows that a batch of new rows meets in ON CONFLICT, by a join.
 
-use std::sync::Arc;
-
-use arrow::array::{Array, ArrayRef, Int64Array};
-use arrow::compute::{concat_batches, take_record_batch};
 use arrow::record_batch::RecordBatch;
 use futures::StreamExt;
 use quire_binder::Type;
-use quire_binder::tree::{Action, Change, Column, Expr, HiddenColumn, Id, Query};
-use quire_scan::row_id_field;
+use quire_binder::tree::{Action, Change, Column, Expr, Id, Query};
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
 use crate::dml::index_keys::same_key;
-use crate::dml::own_queries::{
-    Layers, batch_of, columns_of, evaluate, from_item, guarded, id_and_columns, new_columns, numbered, numbered_rows, spelled_out,
-};
-use crate::dml::point_statements::{RowsByKey, can_be_looked_up};
+use crate::dml::own_queries::{Layers, from_item, guarded, id_and_columns, new_columns, numbered, numbered_rows, spelled_out};
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
-use crate::table::unique_key::{UniqueKey, arrow_error};
+use crate::table::unique_key::UniqueKey;
+use crate::transaction::state::Transaction;
 
 /// More new rows are worth a plan.
-const ROWS_MAX: usize = 64;
+const PROGRAM_ROWS_MAX: usize = 1024;
 
 /// What is wanted of the rows that are met.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -63,31 +56,13 @@ impl Computed {
 impl StatementContext {
     /// The target's rows that have a new row's key: the new row's number, the row id, the target's columns, and what else is wanted.
     pub(super) async fn meet(
-        &self,
-        change: &Change,
-        rows: &RecordBatch,
-        key: &Arc<UniqueKey>,
-        wanted: Met,
-    ) -> Result<Vec<RecordBatch>, SqlError> {
-        let (table, computed) = (change.table(), Computed::of(change, wanted));
-        let is_known = key.is_hashed() || key.positions.iter().all(|position| can_be_looked_up(table.columns[*position].ty));
-        let hidden = HiddenColumn::ALL.map(|column| Some(column.id(change.target.id)));
-        let is_planned = |value: &Expr| value.has_subquery() || value.any(&mut |expr| hidden.contains(&expr.as_column()));
-        let is_computable = computed.shared.is_empty() && !computed.values.iter().any(is_planned);
-        // Only what a plan reads is certified.
-        match rows.num_rows() <= ROWS_MAX && is_known && is_computable && self.cell.with(|scope| scope.reads.is_none()) {
-            true => Box::pin(self.met_by_keys(change, rows, key, computed)).await,
-            false => Box::pin(self.met_by_join(change, rows, key, computed)).await,
-        }
-    }
-
-    async fn met_by_join(
-        &self,
+        &mut self,
         change: &Change,
         rows: &RecordBatch,
         key: &UniqueKey,
-        computed: Computed,
+        wanted: Met,
     ) -> Result<Vec<RecordBatch>, SqlError> {
+        let computed = Computed::of(change, wanted);
         let (target, staged) = (&change.target, self.stage(&numbered(std::slice::from_ref(rows))?)?);
         let query = self.compose_after(change.next_id, |binder| {
             let Computed { mut excluded, shared, mut values } = computed;
@@ -100,6 +75,13 @@ impl StatementContext {
             let layers = Layers { from: vec![from_item(target.clone()), from_item(excluded)], conditions, later: values.into() };
             Ok(Query { with: change.with.clone(), ..layers.finish(binder, shared) })
         })?;
+        // The statement's writer has the table's own rows, so functions may only read.
+        let mut reading = Box::new(Transaction::reading(&self.cell.get()));
+        if rows.num_rows() <= PROGRAM_ROWS_MAX
+            && let Some(rows) = Box::pin(self.program_rows(query.clone(), &mut reading)).await?
+        {
+            return Ok(Vec::from_iter((rows.num_rows() > 0).then_some(rows)));
+        }
         let planned = query::plan(&self.context, &self.cell, query).await?;
         let (_, mut stream) = query::start(&self.context, &planned).await?;
         let mut found = vec![];
@@ -107,43 +89,5 @@ impl StatementContext {
             self.engine.held_rows.push(&mut found, batch.map_err(datafusion_error)?)?;
         }
         Ok(found)
-    }
-
-    async fn met_by_keys(
-        &self,
-        change: &Change,
-        rows: &RecordBatch,
-        key: &Arc<UniqueKey>,
-        computed: Computed,
-    ) -> Result<Vec<RecordBatch>, SqlError> {
-        let table = &change.table();
-        let keys = key.of_new(rows)?;
-        let all: Vec<usize> = (0..table.columns.len()).collect();
-        let (mut positions, mut ids, mut met) = (vec![], vec![], vec![]);
-        for position in 0..rows.num_rows() {
-            let wanted = keys.slice(position, 1);
-            if wanted.columns().iter().any(|column| column.is_null(0)) {
-                continue;
-            }
-            let wanted = RowsByKey { key: key.clone(), unique: true, wanted, rest: None };
-            for found in self.find_rows(table, &wanted, &all).await? {
-                positions.extend(found.ids.iter().map(|_| position as i64));
-                ids.extend(found.ids.into_iter().map(|id| id as i64));
-                met.push(found.rows);
-            }
-        }
-        if met.is_empty() {
-            return Ok(met);
-        }
-        let (met, positions) = (concat_batches(&table.arrow_schema_nullable(), &met).map_err(arrow_error)?, Int64Array::from(positions));
-        let new = take_record_batch(rows, &positions).map_err(arrow_error)?;
-        let both = batch_of(columns_of(&met).chain(columns_of(&new)).collect(), ids.len())?;
-        let numbers = [positions, Int64Array::from(ids)].map(|numbers| (Arc::new(row_id_field()), Arc::new(numbers) as ArrayRef));
-        let mut found: Vec<_> = numbers.into_iter().chain(columns_of(&met)).collect();
-        let columns = [change.target.columns.clone(), computed.excluded].concat();
-        for value in &computed.values {
-            found.push(evaluate(self.compile(value, &columns)?.as_ref(), &both)?);
-        }
-        Ok(vec![batch_of(found, both.num_rows())?])
     }
 }

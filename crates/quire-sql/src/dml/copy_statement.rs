@@ -90,7 +90,9 @@ impl StatementContext {
         let environment = SessionEnvironment::new(&self.cell);
         let mut binder = Binder::new(&environment, Options::default(), vec![]);
         let row = binder.add_table(table, None);
-        self.compile(&binder.condition(condition, Clause::CopyWhere, "WHERE")?.with_columns(&spelled_out(&row)), &row.columns)
+        let mut condition = binder.condition(condition, Clause::CopyWhere, "WHERE")?;
+        binder.apply_collations(&mut condition)?;
+        self.compile(&condition.with_columns(&spelled_out(&row)), &row.columns)
     }
 
     /// Shows others how far a COPY TO has come.

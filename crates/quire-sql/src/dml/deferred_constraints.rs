@@ -11,19 +11,23 @@ use arrow::array::BooleanArray;
 use arrow::compute::{concat_batches, filter_record_batch};
 use arrow::record_batch::RecordBatch;
 use datafusion::sql::sqlparser::ast::ObjectName;
+use quire_client::{IfLocked, WantedLock};
 use quire_types::{Catalog, ConstraintKind, Deferrable, LockMode, TableDef};
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
-use crate::dml::foreign_keys::points_nowhere;
+use crate::dml::foreign_keys::{parent_key, points_nowhere};
 use crate::dml::key_effects::distinct;
 use crate::dml::response::Response;
 use crate::planner::statement_context::StatementContext;
 use crate::syntax::identifiers::split;
 use crate::table::unique_key::arrow_error;
 use crate::transaction::deferred_checks::{Key, Waiting};
-use crate::transaction::key_locks::{KEY_LOCKS_MAX, KeyValues};
+use crate::transaction::key_locks::{KEY_LOCKS_MAX, KeyValues, key_names};
 use crate::transaction::state::Transaction;
+
+/// To check more keys takes longer than a round trip for their locks.
+const AHEAD_KEYS_MAX: usize = 256;
 
 impl StatementContext {
     /// Fires the triggers that have waited, and does the checks: of all constraints, or of these.
@@ -38,7 +42,11 @@ impl StatementContext {
                 self.fire_deferred(&trigger, &events, transaction).await?;
             }
         }
-        for (constraint, waiting) in transaction.deferred.take(keys) {
+        let due: Vec<(Key, Waiting)> = transaction.deferred.take(keys).into_iter().collect();
+        if due.len() > 1 {
+            Box::pin(self.lock_referenced_ahead(&due, transaction)).await?;
+        }
+        for (constraint, waiting) in due {
             self.check_waiting(&constraint, waiting.clone(), transaction).await?;
             let of_table =
                 transaction.catalog().tables.get(&constraint.0).and_then(|table| table.constraints.iter().find(|c| c.name == constraint.1));
@@ -47,6 +55,27 @@ impl StatementContext {
             }
         }
         Ok(())
+    }
+
+    /// Locks the keys that several foreign keys reference in one request, which spares each check a round trip.
+    async fn lock_referenced_ahead(&self, due: &[(Key, Waiting)], transaction: &Transaction) -> Result<(), SqlError> {
+        let (scope, home, mut wanted) = (transaction.scope(), self.statement_home(), vec![]);
+        for ((table, name), waiting) in due {
+            let kind =
+                scope.catalog.tables.get(table).and_then(|table| table.constraints.iter().find(|c| c.name == *name)).map(|c| &c.kind);
+            let Some(ConstraintKind::ForeignKey { references, referenced, .. }) = kind else { continue };
+            let (parent, rows) =
+                (self.referenced_table(*references, transaction)?, waiting.pointed.iter().map(RecordBatch::num_rows).sum::<usize>());
+            if parent.is_partitioned() || wanted.len() + rows > AHEAD_KEYS_MAX || !scope.locks_keys(parent.id, rows, KEY_LOCKS_MAX) {
+                continue;
+            }
+            scope.lock_table(parent.id, LockMode::RowShare).await?;
+            for keys in &waiting.pointed {
+                let (key, values) = parent_key(&parent, referenced, keys, &home)?;
+                wanted.extend(key_names(parent.id, &key, &values)?.into_iter().map(|name| WantedLock::new(name, LockMode::ForKeyShare)));
+            }
+        }
+        scope.locks.take(&wanted, IfLocked::WaitAhead, scope.view.lsn).await.map(drop)
     }
 
     /// Checks a constraint for the keys that have waited.

@@ -21,7 +21,8 @@ use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::errors::datafusion_error;
 use crate::dml::key_effects::{Excluding, distinct};
 use crate::dml::own_queries::{
-    binary, columns_of, derived, exists, from_item, new_columns, not_distinct, numbered, numbered_rows, query_of, select, stored_rows,
+    binary, columns_of, derived, equality_key, exists, from_item, new_columns, not_distinct, numbered, numbered_rows, query_of, select,
+    stored_rows,
 };
 use crate::pg_catalog::indexes::shown_keys;
 use crate::planner::query;
@@ -294,7 +295,9 @@ impl<'a> Comparison<'a> {
         }
         for (place, operator) in self.form.excluded.iter().enumerate() {
             let operator = if operator == "!=" { "<>" } else { operator };
-            conditions.push(binary(binder, one.columns[1 + place].expr(), operator, other.columns[1 + place].expr())?);
+            let collation = self.form.keys[place].equality_collation(&self.table);
+            let [one, other] = [one, other].map(|rows| equality_key(binder, rows.columns[1 + place].expr(), collation));
+            conditions.push(binary(binder, one, operator, other)?);
         }
         Ok(Expr::and(conditions))
     }

@@ -12,12 +12,13 @@ use arrow::compute::{concat_batches, filter_record_batch};
 use arrow::datatypes::{Field, Schema};
 use arrow::record_batch::RecordBatch;
 use futures::future::BoxFuture;
-use quire_client::{IfLocked, View};
+use quire_client::IfLocked;
 use quire_types::{ColumnDef, ColumnId, ConstraintKind, LockMode, Lsn, ReferentialAction, TableDef, TableId};
 
 use crate::dml::foreign_key_values::as_values_of;
 use crate::dml::key_effects::{Gone, Incoming, KeyEffects, Outgoing, distinct, foreign_key_violated, gone_keys};
 use crate::dml::own_queries::{id_and_columns, own_rows, select};
+use crate::dml::referencing_rows::KeyAction;
 use crate::dml::trigger_access::{TableAccess, table_access};
 use crate::dml::update_delete::{row_ids, table_rows};
 use crate::names::inherited::holders;
@@ -26,7 +27,8 @@ use crate::table::unique_key::{UniqueKey, arrow_error};
 use crate::transaction::deferred_checks::Waiting;
 use crate::transaction::key_locks::{KEY_LOCKS_MAX, KeyValues};
 use crate::transaction::row_events::Operation;
-use crate::transaction::row_locks::{FoundRows, concurrent, row_key};
+use crate::transaction::row_keys::has_same_rows;
+use crate::transaction::row_locks::{FoundKeys, FoundRows, concurrent, row_key};
 use crate::transaction::scope::Scope;
 use crate::transaction::state::Transaction;
 use crate::values::TimeContext;
@@ -137,8 +139,7 @@ impl StatementContext {
         let found = filter_record_batch(wanted, &BooleanArray::from(was_there.clone())).map_err(arrow_error)?;
         scope.lock_values(table, &[KeyValues { key, values: found, modes: &[LockMode::ForKeyShare] }], KEY_LOCKS_MAX, source).await?;
         let newest = scope.newest_view([table.id])?;
-        let rows = |view: &View| view.tables.get(&table.id).map(Arc::as_ptr);
-        if rows(&seen) == rows(&newest) {
+        if has_same_rows(&seen, &newest, table.id) {
             return Ok((was_there, newest.lsn));
         }
         let is_there = key.present(wanted, &transaction.key_rows_in(&newest, table, source).await?, source).await?;
@@ -193,34 +194,37 @@ impl StatementContext {
                         return None;
                     }
                     transaction.note_checked(child.id, &constraint.name, Waiting { gone: vec![gone.keys.clone()], ..Waiting::default() });
-                    Some((child, constraint.name.clone(), columns.clone(), action))
+                    let set = constraint.columns_set_on_delete().filter(|_| !gone.updated).unwrap_or_else(|| columns.clone());
+                    Some((child, constraint.name.clone(), columns.clone(), KeyAction { kind: action, set }))
                 }
                 _ => None,
             })
             .collect();
         for (child, name, _, action) in &pointing {
-            if *action == ReferentialAction::Restrict {
+            if action.kind == ReferentialAction::Restrict {
                 self.refuse_referenced((table, &incoming.columns), &gone.keys, (child, name), transaction).await?;
             }
         }
         for (child, _, columns, action) in &pointing {
-            if matches!(action, ReferentialAction::NoAction | ReferentialAction::Restrict) {
+            if matches!(action.kind, ReferentialAction::NoAction | ReferentialAction::Restrict) {
                 continue;
             }
-            if self.follows_each_key(child, columns, *action, gone, transaction)? {
-                Box::pin(self.follow_each_key(child, columns, *action, gone, transaction)).await?;
+            if self.follows_each_key(child, action, gone, transaction)? {
+                Box::pin(self.follow_each_key(child, columns, action, gone, transaction)).await?;
             } else {
-                Box::pin(self.follow(child, columns, *action, gone, transaction)).await?;
+                Box::pin(self.follow(child, columns, action, gone, transaction)).await?;
             }
         }
-        if pointing.iter().any(|(.., action)| *action == ReferentialAction::NoAction) {
+        // A default may be one of the keys that have gone.
+        let may_remain = |action: &KeyAction| matches!(action.kind, ReferentialAction::NoAction | ReferentialAction::SetDefault);
+        if pointing.iter().any(|(.., action)| may_remain(action)) {
             // Another row may have the key by now.
             let there = self.present(table, &key, &wanted, transaction).await?;
             let missing: BooleanArray = there.iter().map(|there| Some(!there)).collect();
             let missing = filter_record_batch(&gone.keys, &missing).map_err(arrow_error)?;
             if missing.num_rows() > 0 {
                 for (child, name, _, action) in &pointing {
-                    if *action == ReferentialAction::NoAction {
+                    if may_remain(action) {
                         self.refuse_referenced((table, &incoming.columns), &missing, (child, name), transaction).await?;
                     }
                 }
@@ -276,7 +280,7 @@ impl StatementContext {
             let Some(found) = Box::pin(self.first_row(query)).await? else { continue };
             let (ids, row) = (row_ids(&found, 0), table_rows(&table.arrow_schema_nullable(), found.columns()[1..].to_vec())?);
             let own_key = self.unique_keys(&table)?.into_iter().find(|key| Some(key.ordinal) == row_key(&table));
-            let keys = own_key.as_ref().map(|key| key.project(&row).map(|values| (key, values))).transpose()?;
+            let keys = FoundKeys::of(own_key.as_ref(), &row)?;
             let found = FoundRows { table: &table, ids: &ids, keys };
             return Ok(scope.lock_or_find_changed(&found, LockMode::ForKeyShare, IfLocked::Wait, &self.engine.source).await?.is_empty());
         }
@@ -293,8 +297,7 @@ impl StatementContext {
     ) -> Result<Option<RecordBatch>, SqlError> {
         self.cell.set(newest_scope(child, transaction)?);
         let staged = self.stage_keys(child, columns, keys, None)?;
-        let query = self.compose(|binder| staged.referenced(binder))?;
-        Ok(Box::pin(self.first_row(query)).await?.map(|found| keys.slice(row_ids(&found, 0)[0] as usize, 1)))
+        Ok(Box::pin(self.first_referenced(staged)).await?.map(|row| keys.slice(row, 1)))
     }
 
     /// Whether an action takes one statement for each key, as in PostgreSQL. That matters to BEFORE triggers of the child that use
@@ -304,14 +307,13 @@ impl StatementContext {
     fn follows_each_key(
         &self,
         child: &Arc<TableDef>,
-        columns: &[ColumnId],
-        action: ReferentialAction,
+        action: &KeyAction,
         gone: &Gone,
         transaction: &Transaction,
     ) -> Result<bool, SqlError> {
-        let set: Vec<usize> = columns.iter().filter_map(|id| child.columns.iter().position(|c| c.id == *id)).collect();
+        let set: Vec<usize> = action.set.iter().filter_map(|id| child.columns.iter().position(|c| c.id == *id)).collect();
         let Some(triggers) = self.triggers(child, &set, transaction)?.filter(|_| gone.keys.num_rows() > 1) else { return Ok(false) };
-        let operation = if action == ReferentialAction::Cascade && !gone.updated { Operation::Delete } else { Operation::Update };
+        let operation = if action.kind == ReferentialAction::Cascade && !gone.updated { Operation::Delete } else { Operation::Update };
         Ok(table_access(&triggers.before_row(&[operation]), transaction.catalog()) >= TableAccess::Reads && !gone.has_reused_key()?)
     }
 
@@ -320,7 +322,7 @@ impl StatementContext {
         &mut self,
         child: &Arc<TableDef>,
         columns: &[ColumnId],
-        action: ReferentialAction,
+        action: &KeyAction,
         gone: &Gone,
         transaction: &mut Transaction,
     ) -> Result<(), SqlError> {
@@ -346,15 +348,14 @@ impl StatementContext {
         &mut self,
         child: &Arc<TableDef>,
         columns: &[ColumnId],
-        action: ReferentialAction,
+        action: &KeyAction,
         gone: &Gone,
         transaction: &mut Transaction,
     ) -> Result<(), SqlError> {
         self.cell.set(newest_scope(child, transaction)?);
         self.cell.permits.add_owned(child.id);
         let staged = self.stage_keys(child, columns, &gone.keys, gone.after.as_ref())?;
-        let change = Arc::new(self.compose(|binder| staged.action(binder, action))?);
-        Box::pin(self.change_rows(change, None, transaction)).await.map(drop)
+        Box::pin(self.run_action(staged, action, transaction)).await
     }
 }
 
@@ -375,7 +376,7 @@ pub(crate) fn points_nowhere(
 }
 
 /// The unique key of the referenced table, and the values in its columns' order and types.
-fn parent_key(
+pub(super) fn parent_key(
     parent: &TableDef,
     referenced: &[ColumnId],
     keys: &RecordBatch,

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use quire_binder::tree::{Aggregate, Call, Expr, ExprKind, Function, Grouping, Id, Query, Relation, Select, Test};
+use quire_binder::tree::{Aggregate, Call, CastContext, Expr, ExprKind, Function, Grouping, Query, Relation, Select, Test};
 use quire_binder::{Binder, BoundIndex, Type, builtins};
-use quire_types::{ColumnDef, ColumnId, IndexForm, TableDef};
+use quire_types::{ColumnDef, ColumnId, IndexForm, IndexKey, TableDef};
 
-use crate::dml::own_queries::{binary, columns_of, derived, from_item, not_distinct, query_of, select, stored_rows};
+use crate::dml::own_queries::{binary, columns_of, derived, equality_key, from_item, not_distinct, query_of, select, stored_rows};
 use crate::pg_catalog::indexes::shown_keys;
 use crate::planner::index_forms;
 use crate::planner::statement_context::StatementContext;
@@ -64,14 +64,24 @@ fn repeated_keys(binder: &mut Binder<'_>, table: &Arc<TableDef>, form: &IndexFor
     let filter = Expr::and(predicate.into_iter().chain(not_null).collect());
     let keys = select(binder, keys, vec![rows], Some(filter));
     let rows = derived(binder, keys, None);
-    let keys: Vec<(Id, Expr)> = rows.columns.iter().map(|column| (binder.new_id(), column.expr())).collect();
-    let targets = keys.iter().map(|(id, key)| Expr::column(*id, key.ty)).collect();
-    let call = Call::new(Function::Builtin(builtins::function("count", &[]).expect("count(*) is built in")), vec![]);
-    let (id, count) =
-        (binder.new_id(), Aggregate { call, ty: Type::INT8, distinct: false, order: vec![], filter: None, ignores_nulls: false });
-    let having = Some(binary(binder, Expr::column(id, Type::INT8), ">", Expr::integer(1, Type::INT8))?);
-    let grouping = Some(Grouping { keys, aggregates: vec![(id, count)], ..Grouping::default() });
+    let (mut grouping, mut targets) = (Grouping::default(), vec![]);
+    for (column, key) in rows.columns.iter().zip(&form.keys) {
+        let (id, collation) = (binder.new_id(), key.equality_collation(table));
+        grouping.keys.push((id, equality_key(binder, column.expr(), collation)));
+        let text = Expr::new(ExprKind::Cast(Box::new(column.expr()), CastContext::Explicit), Type::TEXT);
+        targets.push(if collation.is_some() { aggregate(binder, &mut grouping, "min", vec![text]) } else { Expr::column(id, column.ty) });
+    }
+    let count = aggregate(binder, &mut grouping, "count", vec![]);
+    let (grouping, having) = (Some(grouping), Some(binary(binder, count, ">", Expr::integer(1, Type::INT8))?));
     Ok(query_of(binder, Select { from: vec![from_item(rows)], grouping, having, targets, ..Select::default() }))
+}
+
+/// Adds a built-in aggregate to a grouping, and gives its value.
+fn aggregate(binder: &mut Binder<'_>, grouping: &mut Grouping, name: &str, args: Vec<Expr>) -> Expr {
+    let signature = builtins::function(name, &args.iter().map(|arg| arg.ty).collect::<Vec<_>>()).expect("the aggregate is built in");
+    let (id, call, ty) = (binder.new_id(), Call::new(Function::Builtin(signature), args), signature.result);
+    grouping.aggregates.push((id, Aggregate { call, ty, distinct: false, order: vec![], filter: None, ignores_nulls: false }));
+    Expr::column(id, ty)
 }
 
 /// The conditions that rows of two relations with the table's columns are in a unique index, and have the same key there.
@@ -81,14 +91,12 @@ pub(super) fn same_key(
     key: &UniqueKey,
     [old, new]: [&Relation; 2],
 ) -> Result<Vec<Expr>, SqlError> {
-    let Some(form) = table.constraints[key.ordinal as usize].kind.unique_form() else {
-        return key
-            .positions
-            .iter()
-            .map(|position| binary(binder, old.columns[*position].expr(), "=", new.columns[*position].expr()))
-            .collect();
-    };
+    let of_columns = IndexForm::over(&key.positions.iter().map(|position| table.columns[*position].id).collect::<Vec<_>>());
+    let form = table.constraints[key.ordinal as usize].kind.unique_form().unwrap_or(&of_columns);
     let (old, new) = (binder.index_over(table, form, old)?, binder.index_over(table, form, new)?);
-    let same = |(old, new)| if form.nulls_not_distinct { not_distinct(binder, old, new) } else { binary(binder, old, "=", new) };
-    old.keys.into_iter().zip(new.keys).map(same).chain(old.predicate.into_iter().chain(new.predicate).map(Ok)).collect()
+    let same = |((old, new), key): ((Expr, Expr), &IndexKey)| {
+        let [old, new] = [old, new].map(|value| equality_key(binder, value, key.equality_collation(table)));
+        if form.nulls_not_distinct { not_distinct(binder, old, new) } else { binary(binder, old, "=", new) }
+    };
+    old.keys.into_iter().zip(new.keys).zip(&form.keys).map(same).chain(old.predicate.into_iter().chain(new.predicate).map(Ok)).collect()
 }

@@ -14,6 +14,7 @@ use quire_types::{ConstraintKind, LockMode, TableDef};
 use crate::base::errors::{datafusion_error, scan_error};
 use crate::dml::change_start::{Begun, Intent};
 use crate::dml::column_defaults::read_drawn_numbers;
+use crate::dml::found_rows::Found;
 use crate::dml::key_effects::KeyEffects;
 use crate::dml::returning::Written;
 use crate::dml::table_writer::{Check, Checks, Finished, TableWriter, WriteTarget};
@@ -35,13 +36,19 @@ impl StatementContext {
         &mut self,
         change: &Arc<Change>,
         insert: &Insert,
+        found: Found,
         transaction: &mut Transaction,
     ) -> Result<Written, SqlError> {
         let (table, targets, mut rows) = (change.table(), &insert.columns, vec![]);
         if table.columns.is_empty() {
             return Err(SqlError::unsupported("a row in a table without columns"));
         }
-        if let Some(batches) = self.constant_rows(insert, &table)? {
+        let constants = if let Found::Rows(_) = found { None } else { self.constant_rows(insert, &table)? };
+        let at_hand = match constants {
+            None => self.unplanned_rows(change, found, transaction).await?.map(|rows| vec![rows]),
+            constants => constants,
+        };
+        if let Some(batches) = at_hand {
             for batch in batches {
                 rows.push(self.complete_in(&table, targets, &batch, transaction).await?);
             }
@@ -168,6 +175,7 @@ impl StatementContext {
             table: table.clone(),
             checks: self.compile_checks(table)?,
             keys: Arc::new(self.unique_keys(table)?),
+            forms: self.run_forms(table)?,
             committed,
             scope: scope.without_own_rows(),
             client: self.engine.client.clone(),

@@ -1,4 +1,4 @@
-//! Computes the rows of `INSERT … VALUES` without a plan, which would cost many times as much.
+//! Computes the many rows of an `INSERT … VALUES` by columns and without a plan, which would cost many times as much.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -66,7 +66,7 @@ impl StatementContext {
 
 /// Constants as a column's values, if the column's input function does what their assignment casts do. A value that does not fit is left
 /// to its cast, which has the right error. The table's writer checks domains.
-pub(super) fn constant_column(values: &[&Expr], column: &ColumnDef, home: &TimeContext<'_>) -> Option<ArrayRef> {
+fn constant_column(values: &[&Expr], column: &ColumnDef, home: &TimeContext<'_>) -> Option<ArrayRef> {
     let (ty, mut builder) = (Type::of(column.ty).plain(), ColumnBuilder::for_rows(column.ty, values.len()));
     for &value in values {
         let value = match &value.kind {

@@ -16,7 +16,7 @@ use crate::table::unique_key::arrow_error;
 use crate::transaction::scope::ScopeCell;
 
 /// The keys of foreign keys, and what exclusion constraints compare, that one statement's rows have to do with.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct KeyEffects {
     /// The table is a partition that updated rows may leave, so its referenced keys can go although they are not set.
     pub(crate) rows_may_move: bool,
@@ -26,6 +26,7 @@ pub(crate) struct KeyEffects {
 }
 
 /// A foreign key of the table, and where its new rows point.
+#[derive(Clone)]
 pub(crate) struct Outgoing {
     pub(crate) constraint: usize,
     pub(crate) positions: Vec<usize>,
@@ -37,6 +38,7 @@ pub(crate) struct Outgoing {
 }
 
 /// Columns of the table that foreign keys point at, and the keys of rows that went or changed there.
+#[derive(Clone)]
 pub(crate) struct Incoming {
     pub(crate) columns: Vec<ColumnId>,
     pub(crate) positions: Vec<usize>,
@@ -51,7 +53,9 @@ impl KeyEffects {
             |ids: &[ColumnId]| -> Vec<usize> { ids.iter().filter_map(|id| table.columns.iter().position(|c| c.id == *id)).collect() };
         let mut effects = KeyEffects { excluding: Excluding::all_of(table, cell)?, ..KeyEffects::default() };
         for (constraint, def) in table.constraints.iter().enumerate() {
-            if let ConstraintKind::ForeignKey { columns, full, .. } = &def.kind {
+            if let ConstraintKind::ForeignKey { columns, full, .. } = &def.kind
+                && !def.has_disabled_triggers
+            {
                 let mixed = full.then(|| foreign_key_violated(table, &def.name).with_detail(MIXED));
                 effects.outgoing.push(Outgoing {
                     constraint,
@@ -65,6 +69,7 @@ impl KeyEffects {
         for (_, constraint) in pointing {
             if let ConstraintKind::ForeignKey { referenced, .. } = constraint.kind
                 && !effects.incoming.iter().any(|i| i.columns == referenced)
+                && table.key_over(&referenced).is_none_or(|(ordinal, _)| !table.constraints[ordinal as usize].has_disabled_triggers)
             {
                 effects.incoming.push(Incoming { positions: positions(&referenced), columns: referenced, changed: vec![] });
             }
@@ -73,6 +78,7 @@ impl KeyEffects {
     }
 
     /// True when none of them has to do with the statement.
+    #[inline]
     pub(crate) fn is_empty(&self) -> bool {
         self.outgoing.is_empty() && self.incoming.is_empty() && self.excluding.is_empty()
     }
@@ -141,10 +147,11 @@ impl KeyEffects {
 }
 
 /// An exclusion constraint of a table, and what its new rows have in the columns that it reads.
+#[derive(Clone)]
 pub(crate) struct Excluding {
     /// Its ordinal.
     pub(crate) constraint: usize,
-    positions: Vec<usize>,
+    pub(crate) positions: Vec<usize>,
     pub(crate) added: Vec<RecordBatch>,
     /// See [`KeyEffects::may_be_outdated`].
     pub(crate) may_be_outdated: bool,

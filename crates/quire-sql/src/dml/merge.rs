@@ -14,11 +14,12 @@ use crate::SqlError;
 use crate::base::errors::datafusion_error;
 use crate::dml::change_queries::merged_values;
 use crate::dml::change_start::{Intent, WriteMode};
+use crate::dml::found_rows::Found;
 use crate::dml::returning::Written;
 use crate::dml::table_change::{ChangedRows, TableChange};
 use crate::dml::triggers::chosen;
 use crate::dml::update_delete::{ChangedColumns, row_ids, table_rows};
-use crate::planner::query;
+
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::pending_write::slices;
 use crate::transaction::row_events::Operation;
@@ -54,15 +55,14 @@ impl StatementContext {
     pub(super) async fn merge(
         &mut self,
         statement: &Arc<Change>,
+        found: Found,
         whole: Option<WriteMode>,
         transaction: &mut Transaction,
     ) -> Result<Written, SqlError> {
         let Action::Merge(clauses) = &statement.action else { return Err(SqlError::internal("a MERGE has no clauses")) };
         let (table, (operations, set)) = (statement.table(), merge_operations(clauses));
         let steps = self.merge_steps(&table, clauses)?;
-        let planned = query::plan(&self.context, &self.cell, self.change_query(statement)?).await?;
-        let (plan, mut found) = self.start(&planned, transaction).await?;
-        self.work.plan = Some(plan);
+        let mut found = Box::pin(self.find_rows(statement, found, transaction)).await?;
         if steps.is_empty() {
             // Every clause says DO NOTHING, which needs no privilege to write.
             transaction.check_writable("MERGE")?;
@@ -153,8 +153,7 @@ impl StatementContext {
         self.enforce_checks(statement, of_target, &before).await?;
         for id in &ids {
             if !change.take(*id, operation, transaction)? {
-                return Err(SqlError::new("21000", "MERGE command cannot affect row a second time")
-                    .with_hint("Ensure that not more than one source row matches any one target row."));
+                return Err(merged_twice());
             }
         }
         let after = match step {
@@ -177,4 +176,9 @@ struct Merging {
     change: TableChange,
     /// New rows of a partitioned table, which go to their partitions at the end.
     for_partitions: Vec<RecordBatch>,
+}
+
+pub(super) fn merged_twice() -> SqlError {
+    SqlError::new("21000", "MERGE command cannot affect row a second time")
+        .with_hint("Ensure that not more than one source row matches any one target row.")
 }

@@ -6,17 +6,19 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use quire_binder::tree::walk::{Node, NodeMut};
+use quire_binder::tree::walk::Node;
 use quire_binder::tree::{Action, Body, Change, Column, Cte, Expr, Id, Query, Select, Source, Statement};
 
 use crate::SqlError;
 use crate::dml::changed_partitions::has_parts;
+use crate::dml::found_rows::Found;
+use crate::dml::own_queries::redirecting;
 use crate::dml::response::Response;
 use crate::dml::returning::Written;
 use crate::dml::varying_queries::{count_nodes, varies};
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
-use crate::transaction::pinned_ids::IdPin;
+
 use crate::transaction::state::Transaction;
 
 /// A part of a statement, as EXPLAIN shows it.
@@ -28,9 +30,9 @@ pub(crate) struct OutlinePart {
 }
 
 /// The parts of a statement that have not run yet.
-struct Remaining {
-    parts: VecDeque<Cte>,
-    main: Statement,
+pub(super) struct Remaining {
+    pub(super) parts: VecDeque<Cte>,
+    pub(super) main: Statement,
 }
 
 /// Whether a statement is a change, or has one in its WITH.
@@ -62,9 +64,9 @@ impl StatementContext {
             }
             statement => statement,
         };
-        let (scope, pin, parts) = (self.cell.get(), IdPin::default(), self.begin_parts());
+        let (scope, parts) = (self.cell.get(), self.begin_parts());
         // Each part finds rows by the ids that they have now.
-        transaction.pin_ids(&pin);
+        let _pin = transaction.pin_ids(None);
         let response = Box::pin(self.run_parts(Remaining::of(statement), transaction)).await?;
         Box::pin(self.end_parts(parts, transaction)).await?;
         // The response's rows are still to be computed.
@@ -135,16 +137,31 @@ impl StatementContext {
     }
 
     /// Makes a change that has no other change in its WITH.
-    pub(crate) async fn change(&mut self, mut change: Change, transaction: &mut Transaction) -> Result<Written, SqlError> {
+    pub(crate) async fn change(&mut self, change: Change, transaction: &mut Transaction) -> Result<Written, SqlError> {
+        let _pin = transaction.pin_ids(None);
+        Box::pin(self.change_found_rows(change, Found::Nothing, transaction)).await
+    }
+
+    /// Likewise, where the change's query may have run already.
+    pub(super) async fn change_found_rows(
+        &mut self,
+        mut change: Change,
+        found: Found,
+        transaction: &mut Transaction,
+    ) -> Result<Written, SqlError> {
         let (scope, is_in_parts) = (change.returning.is_some().then(|| self.cell.get()), has_parts(&change));
-        let _kept = if is_in_parts { Box::pin(self.run_varying_subqueries(&mut change, transaction)).await? } else { vec![] };
+        let _kept = if is_in_parts && !matches!(found, Found::Rows(_)) {
+            Box::pin(self.run_varying_subqueries(&mut change, transaction)).await?
+        } else {
+            vec![]
+        };
         let change = Arc::new(change);
         let mut written = match &change.action {
-            Action::Insert(insert, _) => Box::pin(self.insert(&change, insert, transaction)).await?,
+            Action::Insert(insert, _) => Box::pin(self.insert(&change, insert, found, transaction)).await?,
             Action::Merge(clauses) if is_in_parts => Box::pin(self.merge_parts(&change, clauses, transaction)).await?,
-            Action::Merge(_) => Box::pin(self.merge(&change, None, transaction)).await?,
+            Action::Merge(_) => Box::pin(self.merge(&change, found, None, transaction)).await?,
             _ if is_in_parts => Box::pin(self.change_parts(&change, transaction)).await?,
-            _ => Box::pin(self.change_rows(change.clone(), None, transaction)).await?,
+            _ => Box::pin(self.change_rows(change.clone(), found, None, transaction)).await?,
         };
         if let (Some(returning), Some(scope)) = (&change.returning, scope) {
             // Subqueries see the tables as they were before the change.
@@ -157,7 +174,7 @@ impl StatementContext {
 }
 
 impl Remaining {
-    fn of(mut main: Statement) -> Remaining {
+    pub(super) fn of(mut main: Statement) -> Remaining {
         let with = match &mut main {
             Statement::Query(query) => &mut query.with,
             Statement::Change(change) => &mut change.with,
@@ -166,21 +183,14 @@ impl Remaining {
     }
 
     /// Gives the readers of a WITH query another source.
-    fn redirect(&mut self, cte: Id, source: &Source) {
+    pub(super) fn redirect(&mut self, cte: Id, source: &Source) {
         for statement in self.parts.iter_mut().map(|part| &mut part.statement).chain([&mut self.main]) {
-            statement.walk_mut(&mut |node| {
-                if let NodeMut::Relation(relation) = node
-                    && relation.source == Source::Cte(cte)
-                {
-                    relation.source = source.clone();
-                }
-                true
-            });
+            statement.walk_mut(&mut redirecting(&Source::Cte(cte), source));
         }
     }
 
     /// Whether a WITH query [varies] and may run more than once. A reader counts twice if it may run several times itself.
-    fn would_vary(&self, cte: &Cte) -> bool {
+    pub(super) fn would_vary(&self, cte: &Cte) -> bool {
         let reads = |node: Node<'_>| matches!(node, Node::Relation(relation) if relation.source == Source::Cte(cte.id));
         let runs = |statement: &Statement, is_main: bool| {
             let is_repeated = if let Statement::Change(change) = statement { has_parts(change) } else { !is_main };

@@ -1,68 +1,92 @@
-//! The rows that a statement changes, where it names them by their keys and says nothing else of them. It locks them before it runs.
+//! The rows that a statement names by their keys. It locks them with the request for its snapshot, and needs no snapshot if it holds them.
 
-use std::sync::Arc;
+use quire_binder::tree::{Action, LockWait};
+use quire_types::{LockMode, LockName, TableId};
+use smallvec::{SmallVec, smallvec};
 
-use arrow::array::ArrayRef;
-use arrow::record_batch::RecordBatch;
-use quire_binder::tree::{Action, ConflictTarget, Expr, Insert, Relation, Source, Statement};
-use quire_types::{LockMode, LockName, TableDef, TableId, concatenated};
-
-use crate::dml::point_statements::{RowsByKey, below_assignment, compared};
-use crate::table::unique_key::UniqueKey;
-use crate::transaction::key_locks::key_names;
-use crate::transaction::row_locks::row_key;
+use crate::base::row_value::RowValue;
+use crate::dml::row_change::{RowChange, RowSource};
+use crate::planner::statement_context::StatementContext;
+use crate::program::expr::{Frame, RowExpr};
+use crate::program::prepared_query::PreparedQuery;
+use crate::transaction::locks::Locks;
+use crate::transaction::row_keys::{KeyParts, RowKey};
 
 /// Rows of a table, and the mode in which a statement needs them.
 pub(crate) struct NamedRows {
     pub(crate) table: TableId,
     /// In the statement's order; at least one.
-    pub(crate) names: Vec<LockName>,
+    pub(crate) names: SmallVec<[LockName; 1]>,
     pub(crate) mode: LockMode,
 }
 
 impl NamedRows {
-    /// The row of a DELETE, or of an UPDATE that sets these positions. Whether an UPDATE of a unique column changes the key, and so
-    /// needs the stronger mode, only the row can tell.
-    pub(crate) fn by_key(table: &TableDef, rows: &RowsByKey, set: Option<&[usize]>) -> Option<NamedRows> {
-        let is_unique = |position: &usize| table.unique_keys().any(|(.., columns)| columns.contains(&table.columns[*position].id));
-        if rows.rest.is_some() || row_key(table) != Some(rows.key.ordinal) || set.is_some_and(|set| set.iter().any(is_unique)) {
-            return None;
-        }
-        let mode = if set.is_some() { LockMode::Update } else { LockMode::Delete };
-        Some(NamedRows { table: table.id, names: key_names(table.id, &rows.key, &rows.wanted).ok()?, mode })
+    /// The mode of the lock on their table.
+    pub(crate) fn table_mode(&self) -> LockMode {
+        if matches!(self.mode, LockMode::Update | LockMode::Delete) { LockMode::RowExclusive } else { LockMode::RowShare }
     }
 
-    /// The rows that a statement names. If its table is another one by the time it runs, the statement has only waited for nothing.
-    pub(crate) fn of(statement: &Statement) -> Option<NamedRows> {
-        let Statement::Change(change) = statement else { return None };
-        let Source::Table(table) = &change.target.source else { return None };
-        let by_key = |set| NamedRows::by_key(&table.def, &RowsByKey::named_by(change.filter.as_ref()?, &change.target, &table.def)?, set);
-        match &change.action {
-            Action::Insert(insert, Some(conflict)) if conflict.update.is_some() => {
-                let names = upserted(insert, &conflict.target, &change.target, &table.def)?;
-                Some(NamedRows { table: table.def.id, names, mode: LockMode::Update })
-            }
-            Action::Update(set) => by_key(Some(set.columns.as_slice())),
-            Action::Delete => by_key(None),
-            Action::Insert(..) | Action::Merge(_) => None,
-        }
+    /// Whether the transaction holds them so that nobody else can have changed them since.
+    pub(crate) fn are_held(&self, locks: &Locks) -> bool {
+        self.names.iter().all(|name| locks.holds(*name, self.mode.max(LockMode::ForShare)))
     }
 }
 
-/// The rows that have, or will have, the keys of VALUES.
-fn upserted(insert: &Insert, target: &ConflictTarget, relation: &Relation, table: &TableDef) -> Option<Vec<LockName>> {
-    let key = UniqueKey::of(table).ok()?.into_iter().find(|key| row_key(table) == Some(key.ordinal))?;
-    let has = |keys: &[Expr], position: &usize| keys.iter().any(|key| key.as_column() == Some(relation.columns[*position].id));
-    let is_arbiter = match target {
-        ConflictTarget::Index { keys, .. } => keys.len() == key.positions.len() && key.positions.iter().all(|position| has(keys, position)),
-        ConflictTarget::Constraint(name) => *name == key.name,
-        ConflictTarget::Any => false,
-    };
-    let column = |position: &usize| -> Option<ArrayRef> {
-        let (at, ty) = (insert.columns.iter().position(|target| target == position)?, table.columns[*position].ty);
-        concatenated(&insert.rows.iter().map(|row| compared(below_assignment(row.get(at)?, ty), ty)).collect::<Option<Vec<_>>>()?).ok()
-    };
-    let columns = key.positions.iter().map(column).collect::<Option<Vec<ArrayRef>>>().filter(|_| is_arbiter)?;
-    let keys = RecordBatch::try_new(Arc::new(table.arrow_schema().project(&key.positions).ok()?), columns).ok()?;
-    key_names(table.id, &key, &keys).ok()
+/// Names the one row that a query reads.
+pub(crate) struct RowNamer {
+    key: RowKey,
+    /// The query waits for the row's lock, and nothing but the key decides whether it takes that lock.
+    pub(crate) locks_ahead: bool,
+}
+
+impl RowNamer {
+    pub(crate) fn of(query: &PreparedQuery) -> Option<RowNamer> {
+        let row = query.keyed_row().filter(|row| !row.table.row_security.enabled)?;
+        let locks_ahead = !row.has_filter && row.lock.is_some_and(|lock| lock.wait == LockWait::Wait);
+        Some(RowNamer { key: RowKey::locking(&row.table).ok()??, locks_ahead })
+    }
+
+    /// `None` if the key is NULL or wrong: the query says so when it runs.
+    pub(crate) fn rows(&self, query: &PreparedQuery, cx: &StatementContext, parameters: &[RowValue]) -> Option<NamedRows> {
+        let row = query.keyed_row()?;
+        let name = self.key.lock_name(row.table.id, &row.key(cx, parameters)?).ok()?;
+        Some(NamedRows { table: row.table.id, names: smallvec![name], mode: row.lock.map_or(LockMode::ForShare, |lock| lock.mode) })
+    }
+}
+
+impl RowChange {
+    /// The mode in which the change locks rows that it names, if nothing but their keys decides that. Whether an UPDATE of a unique
+    /// column changes the key, and so needs the stronger mode, only the row can tell.
+    pub(super) fn naming_mode(&self) -> Option<LockMode> {
+        let key = self.table.row_key.as_ref().filter(|_| !self.table.def.row_security.enabled)?.key();
+        match (&self.change.action, &self.source) {
+            (Action::Update(set), _) => (!set.columns.iter().any(|position| self.is_in_key(*position))).then_some(LockMode::Update),
+            (Action::Delete, _) => Some(LockMode::Delete),
+            (Action::Insert(insert, Some(conflict)), RowSource::Values(rows)) => {
+                let is_fixed =
+                    |at: usize| insert.rows.iter().zip(rows).all(|(row, compiled)| !row[at].is_volatile() && compiled[at].is_pure());
+                let is_given = |position: &usize| insert.columns.iter().position(|given| given == position).is_some_and(is_fixed);
+                let updates_by_key = conflict.update.is_some() && conflict.arbiter == Some(key.ordinal as usize);
+                (updates_by_key && self.trigger_access.is_none() && key.positions.iter().all(is_given)).then_some(LockMode::Update)
+            }
+            _ => None,
+        }
+    }
+
+    /// The rows of a change that has a [`RowChange::naming_mode`].
+    pub(super) fn named_rows(&self, cx: &StatementContext, parameters: &[RowValue], mode: LockMode) -> Option<NamedRows> {
+        let (table, key) = (self.table.def.id, &self.table.row_key.as_ref()?.of_rows);
+        let (Action::Insert(insert, _), RowSource::Values(rows)) = (&self.change.action, &self.source) else {
+            let parts = self.query()?.keyed_row().filter(|row| !row.has_filter)?.key(cx, parameters)?;
+            return Some(NamedRows { table, names: smallvec![key.lock_name(table, &parts).ok()?], mode });
+        };
+        let frame = Frame::new(&cx.cell, &[], parameters);
+        let name = |row: &Vec<RowExpr>| {
+            let part = |position: &usize| {
+                row[insert.columns.iter().position(|given| given == position)?].evaluate(&frame).ok().filter(|part| !part.is_null())
+            };
+            key.lock_name(table, &key.key.positions.iter().map(part).collect::<Option<KeyParts>>()?).ok()
+        };
+        Some(NamedRows { table, names: rows.iter().map(name).collect::<Option<_>>()?, mode })
+    }
 }

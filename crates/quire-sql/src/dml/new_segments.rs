@@ -8,12 +8,13 @@ use arrow::compute::concat;
 use arrow::error::ArrowError;
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use quire_client::StorageClient;
-use quire_kit::task;
-use quire_segment::{EncodeOptions, EncodedSegment, Encoder, sort_by_clustering};
+use quire_kit::{cancel, task};
+use quire_segment::{EncodeOptions, EncodedRun, EncodedSegment, Encoder, RUN_ROWS_MIN, sort_by_clustering};
 use quire_types::{SEGMENT_ROWS, SegmentId, SegmentMeta, TableDef};
 
 use crate::SqlError;
 use crate::base::errors::client_error;
+use crate::table::run_forms::Forms;
 use crate::table::unique_key::UniqueKey;
 use crate::transaction::state::Transaction;
 
@@ -60,7 +61,7 @@ impl Transaction {
         let tables: Vec<Arc<TableDef>> = self.tables_above(before.limits()).cloned().collect();
         for table in tables {
             let write = self.written_to(table.id).ok_or_else(|| SqlError::internal("a table has lost its new rows"))?;
-            let mut waiting = VecDeque::from(write.take_batches());
+            let mut waiting = VecDeque::from(write.take_batches()?);
             while !waiting.is_empty() {
                 let rows = take_rows(&mut waiting, SEGMENT_ROWS, SEGMENT_BYTES_MAX);
                 write.add_segment(upload(table.clone(), rows, client).await?);
@@ -91,7 +92,7 @@ pub(crate) fn take_rows(waiting: &mut VecDeque<RecordBatch>, rows_max: usize, by
 
 /// Sorts and encodes rows as one segment, and puts it into the object store.
 pub(crate) async fn upload(table: Arc<TableDef>, batches: Vec<RecordBatch>, client: &StorageClient) -> Result<SegmentMeta, SqlError> {
-    let (segment, _) = encode(table, batches, Arc::default()).await?;
+    let (segment, _) = encode(table, batches, Arc::default(), Forms::default()).await?;
     put(segment, client).await
 }
 
@@ -100,12 +101,15 @@ pub(super) async fn encode(
     table: Arc<TableDef>,
     batches: Vec<RecordBatch>,
     keys: Arc<Vec<UniqueKey>>,
+    forms: Forms,
 ) -> Result<(EncodedSegment, Vec<RecordBatch>), SqlError> {
     let id = SegmentId(quire_kit::random::u64());
+    let cancel = cancel::current().unwrap_or_default();
     let (table, encoder, keys) = task::blocking(move || -> Result<_, SqlError> {
         let (rows, _) = sort_by_clustering(&table, concatenated(&table, batches).map_err(encode_error)?).map_err(encode_error)?;
         let keys = keys.iter().map(|key| key.columns(&rows)).collect::<Result<Vec<_>, _>>()?;
-        let encoder = Encoder::new(&table, rows, EncodeOptions { row_ids: false }).map_err(encode_error)?;
+        let runs = cancel.within(|| computed_runs(&table, &rows, &forms))?;
+        let encoder = Encoder::new(&table, rows, EncodeOptions { row_ids: false }).map_err(encode_error)?.with_runs(runs);
         Ok((table, Arc::new(encoder), keys))
     })
     .await?;
@@ -116,6 +120,20 @@ pub(super) async fn encode(
     }
     futures::future::try_join_all(threads).await?;
     Ok((task::blocking(move || encoder.finish(&table, id).map_err(encode_error)).await?, keys))
+}
+
+/// The runs that the encoder cannot make by itself.
+fn computed_runs(table: &TableDef, rows: &RecordBatch, forms: &Forms) -> Result<Vec<EncodedRun>, SqlError> {
+    let mut runs: Vec<EncodedRun> = vec![];
+    for form in forms.iter().filter(|form| form.id.is_computed() && rows.num_rows() as u64 >= RUN_ROWS_MIN) {
+        if runs.iter().all(|run| run.id != form.id) {
+            let places = form.reads.iter().filter_map(|id| table.columns.iter().position(|column| column.id == *id));
+            let mut run = form.builder();
+            form.add(&mut run, &places.map(|at| rows.column(at).clone()).collect::<Vec<_>>(), 0..rows.num_rows() as u32)?;
+            runs.push(run.finish(form.id));
+        }
+    }
+    Ok(runs)
 }
 
 /// Puts a segment into the object store.

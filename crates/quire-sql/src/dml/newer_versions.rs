@@ -10,18 +10,19 @@ use std::sync::Arc;
 use arrow::array::BooleanArray;
 use arrow::compute::concat_batches;
 use arrow::record_batch::RecordBatch;
-use datafusion::execution::SendableRecordBatchStream;
+
 use quire_binder::tree::{Change, Expr, HiddenColumn, Relation};
 use quire_binder::{Binder, Type};
 use quire_scan::OWN_SEGMENT_ROWS;
 use quire_types::{LockMode, LockName, RowId};
 
 use crate::SqlError;
+use crate::dml::found_rows::{Batches, Found};
 use crate::dml::own_queries::binary;
 use crate::dml::table_writer::WriteTarget;
 use crate::dml::triggers::chosen;
 use crate::dml::update_delete::{row_ids, table_rows};
-use crate::planner::query;
+
 use crate::planner::statement_context::StatementContext;
 use crate::table::unique_key::arrow_error;
 use crate::transaction::key_locks::key_names;
@@ -89,7 +90,7 @@ impl StatementContext {
         target: &WriteTarget,
         newer: &mut NewerVersions,
         transaction: &mut Transaction,
-    ) -> Result<Option<SendableRecordBatchStream>, SqlError> {
+    ) -> Result<Option<Batches>, SqlError> {
         let (table, changed) = (&target.table, std::mem::take(&mut newer.changed));
         let before = newer.scope.target_view.take();
         let Some(first) = changed.first() else {
@@ -117,7 +118,10 @@ impl StatementContext {
         again.filter = Some(Expr::and(std::iter::once(is_newer).chain(again.filter.take()).collect()));
         newer.scope.target_view = Some(view);
         self.cell.set(newer.scope.clone());
-        let planned = query::plan(&self.context, &self.cell, self.change_query(&again)?).await?;
-        Ok(Some(self.start(&planned, transaction).await?.1))
+        // EXPLAIN ANALYZE shows the statement's own plan.
+        let plan = self.work.plan.take();
+        let found = self.find_rows(&again, Found::Nothing, transaction).await?;
+        self.work.plan = plan;
+        Ok(Some(found))
     }
 }

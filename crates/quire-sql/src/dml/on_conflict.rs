@@ -1,6 +1,6 @@
 //! INSERT … ON CONFLICT: new rows that meet a row with their key leave it alone, or change it.
 //!
-//! What they meet is found by their keys (`conflicting_rows.rs`), or by a query that joins them, as the table `excluded`, with the target. The keys
+//! What they meet is found by a query (`conflicting_rows.rs`) that joins them, as the table `excluded`, with the target. The keys
 //! are [locked](super::upsert_locks) first, and the new rows meet the table's newest ones, whatever the statement's snapshot.
 //!
 //! Where triggers make the statement write row by row, each new row is compared with the table as it is by then. In a statement with several
@@ -169,7 +169,7 @@ impl StatementContext {
     fn is_changed_by_earlier_part(&self, table: &TableDef, transaction: &Transaction) -> bool {
         let extent = |scope: Scope| {
             let Some(own) = scope.own.get(&table.id) else { return (0, 0, 0, 0) };
-            (own.used_up, own.batches.iter().map(RecordBatch::num_rows).sum::<usize>(), own.segments.len(), own.deleted.len())
+            (own.used_up, own.batches.rows(), own.segments.len(), own.deleted.len())
         };
         self.end_queue.is_some() && extent(self.cell.get()) != extent(transaction.scope())
     }
@@ -204,7 +204,7 @@ impl StatementContext {
             if transaction.certified_reads().is_some() && !self.meets_any(&upsert.table, key, rows, transaction).await? {
                 continue;
             }
-            let found = self.meet(&upsert.statement, rows, key, Met::Rows).await?;
+            let found = Box::pin(self.meet(&upsert.statement, rows, key, Met::Rows)).await?;
             found.iter().try_for_each(|batch| transaction.check_visible(upsert.table.id, &row_ids(batch, 1)))?;
             met.extend(found.iter().flat_map(|batch| row_ids(batch, 0)));
         }
@@ -240,7 +240,7 @@ impl StatementContext {
             if self.meets_any(table, key, row, transaction).await? {
                 if transaction.certified_reads().is_some() {
                     // Only what a plan reads is certified.
-                    self.meet(&upsert.statement, row, key, Met::Rows).await?;
+                    Box::pin(self.meet(&upsert.statement, row, key, Met::Rows)).await?;
                 }
                 return Ok(true);
             }
@@ -269,7 +269,7 @@ impl StatementContext {
         let table = statement.table();
         // Before anything is computed of them: what policies hide would show in an error.
         if statement.checks.iter().any(|check| check.kind == CheckKind::Conflicting) {
-            for batch in self.meet(statement, rows, key, Met::Rows).await? {
+            for batch in Box::pin(self.meet(statement, rows, key, Met::Rows)).await? {
                 let found = batch.columns()[2..2 + table.columns.len()].to_vec();
                 self.enforce_checks(statement, CheckKind::Conflicting, &update_delete::table_rows(&table.arrow_schema_nullable(), found)?)
                     .await?;
@@ -278,7 +278,7 @@ impl StatementContext {
         let mut met = RoaringTreemap::new();
         let mut last_to_meet: HashMap<u64, u64> = HashMap::new();
         let mut changed_by: Vec<(u64, u64)> = vec![];
-        let mut found = self.meet(statement, rows, key, Met::WithValues).await?;
+        let mut found = Box::pin(self.meet(statement, rows, key, Met::WithValues)).await?;
         if let Some(only) = only {
             for batch in &mut found {
                 let stays: BooleanArray = row_ids(batch, 0).into_iter().map(|position| Some(only.contains(position))).collect();
@@ -296,7 +296,7 @@ impl StatementContext {
             let before = update_delete::table_rows(&table.arrow_schema_nullable(), batch.columns()[2..2 + table.columns.len()].to_vec())?;
             self.lock_found(change.target(), (&row_ids(&batch, 1), &before), mode, transaction).await?;
             for (number, id) in row_ids(&batch, 0).into_iter().zip(row_ids(&batch, 1)) {
-                if change.mode().is_row_by_row() && transaction.current_id(table.id, id).is_none() {
+                if change.mode().is_row_by_row() && transaction.own().has_deleted(table.id, id) {
                     return Err(twice());
                 }
                 met.insert(number);
@@ -400,7 +400,7 @@ fn change_met(
     Ok(Some((new, ChangedRows { ids, before, after: Some(columns.replaced(&found)?) })))
 }
 
-fn twice() -> SqlError {
+pub(super) fn twice() -> SqlError {
     SqlError::new("21000", "ON CONFLICT DO UPDATE command cannot affect row a second time")
         .with_hint("Ensure that no rows proposed for insertion within the same command have duplicate constrained values.")
 }

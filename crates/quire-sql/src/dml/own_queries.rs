@@ -6,16 +6,16 @@ use std::sync::Arc;
 use arrow::array::{ArrayRef, Int64Array};
 use arrow::datatypes::{FieldRef, Schema};
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
-use datafusion::catalog::MemTable;
+
 use datafusion::physical_expr::PhysicalExpr;
 use futures::StreamExt;
-use quire_binder::tree::walk::{Node, replacing};
+use quire_binder::tree::walk::{Node, NodeMut, replacing};
 use quire_binder::tree::{
     Body, Case, Column, Defined, Expr, ExprKind, FromItem, Function, HiddenColumn, Id, Position, Purpose, Query, Relation, Select, Source,
     SubqueryKind, Table,
 };
 use quire_binder::{Binder, Options, Type};
-use quire_types::{SqlType, TableDef, ViewDef};
+use quire_types::{Collation, SqlType, TableDef, ViewDef};
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
@@ -23,6 +23,7 @@ use crate::lower::environment::SessionEnvironment;
 use crate::lower::row_expressions;
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
+use crate::program::planned_run::table_of;
 use crate::table::unique_key::arrow_error;
 use crate::transaction::ephemeral_relations::EphemeralRelation;
 use crate::transaction::state::Transaction;
@@ -48,14 +49,7 @@ impl StatementContext {
 
     /// Lets queries read one or more batches with the same types.
     pub(super) fn stage(&self, batches: &[RecordBatch]) -> Result<EphemeralRelation, SqlError> {
-        let fields = batches.iter().take(1).flat_map(|first| first.schema_ref().fields().iter().enumerate());
-        let fields: Vec<_> =
-            fields.map(|(place, field)| field.as_ref().clone().with_name(format!("column{place}")).with_nullable(true)).collect();
-        let schema = Arc::new(Schema::new(fields));
-        let renamed =
-            |rows: &RecordBatch| RecordBatch::try_new_with_options(schema.clone(), rows.columns().to_vec(), &row_count(rows.num_rows()));
-        let batches = batches.iter().map(renamed).collect::<Result<_, _>>().map_err(arrow_error)?;
-        Ok(self.cell.ephemeral.add(Arc::new(MemTable::try_new(schema, vec![batches]).map_err(datafusion_error)?)))
+        Ok(self.cell.ephemeral.add(Arc::new(table_of(batches).map_err(datafusion_error)?)))
     }
 
     /// Runs a query to its end, with its functions in the transaction. Gives at least one batch. The rows count against the memory limit.
@@ -130,6 +124,18 @@ pub(super) fn numbered_rows(binder: &mut Binder<'_>, rows: &EphemeralRelation, m
     (staged_rows(binder, rows, columns), number.expr())
 }
 
+/// A walk that gives the readers of one source another.
+pub(super) fn redirecting(from: &Source, to: &Source) -> impl FnMut(NodeMut<'_>) -> bool {
+    move |node| {
+        if let NodeMut::Relation(relation) = node
+            && relation.source == *from
+        {
+            relation.source = to.clone();
+        }
+        true
+    }
+}
+
 pub(super) fn unnamed_column(id: Id, ty: Type) -> Column {
     Column { id, name: "value".into(), ty, origin: None }
 }
@@ -197,6 +203,14 @@ pub(crate) fn exists(binder: &mut Binder<'_>, relation: Relation, filter: Expr) 
 
 pub(super) fn binary(binder: &mut Binder<'_>, left: Expr, operator: &str, right: Expr) -> Result<Expr, SqlError> {
     binder.operator(operator, vec![left, right], Position::default())
+}
+
+/// A value as its equality sees it, under a collation for which different bytes may be equal.
+pub(crate) fn equality_key(binder: &Binder<'_>, value: Expr, collation: Option<&Collation>) -> Expr {
+    match collation {
+        Some(collation) => binder.collation_key(value, collation),
+        None => value,
+    }
 }
 
 /// `left IS NOT DISTINCT FROM right`

@@ -16,6 +16,7 @@ use crate::dml::own_queries::{id_and_columns, own_rows, select};
 use crate::dml::update_delete::table_rows;
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
+use crate::transaction::deferred_checks::Waiting;
 use crate::transaction::state::Transaction;
 
 impl StatementContext {
@@ -35,18 +36,22 @@ impl StatementContext {
         locks.note_view(view.clone());
         // The checks claim keys once more, of which the commit needs none.
         let mut trial = transaction.clone();
-        for (table, write) in transaction.writes().filter(|(_, write)| write.claims_keys() && !write.truncate) {
+        for (table, write) in transaction.writes().filter(|(_, write)| write.claims_keys() && !write.own.truncated) {
             let keys = self.unique_keys(table)?;
             for key in &keys {
-                let own = write.batches.iter().map(|rows| key.columns(rows)).collect::<Result<Vec<_>, _>>()?;
+                let own = write.live_batches()?.iter().map(|rows| key.columns(rows)).collect::<Result<Vec<_>, _>>()?;
                 self.check_distinct(table, &key.name, &own, &mut trial).await?;
             }
-            if !write.segments.is_empty() && !keys.is_empty() {
+            if !write.own.segments.is_empty() && !keys.is_empty() {
                 self.check_newer_rows(table, write.unseen_from, &mut trial).await?;
             }
         }
         for (constraint, checked) in transaction.checked.iter() {
             self.check_waiting(constraint, checked.clone(), &mut trial).await?;
+        }
+        for ((table, ordinal), keys) in locks.referenced()? {
+            let constraint = (table.id, table.constraints[ordinal].name.clone());
+            self.check_waiting(&constraint, Waiting { pointed: vec![keys], ..Waiting::default() }, &mut trial).await?;
         }
         transaction.rechecked(&view);
         Ok(())

@@ -1,13 +1,17 @@
 //! The result of executing a statement.
 
 use crate::base::cancel::Lifetime;
-use crate::base::result::{CopyOut, Rows};
+use crate::base::result::{CopyOut, Rows, ValueResult};
 
 /// What executing a statement gives.
 pub enum Response {
     /// Rows.
     Rows(Rows),
-    /// No rows: the whole command tag (`CREATE TABLE`, `INSERT 0 3`, `BEGIN`).
+    /// Rows that are all there.
+    Values(ValueResult),
+    /// No rows: the command (`INSERT`, `UPDATE`), and how many rows it has changed.
+    Count(&'static str, u64),
+    /// No rows: the whole command tag (`CREATE TABLE`,  `BEGIN`).
     Complete(String),
     /// The client is to send data: COPY FROM STDIN.
     CopyIn(Box<crate::dml::copy_in::CopyIn>),

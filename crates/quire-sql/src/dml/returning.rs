@@ -50,8 +50,7 @@ impl StatementContext {
     /// What the client is told of a change.
     pub(crate) fn written(&self, Written { what, count, returned, .. }: Written) -> Response {
         let Some((columns, rows)) = returned else {
-            // The 0 stands for an oid.
-            return Response::Complete(if what == "INSERT" { format!("INSERT 0 {count}") } else { format!("{what} {count}") });
+            return Response::Count(what, count);
         };
         let is_small = are_small(rows.iter());
         let schema = rows.first().map_or_else(|| Arc::new(Schema::empty()), RecordBatch::schema);

@@ -4,7 +4,8 @@ use arrow::array::AsArray;
 use arrow::datatypes::Int64Type;
 use arrow::record_batch::RecordBatch;
 use quire_binder::Type;
-use quire_binder::tree::{Change, CheckKind, Expr, HiddenColumn, Query};
+use quire_binder::tree::{Change, CheckKind, Expr, HiddenColumn, Query, RowCheck};
+use quire_types::TableDef;
 
 use crate::SqlError;
 use crate::dml::own_queries::{evaluate, needs_plan, numbered, numbered_rows, select, spelled_out};
@@ -19,22 +20,24 @@ impl StatementContext {
                 continue;
             }
             let Some(row) = Box::pin(self.first_failing(change, &check.condition, rows)).await? else { continue };
-            let (table, name) = (change.table(), check.name.as_ref().map(|name| format!(" \"{name}\"")).unwrap_or_default());
-            let (which, using) = match kind {
-                CheckKind::Inserted | CheckKind::Updated => ("new", ""),
-                CheckKind::Conflicting => ("new", " (USING expression)"),
-                CheckKind::MergeUpdate | CheckKind::MergeDelete => ("target", " (USING expression)"),
-                CheckKind::View => {
-                    return Err(SqlError::new("44000", format!("new row violates check option for view{name}"))
-                        .with_failing_row(table.id, failing_row(&table, rows, row, &self.statement_home())));
-                }
-            };
-            return Err(SqlError::new(
-                "42501",
-                format!("{which} row violates row-level security policy{name}{using} for table \"{}\"", table.name),
-            ));
+            return Err(self.check_failed(&change.table(), check, rows, row));
         }
         Ok(())
+    }
+
+    /// The error for a row that fails a check.
+    pub(super) fn check_failed(&self, table: &TableDef, check: &RowCheck, rows: &RecordBatch, row: usize) -> SqlError {
+        let name = check.name.as_ref().map(|name| format!(" \"{name}\"")).unwrap_or_default();
+        let (which, using) = match check.kind {
+            CheckKind::Inserted | CheckKind::Updated => ("new", ""),
+            CheckKind::Conflicting => ("new", " (USING expression)"),
+            CheckKind::MergeUpdate | CheckKind::MergeDelete => ("target", " (USING expression)"),
+            CheckKind::View => {
+                return SqlError::new("44000", format!("new row violates check option for view{name}"))
+                    .with_failing_row(table.id, failing_row(table, rows, row, &self.statement_home()));
+            }
+        };
+        SqlError::new("42501", format!("{which} row violates row-level security policy{name}{using} for table \"{}\"", table.name))
     }
 
     /// The first row of which a condition is not true.

@@ -9,8 +9,8 @@ use arrow::array::BooleanArray;
 use arrow::compute::{and, not};
 use arrow::record_batch::RecordBatch;
 use quire_kit::cancel;
-use quire_scan::OWN_BATCH_ROWS;
-use quire_types::{ConstraintDef, Deferrable, LockMode, TableDef, TableId};
+
+use quire_types::{ConstraintDef, Deferrable, LockMode, TableDef};
 use roaring::RoaringTreemap;
 
 use crate::SqlError;
@@ -92,14 +92,14 @@ impl TableChange {
     /// 27000 when a trigger has.
     pub(crate) fn take(&mut self, id: u64, operation: Operation, transaction: &Transaction) -> Result<bool, SqlError> {
         let Some(row_by_row) = &self.mode.row_by_row else {
-            return Ok(renumbered(self.table.id, id, transaction).is_some_and(|id| self.writer.delete([id]) == 1));
+            return Ok(self.writer.delete([id]) == 1);
         };
-        if self.replaced.contains(id) || row_by_row.start.current_id(self.table.id, id).is_none() {
+        if self.replaced.contains(id) || row_by_row.start.own().has_deleted(self.table.id, id) {
             return Ok(false);
         }
         // PostgreSQL fetches the row for a BEFORE trigger with one message, whatever the operation.
         let verb = if self.comes_before(operation) { "updated" } else { self.verb(operation) };
-        transaction.current_id(self.table.id, id).map(|_| true).ok_or_else(|| modified_by_trigger(verb))
+        if transaction.own().has_deleted(self.table.id, id) { Err(modified_by_trigger(verb)) } else { Ok(true) }
     }
 
     fn verb(&self, operation: Operation) -> &'static str {
@@ -115,9 +115,9 @@ impl TableChange {
     }
 
     /// Gives back the rows that were taken and that a trigger has skipped.
-    fn give_back(&mut self, ids: &[u64], stays: &BooleanArray, transaction: &Transaction) {
+    fn give_back(&mut self, ids: &[u64], stays: &BooleanArray) {
         let skipped = ids.iter().zip(stays).filter(|(_, stays)| *stays != Some(true));
-        self.writer.keep(skipped.filter_map(|(id, _)| renumbered(self.table.id, *id, transaction)));
+        self.writer.keep(skipped.map(|(id, _)| *id));
     }
 
     fn note(&mut self, operation: Operation, old: Option<&RecordBatch>, new: Option<&RecordBatch>) -> Result<(), SqlError> {
@@ -155,10 +155,12 @@ impl TableChange {
         }
         let mut writer = TableWriter::new(target.clone(), write);
         if let Some((id, before, operation)) = old {
-            let current = transaction.current_id(table.id, id).ok_or_else(|| modified_by_trigger(self.verb(operation)))?;
+            if transaction.own().has_deleted(table.id, id) {
+                return Err(modified_by_trigger(self.verb(operation)));
+            }
             let differs = |position: &usize| new.is_some_and(|new| new.column(*position) != before.column(*position));
             writer = writer.replacing(&(0..table.columns.len()).filter(differs).collect::<Vec<_>>());
-            writer.delete([current]);
+            writer.delete([id]);
             self.replaced.insert(id);
         }
         let checks_later = |constraint: &ConstraintDef| !row_by_row.checks_each_key || constraint.deferrable != Deferrable::Not;
@@ -279,7 +281,7 @@ impl StatementContext {
                 (rows, stays) = (rows.chosen(&passed)?, replace_true(&stays, &passed, false));
             }
         }
-        change.give_back(&ids, &stays, transaction);
+        change.give_back(&ids, &stays);
         Ok((rows, Some(stays)))
     }
 
@@ -368,22 +370,17 @@ impl StatementContext {
     }
 }
 
-/// The id that a found row has now; `None` for one of the transaction's own rows that is deleted. Only those rows get new ids.
-fn renumbered(table: TableId, id: u64, transaction: &Transaction) -> Option<u64> {
-    if id < OWN_BATCH_ROWS { Some(id) } else { transaction.current_id(table, id) }
-}
-
 /// Puts `values` in the places where `mask` is true, in order, and `other` in the remaining places.
 fn replace_true(mask: &BooleanArray, values: &BooleanArray, other: bool) -> BooleanArray {
     let mut values = values.iter();
     mask.iter().map(|chosen| if chosen == Some(true) { values.next().flatten() } else { Some(other) }).collect()
 }
 
-fn modified_by_trigger(verb: &str) -> SqlError {
+pub(super) fn modified_by_trigger(verb: &str) -> SqlError {
     SqlError::new("27000", format!("tuple to be {verb} was already modified by an operation triggered by the current command"))
         .with_hint("Consider using an AFTER trigger instead of a BEFORE trigger to propagate changes to other rows.")
 }
 
-fn in_use(command: &str, table: &TableDef) -> SqlError {
+pub(super) fn in_use(command: &str, table: &TableDef) -> SqlError {
     SqlError::new("55006", format!("cannot {command} \"{}\" because it is being used by active queries in this session", table.name))
 }

@@ -10,7 +10,7 @@ use arrow::record_batch::RecordBatch;
 use datafusion::physical_expr::PhysicalExpr;
 use quire_client::StorageClient;
 use quire_kit::task;
-use quire_types::{ConstraintDef, LockMode, Lsn, Outcome, RowId, SEGMENT_ROWS, SegmentMeta, TableDef, TableView, bytes_of_rows};
+use quire_types::{ColumnDef, ConstraintDef, LockMode, Lsn, Outcome, RowId, SEGMENT_ROWS, SegmentMeta, TableDef, TableView, bytes_of_rows};
 use roaring::RoaringTreemap;
 use tokio::sync::oneshot;
 
@@ -24,18 +24,18 @@ use crate::lower::domain_checks::DomainChecks;
 use crate::table::page_reader::PageColumns;
 use crate::table::permits::Permit;
 use crate::table::read_set::ReadsOf;
+use crate::table::run_forms::Forms;
+use crate::table::stored_keys::KeyRows;
 use crate::table::unique_key::{UniqueKey, arrow_error};
 use crate::transaction::key_locks::{KEY_LOCKS_MAX, KeyValues};
-use crate::transaction::pending_write::PendingWrite;
+use crate::transaction::pending_write::{PILED_BYTES_MAX, PendingWrite};
 use crate::transaction::scope::Scope;
 use crate::values::TimeContext;
 use crate::{SqlError, values};
 
-/// The rows of small statements are written out between a session's statements, so those of functions and triggers pile up until then.
-/// Beyond this size they count against the memory limit, and a statement of more than [`PILED_STATEMENT_BYTES_MAX`] uploads its own rows.
-pub(super) const PILED_BYTES_MAX: usize = 64 << 20;
+/// Once rows have piled up beyond [`PILED_BYTES_MAX`], a statement of more than this uploads its own rows.
 pub(super) const PILED_STATEMENT_BYTES_MAX: usize = 256 << 10;
-/// The size of a batch that stays in memory. A DELETE or an UPDATE of one row copies its batch, and a check of keys visits each batch.
+/// The size of a batch that stays in memory. A check of keys visits each batch.
 const BATCH_ROWS_MAX: usize = 1 << 20;
 const BATCH_BYTES_MAX: usize = 16 << 20;
 /// What the hash set that finds duplicates takes for a key, beside the key's own bytes.
@@ -62,6 +62,8 @@ pub(crate) struct WriteTarget {
     pub(crate) checks: Checks,
     /// What no two rows may have in common.
     pub(crate) keys: Arc<Vec<UniqueKey>>,
+    /// The indexes of which new segments get runs.
+    pub(crate) forms: Forms,
     /// Committed rows at the statement's snapshot.
     pub(crate) committed: Arc<TableView>,
     /// That snapshot, and the transaction's locks.
@@ -157,7 +159,7 @@ impl TableWriter {
     /// The statement deletes rows, by the ids that a scan of the transaction's scope gave; how many of them it had not deleted before,
     /// in another of its parts either.
     pub(crate) fn delete(&mut self, ids: impl IntoIterator<Item = u64>) -> u64 {
-        ids.into_iter().filter(|id| !self.write.deleted.contains(RowId(*id)) && self.gone.insert(*id)).count() as u64
+        ids.into_iter().filter(|id| !self.write.own.deleted.contains(RowId(*id)) && self.gone.insert(*id)).count() as u64
     }
 
     /// How many rows the statement deletes or replaces.
@@ -191,7 +193,7 @@ impl TableWriter {
             return Ok(());
         }
         self.check(&rows)?;
-        check_places(&self.target, &rows)?;
+        check_places(&self.target.table, &self.target.checks.places, &rows, &|| self.target.home.clone())?;
         let rows = RecordBatch::try_new(self.schema.clone(), rows.columns().to_vec());
         let rows = rows.map_err(|e| SqlError::internal(e.to_string()))?;
         let rows = if self.is_temporary() { self.target.held_rows.count(rows)? } else { rows };
@@ -258,7 +260,7 @@ impl TableWriter {
         }
         self.settle().await?;
         self.await_uploads(0).await?;
-        self.write.delete(&self.gone, held_rows.as_ref())?;
+        self.write.delete(&self.gone)?;
         for (i, keys, sorted, segments) in self.deferred.take().unwrap_or_default() {
             self.check_and_claim(i, &keys, sorted, segments).await?;
         }
@@ -294,7 +296,7 @@ impl TableWriter {
                 unchecked.push(keys);
                 continue;
             }
-            self.check_and_claim(i, &keys, false, self.write.segments.len()).await?;
+            self.check_and_claim(i, &keys, false, self.write.own.segments.len()).await?;
         }
         Ok(())
     }
@@ -326,7 +328,7 @@ impl TableWriter {
         let (sender, receiver) = oneshot::channel();
         self.encoded_keys = Some(receiver);
         self.in_flight.push_back(task::spawn("segment write", async move {
-            let (segment, keys) = encode(target.table.clone(), taken, keys).await?;
+            let (segment, keys) = encode(target.table.clone(), taken, keys, target.forms.clone()).await?;
             sender.send(keys).map_err(|_| SqlError::cancelled())?;
             put(segment, &target.client).await
         }));
@@ -372,7 +374,7 @@ impl TableWriter {
                 unchecked.push(keys.clone());
                 continue;
             }
-            let segments = self.write.segments.len();
+            let segments = self.write.own.segments.len();
             match &mut self.deferred {
                 Some(deferred) => deferred.push((i, keys.clone(), sorted, segments)),
                 None => self.check_and_claim(i, keys, sorted, segments).await?,
@@ -408,47 +410,16 @@ impl TableWriter {
         (index, keys): (usize, &RecordBatch),
         sorted: bool,
         segments: usize,
-        (committed, lsn): (&TableView, Lsn),
+        (committed, lsn): (&Arc<TableView>, Lsn),
     ) -> Result<(), SqlError> {
         let (key, table, home) = (&self.keys[index], &self.target.table, &self.target.home);
         if let Some(row) = key.duplicate_within(keys, sorted)? {
             return Err(key.violation(table, key.describe(table, keys, row, home)));
         }
-        let source = self.target.source.as_ref();
-        for batch in &self.write.batches {
-            if let Some(row) = key.duplicate_among(keys, batch)? {
-                return Err(key.violation(table, key.describe(table, keys, row, home)));
-            }
-        }
-        let mut deleted = committed.deleted.clone();
-        deleted.add(&self.write.deleted);
-        let bounds = key.bounds(table, keys);
-        for segment in &self.write.segments[..segments] {
-            if let Some(found) = key.find_in_segment(table, (keys, &bounds), segment, &deleted, source).await? {
-                return Err(key.violation(table, key.describe(table, &found, 0, home)));
-            }
-        }
-        if self.write.truncate {
-            return Ok(());
-        }
-        for segment in committed.segments.iter() {
-            if let Some(found) = key.find_in_segment(table, (keys, &bounds), segment, &deleted, source).await? {
-                return Err(key.violation(table, key.describe(table, &found, 0, home)));
-            }
-        }
-        let runs = source.delta_runs(table, committed, lsn).await.map_err(scan_error)?;
-        if runs.is_empty() {
-            return Ok(());
-        }
-        for (row, hash) in key.hashes(keys)?.into_iter().enumerate() {
-            let wanted = keys.slice(row, 1);
-            for run in &runs {
-                if !run.find(key, &wanted, hash, 1, |row| !deleted.contains(row))?.is_empty() {
-                    return Err(key.violation(table, key.describe(table, keys, row, home)));
-                }
-            }
-        }
-        Ok(())
+        let mut rows = KeyRows { table: table.clone(), committed: committed.clone(), own: self.write.own.clone(), lsn };
+        rows.own.segments.truncate(segments);
+        let found = key.first_present(keys, &rows, &self.target.source).await?;
+        found.map_or(Ok(()), |row| Err(key.violation(table, key.describe(table, keys, row, home))))
     }
 
     /// Of a temporary table, whose rows stay in memory and which nobody else writes.
@@ -476,11 +447,7 @@ fn check_not_null(target: &WriteTarget, rows: &RecordBatch) -> Result<(), SqlErr
     for (column, array) in table.columns.iter().zip(rows.columns()) {
         if !column.nullable && array.null_count() > 0 {
             let row = (0..array.len()).find(|&i| array.is_null(i)).unwrap_or_default();
-            let message = format!("null value in column \"{}\" of relation \"{}\" violates not-null constraint", column.name, table.name);
-            return Err(SqlError::new("23502", message)
-                .with_failing_row(table.id, failing_row(table, rows, row, &target.home))
-                .on_table(table)
-                .on_column(&column.name));
+            return Err(null_violated(table, column, failing_row(table, rows, row, &target.home)));
         }
     }
     Ok(())
@@ -498,27 +465,37 @@ fn check_constraints(target: &WriteTarget, rows: &RecordBatch) -> Result<(), Sql
         };
         if let Some(row) = (0..result.len()).find(|&i| result.is_valid(i) && !result.value(i)) {
             let table = &target.table;
-            let message = format!("new row for relation \"{}\" violates check constraint \"{}\"", table.name, check.name);
-            return Err(SqlError::new("23514", message)
-                .with_failing_row(table.id, failing_row(table, rows, row, &target.home))
-                .on_table(table)
-                .on_constraint(&check.name));
+            return Err(check_violated(table, &check.name, failing_row(table, rows, row, &target.home)));
         }
     }
     Ok(())
 }
 
 /// 23514.
-fn check_places(target: &WriteTarget, rows: &RecordBatch) -> Result<(), SqlError> {
-    for place in &target.checks.places {
+pub(super) fn check_places(
+    table: &TableDef,
+    places: &[Place],
+    rows: &RecordBatch,
+    home: &dyn Fn() -> TimeContext<'static>,
+) -> Result<(), SqlError> {
+    for place in places {
         if let Some(row) = place.fits(rows)?.iter().position(|fits| fits != Some(true)) {
-            let table = &target.table;
             return Err(SqlError::new("23514", format!("new row for relation \"{}\" violates partition constraint", table.name))
-                .with_failing_row(table.id, failing_row(table, rows, row, &target.home))
+                .with_failing_row(table.id, failing_row(table, rows, row, &home()))
                 .on_table(table));
         }
     }
     Ok(())
+}
+
+pub(super) fn null_violated(table: &TableDef, column: &ColumnDef, row: Vec<String>) -> SqlError {
+    let message = format!("null value in column \"{}\" of relation \"{}\" violates not-null constraint", column.name, table.name);
+    SqlError::new("23502", message).with_failing_row(table.id, row).on_table(table).on_column(&column.name)
+}
+
+pub(super) fn check_violated(table: &TableDef, check: &str, row: Vec<String>) -> SqlError {
+    let message = format!("new row for relation \"{}\" violates check constraint \"{check}\"", table.name);
+    SqlError::new("23514", message).with_failing_row(table.id, row).on_table(table).on_constraint(check)
 }
 
 /// A row's values as text, by column.

@@ -8,16 +8,16 @@ use std::sync::Arc;
 
 use arrow::array::{Array, AsArray, BooleanArray};
 use arrow::compute::kernels::zip::zip;
-use arrow::compute::{concat_batches, filter_record_batch};
+use arrow::compute::{concat_batches, filter_record_batch, prep_null_mask_filter};
 use arrow::record_batch::RecordBatch;
 use quire_binder::Type;
 use quire_binder::tree::{Expr, Position};
-use quire_types::{Catalog, ColumnId, TableDef, TriggerDef, TriggerEnabled, TriggerEvents, TriggerTiming};
+use quire_types::{Catalog, ColumnId, SqlType, TableDef, TriggerDef, TriggerEnabled, TriggerEvents, TriggerTiming};
 
 use crate::SqlError;
-use crate::dml::own_queries::{batch_of, columns_of, evaluate};
+
 use crate::execution::held_rows::HeldRows;
-use crate::lower::definitions::trigger_condition;
+use crate::lower::definitions::{BoundRow, trigger_condition};
 use crate::planner::function_service::FiredTrigger;
 use crate::planner::statement_context::StatementContext;
 use crate::postgres::builtin_functions::trigger_function_name;
@@ -26,6 +26,7 @@ use crate::transaction::row_events::{Operation, RowEvents, TransitionTable};
 use crate::transaction::state::Transaction;
 
 /// The triggers of a table that a statement may have to fire, and what those after it will be told.
+#[derive(Clone)]
 pub(crate) struct Triggers {
     table: Arc<TableDef>,
     all: Vec<Arc<TriggerDef>>,
@@ -47,23 +48,48 @@ fn fires_for(events: TriggerEvents, operation: Operation) -> bool {
 }
 
 impl Triggers {
-    fn of(&self, timing: TriggerTiming, for_each_row: bool, operation: Operation) -> Vec<Arc<TriggerDef>> {
-        let column = |id| self.table.columns.iter().position(|column| column.id == id);
+    /// The triggers of a table that are on for a session; `set` are the columns that an UPDATE sets.
+    pub(super) fn on(table: &Arc<TableDef>, set: &[usize], catalog: &Catalog, replicates: bool) -> Option<Triggers> {
+        let mut all = enabled(catalog, table, replicates);
+        // Those for each row of a partitioned table are each partition's, too.
+        for above in catalog.ancestors(table).into_iter().filter(|_| table.is_partition()) {
+            let of_rows = enabled(catalog, &above, replicates).into_iter().filter(|trigger| trigger.for_each_row);
+            all.extend(of_rows.map(|trigger| of_partition(&trigger, &above, table)));
+        }
+        all.sort_by(|one, other| one.name.cmp(&other.name));
+        let first = if catalog.views.contains_key(&table.id) { TriggerTiming::InsteadOf } else { TriggerTiming::Before };
+        (!all.is_empty()).then(|| Triggers { table: table.clone(), all, set: set.to_vec(), first, changed: vec![] })
+    }
+
+    /// Without the triggers that none of these operations fires; `None` if no trigger is left.
+    pub(super) fn fired_by(mut self, operations: &[Operation]) -> Option<Triggers> {
+        self.all = self.all.iter().filter(|trigger| operations.iter().any(|operation| self.fires(trigger, *operation))).cloned().collect();
+        (!self.all.is_empty()).then_some(self)
+    }
+
+    fn fires(&self, trigger: &TriggerDef, operation: Operation) -> bool {
         // UPDATE OF: of one of these columns.
-        let touches = |trigger: &TriggerDef| {
-            operation != Operation::Update
-                || trigger.columns.is_empty()
-                || trigger.columns.iter().filter_map(|id| column(*id)).any(|position| self.set.contains(&position))
-        };
-        let fires = |trigger: &&Arc<TriggerDef>| {
-            (trigger.timing, trigger.for_each_row) == (timing, for_each_row) && fires_for(trigger.events, operation) && touches(trigger)
-        };
-        self.all.iter().filter(fires).cloned().collect()
+        let is_set =
+            || trigger.columns.is_empty() || self.set.iter().any(|position| trigger.columns.contains(&self.table.columns[*position].id));
+        fires_for(trigger.events, operation) && (operation != Operation::Update || is_set())
+    }
+
+    fn of(&self, timing: TriggerTiming, for_each_row: bool, operation: Operation) -> Vec<Arc<TriggerDef>> {
+        self.all
+            .iter()
+            .filter(|trigger| (trigger.timing, trigger.for_each_row) == (timing, for_each_row) && self.fires(trigger, operation))
+            .cloned()
+            .collect()
     }
 
     /// Whether one may change rows before they are written, or leave some out.
     pub(crate) fn come_before(&self, operation: Operation) -> bool {
-        !self.of(self.first, true, operation).is_empty()
+        self.all.iter().any(|trigger| trigger.timing == self.first && trigger.for_each_row && self.fires(trigger, operation))
+    }
+
+    /// Whether one may be told of the rows after they are written.
+    pub(super) fn come_after(&self, operation: Operation) -> bool {
+        self.all.iter().any(|trigger| trigger.timing == TriggerTiming::After && fires_for(trigger.events, operation))
     }
 
     /// The triggers that fire before each row of these operations, or instead of it.
@@ -101,8 +127,7 @@ impl Triggers {
         new: Option<&RecordBatch>,
         held_rows: &Arc<HeldRows>,
     ) -> Result<(), SqlError> {
-        let comes_after = |trigger: &Arc<TriggerDef>| trigger.timing == TriggerTiming::After && fires_for(trigger.events, operation);
-        if old.or(new).is_some_and(|rows| rows.num_rows() > 0) && self.all.iter().any(comes_after) {
+        if old.or(new).is_some_and(|rows| rows.num_rows() > 0) && self.come_after(operation) {
             let collected = self.changed.len();
             let counted = |rows: Option<&RecordBatch>| rows.map(|rows| held_rows.count_next(collected, rows.clone())).transpose();
             self.changed.push(RowEvents { operation, old: counted(old)?, new: counted(new)? });
@@ -123,6 +148,9 @@ impl Triggers {
 fn in_batches(changed: Vec<RowEvents>, table: &TableDef) -> Result<Vec<RowEvents>, SqlError> {
     /// As many rows as a batch of a query has.
     const ROWS_MAX: usize = 8192;
+    if changed.len() < 2 {
+        return Ok(changed);
+    }
     let schema = table.arrow_schema_nullable();
     let joined = |rows: Vec<&RecordBatch>| (!rows.is_empty()).then(|| concat_batches(&schema, rows)).transpose().map_err(internal);
     let runs = changed.chunk_by(|one, next| one.operation == next.operation && one.rows() == 1 && next.rows() == 1);
@@ -168,7 +196,7 @@ impl StatementContext {
     /// Whether the session writes what was checked elsewhere, without ordinary triggers and foreign keys. That is for a superuser to say: 42501.
     pub(crate) fn replicates(&self, catalog: &Catalog) -> Result<bool, SqlError> {
         const SETTING: &str = "session_replication_role";
-        if self.settings.lock().get(SETTING)? != "replica" {
+        if !self.settings.lock().in_force().is_replica {
             return Ok(false);
         }
         let identity = self.cell.identity()?;
@@ -184,17 +212,7 @@ impl StatementContext {
         if catalog.triggers.is_empty() {
             return Ok(None);
         }
-        let replicates = self.replicates(catalog)?;
-        let mut all = enabled(catalog, table, replicates);
-        // Those for each row of a partitioned table are each partition's, too.
-        for above in catalog.ancestors(table).into_iter().filter(|_| table.is_partition()) {
-            let of_rows = enabled(catalog, &above, replicates).into_iter().filter(|trigger| trigger.for_each_row);
-            all.extend(of_rows.map(|trigger| of_partition(&trigger, &above, table)));
-        }
-        all.sort_by(|one, other| one.name.cmp(&other.name));
-        let first = if catalog.views.contains_key(&table.id) { TriggerTiming::InsteadOf } else { TriggerTiming::Before };
-        let triggers = Triggers { table: table.clone(), all, set: set.to_vec(), first, changed: vec![] };
-        Ok(Some(triggers).filter(|triggers| !triggers.all.is_empty()))
+        Ok(Triggers::on(table, set, catalog, self.replicates(catalog)?))
     }
 
     /// Those FOR EACH STATEMENT before it.
@@ -222,30 +240,31 @@ impl StatementContext {
         transaction: &mut Transaction,
     ) -> Result<(BooleanArray, Option<RecordBatch>), SqlError> {
         let events = RowEvents { operation, old, new };
-        let all = triggers.of(triggers.first, true, operation);
-        if all.len() < 2 || events.rows() < 2 {
-            return self.before_each(triggers, &all, events, transaction).await;
-        }
-        // Each row has met all of them before the next one meets any.
-        let (mut stay, mut made) = (vec![], vec![]);
-        for row in 0..events.rows() {
-            let (stays, row) = self.before_each(triggers, &all, events.row(row), transaction).await?;
-            stay.push(stays.true_count() > 0);
-            made.extend(row);
-        }
-        let made = events.new.map(|rows| concat_batches(&rows.schema(), &made)).transpose().map_err(internal)?;
-        Ok((BooleanArray::from(stay), made))
+        let (stays, made) = if triggers.of(triggers.first, true, operation).len() < 2 || events.rows() < 2 {
+            self.before_each(triggers, events, transaction).await?
+        } else {
+            // Each row has met all of them before the next one meets any.
+            let (mut stay, mut made) = (vec![], vec![]);
+            for row in 0..events.rows() {
+                let (stays, row) = self.before_each(triggers, events.row(row), transaction).await?;
+                stay.push(stays.true_count() > 0);
+                made.extend(row);
+            }
+            (BooleanArray::from(stay), events.new.map(|rows| concat_batches(&rows.schema(), &made)).transpose().map_err(internal)?)
+        };
+        // What is computed of other columns is so of those that triggers have made.
+        Ok((stays, made.map(|rows| self.stored_columns(&triggers.table)?.fill(rows)).transpose()?))
     }
 
-    async fn before_each(
+    /// Fires one trigger after the other for all the rows. Generated columns are left to the caller.
+    pub(super) async fn before_each(
         &mut self,
         triggers: &Triggers,
-        all: &[Arc<TriggerDef>],
         mut events: RowEvents,
         transaction: &mut Transaction,
     ) -> Result<(BooleanArray, Option<RecordBatch>), SqlError> {
         let mut kept: Vec<bool> = vec![true; events.rows()];
-        for trigger in all {
+        for trigger in &triggers.of(triggers.first, true, events.operation) {
             if events.rows() == 0 {
                 break;
             }
@@ -254,14 +273,11 @@ impl StatementContext {
             let mut left = stays.iter();
             kept.iter_mut().filter(|kept| **kept).for_each(|kept| *kept = left.next().flatten() == Some(true));
             events.new = events.new.map(|_| changed);
-            events = events.chosen(&stays)?;
+            if stays.true_count() < stays.len() {
+                events = events.chosen(&stays)?;
+            }
         }
-        // What is computed of other columns is so of those that triggers have made.
-        let new = match events.new {
-            Some(new) => Some(self.stored_columns(&triggers.table)?.fill(new)?),
-            None => None,
-        };
-        Ok((BooleanArray::from(kept), new))
+        Ok((BooleanArray::from(kept), events.new))
     }
 
     /// Those after it, of rows and of the statement. The transaction has its rows.
@@ -366,13 +382,10 @@ impl StatementContext {
         old: Option<&RecordBatch>,
         new: Option<&RecordBatch>,
     ) -> Result<BooleanArray, SqlError> {
-        let rows = match old.or(new).zip(new.or(old)) {
-            Some((old, new)) => batch_of(columns_of(old).chain(columns_of(new)).collect(), old.num_rows())?,
-            None => batch_of(vec![], 1)?,
-        };
-        let bound = trigger_condition(&self.cell, table, condition)?;
-        let (_, truth) = evaluate(self.compile(&bound.exprs[0], &bound.columns)?.as_ref(), &rows)?;
-        Ok(truth.as_boolean().iter().map(|truth| Some(truth == Some(true))).collect())
+        let sides = old.or(new).zip(new.or(old)).map(<[_; 2]>::from);
+        let bind = || trigger_condition(&self.cell, table, condition);
+        let truth = self.stored_values(table, (condition, SqlType::Bool), &bind, sides.as_slice().as_flattened())?;
+        Ok(if truth.null_count() == 0 { truth.as_boolean().clone() } else { prep_null_mask_filter(truth.as_boolean()) })
     }
 
     /// Functions of PostgreSQL's own.
@@ -383,6 +396,10 @@ impl StatementContext {
         table: &Arc<TableDef>,
         (old, new): (Option<RecordBatch>, Option<RecordBatch>),
     ) -> Result<Option<(BooleanArray, RecordBatch)>, SqlError> {
+        if name == crate::base::builtin::MODDATETIME {
+            let rows = super::moddatetime::stamped(trigger, table, (old.as_ref(), new.as_ref()), &self.statement_home())?;
+            return Ok(Some((BooleanArray::from(vec![true; rows.num_rows()]), rows)));
+        }
         let Some(new) = new else { return Ok(None) };
         if name == "suppress_redundant_updates_trigger" {
             let Some(old) = old else { return Ok(None) };
@@ -399,16 +416,21 @@ impl StatementContext {
             found.ok_or_else(|| SqlError::new("42703", format!("column \"{name}\" does not exist")))
         };
         let target = position(target)?;
-        let vector = self.compose(|binder| {
-            let (row, mut texts) = (binder.add_table(table, None), vec![Expr::text(" ", Type::TEXT), Expr::text("", Type::TEXT)]);
-            for name in sources {
-                texts.push(row.columns[position(name)?].expr());
-            }
-            let text = binder.call("concat_ws", texts, Position::default())?;
-            let configuration = Expr::text(configuration.trim_start_matches("pg_catalog."), Type::UNKNOWN);
-            self.compile(&binder.call("to_tsvector", vec![configuration, text], Position::default())?, &row.columns)
-        })?;
-        let (_, made) = evaluate(vector.as_ref(), &new)?;
+        let bind = || {
+            self.compose(|binder| {
+                let (row, mut texts) = (binder.add_table(table, None), vec![Expr::text(" ", Type::TEXT), Expr::text("", Type::TEXT)]);
+                for name in sources {
+                    texts.push(row.columns[position(name)?].expr());
+                }
+                let text = binder.call("concat_ws", texts, Position::default())?;
+                let configuration = Expr::text(configuration.trim_start_matches("pg_catalog."), Type::UNKNOWN);
+                Ok(BoundRow {
+                    exprs: vec![binder.call("to_tsvector", vec![configuration, text], Position::default())?],
+                    columns: row.columns,
+                })
+            })
+        };
+        let made = self.stored_values(table, (&trigger.arguments.join("\0"), SqlType::Tsvector), &bind, &[&new])?;
         let mut columns = new.columns().to_vec();
         let wanted = table.columns[target].ty.arrow();
         columns[target] = arrow::compute::cast(&made, &wanted).map_err(|error| SqlError::internal(error.to_string()))?;

@@ -5,25 +5,22 @@ use std::sync::Arc;
 use arrow::array::{ArrayRef, AsArray, BooleanArray};
 use arrow::datatypes::{Int64Type, SchemaRef};
 use arrow::record_batch::RecordBatch;
-use datafusion::error::DataFusionError;
-use futures::stream::BoxStream;
-use futures::{StreamExt, stream};
-use quire_binder::tree::{Action, Assignments, Change, CheckKind, Expr, HiddenColumn, Source};
+use futures::StreamExt;
+use quire_binder::tree::{Action, Assignments, Change, CheckKind, Source};
 use quire_types::{LockMode, TableDef};
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
 use crate::dml::change_queries::joined_columns;
 use crate::dml::change_start::{Intent, WriteMode};
+use crate::dml::found_rows::{Batches, Found};
 use crate::dml::generated_columns::StoredColumns;
 use crate::dml::newer_versions::NewerVersions;
-use crate::dml::own_queries::needs_plan;
-use crate::dml::point_statements::RowsByKey;
 use crate::dml::returning::{Written, with_joined};
 use crate::dml::table_change::{ChangedRows, TableChange};
 use crate::dml::table_writer::same;
 use crate::dml::triggers::chosen;
-use crate::planner::query;
+
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::pending_write::slices;
 use crate::transaction::row_events::Operation;
@@ -35,47 +32,29 @@ impl StatementContext {
     pub(super) async fn change_rows(
         &mut self,
         change: Arc<Change>,
+        found: Found,
         whole: Option<WriteMode>,
         transaction: &mut Transaction,
     ) -> Result<Written, SqlError> {
-        let (table, set) = (change.table(), assignments(&change));
-        let by_key = rows_by_key(&change).filter(|_| self.cell.with(|scope| scope.reads.is_none()));
-        // To run a statement by a unique key again comes to the same, and takes no plan.
-        let follows_rows = change.views.is_empty() && !transaction.is_repeatable() && !by_key.as_ref().is_some_and(|rows| rows.unique);
-        let newer = follows_rows.then(|| NewerVersions::new(change.clone(), self.cell.get()));
-        let found = match by_key {
-            Some(wanted) => {
-                let values = set
-                    .iter()
-                    .flat_map(|set| &set.values)
-                    .map(|value| self.compile(value, &change.target.columns))
-                    .collect::<Result<Vec<_>, _>>()?;
-                let found = self.found_rows(&table, &wanted, &values).await?;
-                stream::iter(found.into_iter().map(Ok)).boxed()
-            }
-            None => {
-                let planned = query::plan(&self.context, &self.cell, self.change_query(&change)?).await?;
-                let (plan, found) = self.start(&planned, transaction).await?;
-                self.work.plan = Some(plan);
-                found.boxed()
-            }
-        };
-        let set = set.map(|set| set.columns.as_slice());
+        let found = Box::pin(self.find_rows(&change, found, transaction)).await?;
+        let set = assignments(&change).map(|set| set.columns.as_slice());
         if let Source::View(..) = change.target.source {
             return Box::pin(self.change_instead(&change, set, found, transaction)).await;
         }
-        self.change_found(&table, set, found, Around { statement: Some(change.clone()), whole, newer }, transaction).await
+        self.change_found(&change, set, found, whole, transaction).await
     }
 
     /// Deletes the rows that were found (row ids, the table's columns, values), or sets these columns of them to the values.
-    pub(crate) async fn change_found(
+    async fn change_found(
         &mut self,
-        table: &Arc<TableDef>,
+        statement: &Arc<Change>,
         set: Option<&[usize]>,
-        mut found: BoxStream<'static, Result<RecordBatch, DataFusionError>>,
-        Around { statement, whole, mut newer }: Around,
+        mut found: Batches,
+        whole: Option<WriteMode>,
         transaction: &mut Transaction,
     ) -> Result<Written, SqlError> {
+        let (table, follows_rows) = (&statement.table(), statement.views.is_empty() && !transaction.is_repeatable());
+        let mut newer = follows_rows.then(|| NewerVersions::new(statement.clone(), self.cell.get()));
         let (what, operation) = if set.is_some() { ("UPDATE", Operation::Update) } else { ("DELETE", Operation::Delete) };
         let (parts, operations) = (std::slice::from_ref(table), [operation]);
         let intent = Intent { what, table, parts, operations: &operations, set: set.unwrap_or_default(), finds_rows: true };
@@ -84,13 +63,13 @@ impl StatementContext {
         let changed = set.map(|set| self.changed_columns(table, set)).transpose()?;
         let schema = table.arrow_schema_nullable();
         let (mut count, mut shown) = (0, vec![]);
-        let joined = statement.as_deref().map_or(0, |statement| joined_columns(statement).len());
+        let joined = joined_columns(statement).len();
         change.locks_as_found = true;
         loop {
             let Some(batch) = found.next().await else {
                 let Some(newer) = &mut newer else { break };
                 let Some(again) = Box::pin(self.find_newer_versions(change.target(), newer, transaction)).await? else { break };
-                found = again.boxed();
+                found = again;
                 continue;
             };
             let batch = batch.map_err(datafusion_error)?;
@@ -109,7 +88,7 @@ impl StatementContext {
                 if let Some(stays) = stays {
                     batch = chosen(&batch, &stays)?;
                 }
-                if let (Some(statement), Some(after)) = (&statement, &rows.after) {
+                if let Some(after) = &rows.after {
                     self.enforce_checks(statement, CheckKind::Updated, after).await?;
                 }
                 let rows = self.write_changed(&mut change, rows, transaction).await?;
@@ -117,7 +96,7 @@ impl StatementContext {
                     continue;
                 }
                 count += rows.num_rows() as u64;
-                let Some(statement) = &statement else { continue };
+
                 self.enforce_checks(statement, CheckKind::View, &rows).await?;
                 if statement.returning.is_some() {
                     self.engine.held_rows.push(&mut shown, with_joined(&rows, &batch, joined)?)?;
@@ -150,18 +129,6 @@ pub(super) fn assignments(change: &Change) -> Option<&Assignments> {
     }
 }
 
-/// The rows that a change names by a key, if neither they nor the new values take a plan.
-fn rows_by_key(change: &Change) -> Option<RowsByKey> {
-    let Source::Table(table) = &change.target.source else { return None };
-    let hidden = HiddenColumn::ALL.map(|column| Some(column.id(change.target.id)));
-    let is_planned = |value: &Expr| needs_plan(value) || value.any(&mut |expr| hidden.contains(&expr.as_column()));
-    let is_alone = change.from.is_empty() && change.views.is_empty() && table.policy.is_none();
-    if !is_alone || assignments(change).is_some_and(|set| !set.subqueries.is_empty() || set.values.iter().any(is_planned)) {
-        return None;
-    }
-    RowsByKey::named_by(change.filter.as_ref()?, &change.target, &table.def)
-}
-
 /// The found rows that the statement has not changed yet. A join may find a row several times: as in Postgres, one of the matches counts.
 fn taken(found: &RecordBatch, operation: Operation, change: &mut TableChange, transaction: &Transaction) -> Result<RecordBatch, SqlError> {
     let first = row_ids(found, 0).into_iter().map(|id| change.take(id, operation, transaction).map(Some));
@@ -171,17 +138,6 @@ fn taken(found: &RecordBatch, operation: Operation, change: &mut TableChange, tr
 /// A column of row ids, or of other numbers that are not negative.
 pub(crate) fn row_ids(found: &RecordBatch, column: usize) -> Vec<u64> {
     found.column(column).as_primitive::<Int64Type>().values().iter().map(|id| *id as u64).collect()
-}
-
-/// What a statement says of the rows that it changes.
-#[derive(Default)]
-pub(crate) struct Around {
-    /// The statement, for its checks and its RETURNING.
-    pub(crate) statement: Option<Arc<Change>>,
-    /// The mode of the statement, if the table is a part of the one that the statement names.
-    pub(crate) whole: Option<WriteMode>,
-    /// How to find the new versions of rows that others have changed. Without it such a row restarts the statement.
-    pub(crate) newer: Option<NewerVersions>,
 }
 
 /// New versions of rows.

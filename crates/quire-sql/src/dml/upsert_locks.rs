@@ -18,7 +18,7 @@ use crate::transaction::row_locks::row_key;
 use crate::transaction::state::Transaction;
 
 /// A transaction that would hold more locks takes none for its upserts. It gets 40001 if another one inserts such a key before its commit.
-const LOCKS_MAX: usize = 1 << 18;
+pub(super) const LOCKS_MAX: usize = 1 << 18;
 /// So many rows of a DO UPDATE lock the rows that they may meet together with the keys, which spares a round trip and a restart.
 const AHEAD_ROWS_MAX: usize = 64;
 

@@ -23,7 +23,7 @@ pub(crate) struct BoundRow {
 }
 
 impl BoundRow {
-    fn of(mut definition: Definition<'_>) -> BoundRow {
+    pub(crate) fn of(mut definition: Definition<'_>) -> BoundRow {
         definition.expand_hidden_columns();
         BoundRow { columns: definition.relations.into_iter().flat_map(|relation| relation.columns).collect(), exprs: vec![definition.expr] }
     }
@@ -144,4 +144,14 @@ pub(crate) fn index_column_names(cell: &ScopeCell, table: &TableDef, form: &Inde
         names.extend(free);
     }
     names
+}
+
+/// The collation that a key has without a COLLATE behind it; `None` for the database's.
+pub(crate) fn collation_of(cell: &ScopeCell, table: &TableDef, part: &KeyPart) -> Result<Option<quire_types::Collation>, SqlError> {
+    match part {
+        KeyPart::Column(id) => Ok(table.column(*id).and_then(|column| column.collation.clone())),
+        KeyPart::Expression { sql, .. } => {
+            Ok(Site::Table(table, Clause::IndexExpression).read(&SessionEnvironment::new(cell), sql)?.collation)
+        }
+    }
 }

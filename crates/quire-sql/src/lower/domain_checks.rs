@@ -20,6 +20,7 @@ use quire_types::TypeId;
 use crate::base::errors::datafusion_error;
 use crate::lower::Lowering;
 use crate::lower::definitions::domain_check;
+use crate::lower::row_expressions::compile_for_reuse;
 use crate::lower::value::Value;
 use crate::table::unique_key::arrow_error;
 use crate::transaction::scope::ScopeCell;
@@ -108,7 +109,8 @@ impl Lowering<'_> {
             rules.extend(domain.not_null.then(|| Rule::NotNull { domain: def.lasting_name() }));
             for (name, sql) in &domain.checks {
                 let bound = domain_check(self.cell, base, sql)?;
-                let condition = Nested::enter().and_then(|_nested| bound.compile(self.state, self.cell))?.remove(0);
+                let condition =
+                    Nested::enter().and_then(|_nested| compile_for_reuse(self.state, self.cell, &bound.exprs[0], &bound.columns))?;
                 let schema = Arc::new(Schema::new(vec![domain.ty.field(&bound.columns[0].name, true)]));
                 rules.push(Rule::Check { domain: def.lasting_name(), name: name.clone(), condition, schema });
             }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use datafusion::sql::sqlparser::ast;
 use quire_binder::tree::{Constant, Expr, Source};
 use quire_binder::{Environment, ExternalRelation, ForeignSignature, Type};
-use quire_types::{Catalog, FunctionBody, FunctionDef, Need, PolicyDef, Rights, RightsTarget, RoleId, TableDef};
+use quire_types::{Catalog, FunctionBody, FunctionDef, Need, PolicyDef, Rights, RightsTarget, RoleId, SqlType, TableDef};
 
 use crate::SqlError;
 use crate::base::constants;
@@ -38,6 +38,7 @@ pub(crate) struct SessionEnvironment<'a> {
     home: OnceCell<TimeContext<'static>>,
 
     has_transient_literal: Cell<bool>,
+    has_timed_literal: Cell<bool>,
     inlined_bytes: Cell<usize>,
 }
 
@@ -53,6 +54,7 @@ impl<'a> SessionEnvironment<'a> {
             home: OnceCell::new(),
 
             has_transient_literal: Cell::new(false),
+            has_timed_literal: Cell::new(false),
             inlined_bytes: Cell::new(0),
         }
     }
@@ -70,6 +72,11 @@ impl<'a> SessionEnvironment<'a> {
     /// Whether a literal was read that may mean another value later: `'today'`, or the name of a `regclass`.
     pub(crate) fn has_transient_literal(&self) -> bool {
         self.has_transient_literal.get()
+    }
+
+    /// Whether a literal was read that may mean another value later although the definitions are the same.
+    pub(crate) fn has_timed_literal(&self) -> bool {
+        self.has_timed_literal.get()
     }
 
     fn home(&self) -> &TimeContext<'static> {
@@ -104,7 +111,8 @@ impl Environment for SessionEnvironment<'_> {
         if let Some(constant) = constants::read_plain(text, ty) {
             return Ok(constant);
         }
-        if ty.sql_type(&self.catalog).is_some_and(|held| constants::is_transient(text, held)) {
+        if let Some(held) = ty.sql_type(&self.catalog).filter(|held| constants::is_transient(text, *held)) {
+            self.has_timed_literal.set(self.has_timed_literal() || !matches!(held.element().unwrap_or(held), SqlType::Reg(_)));
             self.has_transient_literal.set(true);
         }
         constants::read(text, ty, &self.catalog, self.home())

@@ -15,6 +15,7 @@ pub(crate) mod keys;
 pub(crate) mod numeric;
 pub(crate) mod query;
 pub(crate) mod row_expressions;
+pub(crate) mod row_kernels;
 pub(crate) mod user_functions;
 pub(crate) mod value;
 

@@ -28,6 +28,23 @@ pub(crate) fn compile(
     expr: &tree::Expr,
     columns: &[tree::Column],
 ) -> Result<Arc<dyn PhysicalExpr>> {
+    let (expr, schema) = lowered(state, cell, expr, columns)?;
+    physical(state, expr, schema).map_err(datafusion_error)
+}
+
+/// Like [`compile`], for an expression that later statements evaluate too: it reads the time when it runs.
+pub(super) fn compile_for_reuse(
+    state: &SessionState,
+    cell: &ScopeCell,
+    expr: &tree::Expr,
+    columns: &[tree::Column],
+) -> Result<Arc<dyn PhysicalExpr>> {
+    let plan = if expr.volatility(&cell.catalog()) == tree::Volatility::Immutable { physical } else { unsimplified };
+    let (expr, schema) = lowered(state, cell, expr, columns)?;
+    plan(state, expr, schema).map_err(datafusion_error)
+}
+
+fn lowered(state: &SessionState, cell: &ScopeCell, expr: &tree::Expr, columns: &[tree::Column]) -> Result<(Expr, Schema)> {
     let mut lowering = Lowering::new(state, cell);
     let (mut fields, mut names) = (vec![], HashSet::new());
     for column in columns {
@@ -38,22 +55,29 @@ pub(crate) fn compile(
         lowering.define(column.id, value);
     }
     let value = lowering.expr(expr)?;
-    let value = lowering.widest(value)?;
-    physical(state, value.expr, Schema::new(fields)).map_err(datafusion_error)
+    Ok((lowering.widest(value)?.expr, Schema::new(fields)))
 }
 
-fn physical(state: &SessionState, expr: Expr, schema: Schema) -> datafusion::common::Result<Arc<dyn PhysicalExpr>> {
+pub(super) fn physical(state: &SessionState, expr: Expr, schema: Schema) -> datafusion::common::Result<Arc<dyn PhysicalExpr>> {
     let schema = Arc::new(DFSchema::try_from(schema)?);
-    // `coalesce` and `now()` cannot run before they are simplified.
+    // The simplifier computes constants, and makes `coalesce` evaluate only what it needs.
     let context = SimplifyContext::builder()
         .with_schema(schema.clone())
         .with_config_options(state.config_options().clone())
         .with_query_execution_start_time(state.execution_props().query_execution_start_time)
         .build();
-    let expr = value_in_turn(simplified(expr, &schema, &ExprSimplifier::new(context))?)?;
+    planned(state, simplified(expr, &schema, &ExprSimplifier::new(context))?, &schema)
+}
+
+/// Like [`physical`], but no call is replaced by its value of now.
+pub(super) fn unsimplified(state: &SessionState, expr: Expr, schema: Schema) -> datafusion::common::Result<Arc<dyn PhysicalExpr>> {
+    planned(state, expr, &DFSchema::try_from(schema)?)
+}
+
+fn planned(state: &SessionState, expr: Expr, schema: &DFSchema) -> datafusion::common::Result<Arc<dyn PhysicalExpr>> {
     let mut properties = state.execution_props().clone();
     properties.config_options = Some(state.config_options().clone());
-    create_physical_expr(&expr, &schema, &properties, &PhysicalPlanningContext::default())
+    create_physical_expr(&value_in_turn(expr)?, schema, &properties, &PhysicalPlanningContext::default())
 }
 
 impl Lowering<'_> {

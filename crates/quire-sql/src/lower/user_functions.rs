@@ -15,7 +15,7 @@ use quire_binder::tree::{Aggregate, Call, Expr, ExprKind, Function};
 use quire_binder::{Type, builtins};
 use quire_functions::functions::{home_of, range_constructor, sql_error};
 use quire_optimizer::USER_FUNCTION;
-use quire_types::{FunctionBody, FunctionDef, FunctionVolatility};
+use quire_types::{Catalog, FunctionBody, FunctionDef, FunctionVolatility};
 
 use crate::SqlError;
 use crate::base::wire_values::as_stored;
@@ -26,19 +26,47 @@ use crate::names::functions::{instantiated, result_field, value_type};
 use crate::names::user_aggregate::Fold;
 use crate::names::user_function::{Calls, FunctionCall};
 
+/// A user's function with the types of one call.
+#[derive(Clone, Debug)]
+pub(crate) struct UserCall {
+    pub(crate) function: Arc<FunctionDef>,
+    /// The result. A set is a list of its rows.
+    pub(crate) gives: FieldRef,
+}
+
+impl UserCall {
+    /// `None` unless a session runs the function: a built-in function and the constructor of a range have kernels.
+    pub(crate) fn of(call: &Call, ty: Type, catalog: &Catalog) -> Option<UserCall> {
+        let Function::User(def) = &call.function else { return None };
+        let args: Vec<Type> = call.args.iter().map(|arg| arg.ty).collect();
+        let (function, gives) = with_types(&def.0, &args, (ty, &call.columns), catalog);
+        (def.language != "internal").then(|| UserCall { function, gives: Arc::new(gives) })
+    }
+}
+
+/// A function for these arguments and this result, and the field of the result.
+fn with_types(
+    def: &Arc<FunctionDef>,
+    args: &[Type],
+    (ty, columns): (Type, &[(String, Type)]),
+    catalog: &Catalog,
+) -> (Arc<FunctionDef>, Field) {
+    let results: Vec<Type> = columns.iter().map(|(_, ty)| *ty).collect();
+    let row = result_field(ty, columns, catalog);
+    (instantiated(def, args, (ty, &results), catalog), if def.returns_set { Field::new_list("rows", row, true) } else { row })
+}
+
 impl Lowering<'_> {
     /// A call of a user's function. A set is a list of its rows.
     pub(crate) fn user_call(&mut self, call: &Call, args: Vec<Value>, ty: Type) -> Result<Value, SqlError> {
         let Function::User(def) = &call.function else { return Err(SqlError::internal("a built-in function is called as a user's")) };
-        let results: Vec<Type> = call.columns.iter().map(|(_, ty)| *ty).collect();
-        let function = instantiated(&def.0, &args.iter().map(|arg| arg.ty).collect::<Vec<_>>(), (ty, &results), &self.catalog);
+        let (function, field) = with_types(&def.0, &args.iter().map(|arg| arg.ty).collect::<Vec<_>>(), (ty, &call.columns), &self.catalog);
         let mut exprs = vec![];
         for arg in args {
             // Within a function a `char(n)` has no length, and so needs its blanks.
             exprs.push(if arg.ty.is(Type::BPCHAR) { self.convert(arg, Type::BPCHAR)?.expr } else { arg.expr });
         }
-        let row = result_field(ty, &call.columns, &self.catalog);
-        let field = if def.returns_set { Field::new_list("rows", row, true) } else { row };
+
         Ok(self.served_call(function, None, exprs, (ty, field)))
     }
 

@@ -1,14 +1,20 @@
-//! The types that a database has after CREATE EXTENSION, in the extension's schema. Each has its extension's name.
+//! The types that a database has after CREATE EXTENSION, in the extension's schema.
 
+use quire_binder::Type;
 use quire_types::{Catalog, SchemaId, SqlType};
 
 use crate::values::sql_type_of_oid;
 
-const TYPES: [SqlType; 2] = [SqlType::Citext, SqlType::Hstore];
+const TYPES: [SqlType; 5] = [SqlType::Citext, SqlType::Hstore, SqlType::Ltree, SqlType::Lquery, SqlType::Ltxtquery];
 
-/// The type that comes with an extension, if one does.
-pub(crate) fn of_extension(name: &str) -> Option<SqlType> {
-    TYPES.into_iter().find(|ty| ty.name() == name)
+/// The extension that brings a type or its elements.
+pub(crate) fn extension_of(ty: SqlType) -> Option<&'static str> {
+    Type::of(ty).extension()
+}
+
+/// The types that come with an extension.
+pub(crate) fn of_extension(name: &str) -> Vec<SqlType> {
+    TYPES.into_iter().filter(|ty| extension_of(*ty) == Some(name)).collect()
 }
 
 /// The types of a database's extensions, with their schemas.
@@ -19,7 +25,7 @@ pub(crate) fn all(catalog: &Catalog) -> impl Iterator<Item = (SqlType, SchemaId)
 /// The type or its element type, with its schema, if one of the database's extensions brought it.
 pub(crate) fn of_type(catalog: &Catalog, ty: SqlType) -> Option<(SqlType, SchemaId)> {
     let known = Some(ty.element().unwrap_or(ty)).filter(|ty| TYPES.contains(ty))?;
-    Some((known, catalog.extension(&known.name())?))
+    Some((known, catalog.extension(extension_of(known)?)?))
 }
 
 /// Whether the search path finds the type of an extension; `None` for other types.

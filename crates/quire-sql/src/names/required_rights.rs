@@ -14,6 +14,7 @@ use crate::names::sequence_defaults::sequences_of;
 use crate::syntax::copy::Copied;
 use crate::syntax::identifiers::{fold, split};
 use crate::syntax::pg_statement::PgStatement;
+use crate::syntax::tokens_foreign_keys::referenced_and_set;
 
 fn ownership(relation: TableId) -> Privilege {
     Privilege::whole(RightsTarget::Relation(relation), Rights::OWNERSHIP)
@@ -165,7 +166,7 @@ fn column_references(column: &ColumnDef, resolver: &Resolver<'_>) -> Result<Vec<
 /// To point a foreign key at a table's columns.
 fn reference(key: &ForeignKeyConstraint, resolver: &Resolver<'_>) -> Result<Option<Privilege>, SqlError> {
     let Some(table) = resolver.find_table(&key.foreign_table)? else { return Ok(None) };
-    let mut columns: Vec<String> = key.referred_columns.iter().map(fold).collect();
+    let mut columns: Vec<String> = referenced_and_set(key).0.iter().map(fold).collect();
     if columns.is_empty() {
         let primary = table.constraints.iter().find_map(|constraint| match &constraint.kind {
             ConstraintKind::PrimaryKey(columns) => Some(columns),

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::ObjectName;
-use quire_types::{Catalog, SchemaDef, SequenceDef, TableDef, TypeDef, ViewDef};
+use quire_binder::text_objects::TextNames;
+use quire_types::{Catalog, Collation, SchemaDef, SequenceDef, SqlType, TableDef, TypeDef, ViewDef};
 
 use crate::SqlError;
 use crate::names::materialized_views;
@@ -33,6 +34,20 @@ impl Resolver<'_> {
                 found.ok_or_else(|| SqlError::new("3F000", "no schema has been selected to create in"))
             }
         }
+    }
+
+    /// The names of collations and of the objects of text search.
+    pub(crate) fn text_names(&self) -> TextNames<'_> {
+        TextNames { catalog: self.catalog, path: self.search_path }
+    }
+
+    /// The collation that COLLATE gives values of a type; `None` for the database's.
+    pub(crate) fn collation(&self, name: &ObjectName, ty: SqlType) -> Result<Option<Collation>, SqlError> {
+        let collation = self.text_names().collation(name)?;
+        if !ty.is_collatable() {
+            return Err(SqlError::new("42804", format!("collations are not supported by type {}", ty.unbounded_name())));
+        }
+        Ok(Some(collation).filter(|collation| collation.oid != Collation::DEFAULT_OID))
     }
 
     /// The schemas in which a name is looked up.

@@ -53,6 +53,7 @@ fn try_lock(cell: &ScopeCell, args: &[ArrayRef], mode: Mode, level: Level) -> Re
 fn take(cell: &ScopeCell, locks: Vec<Option<AdvisoryLock>>, level: Level, waits: bool) -> Result<Vec<Option<bool>>, SqlError> {
     let set = cell.settings().lock().in_force().clone();
     cell.advisory_locks.call(async {
+        cell.get().locks.take_postponed().await?;
         let mut grants = Vec::with_capacity(locks.len());
         for lock in locks {
             grants.push(match lock {
@@ -62,7 +63,10 @@ fn take(cell: &ScopeCell, locks: Vec<Option<AdvisoryLock>>, level: Level, waits:
         }
         // The next statement of a function has to see the commits of the earlier holders.
         let scope = cell.get();
-        if grants.contains(&Some(Grant::New)) && !scope.is_repeatable && !scope.catalog.functions.0.is_empty() {
+        if grants.contains(&Some(Grant::New))
+            && !scope.is_repeatable
+            && (scope.is_within_statement || !scope.catalog.functions.0.is_empty())
+        {
             scope.locks.note_snapshot().await?;
         }
         Ok(grants.into_iter().map(|grant| grant.map(|grant| grant != Grant::Busy)).collect())

@@ -211,7 +211,7 @@ fn typed_attribute(relation: i64, number: usize, name: &str, ty: SqlType, not_nu
     if let SqlType::Enum(_) = ty {
         row.extend(Row::from([("attstorage", text("p")), ("attalign", text("i")), ("attbyval", truth(true))]));
     }
-    if extension_types::of_extension(ty.unbounded_name().trim_end_matches("[]")).is_some() {
+    if extension_types::extension_of(ty).is_some() {
         row.extend(Row::from([("attstorage", text("x")), ("attalign", text("i")), ("attbyval", truth(false))]));
     }
     if let SqlType::Composite(_) = ty.element().unwrap_or(ty) {
@@ -414,6 +414,7 @@ pub(super) fn namespaces(catalog: &Catalog) -> Vec<Row> {
 /// A row of `pg_attribute` with the column's domain and modifier.
 fn column_attribute(catalog: &Catalog, relation: i64, number: usize, column: &ColumnDef) -> Row {
     let (mut row, ty) = (typed_attribute(relation, number, &column.name, column.ty, !column.nullable), Type::of_column(column, catalog));
+    column.collation.iter().for_each(|collation| row.insert("attcollation", oid(collation.oid)));
     if column.domain.is_some() || column.digits.is_some() {
         row.insert("atttypid", oid(ty.oid));
         row.insert("atttypmod", int(ty.modifier));

@@ -15,7 +15,7 @@ use crate::SqlError;
 use crate::pg_catalog::rows::{Row, count, oid, text};
 use crate::pg_catalog::udf::{argument, text_of, wrong_argument};
 use crate::pg_catalog::visible_catalog::Seen;
-use crate::pg_catalog::{extensions, udf};
+use crate::pg_catalog::{extensions, text_objects, udf};
 use crate::postgres::oids::{composite_class_oid, constraint_oid, database_oid, domain_check_oid, index_oid};
 use crate::postgres::{fixed_rows, relations};
 use crate::transaction::scope::ScopeCell;
@@ -74,8 +74,11 @@ fn is_shared(class: i64) -> bool {
     matches!(class, PG_DATABASE | PG_AUTHID)
 }
 
-fn placed(catalog: &Catalog) -> impl Iterator<Item = (Place, &Arc<str>)> {
-    catalog.comments.iter().filter_map(move |(target, text)| Some((place(catalog, target)?, text)))
+fn placed(catalog: &Catalog) -> impl Iterator<Item = (Place, &str)> {
+    let of_text = catalog
+        .own_text_objects()
+        .filter_map(|object| Some(((text_objects::class_of(object.kind()), object.oid.into(), 0), object.comment.as_deref()?)));
+    catalog.comments.iter().filter_map(move |(target, text)| Some((place(catalog, target)?, &**text))).chain(of_text)
 }
 
 /// `pg_description`, beside its fixed rows.
@@ -143,7 +146,7 @@ fn fixed_texts() -> &'static Texts {
 fn own_texts(catalog: &Catalog) -> Texts {
     let mut texts = Texts::new();
     for ((class, object, column), comment) in placed(catalog).filter(|((class, ..), _)| !is_shared(*class)) {
-        texts.entry((object, column)).or_default().push((class, comment.clone()));
+        texts.entry((object, column)).or_default().push((class, comment.into()));
     }
     texts
 }
@@ -174,7 +177,7 @@ pub(super) fn of_shared_object(cell: &ScopeCell, args: &[ArrayRef], rows: usize)
     let scope = cell.get();
     let objects = cast(argument(args, 0)?, &DataType::Int64).map_err(wrong_argument)?;
     let classes = classes(args, 1, rows)?;
-    let own: HashMap<(Option<i64>, i64), &Arc<str>> =
+    let own: HashMap<(Option<i64>, i64), &str> =
         placed(&scope.catalog).map(|((class, object, _), comment)| ((Some(class), object), comment)).collect();
     let texts = objects.as_primitive::<Int64Type>().iter().zip(classes).map(|(object, class)| {
         let found = own.get(&(class, object?)).filter(|_| class.is_some_and(is_shared))?;

@@ -72,6 +72,9 @@ pub(super) fn constraints(seen: &Seen<'_>) -> Vec<Row> {
                     }
                     row.insert("confupdtype", text(action_letter(*on_update)));
                     row.insert("confdeltype", text(action_letter(*on_delete)));
+                    if let Some(set) = constraint.columns_set_on_delete() {
+                        row.insert("confdelsetcols", numbers(key(table, &set)));
+                    }
                     row.insert("confmatchtype", text(if *full { "f" } else { "s" }));
                     "f"
                 }
@@ -172,8 +175,9 @@ pub(crate) fn foreign_key_definition(table: &TableDef, key: &ConstraintDef, pare
     let ConstraintKind::ForeignKey { columns, referenced, on_delete, on_update, full, .. } = &key.kind else { return String::new() };
     let (columns, keys, (deferrable, not_valid)) = (column_list(table, columns), column_list(parent, referenced), attributes(key));
     let (on_update, on_delete) = (on("UPDATE", *on_update), on("DELETE", *on_delete));
+    let set = key.columns_set_on_delete().map(|set| format!(" ({})", column_list(table, &set))).unwrap_or_default();
     let matched = if *full { " MATCH FULL" } else { "" };
-    format!("FOREIGN KEY ({columns}) REFERENCES {name}({keys}){matched}{on_update}{on_delete}{deferrable}{not_valid}")
+    format!("FOREIGN KEY ({columns}) REFERENCES {name}({keys}){matched}{on_update}{on_delete}{set}{deferrable}{not_valid}")
 }
 
 fn on(event: &str, action: ReferentialAction) -> String {

@@ -5,8 +5,8 @@
 use datafusion::common::ScalarValue;
 use quire_binder::deparse::Printer;
 use quire_binder::stored::{self, Site};
-use quire_binder::tree::Query;
-use quire_binder::{Clause, Type};
+use quire_binder::tree::{Query, Statement};
+use quire_binder::{Binder, Clause, Options, Type};
 use quire_types::{
     ColumnDef, ColumnId, ConstraintKind, FunctionId, Generated, IndexKey, KeyPart, PolicyExpr, SqlType, TableDef, TableId, TypeId, ViewDef,
 };
@@ -125,6 +125,7 @@ pub(super) fn view(seen: &Seen<'_>, view: &ViewDef, pretty: bool, wrap: Option<i
 /// The columns of a view. The catalog stores neither their domains nor their digits of a second, which the query tells.
 pub(super) fn view_columns(seen: &Seen<'_>, view: &ViewDef) -> Vec<ColumnDef> {
     let mut columns = quire_binder::updatable::as_table(view).columns;
+    columns.iter_mut().zip(view_collations(seen, view).unwrap_or_default()).for_each(|(column, collation)| column.collation = collation);
     let may_say_more = |column: &ColumnDef| {
         matches!(
             column.ty.element().unwrap_or(column.ty),
@@ -145,4 +146,25 @@ pub(super) fn view_columns(seen: &Seen<'_>, view: &ViewDef) -> Vec<ColumnDef> {
         }
     }
     columns
+}
+
+/// The collations of a view's columns; `None` if the view has no source of one, or does not bind.
+fn view_collations(seen: &Seen<'_>, view: &ViewDef) -> Option<Vec<Option<quire_types::Collation>>> {
+    let (mut views, mut visited, mut has_source) = (vec![view], std::collections::BTreeSet::new(), false);
+    while let Some(view) = views.pop() {
+        let mut tables = view.reads.iter().filter_map(|read| seen.catalog.tables.get(&read.id));
+        has_source |= view.sql.contains(" COLLATE ") || tables.any(|table| table.collations().next().is_some());
+        views.extend(
+            view.reads
+                .iter()
+                .filter(|read| visited.insert(read.id))
+                .filter_map(|read| seen.catalog.views.get(&read.id))
+                .map(|view| &**view),
+        );
+    }
+    let env = has_source.then(|| SessionEnvironment::new(seen.cell))?;
+    let mut binder = Binder::new(&env, Options { expands: true, ..Options::default() }, vec![]);
+    let query = binder.view_query(seen.catalog.views.get(&view.id)?).ok()?;
+    binder.apply_collations_to(&mut Statement::Query(Box::new(query))).ok()?;
+    Some(binder.finish().collations)
 }

@@ -1,9 +1,13 @@
 //! What depends on what: `pg_depend`, by which tools put definitions in order, and `pg_rewrite`, which has the views' queries.
 
+use std::collections::BTreeSet;
+
+use quire_binder::text_objects::is_named_in;
 use quire_binder::tree::{Body, HiddenColumn, Query, Relation, Source, walk};
+use quire_types::text_search::{Template, UNACCENT};
 use quire_types::{
-    AttributeDef, Catalog, ColumnId, ConstraintKind, FunctionBody, FunctionType, Generated, IndexMethod, SqlType, TableDef, TableId,
-    TypeId, TypeKind, ViewDef,
+    AttributeDef, Catalog, Collation, ColumnId, ConstraintKind, FunctionBody, FunctionType, Generated, IndexMethod, SqlType, TableDef,
+    TableId, TextObjectKind, TypeId, TypeKind, ViewDef,
 };
 
 use crate::base::builtin::{BLOOM, EXTENSIONS as EXTENSIONS_BUILT_IN};
@@ -12,10 +16,10 @@ use crate::names::extension_types;
 use crate::names::functions::{makes_ranges, value_type};
 use crate::names::materialized_views::relation_of;
 use crate::pg_catalog::constraints::{attribute_number, referenced_index};
-use crate::pg_catalog::definitions;
 use crate::pg_catalog::extensions;
 use crate::pg_catalog::rows::{Row, count, oid, text, truth};
 use crate::pg_catalog::visible_catalog::Seen;
+use crate::pg_catalog::{definitions, text_objects};
 use crate::postgres::oids::{composite_class_oid, constraint_oid, default_oid, extension_oid, index_oid, rule_oid};
 use crate::postgres::operator_classes::method_oid;
 use crate::syntax::user_calls;
@@ -63,9 +67,21 @@ fn named_in(sql: &str, catalog: &Catalog) -> Vec<Thing> {
             things.push((TYPES, id.into(), 0));
         }
     }
+    things.extend(
+        catalog.own_text_objects().filter(|object| is_named_in(sql, object.oid)).map(|object| text_object(object.kind(), object.oid)),
+    );
     things.sort_unstable();
     things.dedup();
     things
+}
+
+fn text_object(kind: TextObjectKind, id: u32) -> Thing {
+    (text_objects::class_of(kind), id.into(), 0)
+}
+
+/// The collation of a column or a domain, if a user has defined it.
+fn user_collation(collation: Option<&Collation>) -> Option<Thing> {
+    collation.filter(|own| own.builtin_name().is_none()).map(|own| text_object(TextObjectKind::Collation, own.oid))
 }
 
 /// The user's type of a column, or of what a domain is over.
@@ -101,6 +117,7 @@ pub(super) fn rows(seen: &Seen<'_>) -> Vec<Row> {
         for (at, column) in table.columns.iter().enumerate() {
             let own = (CLASSES, table.id.0.into(), at + 1);
             rows.extend(user_type(column.ty, column.domain).map(|ty| row(own, ty, "n")));
+            rows.extend(user_collation(column.collation.as_ref()).map(|collation| row(own, collation, "n")));
             let generated = if let Some(Generated::Stored(sql)) = &column.generated { Some(sql) } else { None };
             let Some(sql) = generated.or(column.default.as_ref()) else { continue };
             let thing = (DEFAULTS, default_oid(table, at), 0);
@@ -122,7 +139,10 @@ pub(super) fn rows(seen: &Seen<'_>) -> Vec<Row> {
     for ty in catalog.types.0.values() {
         let TypeKind::Domain(domain) = &ty.kind else { continue };
         let texts = domain.default.iter().chain(domain.checks.iter().map(|(_, sql)| sql));
-        let needed = texts.flat_map(|sql| named_in(sql, catalog)).chain(user_type(domain.ty, domain.over));
+        let needed = texts
+            .flat_map(|sql| named_in(sql, catalog))
+            .chain(user_type(domain.ty, domain.over))
+            .chain(user_collation(domain.collation.as_ref()));
         rows.extend(needed.map(|thing| row((TYPES, ty.id.0.into(), 0), thing, "n")));
     }
     for range in catalog.types.0.values().filter(|ty| matches!(ty.kind, TypeKind::Range(_))) {
@@ -164,11 +184,24 @@ pub(super) fn rows(seen: &Seen<'_>) -> Vec<Row> {
     // Dumps leave out what an extension brings.
     let extension = |name: &str| (EXTENSIONS, EXTENSIONS_BUILT_IN.iter().position(|known| known.name == name).map_or(0, extension_oid), 0);
     for (ty, _) in extension_types::all(catalog) {
-        rows.extend([ty, ty.array()].map(|own| row((TYPES, values::oid_of(own).into(), 0), extension(&ty.name()), "e")));
+        rows.extend(
+            [ty, ty.array()].map(|own| {
+                row((TYPES, values::oid_of(own).into(), 0), extension(extension_types::extension_of(ty).unwrap_or_default()), "e")
+            }),
+        );
     }
     for (class, _) in extensions::brought(catalog) {
         let things = [(OPERATOR_CLASSES, class.oid, 0), (OPERATOR_FAMILIES, class.own_family(), 0)];
         rows.extend(class.extension().into_iter().flat_map(|name| things.map(|thing| row(thing, extension(name), "e"))));
+    }
+    if catalog.extension("unaccent").is_some() {
+        let brought = [text_object(TextObjectKind::Dictionary, UNACCENT), (text_objects::TEMPLATES, Template::Unaccent as i64, 0)];
+        rows.extend(brought.map(|thing| row(thing, extension("unaccent"), "e")));
+    }
+    for object in catalog.own_text_objects() {
+        let mut needed: BTreeSet<Thing> = object.dictionaries().map(|id| text_object(TextObjectKind::Dictionary, id)).collect();
+        needed.insert((SCHEMAS, object.schema.0.into(), 0));
+        rows.extend(needed.into_iter().map(|thing| row(text_object(object.kind(), object.oid), thing, "n")));
     }
     if catalog.extension(BLOOM).is_some() {
         rows.push(row((ACCESS_METHODS, method_oid(IndexMethod::Bloom), 0), extension(BLOOM), "e"));

@@ -47,7 +47,7 @@ pub(super) fn type_row(seen: &Seen<'_>, ty: &TypeDef, domain: &DomainDef) -> Row
         ("typsend", text("-")),
         ("typalign", text(info.map_or("i", |info| &info.align))),
         ("typstorage", text(info.map_or("p", |info| &info.storage))),
-        ("typcollation", oid(info.map_or(0, |info| info.collation))),
+        ("typcollation", oid(domain.collation.as_ref().map_or(info.map_or(0, |info| info.collation), |own| own.oid.into()))),
         ("typbasetype", oid(domain.over.map_or(base, |over| over.0))),
         ("typtypmod", int(if domain.over.is_some() { -1 } else { values::typmod(domain.ty) })),
         ("typnotnull", truth(domain.not_null)),

@@ -57,7 +57,7 @@ pub(super) fn operator_classes(catalog: &Catalog) -> Vec<Row> {
             ("opcowner", oid(OWNER)),
             ("opcfamily", oid(class.own_family())),
             ("opcintype", oid(class.input)),
-            ("opcdefault", truth(false)),
+            ("opcdefault", truth(class.is_default)),
             ("opckeytype", oid(0)),
         ])
     };

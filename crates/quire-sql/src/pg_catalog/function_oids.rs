@@ -3,17 +3,43 @@
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
+use crate::base::builtin::MODDATETIME;
+use crate::postgres::builtin_functions::MODDATETIME_OID;
 use crate::postgres::fixed_rows;
 
 /// The functions that `pg_type` names for the types of extensions. Some drivers choose their codecs by these names.
-const OF_EXTENSIONS: [&str; 8] =
-    ["citextin", "citextout", "citextrecv", "citextsend", "hstore_in", "hstore_out", "hstore_recv", "hstore_send"];
-/// The oids of those functions follow the oids of their types.
+const OF_EXTENSIONS: [&str; 20] = [
+    "citextin",
+    "citextout",
+    "citextrecv",
+    "citextsend",
+    "hstore_in",
+    "hstore_out",
+    "hstore_recv",
+    "hstore_send",
+    "ltree_in",
+    "ltree_out",
+    "ltree_recv",
+    "ltree_send",
+    "lquery_in",
+    "lquery_out",
+    "lquery_recv",
+    "lquery_send",
+    "ltxtq_in",
+    "ltxtq_out",
+    "ltxtq_recv",
+    "ltxtq_send",
+];
+/// The oid of the first of those functions.
 const FIRST_OF_EXTENSIONS: i64 = 13_984;
 
 /// All functions, by oid.
-static NAMES: LazyLock<Vec<(i64, &str)>> =
-    LazyLock::new(|| fixed_rows::by_oid("pg_proc", "proname").chain((FIRST_OF_EXTENSIONS..).zip(OF_EXTENSIONS)).collect());
+static NAMES: LazyLock<Vec<(i64, &str)>> = LazyLock::new(|| {
+    fixed_rows::by_oid("pg_proc", "proname")
+        .chain((FIRST_OF_EXTENSIONS..).zip(OF_EXTENSIONS))
+        .chain([(MODDATETIME_OID.into(), MODDATETIME)])
+        .collect()
+});
 
 /// The least oid among the functions of a name.
 pub(super) fn function_oid(name: &str) -> Option<i64> {

@@ -9,7 +9,7 @@ use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int32Array, Int64Arra
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Field, Int32Type, Int64Type};
 use datafusion::prelude::SessionContext;
-use quire_types::{SqlType, TableId};
+use quire_types::{SqlType, TableId, TextObjectKind};
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
@@ -19,7 +19,7 @@ use crate::names::materialized_views::query_of;
 use crate::pg_catalog::udf::{Body, argument, flags, oids, ordinals, read_as, register_all, repeat, text_of, truths, wrong_argument};
 use crate::pg_catalog::visible_catalog::Seen;
 use crate::pg_catalog::{
-    comments, constraints, definitions, indexes, partitions, policies, procs, routines, sizes, triggers, types, updatable,
+    comments, constraints, definitions, indexes, partitions, policies, procs, routines, sizes, text_objects, triggers, types, updatable,
 };
 use crate::postgres::builtin_types;
 use crate::transaction::scope::ScopeCell;
@@ -74,6 +74,9 @@ pub(super) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
         ("pg_char_to_encoding", DataType::Int32, encoding),
         ("pg_tablespace_location", DataType::Utf8, |_, _, n| Ok(repeat(Some(""), n))),
         ("pg_table_is_visible", DataType::Boolean, table_is_visible),
+        ("pg_collation_is_visible", DataType::Boolean, |cell, args, _| text_objects::is_visible(TextObjectKind::Collation, cell, args)),
+        ("pg_ts_config_is_visible", DataType::Boolean, |cell, args, _| text_objects::is_visible(TextObjectKind::Configuration, cell, args)),
+        ("pg_ts_dict_is_visible", DataType::Boolean, |cell, args, _| text_objects::is_visible(TextObjectKind::Dictionary, cell, args)),
         ("pg_type_is_visible", DataType::Boolean, types::is_visible),
         ("pg_relation_is_updatable", DataType::Int32, relation_is_updatable),
         ("pg_column_is_updatable", DataType::Boolean, column_is_updatable),
@@ -105,6 +108,7 @@ pub(super) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
     for name in ["pg_table_size", "pg_relation_size", "pg_total_relation_size"] {
         functions.push((name, DataType::Int64, relation_size));
     }
+    functions.push(("quire_unindexed_rows", DataType::Int64, unindexed_rows));
     register_all(context, cell, functions);
 }
 
@@ -118,17 +122,14 @@ const NOTHING: [&str; 5] = [
 ];
 
 /// All is visible in `pg_catalog`, and what is built in is for everybody.
-const ALWAYS: [&str; 18] = [
+const ALWAYS: [&str; 15] = [
     "pg_operator_is_visible",
     "pg_opclass_is_visible",
     "pg_opfamily_is_visible",
-    "pg_collation_is_visible",
     "pg_conversion_is_visible",
     "pg_statistics_obj_is_visible",
     "pg_ts_parser_is_visible",
-    "pg_ts_dict_is_visible",
     "pg_ts_template_is_visible",
-    "pg_ts_config_is_visible",
     "pg_relation_is_publishable",
     "has_foreign_data_wrapper_privilege",
     "has_language_privilege",
@@ -257,4 +258,12 @@ fn relation_size(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayR
     let seen = Seen::of(cell, &scope, &path);
     let bytes = oids(&seen, argument(args, 0)?)?.iter().map(|oid| sizes::relation_bytes(&seen, oid?)).collect::<Int64Array>();
     Ok(Arc::new(bytes))
+}
+
+fn unindexed_rows(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
+    let scope = cell.get();
+    let path = cell.settings().lock().search_path();
+    let seen = Seen::of(cell, &scope, &path);
+    let rows = |oid: Option<i64>| oid.map_or(Ok(None), |oid| sizes::unindexed_rows(&seen, oid));
+    Ok(Arc::new(oids(&seen, argument(args, 0)?)?.iter().map(rows).collect::<Result<Int64Array, _>>()?))
 }

@@ -5,8 +5,9 @@ use quire_binder::Clause;
 use quire_binder::deparse::looks_like_call;
 use quire_binder::stored::Site;
 use quire_functions::quoted;
-use quire_types::{Catalog, ConstraintKind, Deferrable, IndexForm, IndexKey, IndexMethod, KeyPart, SqlType, TableDef};
+use quire_types::{Catalog, ConstraintKind, Deferrable, IndexForm, IndexKey, IndexMethod, KeyPart, SqlType, TableDef, TextObjectKind};
 
+use crate::lower::definitions::collation_of;
 use crate::lower::environment::SessionEnvironment;
 use crate::names::function_calls::placed;
 use crate::pg_catalog::constraints::{attribute_number, column_list};
@@ -22,8 +23,6 @@ use crate::values;
 
 /// The collation `default`.
 const DEFAULT_COLLATION: i64 = 100;
-/// Those by bytes, as every text is ordered here.
-const BY_BYTES: [(&str, i64); 3] = [("C", 950), ("POSIX", 951), ("ucs_basic", 962)];
 
 /// The keys of what has an index.
 fn keys(kind: &ConstraintKind) -> Vec<IndexKey> {
@@ -53,8 +52,8 @@ pub(super) fn column_types(table: &TableDef, kind: &ConstraintKind) -> Vec<SqlTy
 
 pub(super) fn collation(table: &TableDef, key: &IndexKey) -> i64 {
     let ty = type_of(table, key);
-    if let Some(name) = &key.collation {
-        return BY_BYTES.iter().find(|(known, _)| known == name).map_or(DEFAULT_COLLATION, |(_, oid)| *oid);
+    if let Some(collation) = key.effective_collation(table) {
+        return collation.oid.into();
     }
     let known = crate::postgres::builtin_types::by_oid(values::oid_of(ty).into());
     known.map_or(0, |known| if known.collation == 0 { 0 } else { DEFAULT_COLLATION })
@@ -132,8 +131,9 @@ pub(crate) fn shown_keys(cell: &ScopeCell, table: &TableDef, form: &IndexForm, p
 /// With its collation, operator class and order.
 fn whole_key(seen: &Seen<'_>, table: &TableDef, key: &IndexKey, pretty: bool) -> String {
     let mut shown = shown_key(seen.cell, table, key, pretty);
-    if let Some(collation) = &key.collation {
-        shown += &format!(" COLLATE {}", quoted(collation));
+    let is_derived = || collation_of(seen.cell, table, &key.part).is_ok_and(|derived| derived == key.collation);
+    if let Some(collation) = key.collation.as_ref().filter(|_| !is_derived()) {
+        shown += &format!(" COLLATE {}", seen.text_names().shown(TextObjectKind::Collation, collation.oid));
     }
     if let Some(class) = &key.class {
         let brought = extensions::brought(seen.catalog).find(|(known, _)| known.name == *class);

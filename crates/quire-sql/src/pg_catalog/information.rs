@@ -9,13 +9,13 @@ use quire_types::{
     TableDef, ViewCheck, ViewDef,
 };
 
-use crate::base::builtin::{COLLATIONS, SYSTEM_SCHEMAS, TEMP_SCHEMA};
+use crate::base::builtin::{SYSTEM_SCHEMAS, TEMP_SCHEMA};
 use crate::names::materialized_views::{plain_tables, plain_views};
-use crate::pg_catalog::definitions;
 use crate::pg_catalog::rows::{Row, count, int, text};
 use crate::pg_catalog::updatable::{CHANGES, INSERT, is_updatable_column, view_events};
 use crate::pg_catalog::visible_catalog::Seen;
 use crate::pg_catalog::{access, domains, information_usage, routines, sequences, triggers, types};
+use crate::pg_catalog::{definitions, text_objects};
 use crate::postgres::oids::schema_name;
 use crate::values;
 
@@ -44,7 +44,7 @@ pub(super) fn rows(seen: &Seen<'_>, name: &str, role: RoleId) -> Vec<Row> {
             ("form_of_use", text("UTF8")),
             ("default_collate_catalog", text(catalog.own_name())),
         ])],
-        "collations" | "collation_character_set_applicability" => COLLATIONS.map(|name| collation(catalog, name)).into(),
+        "collations" | "collation_character_set_applicability" => text_objects::standard_collations(catalog),
         "views" => views(seen),
         "sequences" => sequences::information_sequences(catalog),
         "table_constraints" => constraints(catalog),
@@ -65,16 +65,6 @@ pub(super) fn rows(seen: &Seen<'_>, name: &str, role: RoleId) -> Vec<Row> {
 
 fn yes_or_no(truth: bool) -> &'static str {
     if truth { "YES" } else { "NO" }
-}
-
-fn collation(catalog: &Catalog, name: &str) -> Row {
-    Row::from([
-        ("collation_catalog", text(catalog.own_name())),
-        ("collation_schema", text("pg_catalog")),
-        ("collation_name", text(name)),
-        ("pad_attribute", text("NO PAD")),
-        ("character_set_name", text("UTF8")),
-    ])
 }
 
 fn schemata(catalog: &Catalog) -> Vec<Row> {
@@ -437,6 +427,7 @@ fn checks(seen: &Seen<'_>) -> Vec<Row> {
 fn typed_column(catalog: &Catalog, relation: Row, number: usize, def: &ColumnDef) -> Row {
     let (mut row, ty) = (column(catalog, relation, number, &def.name, def.ty, def.nullable), Type::of_column(def, catalog));
     types::of_column(catalog, def.ty).into_iter().chain(domains::of_column(catalog, def)).for_each(|more| row.extend(more));
+    def.collation.iter().for_each(|collation| row.extend(text_objects::collation_columns(catalog, collation.oid)));
     ty.second_digits().into_iter().for_each(|digits| row.insert("datetime_precision", int(digits)));
     if ty.interval_fields().is_some() {
         row.insert("interval_type", text(ty.full_name(catalog, &[]).trim_start_matches("interval ").to_uppercase()));

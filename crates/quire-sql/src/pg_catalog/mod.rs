@@ -41,6 +41,7 @@ mod session_control;
 pub(crate) mod session_functions;
 mod sizes;
 mod statements;
+pub(crate) mod text_objects;
 mod time_zones;
 pub(crate) mod transaction_functions;
 mod triggers;
@@ -199,6 +200,11 @@ impl SystemSchema {
             "pg_attribute" => classes::attributes(seen),
             "pg_attrdef" => classes::defaults(seen),
             "pg_type" => classes::row_types(seen.catalog).into_iter().chain(types::rows(seen)).collect(),
+            "pg_collation" => text_objects::collations(seen.catalog),
+            "pg_ts_config" => text_objects::configurations(seen.catalog),
+            "pg_ts_config_map" => text_objects::mappings(seen.catalog),
+            "pg_ts_dict" => text_objects::dictionaries(seen.catalog),
+            "pg_ts_template" => text_objects::templates(seen.catalog),
             "pg_range" => ranges::rows(seen.catalog),
             "pg_enum" => types::labels(seen.catalog),
             "pg_trigger" => triggers::rows(seen.catalog),

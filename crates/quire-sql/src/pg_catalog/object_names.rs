@@ -9,7 +9,7 @@ use datafusion::prelude::SessionContext;
 use datafusion::sql::sqlparser::parser::Parser;
 use quire_binder::Type;
 use quire_functions::quoted;
-use quire_types::{Catalog, FunctionId, Reg, RoleId};
+use quire_types::{Catalog, FunctionId, Reg, RoleId, TextObjectKind};
 
 use crate::SqlError;
 use crate::base::builtin::SYSTEM_SCHEMAS;
@@ -96,6 +96,8 @@ pub(super) fn oid_of(seen: &Seen<'_>, of: Reg, name: &str) -> Result<i64, SqlErr
             seen.catalog.access.role_named(&name).map(|role| i64::from(role.id.0)).ok_or_else(|| missing("role", &name))
         }
         Reg::Proc | Reg::Procedure => function_oid(seen, of, name),
+        Reg::Config => seen.text_names().oid(TextObjectKind::Configuration, &object_name(name)?).map(i64::from),
+        Reg::Dictionary => seen.text_names().oid(TextObjectKind::Dictionary, &object_name(name)?).map(i64::from),
     }
 }
 
@@ -145,6 +147,8 @@ fn name_of(seen: &Seen<'_>, of: Reg, oid: i64) -> String {
     let of_user = || catalog.functions.get(FunctionId(id));
     let name = match of {
         Reg::Class => Some(seen.class_name(oid)),
+        Reg::Config => Some(seen.text_names().shown(TextObjectKind::Configuration, id)),
+        Reg::Dictionary => Some(seen.text_names().shown(TextObjectKind::Dictionary, id)),
         Reg::Type => Some(builtin_types::format_type(catalog, path, oid, None)).filter(|name| name != "???"),
         Reg::Namespace => oids::namespace_by_oid(catalog, oid),
         Reg::Role => catalog.access.roles.get(&RoleId(id)).map(|role| quoted(&role.name)),

@@ -11,7 +11,6 @@ use quire_kit::task;
 use quire_types::{Rights, RightsTarget, SqlType, TableId};
 
 use crate::SqlError;
-use crate::base::builtin::TEMP_SCHEMA;
 use crate::names::resolver::Resolver;
 use crate::names::sequence_defaults::sequence_named;
 use crate::pg_catalog::udf::{argument, read_as, register_function, text_of};
@@ -79,14 +78,7 @@ fn sequences(cell: &ScopeCell, args: &[ArrayRef]) -> Result<Vec<Option<TableId>>
 
 /// 25006 in a transaction that only reads, unless they are temporary.
 fn to_move(cell: &ScopeCell, ids: Vec<Option<TableId>>, function: &str) -> Result<Vec<Option<TableId>>, SqlError> {
-    let settings = cell.settings().lock();
-    let only_reads = settings.in_force().as_of.is_some() || settings.get("transaction_read_only")? == "on";
-    drop(settings);
-    let catalog = cell.get().catalog;
-    let is_lasting = |id: &TableId| catalog.sequences.get(id).is_none_or(|sequence| sequence.schema != TEMP_SCHEMA);
-    if only_reads && ids.iter().flatten().any(is_lasting) {
-        return Err(SqlError::new("25006", format!("cannot execute {function}() in a read-only transaction")));
-    }
+    ids.chunk_by(PartialEq::eq).filter_map(|same| same[0]).try_for_each(|id| cell.check_movable(id, function))?;
     Ok(ids)
 }
 

@@ -36,6 +36,9 @@ pub(super) fn databases(catalog: &Catalog) -> Vec<Row> {
             ("datconnlimit", int(database.connection_limit.map_or(-1, |limit| limit as i32))),
             ("dattablespace", oid(1663)),
         ]);
+        if let Some(locale) = database.setting(quire_types::ICU_LOCALE_SETTING) {
+            row.extend(Row::from([("datlocprovider", text("i")), ("daticulocale", text(locale))]));
+        }
         access::rights_on(catalog, on).into_iter().for_each(|rights| row.insert("datacl", rights));
         row
     };

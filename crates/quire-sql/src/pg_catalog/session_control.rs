@@ -39,8 +39,10 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
     register_function(context, cell, "pg_sleep", DataType::Utf8View, |cell, args, _| {
         let [given] = args else { return Err(SqlError::new("42883", "pg_sleep has one argument")) };
         let pauses = pauses(given)?;
+        quire_kit::task::wait(cell.get().locks.take_postponed())?;
         let _waiting = cell.own_session().map(|session| session.waits_for(Wait::Sleep));
         pauses.iter().flatten().try_for_each(|pause| wait_here(*pause))?;
+        quire_kit::task::wait(after_sleep(cell))?;
         Ok(nothing(pauses.iter().map(Option::is_some)))
     });
     let sleep = Sleep { signature: Signature::any(1, Volatility::Volatile), session: SessionOf(cell.clone()) };
@@ -230,12 +232,20 @@ impl ScalarUDFImpl for Sleep {
 impl AsyncScalarUDFImpl for Sleep {
     async fn invoke_async_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
         let pauses = pauses(&args.args[0].to_array(args.number_rows)?).map_err(|e| DataFusionError::External(Box::new(e)))?;
+        self.session.0.get().locks.take_postponed().await.map_err(|e| DataFusionError::External(Box::new(e)))?;
         let _waiting = self.session.0.own_session().map(|session| session.waits_for(Wait::Sleep));
         for pause in pauses.iter().flatten() {
             clock::sleep(*pause).await;
         }
+        after_sleep(&self.session.0).await.map_err(|e| DataFusionError::External(Box::new(e)))?;
         Ok(ColumnarValue::Array(nothing(pauses.iter().map(Option::is_some))))
     }
+}
+
+/// The next statement of a function or a DO sees what was committed while it slept.
+async fn after_sleep(cell: &ScopeCell) -> Result<(), SqlError> {
+    let scope = cell.get();
+    if scope.is_within_statement && !scope.is_repeatable { scope.locks.note_snapshot().await } else { Ok(()) }
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use quire_binder::stored::Site;
 use quire_functions::quoted;
 use quire_types::{Catalog, ColumnId, Deferrable, TriggerDef, TriggerEnabled, TriggerTiming};
 
-use crate::names::function_calls::shown_name;
+use crate::names::function_calls::{placed, shown_name};
 use crate::pg_catalog::definitions;
 use crate::pg_catalog::rows::{Row, count, int, numbers, oid, text, truth};
 use crate::pg_catalog::visible_catalog::Seen;
@@ -89,7 +89,11 @@ fn events(trigger: &TriggerDef) -> Vec<&'static str> {
 fn action(seen: &Seen<'_>, trigger: &TriggerDef) -> String {
     let name = match seen.catalog.functions.get(trigger.function) {
         Some(function) => shown_name(seen.catalog, seen.path, function),
-        None => trigger_function_name(trigger.function).unwrap_or("-").to_string(),
+        None => {
+            let name = trigger_function_name(trigger.function).unwrap_or("-");
+            // The trigger function of an extension has the extension's name.
+            seen.catalog.extension(name).map_or_else(|| name.to_string(), |schema| placed(seen.catalog, seen.path, schema, name))
+        }
     };
     let arguments = trigger.arguments.iter().map(|argument| format!("'{}'", argument.replace('\'', "''")));
     format!("EXECUTE FUNCTION {name}({})", arguments.collect::<Vec<_>>().join(", "))

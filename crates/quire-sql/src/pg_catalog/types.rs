@@ -30,7 +30,8 @@ pub(super) fn rows(seen: &Seen<'_>) -> Vec<Row> {
 fn of_extension(seen: &Seen<'_>, ty: SqlType, schema: SchemaId) -> [Row; 2] {
     let name = ty.name();
     let is_text = ty == SqlType::Citext;
-    let function = |what: &str| text(format!("{name}{}{what}", if is_text { "" } else { "_" }));
+    let stem = if ty == SqlType::Ltxtquery { "ltxtq" } else { name.as_str() };
+    let function = |what: &str| text(format!("{stem}{}{what}", if is_text { "" } else { "_" }));
     let of_type = Row::from([
         ("typlen", int(-1)),
         ("typbyval", truth(false)),

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::ObjectName;
+use quire_binder::text_objects::TextNames;
 use quire_client::View;
 use quire_functions::quoted;
 use quire_types::{Catalog, SchemaId};
@@ -72,5 +73,12 @@ impl<'a> Seen<'a> {
             },
         };
         if self.visible(name) == Some(oid) { quoted(name) } else { format!("{}.{}", quoted(&schema), quoted(name)) }
+    }
+}
+
+impl Seen<'_> {
+    /// The names of collations and of the objects of text search.
+    pub(super) fn text_names(&self) -> TextNames<'_> {
+        TextNames { catalog: self.catalog, path: self.path }
     }
 }

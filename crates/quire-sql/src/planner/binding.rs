@@ -55,7 +55,10 @@ impl Parameters {
     pub(crate) fn bind_statement(&self, binder: &mut Binder<'_>, statement: &ast::Statement) -> Result<Statement, SqlError> {
         match &self.sender {
             Sender::Function(function) => binder.body_statement(function, statement),
-            _ => binder.statement(statement),
+            _ => binder.statement(statement).map(|mut bound| {
+                self.spread_rows(&mut bound);
+                bound
+            }),
         }
     }
 }
@@ -102,7 +105,7 @@ impl StatementContext {
 
     /// Another transaction may be adding the column that a statement misses. PostgreSQL waits for the table before it looks, and here
     /// the table's lock restarts the statement.
-    async fn wait_for_definitions(&self, findings: &Findings) -> Result<(), SqlError> {
+    pub(crate) async fn wait_for_definitions(&self, findings: &Findings) -> Result<(), SqlError> {
         let to_read = |dependency: &Dependency| match dependency {
             Dependency::Relation(id) => {
                 Some(Privilege { columns: Columns::Any, ..Privilege::whole(RightsTarget::Relation(*id), Rights::SELECT) })

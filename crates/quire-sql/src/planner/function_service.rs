@@ -14,13 +14,14 @@ use datafusion::physical_plan::{ExecutionPlan, SendableRecordBatchStream};
 use futures::future::{BoxFuture, Either, select};
 use futures::{StreamExt, stream};
 use quire_optimizer::{contains_expression, is_advisory};
-use quire_types::{FunctionDef, RoleId, SqlType, TableDef, TriggerDef};
+use quire_types::{FunctionDef, FunctionVolatility, RoleId, SqlType, TableDef, TriggerDef};
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
 use crate::base::result::Notice;
+use crate::base::row_value::RowValue;
 use crate::base::wire_values::as_stored;
-use crate::lower::user_functions::UserFunction;
+use crate::lower::user_functions::{UserCall, UserFunction};
 use crate::names::user_function::{FunctionCall, Served};
 use crate::planner::binding::Bound;
 use crate::planner::query::{self, Query};
@@ -55,6 +56,15 @@ pub(crate) trait RunFunctions: Send + Sync {
         acting: Option<RoleId>,
         transaction: Transaction,
     ) -> BoxFuture<'_, Result<(ArrayRef, Transaction), SqlError>>;
+
+    /// Like `run_function`, for one row of values.
+    fn run_values<'a>(
+        &'a mut self,
+        call: &'a UserCall,
+        arguments: &'a [RowValue],
+        acting: Option<RoleId>,
+        transaction: Transaction,
+    ) -> BoxFuture<'a, Result<(RowValue, Transaction), SqlError>>;
 
     /// Like `run_function`, for the function of a trigger.
     fn run_trigger(
@@ -174,6 +184,28 @@ impl StatementContext {
         let (given, own) = ran?;
         *transaction = own;
         Ok(given)
+    }
+
+    /// Runs a function with one row of values. Only a volatile function gets the transaction: the others read the current scope.
+    pub(crate) async fn call_row(
+        &mut self,
+        call: &UserCall,
+        arguments: &[RowValue],
+        transaction: &mut Transaction,
+    ) -> Result<RowValue, SqlError> {
+        if call.function.is_strict && arguments.iter().any(RowValue::is_null) {
+            return Ok(RowValue::Null);
+        }
+        let (mut callee, acting) = (self.callee()?, *self.cell.acting.lock());
+        let is_volatile = call.function.volatility == FunctionVolatility::Volatile;
+        let own = if is_volatile { transaction.lend() } else { self.cell.with(Transaction::reading) };
+        let ran = callee.run_values(call, arguments, acting, own).await;
+        self.end_call(callee);
+        let (value, own) = ran?;
+        if is_volatile {
+            *transaction = own;
+        }
+        Ok(value)
     }
 
     /// Runs the function of a trigger in a transaction.

@@ -2,6 +2,7 @@
 
 pub(crate) mod aggregates_in_order;
 pub(crate) mod binding;
+pub(crate) mod binding_context;
 pub(crate) mod catalog_provider;
 mod chosen_subqueries;
 pub(crate) mod correlated_columns;
@@ -32,12 +33,14 @@ pub(crate) mod parameters;
 pub(crate) mod passes;
 pub(crate) mod per_row_subqueries;
 pub(crate) mod plan_cache;
+pub(crate) mod plan_node;
 pub(crate) mod query;
 pub(crate) mod query_run;
 pub(crate) mod query_size;
 pub(crate) mod refused_relation;
 pub(crate) mod repeated_keys;
 pub(crate) mod rights;
+pub(crate) mod row_parameters;
 mod runs_at_once;
 pub(crate) mod scalar_subqueries;
 pub(crate) mod sequence_relation;

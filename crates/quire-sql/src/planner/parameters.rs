@@ -4,19 +4,22 @@ use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::datatypes::{DataType, Field};
-use quire_binder::tree::walk::replacing;
-use quire_binder::tree::{CastContext, Constant, Expr, ExprKind, Position, Statement, Step};
+use quire_binder::tree::walk::{VisitMut, replacing};
+use quire_binder::tree::{CastContext, Constant, Expr, ExprKind, Position, Query, Statement, Step};
 use quire_binder::{Binder, Environment, FunctionArguments, Options, Type, VariableConflict, Variables};
-use quire_types::{FunctionDef, SqlType};
+use quire_types::{Catalog, Collation, FunctionDef, SqlType};
 
 use crate::SqlError;
 use crate::base::constants;
+use crate::base::parameter_values::names_objects;
 use crate::base::result::ParamValue;
+use crate::base::row_value::RowValue;
 use crate::lower::environment::{LiteralContext, SessionEnvironment};
+use crate::planner::row_parameters::RowParameter;
 use crate::transaction::scope::ScopeCell;
 
 /// What a statement gets from outside its text.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Parameters {
     pub(crate) types: Vec<Type>,
     /// Empty if the statement is only described. A row may be a struct.
@@ -24,8 +27,10 @@ pub(crate) struct Parameters {
     pub(crate) sender: Sender,
     /// Fields of PL/pgSQL records that do not exist, with the error for a statement that reads them.
     pub(crate) missing: Vec<(usize, SqlError)>,
-    /// `SELECT … INTO … FOR UPDATE` locks only the rows that it reads: the first, or two with STRICT.
-    pub(crate) locked_rows_max: Option<usize>,
+    /// Rows of PL/pgSQL whose fields are parameters of their own.
+    pub(crate) rows: Vec<RowParameter>,
+    /// The collations of variables of PL/pgSQL.
+    pub(crate) collations: Vec<(usize, Collation)>,
 }
 
 /// Where a statement comes from.
@@ -64,23 +69,14 @@ impl Parameters {
 
     /// Puts constants in the places of the parameters.
     pub(crate) fn substitute(&self, statement: &mut Statement, env: &SessionEnvironment<'_>) -> Result<(), SqlError> {
-        let (mut known, mut failure) = (vec![None; self.values.len()], None);
-        if !self.values.is_empty() {
-            statement.walk_mut(&mut replacing(|expr| {
-                let value = match &expr.kind {
-                    ExprKind::Parameter(n) => {
-                        known.get_mut(*n)?.get_or_insert_with(|| constant(&self.values[*n], expr.ty, env).map_err(Box::new)).clone()
-                    }
-                    ExprKind::Part(row, Step::Field(place, _)) if let ExprKind::Parameter(n) = row.kind => {
-                        let row = self.values.get(n)?.as_struct_opt().filter(|row| row.is_valid(0))?;
-                        constant(row.columns().get(*place)?, expr.ty, env).map_err(Box::new)
-                    }
-                    _ => return None,
-                };
-                value.map_err(|error| failure = Some(*error)).ok().map(|value| value.at(expr.at))
-            }));
-        }
-        failure.map_or(Ok(()), Err)
+        self.spread_rows(statement);
+        put_constants(&mut |visit| statement.walk_mut(visit), self.values.len(), &|place, _| Ok(self.values[place].clone()), env)
+    }
+
+    /// The same parameters with values, for a statement that is bound for each run.
+    pub(crate) fn with_values(&self, values: &[RowValue], catalog: &Catalog) -> Result<Parameters, SqlError> {
+        let values = values.iter().zip(&self.types).map(|(value, ty)| to_array(value, *ty, catalog)).collect::<Result<_, _>>()?;
+        Ok(Parameters { values, ..self.clone() })
     }
 
     /// The place of the parameter that a dotted name begins with, and how many parts of the name that takes.
@@ -111,13 +107,65 @@ impl Variables for Parameters {
         if let Some((_, error)) = self.missing.iter().find(|(missing, _)| *missing == place) {
             return Err(error.clone());
         }
-        let ty = self.values.get(place).map_or(self.types[place], |value| with_fields(binder, self.types[place], value.data_type()));
-        binder.variable(Expr::new(ExprKind::Parameter(place), ty).at(at), &name[parts..])
+        let value = Expr::new(ExprKind::Parameter(place), self.bound_type(binder, place)).at(at);
+        if let Some((_, collation)) = self.collations.iter().find(|(collated, _)| *collated == place) {
+            binder.note_parameter_collation(place, collation);
+        }
+        binder.variable(value, &name[parts..])
     }
 
     fn conflict(&self) -> VariableConflict {
         if let Sender::Procedural(_, conflict) = self.sender { conflict } else { VariableConflict::UseColumn }
     }
+}
+
+/// Puts constants in the places of a query's parameters.
+pub(crate) fn substitute_values(query: &mut Query, values: &[RowValue], cell: &ScopeCell) -> Result<(), SqlError> {
+    let env = SessionEnvironment::new(cell);
+    put_constants(&mut |visit| query.walk_mut(visit), values.len(), &|place, ty| to_array(&values[place], ty, &env.catalog), &env)
+}
+
+/// Like [`substitute_values`], for any statement.
+pub(crate) fn substitute_values_in(statement: &mut Statement, values: &[RowValue], cell: &ScopeCell) -> Result<(), SqlError> {
+    let env = SessionEnvironment::new(cell);
+    put_constants(&mut |visit| statement.walk_mut(visit), values.len(), &|place, ty| to_array(&values[place], ty, &env.catalog), &env)
+}
+
+/// Replaces the first `count` parameters in the tree that `walk` goes through.
+fn put_constants(
+    walk: &mut dyn FnMut(&mut VisitMut<'_>),
+    count: usize,
+    value: &dyn Fn(usize, Type) -> Result<ArrayRef, SqlError>,
+    env: &SessionEnvironment<'_>,
+) -> Result<(), SqlError> {
+    let (mut known, mut failure) = (vec![None; count], None);
+    if count > 0 {
+        walk(&mut replacing(|expr| {
+            let value = match &expr.kind {
+                ExprKind::Parameter(n) => {
+                    let read = || value(*n, expr.ty).and_then(|value| constant(&value, expr.ty, env)).map_err(Box::new);
+                    known.get_mut(*n)?.get_or_insert_with(read).clone()
+                }
+                ExprKind::Part(row, Step::Field(place, _))
+                    if let ExprKind::Parameter(n) = row.kind
+                        && n < count =>
+                {
+                    // After an error the walk goes on to the parameter itself, and reports the error there.
+                    let row = value(n, row.ty).ok().filter(|row| row.is_valid(0))?;
+                    constant(row.as_struct_opt()?.columns().get(*place)?, expr.ty, env).map_err(Box::new)
+                }
+                _ => return None,
+            };
+            value.map_err(|error| failure = Some(*error)).ok().map(|value| value.at(expr.at))
+        }));
+    }
+    failure.map_or(Ok(()), Err)
+}
+
+/// A parameter's value as an array. The name of an object stays a text.
+fn to_array(value: &RowValue, ty: Type, catalog: &Catalog) -> Result<ArrayRef, SqlError> {
+    let held = ty.sql_type(catalog).filter(|held| !names_objects(*held) || value.as_str().is_none());
+    value.to_array(held.unwrap_or(SqlType::Text))
 }
 
 /// Whether a type is that of anonymous rows, or of their arrays.
@@ -131,7 +179,7 @@ fn type_of(field: &Field) -> Type {
 
 /// Tells the binder the fields of an anonymous row, which only its value knows.
 #[recursive::recursive]
-fn with_fields(binder: &mut Binder<'_>, ty: Type, value: &DataType) -> Type {
+pub(super) fn with_fields(binder: &mut Binder<'_>, ty: Type, value: &DataType) -> Type {
     match (ty, value) {
         (Type::RECORD, DataType::Struct(fields)) => {
             let fields =
@@ -147,7 +195,7 @@ fn with_fields(binder: &mut Binder<'_>, ty: Type, value: &DataType) -> Type {
 #[recursive::recursive]
 fn constant(value: &ArrayRef, ty: Type, env: &SessionEnvironment<'_>) -> Result<Expr, SqlError> {
     let (catalog, held) = (&env.catalog, ty.sql_type(&env.catalog).unwrap_or(SqlType::Text));
-    let is_name = ty == Type::REGCONFIG || matches!(held.element().unwrap_or(held), SqlType::Reg(_)) && value.data_type().is_string();
+    let is_name = matches!(held.element().unwrap_or(held), SqlType::Reg(_)) && value.data_type().is_string();
     let kind = match value.data_type() {
         _ if ty.is_domain(catalog) || ty.element(catalog).is_some_and(|element| element.is_domain(catalog)) => {
             ExprKind::Cast(Box::new(constant(value, Type::of(held), env)?), CastContext::Implicit)

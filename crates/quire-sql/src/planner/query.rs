@@ -88,7 +88,7 @@ async fn lower(
 }
 
 /// The same rows with the metadata of the query's fields, which the optimizer may have dropped.
-fn with_metadata(rows: SendableRecordBatchStream, query: &Query) -> SendableRecordBatchStream {
+pub(crate) fn with_metadata(rows: SendableRecordBatchStream, query: &Query) -> SendableRecordBatchStream {
     let own = rows.schema();
     let typed = own.fields().iter().zip(query.plan.schema().fields());
     let fields = typed.map(|(own, typed)| own.as_ref().clone().with_nullable(true).with_metadata(typed.metadata().clone()));

@@ -1,6 +1,8 @@
 //! Checks whether the session's role may do what a statement needs, before any part of it runs. What the check finds becomes the
 //! statement's [permits](crate::table::permits), without which no table is opened.
 
+use std::sync::Arc;
+
 use datafusion::sql::sqlparser::ast::Statement;
 use quire_binder::{Columns, Findings, Privilege};
 use quire_types::{Catalog, FIRST_ROLE, FunctionDef, Isolation, Need, Rights, RightsTarget, RoleId, TableId};
@@ -48,6 +50,14 @@ struct Found {
     checked: Checked,
 }
 
+/// The outcome of a statement's check. It holds for as long as the statement's binding context does.
+pub(crate) struct Authorization {
+    role: RoleId,
+    /// What the commit needs.
+    needs: Vec<Need>,
+    checked: Arc<Checked>,
+}
+
 impl ScopeCell {
     fn checker<'a>(&self, role: RoleId, catalog: &'a Catalog, latest: Option<&'a Catalog>) -> Result<Checker<'a>, SqlError> {
         let is_earlier = self.restricted_point()?.is_some();
@@ -69,11 +79,10 @@ impl ScopeCell {
 impl StatementContext {
     /// Whether nothing is to be checked, as for the first role. Within its SECURITY DEFINER function the caller may have chosen an earlier
     /// point, or put a view of its own in a table's place: those are checked.
-    fn is_unchecked(&self, role: RoleId, transaction: &Transaction) -> Result<bool, SqlError> {
+    fn is_unchecked(&self, role: RoleId, catalog: &Catalog) -> Result<bool, SqlError> {
         if role != FIRST_ROLE.0 || self.cell.acting.lock().is_none() {
             return Ok(role == FIRST_ROLE.0);
         }
-        let catalog = transaction.catalog();
         let owns_all_views = catalog.views.keys().all(|id| catalog.owner_of(RightsTarget::Relation(*id)) == role);
         Ok(owns_all_views && self.cell.restricted_point()?.is_none())
     }
@@ -82,10 +91,15 @@ impl StatementContext {
     pub(crate) async fn fetch_rights(&self, transaction: &Transaction) -> Result<(), SqlError> {
         self.cell.set_newest_catalog(None);
         let is_current = transaction.isolation == Isolation::ReadCommitted && transaction.as_of.is_none();
-        if is_current || self.is_unchecked(self.cell.identity()?.current, transaction)? {
+        if is_current || self.is_unchecked(self.cell.identity()?.current, transaction.catalog())? {
             return Ok(());
         }
-        let latest = self.of_database(self.engine.client.snapshot().await.map_err(client_error)?.as_ref())?.catalog.clone();
+        // The statement that calls a function has just taken a snapshot.
+        let now = match self.engine.client.known_view().filter(|_| transaction.is_within_statement && transaction.as_of.is_none()) {
+            Some(known) => known,
+            None => Box::pin(self.engine.client.snapshot()).await.map_err(client_error)?,
+        };
+        let latest = self.of_database(&now)?.catalog.clone();
         self.cell.set_newest_catalog(Some(latest.clone()));
         transaction.as_of.map_or(Ok(()), |point| self.cell.check_point(point, &latest.access))
     }
@@ -95,7 +109,7 @@ impl StatementContext {
         let (path, catalog) = (self.search_path(), self.cell.catalog());
         let privileges = match required_rights::of_statement(statement, &Resolver { catalog: &catalog, search_path: &path }) {
             // The first role is told what is wrong with the statement when it runs.
-            Err(_) if self.is_unchecked(self.cell.identity()?.current, transaction)? => vec![],
+            Err(_) if self.is_unchecked(self.cell.identity()?.current, transaction.catalog())? => vec![],
             privileges => privileges?,
         };
         self.allow(&privileges, transaction).await?;
@@ -105,51 +119,55 @@ impl StatementContext {
     /// 42501 unless the session's role has these privileges. They become the statement's permits.
     pub(crate) async fn allow(&self, privileges: &[Privilege], transaction: &mut Transaction) -> Result<(), SqlError> {
         self.fetch_rights(transaction).await?;
-        self.check_statement(transaction, &|checker| checker.check_all(privileges)).map(|checked| self.cell.permits.replace(checked))
+        self.check_statement(transaction.catalog(), &|checker| checker.check_all(privileges))
+            .map(|found| self.give_permits(&found, transaction))
     }
 
     /// 42501 unless a statement may run that was bound after [`Self::fetch_rights`]. The statement gets its permits.
     pub(crate) fn authorize_bound(&self, findings: &Findings, transaction: &mut Transaction) -> Result<(), SqlError> {
-        self.check_bound(findings, transaction).map(|checked| self.cell.permits.replace(checked))
+        self.check_bound(findings, transaction.catalog()).map(|found| self.give_permits(&found, transaction))
     }
 
     /// Like [`Self::authorize_bound`], for a query within a statement that already has permits.
     pub(crate) fn authorize_also(&self, findings: &Findings, transaction: &mut Transaction) -> Result<(), SqlError> {
-        self.check_bound(findings, transaction).map(|checked| self.cell.permits.add(checked))
+        let Authorization { role, needs, checked } = self.check_bound(findings, transaction.catalog())?;
+        transaction.acts_as(role, needs);
+        self.cell.permits.add(&checked);
+        Ok(())
     }
 
-    fn check_bound(&self, findings: &Findings, transaction: &mut Transaction) -> Result<Checked, SqlError> {
-        let checked = self.check_statement(transaction, &|checker| checker.check_findings(findings))?;
-        self.cell.check_policies(findings).map(|()| checked)
+    /// Gives a statement its permits. The transaction notes the role, and the rights that its commit needs.
+    pub(crate) fn give_permits(&self, authorization: &Authorization, transaction: &mut Transaction) {
+        transaction.acts_as(authorization.role, authorization.needs.iter().copied());
+        self.cell.permits.replace(&authorization.checked);
     }
 
-    /// Runs a check for the session's role. The transaction notes the role, and the rights that its commit needs.
+    /// 42501 unless the session's role may run a bound statement.
+    pub(crate) fn check_bound(&self, findings: &Findings, catalog: &Catalog) -> Result<Authorization, SqlError> {
+        let found = self.check_statement(catalog, &|checker| checker.check_findings(findings))?;
+        self.cell.check_policies(findings).map(|()| found)
+    }
+
+    /// Runs a check for the session's role.
     fn check_statement(
         &self,
-        transaction: &mut Transaction,
+        catalog: &Catalog,
         check: &dyn Fn(&Checker<'_>) -> Result<Found, SqlError>,
-    ) -> Result<Checked, SqlError> {
+    ) -> Result<Authorization, SqlError> {
         let role = self.cell.identity()?.current;
-        if self.is_unchecked(role, transaction)? {
-            transaction.acts_as(role, []);
-            return Ok(Checked { everything: true, ..Checked::default() });
+        if self.is_unchecked(role, catalog)? {
+            return Ok(Authorization { role, needs: vec![], checked: Arc::new(Checked { everything: true, ..Checked::default() }) });
         }
         let latest = self.cell.newest_catalog();
-        let checker = self.cell.checker(role, transaction.catalog(), latest.as_deref())?;
-        let (Found { needs, checked }, everything) = (check(&checker)?, checker.is_superuser() && !checker.is_earlier);
-        transaction.acts_as(role, needs.into_iter().filter(|need| !(need.any_of & TO_CHANGE).is_empty()));
-        Ok(Checked { everything, ..checked })
+        let checker = self.cell.checker(role, catalog, latest.as_deref())?;
+        let (Found { mut needs, checked }, everything) = (check(&checker)?, checker.is_superuser() && !checker.is_earlier);
+        needs.retain(|need| !(need.any_of & TO_CHANGE).is_empty());
+        Ok(Authorization { role, needs, checked: Arc::new(Checked { everything, ..checked }) })
     }
 
-    /// Whether the session's role may change rows of a table, as far as is known.
-    pub(crate) fn may_change(&self, id: TableId) -> bool {
-        let Ok(identity) = self.cell.identity() else { return false };
-        let (role, catalog) = (identity.current, self.cell.catalog());
-        let any_of = Rights::UPDATE | Rights::DELETE;
-        let of_column = |on: &RightsTarget| matches!(on, RightsTarget::Column(of, _) if *of == id);
-        role == FIRST_ROLE.0
-            || catalog.allows(&Need { role, on: RightsTarget::Relation(id), any_of })
-            || catalog.access.grants.keys().filter(|on| of_column(on)).any(|on| catalog.allows(&Need { role, on: *on, any_of }))
+    /// Whether the session's role may lock rows of a table by a locking clause.
+    pub(crate) fn may_lock(&self, id: TableId) -> bool {
+        self.allows(&[Privilege { columns: Columns::Any, ..Privilege::whole(RightsTarget::Relation(id), Rights::UPDATE) }]).is_ok()
     }
 
     /// 42501 unless the session's role may do what a statement needs that is only described. The statement gets no permit.
@@ -195,7 +213,7 @@ impl StatementContext {
         if role != FIRST_ROLE.0 {
             found = self.cell.checker(role, transaction.catalog(), None)?.check_all(&[privilege])?;
         }
-        self.cell.permits.add(found.checked);
+        self.cell.permits.add(&found.checked);
         transaction.acts_as(role, found.needs);
         Ok(())
     }

@@ -1,10 +1,12 @@
 //! What a statement of a session runs with, whatever kind it is: the node's engine, the planner's state, the snapshot, the settings.
 
 use std::any::Any;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
-use arrow::record_batch::RecordBatch;
+use arrow::datatypes::{Field, Fields, Schema};
+use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::physical_plan::SendableRecordBatchStream;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::prelude::SessionContext;
 use futures::{StreamExt, TryStreamExt};
 use quire_binder::Type;
@@ -15,11 +17,14 @@ use quire_types::TableDef;
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
 use crate::base::options::SessionOptions;
-use crate::base::result::{Notice, OutputColumn, Rows, Run};
+use crate::base::result::{Notice, OutputColumn, Rows, Run, ValueResult};
+use crate::base::row_printer::are_small;
+use crate::base::row_value::RowValue;
 use crate::base::settings::{InForce, SharedSettings};
 use crate::base::wire_values::to_wire;
 use crate::names::resolver::Resolver;
 use crate::names::user_types;
+use crate::planner::binding_context::RecentContexts;
 use crate::planner::engine::Engine;
 use crate::planner::function_service::RunFunctions;
 use crate::planner::parameters::Parameters;
@@ -36,7 +41,10 @@ pub(crate) struct StatementContext {
     pub(crate) context: SessionContext,
     pub(crate) cell: Arc<ScopeCell>,
     pub(crate) settings: SharedSettings,
-    /// What the planner was last told of them.
+    pub(crate) contexts: RecentContexts,
+    /// What `dml` has prepared for each table.
+    pub(crate) prepared_tables: OnceLock<Box<dyn Any + Send + Sync>>,
+    /// What the planner was last told of the settings.
     pub(crate) applied: Option<Arc<InForce>>,
     /// For the client, before the statement's CommandComplete.
     pub(crate) notices: Vec<Notice>,
@@ -91,6 +99,8 @@ impl StatementContext {
             context,
             cell,
             settings,
+            contexts: RecentContexts::default(),
+            prepared_tables: OnceLock::new(),
             applied: None,
             notices: vec![],
             work: Running::default(),
@@ -202,6 +212,17 @@ impl StatementContext {
         });
         let run = self.run_of(&columns);
         Rows { columns, style, stream: stream.boxed(), tag, counted, run }
+    }
+
+    /// The same rows as a stream of batches.
+    pub(crate) fn streamed(&self, ValueResult { columns, rows, tag }: ValueResult) -> Result<Rows, SqlError> {
+        let array = |(at, column): (usize, &OutputColumn)| RowValue::array_of(rows.iter().map(|row| &row[at]), column.ty.stored());
+        let arrays = columns.iter().enumerate().map(array).collect::<Result<Vec<_>, _>>()?;
+        let schema = Arc::new(Schema::new(arrays.iter().map(|array| Field::new("", array.data_type().clone(), true)).collect::<Fields>()));
+        let options = RecordBatchOptions::new().with_row_count(Some(rows.len()));
+        let batch = (!rows.is_empty()).then(|| RecordBatch::try_new_with_options(schema.clone(), arrays, &options).map_err(Into::into));
+        let batches = Box::pin(RecordBatchStreamAdapter::new(schema, futures::stream::iter(batch)));
+        Ok(self.rows(columns, batches, tag, true).at_hand(are_small(rows.values())))
     }
 
     /// How rows with these columns come, unless somebody knows more.

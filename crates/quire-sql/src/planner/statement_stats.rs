@@ -5,6 +5,7 @@ use std::sync::Arc;
 use datafusion::physical_plan::ExecutionPlan;
 
 use crate::base::work::Work;
+use crate::planner::plan_node::PlanNode;
 use crate::table::scan_exec::SCAN_NAME;
 
 /// Where the figures are while a statement runs. The plan counts; whoever logs reads it when the rows have been sent.
@@ -14,12 +15,16 @@ pub(crate) struct Running {
     /// The statement was parsed, and has run to its end or to an error.
     pub(crate) has_run: bool,
     pub(crate) plan: Option<Arc<dyn ExecutionPlan>>,
+    /// What row programs have read.
+    pub(crate) scanned: Work,
+    /// Set while EXPLAIN ANALYZE runs a change. The first row program that uses an index adds its nodes.
+    pub(crate) analyzed: Option<Vec<PlanNode>>,
 }
 
 impl Running {
     /// The figures so far.
     pub(crate) fn figures(&self) -> Work {
-        let mut work = Work { retries: self.retries, ..Work::default() };
+        let mut work = Work { retries: self.retries, ..self.scanned };
         if let Some(plan) = &self.plan {
             add_scans(plan, &mut work);
         }

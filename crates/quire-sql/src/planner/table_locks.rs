@@ -17,21 +17,7 @@ impl StatementContext {
     /// Locks the relations that a statement reads or whose rows it changes.
     pub(crate) async fn lock_used_tables(&self, privileges: &[Privilege]) -> Result<(), SqlError> {
         let scope = self.cell.get();
-        let mut tables = vec![];
-        // The stronger mode comes first, and makes the weaker one needless.
-        for (rights, mode) in
-            [(Rights::INSERT | Rights::UPDATE | Rights::DELETE, LockMode::RowExclusive), (Rights::SELECT, LockMode::AccessShare)]
-        {
-            for privilege in privileges {
-                if let Privilege { on: RightsTarget::Relation(id), any_of, .. } = privilege
-                    && !(*any_of & rights).is_empty()
-                {
-                    // An INSERT locks a partition when a row goes there.
-                    add_relation(&scope.catalog, (*id, mode), *any_of != Rights::INSERT, &mut tables);
-                }
-            }
-        }
-        scope.lock_tables(&tables, IfLocked::Wait, Stage::Beginning).await
+        scope.lock_tables(&used_tables(privileges, &scope.catalog), IfLocked::Wait, Stage::Beginning).await
     }
 
     /// Locks the tables that the statement has redefined, emptied or checked as a whole, as far as it does not hold them yet. If another
@@ -49,6 +35,28 @@ impl StatementContext {
         }
         Ok(())
     }
+}
+
+/// The locks on the relations that a statement reads or whose rows it changes.
+pub(crate) fn used_tables(privileges: &[Privilege], catalog: &Catalog) -> Vec<(TableId, LockMode)> {
+    let mut tables = vec![];
+    // The stronger mode comes first, and makes the weaker one needless.
+    for (rights, mode) in
+        [(Rights::INSERT | Rights::UPDATE | Rights::DELETE, LockMode::RowExclusive), (Rights::SELECT, LockMode::AccessShare)]
+    {
+        for privilege in privileges {
+            if let Privilege { on: RightsTarget::Relation(id), any_of, .. } = privilege
+                && !(*any_of & rights).is_empty()
+            {
+                // An INSERT locks a partition when a row goes there.
+                add_relation(catalog, (*id, mode), *any_of != Rights::INSERT, &mut tables);
+            }
+        }
+    }
+    // The lock for writing covers what the statement reads of the same table.
+    let written: Vec<TableId> = tables.iter().filter(|(_, mode)| *mode == LockMode::RowExclusive).map(|(id, _)| *id).collect();
+    tables.retain(|(id, mode)| *mode != LockMode::AccessShare || !written.contains(id));
+    tables
 }
 
 /// Adds a relation, what it reads if it is a view, and the tables below it.

@@ -8,7 +8,7 @@ use arrow::datatypes::{DataType, Int64Type};
 use quire_binder::{Type, builtins};
 use quire_types::{IndexMethod, SqlType};
 
-use crate::base::builtin::{BTREE_GIST, PG_TRGM};
+use crate::base::builtin::{BTREE_GIST, LTREE, PG_TRGM};
 use crate::postgres::{fixed_rows, relations};
 use crate::values;
 
@@ -22,20 +22,23 @@ const RECORD: i64 = 2249;
 /// That of an extension, which has no fixed one in PostgreSQL.
 const BLOOM_METHOD: i64 = 13_969;
 const TSVECTOR: i64 = 3614;
+/// `ltree` and its arrays.
+const PATH: i64 = 14_000;
+const PATHS: i64 = 14_001;
 
 pub(crate) struct OperatorClass {
     pub(crate) oid: i64,
     pub(crate) name: String,
     pub(crate) method: i64,
     pub(crate) input: i64,
-    is_default: bool,
+    pub(crate) is_default: bool,
 }
 
 static ALL: LazyLock<Vec<OperatorClass>> =
     LazyLock::new(|| read().unwrap_or_default().into_iter().chain(OF_EXTENSIONS.iter().flat_map(|(name, _)| of_extension(name))).collect());
 
 /// Classes that extensions bring: their names, methods and types of values.
-const OF_EXTENSIONS: [(&str, &[(&str, IndexMethod, i64)]); 2] = [
+const OF_EXTENSIONS: [(&str, &[(&str, IndexMethod, i64)]); 3] = [
     (PG_TRGM, &[("gin_trgm_ops", IndexMethod::Gin, TEXT), ("gist_trgm_ops", IndexMethod::Gist, TEXT)]),
     (
         BTREE_GIST,
@@ -68,6 +71,14 @@ const OF_EXTENSIONS: [(&str, &[(&str, IndexMethod, i64)]); 2] = [
             ("gist_enum_ops", IndexMethod::Gist, ANY_ENUM),
         ],
     ),
+    (
+        LTREE,
+        &[
+            ("ltree_ops", IndexMethod::Btree, PATH),
+            ("gist_ltree_ops", IndexMethod::Gist, PATH),
+            ("gist__ltree_ops", IndexMethod::Gist, PATHS),
+        ],
+    ),
 ];
 
 /// Classes of extensions have no fixed oids in PostgreSQL. Here they have these, and behind each class's half its family's.
@@ -87,13 +98,17 @@ pub(crate) fn of_extension(name: &str) -> Vec<OperatorClass> {
             name: (*class).to_string(),
             method: method_oid(*method),
             input: *input,
-            // An index that names no class has PostgreSQL's own; see [`crate::ddl::index_forms::has_class`].
-            is_default: false,
+            // For PostgreSQL's types, an index that names no class has PostgreSQL's own; see [`crate::ddl::index_forms::has_class`].
+            is_default: name == LTREE,
         })
         .collect()
 }
 
 impl OperatorClass {
+    fn takes(&self, ty: SqlType) -> bool {
+        self.input == compared_as(ty) || self.input == PATHS && ty.element() == Some(SqlType::Ltree)
+    }
+
     /// The extension that brings it, if one does.
     pub(crate) fn extension(&self) -> Option<&'static str> {
         let at = usize::try_from(self.oid - FIRST_OF_EXTENSIONS).ok()?;
@@ -178,12 +193,11 @@ pub(crate) fn method_name(method: IndexMethod) -> &'static str {
 
 /// The class that a type has when none is named.
 pub(crate) fn default_class(method: i64, ty: SqlType) -> Option<&'static OperatorClass> {
-    let input = compared_as(ty);
-    ALL.iter().find(|class| class.is_default && class.method == method && class.input == input)
+    ALL.iter().find(|class| class.is_default && class.method == method && class.takes(ty))
 }
 
 /// The class of a name, and whether it takes the type.
 pub(crate) fn class_named(method: i64, name: &str, ty: SqlType) -> Option<(&'static OperatorClass, bool)> {
     let class = ALL.iter().find(|class| class.method == method && class.name == name)?;
-    Some((class, class.input == compared_as(ty)))
+    Some((class, class.takes(ty)))
 }

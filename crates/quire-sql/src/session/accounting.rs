@@ -27,7 +27,7 @@ impl Session {
             node.counters.last_work.store(self.statement.cell.moments.statement() + (seconds * 1e6) as i64, Ordering::Relaxed);
         }
         // A statement that failed before it ran has no shape.
-        let shape = self.shapes.latest().filter(|_| outcome.is_ok() || running.has_run);
+        let shape = self.shape.as_ref().filter(|_| outcome.is_ok() || running.has_run);
         let (Some(shape), Ok(identity)) = (shape, self.statement.cell.identity()) else { return work };
         let (database, role) = (self.statement.cell.database(), identity.current);
         let (milliseconds, queued_milliseconds) = (seconds * 1e3, costs.queued.as_secs_f64() * 1e3);

@@ -1,6 +1,6 @@
 //! Prepares statements: the binder finds the types of their parameters and results, and nothing is planned.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use datafusion::sql::sqlparser::ast::Statement;
 use quire_binder::{Options, Type};
@@ -10,12 +10,12 @@ use crate::base::result::{OutputColumn, output_columns};
 use crate::base::wire_type::WireType;
 use crate::ddl::lock_waits::is_of_rows;
 use crate::dml::call_statement::{Procedure, call_in};
-use crate::dml::prepared_point::Ready;
 use crate::lower::environment::{LiteralContext, SessionEnvironment};
 use crate::planner::binding::{Bind, Bound};
 use crate::planner::parameters::{Parameters, Sender};
 use crate::session::connection::Session;
-use crate::session::prepared::Prepared;
+use crate::session::executable::Executable;
+use crate::session::prepared::{Analysed, KeptStatement, Prepared};
 use crate::session::{explain, show};
 use crate::syntax::identifiers::{fold, split};
 use crate::syntax::parse::Parsed;
@@ -24,20 +24,22 @@ use crate::syntax::pg_statement::Command;
 impl Session {
     /// Prepares a client's statement. `given` are the types that the client has fixed. A statement without a name runs at once, so
     /// its literals are read when it runs.
-    pub(crate) async fn analyse(&mut self, name: &str, parsed: Arc<Parsed>, given: Vec<Type>) -> Result<Prepared, SqlError> {
+    pub(crate) async fn analyse(&mut self, name: &str, parsed: Arc<Parsed>, given: Vec<Type>) -> Result<Arc<Prepared>, SqlError> {
         if let Some(name) = parsed.command.sql().and_then(|statement| self.dormant_in(statement)) {
             self.revive(&name).await?;
         }
         if parsed.command.sql().is_some_and(|statement| is_of_rows(statement) || statement_within(statement).is_some())
             || call_in(&parsed).is_some()
         {
+            self.apply_settings();
             self.enter_scope().await?;
         }
         self.analyse_in_scope(name, parsed, given)
     }
 
     /// Like `analyse`, in the scope that the session is in.
-    pub(crate) fn analyse_in_scope(&self, name: &str, parsed: Arc<Parsed>, given: Vec<Type>) -> Result<Prepared, SqlError> {
+    pub(crate) fn analyse_in_scope(&self, name: &str, parsed: Arc<Parsed>, given: Vec<Type>) -> Result<Arc<Prepared>, SqlError> {
+        static PREPARED: LazyLock<metrics::Counter> = LazyLock::new(|| metrics::counter!("quire_sql_descriptions_reused_total"));
         let (now, catalog) = (self.now(), self.statement.cell.catalog());
         let literals = || LiteralContext { planning: self.statement.in_force().planning.clone(), now };
         let sender = if name.is_empty() { Sender::Client } else { Sender::Prepared(literals()) };
@@ -45,23 +47,27 @@ impl Session {
             ty.is_builtin() || ty.definition(&catalog).is_some() || ty.element(&catalog).is_some() || ty.attributes(&catalog).is_some()
         };
         let known = |ty: Type| if exists(ty) && ty.sql_type(&catalog).is_some() { ty.plain() } else { Type::UNKNOWN };
-        let prepared = self.described(parsed, Parameters::new(given.into_iter().map(known).collect(), vec![], sender))?;
-        metrics::counter!("quire_sql_descriptions_reused_total").increment(1);
+        let given: Vec<Type> = given.into_iter().map(known).collect();
+        let analysed =
+            self.statement.binding_context().ok().map(|context| Analysed { context, given: given.clone(), is_named: !name.is_empty() });
+        let is_same =
+            |known: &&Arc<Prepared>| Arc::ptr_eq(&known.statement.parsed, &parsed) && analysed.is_some() && known.analysed == analysed;
+        let prepared = match self.texts.prepared.get(&parsed.source).filter(is_same) {
+            Some(known) => known.clone(),
+            None => Arc::new(self.described(parsed, Parameters::new(given, vec![], sender), analysed)?),
+        };
+        PREPARED.increment(1);
         Ok(prepared)
     }
 
     /// What a statement takes and returns.
-    pub(super) fn described(&self, parsed: Arc<Parsed>, given: Parameters) -> Result<Prepared, SqlError> {
+    fn described(&self, parsed: Arc<Parsed>, given: Parameters, analysed: Option<Analysed>) -> Result<Prepared, SqlError> {
         let env = given.environment(&self.statement.cell);
-        let (mut columns, mut ready, mut is_brief) = (None, None, false);
+        let mut columns = None;
         let bound = match (&parsed.command, call_in(&parsed)) {
             (Command::Sql(statement), _) if is_of_rows(statement) => {
                 let bound = inferred(&env, &given, &mut |binder| given.bind_statement(binder, statement))?;
                 columns = bound.statement.columns().map(|columns| output_columns(columns, &env.catalog));
-                if !env.has_transient_literal() {
-                    ready = Ready::of(&self.statement, &bound, columns.as_ref());
-                    is_brief = ready.is_some() && self.is_brief_as_bound(&parsed, &bound.statement);
-                }
                 Some(bound)
             }
             (Command::Sql(statement), _) => {
@@ -75,12 +81,19 @@ impl Session {
             })?),
             (_, None) => None,
         };
-        let (types, privileges) = match bound {
-            Some(Bound { findings, .. }) => self.statement.allows_bound(&findings).map(|()| (findings.parameters, findings.privileges))?,
-            None => (with_text_for_unknown(&given.types), vec![]),
+        let types = match &bound {
+            Some(Bound { findings, .. }) => self.statement.allows_bound(findings).map(|()| findings.parameters.clone())?,
+            None => with_text_for_unknown(&given.types),
         };
-        let parameters = types.into_iter().map(|ty| WireType::new(ty, &env.catalog)).collect();
-        Ok(Prepared { statement: parsed, sender: given.sender, parameters, columns, ready, is_brief, privileges })
+        let parameters = types.iter().map(|ty| WireType::new(*ty, &env.catalog)).collect();
+        let statement = Arc::new(KeptStatement::new(parsed, Parameters::new(types, vec![], given.sender)));
+        // A tree in which types were inferred may have parameters from before their types were known. A refusal comes again with the run.
+        if let Some(bound) = bound.filter(|bound| statement.is_of_rows && bound.findings.parameters == given.types)
+            && let Ok(executable) = Executable::new(&self.statement, bound, &statement.parameters, &env)
+        {
+            statement.keep(executable);
+        }
+        Ok(Prepared { statement, parameters, columns, analysed: analysed.filter(|_| !env.has_timed_literal()) })
     }
 
     fn utility_columns(&self, statement: &Statement) -> Result<Option<Arc<Vec<OutputColumn>>>, SqlError> {
@@ -97,7 +110,7 @@ impl Session {
 }
 
 /// Binds a statement and leaves its parameters in it. Where PostgreSQL cannot determine a parameter's type, Quire takes `text`.
-fn inferred(env: &SessionEnvironment<'_>, given: &Parameters, bind: Bind<'_>) -> Result<Bound, SqlError> {
+pub(super) fn inferred(env: &SessionEnvironment<'_>, given: &Parameters, bind: Bind<'_>) -> Result<Bound, SqlError> {
     let mut binder = given.binder(env, Options { expands: true, infers_parameters: true, ..Options::default() });
     let (statement, findings) = (bind(&mut binder)?, binder.finish());
     match findings.parameters.contains(&Type::UNKNOWN) {

@@ -7,14 +7,16 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use quire_binder::Type;
+use quire_client::View;
 use quire_kit::{clock, threads};
-use quire_types::{DatabaseDef, ICEBERG_SETTING};
+use quire_types::{Catalog, DatabaseDef, ICEBERG_SETTING};
 
 use crate::SqlError;
 use crate::base::cancel::{CancelHandle, Lifetime};
 use crate::base::locale;
 use crate::base::options::SessionOptions;
-use crate::base::result::{Notice, ParamValue};
+use crate::base::result::{Notice, OutputColumn};
+use crate::base::row_printer::{RowPrinter, are_small};
 use crate::base::settings::{Settings, SharedSettings};
 use crate::base::transaction_modes::Modes;
 use crate::dml::response::Response;
@@ -23,11 +25,12 @@ use crate::planner::engine::Engine;
 use crate::planner::statement_context::StatementContext;
 use crate::planner::statement_stats::Running;
 use crate::session::moving::{Mobility, lost_transaction};
-use crate::session::prepared::{Job, Prepared, Statements};
+use crate::session::prepared::{Job, Prepared, Request, Statements};
 use crate::session::procedural::function_cache::Procedural;
+use crate::session::sql_bodies::SqlBodies;
+use crate::session::text_cache::KnownTexts;
 use crate::session::transaction_block::{Block, Savepoint, Shared, TransactionStatus, leaves_failed_block};
 use crate::syntax::long_names;
-use crate::syntax::outline::StatementKind;
 use crate::syntax::own_database::OwnDatabase;
 use crate::syntax::parse::{self, Parsed};
 use crate::syntax::short_texts::is_short;
@@ -35,7 +38,7 @@ use crate::syntax::source_text::SourceText;
 use crate::transaction::advisory_locks::AdvisoryLocks;
 use crate::transaction::locks::Locker;
 use crate::transaction::open_sessions::{self, Entered, OpenSession};
-use crate::transaction::statement_shape::LastShapes;
+use crate::transaction::statement_shape::{LastShapes, Shape};
 use crate::transaction::temporary_tables::TempObjects;
 
 /// One connection's state.
@@ -58,7 +61,15 @@ pub struct Session {
     pub(crate) locker: Arc<Locker>,
     /// The text of the statement under way, for the positions in errors.
     pub(crate) source: SourceText,
-    pub(super) shapes: LastShapes,
+    shapes: LastShapes,
+    /// Of the last statement that has run.
+    pub(super) shape: Option<Shape>,
+    pub(super) texts: KnownTexts,
+    /// The latest catalog of all databases that the session has seen, and its own database's part of that.
+    pub(super) likely_catalogs: Option<(Arc<Catalog>, Arc<Catalog>)>,
+    /// The snapshot of the last Parse message. It serves the next statement too, if the client had sent that statement before.
+    pub(super) parse_snapshot: Option<Arc<View>>,
+    pub(super) sql_bodies: SqlBodies,
     /// The statement under way is no reason to keep compute nodes running.
     pub(super) is_chatter: bool,
     /// Of a session that a proxy relays.
@@ -122,9 +133,14 @@ impl Session {
             savepoints: vec![],
             shared: None,
             implicit: false,
-            statements: Statements::new(),
+            statements: Statements::default(),
             source: SourceText::default(),
             shapes: LastShapes::default(),
+            shape: None,
+            texts: KnownTexts::default(),
+            likely_catalogs: None,
+            parse_snapshot: None,
+            sql_bodies: SqlBodies::default(),
             is_chatter: false,
             mobility: None,
             parsed_in: Duration::ZERO,
@@ -207,14 +223,14 @@ impl Session {
     /// That of what begins now. To parse a text has been part of its first statement's time.
     fn lifetime(&mut self) -> Lifetime {
         let spent = std::mem::take(&mut self.parsed_in);
-        Lifetime::new(self.cancel.renew(), self.statement.in_force().statement_timeout.map(|timeout| timeout.saturating_sub(spent)))
+        self.cancel.renew(self.statement.in_force().statement_timeout.map(|timeout| timeout.saturating_sub(spent)))
     }
 
     /// Analyses a statement that will have that name; `parameters` are the oids that the client has fixed, or 0.
     pub fn prepare<'a>(
         &'a mut self,
         name: &'a str,
-        statement: Parsed,
+        statement: Arc<Parsed>,
         parameters: &'a [u32],
     ) -> BoxFuture<'a, Result<Arc<Prepared>, SqlError>> {
         async move {
@@ -224,12 +240,13 @@ impl Session {
             self.source = statement.source.clone();
             self.listed.runs(&self.source, open_sessions::now(), !matches!(self.block, Block::None));
             let lifetime = self.lifetime();
-            let prepared =
-                lifetime.run(Box::pin(self.analyse(name, Arc::new(statement), parameters.iter().copied().map(Type::new).collect()))).await;
+            let prepared = lifetime.run(Box::pin(self.analyse(name, statement, parameters.iter().copied().map(Type::new).collect()))).await;
             if prepared.is_err() {
                 self.fail();
             }
-            prepared.map(Arc::new).map_err(|e| self.located(e))
+            let has_snapshot = prepared.as_ref().is_ok_and(|prepared| prepared.statement.is_of_rows);
+            self.parse_snapshot = self.statement.cell.with(|scope| (has_snapshot && scope.as_of.is_none()).then(|| scope.view.clone()));
+            prepared.map_err(|e| self.located(e))
         }
         .boxed()
     }
@@ -244,61 +261,49 @@ impl Session {
         user_types::named_error(&self.statement.cell.catalog(), &self.statement.search_path(), error)
     }
 
-    /// Runs a statement with its parameters. Errors have already failed the transaction block, if in one.
-    pub fn execute<'a>(
-        &'a mut self,
-        prepared: &'a Arc<Prepared>,
-        parameters: Vec<ParamValue>,
-    ) -> BoxFuture<'a, Result<Response, SqlError>> {
-        async move {
-            let source = prepared.statement.source.clone();
-            if prepared.ready.is_some() {
-                return self.run_job(Job::Ready { prepared: prepared.clone(), parameters }, source).await;
-            }
-            self.is_chatter = prepared.statement.kind() == StatementKind::Chatter;
-            if let Some(control) = self.plain_control(&prepared.statement) {
-                return self.run_work(source, |session| session.control(control)).await;
-            }
-            self.run_job(prepared.job(parameters), source).await
-        }
-        .boxed()
+    /// The connection has handled all that the client has sent. What comes next may have been sent after any snapshot.
+    pub fn await_client(&mut self) {
+        self.parse_snapshot = None;
     }
 
-    /// `prepare` and `execute` in one, for the simple protocol.
-    pub fn run(&mut self, statement: Parsed) -> BoxFuture<'_, Result<Response, SqlError>> {
-        self.is_chatter = statement.kind() == StatementKind::Chatter;
-        if let Some(control) = self.plain_control(&statement) {
-            return async move { self.run_work(statement.source, |session| session.control(control)).await }.boxed();
-        }
-        let source = statement.source.clone();
-        async move { self.run_job(Job::of(statement), source).await }.boxed()
+    /// Writes the rows of a [`Response::Values`].
+    pub fn printer<'a>(&self, columns: &'a [OutputColumn], are_binary: &'a [bool]) -> RowPrinter<'a> {
+        RowPrinter { columns, are_binary, settings: self.statement.in_force() }
     }
 
-    fn run_job(&mut self, job: Job, source: SourceText) -> impl Future<Output = Result<Response, SqlError>> {
-        self.run_work(source, |session| match job {
-            job if session.advisory_locks.are_held() => session.guarded_by_locks(job).boxed(),
-            job => session.dispatch(job),
-        })
+    /// Runs a statement. Errors have already failed the transaction block, if in one.
+    pub fn execute(&mut self, request: Request) -> BoxFuture<'_, Result<Response, SqlError>> {
+        self.run_request(request).boxed()
     }
 
-    /// Does a statement's work within its time, and shows it to others.
-    async fn run_work(
-        &mut self,
-        source: SourceText,
-        work: impl FnOnce(&mut Session) -> BoxFuture<'_, Result<Response, SqlError>>,
-    ) -> Result<Response, SqlError> {
-        self.statement.work = Running::default();
-        self.source = source;
+    /// Runs a statement within its time, and shows it to others.
+    async fn run_request(&mut self, Request { statement, values, source, expected }: Request) -> Result<Response, SqlError> {
+        (self.statement.work, self.source, self.is_chatter) = (Running::default(), source, statement.is_chatter);
+        self.parse_snapshot.take_if(|_| !statement.is_of_rows);
         self.begin_statement();
         self.listed.runs(&self.source, self.statement.cell.moments.statement(), !matches!(self.block, Block::None));
-        let lifetime = self.lifetime();
-        let mut ended = lifetime.run(work(self)).await;
+        let (lifetime, job) = (self.lifetime(), Job::new(&statement, &values));
+        let work = if self.advisory_locks.are_held() {
+            self.guarded_by_locks(job).boxed()
+        } else if statement.is_of_rows {
+            self.in_transaction(job, expected)
+        } else if let Some(control) = self.plain_control(&statement.parsed) {
+            self.control(control)
+        } else {
+            self.dispatch(job)
+        };
+        let mut ended = lifetime.run(work).await.and_then(|response| self.for_client(response));
+        self.parse_snapshot = None;
         if self.take_loss() && ended.is_err() {
             ended = Err(lost_transaction());
         }
         // A session that waits for its client does not keep a text.
         let source = std::mem::take(&mut self.source);
-        self.shapes.note(&source);
+        let shape = statement.shape.get_or_init(|| {
+            self.shapes.note(&source);
+            self.shapes.latest().cloned()
+        });
+        self.shape.clone_from(shape);
         self.statement.work.has_run = true;
         if ended.is_err() {
             self.fail();
@@ -313,8 +318,18 @@ impl Session {
         }
     }
 
+    /// The connection itself writes only a few values of plain types, in UTF-8.
+    fn for_client(&self, response: Response) -> Result<Response, SqlError> {
+        match response {
+            Response::Values(values) if !values.is_printable() || !are_small(values.rows.values()) || self.client_encoding().is_some() => {
+                self.statement.streamed(values).map(Response::Rows)
+            }
+            response => Ok(response),
+        }
+    }
+
     /// Runs a statement of a session that has advisory locks, if it still has them.
-    async fn guarded_by_locks(&mut self, job: Job) -> Result<Response, SqlError> {
+    async fn guarded_by_locks(&mut self, job: Job<'_>) -> Result<Response, SqlError> {
         self.advisory_locks.confirm().await?;
         self.dispatch(job).await
     }

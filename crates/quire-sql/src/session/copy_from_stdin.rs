@@ -5,7 +5,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 
 use crate::SqlError;
-use crate::base::cancel::Lifetime;
+
 use crate::dml::copy_in::CopyIn;
 use crate::session::connection::Session;
 use crate::session::transaction_block::Block;
@@ -33,7 +33,7 @@ impl CopyIn {
     pub fn finish(self, session: &mut Session) -> BoxFuture<'_, Result<String, SqlError>> {
         async move {
             // Who stops it while it commits is told that the outcome is not known.
-            let lifetime = Lifetime::new(session.cancel_handle().renew(), None);
+            let lifetime = session.cancel.renew(None);
             let result = lifetime.run(Box::pin(self.end(session))).await.map_err(|error| session.failed_copy(error));
             session.settle_advisory_locks().await;
             result

@@ -13,9 +13,9 @@ use crate::dml::modifying_ctes::changes_rows;
 use crate::dml::response::Response;
 use crate::planner::query;
 use crate::session::connection::Session;
+use crate::session::prepared::Request;
 use crate::session::transaction_block::Block;
 use crate::syntax::identifiers::fold;
-use crate::syntax::parse::Parsed;
 use crate::syntax::pg_statement::{Command, PgStatement};
 use crate::transaction::cursor_places::CursorPlace;
 use crate::transaction::cursor_rows::{Behind, Cursor, ScrolledRows, Wanted, wanted_rows};
@@ -182,11 +182,11 @@ pub enum PortalCommand {
     Close,
 }
 
-impl Parsed {
+impl Request {
     /// The cursor or portal of such a statement, and what it asks.
     pub fn portal_command(&self) -> Option<(String, PortalCommand)> {
         let forward = |direction| if let Ok(Wanted::Forward(count)) = wanted(direction) { Some(count) } else { None };
-        match &self.command {
+        match &self.statement.parsed.command {
             Command::Pg(statement) if let PgStatement::Move { cursor, direction } = statement.as_ref() => {
                 Some((fold(cursor), PortalCommand::Move(forward(direction)?)))
             }

@@ -5,50 +5,56 @@ use std::sync::Arc;
 use datafusion::sql::sqlparser::ast::{ResetStatement, Statement};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use quire_binder::{Type, tree};
 use quire_kit::cancel;
 
 use crate::SqlError;
-use crate::base::result::ParamValue;
-use crate::ddl::lock_waits::is_of_rows;
 use crate::ddl::policies::changes_policies;
+use crate::dml::call_statement::call_in;
 use crate::dml::copy_statement::copied_out;
-use crate::dml::modifying_ctes::changes_rows;
 use crate::dml::response::Response;
-use crate::planner::binding::has_call;
-use crate::planner::parameters::Parameters;
-use crate::planner::plan_cache::Runnable;
-use crate::planner::query;
 use crate::session::connection::Session;
-use crate::session::prepared::{Job, Prepared};
+use crate::session::prepared::Job;
 use crate::session::transaction_block::{Block, is_transaction_control, leaves_failure};
-use crate::session::{explain, notifications, show};
+use crate::session::{explain, show};
 use crate::syntax::access::AccessStatement;
 use crate::syntax::copy::CopyStatement;
-use crate::syntax::parse::Parsed;
 use crate::syntax::pg_statement::{Command, PgStatement};
 use crate::syntax::routines::RoutineStatement;
 use crate::syntax::source_text::SourceText;
-use crate::table::permits::Checked;
 use crate::transaction::state::Transaction;
 
 impl Session {
     /// Runs a statement. Its future, and those below, are boxed where they are made: what waits for them is compiled without all that they call.
-    pub(crate) fn dispatch(&mut self, job: Job) -> BoxFuture<'_, Result<Response, SqlError>> {
-        match job {
-            Job::Ready { .. } => self.in_transaction(job),
-            Job::Statement(parsed, parameters) => async move {
-                let job = Job::Statement(parsed.clone(), parameters.clone());
-                match &parsed.command {
-                    Command::Sql(statement) => self.dispatched(statement, job).await,
-                    Command::Pg(statement) => Box::pin(self.dispatched_pg(statement, parameters, job)).await,
-                }
-            }
-            .boxed(),
+    pub(crate) fn dispatch<'a>(&'a mut self, job: Job<'a>) -> BoxFuture<'a, Result<Response, SqlError>> {
+        match &job.statement.parsed.command {
+            _ if job.statement.is_of_rows => self.in_transaction(job, None),
+            Command::Sql(statement) => self.dispatched(statement, job).boxed(),
+            Command::Pg(statement) => self.dispatched_pg(statement, job).boxed(),
         }
     }
 
-    async fn dispatched(&mut self, statement: &Statement, job: Job) -> Result<Response, SqlError> {
+    /// Runs a statement of a function in the open transaction.
+    pub(crate) fn run_nested<'a>(&'a mut self, job: Job<'a>) -> BoxFuture<'a, Result<Response, SqlError>> {
+        self.apply_settings();
+        if job.statement.is_of_rows { self.in_transaction(job, None) } else { self.run_nested_utility(job).boxed() }
+    }
+
+    /// Such a statement may take long, or have effects that a restart does not undo. So the locks that were postponed are taken first.
+    async fn run_nested_utility(&mut self, job: Job<'_>) -> Result<Response, SqlError> {
+        let can_be_undone = matches!(job.sql(), Some(Statement::NOTIFY { .. })) || call_in(&job.statement.parsed).is_some();
+        if let Block::Open(transaction) = &self.block
+            && !can_be_undone
+            && transaction.locks().end_postponing()
+        {
+            Box::pin(self.statement.require_locks(transaction.locks())).await?;
+        }
+        let outer = std::mem::replace(&mut self.source, job.statement.parsed.source.clone());
+        let response = self.dispatch(job).await;
+        self.source = outer;
+        response
+    }
+
+    async fn dispatched(&mut self, statement: &Statement, job: Job<'_>) -> Result<Response, SqlError> {
         if matches!(self.block, Block::Failed) && !leaves_failure(statement) {
             return Err(SqlError::aborted_block());
         }
@@ -77,8 +83,8 @@ impl Session {
             }
             Statement::Execute { name: Some(name), parameters, immediate: false, .. } => {
                 match self.executed_with_constants(name, parameters)? {
-                    Some(executed) => self.dispatch(executed).await,
-                    None => self.in_transaction(job).await,
+                    Some(executed) => self.dispatch(Job::new(&executed.statement, &executed.values)).await,
+                    None => self.in_transaction(job, None).await,
                 }
             }
             Statement::Deallocate { name, .. } => self.deallocate(name),
@@ -96,7 +102,7 @@ impl Session {
             Statement::ShowVariable { variable } => show::variable(self, variable),
             other => {
                 let source = changes_policies(other).then(|| self.source.clone());
-                let response = self.in_transaction(job).await?;
+                let response = self.in_transaction(job, None).await?;
                 source.iter().for_each(|source| self.note_rights(source));
                 Ok(response)
             }
@@ -108,7 +114,7 @@ impl Session {
         tracing::info!(role = self.statement.options.user, statement = &**source, "roles or rights changed");
     }
 
-    async fn dispatched_pg(&mut self, statement: &PgStatement, parameters: Arc<Parameters>, job: Job) -> Result<Response, SqlError> {
+    async fn dispatched_pg(&mut self, statement: &PgStatement, job: Job<'_>) -> Result<Response, SqlError> {
         if let PgStatement::TwoPhase { step, name } = statement {
             return self.two_phase(*step, name).await;
         }
@@ -120,6 +126,7 @@ impl Session {
         }
         if let PgStatement::Routine(RoutineStatement::Call { call }) = statement {
             self.enter_scope().await?;
+            let parameters = Arc::new(job.statement.parameters.with_values(job.values, &self.statement.cell.catalog())?);
             if self.statement.bind_call(call, &parameters)?.0.may_end_transaction() {
                 return self.run_call(call.clone(), parameters).await;
             }
@@ -143,37 +150,26 @@ impl Session {
             _ => {}
         }
         let source = matches!(*statement, PgStatement::Access(_)).then(|| self.source.clone());
-        let response = self.in_transaction(job).await?;
+        let response = self.in_transaction(job, None).await?;
         source.iter().for_each(|source| self.note_rights(source));
         Ok(response)
     }
 
-    pub(super) async fn step(&mut self, job: Job, transaction: &mut Transaction) -> Result<Response, SqlError> {
+    pub(super) async fn step(&mut self, job: Job<'_>, transaction: &mut Transaction) -> Result<Response, SqlError> {
         self.statement.is_in_block = !matches!(self.block, Block::None);
-        self.statement.cell.permits.replace(Checked::default());
+        self.statement.cell.saying.lock().clear();
         let began_on = transaction.view().clone();
-        let mut done = self.run_step(job, transaction).await;
+        let mut done = match job.statement.is_of_rows {
+            true => self.run_rows_job(job, transaction).await,
+            false => Box::pin(self.run_utility_job(job, transaction)).await,
+        };
+        if done.is_ok() {
+            transaction.notifications.extend(self.statement.cell.saying.lock().drain(..));
+        }
         if done.is_ok() && transaction.has_redefined() {
             done = Box::pin(self.statement.lock_redefined_tables(began_on, transaction)).await.and(done);
         }
         done.map_err(|error| self.statement.with_readable_values(error, transaction.catalog()))
-    }
-
-    async fn run_step(&mut self, job: Job, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        // Each way is boxed by itself: a statement that is ready would be slowed by copies of room for the others.
-        match job {
-            Job::Statement(parsed, parameters) => Box::pin(self.run_parsed(&parsed, parameters, transaction)).await,
-            Job::Ready { prepared, parameters } => {
-                self.statement.allow(&prepared.privileges, transaction).await?;
-                self.statement.lock_used_tables(&prepared.privileges).await?;
-                if let Some(ready) = &prepared.ready
-                    && let Some(response) = self.statement.run_ready(ready, &parameters, transaction).await?
-                {
-                    return Ok(response);
-                }
-                Box::pin(self.run_unready(&prepared, &parameters, transaction)).await
-            }
-        }
     }
 
     async fn run_own(&mut self, statement: &PgStatement, transaction: &mut Transaction) -> Result<Response, SqlError> {
@@ -185,63 +181,23 @@ impl Session {
         }
     }
 
-    /// Falls back from the fast path to binding and planning, with a fresh snapshot.
-    async fn run_unready(
-        &mut self,
-        prepared: &Prepared,
-        values: &[ParamValue],
-        transaction: &mut Transaction,
-    ) -> Result<Response, SqlError> {
-        if transaction.is_at_hand() {
-            transaction.refresh(self.snapshot().await?)?;
-            self.statement.cell.set(transaction.scope());
-        }
-        self.run_parsed(&prepared.statement, Arc::new(prepared.with_values(values.to_vec())), transaction).await
-    }
-
-    async fn run_parsed(
-        &mut self,
-        parsed: &Parsed,
-        parameters: Arc<Parameters>,
-        transaction: &mut Transaction,
-    ) -> Result<Response, SqlError> {
-        self.statement.cell.saying.lock().clear();
+    async fn run_utility_job(&mut self, job: Job<'_>, transaction: &mut Transaction) -> Result<Response, SqlError> {
+        self.statement.cell.permits.replace(&Arc::default());
+        let parameters = Arc::new(job.statement.parameters.with_values(job.values, transaction.catalog())?);
         let outer = std::mem::replace(&mut self.statement.parameters, parameters);
-        let response = match &parsed.command {
+        let response = match &job.statement.parsed.command {
             Command::Sql(statement) => self.run_statement(statement, transaction).await,
             Command::Pg(statement) => Box::pin(self.run_own(statement, transaction)).await,
         };
         self.statement.parameters = outer;
-        response.inspect(|_| transaction.notifications.extend(self.statement.cell.saying.lock().drain(..)))
+        response
     }
 
     pub(super) async fn run_statement(&mut self, statement: &Statement, transaction: &mut Transaction) -> Result<Response, SqlError> {
         match statement {
-            _ if is_of_rows(statement) => Box::pin(self.run_rows_statement(statement, transaction)).await,
             Statement::Declare { stmts } => Box::pin(self.declare(stmts.clone(), transaction)).await,
             Statement::Explain { .. } | Statement::Execute { .. } => Box::pin(self.run_indirectly(statement.clone(), transaction)).await,
             _ => Box::pin(self.run_utility(statement.clone(), transaction)).await,
-        }
-    }
-
-    /// SELECT, INSERT, UPDATE, DELETE and MERGE.
-    async fn run_rows_statement(&mut self, statement: &Statement, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        let (bound, locks_rows) = self.statement.bind_and_admit(statement, transaction).await?;
-        cancel::check()?;
-        let has_effects = notifications::has_effects(&bound.statement);
-        let response = if changes_rows(&bound.statement) {
-            Box::pin(self.statement.run_change(bound.statement, transaction)).await?
-        } else {
-            if self.statement.is_in_block && has_call(&bound.statement, |name| name == "pg_export_snapshot") {
-                Box::pin(self.export_snapshot(transaction)).await?;
-            }
-            self.select(bound.into_query()?, transaction).await?
-        };
-        match response {
-            // A statement that locks rows answers when it has them all.
-            Response::Rows(rows) if locks_rows => Box::pin(self.statement.all_locked(rows)).await.map(Response::Rows),
-            response if has_effects => Box::pin(Session::with_effects(response)).await,
-            response => Ok(response),
         }
     }
 
@@ -257,7 +213,7 @@ impl Session {
         }
         match statement {
             Statement::Explain { .. } => explain::explain(self, statement, transaction).await,
-            _ => self.run_rows_statement(&statement, transaction).await,
+            _ => self.run_once_only(&statement, transaction).await,
         }
     }
 
@@ -303,28 +259,11 @@ impl Session {
         let options = self.statement.copy_options(copy)?;
         let statement = self.statement.copied(&copy.what, transaction)?;
         let progress = self.statement.copy_progress(&copy.what, transaction)?;
-        match Box::pin(self.run_rows_statement(&statement, transaction)).await? {
-            Response::Rows(rows) => copied_out(rows, options, progress, self.statement.statement_home()).map(Response::CopyOut),
-            _ => Err(SqlError::new("0A000", "COPY query must have a RETURNING clause")),
-        }
-    }
-
-    async fn select(&mut self, mut query: tree::Query, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        if let Some(rows) = self.statement.parameters.locked_rows_max.filter(|_| !query.locks.is_empty()) {
-            query.limit.get_or_insert_with(|| tree::Expr::integer(i64::try_from(rows).unwrap_or(i64::MAX), Type::INT8));
-        }
-        if let Some(response) = self.statement.select_row(&query).await? {
-            return Ok(response);
-        }
-
-        let Runnable { query, physical, origin } = Box::pin(self.statement.planned(query)).await?;
-        let physical = Box::pin(self.statement.distributed(&query, &physical, origin)).await?.unwrap_or(physical);
-        let served = self.statement.serve_calls(&query);
-        let mut stream = query::run(&self.statement.context, &query, physical.clone())?;
-        if let Some(served) = served {
-            stream = self.statement.with_functions(served, stream, transaction).await?;
-        }
-        self.statement.work.plan = Some(physical);
-        Ok(Response::Rows(self.statement.rows(query.columns, stream, "SELECT", true)))
+        let rows = match self.run_once_only(&statement, transaction).await? {
+            Response::Rows(rows) => rows,
+            Response::Values(values) => self.statement.streamed(values)?,
+            _ => return Err(SqlError::new("0A000", "COPY query must have a RETURNING clause")),
+        };
+        copied_out(rows, options, progress, self.statement.statement_home()).map(Response::CopyOut)
     }
 }

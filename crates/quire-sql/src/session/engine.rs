@@ -75,7 +75,7 @@ impl Engine {
             let cache = threads::serve("open the page cache", PageCache::open(cache, pages)).await;
             let cache = cache.map_err(|e| SqlError::internal(format!("opening the page cache failed: {e}")))?;
             let cache = cache.map_err(|e| SqlError::new("58030", format!("cannot open the page cache: {e}")))?;
-            let source = Arc::new(PageColumns::new(cache.clone(), client.clone()));
+            let source = PageColumns::new(cache.clone(), client.clone());
             let budget =
                 Budget::new(options.memory_limit_bytes as usize, options.cache_memory_bytes as usize, options.target_partitions, cache);
             let consumers_shown = std::num::NonZeroUsize::new(5).expect("five is not zero");
@@ -95,7 +95,7 @@ impl Engine {
             let tasks = Node::new(TaskHost::new(source.clone(), client.clone(), &template), peers.clone(), runtime.clone(), &functions);
             let open_sessions = Arc::new(OpenSessions::among(Some(peers.clone())));
             task::spawn("keep old snapshots", keep_readable(client.clone(), Arc::downgrade(&open_sessions)));
-            Ok(Arc::new(Engine {
+            let engine = Arc::new(Engine {
                 client,
                 source,
                 sequences,
@@ -116,7 +116,9 @@ impl Engine {
                 functions,
                 open_planner: Engine::planner,
                 open_callee: Session::callee,
-            }))
+            });
+            super::run_builder::start(&engine);
+            Ok(engine)
         }
         .boxed()
     }
@@ -233,6 +235,7 @@ fn config(options: &EngineOptions) -> SessionConfig {
         .with_default_catalog_and_schema(DATABASE, "public")
         .with_create_default_catalog_and_schema(false)
         .with_information_schema(false)
+        .with_extension(Arc::<crate::planner::index_forms::IndexScopes>::default())
         .with_target_partitions(options.target_partitions.max(1));
     let inner = config.options_mut();
 

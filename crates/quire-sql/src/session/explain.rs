@@ -16,6 +16,8 @@ use crate::dml::modifying_ctes::{OutlinePart, changes_rows, heading};
 use crate::dml::response::Response;
 use crate::planner::plan_cache::Runnable;
 use crate::planner::query;
+use crate::program::explain::Explained;
+use crate::program::prepared_query::Inputs;
 use crate::session::connection::Session;
 use crate::session::explain_expressions::with_moments_shown;
 use crate::session::explain_format::{Asked, Figure, Part};
@@ -23,7 +25,7 @@ use crate::session::explain_markup::Format;
 use crate::session::show::{setting_text, text_column, text_rows};
 use crate::transaction::state::Transaction;
 
-const NO_PLAN: &str = "Lookup by key, or constant rows: no plan";
+const NO_PLAN: &str = "Rows from no table: no plan";
 
 /// The columns of EXPLAIN with these options.
 pub(crate) fn columns(options: Option<&[UtilityOption]>) -> Result<Vec<OutputColumn>, SqlError> {
@@ -111,8 +113,8 @@ impl Session {
     async fn explained(&mut self, statement: Statement, asked: &Asked, transaction: &mut Transaction) -> Result<Vec<Part>, SqlError> {
         let (bound, _) = self.statement.bind_and_admit(&explainable(statement, asked)?, transaction).await?;
         match (changes_rows(&bound.statement), bound.statement) {
-            (false, tree::Statement::Query(query)) => self.explained_query(*query, asked).await,
-            (_, statement) if !asked.analyze => Box::pin(self.explained_changes(statement, asked)).await,
+            (false, tree::Statement::Query(query)) => Box::pin(self.explained_query(*query, asked, transaction)).await,
+            (_, statement) if !asked.analyze => Box::pin(self.explained_changes(statement, asked, transaction)).await,
             (_, tree::Statement::Change(change)) if !change.with.iter().any(|part| changes_rows(&part.statement)) => {
                 Box::pin(self.analyzed_change(*change, asked, transaction)).await
             }
@@ -121,7 +123,28 @@ impl Session {
     }
 
     /// A query's plan, and how it went.
-    async fn explained_query(&mut self, statement: tree::Query, asked: &Asked) -> Result<Vec<Part>, SqlError> {
+    async fn explained_query(&mut self, query: tree::Query, asked: &Asked, transaction: &mut Transaction) -> Result<Vec<Part>, SqlError> {
+        let began = clock::now();
+        if let Some(program) = Explained::of(&self.statement, &query).filter(|_| !asked.operators) {
+            let planning = began.elapsed();
+            let node = match asked.analyze {
+                true => program.run(&mut self.statement, transaction, Inputs::default()).await?.map(|(_, node)| node),
+                false => Some(program.nodes(&self.statement)?),
+            };
+            if let Some(node) = node {
+                let mut parts = vec![Part::Program(Box::new(node))];
+                parts.extend(asked.summary.then_some(Part::Note("Planning Time", Figure::Time(planning))));
+                parts.extend(
+                    (asked.summary && asked.analyze).then(|| Part::Note("Execution Time", Figure::Time(began.elapsed() - planning))),
+                );
+                return Ok(parts);
+            }
+        }
+        self.explained_operators(query, asked).await
+    }
+
+    /// The same for a query that DataFusion runs.
+    async fn explained_operators(&mut self, statement: tree::Query, asked: &Asked) -> Result<Vec<Part>, SqlError> {
         let began = clock::now();
         let Runnable { query: planned, physical, origin } = match asked.verbose && asked.operators {
             // What it shows is the plan before it was optimized.
@@ -162,11 +185,16 @@ impl Session {
     }
 
     /// What a statement's changes would do: the queries that find their rows.
-    async fn explained_changes(&mut self, statement: tree::Statement, asked: &Asked) -> Result<Vec<Part>, SqlError> {
+    async fn explained_changes(
+        &mut self,
+        statement: tree::Statement,
+        asked: &Asked,
+        transaction: &mut Transaction,
+    ) -> Result<Vec<Part>, SqlError> {
         let mut parts = vec![];
         for OutlinePart { change, query } in self.statement.outline(statement)? {
             let below = match query {
-                Some(query) => self.explained_query(query, asked).await?,
+                Some(query) => self.explained_query(query, asked, transaction).await?,
                 None => vec![Part::Remark("Result")],
             };
             match change {
@@ -181,19 +209,19 @@ impl Session {
     async fn analyzed_change(&mut self, change: tree::Change, asked: &Asked, transaction: &mut Transaction) -> Result<Vec<Part>, SqlError> {
         let began = clock::now();
         let (operation, table) = heading(&change);
-        self.statement.work.plan = None;
-        let written = self.statement.change(change, transaction).await?;
-
+        (self.statement.work.plan, self.statement.work.analyzed) = (None, Some(vec![]));
+        let written = self.statement.change(change, transaction).await;
         let below = vec![self.plan_that_ran()];
-        let mut parts = vec![Part::Change { operation, table, rows: Some(written.count), below }];
+        let mut parts = vec![Part::Change { operation, table, rows: Some(written?.count), below }];
         parts.extend(asked.summary.then(|| Part::Note("Execution Time", Figure::Time(began.elapsed()))));
         Ok(parts)
     }
 
-    fn plan_that_ran(&self) -> Part {
-        match &self.statement.work.plan {
-            Some(plan) => Part::Plan { plan: shown_plan(plan), ran: true },
-            None => Part::Remark(NO_PLAN),
+    fn plan_that_ran(&mut self) -> Part {
+        match (&self.statement.work.plan, self.statement.work.analyzed.take().and_then(|mut nodes| nodes.pop())) {
+            (Some(plan), _) => Part::Plan { plan: shown_plan(plan), ran: true },
+            (None, Some(node)) => Part::Program(Box::new(node)),
+            (None, None) => Part::Remark(NO_PLAN),
         }
     }
 
@@ -204,9 +232,10 @@ impl Session {
         transaction: &mut Transaction,
     ) -> Result<Vec<Part>, SqlError> {
         let began = clock::now();
-        self.statement.work.plan = None;
-        let response = Box::pin(self.statement.run_change(statement, transaction)).await?;
-        let mut count = 0;
+        (self.statement.work.plan, self.statement.work.analyzed) = (None, Some(vec![]));
+        let response =
+            Box::pin(self.statement.run_change(statement, transaction)).await.inspect_err(|_| self.statement.work.analyzed = None)?;
+        let mut count = if let Response::Values(result) = &response { result.rows.len() } else { 0 };
         if let Response::Rows(mut rows) = response {
             while let Some(batch) = rows.stream.next().await {
                 count += batch?.num_rows();

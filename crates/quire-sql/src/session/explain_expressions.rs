@@ -16,6 +16,8 @@ use regex::{Captures, Regex};
 
 use crate::values::{self, TimeContext};
 
+use crate::planner::plan_node::order_words;
+
 /// Functions that operators are planned as.
 const OPERATORS: [(&str, &str); 16] = [
     ("quire_array_contains", "@>"),
@@ -81,13 +83,7 @@ pub(super) fn all_of(conditions: impl Iterator<Item = String>) -> Option<String>
 
 /// With what is not the default of its direction.
 pub(super) fn sort_key(key: &PhysicalSortExpr) -> String {
-    let order = match (key.options.descending, key.options.nulls_first) {
-        (false, false) => "",
-        (false, true) => " NULLS FIRST",
-        (true, true) => " DESC",
-        (true, false) => " DESC NULLS LAST",
-    };
-    written(&key.expr) + order
+    written(&key.expr) + order_words(key.options.descending, key.options.nulls_first)
 }
 
 fn listed(exprs: &[Arc<dyn PhysicalExpr>]) -> String {

@@ -6,8 +6,9 @@ use std::time::Duration;
 use datafusion::physical_plan::ExecutionPlan;
 use quire_distributed::TaskFigures;
 
+use crate::planner::plan_node::{Detail, PlanNode};
 use crate::session::explain_markup::{Format, Node, Value, count, decimal};
-use crate::session::explain_nodes::{Detail, PlanNode, nodes};
+use crate::session::explain_nodes::nodes;
 use crate::session::explain_operators;
 
 pub(super) const NOT_DISTRIBUTED: &str = "Not Distributed";
@@ -18,6 +19,8 @@ pub(crate) enum Part {
     Change { operation: &'static str, table: String, rows: Option<u64>, below: Vec<Part> },
     /// How a query runs; `ran` when there is something to say of how it went.
     Plan { plan: Arc<dyn ExecutionPlan>, ran: bool },
+    /// A row program.
+    Program(Box<PlanNode>),
     /// Why the plan before this part runs on one node.
     NotDistributed(String),
     /// The plan before it was optimized.
@@ -100,7 +103,7 @@ impl Asked {
         if let Some(rows) = node.actual_rows.filter(|_| self.analyze) {
             let (first, all) = node.times();
             let time = if self.timing { format!("time={first:.3}..{all:.3} ") } else { String::new() };
-            line += &format!(" (actual {time}rows={rows} loops=1)");
+            line += &format!(" (actual {time}rows={rows} loops={})", node.loops.unwrap_or(1));
         }
         lines.push(line);
         let indent = indent.map_or(2, |indent| indent + 6);
@@ -137,7 +140,10 @@ impl Asked {
     fn tree(&self, node: &PlanNode) -> Node {
         let mut tree: Node = node.identity.iter().map(|(name, text)| (*name, Value::Text(text.clone()))).collect();
         if let Some(label) = &node.label {
-            tree.extend([("Parent Relationship", Value::Text("InitPlan".into())), ("Subplan Name", Value::Text(label.clone()))]);
+            tree.extend([
+                ("Parent Relationship", Value::Text(if label.starts_with("SubPlan") { "SubPlan" } else { "InitPlan" }.into())),
+                ("Subplan Name", Value::Text(label.clone())),
+            ]);
         }
         if self.costs {
             let (first, all) = node.costs();
@@ -148,7 +154,7 @@ impl Asked {
             let (first, all) = node.times();
             let times = [("Actual Startup Time", decimal(first, 3)), ("Actual Total Time", decimal(all, 3))];
             tree.extend(times.into_iter().filter(|_| self.timing));
-            tree.extend([("Actual Rows", count(rows)), ("Actual Loops", count(1))]);
+            tree.extend([("Actual Rows", count(rows)), ("Actual Loops", count(node.loops.unwrap_or(1)))]);
         }
         tree.extend(self.verbose.then(|| ("Output", Value::Texts(node.output.clone()))));
         tree.extend(node.details.iter().map(|(name, detail)| match detail {
@@ -194,6 +200,7 @@ fn gathered(parts: Vec<Part>, notes: &mut Vec<(&'static str, Figure)>) -> Vec<Pl
     for part in parts {
         match part {
             Part::Change { operation, table, rows, below } => plans.push(PlanNode::change(operation, &table, rows, gathered(below, notes))),
+            Part::Program(node) => plans.push(*node),
             Part::Plan { plan, .. } => plans.push(nodes(&plan)),
             Part::Remark(text) => plans.push(PlanNode::new("Result", vec![]).with("Details", (text != "Result").then(|| text.into()))),
             Part::NotDistributed(reason) => {

@@ -15,20 +15,16 @@ use datafusion::physical_plan::metrics::MetricsSet;
 use datafusion::physical_plan::scalar_subquery::ScalarSubqueryExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::{ExecutionPlan, InputOrderMode};
-use quire_distributed::{StageExec, TaskFigures};
-use quire_functions::quoted;
+use quire_distributed::StageExec;
 use quire_operators::aggregate_of;
 use quire_scan::ScanCounters;
 
+use crate::planner::plan_node::{PlanNode, VARYING_BYTES};
 use crate::planner::query_size::expected_rows;
 use crate::session::explain_expressions::{all_of, sort_key, without_ids, written};
 
 use crate::table::scan_exec::ScanExec;
 
-/// What it costs that a node looks at a row: PostgreSQL's `cpu_tuple_cost`.
-const ROW_COST: f64 = 0.01;
-/// Bytes that a value of varying length counts for, as in PostgreSQL without statistics.
-const VARYING_BYTES: usize = 32;
 /// Operators that are a node and have nothing more to say, by their names.
 const PLAIN: [(&str, &str); 13] = [
     ("LockRowsExec", "LockRows"),
@@ -45,88 +41,6 @@ const PLAIN: [(&str, &str); 13] = [
     ("PlaceholderRowExec", "Result"),
     ("EmptyExec", "Result"),
 ];
-
-/// A step of a plan.
-#[derive(Default)]
-pub(super) struct PlanNode {
-    /// What a person reads: `Hash Left Join`.
-    pub(super) title: String,
-    /// What a program reads in its place: `Node Type`, then `Join Type` and the like.
-    pub(super) identity: Vec<(&'static str, String)>,
-    pub(super) details: Vec<(&'static str, Detail)>,
-    /// `InitPlan 1`, for a subquery that runs once before the node above.
-    pub(super) label: Option<String>,
-    pub(super) output: Vec<String>,
-    pub(super) rows: usize,
-    pub(super) width: usize,
-    /// Rows that it is expected to look at beside those that it gives.
-    rows_passed: usize,
-    /// Whether it takes all rows before it gives one.
-    waits_for_all: bool,
-    /// Once it has run, if the operator counts them.
-    pub(super) actual_rows: Option<usize>,
-    /// Processor time of all threads, without the nodes below.
-    time: Duration,
-    /// What a scan has counted.
-    pub(super) counted: Vec<(&'static str, u64)>,
-    /// What each compute node has done for a stage.
-    pub(super) tasks: Vec<TaskFigures>,
-    pub(super) below: Vec<PlanNode>,
-}
-
-pub(super) enum Detail {
-    Text(String),
-    List(Vec<String>),
-}
-
-impl PlanNode {
-    pub(super) fn new(kind: &str, below: Vec<PlanNode>) -> PlanNode {
-        PlanNode { title: kind.to_string(), identity: vec![("Node Type", kind.to_string())], below, ..PlanNode::default() }
-    }
-
-    /// A node over one other, of which it has the rows.
-    fn over(kind: &str, below: PlanNode) -> PlanNode {
-        let (output, rows, width, actual_rows) = (below.output.clone(), below.rows, below.width, below.actual_rows);
-        PlanNode { output, rows, width, actual_rows, ..PlanNode::new(kind, vec![below]) }
-    }
-
-    /// `Update on t`.
-    pub(super) fn change(operation: &str, table: &str, rows: Option<u64>, below: Vec<PlanNode>) -> PlanNode {
-        let node = PlanNode { title: format!("{operation} on {}", quoted(table)), ..PlanNode::new("ModifyTable", below) };
-        PlanNode { actual_rows: rows.map(|rows| rows as usize), ..node }.known_by("Operation", operation).known_by("Relation Name", table)
-    }
-
-    fn known_by(mut self, name: &'static str, value: &str) -> PlanNode {
-        self.identity.push((name, value.to_string()));
-        self
-    }
-
-    pub(super) fn with(mut self, name: &'static str, text: Option<String>) -> PlanNode {
-        self.details.extend(text.map(|text| (name, Detail::Text(text))));
-        self
-    }
-
-    fn with_list(mut self, name: &'static str, list: Vec<String>) -> PlanNode {
-        self.details.extend((!list.is_empty()).then_some((name, Detail::List(list))));
-        self
-    }
-
-    /// Up to its first row and up to its last, with the nodes below.
-    pub(super) fn costs(&self) -> (f64, f64) {
-        self.summed(&|node| (node.rows + node.rows_passed) as f64 * ROW_COST)
-    }
-
-    /// Likewise, in milliseconds. Before the first row counts what must be done for all rows before it can come.
-    pub(super) fn times(&self) -> (f64, f64) {
-        self.summed(&|node| node.time.as_secs_f64() * 1e3)
-    }
-
-    fn summed(&self, own: &dyn Fn(&PlanNode) -> f64) -> (f64, f64) {
-        let below = self.below.iter().map(|node| node.summed(own));
-        let (first, all) = below.fold((0.0, own(self)), |(first, all), (to_first, to_all)| (first + to_first, all + to_all));
-        (if self.waits_for_all { all } else { first }, all)
-    }
-}
 
 /// The nodes of a plan.
 pub(super) fn nodes(plan: &Arc<dyn ExecutionPlan>) -> PlanNode {
@@ -209,20 +123,10 @@ fn own_node(plan: &Arc<dyn ExecutionPlan>) -> Option<PlanNode> {
 
 fn scan_node(scan: &ScanExec, metrics: &MetricsSet) -> PlanNode {
     let (table, index) = (scan.table_name(), scan.indexes().into_iter().next());
-    let node = match &index {
-        Some(index) => {
-            let title = format!("Index Scan using {} on {}", quoted(index), quoted(table));
-            PlanNode { title, ..PlanNode::new("Index Scan", vec![]) }.known_by("Index Name", index)
-        }
-        None => PlanNode {
-            title: format!("Seq Scan on {}", quoted(table)),
-            rows_passed: scan.rows_left_out(),
-            ..PlanNode::new("Seq Scan", vec![])
-        },
-    };
+    let node = PlanNode { rows_passed: if index.is_some() { 0 } else { scan.rows_left_out() }, ..PlanNode::scan(table, index.as_deref()) };
     // What joins and sorts tell it while the query runs is nothing that the query says.
     let filters = scan.filters().0.iter().filter(|filter| !DynamicFilterTracking::classify(filter).contains_dynamic_filter());
-    let node = node.known_by("Relation Name", table).known_by("Alias", table).with("Filter", all_of(filters.map(written)));
+    let node = node.with("Filter", all_of(filters.map(written)));
     let counted =
         ScanCounters::default().all().map(|(name, _)| (name, metrics.sum_by_name(name).map_or(0, |sum| sum.as_usize() as u64))).to_vec();
     let count = |name: &str| counted.iter().find(|(counter, _)| *counter == name).map_or(0, |(_, count)| *count as usize);

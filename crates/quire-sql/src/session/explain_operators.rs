@@ -10,6 +10,9 @@ use crate::planner::query_size::expected_rows;
 use crate::session::explain_format::{Asked, Figure, NOT_DISTRIBUTED, Part};
 use crate::session::explain_markup::{Format, Node, Value, count};
 
+/// Stands for a change that has run without operators.
+const ROW_PROGRAM: &str = "Row Program";
+
 /// The rows of the answer: a line each, or all in one.
 pub(super) fn written(parts: Vec<Part>, asked: &Asked) -> Vec<String> {
     match asked.format {
@@ -35,6 +38,7 @@ impl Part {
             }
             Part::Logical(plan) => plan.lines().map(str::to_string).chain([String::new()]).collect(),
             Part::NotDistributed(reason) => vec![format!("{NOT_DISTRIBUTED}: {reason}")],
+            Part::Program(_) => vec![ROW_PROGRAM.into()],
             Part::Remark(text) => vec![text.to_string()],
             Part::Note(name, figure) => vec![figure.line(name)],
         }
@@ -85,6 +89,7 @@ fn gather(parts: Vec<Part>, costs: bool, plans: &mut Vec<Node>, notes: &mut Node
                 plans.push(node);
             }
             Part::Plan { plan, ran } => plans.push(node(&plan, ran, costs)),
+            Part::Program(_) => plans.push(vec![("Node Type", Value::Text(ROW_PROGRAM.into()))]),
             Part::Logical(_) => {}
             Part::NotDistributed(reason) => notes.push((NOT_DISTRIBUTED, Value::Text(reason))),
             Part::Remark(text) => plans.push(vec![("Node Type", Value::Text("Result".into())), ("Details", Value::Text(text.into()))]),

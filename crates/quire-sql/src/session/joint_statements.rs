@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use futures::FutureExt;
-use quire_binder::tree::{ExprKind, Statement};
 use quire_client::IfLocked;
 use quire_kit::clock;
 use quire_types::Outcome;
@@ -11,12 +10,12 @@ use quire_types::Outcome;
 use crate::SqlError;
 use crate::base::errors::is_retryable;
 use crate::dml::named_rows::NamedRows;
-use crate::dml::prepared_point::is_now;
+use crate::dml::prepared_change::PreparedChange;
 use crate::dml::response::Response;
-use crate::planner::binding::has_expression;
 use crate::session::attempts::wanted_ahead;
 use crate::session::commit::send;
 use crate::session::connection::Session;
+use crate::session::executable::Executable;
 use crate::session::prepared::Job;
 use crate::transaction::joint::{Guest, Host, Part, Verdict, WAIT_MAX};
 use crate::transaction::open_sessions::Wait;
@@ -27,17 +26,17 @@ const GUESTS_TIME_MAX: Duration = Duration::from_millis(100);
 
 impl Session {
     /// Whether a statement outside a block that names its rows is likely to do nothing but change them.
-    pub(super) fn may_join(&self, job: &Job) -> bool {
+    pub(super) fn may_join(&self, expected: &Executable) -> bool {
         let is_patient = self.statement.in_force().lock_timeout.is_none_or(|limit| limit >= WAIT_MAX);
-        let is_plain_job = match job {
-            Job::Statement(..) => self.previewed_change(job).is_some_and(|change| computes_little(&change)),
-            Job::Ready { .. } => true,
-        };
-        is_patient && !self.advisory_locks.are_held() && is_plain_job
+        // The transaction of another session lacks this session's temporary tables.
+        is_patient
+            && !self.advisory_locks.are_held()
+            && self.temp.schema.is_none()
+            && expected.change().is_some_and(PreparedChange::may_join)
     }
 
     /// Runs it together with others. `None` when nothing has come of that: it is to run alone.
-    pub(super) async fn jointly(&mut self, job: &Job, rows: &NamedRows) -> Result<Option<Response>, SqlError> {
+    pub(super) async fn jointly(&mut self, job: Job<'_>, rows: &NamedRows) -> Result<Option<Response>, SqlError> {
         let done = match self.statement.engine.hosts.join(&rows.names) {
             Part::Host(host) => self.as_host(host, job, rows).await,
             Part::Guest(guest) => self.as_guest(guest, job).await,
@@ -49,7 +48,7 @@ impl Session {
         done
     }
 
-    async fn as_host(&mut self, mut host: Host, job: &Job, rows: &NamedRows) -> Result<Option<Response>, SqlError> {
+    async fn as_host(&mut self, mut host: Host, job: Job<'_>, rows: &NamedRows) -> Result<Option<Response>, SqlError> {
         let locks = self.locker.begin();
         match locks.0.take_before_snapshot(&wanted_ahead(rows, &locks.0), IfLocked::WaitAhead).await {
             Err(error) if self.may_retry(&error) => return Ok(None),
@@ -58,7 +57,7 @@ impl Session {
         host.close();
         let mut transaction = self.new_transaction(self.snapshot().await?).with_locks(locks);
         self.statement.cell.set(transaction.scope());
-        let response = match self.step(job.clone(), &mut transaction).await {
+        let response = match self.step(job, &mut transaction).await {
             Err(error) if self.may_retry(&error) => return Ok(None),
             done => done?,
         };
@@ -83,14 +82,14 @@ impl Session {
         if_committed(verdict, response).await
     }
 
-    async fn as_guest(&mut self, guest: Guest, job: &Job) -> Result<Option<Response>, SqlError> {
+    async fn as_guest(&mut self, guest: Guest, job: Job<'_>) -> Result<Option<Response>, SqlError> {
         metrics::counter!("quire_sql_turns_waited_total").increment(1);
         let waiting = self.listed.shared().waits_for(Wait::Row);
         let Some(mut offer) = guest.offer().await else { return Ok(None) };
         drop(waiting);
         offer.transaction.begin_at(self.statement.cell.moments.statement());
         self.statement.cell.set(offer.transaction.scope());
-        let response = match self.step(job.clone(), &mut offer.transaction).await {
+        let response = match self.step(job, &mut offer.transaction).await {
             Ok(response) if self.can_be_joined(&offer.transaction) => response,
             Ok(_) => return Ok(None),
             Err(error) if error.code == "57014" => return Err(error),
@@ -115,9 +114,4 @@ impl Session {
 /// Why the log has refused them all, each learns by itself: it may be for another's rights.
 async fn if_committed(verdict: Verdict, response: Response) -> Result<Option<Response>, SqlError> {
     Ok(verdict.await?.committed().map(|_| response))
-}
-
-/// No subquery, and no call that could take long or do anything.
-fn computes_little(statement: &Statement) -> bool {
-    !has_expression(statement, &|expr| matches!(expr.kind, ExprKind::Call(_) | ExprKind::Subquery(..)) && !is_now(expr))
 }

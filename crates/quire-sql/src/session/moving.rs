@@ -201,7 +201,7 @@ impl Session {
     /// Takes note of a new prepared statement. `sent` is the text and the oids of a Parse message.
     pub(super) fn note_prepared(&mut self, name: &str, prepared: Option<&Prepared>, sent: Option<(String, Vec<u32>)>) {
         let Some(mobility) = &mut self.mobility else { return };
-        let (source, is_by_sql) = (prepared.map_or("", |prepared| &prepared.statement.source), sent.is_none());
+        let (source, is_by_sql) = (prepared.map_or("", |prepared| &prepared.statement.parsed.source), sent.is_none());
         let (text, given) = sent.unwrap_or_else(|| (source.to_string(), vec![]));
         let (parameters, columns) = prepared.map(oids).unwrap_or_default();
         let shown = (source != text).then(|| source.to_string());
@@ -244,7 +244,7 @@ impl Session {
                 if oids(&made).1 != state.columns && !state.is_by_sql {
                     return Err(SqlError::new("0A000", CHANGED_RESULT));
                 }
-                prepared = Some(Arc::new(made));
+                prepared = Some(made);
             }
             self.mobility.iter_mut().for_each(|mobility| drop(mobility.dormant.remove(name)));
             self.statements.insert(name.to_string(), prepared);

@@ -3,26 +3,16 @@
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{Ident, Statement};
-use futures::{StreamExt, TryStreamExt};
-use quire_binder::tree;
-use quire_optimizer::is_advisory;
 use quire_types::{Lsn, Notification};
 
 use crate::SqlError;
 use crate::base::errors::client_error;
 use crate::dml::response::Response;
-use crate::pg_catalog::session_functions::{PG_NOTIFY, notification};
-use crate::planner::binding::has_call;
+use crate::pg_catalog::session_functions::notification;
 use crate::session::connection::Session;
 use crate::syntax::identifiers::fold;
 use crate::transaction::notifications::{Before, Inbox, Said};
 use crate::transaction::state::Transaction;
-
-/// Whether what the statement gives must be there before its transaction commits: `pg_notify` and the functions of advisory
-/// locks act while rows are made.
-pub(crate) fn has_effects(statement: &tree::Statement) -> bool {
-    statement.columns().is_some() && has_call(statement, |name| name == PG_NOTIFY || is_advisory(name))
-}
 
 /// All that a transaction says of channels, from before it commits until its outcome is known.
 pub(crate) struct Listens {
@@ -52,14 +42,6 @@ impl Session {
         let told = notification(&self.statement.cell, fold(channel), payload.unwrap_or_default())?;
         transaction.notifications.push_back(told);
         Ok(Response::Complete("NOTIFY".into()))
-    }
-
-    /// Makes all rows of a statement that [has effects](has_effects).
-    pub(crate) async fn with_effects(response: Response) -> Result<Response, SqlError> {
-        let Response::Rows(mut rows) = response else { return Ok(response) };
-        let made: Vec<_> = rows.stream.try_collect().await?;
-        rows.stream = futures::stream::iter(made.into_iter().map(Ok)).boxed();
-        Ok(Response::Rows(rows))
     }
 
     /// A transaction that says something of channels is about to commit.

@@ -1,102 +1,147 @@
-//! A prepared statement, and what a transaction can be given to run.
+//! A statement that may run many times, what a client is told of it, and one of its runs.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use datafusion::sql::sqlparser::ast::Statement;
 use parking_lot::Mutex;
-use quire_binder::{Privilege, Type};
+use quire_binder::Type;
 
-use crate::base::result::{OutputColumn, ParamValue};
+use crate::base::result::OutputColumn;
+use crate::base::row_value::RowValue;
 use crate::base::wire_type::WireType;
-use crate::dml::prepared_point::Ready;
-use crate::planner::parameters::{Parameters, Sender};
+use crate::ddl::lock_waits::is_of_rows;
+use crate::planner::binding_context::BindingContext;
+use crate::planner::parameters::Parameters;
+use crate::planner::statement_context::StatementContext;
+use crate::session::executable::Executable;
+use crate::syntax::outline::StatementKind;
 use crate::syntax::parse::Parsed;
 use crate::syntax::pg_statement::{Command, PgStatement};
+use crate::syntax::source_text::SourceText;
+use crate::transaction::statement_shape::Shape;
+
+/// A statement of a client or of a function. A query or a change is prepared when it first runs, and again when its context has changed.
+pub(crate) struct KeptStatement {
+    pub(crate) parsed: Arc<Parsed>,
+    /// Their values, if any, are only samples that give the fields of anonymous rows.
+    pub(crate) parameters: Parameters,
+    /// It is a query or a change.
+    pub(super) is_of_rows: bool,
+    /// It is no reason to keep compute nodes running.
+    pub(super) is_chatter: bool,
+    /// It stands for texts that have constants in the places of its parameters, but only in the context of its first executable.
+    pub(super) is_template: bool,
+    pub(super) shape: OnceLock<Option<Shape>>,
+    executable: Mutex<Option<Arc<Executable>>>,
+}
+
+impl KeptStatement {
+    pub(crate) fn new(parsed: Arc<Parsed>, parameters: Parameters) -> KeptStatement {
+        KeptStatement {
+            is_of_rows: parsed.command.sql().is_some_and(is_of_rows),
+            is_chatter: parsed.kind() == StatementKind::Chatter,
+            is_template: false,
+            parsed,
+            parameters,
+            shape: OnceLock::new(),
+            executable: Mutex::default(),
+        }
+    }
+
+    /// A statement without parameters.
+    pub(crate) fn of(parsed: Parsed) -> KeptStatement {
+        KeptStatement::new(Arc::new(parsed), Parameters::default())
+    }
+
+    /// The executable, if there is one that holds in the current scope.
+    #[inline]
+    pub(super) fn executable(&self, cx: &StatementContext) -> Option<Arc<Executable>> {
+        self.executable.lock().as_ref().filter(|executable| executable.holds(cx)).cloned()
+    }
+
+    pub(super) fn keep(&self, executable: Executable) -> Arc<Executable> {
+        self.executable.lock().insert(Arc::new(executable)).clone()
+    }
+}
 
 /// A parsed and analysed statement.
 pub struct Prepared {
-    pub(crate) statement: Arc<Parsed>,
-    pub(crate) sender: Sender,
+    pub(crate) statement: Arc<KeptStatement>,
     /// Types of `$1`, `$2`, ….
     pub parameters: Vec<WireType>,
     /// Columns of the result; `None` when it has no rows.
     pub columns: Option<Arc<Vec<OutputColumn>>>,
-    /// Taken apart, when it is of a shape that needs no plan.
-    pub(crate) ready: Option<Ready>,
-    /// It is ready, and over in no time for as long as it is.
-    pub(crate) is_brief: bool,
-    /// What the statement needs while it is ready.
-    pub(crate) privileges: Vec<Privilege>,
+    /// Set if another analysis of the same text may be spared.
+    pub(super) analysed: Option<Analysed>,
+}
+
+/// All that the analysis of a text depends on.
+#[derive(PartialEq)]
+pub(super) struct Analysed {
+    pub(super) context: BindingContext,
+    pub(super) given: Vec<Type>,
+    pub(super) is_named: bool,
 }
 
 impl Prepared {
     /// The statement's text, shortened, for logs.
     pub fn summary(&self) -> String {
-        self.statement.summary()
-    }
-
-    pub(crate) fn with_values(&self, values: Vec<ParamValue>) -> Parameters {
-        Parameters::new(self.parameters.iter().map(|ty| ty.bound).collect(), values, self.sender.clone())
-    }
-
-    /// One execution of the statement.
-    pub(crate) fn job(self: &Arc<Self>, parameters: Vec<ParamValue>) -> Job {
-        match self.ready {
-            Some(_) => Job::Ready { prepared: self.clone(), parameters },
-            None => Job::Statement(self.statement.clone(), Arc::new(self.with_values(parameters))),
-        }
+        self.statement.parsed.summary()
     }
 }
 
 /// A session's prepared statements by name; the unnamed one is named "". None for an empty query string.
-pub(crate) type Statements = HashMap<String, Option<Arc<Prepared>>>;
+pub(crate) type Statements = HashMap<String, Option<Arc<Prepared>>, foldhash::fast::RandomState>;
 
-/// What is to be run in a transaction.
-#[derive(Clone)]
-pub(crate) enum Job {
-    Statement(Arc<Parsed>, Arc<Parameters>),
-    /// A prepared statement that is ready.
-    Ready {
-        prepared: Arc<Prepared>,
-        parameters: Vec<ParamValue>,
-    },
+/// A run that a client has asked for.
+pub struct Request {
+    pub(super) statement: Arc<KeptStatement>,
+    pub(super) values: Vec<RowValue>,
+    /// The text as the client sent it.
+    pub(super) source: SourceText,
+    /// The statement as it was prepared before its snapshot.
+    pub(super) expected: Option<Arc<Executable>>,
 }
 
-impl Job {
-    /// A statement without parameters.
-    pub(crate) fn of(parsed: Parsed) -> Job {
-        Job::Statement(Arc::new(parsed), Arc::default())
+impl Request {
+    /// A run with a value for each parameter.
+    pub fn new(prepared: &Prepared, values: Vec<RowValue>) -> Request {
+        Request::of(prepared.statement.clone(), values)
     }
 
-    pub(crate) fn parsed(&self) -> &Arc<Parsed> {
-        match self {
-            Job::Statement(parsed, _) => parsed,
-            Job::Ready { prepared, .. } => &prepared.statement,
-        }
+    pub(super) fn of(statement: Arc<KeptStatement>, values: Vec<RowValue>) -> Request {
+        Request { source: statement.parsed.source.clone(), statement, values, expected: None }
+    }
+
+    /// The statement's text, shortened, for logs.
+    pub fn summary(&self) -> String {
+        crate::syntax::parse::summary(&self.source)
+    }
+}
+
+/// One run of a statement.
+#[derive(Clone, Copy)]
+pub(crate) struct Job<'a> {
+    pub(crate) statement: &'a KeptStatement,
+    pub(crate) values: &'a [RowValue],
+    /// A query gives, and locks, no more rows than these.
+    pub(crate) rows_max: Option<usize>,
+}
+
+impl<'a> Job<'a> {
+    #[inline]
+    pub(crate) fn new(statement: &'a KeptStatement, values: &'a [RowValue]) -> Job<'a> {
+        Job { statement, values, rows_max: None }
     }
 
     /// The statement, if sqlparser knows its kind.
-    pub(crate) fn sql(&self) -> Option<&Statement> {
-        self.parsed().command.sql()
+    pub(crate) fn sql(self) -> Option<&'a Statement> {
+        self.statement.parsed.command.sql()
     }
 
     /// The statement, if sqlparser does not know its kind.
-    pub(crate) fn pg(&self) -> Option<&PgStatement> {
-        if let Command::Pg(statement) = &self.parsed().command { Some(statement) } else { None }
+    pub(crate) fn pg(self) -> Option<&'a PgStatement> {
+        if let Command::Pg(statement) = &self.statement.parsed.command { Some(statement) } else { None }
     }
-}
-
-/// What is known of a function's statement, which runs again and again.
-#[derive(Default)]
-pub(crate) struct Repeated(pub(super) Mutex<Known>);
-
-#[derive(Default)]
-pub(super) enum Known {
-    #[default]
-    Nothing,
-    /// It has run.
-    Ran,
-    /// As it was prepared for parameters of these types; `None` if it takes a plan.
-    Prepared { types: Vec<Type>, ready: Option<Arc<Prepared>> },
 }

@@ -8,13 +8,14 @@ use quire_binder::{Binder, Clause, Options, Type};
 
 use crate::SqlError;
 use crate::base::constants;
-use crate::base::result::ParamValue;
+use crate::base::row_value::RowValue;
 use crate::ddl::lock_waits::is_of_rows;
 use crate::dml::response::Response;
 use crate::lower::environment::SessionEnvironment;
 use crate::planner::binding::select_values;
+use crate::planner::parameters::Parameters;
 use crate::session::connection::Session;
-use crate::session::prepared::{Job, Prepared};
+use crate::session::prepared::{Prepared, Request};
 use crate::syntax::identifiers::fold;
 use crate::syntax::parse::Parsed;
 use crate::syntax::pg_statement::Command;
@@ -55,7 +56,7 @@ impl Session {
 
     fn keep(&mut self, name: String, prepared: Option<Arc<Prepared>>, is_by_sql: bool) {
         if let Some(prepared) = prepared.as_ref().filter(|_| !name.is_empty()) {
-            let (text, parameters) = (prepared.statement.source.clone(), prepared.parameters.clone());
+            let (text, parameters) = (prepared.statement.parsed.source.clone(), prepared.parameters.clone());
             let listed = ListedStatement { text, parameters, is_by_sql, made: open_sessions::now() };
             self.statement.cell.listed.statements.lock().insert(name.clone(), listed);
         }
@@ -92,7 +93,7 @@ impl Session {
         let statement = Parsed { command: Command::Sql(Box::new(statement)), source: self.source.clone() };
         let prepared = self.analyse_in_scope(&name, Arc::new(statement), self.parameter_types(types)?)?;
         self.note_prepared(&name, Some(&prepared), None);
-        self.keep(name, Some(Arc::new(prepared)), true);
+        self.keep(name, Some(prepared), true);
         Ok(Response::Complete("PREPARE".into()))
     }
 
@@ -109,7 +110,7 @@ impl Session {
     }
 
     /// An EXECUTE whose arguments are plain constants needs no snapshot for them, and runs like a statement that came by the protocol.
-    pub(crate) fn executed_with_constants(&self, name: &ast::ObjectName, given: &[Expr]) -> Result<Option<Job>, SqlError> {
+    pub(crate) fn executed_with_constants(&self, name: &ast::ObjectName, given: &[Expr]) -> Result<Option<Request>, SqlError> {
         let (prepared, env) = (self.meant_by(name, given.len())?, SessionEnvironment::new(&self.statement.cell));
         let mut binder = Binder::new(&env, Options::default(), vec![]);
         // If an argument is wrong, `executed` says so.
@@ -118,10 +119,10 @@ impl Session {
             let value = binder.coerce(value, ty.bound, CastContext::Assignment).ok()??;
             let value = if ty.bound.is_number() { value.without_implicit_casts() } else { &value };
             let constant = value.as_constant().filter(|_| value.ty.is(ty.bound) || value.ty.is_integer())?;
-            constants::to_value(constant, ty.stored(), &TimeContext::unknown()).ok()
+            constants::to_value(constant, ty.stored(), &TimeContext::unknown()).ok().map(|array| ty.value_of(&array))
         });
-        let values: Option<Vec<ParamValue>> = values.collect();
-        Ok(values.filter(|_| !env.has_transient_literal()).map(|values| prepared.job(values)))
+        let values: Option<Vec<RowValue>> = values.collect();
+        Ok(values.filter(|_| !env.has_transient_literal()).map(|values| Request::new(&prepared, values)))
     }
 
     /// Evaluates the arguments of an EXECUTE, and makes them the parameters of the statement under way. Gives the prepared statement.
@@ -135,9 +136,9 @@ impl Session {
         self.statement.fetch_rights(transaction).await?;
         let arguments = self.statement.bind_with(&self.statement.parameters, &mut |binder| bind_arguments(binder, &prepared, given))?;
         let values = self.statement.evaluate_arguments(arguments, transaction).await?;
-        self.statement.parameters = Arc::new(prepared.with_values(values));
+        self.statement.parameters = Arc::new(Parameters { values, ..prepared.statement.parameters.clone() });
         self.statement.cell.set(transaction.scope());
-        let statement = prepared.statement.command.sql().filter(|statement| is_of_rows(statement));
+        let statement = prepared.statement.parsed.command.sql().filter(|statement| is_of_rows(statement));
         statement.cloned().ok_or_else(|| SqlError::unsupported("EXECUTE of a utility statement with computed arguments"))
     }
 
@@ -166,7 +167,8 @@ impl Session {
 fn bind_arguments(binder: &mut Binder<'_>, prepared: &Prepared, given: &[Expr]) -> Result<tree::Statement, SqlError> {
     let mut values = vec![];
     for (expr, parameter) in given.iter().zip(&prepared.parameters) {
-        let value = binder.expr_in(expr, Clause::ExecuteParameter)?;
+        let mut value = binder.expr_in(expr, Clause::ExecuteParameter)?;
+        binder.apply_collations(&mut value)?;
         let (ty, at) = (value.ty, value.at);
         let Some(value) = binder.coerce(value, parameter.bound, CastContext::Assignment)? else {
             let (number, ty, expected) = (values.len() + 1, binder.shown(ty), binder.shown(parameter.bound));

@@ -7,7 +7,7 @@ use quire_types::{RightsTarget, SchemaId};
 use crate::SqlError;
 use crate::dml::response::Response;
 use crate::session::connection::Session;
-use crate::session::prepared::Job;
+use crate::session::prepared::{Job, KeptStatement};
 use crate::syntax::identifiers::split;
 use crate::syntax::parse::Parsed;
 use crate::syntax::pg_statement::{Command, FilledSchema, PgStatement};
@@ -57,8 +57,8 @@ impl Session {
     async fn fill(&mut self, elements: &[Command], transaction: &mut Transaction) -> Result<(), SqlError> {
         for element in elements {
             self.statement.cell.set(transaction.scope());
-            let job = Job::of(Parsed { command: element.clone(), source: self.source.clone() });
-            Box::pin(self.step(job, transaction)).await?;
+            let statement = KeptStatement::of(Parsed { command: element.clone(), source: self.source.clone() });
+            Box::pin(self.step(Job::new(&statement, &[]), transaction)).await?;
         }
         Ok(())
     }

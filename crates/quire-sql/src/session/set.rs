@@ -6,24 +6,27 @@ use std::time::Duration;
 use datafusion::sql::sqlparser::ast::{
     ContextModifier, DiscardObject, Expr, Ident, ObjectName, Reset, Set, TransactionAccessMode, TransactionIsolationLevel, TransactionMode,
 };
+use quire_binder::text_objects::TextNames;
 use quire_functions::encodings::Encoding;
 use quire_functions::functions::InStyle;
 use quire_kit::clock;
-use quire_types::Catalog;
+use quire_types::{Catalog, TextObjectKind};
 
 use crate::SqlError;
 use crate::base::keepalive::Keepalive;
-use crate::base::parameter::Parameter;
+use crate::base::parameter::{Parameter, TEXT_SEARCH_CONFIG};
 use crate::base::parameters::{self, parameter};
-use crate::base::settings::IDENTITY;
+use crate::base::settings::{IDENTITY, InForce};
 use crate::base::transaction_modes::Modes;
 use crate::dml::response::Response;
 use crate::planner::query_run;
 use crate::session::as_of::AS_OF;
 use crate::session::connection::Session;
 use crate::session::show;
+use crate::session::text_cache::KnownTexts;
 use crate::session::transaction_block::Block;
 use crate::syntax::access::Identity;
+use crate::syntax::ast::object_name;
 use crate::syntax::identifiers::fold;
 use crate::syntax::respelled::is_deferrable;
 use crate::transaction::open_sessions::State;
@@ -62,11 +65,7 @@ impl Session {
 
     /// Tells the planner what it needs to know of the settings, when they have changed. Names are resolved before it sees them.
     pub(crate) fn apply_settings(&mut self) {
-        self.share_modes();
-        let now = self.statement.in_force();
-        if self.statement.applied.as_ref().is_some_and(|applied| Arc::ptr_eq(applied, &now)) {
-            return;
-        }
+        let Some(now) = self.share_modes() else { return };
         let state = self.statement.context.state_ref();
         let mut state = state.write();
         state.config_mut().set_extension(Arc::new(now.planning.pushdown));
@@ -84,8 +83,8 @@ impl Session {
         self.statement.applied = Some(now);
     }
 
-    /// Tells functions what the transaction is, and does what they made of it.
-    fn share_modes(&mut self) {
+    /// Tells functions what the transaction is, and does what they made of it. Gives the settings if the planner has others.
+    fn share_modes(&mut self) -> Option<Arc<InForce>> {
         let mut settings = self.statement.settings.lock();
         let modes = match &mut self.block {
             Block::Open(transaction) => {
@@ -100,6 +99,7 @@ impl Session {
         if self.statement.depth == 0 {
             settings.share_modes(modes);
         }
+        Some(settings.in_force()).filter(|now| !self.statement.applied.as_ref().is_some_and(|applied| Arc::ptr_eq(applied, now))).cloned()
     }
 
     /// The run-time parameters that there are, for the manual.
@@ -137,7 +137,7 @@ impl Session {
         }
     }
 
-    /// Refuses a SET that the session's role has no right to.
+    /// Refuses a SET that the session's role has no right to, or that names an object which does not exist.
     pub(crate) async fn check_set(&self, set: &Set) -> Result<(), SqlError> {
         match set {
             Set::SingleAssignment { variable, values, .. } if is_restricted(&name_of(variable)) => {
@@ -145,6 +145,15 @@ impl Session {
                 let Some(value) = show::setting_value(&name, values)? else { return Ok(()) };
                 let roles = self.current_roles().await?;
                 self.statement.cell.check_setting(&name, &value, &roles.access)
+            }
+            Set::SingleAssignment { variable, values, .. } if name_of(variable).eq_ignore_ascii_case(TEXT_SEARCH_CONFIG) => {
+                let Some(value) = show::setting_value(TEXT_SEARCH_CONFIG, values)? else { return Ok(()) };
+                let (catalog, path) = (self.current_roles().await?, self.statement.search_path());
+                let found = object_name(&value)
+                    .and_then(|name| TextNames { catalog: &catalog, path: &path }.oid(TextObjectKind::Configuration, &name));
+                found
+                    .map(drop)
+                    .map_err(|_| SqlError::new("22023", format!("invalid value for parameter \"{TEXT_SEARCH_CONFIG}\": \"{value}\"")))
             }
             Set::SetTransaction { snapshot: Some(name), .. } => self.check_import(&name.clone().into_string().unwrap_or_default()).await,
             _ => Ok(()),
@@ -291,6 +300,7 @@ impl Session {
         // They are the node's, and a pool that hands a connection on says DISCARD ALL.
         if *what == DiscardObject::PLANS {
             self.statement.engine.plans.clear();
+            self.texts = KnownTexts::default();
         }
         Ok(Response::Complete(format!("DISCARD {what}")))
     }

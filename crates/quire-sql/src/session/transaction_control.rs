@@ -18,7 +18,7 @@ use crate::syntax::parse::Parsed;
 use crate::syntax::respelled::is_deferrable;
 use crate::transaction::state::Transaction;
 
-/// A BEGIN without modes, or a COMMIT without a chain. These two run without a copy of their syntax tree, which is several KiB.
+/// A BEGIN without modes, or a COMMIT without a chain. These two are spared the large future of all other utility statements.
 #[derive(Clone, Copy)]
 pub(super) enum Control {
     Begin,
@@ -33,7 +33,7 @@ impl Session {
             Statement::Commit { chain: false, .. } => Control::Commit,
             _ => return None,
         };
-        (!matches!(self.block, Block::Failed) && !self.advisory_locks.are_held()).then_some(control)
+        (!matches!(self.block, Block::Failed)).then_some(control)
     }
 
     pub(super) fn control(&mut self, control: Control) -> BoxFuture<'_, Result<Response, SqlError>> {
@@ -51,7 +51,7 @@ impl Session {
     /// Ends what [`Session::begin_implicit`] began: commits, or rolls back when a statement failed. A block that was begun stays open.
     pub fn end_implicit(&mut self) -> BoxFuture<'_, Result<(), SqlError>> {
         async move {
-            self.shared = None;
+            (self.shared, self.parse_snapshot) = (None, None);
             if self.implicit {
                 let finished = self.finish(true).await;
                 self.settle_advisory_locks().await;
@@ -119,7 +119,7 @@ impl Session {
     pub(crate) async fn next_transaction(&self) -> Result<Transaction, SqlError> {
         let view = match self.statement.engine.client.known_view() {
             Some(view) => view,
-            None => self.snapshot().await?,
+            None => Box::pin(self.snapshot()).await?,
         };
         Ok(self.new_transaction(view).with_locks(self.locker.begin()))
     }

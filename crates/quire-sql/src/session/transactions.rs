@@ -5,7 +5,7 @@ use std::sync::Arc;
 use datafusion::sql::sqlparser::ast::Statement;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use quire_client::View;
+use quire_client::{PastPoint, View};
 use quire_types::{Catalog, Isolation, TEMPLATE_DATABASE};
 
 use crate::SqlError;
@@ -13,6 +13,7 @@ use crate::base::errors::{client_error, is_retryable};
 use crate::dml::new_segments::Before;
 use crate::dml::response::Response;
 use crate::session::connection::Session;
+use crate::session::executable::Executable;
 use crate::session::prepared::Job;
 use crate::session::transaction_block::Block;
 use crate::syntax::pg_statement::PgStatement;
@@ -24,81 +25,98 @@ const ATTEMPTS_MAX: usize = 100;
 
 impl Session {
     /// Runs a statement in the open block, or in a transaction of its own that is retried while it loses to others.
-    pub(super) fn in_transaction(&mut self, job: Job) -> BoxFuture<'_, Result<Response, SqlError>> {
-        self.run_in_transaction(job).boxed()
-    }
-
-    async fn run_in_transaction(&mut self, job: Job) -> Result<Response, SqlError> {
-        if matches!(self.block, Block::Failed) {
-            return Err(SqlError::aborted_block());
-        }
-        self.begin_shared().await?;
-        match std::mem::replace(&mut self.block, Block::Failed) {
-            Block::Open(mut transaction) => {
-                let response = self.run_in_block(&job, &mut transaction).await?;
-                self.block = Block::Open(transaction);
-                Ok(response)
-            }
-            block => {
-                self.block = block;
-                self.run_alone(job).await
-            }
+    /// `expected` is its [forecast](crate::session::forecast), if the caller has one.
+    pub(super) fn in_transaction<'a>(
+        &'a mut self,
+        job: Job<'a>,
+        expected: Option<Arc<Executable>>,
+    ) -> BoxFuture<'a, Result<Response, SqlError>> {
+        let is_within_statement = matches!(&self.block, Block::Open(transaction) if transaction.is_within_statement);
+        match self.block {
+            Block::None if self.shared.is_none() => self.run_alone(job, expected).boxed(),
+            _ => self.run_in_block(job, expected, is_within_statement).boxed(),
         }
     }
 
-    async fn run_in_block(&mut self, job: &Job, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        self.write_out(Before::Statement, transaction).await?;
+    async fn run_in_block(
+        &mut self,
+        job: Job<'_>,
+        mut expected: Option<Arc<Executable>>,
+        is_within_statement: bool,
+    ) -> Result<Response, SqlError> {
+        if !is_within_statement {
+            self.begin_shared().await?;
+            expected = expected.or_else(|| self.forecast(job.statement));
+        }
+        let Block::Open(mut transaction) = std::mem::replace(&mut self.block, Block::Failed) else { return Err(SqlError::aborted_block()) };
+        self.write_out(Before::Statement, &mut transaction).await?;
         let outer_may_restart = transaction.may_restart;
         transaction.may_restart = !transaction.is_repeatable() || !transaction.queried;
         if transaction.may_restart {
-            let rows = if transaction.is_repeatable() || transaction.read_only { None } else { self.named_rows(job, Some(transaction)) };
-            let locked = self.lock_ahead(rows.as_ref(), transaction.locks()).await?;
-            if transaction.is_within_statement {
-                if let Some(newest) = transaction.locks().newest(transaction.view().lsn) {
-                    transaction.refresh(self.statement.of_database(&newest)?)?;
-                }
-            } else if let Some(view) = locked {
-                transaction.refresh(view)?;
-            } else if let Some(view) = self.view_at_hand(job, transaction) {
-                transaction.borrow(view)?;
-            } else {
-                transaction.refresh(self.snapshot_at(transaction.as_of).await?)?;
+            if !is_within_statement {
+                self.take_view(job, expected.as_deref(), &mut transaction).await?;
+            } else if let Some(newest) = transaction.locks().newest(transaction.view().lsn) {
+                transaction.refresh(self.statement.of_database(&newest)?)?;
             }
             // As in PostgreSQL, a transaction can lock its tables before it takes its snapshot.
-            transaction.queried |= !matches!(job.sql(), Some(Statement::Lock(_)));
+            transaction.queried |= job.statement.is_of_rows || !matches!(job.sql(), Some(Statement::Lock(_)));
         }
-        let response = self.attempts(job, transaction).await?;
+        let response = self.attempts(job, &mut transaction).await?;
         transaction.may_restart = outer_may_restart;
-        if !transaction.is_within_statement && transaction.reads_to_certify().is_some() {
+        if !is_within_statement && transaction.reads_to_certify().is_some() {
             Box::pin(transaction.check_reads(&self.statement.engine.client, &self.statement.engine.source)).await?;
         }
+        self.block = Block::Open(transaction);
         Ok(response)
     }
 
-    fn view_at_hand(&self, job: &Job, transaction: &Transaction) -> Option<Arc<View>> {
-        let Job::Ready { prepared, parameters } = job else { return None };
-        let ready = prepared.ready.as_ref().filter(|_| transaction.queried && transaction.as_of.is_none())?;
-        self.statement.view_at_hand(ready, parameters, transaction)
+    /// Gives a block the view for its next statement, with at most one request to the leader.
+    async fn take_view(&mut self, job: Job<'_>, expected: Option<&Executable>, transaction: &mut Transaction) -> Result<(), SqlError> {
+        if let Some(expected) = expected.filter(|_| !transaction.is_repeatable() && !transaction.read_only) {
+            let (rows, locks) = (expected.named_rows(&self.statement, job.values), transaction.locks());
+            if let Some(view) = self.lock_ahead(rows.as_ref().filter(|_| expected.locks_ahead()), locks).await? {
+                return transaction.refresh(view);
+            }
+            if transaction.queried && rows.is_some_and(|rows| expected.reads_only_held(&rows, transaction)) {
+                let newest = locks.newest(transaction.view().lsn).map(|newest| self.statement.of_database(&newest)).transpose()?;
+                return transaction.borrow(newest.unwrap_or_else(|| transaction.view().clone()));
+            }
+            if transaction.queried
+                && expected.inserts_values()
+                && let Some(view) = self.statement.latest_view()
+            {
+                return transaction.borrow(view);
+            }
+        }
+        let view = self.statement_snapshot(transaction.as_of).await?;
+        transaction.refresh(view)
     }
 
-    async fn run_alone(&mut self, job: Job) -> Result<Response, SqlError> {
+    /// A snapshot that was taken after the client had sent the statement under way.
+    async fn statement_snapshot(&mut self, point: Option<PastPoint>) -> Result<Arc<View>, SqlError> {
+        match self.parse_snapshot.take() {
+            Some(view) => Ok(view),
+            None => self.snapshot_at(point).await,
+        }
+    }
+
+    async fn run_alone(&mut self, job: Job<'_>, expected: Option<Arc<Executable>>) -> Result<Response, SqlError> {
         let set = self.statement.in_force();
-        let locks_ahead = set.isolation == Isolation::ReadCommitted && !set.read_only && set.as_of.is_none();
-        let rows = if locks_ahead { self.named_rows(&job, None) } else { None };
+        let change = expected
+            .or_else(|| self.forecast(job.statement))
+            .filter(|expected| expected.change().is_some() && !set.read_only && set.as_of.is_none());
+        let locks_ahead = change.as_ref().filter(|_| set.isolation == Isolation::ReadCommitted);
+        let rows = locks_ahead.and_then(|change| change.named_rows(&self.statement, job.values));
         let advisory = self.advisory_locks.attempt();
         let announced = rows.as_ref().map(|rows| self.statement.engine.hosts.announce(&rows.names));
         if let Some(rows) = rows.as_ref().filter(|_| announced.as_ref().is_some_and(|announced| announced.is_contended))
-            && self.may_join(&job)
-            && let Some(response) = Box::pin(self.jointly(&job, rows)).await?
+            && change.as_ref().is_some_and(|change| self.may_join(change))
+            && let Some(response) = Box::pin(self.jointly(job, rows)).await?
         {
             return Ok(response);
         }
-        let mut early = match &job {
-            Job::Ready { prepared, .. } if set.as_of.is_none() => {
-                prepared.ready.as_ref().and_then(|ready| self.statement.early_view(ready))
-            }
-            Job::Ready { .. } | Job::Statement(..) => None,
-        };
+        let inserts_values = change.is_some_and(|change| change.inserts_values()) && set.isolation != Isolation::Serializable;
+        let mut early = inserts_values.then(|| self.statement.latest_view()).flatten();
         let mut attempt = 1;
         loop {
             self.advisory_locks.undo(advisory);
@@ -107,7 +125,7 @@ impl Session {
                 Some(view) => view,
                 None => match self.lock_ahead(rows.as_ref(), &locks.0).await {
                     Ok(Some(view)) => view,
-                    Ok(None) => self.snapshot_at(set.as_of).await?,
+                    Ok(None) => self.statement_snapshot(set.as_of).await?,
                     Err(error) if self.may_retry(&error) && attempt < ATTEMPTS_MAX => {
                         attempt += 1;
                         self.statement.work.retries += 1;
@@ -117,14 +135,14 @@ impl Session {
                 },
             };
             let mut transaction = self.new_transaction(view.clone()).with_locks(locks);
-            transaction.may_restart = true;
+            (transaction.may_restart, self.parse_snapshot) = (true, None);
             if is_early {
                 transaction.borrow(view)?;
                 transaction.locks().leave_keys_to_commit();
             }
             // COPY FROM STDIN commits when its data has come: it cannot be run again from here.
             let streams = matches!(job.pg(), Some(PgStatement::Copy(copy)) if copy.is_in());
-            let result = match self.attempts(&job, &mut transaction).await {
+            let result = match self.attempts(job, &mut transaction).await {
                 Ok(Response::CopyIn(copy)) => return Ok(Response::CopyIn(Box::new(copy.owning(transaction)))),
                 Ok(response) => self.commit(transaction).await.map(|()| response),
                 Err(error) => Err(error),

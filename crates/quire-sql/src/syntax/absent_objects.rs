@@ -21,7 +21,6 @@ const fn kind(words: &'static [&'static str], name: &'static str, catalog: Optio
 
 const KINDS: &[Kind] = &[
     kind(&["ACCESS", "METHOD"], "access method", Some(("pg_am", "amname"))),
-    kind(&["COLLATION"], "collation", Some(("pg_collation", "collname"))),
     kind(&["CONVERSION"], "conversion", Some(("pg_conversion", "conname"))),
     kind(&["EVENT", "TRIGGER"], "event trigger", None),
     kind(&["FOREIGN", "DATA", "WRAPPER"], "foreign-data wrapper", None),
@@ -35,8 +34,6 @@ const KINDS: &[Kind] = &[
     kind(&["STATISTICS"], "statistics object", None),
     kind(&["SUBSCRIPTION"], "subscription", None),
     kind(&["TABLESPACE"], "tablespace", Some(("pg_tablespace", "spcname"))),
-    kind(&["TEXT", "SEARCH", "CONFIGURATION"], "text search configuration", Some(("pg_ts_config", "cfgname"))),
-    kind(&["TEXT", "SEARCH", "DICTIONARY"], "text search dictionary", Some(("pg_ts_dict", "dictname"))),
     kind(&["TEXT", "SEARCH", "PARSER"], "text search parser", Some(("pg_ts_parser", "prsname"))),
     kind(&["TEXT", "SEARCH", "TEMPLATE"], "text search template", Some(("pg_ts_template", "tmplname"))),
 ];

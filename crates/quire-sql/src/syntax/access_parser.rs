@@ -443,12 +443,11 @@ impl Reader<'_> {
 
     /// `None` for an ALTER TABLE that does more.
     fn owner(&mut self) -> Result<Option<AccessStatement>, SqlError> {
-        const OTHERS: [(&[&str], &str); 7] = [
+        const OTHERS: [(&[&str], &str); 6] = [
             (&["FOREIGN", "TABLE"], "foreign table"),
             (&["LARGE", "OBJECT"], "large object"),
             (&["PUBLICATION"], "publication"),
             (&["SUBSCRIPTION"], "subscription"),
-            (&["TEXT", "SEARCH", "CONFIGURATION"], "text search configuration"),
             (&["OPERATOR"], "operator"),
             (&["EVENT", "TRIGGER"], "event trigger"),
         ];

@@ -1,49 +1,54 @@
-//! What COLLATE may name: text is ordered by its bytes everywhere.
+//! COLLATE where sqlparser has no place for it, and where Quire keeps no collation.
 
-use datafusion::sql::sqlparser::ast::ObjectName;
-pub(crate) use quire_binder::check_collation as check_name;
+use datafusion::sql::sqlparser::ast::{Expr, ObjectName};
+use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use quire_types::Collation;
 
 use crate::SqlError;
 use crate::syntax::identifiers::split;
+use crate::syntax::reader::Reader;
+use crate::syntax::words::{at, word};
 
-/// 0A000 for the order of a language, 42704 for what is no collation.
+/// ALTER COLUMN's `TYPE t COLLATE c USING e` becomes `TYPE t USING (this COLLATE c, e)`. Only this file knows.
+const RETYPED: &str = "quire:retyped";
+
+/// Respells the rest of a change of type. The reader stands at COLLATE.
+pub(super) fn respell_retyped(reader: &mut Reader<'_>) -> Result<Vec<TokenWithSpan>, SqlError> {
+    let (begin, span) = (reader.at, reader.tokens[reader.at].span);
+    reader.expect(&["COLLATE"])?;
+    reader.name()?;
+    let mut tokens = vec![word(span, "USING"), at(span, Token::LParen), at(span, Token::make_word(RETYPED, Some('"')))];
+    tokens.extend_from_slice(&reader.tokens[begin..reader.at]);
+    if reader.word("USING") {
+        tokens.push(at(span, Token::Comma));
+        tokens.extend_from_slice(&reader.tokens[std::mem::replace(&mut reader.at, reader.tokens.len())..]);
+    }
+    tokens.push(at(span, Token::RParen));
+    reader.end().map(|()| tokens)
+}
+
+/// COLLATE and USING of a change of type, from the USING that the parser has read.
+pub(crate) fn collation_and_using(using: Option<Expr>) -> (Option<ObjectName>, Option<Expr>) {
+    let (first, written) = match &using {
+        Some(Expr::Nested(only)) => (Some(only.as_ref()), None),
+        Some(Expr::Tuple(items)) => (items.first(), items.get(1)),
+        _ => (None, None),
+    };
+    match first {
+        Some(Expr::Collate { expr, collation }) if matches!(expr.as_ref(), Expr::Identifier(mark) if mark.value == RETYPED) => {
+            (Some(collation.clone()), written.cloned())
+        }
+        _ => (None, using),
+    }
+}
+
+/// Checks the collation of a composite type's attribute or of a range. Their values are compared by bytes.
 pub(crate) fn check(collation: &ObjectName) -> Result<(), SqlError> {
     let (schema, name) = split(collation)?;
-    check_name(&name).and_then(|()| match schema.as_deref() {
-        None | Some("pg_catalog") => Ok(()),
-        Some(_) => Err(missing(&name)),
-    })
-}
-
-/// Of a column, whose table would be lost for it, that of a language is no error: this gives what the user is to be told.
-pub(crate) fn check_of_column(collation: &ObjectName, column: &str) -> Result<Option<String>, SqlError> {
-    match check(collation) {
-        Err(error) if error.code == "0A000" => Ok(Some(format!("{}: column \"{column}\" is ordered by its bytes", error.message))),
-        checked => checked.map(|()| None),
-    }
-}
-
-fn missing(name: &str) -> SqlError {
-    SqlError::new("42704", format!("collation \"{name}\" for encoding \"UTF8\" does not exist"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::check_name;
-
-    #[test]
-    fn orders_of_languages_are_told_from_what_is_none() {
-        let code = |name: &str| check_name(name).map_or_else(|error| error.code, |()| "");
-        for (name, wanted) in [
-            ("C", ""),
-            ("C.utf8", ""),
-            ("sv-x-icu", "0A000"),
-            ("en_US", "0A000"),
-            ("de_DE.utf8", "0A000"),
-            ("nope", "42704"),
-            ("und-x-icu", "0A000"),
-        ] {
-            assert_eq!(code(name), wanted, "{name}");
-        }
-    }
+    let refusal = match Collation::builtin(&name).filter(|_| schema.is_none_or(|schema| schema == "pg_catalog")) {
+        Some(known) if !known.is_linguistic() => return Ok(()),
+        Some(_) => SqlError::unsupported(format!("collation \"{name}\" in a composite or range type")),
+        None => SqlError::new("42704", format!("collation \"{name}\" for encoding \"UTF8\" does not exist in pg_catalog")),
+    };
+    Err(refusal.with_hint("Composite values and ranges are compared by their bytes, as COLLATE \"C\" says."))
 }

@@ -67,6 +67,7 @@ macro_rules! dialect {
                 typed_constant(parser)
                     .or_else(|| constant_or_column(parser))
                     .or_else(|| plain_name(parser))
+                    .or_else(|| negated_name(parser))
                     .or_else(|| prefix_operation(parser))
                     .or_else(|| quantified_query(parser))
                     .or_else(|| query_as_value(parser))
@@ -237,6 +238,17 @@ fn plain_name(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
             | Token::Placeholder(_)
     );
     (!says_more).then(|| parser.parse_identifier().map(Expr::Identifier))
+}
+
+/// `NOT exists`, of a column or a variable of that name.
+fn negated_name(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+    let token = |n| &parser.peek_nth_token_ref(n).token;
+    if keyword(token(0)) != Keyword::NOT || keyword(token(1)) != Keyword::EXISTS || *token(2) == Token::LParen {
+        return None;
+    }
+    parser.advance_token();
+    let operand = parser.parse_subexpr(POSTGRES.prec_value(Precedence::UnaryNot));
+    Some(operand.map(|operand| Expr::UnaryOp { op: UnaryOperator::Not, expr: Box::new(operand) }))
 }
 
 /// `-2 ^ 2` is `(-2) ^ 2`, and in `~1 + 1` the operator takes the whole sum. An operand that begins with such an operator gets parentheses:

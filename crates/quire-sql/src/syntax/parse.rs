@@ -32,11 +32,16 @@ pub struct Parsed {
 impl Parsed {
     /// The statement's text, shortened, for logs.
     pub fn summary(&self) -> String {
-        let text = self.source.trim();
-        match text.char_indices().nth(LOGGED_CHARACTERS) {
-            Some((end, _)) => format!("{}…", &text[..end]),
-            None => text.to_string(),
-        }
+        summary(&self.source)
+    }
+}
+
+/// A text, shortened, for logs.
+pub(crate) fn summary(text: &str) -> String {
+    let text = text.trim();
+    match text.char_indices().nth(LOGGED_CHARACTERS) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text.to_string(),
     }
 }
 

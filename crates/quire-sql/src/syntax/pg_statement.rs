@@ -21,6 +21,7 @@ use crate::syntax::respelled;
 use crate::syntax::routine_parser;
 use crate::syntax::routines::{RoutineName, RoutineStatement};
 use crate::syntax::sequence_options::{self, SequenceStatement};
+use crate::syntax::text_objects::{self, TextStatement};
 use crate::syntax::trigger_parser::{self, TriggerStatement};
 use crate::syntax::user_types::{CreateDomain, DomainAction, TypeAction};
 use crate::syntax::words::{is_word, word};
@@ -124,6 +125,7 @@ pub(crate) enum PgStatement {
     Cluster(Cluster),
     Vacuum(Vacuum),
     Extension(ExtensionStatement),
+    TextObject(Box<TextStatement>),
 }
 
 impl PgStatement {
@@ -317,6 +319,9 @@ pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<Option<PgStatement>, Sql
     }
     if let Some(trigger) = trigger_parser::parse(tokens)? {
         return Ok(Some(PgStatement::Trigger(trigger)));
+    }
+    if let Some(statement) = text_objects::parse(tokens)? {
+        return Ok(Some(PgStatement::TextObject(Box::new(statement))));
     }
     if let Some(access) = access_parser::parse(tokens)? {
         return Ok(Some(PgStatement::Access(access)));
@@ -666,10 +671,9 @@ fn commented(reader: &mut Reader<'_>) -> Result<Commented, SqlError> {
 }
 
 /// What else PostgreSQL has comments on, by its first word.
-const NOT_COMMENTED: [&str; 19] = [
+const NOT_COMMENTED: [&str; 18] = [
     "ACCESS",
     "CAST",
-    "COLLATION",
     "CONVERSION",
     "EVENT",
     "FOREIGN",

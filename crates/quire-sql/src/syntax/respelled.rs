@@ -16,13 +16,13 @@ use crate::syntax::select_into;
 use crate::syntax::string_constants::printable;
 use crate::syntax::words::{at, closing, is, is_word, keyword, listed, word, words};
 use crate::syntax::{
-    clauses, conflict_target, create_table_as, current_of, merge_actions, overriding, storage_clauses, tokens_ddl, tokens_insert,
-    tokens_locking, tokens_only, tokens_queries, tokens_sequence, tokens_subscripts, tokens_table,
+    clauses, conflict_target, create_table_as, current_of, merge_actions, overriding, storage_clauses, tokens_ddl, tokens_foreign_keys,
+    tokens_insert, tokens_locking, tokens_only, tokens_queries, tokens_sequence, tokens_subscripts, tokens_table,
 };
 
 /// A statement in the parser's spelling.
 pub(crate) fn respelled(statement: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, SqlError> {
-    let statement = tokens_insert::rewrite(storage_clauses::leave_out(statement)?);
+    let statement = tokens_insert::rewrite(tokens_foreign_keys::rewrite(storage_clauses::leave_out(statement)?)?);
     let statement = queries_and_expressions(statement);
     // A type keeps no expression, and the parser takes only plain constants for the labels of an enum.
     let defines = matches!(keyword(statement.first()), Keyword::CREATE | Keyword::ALTER) && keyword(statement.get(1)) != Keyword::TYPE;
@@ -335,8 +335,24 @@ fn is_type_alone(token: Option<&TokenWithSpan>) -> bool {
     let Some(Token::Word(word)) = token.map(|t| &t.token) else { return false };
     let name = word.value.to_ascii_lowercase();
     word.quote_style.is_none()
-        && (["inet", "cidr", "macaddr", "macaddr8", "citext", "hstore", "money", "tsvector", "tsquery", "name", "oid", "tid"]
-            .contains(&name.as_str())
+        && ([
+            "inet",
+            "cidr",
+            "macaddr",
+            "macaddr8",
+            "citext",
+            "hstore",
+            "ltree",
+            "lquery",
+            "ltxtquery",
+            "money",
+            "tsvector",
+            "tsquery",
+            "name",
+            "oid",
+            "tid",
+        ]
+        .contains(&name.as_str())
             || SqlType::parse_name(&name).is_some_and(|ty| ty.range_over().is_some()))
 }
 

@@ -176,8 +176,8 @@ fn of_element(tokens: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>, SqlError> 
         }
         if reader.words(&["USING", "INDEX", "TABLESPACE"]) {
             tablespace(&mut reader)?;
-        } else if changes_type && reader.word("COLLATE") {
-            collations::check(&reader.name()?)?;
+        } else if changes_type && reader.is("COLLATE") && !kept.iter().any(|token| is_word(Some(token), "USING")) {
+            kept.extend(collations::respell_retyped(&mut reader)?);
         } else if is_key
             && is(kept.last(), &Token::RParen)
             && let Some(columns) = with_list(&mut reader, "INCLUDE")
@@ -233,7 +233,10 @@ mod tests {
             "CREATE TABLE t (a TEXT UNIQUE, storage main)",
         );
         check("CREATE TABLE t (a int) WITHOUT OIDS TABLESPACE pg_default", "CREATE TABLE t (a INT)");
-        check("ALTER TABLE t * ALTER a TYPE text COLLATE \"C\" USING a", "ALTER TABLE t ALTER COLUMN a TYPE TEXT USING a");
+        check(
+            "ALTER TABLE t * ALTER a TYPE text COLLATE \"C\" USING a",
+            "ALTER TABLE t ALTER COLUMN a TYPE TEXT USING (\"quire:retyped\" COLLATE \"C\", a)",
+        );
         check("ALTER TABLE t ADD UNIQUE (a) INCLUDE (b, c)", "ALTER TABLE t ADD UNIQUE (a, \"quire:included\"(b, c))");
     }
 }

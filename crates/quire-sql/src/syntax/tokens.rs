@@ -97,6 +97,15 @@ fn join_strings(mut tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, Sq
         }
         match &mut token.token {
             Token::EOF => continue,
+            // The tokenizer cuts the operators of `ltree` after their first character.
+            Token::AtSign | Token::AtArrow | Token::ArrowAt | Token::Tilde => {
+                if let Some(last) =
+                    before[..kept].last_mut().filter(|last| last.token == Token::Question && last.span.end == token.span.start)
+                {
+                    (last.token, last.span.end) = (Token::CustomBinaryOperator(format!("?{}", token.token)), token.span.end);
+                    continue;
+                }
+            }
             Token::Word(word) if follows_number && word.quote_style.is_none() => {
                 let junk = format!("trailing junk after numeric literal at or near \"{}\"", word.value);
                 return Err(SqlError::syntax(junk).at_span(token.span));

@@ -11,6 +11,8 @@ use crate::syntax::words::{at, closing, is, is_word, keyword, listed, word};
 
 /// CREATE INDEX ON t (a COLLATE x y) becomes ON t (a this.x.y). Only this file knows.
 const COLLATED: &str = "quire:collated";
+/// Likewise for a collation with its schema.
+const COLLATED_IN: &str = "quire:collated in";
 
 /// The type of a column that PARTITION OF or CREATE TABLE AS names without one: the parser knows this one, which Postgres has not.
 pub(crate) const UNTYPED: DataType = DataType::TinyBlob;
@@ -129,7 +131,7 @@ fn create_index(tokens: &mut Vec<TokenWithSpan>) {
     }
 }
 
-/// A column's COLLATE x y becomes the operator class this.x.y: to expressions a collation makes no difference, and is lost.
+/// A column's COLLATE x y becomes the operator class this.x.y.
 fn collations(tokens: &mut Vec<TokenWithSpan>, open: usize) {
     let (mut depth, mut i) = (0, open);
     while i < tokens.len() {
@@ -139,14 +141,12 @@ fn collations(tokens: &mut Vec<TokenWithSpan>, open: usize) {
             Token::RParen => depth -= 1,
             _ if depth == 1 && keyword(tokens.get(i)) == Keyword::COLLATE => {
                 let span = tokens[i].span;
-                if is(tokens.get(i + 2), &Token::Period) {
-                    tokens.drain(i + 1..i + 3);
+                let (mark, behind) = if is(tokens.get(i + 2), &Token::Period) { (COLLATED_IN, i + 4) } else { (COLLATED, i + 2) };
+                let ends = matches!(keyword(tokens.get(behind)), Keyword::ASC | Keyword::DESC | Keyword::NULLS);
+                if !ends && matches!(tokens.get(behind).map(|t| &t.token), Some(Token::Word(_))) {
+                    tokens.insert(behind, at(span, Token::Period));
                 }
-                let ends = matches!(keyword(tokens.get(i + 2)), Keyword::ASC | Keyword::DESC | Keyword::NULLS);
-                if !ends && matches!(tokens.get(i + 2).map(|t| &t.token), Some(Token::Word(_))) {
-                    tokens.insert(i + 2, at(span, Token::Period));
-                }
-                tokens.splice(i..=i, [at(span, Token::make_word(COLLATED, Some('"'))), at(span, Token::Period)]);
+                tokens.splice(i..=i, [at(span, Token::make_word(mark, Some('"'))), at(span, Token::Period)]);
             }
             _ => {}
         }
@@ -155,11 +155,12 @@ fn collations(tokens: &mut Vec<TokenWithSpan>, open: usize) {
 }
 
 /// What is written behind a key: a collation, and a class of operators.
-pub(crate) fn collation_and_class(written: Option<&ObjectName>) -> Result<(Option<String>, Option<String>), SqlError> {
+pub(crate) fn collation_and_class(written: Option<&ObjectName>) -> Result<(Option<ObjectName>, Option<String>), SqlError> {
     let Some(written) = written else { return Ok((None, None)) };
     let names: Vec<String> = written.0.iter().filter_map(|part| part.as_ident()).map(fold).collect();
     match names.as_slice() {
-        [marker, collation, class @ ..] if marker == COLLATED => Ok((Some(collation.clone()), class.last().cloned())),
+        [marker, _, class @ ..] if marker == COLLATED => Ok((Some(ObjectName(written.0[1..2].to_vec())), class.last().cloned())),
+        [marker, _, _, class @ ..] if marker == COLLATED_IN => Ok((Some(ObjectName(written.0[1..3].to_vec())), class.last().cloned())),
         _ => Ok((None, Some(split(written)?.1))),
     }
 }
@@ -174,7 +175,7 @@ mod tests {
         check("CREATE INDEX i ON ONLY t (a)", "CREATE INDEX \"quire:only\".i ON t(a)");
         check(
             "CREATE INDEX ON t (a COLLATE pg_catalog.\"C\" text_ops DESC, b COLLATE \"C\", lower(c))",
-            "CREATE INDEX ON t(a DESC \"quire:collated\".\"C\".text_ops, b \"quire:collated\".\"C\", lower(c))",
+            "CREATE INDEX ON t(a DESC \"quire:collated in\".pg_catalog.\"C\".text_ops, b \"quire:collated\".\"C\", lower(c))",
         );
         check(
             "CREATE TABLE t PARTITION OF s.u (a WITH OPTIONS NOT NULL, b DEFAULT 1, CHECK (a > 0)) DEFAULT",

@@ -1,84 +1,77 @@
-//! `WHERE lower(email) = 'x'` in a scan: rows are looked for among the computed keys of an index, as those of a column are in its order.
+//! `WHERE lower(email) = 'x'` in a scan: rows are looked for in the runs of an index that begins with the expression.
 
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef};
 use arrow::compute::cast;
-use arrow::record_batch::RecordBatch;
 use async_trait::async_trait;
-use datafusion::common::{DataFusionError, ScalarValue};
+use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Operator;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::{BinaryExpr, CastExpr, Column, InListExpr, Literal};
 use datafusion::physical_expr::utils::split_conjunction;
-use quire_scan::{RowFinder, ScanError};
-use quire_types::{SegmentMeta, SqlType, TableDef};
+use quire_scan::{IndexSearch, RowFinder, ScanError, Sought};
+use quire_types::{IndexForm, SqlType, concatenated};
 
-use crate::SqlError;
-use crate::table::key_form::{KeyForm, searched_form};
-use crate::table::page_reader::PageColumns;
-use crate::table::unique_key::UniqueKey;
+use crate::table::access::TableAccess;
+use crate::table::key_runs::UNDECLARED;
+use crate::table::run_form::{IndexExpressions, RunForm};
+use crate::table::scan_lookup::{SpanSearch, external};
+use crate::table::spans::Index;
 
 /// Values that are looked for one by one.
 const VALUES_MAX: usize = 64;
 
 /// What predicates say that the first expression of an index equals.
-pub(crate) struct ComputedLookup {
-    index: String,
-    key: UniqueKey,
-    form: Arc<KeyForm>,
-    /// A row of one key each.
-    wanted: Vec<RecordBatch>,
-    table: Arc<TableDef>,
-    source: Arc<PageColumns>,
+pub(super) struct ComputedLookup {
+    name: String,
+    access: Arc<TableAccess>,
+    index: Arc<Index>,
+    values: Sought,
 }
 
 impl ComputedLookup {
-    /// Those that filters have for the indexes of a table.
-    pub(crate) fn all(source: &Arc<PageColumns>, filters: &[Arc<dyn PhysicalExpr>], table: &Arc<TableDef>) -> Vec<ComputedLookup> {
-        let mut lookups: Vec<ComputedLookup> = vec![];
-        for (ordinal, constraint) in (0..).zip(&table.constraints) {
-            let Some(form) = constraint.kind.index_form().and_then(searched_form).and_then(|form| source.forms.known(table, &form)) else {
-                continue;
-            };
-            if lookups.iter().any(|lookup| lookup.form.id == form.id) {
-                continue;
-            }
-            // Documents that mean the same may be written in many ways.
-            let Some((expr, ty)) = form.first().filter(|(_, ty)| !ty.has_keys() && !matches!(ty, SqlType::Composite(_))) else { continue };
-            let Some(values) = filters.iter().flat_map(split_conjunction).find_map(|filter| values_of(filter, expr, ty)) else { continue };
-            let Ok(key) = UniqueKey::computed(table, (ordinal, &constraint.name), form.clone()) else { continue };
-            let Ok(wanted) = values.into_iter().map(|value| form.key_of(value)).collect::<Result<Vec<_>, SqlError>>() else { continue };
-            let (table, source) = (table.clone(), source.clone());
-            lookups.push(ComputedLookup { index: constraint.name.clone(), key, form, wanted, table, source });
-        }
-        lookups
+    pub(super) fn of(access: &Arc<TableAccess>, form: &Arc<RunForm>, filters: &[Arc<dyn PhysicalExpr>]) -> Option<ComputedLookup> {
+        // Documents that mean the same may be written in many ways.
+        let first =
+            form.parts.first().filter(|part| form.scheme.is_none() && !part.ty.has_keys() && !matches!(part.ty, SqlType::Composite(_)))?;
+        let expr = first.expr.as_ref()?;
+        let values = filters.iter().flat_map(split_conjunction).find_map(|filter| values_of(filter, expr, first.ty))?;
+        Some(ComputedLookup {
+            name: access.def.constraints[form.ordinal as usize].name.clone(),
+            index: index_for(access, form, filters)?,
+            access: access.clone(),
+            values: Sought::Values(concatenated(&values).ok()?),
+        })
     }
 }
 
 #[async_trait]
 impl RowFinder for ComputedLookup {
     fn index(&self) -> &str {
-        &self.index
+        &self.name
     }
 
-    async fn positions(&self, segment: &Arc<SegmentMeta>, row_group: usize, most: usize) -> Result<Option<Vec<u32>>, ScanError> {
-        let rows = segment.row_groups[row_group].rows as usize;
-        if !self.source.keys.has_room_for(segment.id, row_group, self.form.id, rows) {
-            return Ok(None);
-        }
-        let mut found = vec![];
-        for wanted in &self.wanted {
-            let matches = self.key.hashed_matches(&self.table, wanted, segment, row_group, &self.source).await;
-            found.extend(matches.map_err(|e| DataFusionError::External(Box::new(e)))?.into_iter().map(|position| position as u32));
-            if found.len() > most {
-                return Ok(None);
-            }
-        }
-        found.sort_unstable();
-        found.dedup();
-        Ok(Some(found))
+    async fn positions(&self, search: IndexSearch<'_>) -> Result<Option<Vec<u32>>, ScanError> {
+        let Some(mut span) = SpanSearch::new(&self.access, self.index.clone(), search, false).map_err(external)? else { return Ok(None) };
+        span.find(&self.values).await.map_err(external)
     }
+}
+
+/// The index of a form. If the filters do not repeat its predicate, an index in memory by its first key, of all rows.
+pub(super) fn index_for(access: &TableAccess, form: &Arc<RunForm>, filters: &[Arc<dyn PhysicalExpr>]) -> Option<Arc<Index>> {
+    let is_repeated = |condition| filters.iter().flat_map(split_conjunction).any(|filter| is_same(filter, condition));
+    if form.predicate.iter().flat_map(split_conjunction).all(is_repeated) {
+        return Some(access.index(form));
+    }
+    let index = IndexForm { keys: vec![form.index.keys[form.first_key].clone()], method: form.index.method, ..IndexForm::over(&[]) };
+    let sql = form.parts[0].expr.clone().map(|key| IndexExpressions {
+        reads: form.reads.clone(),
+        keys: vec![key],
+        predicate: None,
+        definitions: form.id.0.to_string(),
+    });
+    Some(access.index(&Arc::new(RunForm::of_index(&access.def, UNDECLARED, &index, sql.as_ref()).pop()?)))
 }
 
 /// The values of which a filter says that the expression is one; NULL is none.

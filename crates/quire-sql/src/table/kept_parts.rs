@@ -1,4 +1,4 @@
-//! Cache ids of computed pages: parts of documents, and GIN indexes.
+//! Cache ids of computed pages: parts of documents, and runs of indexes that are made in memory.
 
 use std::collections::HashMap;
 
@@ -19,15 +19,19 @@ pub(crate) struct KeptParts {
 
 #[derive(Default)]
 struct Known {
-    ids: HashMap<(ColumnId, String), ColumnId>,
+    ids: HashMap<String, ColumnId>,
     given: u32,
 }
 
 impl KeptParts {
     /// `None` when all ids have been given out.
     pub(crate) fn id(&self, column: &ColumnDef, part: String) -> Option<ColumnId> {
+        self.named(format!("{} {part} {:?} {:?}", column.id, column.ty, column.missing))
+    }
+
+    /// Likewise for any text that says how the pages are made.
+    pub(super) fn named(&self, key: String) -> Option<ColumnId> {
         let mut known = self.known.lock();
-        let key = (column.id, format!("{part} {:?} {:?}", column.ty, column.missing));
         if let Some(id) = known.ids.get(&key) {
             return Some(*id);
         }

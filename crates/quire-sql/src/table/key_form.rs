@@ -4,7 +4,7 @@
 //! index, and one with a NULL unless NULLS NOT DISTINCT was said.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+
 use std::sync::{Arc, OnceLock};
 
 use arrow::array::{Array, ArrayRef, AsArray, BinaryBuilder, BooleanArray, new_null_array};
@@ -14,11 +14,14 @@ use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use arrow::row::{RowConverter, SortField};
 use datafusion::physical_expr::PhysicalExpr;
 use parking_lot::Mutex;
-use quire_functions::functions::{canonical_array, one_spelling};
-use quire_types::{ColumnId, IndexForm, IndexKey, IndexMethod, KeyPart, SqlType, TableDef, TableId};
+use quire_functions::functions::one_spelling;
+use quire_types::{Collation, ColumnId, IndexForm, SqlType, TableDef, TableId};
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
+use crate::table::key_runs::{UNDECLARED, equality_form};
+use crate::table::run_form::{IndexExpressions, RunForm};
+use crate::table::run_forms::Forms;
 use crate::table::unique_key::arrow_error;
 use crate::values::{self, TimeContext};
 
@@ -31,14 +34,18 @@ const TABLES_MAX: usize = 10_000;
 
 /// An index's keys, ready to evaluate.
 pub(crate) struct KeyForm {
-    /// Unlike any other form's, for what is kept by form.
-    pub(crate) id: u64,
+    /// By which rows with a key are found.
+    pub(super) run: Arc<RunForm>,
     /// The columns that it reads, in this order.
     pub(crate) reads: Vec<ColumnId>,
     /// The definition that it was made of, and those columns as they were.
     made_of: (IndexForm, SchemaRef),
     predicate: Option<Arc<dyn PhysicalExpr>>,
     keys: Vec<(Arc<dyn PhysicalExpr>, SqlType)>,
+    /// The types of the keys before a collation has made sort keys of some.
+    shown_types: Vec<SqlType>,
+    /// For each key, the collation by which texts of different bytes may be equal.
+    pub(super) collations: Vec<Option<Collation>>,
     encoder: RowConverter,
     /// The keys as a violation names them, once somebody has said how.
     names: OnceLock<String>,
@@ -49,15 +56,23 @@ pub(crate) struct FormParts {
     pub(crate) reads: Vec<ColumnId>,
     pub(crate) predicate: Option<Arc<dyn PhysicalExpr>>,
     pub(crate) keys: Vec<(Arc<dyn PhysicalExpr>, SqlType)>,
+    /// See [`IndexExpressions`].
+    pub(crate) definitions: String,
 }
 
 impl KeyForm {
     fn new(table: &TableDef, index: &IndexForm, parts: FormParts) -> Result<KeyForm, SqlError> {
-        static NEXT: AtomicU64 = AtomicU64::new(1);
-        let FormParts { reads, predicate, keys } = parts;
+        let FormParts { reads, predicate, keys, definitions } = parts;
+        let (keys, shown_types) = keys.into_iter().unzip();
+        let mut sql = IndexExpressions { reads, keys, predicate, definitions };
+        let ordinal = (0..).zip(&table.constraints).find(|(_, constraint)| constraint.kind.index_form() == Some(index));
+        let run = equality_form(table, ordinal.map_or(UNDECLARED, |(ordinal, _)| ordinal), index, &mut sql)?;
+        let IndexExpressions { reads, keys, predicate, .. } = sql;
+        let keys: Vec<_> = keys.into_iter().zip(run.parts.iter().map(|part| part.ty)).collect();
         let encoder = RowConverter::new(keys.iter().map(|(_, ty)| SortField::new(ty.arrow())).collect()).map_err(arrow_error)?;
         let made_of = (index.clone(), columns_of(table, &reads));
-        Ok(KeyForm { id: NEXT.fetch_add(1, Ordering::Relaxed), reads, made_of, predicate, keys, encoder, names: OnceLock::new() })
+        let collations = index.keys.iter().map(|key| key.equality_collation(table).cloned()).collect();
+        Ok(KeyForm { run, collations, shown_types, reads, made_of, predicate, keys, encoder, names: OnceLock::new() })
     }
 
     /// Has violations name the keys so.
@@ -66,28 +81,14 @@ impl KeyForm {
         self
     }
 
-    /// Its first key, and the type of that.
-    pub(crate) fn first(&self) -> Option<(&Arc<dyn PhysicalExpr>, SqlType)> {
-        self.keys.first().map(|(expr, ty)| (expr, *ty))
-    }
-
-    /// What its first key gives for rows, given the columns that the form reads.
-    pub(crate) fn first_values(&self, columns: Vec<ArrayRef>, rows: usize) -> Result<ArrayRef, SqlError> {
-        let (expr, ty) = self.first().expect("an index has a key");
-        value(expr, ty, &self.batch(columns, rows)?)
-    }
-
     fn batch(&self, columns: Vec<ArrayRef>, rows: usize) -> Result<RecordBatch, SqlError> {
         let options = RecordBatchOptions::new().with_row_count(Some(rows));
         RecordBatch::try_new_with_options(self.made_of.1.clone(), columns, &options).map_err(arrow_error)
     }
 
-    /// The key that a value makes, for a form of one key.
-    pub(crate) fn key_of(&self, value: ArrayRef) -> Result<RecordBatch, SqlError> {
-        let encoded = self.encoder.convert_columns(&[canonical_array(&value)]).map_err(arrow_error)?;
-        let mut keys = BinaryBuilder::new();
-        encoded.iter().for_each(|row| keys.append_value(row));
-        RecordBatch::try_new(Arc::new(Schema::new(vec![KeyForm::field()])), vec![Arc::new(keys.finish())]).map_err(arrow_error)
+    /// The values of one key's parts, as its run takes them.
+    pub(super) fn parts(&self, keys: &ArrayRef, row: usize) -> Result<Vec<ArrayRef>, SqlError> {
+        self.encoder.convert_rows([self.encoder.parser().parse(keys.as_binary::<i32>().value(row))]).map_err(arrow_error)
     }
 
     /// The field of the column that keys are.
@@ -140,20 +141,23 @@ impl KeyForm {
 
     /// `Key (lower(email))=(x) already exists.`
     pub(crate) fn describe(&self, key: &ArrayRef, row: usize, home: &TimeContext<'_>) -> String {
-        let parser = self.encoder.parser();
-        let parts = self.encoder.convert_rows([parser.parse(key.as_binary::<i32>().value(row))]).unwrap_or_default();
+        // A collation's sort key does not tell its text.
+        if self.run.parts.iter().any(|part| part.is_collated) {
+            return format!("Key ({}) already exists.", self.names.get().map_or("", String::as_str));
+        }
+        let parts = self.parts(key, row).unwrap_or_default();
         format!("{} already exists.", self.shown(&parts, home))
     }
 
     /// `Key (lower(email))=(x)`, of the parts' values in a row.
     pub(crate) fn described(&self, parts: &[ArrayRef], home: &TimeContext<'_>) -> Result<String, SqlError> {
-        let typed = parts.iter().zip(&self.keys).map(|(part, (_, ty))| arrow::compute::cast(part, &ty.arrow()));
+        let typed = parts.iter().zip(&self.shown_types).map(|(part, ty)| arrow::compute::cast(part, &ty.arrow()));
         Ok(self.shown(&typed.collect::<Result<Vec<_>, _>>().map_err(arrow_error)?, home))
     }
 
     fn shown(&self, parts: &[ArrayRef], home: &TimeContext<'_>) -> String {
         let names = self.names.get().map_or("", String::as_str);
-        let shown = parts.iter().zip(&self.keys).map(|(part, (_, ty))| {
+        let shown = parts.iter().zip(&self.shown_types).map(|(part, ty)| {
             if part.is_null(0) {
                 return "null".to_string();
             }
@@ -184,45 +188,23 @@ fn columns_of(table: &TableDef, reads: &[ColumnId]) -> SchemaRef {
     Arc::new(Schema::new(fields))
 }
 
-/// By what rows are looked for where an index begins with an expression: that alone, whatever else the index is about.
-pub(crate) fn searched_form(index: &IndexForm) -> Option<IndexForm> {
-    let first = index.keys.first()?;
-    (index.method.is_ordered() && matches!(first.part, KeyPart::Expression { .. })).then(|| form_of_key(first))
-}
-
-/// One key of an index by itself, for all rows.
-pub(crate) fn form_of_key(key: &IndexKey) -> IndexForm {
-    IndexForm { keys: vec![IndexKey::new(key.part.clone())], ..IndexForm::over(&[]) }
-}
-
-/// The forms by which scans look for rows in an index: of its first key, or of each if it is a GIN index.
-pub(crate) fn searched_forms(index: &IndexForm) -> Vec<IndexForm> {
-    match index.method {
-        IndexMethod::Gin => index.keys.iter().filter(|key| matches!(key.part, KeyPart::Expression { .. })).map(form_of_key).collect(),
-        _ => searched_form(index).into_iter().collect(),
-    }
-}
-
 /// The forms of all tables' indexes, so that not each statement makes them anew.
 #[derive(Default)]
-pub(crate) struct KeyForms(Mutex<HashMap<TableId, Vec<Arc<KeyForm>>>>);
+pub(crate) struct KeyForms(Mutex<HashMap<TableId, Vec<(Forms, Arc<KeyForm>)>>>);
 
 impl KeyForms {
-    /// The form of a table's index, if it was made.
-    pub(crate) fn known(&self, table: &TableDef, index: &IndexForm) -> Option<Arc<KeyForm>> {
-        let is_it = |form: &&Arc<KeyForm>| form.made_of.0 == *index && form.made_of.1 == columns_of(table, &form.reads);
-        self.0.lock().get(&table.id)?.iter().find(is_it).cloned()
-    }
-
-    /// The form of a table's index; `make` gives what it takes when it is not there.
+    /// The form of a table's index; `make` gives what it takes when it is not there. `runs` are the table's current ones: they are made
+    /// again when its definition or a function changes, and the form with them.
     pub(crate) fn get(
         &self,
         table: &TableDef,
         index: &IndexForm,
+        runs: &Forms,
         make: impl FnOnce() -> Result<FormParts, SqlError>,
     ) -> Result<Arc<KeyForm>, SqlError> {
-        if let Some(form) = self.known(table, index) {
-            return Ok(form);
+        let is_it = |(of, form): &&(Forms, Arc<KeyForm>)| Arc::ptr_eq(of, runs) && form.made_of.0 == *index;
+        if let Some((_, form)) = self.0.lock().get(&table.id).and_then(|forms| forms.iter().find(is_it)) {
+            return Ok(form.clone());
         }
         let form = Arc::new(KeyForm::new(table, index, make()?)?);
         let mut tables = self.0.lock();
@@ -230,7 +212,7 @@ impl KeyForms {
             tables.clear();
         }
         let forms = tables.entry(table.id).or_default();
-        forms.insert(0, form.clone());
+        forms.insert(0, (runs.clone(), form.clone()));
         forms.truncate(OF_TABLE_MAX);
         Ok(form)
     }

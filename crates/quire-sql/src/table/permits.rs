@@ -4,6 +4,8 @@
 //! written only with a [`Permit`], which is issued only for what was recorded. So a way to a table that the check overlooks ends in
 //! 42501.
 
+use std::sync::Arc;
+
 use parking_lot::Mutex;
 use quire_types::{Catalog, ColumnId, Need, PUBLIC, Rights, RightsTarget, TableDef, TableId};
 
@@ -34,7 +36,7 @@ pub(crate) struct CheckedRight {
 }
 
 /// All that the check of one statement has found. The default permits nothing.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Checked {
     /// The role is a superuser.
     pub(crate) everything: bool,
@@ -45,7 +47,7 @@ pub(crate) struct Checked {
 
 /// What the statement under way may open.
 #[derive(Debug, Default)]
-pub(crate) struct Permits(Mutex<Checked>);
+pub(crate) struct Permits(Mutex<Arc<Checked>>);
 
 /// A table whose rows may be opened. Only this file makes one.
 #[derive(Clone, Copy)]
@@ -83,15 +85,19 @@ impl Checked {
 
 impl Permits {
     /// Begins a statement: what earlier statements were permitted ends.
-    pub(crate) fn replace(&self, checked: Checked) {
-        *self.0.lock() = checked;
+    pub(crate) fn replace(&self, checked: &Arc<Checked>) {
+        let mut own = self.0.lock();
+        if !Arc::ptr_eq(&own, checked) {
+            *own = checked.clone();
+        }
     }
 
     /// Adds what was checked while the statement ran.
-    pub(crate) fn add(&self, more: Checked) {
+    pub(crate) fn add(&self, more: &Checked) {
         let mut checked = self.0.lock();
+        let checked = Arc::make_mut(&mut checked);
         checked.secrets |= more.secrets;
-        checked.relations.extend(more.relations);
+        checked.relations.extend_from_slice(&more.relations);
     }
 
     /// Lets the statement change a table with its owner's rights: a table that it has just created, or one that a foreign key's action
@@ -99,7 +105,12 @@ impl Permits {
     pub(crate) fn add_owned(&self, relation: TableId) {
         let mut checked = self.0.lock();
         if !checked.has(relation, Purpose::Write) || !checked.has(relation, Purpose::Find) {
-            checked.relations.push(CheckedRight { relation, rights: Rights::OWNERSHIP, is_direct: false, assigned: None });
+            Arc::make_mut(&mut checked).relations.push(CheckedRight {
+                relation,
+                rights: Rights::OWNERSHIP,
+                is_direct: false,
+                assigned: None,
+            });
         }
     }
 

@@ -127,7 +127,7 @@ impl QuireTable {
         }
         let runs = self.source.delta_runs(&self.def, &self.view, self.lsn).await;
         let runs = runs.map_err(|e| DataFusionError::External(Box::new(e)))?;
-        Ok(runs.iter().map(|run| (run.first, run.rows.clone())).collect())
+        Ok(runs.iter().map(|run| (run.first(), run.rows())).collect())
     }
 
     /// What is known of the rows that it gives.

@@ -428,8 +428,8 @@ fn same_own(a: &OwnRows, b: &OwnRows) -> bool {
     };
     a.truncated == b.truncated
         && a.used_up == b.used_up
-        && a.batches.len() == b.batches.len()
-        && a.batches.iter().zip(&b.batches).all(|(a, b)| same_batch(a, b))
+        && a.batches.rows() == b.batches.rows()
+        && a.batches.iter().zip(b.batches.iter()).all(|(a, b)| same_batch(a, b))
         && a.segments.len() == b.segments.len()
         && a.segments.iter().zip(&b.segments).all(|(a, b)| Arc::ptr_eq(a, b))
         && a.deleted == b.deleted

@@ -59,7 +59,7 @@ impl ManifestStatistics {
     ) -> Statistics {
         let segment_rows = if own.truncated { 0 } else { view.segments.iter().map(|s| s.rows).sum::<u64>() };
         let committed = if own.truncated { 0 } else { view.row_count() };
-        let added = own.batches.iter().map(|b| b.num_rows() as u64).sum::<u64>() + own.segments.iter().map(|s| s.rows).sum::<u64>();
+        let added = own.batches.rows() as u64 + own.segments.iter().map(|s| s.rows).sum::<u64>();
         let rows = (committed + added).saturating_sub(own.deleted.len()) as usize;
         // What the transaction deleted, another may have deleted too: then it is counted twice.
         let num_rows = if own.deleted.is_empty() { Precision::Exact(rows) } else { Precision::Inexact(rows) };
@@ -103,6 +103,11 @@ impl ManifestStatistics {
             statistics
         });
         Statistics { num_rows, total_byte_size: Precision::Absent, column_statistics: columns.collect() }
+    }
+
+    /// About how many distinct values the segments have in the column at a position.
+    pub(super) fn distinct(&self, table: &TableDef, view: &TableView, column: usize) -> Option<f64> {
+        if view.segments.is_empty() { None } else { self.summaries(table, view).get(column)?.distinct }
     }
 
     /// `None` when the rows are not at hand.

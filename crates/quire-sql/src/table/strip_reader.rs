@@ -1,157 +1,61 @@
 //! A few rows of pages that are not in memory: from their strips, for as long as that is quicker than to read and decode whole pages.
 
 use std::ops::Range;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use arrow::array::{Array, ArrayRef, AsArray, BinaryArray, UInt32Array};
 use arrow::buffer::Buffer;
 use arrow::compute::take;
-use arrow::datatypes::Int64Type;
+use arrow::record_batch::RecordBatch;
 use bytes::Bytes;
 use futures::FutureExt;
-use futures::future::{Either, select, try_join_all};
+use futures::future::{BoxFuture, Either, select, try_join_all};
 use parking_lot::Mutex;
 use quire_kit::clock;
-use quire_scan::{ColumnSource, ScanCounters, ScanError, Tier};
-use quire_segment::{Directory, Footer, Strip, WHOLE_BYTES_MAX, decode_strip};
-use quire_types::{ColumnDef, ColumnId, PageId, PageRead, ROW_ID_COLUMN, RowIds, SegmentMeta, SqlType, concatenated, page_checksum};
+use quire_scan::{ScanCounters, ScanError, Tier};
+use quire_segment::{Directory, Footer, MARK_ROWS, Strip, WHOLE_BYTES_MAX, decode_strip, unpack};
+use quire_types::{ColumnId, PageId, PageRead, SegmentMeta, SqlType, compact, concatenated, page_checksum};
 
-use crate::table::page_looks::PageLooks;
-use crate::table::page_reader::{PageColumns, decode_error, missing, moved};
+use crate::SqlError;
+use crate::base::errors::scan_error;
+use crate::table::page_reader::{PageColumns, decode_error, moved};
 
-/// About what a whole page takes from a cache. Strips that take longer come from an object store that is far, or down.
-const PATIENCE: Duration = Duration::from_millis(10);
-/// For so long after that they count as far.
+/// About what a whole page takes from this node's disk. Parts that take longer come from an object store that is far, or down.
+const NEAR_PATIENCE: Duration = Duration::from_millis(10);
+/// Pages that are not here are worth asking for only if the object store is down: a storage node may have them in its cache.
+const PATIENCE: Duration = Duration::from_secs(1);
+/// For so long after parts were late they count as far.
 const LATE_FOR: Duration = Duration::from_secs(10);
-
 /// Rows that are at most so far apart are read with those between them.
 const NEAR_ROWS: usize = 1024;
 /// For rows in more places than these a page is read whole.
-const PLACES_MAX: usize = 4;
+const PLACES_MAX: usize = 8;
 
-/// What reading strips has been like.
+/// What reading parts of pages has been like.
 #[derive(Default)]
 pub(super) struct StripReads {
-    /// How often they were read in place of a page.
-    looks: PageLooks,
     last_late: Mutex<Option<clock::Instant>>,
 }
 
 impl StripReads {
-    fn were_late(&self) -> bool {
+    pub(super) fn were_late(&self) -> bool {
         self.last_late.lock().is_some_and(|then| clock::since(then) < LATE_FOR)
     }
-}
 
-/// A row group, and where its pages come from.
-#[derive(Clone, Copy)]
-pub(crate) struct RowGroup<'a> {
-    pub(crate) source: &'a PageColumns,
-    pub(crate) segment: &'a Arc<SegmentMeta>,
-    pub(crate) number: usize,
-    /// Of the scan that reads it.
-    pub(crate) counters: Option<&'a ScanCounters>,
-}
-
-impl RowGroup<'_> {
-    /// The values of columns at these positions; some may be packed.
-    pub(crate) async fn rows(self, columns: &[&ColumnDef], positions: &[usize]) -> Result<Vec<ArrayRef>, ScanError> {
-        let resident = columns.iter().map(|column| self.resident(column.id).map(|page| at(&page, positions, 0)).transpose());
-        let mut values = resident.collect::<Result<Vec<_>, _>>()?;
-        let absent: Vec<usize> = (0..columns.len()).filter(|&i| values[i].is_none()).collect();
-        if !absent.is_empty() {
-            let read: Vec<_> = absent.iter().map(|&i| self.values(columns[i].id, columns[i].ty, positions)).collect();
-            for (i, stored) in absent.into_iter().zip(Box::pin(try_join_all(read)).await?) {
-                values[i] = Some(stored.map_or_else(|| missing(columns[i], positions.len()), Ok)?);
-            }
-        }
-        Ok(values.into_iter().flatten().collect())
-    }
-
-    /// The ids of the rows at these positions. `first_row`: the position of the row group's first row in the segment.
-    pub(crate) async fn row_ids(self, first_row: u64, positions: &[usize]) -> Result<Vec<u64>, ScanError> {
-        if let RowIds::Base(base) = self.segment.row_ids {
-            return Ok(positions.iter().map(|&position| base.0 + first_row + position as u64).collect());
-        }
-        if let Some(page) = self.resident(ROW_ID_COLUMN) {
-            return Ok(positions.iter().map(|&position| page.as_primitive::<Int64Type>().value(position) as u64).collect());
-        }
-        let ids = Box::pin(self.values(ROW_ID_COLUMN, SqlType::Int8, positions)).await?;
-        let ids = ids.ok_or_else(|| decode_error(format!("segment {}", self.segment.id), "it has no row id column"))?;
-        Ok(ids.as_primitive::<Int64Type>().values().iter().map(|id| *id as u64).collect())
-    }
-
-    /// A column's page, if it is in memory; packed.
-    pub(crate) fn resident(self, column: ColumnId) -> Option<ArrayRef> {
-        self.source.cache().decoded_if_resident(&self.page_id(column)).map(|page| self.counted((page, Tier::Memory, 0)))
-    }
-
-    pub(super) fn page_id(self, column: ColumnId) -> PageId {
-        PageId { segment: self.segment.id, row_group: self.number as u32, column }
-    }
-
-    /// A page or a part of one, of which the scan knows now.
-    pub(super) fn counted(self, (page, tier, bytes): (ArrayRef, Tier, u64)) -> ArrayRef {
-        if let Some(counters) = self.counters {
-            counters.page(tier, bytes, &page);
-        }
-        page
-    }
-
-    /// The values of a column at these positions. `None` if the segment has no such column.
-    async fn values(self, column: ColumnId, ty: SqlType, positions: &[usize]) -> Result<Option<ArrayRef>, ScanError> {
-        let whole = async {
-            let page = self.source.page(self.segment, self.number, column, ty).await?;
-            page.map(|page| at(&self.counted(page), positions, 0)).transpose()
-        };
-        let from_strips = async { Ok(self.values_in_strips(column, ty, positions).await?.map(Some)) };
-        self.sooner(from_strips, whole).await
-    }
-
-    /// Likewise; `None` unless the page has strips, and they need few.
-    async fn values_in_strips(self, column: ColumnId, ty: SqlType, positions: &[usize]) -> Result<Option<ArrayRef>, ScanError> {
-        let places: Vec<&[usize]> = positions.chunk_by(|one, next| one.abs_diff(*next) <= NEAR_ROWS).collect();
-        if !(1..=PLACES_MAX).contains(&places.len()) {
-            return Ok(None);
-        }
-        let footer = self.source.footer(self.segment)?;
-        let Some(directory) = self.directory(&footer, &[(column, ty)]).await? else { return Ok(None) };
-        let spans: Vec<_> = places.iter().filter_map(|place| Some(*place.iter().min()?..place.iter().max()? + 1)).collect();
-        let read: Vec<_> = spans.iter().map(|rows| self.in_strips(&footer, &directory, column, ty, rows)).collect();
-        let Some(read) = try_join_all(read).await?.into_iter().collect::<Option<Vec<_>>>() else { return Ok(None) };
-        let taken = read.iter().zip(places).zip(&spans).map(|((rows, place), span)| at(rows, place, span.start));
-        Ok(Some(concatenated(&taken.collect::<Result<Vec<_>, _>>()?)?))
-    }
-
-    /// These rows of a column.
-    pub(super) async fn range(
-        self,
-        footer: &Arc<Footer>,
-        directory: &Directory,
-        column: &ColumnDef,
-        rows: &Range<usize>,
-    ) -> Result<ArrayRef, ScanError> {
-        match self.in_strips(footer, directory, column.id, column.ty, rows).await? {
-            Some(values) => Ok(values),
-            None => Ok(self.counted(self.source.column(self.segment, self.number, column).await?).slice(rows.start, rows.len())),
-        }
-    }
-
-    /// What strips give; if they give nothing, or are late, what whole pages give, unless strips still come first. Pages alone say what is wrong: a
-    /// strip that cannot be had is no reason to fail while a cache has its page.
-    pub(crate) async fn sooner<T, E>(
-        self,
-        from_strips: impl Future<Output = Result<Option<T>, ScanError>>,
-        from_pages: impl Future<Output = Result<T, E>>,
-    ) -> Result<T, E> {
-        let (mut from_strips, mut from_pages) = (pin!(from_strips), pin!(from_pages));
-        let given = match clock::timeout(PATIENCE, from_strips.as_mut()).await {
+    /// What small parts give; if they give nothing, or are late, what whole pages give, unless the parts still come first. Pages alone say
+    /// what is wrong: a part that cannot be had is no reason to fail while a cache has the pages. `are_near`: this node has them.
+    pub(super) async fn sooner<T>(
+        &self,
+        are_near: bool,
+        mut from_parts: BoxFuture<'_, Result<Option<T>, ScanError>>,
+        mut from_pages: BoxFuture<'_, Result<T, SqlError>>,
+    ) -> Result<T, SqlError> {
+        let given = match clock::timeout(if are_near { NEAR_PATIENCE } else { PATIENCE }, &mut from_parts).await {
             Ok(given) => given,
             Err(_) => {
-                *self.source.strips.last_late.lock() = Some(clock::now());
-                match select(from_strips, from_pages.as_mut()).await {
+                *self.last_late.lock() = Some(clock::now());
+                match select(from_parts, &mut from_pages).await {
                     Either::Left((given, _)) => given,
                     Either::Right((answer, _)) => return answer,
                 }
@@ -164,31 +68,95 @@ impl RowGroup<'_> {
         }
         from_pages.await
     }
+}
 
-    /// The segment's directory, for one more look into these columns; `None` if their pages are small. Pages that have been looked into often
-    /// begin to come into memory, which the look does not wait for: they may queue behind the pages of scans.
-    pub(super) async fn directory(self, footer: &Footer, columns: &[(ColumnId, SqlType)]) -> Result<Option<Directory>, ScanError> {
-        let largest = columns.iter().filter_map(|(id, _)| self.segment.page_read(self.number, *id)).max_by_key(|read| read.length);
-        let Some(largest) = largest.filter(|page| page.length > WHOLE_BYTES_MAX) else { return Ok(None) };
-        if self.source.strips.looks.is_whole_due(largest.page) {
-            for (column, ty) in columns {
-                // The cache reads a page in a task of its own, which the first poll starts.
-                Box::pin(self.source.page(self.segment, self.number, *column, *ty)).now_or_never().transpose()?;
-            }
-        }
-        let Some(read) = footer.directory(self.segment) else { return Ok(None) };
-        Directory::new(self.kept(read).await?).map(Some).map_err(|e| decode_error(format!("directory of segment {}", self.segment.id), e))
+/// A row group, and where its pages come from. Positions are those in the row group, and columns are such as the segment has.
+#[derive(Clone, Copy)]
+pub(super) struct RowGroup<'a> {
+    pub(super) source: &'a PageColumns,
+    pub(super) segment: &'a Arc<SegmentMeta>,
+    pub(super) number: usize,
+    pub(super) counters: &'a ScanCounters,
+}
+
+impl RowGroup<'_> {
+    /// A column's page, packed.
+    pub(super) async fn whole(self, column: ColumnId, ty: SqlType) -> Result<ArrayRef, SqlError> {
+        let page = self.source.page(self.segment, self.number, column, ty).await.map_err(scan_error)?;
+        let lacks = || scan_error(decode_error(format!("segment {}", self.segment.id), format!("it has no column {column}")));
+        Ok(self.counted(page.ok_or_else(lacks)?))
     }
 
-    /// Bytes of the segment that stay in memory as they are, for as long as they are used.
-    pub(super) async fn kept(self, read: PageRead) -> Result<Bytes, ScanError> {
+    /// The values of a column at ascending positions. They share no memory with the page.
+    pub(super) async fn values(self, column: ColumnId, ty: SqlType, positions: &[usize]) -> Result<ArrayRef, SqlError> {
+        let whole = async { at(&self.whole(column, ty).await?, positions, 0).map_err(scan_error) };
+        let from_strips = self.values_in_strips(column, ty, positions);
+        let values = self.source.strips.sooner(self.is_near(column), from_strips.boxed(), whole.boxed()).await?;
+        let copied = unpack(&values, &ty.arrow()).and_then(|values| compact(&RecordBatch::try_from_iter([("", values)])?));
+        Ok(copied.map_err(|error| scan_error(error.into()))?.column(0).clone())
+    }
+
+    /// Consecutive rows of a column; they may be packed.
+    pub(super) async fn range(self, column: ColumnId, ty: SqlType, rows: Range<usize>) -> Result<ArrayRef, SqlError> {
+        let whole = async { Ok(self.whole(column, ty).await?.slice(rows.start, rows.len())) };
+        let from_strips = async {
+            let Some((footer, directory)) = self.directory().await? else { return Ok(None) };
+            self.in_strips(&footer, &directory, column, ty, &rows).await
+        };
+        self.source.strips.sooner(self.is_near(column), from_strips.boxed(), whole.boxed()).await
+    }
+
+    /// The row group's marks, in the first of the columns that it is sorted by.
+    pub(super) async fn marks(self) -> Result<Option<Vec<ArrayRef>>, ScanError> {
+        let Some((_, directory)) = self.directory().await? else { return Ok(None) };
+        let failed = |reason: String| decode_error(format!("marks of segment {}", self.segment.id), reason);
+        let Some(marks) = directory.marks(self.source.row_decoder()).map_err(|error| failed(error.to_string()))? else { return Ok(None) };
+        let before =
+            |number: usize| self.segment.row_groups[..number].iter().map(|group| (group.rows as usize).div_ceil(MARK_ROWS)).sum::<usize>();
+        if before(self.number + 1) > marks.num_rows() {
+            return Err(failed("they are too few".into()));
+        }
+        // A copy, which does not keep the directory in memory.
+        let own = UInt32Array::from_iter_values(before(self.number) as u32..before(self.number + 1) as u32);
+        Ok(Some(compact(&arrow::compute::take_record_batch(&marks, &own)?)?.columns().to_vec()))
+    }
+
+    fn is_near(self, column: ColumnId) -> bool {
+        self.source.cache().has(&PageId { segment: self.segment.id, row_group: self.number as u32, column })
+    }
+
+    fn counted(self, (page, tier, bytes): (ArrayRef, Tier, u64)) -> ArrayRef {
+        self.counters.page(tier, bytes, &page);
+        page
+    }
+
+    /// `None` unless the page has strips, and the values need few.
+    async fn values_in_strips(self, column: ColumnId, ty: SqlType, positions: &[usize]) -> Result<Option<ArrayRef>, ScanError> {
+        let places: Vec<&[usize]> = positions.chunk_by(|one, next| one.abs_diff(*next) <= NEAR_ROWS).collect();
+        if !(1..=PLACES_MAX).contains(&places.len()) {
+            return Ok(None);
+        }
+        let Some((footer, directory)) = self.directory().await? else { return Ok(None) };
+        let spans: Vec<_> = places.iter().filter_map(|place| Some(*place.first()?..place.last()? + 1)).collect();
+        let read: Vec<_> = spans.iter().map(|rows| self.in_strips(&footer, &directory, column, ty, rows)).collect();
+        let Some(read) = try_join_all(read).await?.into_iter().collect::<Option<Vec<_>>>() else { return Ok(None) };
+        let taken = read.iter().zip(places).zip(&spans).map(|((rows, place), span)| at(rows, place, span.start));
+        Ok(Some(concatenated(&taken.collect::<Result<Vec<_>, _>>()?)?))
+    }
+
+    /// The segment's directory, which stays in memory as it is for as long as it is used.
+    async fn directory(self) -> Result<Option<(Arc<Footer>, Directory)>, ScanError> {
+        let footer = self.source.footer(self.segment)?;
+        let Some(read) = footer.directory(self.segment) else { return Ok(None) };
+        let failed = |reason: String| decode_error(format!("directory of segment {}", self.segment.id), reason);
         let kept = self.source.cache().decoded(read, |bytes| Ok(Arc::new(BinaryArray::from_vec(vec![&bytes])) as ArrayRef)).await;
-        let kept = self.counted(moved(kept.map_err(|e| decode_error(format!("page {}", read.page), e))?, read));
-        Ok(Bytes::from_owner(Kept(kept.as_binary::<i32>().values().clone())))
+        let kept = self.counted(moved(kept.map_err(|error| failed(error.to_string()))?, read));
+        let directory = Directory::new(Bytes::from_owner(Kept(kept.as_binary::<i32>().values().clone())));
+        Ok(Some((footer, directory.map_err(|error| failed(error.to_string()))?)))
     }
 
     /// These rows of a page, if it has strips and they need few.
-    pub(super) async fn in_strips(
+    async fn in_strips(
         self,
         footer: &Arc<Footer>,
         directory: &Directory,
@@ -236,9 +204,6 @@ impl AsRef<[u8]> for Kept {
 }
 
 /// Values by their positions in a row group, of rows that begin at `first`.
-pub(crate) fn at(rows: &ArrayRef, positions: &[usize], first: usize) -> Result<ArrayRef, ScanError> {
-    match positions {
-        [position] => Ok(rows.slice(position - first, 1)),
-        _ => Ok(take(rows, &UInt32Array::from_iter_values(positions.iter().map(|position| (position - first) as u32)), None)?),
-    }
+fn at(rows: &ArrayRef, positions: &[usize], first: usize) -> Result<ArrayRef, ScanError> {
+    Ok(take(rows, &UInt32Array::from_iter_values(positions.iter().map(|position| (position - first) as u32)), None)?)
 }

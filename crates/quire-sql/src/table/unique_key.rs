@@ -8,18 +8,20 @@ use arrow::array::{Array, ArrayRef, BooleanArray};
 use arrow::buffer::BooleanBuffer;
 use arrow::compute::filter_record_batch;
 use arrow::compute::kernels::cmp;
-use arrow::datatypes::Schema;
+use arrow::datatypes::{DataType, Schema};
 use arrow::record_batch::RecordBatch;
 use arrow::row::{RowConverter, Rows, SortField};
+use quire_functions::collation;
 use quire_functions::functions::{canonical_array, compared_keys, has_equal_keys, key_type};
-use quire_types::{ColumnId, KeyAssert, SqlType, TableDef};
+use quire_types::{Collation, ColumnId, KeyAssert, SqlType, TableDef};
 
 use crate::table::key_form::KeyForm;
-use crate::table::lookup::equal_rows;
+
 use crate::values::TimeContext;
 use crate::{SqlError, values};
 
 /// A key of a table: a unique constraint or index, or an index that is not unique.
+#[derive(Clone)]
 pub(crate) struct UniqueKey {
     pub(crate) ordinal: u32,
     pub(crate) name: String,
@@ -27,15 +29,12 @@ pub(crate) struct UniqueKey {
     pub(crate) positions: Vec<usize>,
     /// How the key is computed, when it is not its columns. It is one column then.
     pub(crate) form: Option<Arc<KeyForm>>,
-    converter: RowConverter,
+    converter: Arc<RowConverter>,
     /// The types of those of its columns that are compared by keys of their own.
     keyed: Vec<Option<SqlType>>,
-    /// By what its hashes are known, when rows are looked for by these: the bytes in which columns are kept do not say what equals a key.
-    pub(super) hashed: Option<u64>,
+    /// For each of its columns, the collation by which texts of different bytes may be equal.
+    pub(super) collations: Vec<Option<Collation>>,
 }
-
-/// Above what forms count.
-const OF_COLUMNS: u64 = 1 << 63;
 
 impl UniqueKey {
     /// The unique keys of a table that are columns: all that constraints make.
@@ -47,24 +46,27 @@ impl UniqueKey {
     pub(crate) fn over(table: &TableDef, ordinal: u32, name: &str, columns: &[ColumnId]) -> Result<UniqueKey, SqlError> {
         let positions = columns.iter().map(|id| position(table, *id)).collect::<Result<Vec<_>, _>>()?;
         let keyed: Vec<Option<SqlType>> = positions.iter().map(|&p| Some(table.columns[p].ty).filter(|ty| has_equal_keys(*ty))).collect();
-        let kept = |(&p, keyed): (&usize, &Option<SqlType>)| keyed.map_or_else(|| table.columns[p].ty.arrow(), key_type);
-        let fields = positions.iter().zip(&keyed).map(kept).map(SortField::new).collect();
-        let converter = RowConverter::new(fields).map_err(arrow_error)?;
-        let hashed = keyed.iter().any(Option::is_some).then(|| {
-            let columns: Vec<String> =
-                positions.iter().map(|&p| format!("{} {}", table.columns[p].id.0, table.columns[p].ty.name())).collect();
-            OF_COLUMNS | quire_types::page_checksum(columns.join(",").as_bytes())
-        });
-        Ok(UniqueKey { ordinal, name: name.to_string(), positions, form: None, converter, keyed, hashed })
+        let index = table.constraints.get(ordinal as usize).filter(|index| index.name == name).and_then(|index| index.kind.index_form());
+        let collation = |(at, &position): (usize, &usize)| match index.and_then(|index| index.keys.get(at)) {
+            Some(key) => key.equality_collation(table).cloned(),
+            None => table.columns[position].equality_collation().cloned(),
+        };
+        let collations: Vec<Option<Collation>> = positions.iter().enumerate().map(collation).collect();
+        let kept = |at: usize| match (&collations[at], keyed[at]) {
+            (Some(_), _) => DataType::BinaryView,
+            (None, Some(ty)) => key_type(ty),
+            (None, None) => table.columns[positions[at]].ty.arrow(),
+        };
+        let converter = Arc::new(RowConverter::new((0..positions.len()).map(kept).map(SortField::new).collect()).map_err(arrow_error)?);
+        Ok(UniqueKey { ordinal, name: name.to_string(), positions, form: None, converter, keyed, collations })
     }
 
     /// The key that is computed so, of the index with an ordinal and a name.
     pub(crate) fn computed(table: &TableDef, (ordinal, name): (u32, &str), form: Arc<KeyForm>) -> Result<UniqueKey, SqlError> {
         let positions = form.reads.iter().map(|id| position(table, *id)).collect::<Result<Vec<_>, _>>()?;
         let fields = vec![SortField::new(KeyForm::field().data_type().clone())];
-        let converter = RowConverter::new(fields).map_err(arrow_error)?;
-        let hashed = Some(form.id);
-        Ok(UniqueKey { ordinal, name: name.to_string(), positions, form: Some(form), converter, keyed: vec![None], hashed })
+        let converter = Arc::new(RowConverter::new(fields).map_err(arrow_error)?);
+        Ok(UniqueKey { ordinal, name: name.to_string(), positions, form: Some(form), converter, keyed: vec![None], collations: vec![None] })
     }
 
     /// The key columns of the rows that have no NULL among them.
@@ -103,46 +105,28 @@ impl UniqueKey {
         Ok(self.rows(keys)?.iter().map(|row| quire_types::page_checksum(row.as_ref())).collect())
     }
 
-    /// Whether the row at a position of the table's rows has the key (of the first row of `wanted`).
-    pub(crate) fn equals(&self, wanted: &RecordBatch, rows: &RecordBatch, position: usize) -> Result<bool, SqlError> {
-        let candidate = self.project(&rows.slice(position, 1))?;
-        if candidate.columns().iter().any(|c| c.null_count() > 0) {
-            return Ok(false);
-        }
-        Ok(self.rows(&candidate)?.row(0) == self.rows(&wanted.slice(0, 1))?.row(0))
-    }
-
     pub(super) fn rows(&self, keys: &RecordBatch) -> Result<Rows, SqlError> {
         self.convert(keys.columns())
     }
 
-    /// The positions of rows of keys that equal the first of others.
-    pub(crate) fn equal_rows(&self, keys: &RecordBatch, wanted: &RecordBatch) -> Result<Vec<usize>, SqlError> {
-        if !self.is_keyed() {
-            return equal_rows(keys, wanted);
-        }
-        let (rows, wanted) = (self.rows(keys)?, self.rows(&wanted.slice(0, 1))?);
-        let is_complete = |row: usize| keys.columns().iter().all(|column| column.is_valid(row));
-        Ok(rows.iter().enumerate().filter(|(row, key)| *key == wanted.row(0) && is_complete(*row)).map(|(row, _)| row).collect())
-    }
-
-    /// Whether rows are looked for by hashes.
+    /// Whether the bytes in which its columns are kept do not tell which rows have a key.
     pub(crate) fn is_hashed(&self) -> bool {
-        self.hashed.is_some()
+        self.form.is_some() || self.is_keyed()
     }
 
     /// Keys in a form that compares as bytes. Zero has two signs as a float, and 1.5 is 1.50 as a numeric: they are one key.
     pub(super) fn convert(&self, columns: &[ArrayRef]) -> Result<Rows, SqlError> {
-        let plain = |(column, keyed): (&ArrayRef, &Option<SqlType>)| match keyed {
-            Some(ty) => compared_keys(column, *ty),
-            None => canonical_array(column),
+        let plain = |(at, column): (usize, &ArrayRef)| match (&self.collations[at], self.keyed[at]) {
+            (Some(by), _) => collation::keys(column, by),
+            (None, Some(ty)) => Ok(compared_keys(column, ty)),
+            (None, None) => Ok(canonical_array(column)),
         };
-        self.converter.convert_columns(&columns.iter().zip(&self.keyed).map(plain).collect::<Vec<_>>()).map_err(arrow_error)
+        self.converter.convert_columns(&columns.iter().enumerate().map(plain).collect::<Result<Vec<_>, _>>()?).map_err(arrow_error)
     }
 
     /// Whether equal keys may have other bytes.
     fn is_keyed(&self) -> bool {
-        self.keyed.iter().any(Option::is_some)
+        self.keyed.iter().any(Option::is_some) || self.collations.iter().any(Option::is_some)
     }
 
     /// Claims for the commit.
@@ -175,18 +159,6 @@ impl UniqueKey {
     /// Whether a row has the key of an earlier one.
     pub(crate) fn repeats(&self, rows: &RecordBatch) -> Result<bool, SqlError> {
         Ok(self.first_alike(rows)?.into_iter().enumerate().any(|(i, first)| first.is_some_and(|first| first != i)))
-    }
-
-    /// The position of a new key that is among `existing` (rows of the table).
-    pub(crate) fn duplicate_among(&self, keys: &RecordBatch, existing: &RecordBatch) -> Result<Option<usize>, SqlError> {
-        // The new ones are mostly few, and a transaction's many.
-        let existing = self.columns(existing)?;
-        if keys.num_rows() == 1 {
-            return Ok(self.equal_rows(&existing, keys)?.first().map(|_| 0));
-        }
-        let (new, existing) = (self.rows(keys)?, self.rows(&existing)?);
-        let set: HashSet<_> = existing.iter().collect();
-        Ok(new.iter().position(|row| set.contains(&row)))
     }
 
     /// Each key once; of equal ones the first.
@@ -222,7 +194,7 @@ impl UniqueKey {
 }
 
 /// A computed key as rows of keys.
-pub(super) fn one_column(keys: ArrayRef) -> Result<RecordBatch, SqlError> {
+fn one_column(keys: ArrayRef) -> Result<RecordBatch, SqlError> {
     RecordBatch::try_new(Arc::new(Schema::new(vec![KeyForm::field()])), vec![keys]).map_err(arrow_error)
 }
 

@@ -1,14 +1,26 @@
 //! How tables and their indexes were used on this node since it started: what `pg_stat_user_tables` and its kind show.
 
-use std::collections::HashMap;
 use std::sync::atomic::Ordering;
 
+use foldhash::HashMap;
 use parking_lot::Mutex;
 use quire_scan::ScanCounters;
 use quire_types::TableId;
 
 /// Tables that are counted for, at some 200 bytes each. Those that were dropped stay until there are so many; then all begin anew.
 const TABLES_MAX: usize = 100_000;
+
+/// What a cursor has done.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct CursorCounts {
+    pub(crate) seeks: u64,
+    pub(crate) rows: u64,
+    pub(crate) pages_memory: u64,
+    pub(crate) pages_disk: u64,
+    pub(crate) pages_remote: u64,
+    pub(crate) bytes_disk: u64,
+    pub(crate) bytes_remote: u64,
+}
 
 /// Scans of one kind.
 #[derive(Clone, Copy, Default)]
@@ -38,7 +50,7 @@ impl TableUsage {
         self.by_index.iter().find(|(name, _)| name == index).map(|(_, scans)| *scans).unwrap_or_default()
     }
 
-    fn add_scan(&mut self, index: Option<&str>, rows: u64) {
+    fn add_scans(&mut self, index: Option<&str>, count: u64, rows: u64) {
         let scans = match index {
             None => &mut self.sequential,
             Some(index) => {
@@ -49,7 +61,7 @@ impl TableUsage {
                 &mut self.by_index[place].1
             }
         };
-        scans.count += 1;
+        scans.count += count;
         scans.rows += rows;
     }
 }
@@ -68,15 +80,19 @@ impl Usage {
         let [rows, memory, disk, remote] = [&counters.rows_scanned, &counters.pages_memory, &counters.pages_disk, &counters.pages_remote]
             .map(|counter| counter.load(Ordering::Relaxed));
         self.change(table, |usage| {
-            usage.add_scan(index, rows);
+            usage.add_scans(index, 1, rows);
             usage.pages_hit += memory;
             usage.pages_read += disk + remote;
         });
     }
 
-    /// So many rows were found by their key, without a scan.
-    pub(crate) fn looked_up(&self, table: TableId, index: &str, rows: usize) {
-        self.change(table, |usage| usage.add_scan(Some(index), rows as u64));
+    /// A cursor is done. Each of its seeks counts as a scan.
+    pub(super) fn sought(&self, table: TableId, index: Option<&str>, counts: &CursorCounts) {
+        self.change(table, |usage| {
+            usage.add_scans(index, counts.seeks, counts.rows);
+            usage.pages_hit += counts.pages_memory;
+            usage.pages_read += counts.pages_disk + counts.pages_remote;
+        });
     }
 
     /// A statement has written so many new rows, and removed so many: a row that is updated is among both.

@@ -26,7 +26,7 @@ impl Transaction {
         self.certify_locked_tables(&mut writes);
         let state = self.locks().state();
         let mut reads: BTreeMap<TableId, TableRead> = BTreeMap::new();
-        state.iter().for_each(|state| state.rows.add_clauses(&mut reads, |id| self.writes.get(&id).map(|write| write.deleted.clone())));
+        state.iter().for_each(|state| state.rows.add_clauses(&mut reads, |id| self.writes.get(&id).map(|own| own.deleted.clone())));
         self.reads_to_certify().iter().for_each(|certified| certified.add_to(&mut reads));
         let found_at = state.as_ref().and_then(|state| state.rows.oldest());
         let checked_at = writes.iter().flat_map(|write| write.checked_at.lsns()).chain(found_at);
@@ -103,7 +103,7 @@ impl Transaction {
     /// All its keys have been checked on this view. It commits under a new id, because the log remembers the refusal.
     pub(crate) fn rechecked(&mut self, view: &View) {
         self.id = TxnId(quire_kit::random::u128());
-        for (id, write) in &mut self.writes {
+        for (id, write) in self.writes.iter_mut() {
             write.keys.rechecked(view.lsn);
             write.key_reads.rechecked(view.lsn);
             write.unseen_from = view.tables.get(id).map_or(write.unseen_from, |rows| rows.next_row_id);

@@ -34,7 +34,9 @@ impl DatabaseViews {
         let mut own = all.of_database(id);
         // Cached plans stay good while these are the same objects.
         if let Some(before) = before {
-            own.types = if own.types == before.types { before.types.clone() } else { own.types };
+            // Cached plans also hold the results of text search configurations.
+            let is_same = own.types == before.types && own.own_text_objects().eq(before.own_text_objects());
+            own.types = if is_same { before.types.clone() } else { own.types };
             own.functions = if own.functions == before.functions { before.functions.clone() } else { own.functions };
         }
         let (own, mut known) = (Arc::new(own), self.0.lock());

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use arrow::compute::concat_batches;
 use arrow::record_batch::RecordBatch;
-use imbl::Vector;
+use imbl::{OrdMap, Vector};
 use quire_types::{ConstraintDef, Deferrable, TableId, TriggerDef, compact};
 
 use crate::transaction::row_events::RowEvents;
@@ -20,7 +20,7 @@ pub(crate) struct Deferred {
     all: Option<bool>,
     /// SET CONSTRAINTS name, since then.
     named: BTreeMap<Key, bool>,
-    pub(crate) waiting: BTreeMap<Key, Waiting>,
+    pub(crate) waiting: OrdMap<Key, Waiting>,
     /// Constraint triggers that are still to fire, in order.
     fired: Vector<(Arc<TriggerDef>, RowEvents)>,
 }
@@ -136,10 +136,10 @@ impl Deferred {
         }
     }
 
-    pub(crate) fn take(&mut self, keys: Option<&[Key]>) -> BTreeMap<Key, Waiting> {
+    pub(crate) fn take(&mut self, keys: Option<&[Key]>) -> OrdMap<Key, Waiting> {
         match keys {
             None => std::mem::take(&mut self.waiting),
-            Some(keys) => keys.iter().filter_map(|key| self.waiting.remove_entry(key)).collect(),
+            Some(keys) => keys.iter().filter_map(|key| self.waiting.remove_with_key(key)).collect(),
         }
     }
 }

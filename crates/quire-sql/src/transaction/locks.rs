@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use arrow::record_batch::RecordBatch;
 use parking_lot::{Mutex, MutexGuard};
 use quire_client::{IfLocked, ListedLock, LockError, LockSession, Patience, StorageClient, Taken, TransactionLocks, View, WantedLock};
 use quire_kit::clock::{self, Instant};
@@ -18,6 +19,9 @@ use crate::base::errors::client_error;
 use crate::base::settings::SharedSettings;
 use crate::transaction::locked_rows::LockedRows;
 use crate::transaction::open_sessions::{OpenSession, Wait, Waiting};
+use crate::transaction::postponed_locks::{BackOff, Postponed, unwinding};
+use crate::transaction::referenced_keys::{ForeignKey, ReferencedKeys};
+use crate::transaction::row_keys::KeyParts;
 
 /// For so long a statement that has ended waits to hear that its locks are released. They are, also when that takes longer.
 const RELEASE_MAX: Duration = Duration::from_secs(1);
@@ -30,11 +34,19 @@ pub(crate) struct Locker {
     listed: Arc<OpenSession>,
     /// The leader is being told of a release.
     is_releasing: AtomicBool,
+    back_off: BackOff,
 }
 
 impl Locker {
     pub(crate) fn new(client: StorageClient, settings: SharedSettings, listed: Arc<OpenSession>) -> Arc<Locker> {
-        Arc::new(Locker { client, session: LockSession::new(listed.pid), settings, listed, is_releasing: AtomicBool::new(false) })
+        Arc::new(Locker {
+            client,
+            session: LockSession::new(listed.pid),
+            settings,
+            listed,
+            is_releasing: AtomicBool::new(false),
+            back_off: BackOff::default(),
+        })
     }
 
     /// The locks of a new transaction.
@@ -74,7 +86,8 @@ impl Drop for OwnedLocks {
     fn drop(&mut self) {
         if let Some(held) = &self.0.0 {
             held.note_release(held.owner.end());
-            *held.state.lock() = State { has_ended: true, ..State::default() };
+            let mut state = held.state.lock();
+            *state = State { has_ended: true, postponed: state.postponed.after_end(), ..State::default() };
         }
     }
 }
@@ -104,6 +117,8 @@ pub(super) struct State {
     /// Keys are not locked one statement at a time: the leader locks them with the commit, or they are being checked again.
     pub(super) leaves_keys: bool,
     pub(super) rows: LockedRows,
+    pub(super) postponed: Postponed,
+    referenced: ReferencedKeys,
     /// The commit must not happen without the locks.
     pub(super) are_needed: bool,
     /// The client may know the transaction's id, and ask for the outcome under that id.
@@ -241,7 +256,46 @@ impl Locks {
             held.locker.client.known_view().filter(|_| since > seen).into_iter().for_each(|view| held.note_view(view));
             return Ok(Taken { done, since, ..Taken::default() });
         }
+        if !matches!(if_locked, IfLocked::Skip { .. } | IfLocked::Fail) {
+            self.take_postponed().await?;
+        }
         Box::pin(held.ask_with_view(Request::Named(wanted), if_locked, None)).await
+    }
+
+    /// Takes the postponed locks, which come before anything that the statement may wait for. If one is not free, the error unwinds the
+    /// statement.
+    pub(crate) async fn take_postponed(&self) -> Result<(), SqlError> {
+        let wanted = self.state().map(|mut state| state.postponed.next_request()).unwrap_or_default();
+        if wanted.is_empty() || Box::pin(self.try_postponed(&wanted)).await? { Ok(()) } else { Err(unwinding()) }
+    }
+
+    /// Whether postponed locks were free, and the tables that were read without them are unchanged.
+    pub(super) async fn try_postponed(&self, wanted: &[WantedLock]) -> Result<bool, SqlError> {
+        let Some(held) = &self.0 else { return Ok(true) };
+        let are_free = match held.ask_with_view(Request::Named(wanted), IfLocked::Fail, None).await {
+            Err(error) if error.code == "55P03" => false,
+            taken => taken.map(|_| true)?,
+        };
+        let State { postponed, newest, .. } = &mut *held.state.lock();
+        Ok(postponed.note_answer(are_free, newest.as_deref()))
+    }
+
+    pub(super) fn back_off(&self) -> Option<&BackOff> {
+        self.0.as_ref().map(|held| &held.locker.back_off)
+    }
+
+    /// A new row references a key.
+    pub(crate) fn note_referenced(&self, foreign_key: ForeignKey, parts: KeyParts) -> Result<(), SqlError> {
+        self.state().map_or(Ok(()), |mut state| state.referenced.add(foreign_key, parts))
+    }
+
+    pub(crate) fn referenced(&self) -> Result<Vec<(ForeignKey, RecordBatch)>, SqlError> {
+        self.state().map_or(Ok(vec![]), |mut state| state.referenced.batches().map(<[_]>::to_vec))
+    }
+
+    /// Whether the leader locks the transaction's keys with its commit, or they are being checked again.
+    pub(crate) fn leaves_keys(&self) -> bool {
+        self.state().is_some_and(|state| state.leaves_keys)
     }
 
     /// Likewise for a caller that takes a snapshot afterwards in any case.
@@ -259,6 +313,7 @@ impl Locks {
     /// Locks rows by a bitmap of their ids.
     pub(super) async fn take_set(&self, table: TableId, rows: &RowSet, mode: LockMode, if_locked: IfLocked) -> Result<Taken, SqlError> {
         let Some(held) = &self.0 else { return Ok(Taken::default()) };
+        self.take_postponed().await?;
         Box::pin(held.ask_with_view(Request::Rows(table, rows, mode), if_locked, None)).await
     }
 
@@ -305,6 +360,7 @@ impl Locks {
             state.restarts = false;
             if is_outermost {
                 state.large = None;
+                state.postponed.redrawn.clear();
                 state.rows.begin_statement();
             }
         }
@@ -330,6 +386,7 @@ impl Locks {
             held.note_release(held.owner.release_since(mark));
             let mut state = held.state.lock();
             state.rows.forget_since(mark);
+            state.postponed.forget_since(mark);
             state.taken_ahead.clear();
         }
     }

@@ -1,29 +1,34 @@
 //! What a transaction does to one table, until the commit.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use arrow::array::{BooleanArray, BooleanBufferBuilder};
-use arrow::compute::filter_record_batch;
+use arrow::compute::concat_batches;
 use arrow::record_batch::RecordBatch;
 use bytes::Bytes;
 use imbl::Vector;
 use quire_scan::{OWN_BATCH_ROWS, OWN_SEGMENT_ROWS, OwnRows};
-use quire_types::{KeyAssert, Lsn, RowId, RowIds, RowSet, SegmentMeta, Share, TableId, TableWrite, WriteCheckedAt, bytes_of_rows, compact};
-use roaring::RoaringTreemap;
+use quire_types::{
+    KeyAssert, Lsn, RowId, RowIds, RowSet, SegmentMeta, Share, TableDef, TableId, TableWrite, WriteCheckedAt, bytes_of_rows, compact,
+};
 
 use crate::SqlError;
+use crate::base::errors::scan_error;
 use crate::execution::held_rows::HeldRows;
+use crate::table::page_reader::widen;
 use crate::table::unique_key::{UniqueKey, arrow_error};
-use crate::transaction::pinned_ids::{IdPin, PinnedIds, PinnedRow};
+use crate::transaction::pinned_ids::{IdPin, PinCount};
 
 /// Keys that a commit names one by one; more, and it claims the whole table (`all_keys`). 64 Ki hashes are 1 MiB of log.
 pub(crate) const KEYS_MAX: usize = 65_536;
 
-/// Rows of the transaction's own that are put together as they come: a segment's worth stays apart.
-const JOINED_ROWS_MAX: usize = 16_384;
-/// The bytes of a joined batch: joining copies the rows, and a long constant once for each of them.
-const JOINED_BYTES_MAX: usize = 4 << 20;
+/// Deleted own rows are not worth a copy of the others while they are fewer than this and all rows are smaller than that.
+const DEAD_ROWS_MIN: usize = 256;
+const COPIED_BYTES_MIN: usize = 256 << 10;
 
+/// The rows of small statements are written out between a session's statements, so those of functions and triggers pile up until then.
+/// Beyond this size they count against the memory limit.
+pub(crate) const PILED_BYTES_MAX: usize = 64 << 20;
 /// Deleted rows that a commit lists; more go as a bitmap, where the log takes one.
 const LISTED_ROWS_MAX: u64 = 4096;
 
@@ -41,13 +46,26 @@ impl Claims {
     }
 
     fn add(&mut self, count: usize, keys: impl FnOnce() -> Result<Vec<KeyAssert>, SqlError>, checked_at: Lsn) -> Result<(), SqlError> {
-        if self.all.is_some() || self.named.len() + count > KEYS_MAX {
-            let named = std::mem::take(&mut self.named).into_iter().map(|(_, lsn)| lsn);
-            self.all = named.chain(self.all).chain([checked_at]).min();
-        } else {
+        if self.has_room(count, checked_at) {
             self.named.extend(keys()?.into_iter().map(|key| (key, checked_at)));
         }
         Ok(())
+    }
+
+    /// Claims one key.
+    pub(crate) fn add_one(&mut self, key: KeyAssert, checked_at: Lsn) {
+        if self.has_room(1, checked_at) && self.named.back().is_none_or(|(last, _)| *last != key) {
+            self.named.push_back((key, checked_at));
+        }
+    }
+
+    /// Whether so many more keys can be named. If not, the whole table is claimed.
+    fn has_room(&mut self, count: usize, checked_at: Lsn) -> bool {
+        if self.all.is_some() || self.named.len() + count > KEYS_MAX {
+            let named = std::mem::take(&mut self.named).into_iter().map(|(_, lsn)| lsn);
+            self.all = named.chain(self.all).chain([checked_at]).min();
+        }
+        self.all.is_none()
     }
 
     /// All of them have been checked again on a later view.
@@ -69,16 +87,13 @@ impl Claims {
 #[derive(Clone, Default)]
 pub(crate) struct PendingWrite {
     pub(crate) version: u64,
-    pub(crate) truncate: bool,
-    pub(crate) batches: Vec<RecordBatch>,
-    /// The bytes of the rows in `batches`, as they were written.
+    pub(crate) own: OwnRows,
+    /// The bytes of the rows in its batches, as they were written.
     pub(crate) batch_bytes: usize,
-    /// See [`OwnRows`].
-    pub(crate) used_up: u64,
-    /// Uploaded segments; row ids from [`OWN_SEGMENT_ROWS`] on.
-    pub(crate) segments: Vec<Arc<SegmentMeta>>,
-    /// Deleted rows: committed ones, and rows of `segments`.
-    pub(crate) deleted: RowSet,
+    /// The deleted rows among its batches.
+    dead_rows: usize,
+    /// What `batch_bytes` was when deleted rows were last dropped.
+    kept_bytes: usize,
     /// Unique keys that rows get or lose.
     pub(crate) keys: Claims,
     /// Keys of the table that foreign keys of rows elsewhere point at.
@@ -89,47 +104,49 @@ pub(crate) struct PendingWrite {
     pub(crate) table_checked_at: Option<Lsn>,
     /// Every row was looked at, for a new constraint.
     pub(crate) unwritten: bool,
-    /// Ids of rows in `batches` that statements under way still use.
-    pub(crate) pinned: PinnedIds,
+    pins: PinCount,
     /// The segments of another table with which this new table begins.
     pub(crate) share: Option<Arc<Share>>,
 }
 
 impl PendingWrite {
-    pub(super) fn own_rows(&self) -> OwnRows {
-        OwnRows {
-            truncated: self.truncate,
-            batches: self.batches.clone(),
-            used_up: self.used_up,
-            segments: self.segments.clone(),
-            deleted: self.deleted.clone(),
-        }
+    pub(super) fn new(version: u64, unseen_from: RowId) -> PendingWrite {
+        PendingWrite { version, unseen_from, ..PendingWrite::default() }
     }
 
-    /// Keeps the ids that the rows have now usable for [`PendingWrite::current_id`].
-    pub(crate) fn pin_ids(&mut self, pin: &IdPin) {
-        let rows = self.batch_rows() as u64;
-        self.pinned.add(pin, OWN_BATCH_ROWS + self.used_up, rows);
+    /// The write of a table that has lost all its rows.
+    pub(crate) fn emptied(version: u64) -> PendingWrite {
+        PendingWrite { version, own: OwnRows { truncated: true, ..OwnRows::default() }, ..PendingWrite::default() }
+    }
+
+    /// The rows of a temporary table after a commit. Nobody else writes there, so nothing is claimed.
+    pub(super) fn committed(self) -> PendingWrite {
+        let PendingWrite { version, own, batch_bytes, dead_rows, kept_bytes, .. } = self;
+        PendingWrite { version, own: OwnRows { truncated: false, ..own }, batch_bytes, dead_rows, kept_bytes, ..PendingWrite::default() }
+    }
+
+    /// Keeps the ids that the rows have now.
+    pub(crate) fn pin_ids(&self, pin: &mut IdPin) {
+        pin.add(&self.pins);
     }
 
     /// False after a TRUNCATE, which forgets all pins.
     pub(crate) fn is_pinned_by(&self, pin: &IdPin) -> bool {
-        self.pinned.has(pin)
-    }
-
-    /// The id that a row has now, by a pinned id or a current one; `None` when the transaction has deleted or replaced the row.
-    pub(crate) fn current_id(&self, id: u64) -> Option<u64> {
-        match self.pinned.find(id) {
-            Some(PinnedRow::At(position)) => Some(OWN_BATCH_ROWS + self.used_up + position),
-            Some(PinnedRow::Deleted) => None,
-            None => (!self.deleted.contains(RowId(id))).then_some(id),
-        }
+        pin.has(&self.pins)
     }
 
     /// True when it changes nothing.
     pub(crate) fn is_empty(&self) -> bool {
-        let claims = self.unwritten || !self.key_reads.is_empty();
-        !self.truncate && !claims && self.share.is_none() && self.batches.is_empty() && self.segments.is_empty() && self.deleted.is_empty()
+        !self.changes_rows() && !self.unwritten && self.key_reads.is_empty() && self.share.is_none()
+    }
+
+    fn changes_rows(&self) -> bool {
+        self.own.truncated || self.batch_rows() > 0 || !self.own.segments.is_empty() || self.own.deleted.len() > self.dead_rows as u64
+    }
+
+    /// Whether the statement under way has emptied the table, or checked it as a whole.
+    pub(super) fn is_newly_checked(&self) -> bool {
+        (self.own.truncated || self.unwritten) && self.table_checked_at.is_none()
     }
 
     /// Rows with these keys are new, or such rows go: nobody else may have a say in them between the view at this LSN and the commit.
@@ -158,110 +175,114 @@ impl PendingWrite {
 
     /// Whether it says no more than that foreign keys point at the table.
     pub(super) fn only_references(&self) -> bool {
-        !self.truncate
-            && !self.unwritten
-            && !self.claims_keys()
-            && self.batches.is_empty()
-            && self.segments.is_empty()
-            && self.deleted.is_empty()
+        !self.changes_rows() && !self.unwritten && !self.claims_keys()
     }
 
     /// Rows of its segments.
     pub(crate) fn segment_rows(&self) -> u64 {
-        self.segments.iter().map(|s| s.rows).sum()
+        self.own.segments.iter().map(|s| s.rows).sum()
     }
 
     /// Adds an uploaded segment, whose rows get the next ids.
     pub(crate) fn add_segment(&mut self, meta: SegmentMeta) {
         let first = RowId(OWN_SEGMENT_ROWS + self.segment_rows());
         let last = RowId(first.0 + meta.rows.saturating_sub(1));
-        self.segments.push(Arc::new(SegmentMeta { row_ids: RowIds::Base(first), row_id_min: first, row_id_max: last, ..meta }));
+        self.own.segments.push(Arc::new(SegmentMeta { row_ids: RowIds::Base(first), row_id_min: first, row_id_max: last, ..meta }));
     }
 
-    /// Takes away the rows that are in no segment. Their ids are not used again.
-    pub(crate) fn take_batches(&mut self) -> Vec<RecordBatch> {
-        self.used_up += self.batch_rows() as u64;
-        self.batch_bytes = 0;
-        std::mem::take(&mut self.batches)
+    /// The rows that are in no segment, without the deleted ones.
+    pub(crate) fn live_batches(&self) -> Result<Vec<RecordBatch>, SqlError> {
+        if self.dead_rows == 0 { Ok(self.own.batches.iter().cloned().collect()) } else { self.own.live_batches().map_err(arrow_error) }
     }
 
-    /// Takes note of deleted rows, by the ids that a scan of the transaction's scope gave. `held_rows` counts the batches that are copied.
-    pub(crate) fn delete(&mut self, rows: &RoaringTreemap, held_rows: Option<&Arc<HeldRows>>) -> Result<(), SqlError> {
-        let own = rows.iter().rev().take_while(|id| *id >= OWN_BATCH_ROWS);
-        let own: Option<Vec<u64>> = own.map(|id| (id - OWN_BATCH_ROWS).checked_sub(self.used_up)).collect();
-        let own = own.ok_or_else(|| SqlError::internal("a row has moved that a statement was to change"))?;
-        self.deleted.extend(rows.iter().take_while(|id| *id < OWN_BATCH_ROWS).map(RowId));
-        if own.is_empty() {
-            return Ok(());
+    /// Takes those rows away. Their ids are not used again.
+    pub(crate) fn take_batches(&mut self) -> Result<Vec<RecordBatch>, SqlError> {
+        let (live, dead) = (self.live_batches()?, self.own.deleted.iter_from(RowId(OWN_BATCH_ROWS)).collect::<RowSet>());
+        self.own.deleted.remove(&dead);
+        self.own.used_up += std::mem::take(&mut self.own.batches).rows() as u64;
+        (self.batch_bytes, self.dead_rows, self.kept_bytes) = (0, 0, 0);
+        Ok(live)
+    }
+
+    /// Takes note of deleted rows, by the ids that a scan of the transaction's scope gave.
+    pub(crate) fn delete(&mut self, rows: impl IntoIterator<Item = u64>) -> Result<(), SqlError> {
+        let (given_up, mut has_own_rows, mut has_moved) = (OWN_BATCH_ROWS..OWN_BATCH_ROWS + self.own.used_up, false, false);
+        self.own.deleted.extend(rows.into_iter().map(|id| {
+            has_own_rows |= id >= OWN_BATCH_ROWS;
+            has_moved |= given_up.contains(&id);
+            RowId(id)
+        }));
+        if has_own_rows {
+            self.dead_rows = self.own.deleted.count_in(RowId(given_up.end)..=RowId(next_own_id(Some(&self.own)))) as usize;
         }
-        let gone: RoaringTreemap = own.into_iter().rev().collect();
-        self.pinned.delete(&gone);
-        // A statement that deletes its rows one by one would copy a large batch for each of them.
-        let slice_rows_max = if gone.len() == 1 && !self.pinned.is_empty() { JOINED_ROWS_MAX } else { usize::MAX };
-        let (mut first, mut gone) = (0, gone.iter().peekable());
-        for batch in std::mem::take(&mut self.batches).into_iter().flat_map(|batch| slices(batch, slice_rows_max)) {
-            let positions = first..first + batch.num_rows() as u64;
-            first = positions.end;
-            if gone.peek().is_none_or(|position| !positions.contains(position)) {
-                self.batches.push(batch);
-                continue;
-            }
-            let mut live = BooleanBufferBuilder::new(batch.num_rows());
-            live.append_n(batch.num_rows(), true);
-            while let Some(position) = gone.next_if(|position| positions.contains(position)) {
-                live.set_bit((position - positions.start) as usize, false);
-            }
-            let live = BooleanArray::new(live.finish(), None);
-            let left = filter_record_batch(&batch, &live).map_err(arrow_error)?;
-            self.batch_bytes = self.batch_bytes.saturating_sub(bytes_of_rows(&batch) - bytes_of_rows(&left));
-            if left.num_rows() > 0 {
-                self.batches.push(counted(left, held_rows)?);
-            }
-        }
-        self.used_up += first;
-        Ok(())
+        if has_moved { Err(SqlError::internal("a row has moved that a statement was to change")) } else { Ok(()) }
     }
 
     /// Takes rows, in the table's schema. Small batches become one, so that a transaction of many small statements has few.
     /// `held_rows` counts the new batch.
     pub(crate) fn push(&mut self, rows: RecordBatch, held_rows: Option<&Arc<HeldRows>>) -> Result<(), SqlError> {
         self.batch_bytes += bytes_of_rows(&rows);
-        let mut last = rows;
-        while let Some(before) = self.batches.pop_if(|before| {
-            let are_few = before.num_rows() <= 2 * last.num_rows() && before.num_rows() + last.num_rows() <= JOINED_ROWS_MAX;
-            are_few && before.schema() == last.schema() && bytes_of_rows(before) + bytes_of_rows(&last) <= JOINED_BYTES_MAX
-        }) {
-            let joined = arrow::compute::concat_batches(&last.schema(), [&before, &last]).and_then(|batch| compact(&batch));
-            last = joined.map_err(arrow_error)?;
+        self.own.batches.append(rows).map_err(arrow_error)?;
+        if let Some(held_rows) = held_rows
+            && let Some(last) = self.own.batches.pop()
+        {
+            self.own.batches.push(held_rows.count(last)?);
         }
-        self.batches.push(counted(last, held_rows)?);
+        Ok(())
+    }
+
+    /// Whether the deleted rows are to be dropped now: they are a quarter of the rows, or the bytes have doubled. So each row is copied a
+    /// constant number of times on average.
+    pub(super) fn has_much_waste(&self) -> bool {
+        let are_many =
+            || 4 * self.dead_rows >= self.own.batches.rows() && (self.dead_rows >= DEAD_ROWS_MIN || self.batch_bytes >= COPIED_BYTES_MIN);
+        self.dead_rows > 0 && (are_many() || self.batch_bytes > 2 * self.kept_bytes + COPIED_BYTES_MIN) && self.pins.is_zero()
+    }
+
+    /// Drops the deleted rows, and gives the others new ids.
+    pub(super) fn drop_dead_rows(&mut self, held_rows: Option<&Arc<HeldRows>>) -> Result<(), SqlError> {
+        for rows in self.take_batches()? {
+            // Texts share their buffers with the deleted rows. `held_rows` copies them where that is worth the memory.
+            self.push(if held_rows.is_some() { rows } else { compact(&rows).map_err(arrow_error)? }, held_rows)?;
+        }
+        self.kept_bytes = self.batch_bytes;
         Ok(())
     }
 
     /// Counts the batches of a temporary table that has got new columns. 53200 when they no longer fit.
     pub(crate) fn count_again(&mut self, held_rows: &Arc<HeldRows>) -> Result<(), SqlError> {
-        self.batches = std::mem::take(&mut self.batches).into_iter().map(|rows| held_rows.count(rows)).collect::<Result<_, _>>()?;
-        self.batch_bytes = self.batches.iter().map(bytes_of_rows).sum();
+        self.own.batches = self.own.batches.iter().map(|rows| held_rows.count(rows.clone())).collect::<Result<_, _>>()?;
+        self.batch_bytes = self.own.batches.iter().map(bytes_of_rows).sum();
         held_rows.check_temporary(self.batch_bytes)
     }
 
+    /// Brings the rows to another definition of their table. Deleted rows go first, because they need not satisfy it.
+    pub(super) fn widen(&mut self, def: &TableDef) -> Result<(), SqlError> {
+        let batches = if self.dead_rows > 0 { self.take_batches()? } else { self.live_batches()? };
+        self.own.batches = batches.into_iter().map(|rows| widen(def, rows).map_err(scan_error)).collect::<Result<_, _>>()?;
+        self.batch_bytes = self.own.batches.iter().map(bytes_of_rows).sum();
+        Ok(())
+    }
+
     /// Rows that would travel in the log.
+    #[inline]
     pub(crate) fn batch_rows(&self) -> usize {
-        self.batches.iter().map(RecordBatch::num_rows).sum()
+        self.own.batches.rows() - self.dead_rows
     }
 
     /// `has_bitmaps`: the log takes deleted rows as bitmaps.
     pub(super) fn to_write(&self, table: TableId, has_bitmaps: bool) -> Result<TableWrite, SqlError> {
         let ((keys, keys_at), (key_reads, key_reads_at)) = (self.keys.sorted(), self.key_reads.sorted());
-        let committed = || self.deleted.iter().take_while(|id| id.0 < OWN_SEGMENT_ROWS);
-        let of_segments = || self.deleted.iter_from(RowId(OWN_SEGMENT_ROWS)).map(|id| id.0 - OWN_SEGMENT_ROWS);
+        let committed = || self.own.deleted.iter().take_while(|id| id.0 < OWN_SEGMENT_ROWS);
+        let of_segments =
+            || self.own.deleted.iter_from(RowId(OWN_SEGMENT_ROWS)).take_while(|id| id.0 < OWN_BATCH_ROWS).map(|id| id.0 - OWN_SEGMENT_ROWS);
         let mut write = TableWrite {
             table,
             version: self.version,
-            truncate: self.truncate,
+            truncate: self.own.truncated,
             row_count: self.batch_rows() as u64,
-            rows: encode(&self.batches).map_err(|e| SqlError::internal(format!("cannot encode rows: {e}")))?,
-            segments: self.segments.iter().map(|s| s.as_ref().clone()).collect(),
+            rows: encode(&self.live_batches()?).map_err(|e| SqlError::internal(format!("cannot encode rows: {e}")))?,
+            segments: self.own.segments.iter().map(|s| s.as_ref().clone()).collect(),
             keys,
             all_keys: self.keys.all.is_some(),
             key_reads,
@@ -278,11 +299,56 @@ impl PendingWrite {
             },
             ..TableWrite::default()
         };
-        match has_bitmaps && self.deleted.len() > LISTED_ROWS_MAX {
+        match has_bitmaps && self.own.deleted.len() > LISTED_ROWS_MAX {
             true => (write.deleted_set, write.segment_deleted_set) = (committed().collect(), of_segments().map(RowId).collect()),
             false => (write.deletes, write.segment_deletes) = (committed().collect(), of_segments().collect()),
         }
         Ok(write)
+    }
+}
+
+/// What a transaction does to all tables. Copies share the writes until one of them changes.
+#[derive(Clone, Default)]
+pub(crate) struct Writes(Option<Arc<BTreeMap<TableId, Arc<PendingWrite>>>>);
+
+impl Writes {
+    /// The transaction's own rows in a table.
+    #[inline]
+    pub(crate) fn get(&self, table: &TableId) -> Option<&OwnRows> {
+        self.of(*table).map(|write| &write.own)
+    }
+
+    #[inline]
+    pub(crate) fn of(&self, table: TableId) -> Option<&PendingWrite> {
+        self.0.as_ref()?.get(&table).map(Arc::as_ref)
+    }
+
+    #[inline]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.as_ref().is_none_or(|writes| writes.is_empty())
+    }
+
+    /// Whether the transaction has deleted or replaced a row.
+    #[inline]
+    pub(crate) fn has_deleted(&self, table: TableId, row: u64) -> bool {
+        self.get(&table).is_some_and(|own| own.deleted.contains(RowId(row)))
+    }
+
+    #[inline]
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&TableId, &PendingWrite)> {
+        self.0.iter().flat_map(|writes| writes.iter()).map(|(table, write)| (table, write.as_ref()))
+    }
+
+    pub(super) fn tables_mut(&mut self) -> &mut BTreeMap<TableId, Arc<PendingWrite>> {
+        Arc::make_mut(self.0.get_or_insert_default())
+    }
+
+    pub(super) fn get_mut(&mut self, table: TableId) -> Option<&mut PendingWrite> {
+        self.tables_mut().get_mut(&table).map(Arc::make_mut)
+    }
+
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (&TableId, &mut PendingWrite)> {
+        self.0.iter_mut().flat_map(|writes| Arc::make_mut(writes).iter_mut()).map(|(table, write)| (table, Arc::make_mut(write)))
     }
 }
 
@@ -292,19 +358,18 @@ pub(crate) fn slices(batch: RecordBatch, rows: usize) -> impl Iterator<Item = Re
     (0..all).step_by(rows).map(move |first| if rows >= all { batch.clone() } else { batch.slice(first, rows.min(all - first)) })
 }
 
-fn counted(rows: RecordBatch, held_rows: Option<&Arc<HeldRows>>) -> Result<RecordBatch, SqlError> {
-    match held_rows {
-        Some(held_rows) => held_rows.count(rows),
-        None => Ok(rows),
-    }
+/// The id that the next own row of a table gets.
+#[inline]
+pub(crate) fn next_own_id(own: Option<&OwnRows>) -> u64 {
+    OWN_BATCH_ROWS + own.map_or(0, |own| own.used_up + own.batches.rows() as u64)
 }
 
 /// Batches as the bytes that the log carries; nothing for none.
 fn encode(batches: &[RecordBatch]) -> Result<Bytes, quire_segment::SegmentError> {
     let Some(first) = batches.first() else { return Ok(Bytes::new()) };
-    let rows = match batches {
-        [one] => compact(one)?,
-        many => compact(&arrow::compute::concat_batches(&first.schema(), many)?)?,
-    };
-    quire_segment::encode_rows(&rows)
+    if batches.len() == 1 {
+        quire_segment::encode_rows(first)
+    } else {
+        quire_segment::encode_rows(&concat_batches(first.schema_ref(), batches)?)
+    }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use arrow::array::BooleanArray;
 use arrow::compute::filter_record_batch;
 use arrow::record_batch::RecordBatch;
-use quire_types::{TableDef, TableId};
+use quire_types::{RowId, TableDef, TableId};
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
@@ -90,8 +90,8 @@ impl Transaction {
                 (column.default, column.generated, column.nullable) = (None, None, true);
             }
             def.row_security = Default::default();
-            let batches = rows.into_iter().filter(|rows| rows.num_rows() > 0).collect();
-            let write = PendingWrite { version: 1, batches, ..PendingWrite::default() };
+            let mut write = PendingWrite::new(1, RowId::default());
+            write.own.batches = rows.into_iter().filter(|rows| rows.num_rows() > 0).collect();
             shown.hidden.extend(self.put_aside(name));
             shown.shown.push(id);
             self.put_temporary(def, write);

@@ -19,10 +19,11 @@ use quire_client::IfLocked;
 use quire_types::{TableDef, TableId};
 
 use crate::SqlError;
+use crate::transaction::row_keys::RowKey;
 
 use crate::table::page_reader::PageColumns;
 use crate::table::unique_key::{UniqueKey, arrow_error};
-use crate::transaction::row_locks::{FoundRows, row_key};
+use crate::transaction::row_locks::{FoundKeys, FoundRows, row_key};
 use crate::transaction::scope::{Scope, ScopeCell};
 
 /// What the names of columns with handles begin with.
@@ -33,6 +34,13 @@ pub(crate) fn locking_key(table: &TableDef) -> Result<Option<UniqueKey>, SqlErro
     let wanted = row_key(table);
     let key = table.certain_keys().find(|(ordinal, ..)| Some(*ordinal) == wanted);
     key.map(|(ordinal, name, columns)| UniqueKey::over(table, ordinal, name, columns)).transpose()
+}
+
+impl RowKey {
+    /// The table's [`locking_key`].
+    pub(crate) fn locking(table: &TableDef) -> Result<Option<RowKey>, SqlError> {
+        Ok(locking_key(table)?.map(|key| RowKey::new(table, key)))
+    }
 }
 
 /// A handle, taken apart.
@@ -71,8 +79,8 @@ impl RowLocker {
         let ids: Vec<u64> = handles.iter().map(|handle| handle.row).collect();
         let key = locking_key(table)?;
         let keys = match &key {
-            Some(key) => Some((key, key_columns(table, key, handles)?)),
-            None => None,
+            Some(key) => FoundKeys::Columns(key, key_columns(table, key, handles)?),
+            None => FoundKeys::None,
         };
         self.scope.lock_as_asked(&FoundRows { table, ids: &ids, keys }, self.lock, enough, self.cell.source()).await
     }

@@ -13,9 +13,11 @@ use arrow::record_batch::RecordBatch;
 use quire_client::{IfLocked, WantedLock};
 use quire_scan::{OWN_SEGMENT_ROWS, OwnRows};
 use quire_types::{ConstraintKind, LockMode, LockName, RowId, RowSet, TableDef, TableId};
+use smallvec::SmallVec;
 
 use crate::SqlError;
 use crate::base::errors::scan_error;
+use crate::base::row_value::RowValue;
 use crate::table::page_reader::PageColumns;
 use crate::table::permits::Permit;
 use crate::table::stored_keys::KeyRows;
@@ -23,6 +25,7 @@ use crate::table::unique_key::{UniqueKey, arrow_error};
 use crate::transaction::key_locks::{KEY_LOCKS_MAX, key_names};
 use crate::transaction::locked_rows::Locked;
 use crate::transaction::locks::Locks;
+use crate::transaction::row_keys::RowKey;
 use crate::transaction::scope::Scope;
 
 /// So many rows are a statement's few.
@@ -47,16 +50,34 @@ pub(crate) struct FoundRows<'a> {
     /// The table that holds the rows: a partition, not its parent.
     pub(crate) table: &'a Arc<TableDef>,
     pub(crate) ids: &'a [u64],
-    /// The table's [`row_key`], if it has one, and the key's columns of each row.
-    pub(crate) keys: Option<(&'a UniqueKey, RecordBatch)>,
+    pub(crate) keys: FoundKeys<'a>,
+}
+
+/// The table's [`row_key`], and its value in each of some rows.
+pub(crate) enum FoundKeys<'a> {
+    /// The table has no such key.
+    None,
+    Columns(&'a UniqueKey, RecordBatch),
+    /// Row after row.
+    Values(&'a RowKey, &'a [RowValue]),
+}
+
+impl<'a> FoundKeys<'a> {
+    /// The keys of rows that have all the table's columns.
+    pub(crate) fn of(key: Option<&'a UniqueKey>, rows: &RecordBatch) -> Result<FoundKeys<'a>, SqlError> {
+        key.map_or(Ok(FoundKeys::None), |key| Ok(FoundKeys::Columns(key, key.project(rows)?)))
+    }
 }
 
 impl FoundRows<'_> {
     /// A lock for each row; `None` for the transaction's own rows, which nobody else sees.
-    fn wanted(&self, mode: LockMode) -> Result<Vec<Option<WantedLock>>, SqlError> {
-        let names = match &self.keys {
-            Some((key, values)) => key_names(self.table.id, key, values)?,
-            None => self.ids.iter().map(|id| LockName::of_row(self.table.id, RowId(*id))).collect(),
+    fn wanted(&self, mode: LockMode) -> Result<SmallVec<[Option<WantedLock>; 1]>, SqlError> {
+        let names: SmallVec<[LockName; 1]> = match &self.keys {
+            FoundKeys::Columns(key, values) => key_names(self.table.id, key, values)?.into(),
+            FoundKeys::Values(key, values) => {
+                values.chunks(key.width()).map(|values| key.lock_name(self.table.id, values)).collect::<Result<_, _>>()?
+            }
+            FoundKeys::None => self.ids.iter().map(|id| LockName::of_row(self.table.id, RowId(*id))).collect(),
         };
         Ok(names
             .into_iter()
@@ -101,8 +122,12 @@ impl Scope {
         source: &PageColumns,
     ) -> Result<Vec<usize>, SqlError> {
         let (table, locks) = (found.table.id, &self.locks);
-        let rows: Vec<RowId> = found.ids.iter().filter(|id| **id < OWN_SEGMENT_ROWS).map(|id| RowId(*id)).collect();
+        let rows: SmallVec<[RowId; 2]> = found.ids.iter().filter(|id| **id < OWN_SEGMENT_ROWS).map(|id| RowId(*id)).collect();
         if rows.is_empty() || !self.is_shared(table) {
+            // To release a lock that was taken ahead for an own row would cost a round trip.
+            if let (FoundKeys::Values(key, values), [_], false) = (&found.keys, found.ids, self.is_within_statement) {
+                locks.confirm(&[WantedLock::new(key.lock_name(table, values)?, mode)]);
+            }
             return Ok(vec![]);
         }
         let are_few = rows.len() <= FEW_ROWS_MAX;
@@ -111,11 +136,18 @@ impl Scope {
         }
         let is_set = locks.count() + rows.len() > if are_few { KEY_LOCKS_MAX } else { NAMES_MAX };
         if self.shares_rows(table) {
-            let mut wanted: Vec<WantedLock> = vec![];
+            let mut wanted: SmallVec<[WantedLock; 1]> = SmallVec::new();
             if !is_set {
                 wanted.extend(found.wanted(mode)?.into_iter().flatten());
                 locks.confirm(&wanted);
-            } else if let Some(contended) = self.lock_set(table, &rows, mode, if_locked).await? {
+                let may_postpone = if_locked == IfLocked::Wait && mode != LockMode::ForKeyShare && self.postpones_locks();
+                if wanted.iter().all(|lock| locks.holds(lock.name, mode)) {
+                    wanted.clear();
+                } else if may_postpone && self.changed(found, mode, source).await?.is_empty() {
+                    wanted.into_iter().for_each(|lock| locks.postpone(lock, &self.view, None));
+                    return Ok(vec![]);
+                }
+            } else if let Some(contended) = Box::pin(self.lock_set(table, &rows, mode, if_locked)).await? {
                 wanted.extend(found.wanted(mode)?.into_iter().flatten().filter(|lock| contended.contains(&lock.name)));
             }
             locks.take(&wanted, if_locked, self.view.lsn).await?;
@@ -129,7 +161,7 @@ impl Scope {
             return Err(Box::pin(self.conflict(found, *first, mode, source)).await?);
         }
         // A bitmap does not have the new versions of these rows. Their keys keep them as they are until the statement comes to them.
-        if is_set && found.keys.is_some() && locks.count() + changed.len() <= KEY_LOCKS_MAX {
+        if is_set && !matches!(found.keys, FoundKeys::None) && locks.count() + changed.len() <= KEY_LOCKS_MAX {
             let wanted = found.wanted(mode)?;
             let wanted: Vec<_> = changed.iter().filter_map(|place| wanted[*place]).map(|lock| WantedLock { row: None, ..lock }).collect();
             locks.take(&wanted, if_locked, self.view.lsn).await?;
@@ -200,7 +232,7 @@ impl Scope {
 
     /// The places of the rows that other transactions have deleted or replaced since they were found. For FOR KEY SHARE a row counts only
     /// if its key is gone.
-    async fn changed(&self, found: &FoundRows<'_>, mode: LockMode, source: &PageColumns) -> Result<Vec<usize>, SqlError> {
+    pub(super) async fn changed(&self, found: &FoundRows<'_>, mode: LockMode, source: &PageColumns) -> Result<Vec<usize>, SqlError> {
         let table = found.table.id;
         let (Some(newest), Some(client)) = (self.locks.newest(self.view.lsn), self.locks.client()) else { return Ok(vec![]) };
         let (Some(now), Some(then)) = (newest.tables.get(&table), self.view.tables.get(&table)) else { return Err(self.altered(table)) };
@@ -225,9 +257,13 @@ impl Scope {
 
     /// Whether the newest rows of the table have the keys of all these rows; `None` for a table without a key.
     async fn have_their_keys(&self, found: &FoundRows<'_>, places: &[usize], source: &PageColumns) -> Result<Option<bool>, SqlError> {
-        let Some((key, values)) = &found.keys else { return Ok(None) };
+        let (key, values) = match &found.keys {
+            FoundKeys::None => return Ok(None),
+            FoundKeys::Columns(key, values) => (*key, values.clone()),
+            FoundKeys::Values(key, values) => (&key.key, key.columns(values)?),
+        };
         let is_wanted: BooleanArray = (0..found.ids.len()).map(|place| Some(places.binary_search(&place).is_ok())).collect();
-        let values = key.distinct(&filter_record_batch(values, &is_wanted).map_err(arrow_error)?)?;
+        let values = key.distinct(&filter_record_batch(&values, &is_wanted).map_err(arrow_error)?)?;
         let view = self.newest_view([found.table.id])?;
         let committed = source.rows(&view, Permit::for_constraint(found.table)).await.map_err(scan_error)?;
         let rows = KeyRows { table: found.table.clone(), committed, own: OwnRows::default(), lsn: view.lsn };
@@ -241,7 +277,7 @@ impl Scope {
         Ok(concurrent(if is_deleted { "delete" } else { "update" }))
     }
 
-    fn note_locked(&self, table: TableId, rows: &[RowId], mode: LockMode, is_set: bool) {
+    pub(super) fn note_locked(&self, table: TableId, rows: &[RowId], mode: LockMode, is_set: bool) {
         if rows.is_empty() {
             return;
         }
@@ -268,7 +304,11 @@ impl FoundRows<'_> {
         FoundRows {
             table: self.table,
             ids: &self.ids[from..from + rows],
-            keys: self.keys.as_ref().map(|(key, values)| (*key, values.slice(from, rows))),
+            keys: match &self.keys {
+                FoundKeys::None => FoundKeys::None,
+                FoundKeys::Columns(key, values) => FoundKeys::Columns(key, values.slice(from, rows)),
+                FoundKeys::Values(key, values) => FoundKeys::Values(key, &values[from * key.width()..][..rows * key.width()]),
+            },
         }
     }
 }

@@ -1,6 +1,5 @@
 //! What a statement sees: committed rows at a snapshot, the changes of its transaction, and what functions ask of the session.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::AtomicI32;
 use std::sync::{Arc, Weak};
@@ -11,7 +10,7 @@ use datafusion::execution::SessionState;
 use parking_lot::{Mutex, RwLock};
 use quire_client::{PastPoint, View};
 use quire_functions::functions::{InTypes, Moments};
-use quire_scan::OwnRows;
+
 use quire_types::{Catalog, DatabaseId, FIRST_DATABASE, Notification, RoleId, TableDef, TableId, TxnId};
 
 use crate::SqlError;
@@ -28,6 +27,7 @@ use crate::transaction::locks::Locks;
 use crate::transaction::named_statements::Listed;
 use crate::transaction::notifications::Inbox;
 use crate::transaction::open_sessions::{OpenSession, OpenSessions};
+use crate::transaction::pending_write::Writes;
 use crate::transaction::progress::Progress;
 use crate::transaction::sequences::{OwnSequences, Sequences};
 
@@ -41,7 +41,7 @@ pub(crate) struct Scope {
     /// Definitions, the transaction's own included.
     pub(crate) catalog: Arc<Catalog>,
     /// The transaction's own rows.
-    pub(crate) own: Arc<BTreeMap<TableId, OwnRows>>,
+    pub(crate) own: Writes,
     /// The transaction.
     pub(crate) txn_id: TxnId,
     /// When it began, in microseconds since 1970.
@@ -56,18 +56,20 @@ pub(crate) struct Scope {
     pub(crate) is_repeatable: bool,
     /// The statement may begin again on a newer view.
     pub(crate) may_restart: bool,
+    /// The statement belongs to a function or a trigger.
+    pub(crate) is_within_statement: bool,
 }
 
 impl Scope {
     /// For who keeps the scope only for its view and its locks.
     pub(crate) fn without_own_rows(self) -> Scope {
-        Scope { own: Arc::default(), ..self }
+        Scope { own: Writes::default(), ..self }
     }
 
     /// Where to say what is read of a table; `None` also for one that the transaction made itself.
     pub(crate) fn reads_of(&self, table: TableId) -> Option<ReadsOf> {
-        let version = self.view.catalog.tables.get(&table)?.version;
-        Some(ReadsOf::new(self.reads.clone()?, table, version))
+        let reads = self.reads.clone()?;
+        Some(ReadsOf::new(reads, table, self.view.catalog.tables.get(&table)?.version))
     }
 }
 
@@ -124,7 +126,7 @@ impl ScopeCell {
             catalog: view.catalog.clone(),
             view,
             target_view: None,
-            own: Arc::default(),
+            own: Writes::default(),
             txn_id: TxnId(0),
             began,
             reads: None,
@@ -132,6 +134,7 @@ impl ScopeCell {
             locks: Locks::default(),
             is_repeatable: false,
             may_restart: false,
+            is_within_statement: false,
         };
         ScopeCell {
             moments,
@@ -236,7 +239,7 @@ impl ScopeCell {
     pub(crate) fn forget_own_rows(&self) {
         let mut scope = self.scope.write();
         if !scope.own.is_empty() {
-            scope.own = Arc::default();
+            scope.own = Writes::default();
         }
     }
 
@@ -303,6 +306,7 @@ impl ScopeCell {
         let view = scope.target_view.as_ref().filter(|_| purpose == Purpose::Find).unwrap_or(&scope.view);
         let rows = self.source.rows(view, permit).await.map_err(|e| DataFusionError::External(Box::new(e)))?;
         let own = scope.own.get(&id).cloned().unwrap_or_default();
+        scope.note_read(id);
         let reads = scope.reads_of(id);
         Ok(Some(QuireTable::new(def, rows, view.lsn, own, self.source.clone()).certified(reads)))
     }
@@ -316,9 +320,9 @@ impl ScopeCell {
         };
         let rows = self.source.rows(&scope.view, permit).await.map_err(|e| DataFusionError::External(Box::new(e)))?;
         let mut own = scope.own.get(&def.id).cloned().unwrap_or_default();
-        for batch in &mut own.batches {
-            *batch = widen(&def, batch.clone()).map_err(|e| DataFusionError::External(Box::new(e)))?;
-        }
+        let widened = own.batches.iter().map(|batch| widen(&def, batch.clone()));
+        own.batches = widened.collect::<Result<_, _>>().map_err(|e| DataFusionError::External(Box::new(e)))?;
+        scope.note_read(def.id);
         let reads = scope.reads_of(def.id);
         Ok(QuireTable::new(Arc::new(def), rows, scope.view.lsn, own, self.source.clone()).certified(reads))
     }

@@ -18,6 +18,7 @@ use quire_kit::task;
 use quire_types::{CatalogChange, Isolation, LockMode, LockName, Outcome, SequenceDef, SequencePosition, TableId};
 
 use crate::SqlError;
+use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::errors::{client_error, outcome_error};
 use crate::transaction::locks::OwnedLocks;
 use crate::transaction::scope::{Scope, ScopeCell};
@@ -210,6 +211,15 @@ impl ScopeCell {
         }
     }
 
+    /// 25006 in a transaction that only reads, unless the sequence is temporary.
+    pub(crate) fn check_movable(&self, id: TableId, function: &str) -> Result<(), SqlError> {
+        let only_reads = self.settings().lock().only_reads();
+        if only_reads && self.catalog().sequences.get(&id).is_none_or(|sequence| sequence.schema != TEMP_SCHEMA) {
+            return Err(SqlError::new("25006", format!("cannot execute {function}() in a read-only transaction")));
+        }
+        Ok(())
+    }
+
     /// `nextval`, so many times.
     pub(crate) async fn next_values(&self, id: TableId, count: usize) -> Result<Vec<i64>, SqlError> {
         if count == 0 {
@@ -218,7 +228,11 @@ impl ScopeCell {
         let (scope, _locks) = self.locking_scope();
         let (sequence, committed) = scope.lock_sequence(id).await?;
         let is_ordered = sequence.cache == 1 && self.settings().lock().in_force().ordered_sequences;
-        let values = if committed && is_ordered {
+        let redrawn = scope.locks.state().and_then(|mut state| state.postponed.draw_again(id, count));
+        let values = if let Some(values) = redrawn {
+            values
+        } else if committed && is_ordered {
+            scope.locks.take_postponed().await?;
             self.sequences()?.next_ordered(&sequence, count).await?
         } else if committed {
             self.sequences()?.next(&sequence, count as u64).await?
@@ -235,6 +249,7 @@ impl ScopeCell {
             own.uncommitted.insert(id, here.position);
             values
         };
+        scope.locks.state().into_iter().for_each(|mut state| state.postponed.note_drawn(id, &values));
         let mut own = self.own_sequences().lock();
         own.last = Some(identity(&sequence));
         own.values.extend(values.last().map(|last| (identity(&sequence), *last)));
@@ -250,6 +265,10 @@ impl ScopeCell {
     /// `setval`.
     pub(crate) fn set_value(&self, id: TableId, value: i64, called: bool) -> Result<(), SqlError> {
         let (scope, _locks) = self.locking_scope();
+        // A second run of the statement could not undo this.
+        if scope.locks.end_postponing() {
+            task::wait(scope.require_locks(self.source()))?;
+        }
         let (sequence, committed) = task::wait(scope.lock_sequence(id))?;
         check_settable(&sequence, value)?;
         let position = SequencePosition { last: value, called };

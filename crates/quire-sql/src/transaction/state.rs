@@ -3,12 +3,11 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use arrow::record_batch::RecordBatch;
 use datafusion::sql::sqlparser::ast::OnCommit;
 use imbl::{OrdMap, Vector};
 use parking_lot::Mutex;
 use quire_client::{PastPoint, SessionLocks, View};
-use quire_scan::OwnRows;
+
 use quire_types::{
     AccessChange, Catalog, CatalogChange, CommentTarget, EarlierVersions, FIRST_ROLE, Grant, Isolation, KeyAssert, LockMode, Lsn, Need,
     Notification, Outcome, PUBLIC, Rights, RightsTarget, RoleId, SchemaDef, SequenceDef, Share, TableDef, TableId, TableView, TxnId,
@@ -18,7 +17,8 @@ use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::errors::{outcome_error, scan_error};
 use crate::base::transaction_modes::Modes;
-use crate::table::page_reader::{PageColumns, widen};
+use crate::execution::held_rows::HeldRows;
+use crate::table::page_reader::PageColumns;
 use crate::table::permits::Permit;
 use crate::table::read_set::Reads;
 use crate::table::stored_keys::KeyRows;
@@ -26,7 +26,7 @@ use crate::transaction::default_privileges::first_rights;
 use crate::transaction::deferred_checks::{Deferred, Key, Waiting};
 use crate::transaction::locks::{Locks, OwnedLocks};
 use crate::transaction::notifications::Said;
-use crate::transaction::pending_write::PendingWrite;
+use crate::transaction::pending_write::{PILED_BYTES_MAX, PendingWrite, Writes};
 use crate::transaction::pinned_ids::IdPin;
 use crate::transaction::scope::Scope;
 use crate::transaction::sequences::OwnSequences;
@@ -60,7 +60,7 @@ pub(crate) struct Transaction {
     view: Arc<View>,
     catalog: Arc<Catalog>,
     pub(super) changes: Arc<Vec<CatalogChange>>,
-    pub(super) writes: BTreeMap<TableId, PendingWrite>,
+    pub(super) writes: Writes,
     /// The snapshot of the first statement that wrote: what its commit is certified against, but for checks with LSNs of their own.
     pub(super) write_snapshot: Option<Lsn>,
     /// The statement under way reuses a cached snapshot, so it may read only what COMMIT certifies.
@@ -78,6 +78,8 @@ pub(crate) struct Transaction {
     pub(crate) has_upserted: bool,
     /// What it read, when it is SERIALIZABLE.
     reads: Arc<Reads>,
+    /// Where a function that only reads notes what it reads, if its caller is SERIALIZABLE.
+    caller_reads: Option<Arc<Reads>>,
     /// What becomes of temporary tables when it commits.
     on_commit: BTreeMap<TableId, OnCommit>,
     /// Checks of foreign keys that wait for its end.
@@ -104,7 +106,7 @@ impl Transaction {
     /// Likewise its rows in a view.
     pub(crate) async fn key_rows_in(&self, view: &View, table: &Arc<TableDef>, source: &PageColumns) -> Result<KeyRows, SqlError> {
         let committed = source.rows(view, Permit::for_constraint(table)).await.map_err(scan_error)?;
-        let own = self.writes.get(&table.id).map(PendingWrite::own_rows).unwrap_or_default();
+        let own = self.writes.get(&table.id).cloned().unwrap_or_default();
         Ok(KeyRows { table: table.clone(), committed, own, lsn: view.lsn })
     }
 
@@ -136,7 +138,7 @@ impl Transaction {
             catalog: view.catalog.clone(),
             view,
             changes: Arc::default(),
-            writes: BTreeMap::new(),
+            writes: Writes::default(),
             write_snapshot: None,
             at_hand: false,
             locks: Locks::default(),
@@ -146,6 +148,7 @@ impl Transaction {
             checked: OrdMap::new(),
             has_upserted: false,
             reads: Arc::default(),
+            caller_reads: None,
             on_commit: BTreeMap::new(),
             deferred: Deferred::default(),
             role: FIRST_ROLE.0,
@@ -156,26 +159,42 @@ impl Transaction {
         }
     }
 
-    /// The transaction, for who gives it back. What stays here meanwhile has nothing in it.
+    /// The transaction, for who gives it back. What stays here meanwhile has no rows.
     pub(crate) fn lend(&mut self) -> Transaction {
-        let left = Transaction { id: self.id, ..Transaction::begin(self.view.clone(), self.isolation, self.read_only, self.began) };
-        std::mem::replace(self, left)
+        Transaction { writes: std::mem::take(&mut self.writes), notifications: std::mem::take(&mut self.notifications), ..self.clone() }
     }
 
     /// What changes with every change of a table's rows.
     pub(crate) fn write_mark(&self, table: TableId) -> (u64, usize, usize, u64, bool) {
-        let mark = |write: &PendingWrite| (write.used_up, write.batch_rows(), write.segments.len(), write.deleted.len(), write.truncate);
-        self.writes.get(&table).map(mark).unwrap_or_default()
+        self.writes
+            .get(&table)
+            .map(|own| (own.used_up, own.batches.rows(), own.segments.len(), own.deleted.len(), own.truncated))
+            .unwrap_or_default()
     }
 
-    /// Pins the ids of its own rows in all tables.
-    pub(crate) fn pin_ids(&mut self, pin: &IdPin) {
-        self.writes.values_mut().filter(|write| !write.batches.is_empty()).for_each(|write| write.pin_ids(pin));
+    /// Pins the ids of its own rows: in one table, or in all.
+    pub(crate) fn pin_ids(&self, only: Option<TableId>) -> IdPin {
+        let mut pin = IdPin::default();
+        self.writes.iter().filter(|(id, _)| only.is_none_or(|only| only == **id)).for_each(|(_, write)| write.pin_ids(&mut pin));
+        pin
     }
 
-    /// See [`PendingWrite::current_id`].
-    pub(crate) fn current_id(&self, table: TableId, id: u64) -> Option<u64> {
-        self.writes.get(&table).map_or(Some(id), |write| write.current_id(id))
+    /// Frees the own rows that it has deleted, where that is worth a copy and no statement has pinned their ids.
+    pub(crate) fn drop_dead_rows(&mut self, held_rows: &Arc<HeldRows>) -> Result<(), SqlError> {
+        let wasteful: Vec<TableId> = self.writes.iter().filter(|(_, write)| write.has_much_waste()).map(|(id, _)| *id).collect();
+        for table in wasteful {
+            let is_temporary = self.is_temp(table);
+            if let Some(write) = self.writes.get_mut(table) {
+                write.drop_dead_rows((is_temporary || write.batch_bytes > PILED_BYTES_MAX).then_some(held_rows))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// What it has written so far.
+    #[inline]
+    pub(crate) fn own(&self) -> &Writes {
+        &self.writes
     }
 
     /// Gives a table a new version: whoever planned a change of its rows must plan it again.
@@ -188,12 +207,8 @@ impl Transaction {
     /// One that sees what a statement sees, and changes nothing.
     pub(crate) fn reading(scope: &Scope) -> Transaction {
         let mut transaction = Transaction::begin(scope.view.clone(), Isolation::RepeatableRead, true, scope.began);
-        let write = |(id, own): (&TableId, &OwnRows)| {
-            let version = scope.catalog.tables.get(id).map_or(0, |table| table.version);
-            let OwnRows { truncated, batches, used_up, segments, deleted } = own.clone();
-            (*id, PendingWrite { version, truncate: truncated, batches, used_up, segments, deleted, ..PendingWrite::default() })
-        };
-        transaction.writes = scope.own.iter().map(write).collect();
+        transaction.writes = scope.own.clone();
+        transaction.caller_reads = scope.reads.clone();
         transaction.catalog = scope.catalog.clone();
         transaction.queried = true;
         transaction.as_of = scope.as_of;
@@ -216,35 +231,29 @@ impl Transaction {
         Transaction { locks: locks.0.clone(), _owned_locks: Some(locks), ..self }
     }
 
+    #[inline]
     pub(crate) fn locks(&self) -> &Locks {
         &self.locks
     }
 
     /// Whether it has one snapshot for all its statements.
+    #[inline]
     pub(crate) fn is_repeatable(&self) -> bool {
         self.isolation != Isolation::ReadCommitted
     }
 
-    /// Whether it has changed a definition.
-    pub(crate) fn defines(&self) -> bool {
-        !self.changes.is_empty()
-    }
-
     /// Whether the statement has redefined, dropped, emptied or checked a table as a whole.
     pub(crate) fn has_redefined(&self) -> bool {
-        !self.redefined.is_empty()
-            || self.writes.values().any(|write| (write.truncate || write.unwritten) && write.table_checked_at.is_none())
+        !self.redefined.is_empty() || !self.read_only && self.writes.iter().any(|(_, write)| write.is_newly_checked())
     }
 
     /// Those tables, the mode in which each has to be locked, and whether the statement depends on its rows. Their checks count as made
     /// on the view at this LSN.
     pub(crate) fn take_redefined(&mut self, checked_at: Lsn) -> Vec<(TableId, LockMode, bool)> {
         let mut tables: Vec<_> = self.redefined.drain(..).map(|(table, mode)| (table, mode, false)).collect();
-        for (id, write) in
-            self.writes.iter_mut().filter(|(_, write)| (write.truncate || write.unwritten) && write.table_checked_at.is_none())
-        {
+        for (id, write) in self.writes.iter_mut().filter(|(_, write)| write.is_newly_checked()) {
             write.table_checked_at = Some(checked_at);
-            tables.push((*id, if write.truncate { LockMode::AccessExclusive } else { LockMode::Share }, true));
+            tables.push((*id, if write.own.truncated { LockMode::AccessExclusive } else { LockMode::Share }, true));
         }
         // The strongest first: two transactions that each upgrade a lock would wait for each other.
         tables.sort_by_key(|(_, mode, _)| std::cmp::Reverse(*mode));
@@ -255,7 +264,7 @@ impl Transaction {
     pub(crate) fn with_temp(mut self, temp: &TempObjects) -> Transaction {
         if temp.schema.is_some() {
             temp.add_to(Arc::make_mut(&mut self.catalog));
-            self.writes.extend(temp.rows.iter().map(|(id, write)| (*id, write.clone())));
+            self.writes.tables_mut().extend(temp.rows.iter().map(|(id, write)| (*id, Arc::new(write.clone()))));
             self.on_commit = temp.on_commit.clone();
         }
         self
@@ -290,7 +299,7 @@ impl Transaction {
 
     /// A temporary table with its rows, which every role may read.
     pub(crate) fn put_temporary(&mut self, def: TableDef, rows: PendingWrite) {
-        self.writes.insert(def.id, rows);
+        self.writes.tables_mut().insert(def.id, Arc::new(rows));
         let catalog = Arc::make_mut(&mut self.catalog);
         let to_all = Grant { to: PUBLIC, by: FIRST_ROLE.0, rights: Rights::SELECT, grantable: Rights::NONE };
         catalog.access.grants.insert(RightsTarget::Relation(def.id), Arc::new([to_all]));
@@ -299,7 +308,7 @@ impl Transaction {
 
     /// Takes such tables away, for others that were put aside.
     pub(crate) fn take_temporary(&mut self, tables: &[TableId], back: Vec<Arc<TableDef>>, and_schema: bool) {
-        self.writes.retain(|id, _| !tables.contains(id));
+        self.writes.tables_mut().retain(|id, _| !tables.contains(id));
         let catalog = Arc::make_mut(&mut self.catalog);
         catalog.tables.retain(|id, _| !tables.contains(id));
         catalog.access.grants.retain(|on, _| !matches!(on, RightsTarget::Relation(id) if tables.contains(id)));
@@ -323,7 +332,7 @@ impl Transaction {
         catalog.sequences.retain(|id, _| !temp.sequences.contains_key(id));
         catalog.access.owners.retain(|of, _| !temp.owners.contains_key(of));
         catalog.access.grants.retain(|on, _| !temp.grants.contains_key(on));
-        self.writes.retain(|id, _| !temp.tables.contains_key(id));
+        self.writes.tables_mut().retain(|id, _| !temp.tables.contains_key(id));
     }
 
     pub(super) fn is_temp(&self, table: TableId) -> bool {
@@ -375,30 +384,27 @@ impl Transaction {
         self.at_hand
     }
 
-    /// Rows that it has written to a table of this version, but for those in segments.
-    pub(crate) fn own_batches(&self, table: TableId, version: u64) -> &[RecordBatch] {
-        self.writes.get(&table).filter(|write| write.version == version).map_or(&[], |write| write.batches.as_slice())
-    }
-
+    #[inline]
     pub(crate) fn view(&self) -> &Arc<View> {
         &self.view
     }
 
+    #[inline]
     pub(crate) fn catalog(&self) -> &Arc<Catalog> {
         &self.catalog
     }
 
     /// What the next statement sees.
     pub(crate) fn scope(&self) -> Scope {
-        let own = self.writes.iter().map(|(table, write)| (*table, write.own_rows())).collect();
         Scope {
             view: self.view.clone(),
             catalog: self.catalog.clone(),
             target_view: None,
-            own: Arc::new(own),
+            own: self.writes.clone(),
+            is_within_statement: self.is_within_statement,
             txn_id: self.id,
             began: self.began,
-            reads: self.certified_reads(),
+            reads: self.certified_reads().or_else(|| self.caller_reads.clone()),
             as_of: self.as_of,
             locks: self.locks.clone(),
             is_repeatable: self.is_repeatable(),
@@ -433,7 +439,7 @@ impl Transaction {
     pub(crate) fn change(&mut self, what: &str, mut change: CatalogChange) -> Result<(), SqlError> {
         if is_temporary(&change, &self.catalog) {
             if let CatalogChange::DropTable { id, .. } = &change {
-                self.writes.remove(id);
+                self.writes.tables_mut().remove(id);
                 self.on_commit.remove(id);
             }
             let rights = first_rights(&change, &self.catalog, self.role);
@@ -464,7 +470,7 @@ impl Transaction {
             _ => {}
         }
         if let CatalogChange::DropTable { id, .. } = &change {
-            self.writes.remove(id);
+            self.writes.tables_mut().remove(id);
             if self.changes.iter().any(|c| matches!(c, CatalogChange::CreateTable(def) if def.id == *id)) {
                 // Created and dropped by the same transaction: the log need not hear of it.
                 Arc::make_mut(&mut self.changes).retain(|c| c.relation() != Some(*id));
@@ -525,12 +531,12 @@ impl Transaction {
             }
         }
         let unseen_from = || self.view.tables.get(&table).map(|rows| rows.next_row_id).unwrap_or_default();
-        Ok(self.writes.entry(table).or_insert_with(|| PendingWrite { version, unseen_from: unseen_from(), ..PendingWrite::default() }))
+        Ok(Arc::make_mut(self.writes.tables_mut().entry(table).or_insert_with(|| Arc::new(PendingWrite::new(version, unseen_from())))))
     }
 
     /// The pending write of a table, if there is one.
     pub(crate) fn written_to(&mut self, table: TableId) -> Option<&mut PendingWrite> {
-        self.writes.get_mut(&table)
+        self.writes.get_mut(table)
     }
 
     /// The permanent tables of which more rows, or more bytes, wait in memory.
@@ -546,7 +552,8 @@ impl Transaction {
         let is_locked = self.locks.holds(quire_types::LockName::Table(table.id), LockMode::Exclusive);
         let table_checked_at = is_locked.then(|| self.locks.newest(self.view.lsn).map_or(self.view.lsn, |newest| newest.lsn));
         let write = self.write(what, table.id, table.version)?;
-        *write = PendingWrite { version: write.version, truncate: true, table_checked_at, ..PendingWrite::default() };
+        *write = PendingWrite::emptied(write.version);
+        write.table_checked_at = table_checked_at;
         Ok(())
     }
 
@@ -554,8 +561,8 @@ impl Transaction {
     pub(crate) fn scope_with(&self, def: &TableDef) -> Result<Scope, SqlError> {
         let mut scope = self.scope();
         Arc::make_mut(&mut scope.catalog).tables.insert(def.id, Arc::new(def.clone()));
-        if let Some(own) = Arc::make_mut(&mut scope.own).get_mut(&def.id) {
-            own.batches = widened(def, &own.batches)?;
+        if let Some(write) = scope.own.get_mut(def.id) {
+            write.widen(def)?;
         }
         Ok(scope)
     }
@@ -563,9 +570,9 @@ impl Transaction {
     /// Defines a table anew. `ordinals` tells, for each constraint, which one it was: the transaction's own rows stay, under the new
     /// definition, and so do comments on what is called otherwise now.
     pub(crate) fn redefine(&mut self, what: &str, def: TableDef, ordinals: &[Option<u32>]) -> Result<(), SqlError> {
-        if let Some(write) = self.writes.get_mut(&def.id) {
+        if let Some(write) = self.writes.get_mut(def.id) {
             write.version = def.version;
-            write.batches = widened(&def, &write.batches)?;
+            write.widen(&def)?;
             let moved = |(key, lsn): &(KeyAssert, Lsn)| {
                 let constraint = ordinals.iter().position(|old| *old == Some(key.constraint))?;
                 Some((KeyAssert { constraint: constraint as u32, ..*key }, *lsn))
@@ -628,6 +635,9 @@ impl Transaction {
 
     /// Where the session has brought sequences that the transaction defines.
     pub(crate) fn settle_sequences(&mut self, own: &OwnSequences) {
+        if self.changes.is_empty() {
+            return;
+        }
         for change in Arc::make_mut(&mut self.changes) {
             if let CatalogChange::CreateSequence(sequence) | CatalogChange::ReplaceSequence { sequence, .. } = change
                 && let Some(position) = own.uncommitted(sequence.id)
@@ -640,15 +650,15 @@ impl Transaction {
     /// Whether it can be committed, or change a row more, in no time.
     pub(crate) fn is_small(&self) -> bool {
         let size = |write: &PendingWrite| {
-            write.batch_rows() as u64 + write.deleted.len() + (write.keys.named.len() + write.key_reads.named.len()) as u64
+            write.batch_rows() as u64 + write.own.deleted.len() + (write.keys.named.len() + write.key_reads.named.len()) as u64
         };
-        self.changes.is_empty() && !self.deferred.is_waiting() && self.writes.values().map(size).sum::<u64>() <= SMALL_MAX
+        self.changes.is_empty() && !self.deferred.is_waiting() && self.writes.iter().map(|(_, write)| size(write)).sum::<u64>() <= SMALL_MAX
     }
 
     /// Whether any session could go on with it, and commit it: it is small, and has nothing but rows, none of them temporary.
     pub(crate) fn changes_few_rows_only(&self) -> bool {
         let says_nothing = self.notifications.is_empty() && self.said.is_empty() && !self.locks.are_certified();
-        let has_loaded = self.writes.values().any(|write| !write.segments.is_empty());
+        let has_loaded = self.writes.iter().any(|(_, write)| !write.own.segments.is_empty());
         self.is_small() && Arc::ptr_eq(&self.catalog, &self.view.catalog) && says_nothing && !has_loaded
     }
 
@@ -658,11 +668,6 @@ impl Transaction {
         self.notifications.retain(|told| seen.insert(told.clone()));
         self.notifications.iter().cloned().collect()
     }
-}
-
-/// The transaction's own rows under another definition of their table.
-fn widened(def: &TableDef, batches: &[RecordBatch]) -> Result<Vec<RecordBatch>, SqlError> {
-    batches.iter().map(|batch| widen(def, batch.clone()).map_err(scan_error)).collect()
 }
 
 /// Whether a new version adds a partition or puts the partitions in order. Writers may go on meanwhile: a partitioned table has no rows of

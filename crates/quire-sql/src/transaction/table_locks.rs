@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use quire_client::{IfLocked, View, WantedLock};
 use quire_types::{Catalog, LockMode, LockName, Outcome, TableId};
+use smallvec::SmallVec;
 
 use crate::SqlError;
 use crate::base::errors::outcome_error;
@@ -30,7 +31,7 @@ impl Scope {
         // A transaction that reads on its snapshot need not wait for a new leader.
         let goes_without = |mode: LockMode| mode == LockMode::AccessShare && self.locks.owner().is_some_and(|owner| owner.has_lost_locks());
         let tables = tables.iter().filter(|(id, mode)| self.is_shared(*id) && (self.may_restart || !goes_without(*mode)));
-        let wanted: Vec<WantedLock> = tables.map(|(id, mode)| WantedLock::new(LockName::Table(*id), *mode)).collect();
+        let wanted: SmallVec<[WantedLock; 4]> = tables.map(|(id, mode)| WantedLock::new(LockName::Table(*id), *mode)).collect();
         let taken = self.locks.take(&wanted, if_locked, self.view.lsn).await?;
         let Some(newest) = self.locks.newest(self.view.lsn).filter(|_| taken.since > self.view.lsn || taken.has_waited) else {
             return Ok(());
@@ -77,6 +78,15 @@ impl Scope {
             view.tables.insert(id, rows.clone());
         }
         Ok(Arc::new(view))
+    }
+
+    /// Like [`Scope::newest_view`], for a caller that uses only the view's LSN and this table's rows.
+    pub(crate) fn newest_rows(&self, table: TableId) -> Result<Arc<View>, SqlError> {
+        match self.locks.newest(self.view.lsn).filter(|_| self.is_shared(table)) {
+            Some(newest) if self.is_current(table, false, &newest) => Ok(newest),
+            Some(_) => Err(self.altered(table)),
+            None => Ok(self.view.clone()),
+        }
     }
 
     /// The scope with such a view.

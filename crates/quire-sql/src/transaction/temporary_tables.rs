@@ -79,9 +79,7 @@ impl TempObjects {
     /// The transaction has committed: ON COMMIT DELETE ROWS, ON COMMIT DROP.
     pub(crate) fn committed(mut self) -> TempObjects {
         for write in self.rows.values_mut() {
-            // Nobody else writes here.
-            let PendingWrite { version, batches, batch_bytes, used_up, .. } = std::mem::take(write);
-            *write = PendingWrite { version, batches, batch_bytes, used_up, ..PendingWrite::default() };
+            *write = std::mem::take(write).committed();
         }
         for (id, on_commit) in std::mem::take(&mut self.on_commit) {
             match on_commit {

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use quire_segment::{Footer, SegmentError, decode};
 use quire_types::{ColumnId, PageRead, ROW_ID_COLUMN, RowId, RowIds, RowSet, SegmentMeta, SqlType, TableDef, Term, page_checksum};
 
+use super::runs::{self, InputRuns, NewRuns};
 use crate::rewrite;
 
 /// Why segments do not merge.
@@ -46,10 +47,12 @@ pub(crate) fn columns_of(def: &TableDef, segment: &SegmentMeta) -> Vec<ColumnId>
 }
 
 /// Reads whole objects, all of which have the same columns, leaves out deleted rows, and sorts and encodes the others. Rows keep their ids.
+/// `new` runs are those of an only input.
 pub(crate) fn merge(
     def: &TableDef,
     inputs: &[(Arc<SegmentMeta>, Bytes)],
     deleted: &RowSet,
+    new: Option<&NewRuns>,
     term: Term,
     segment_id: impl FnMut() -> u64,
 ) -> Result<Merged, MergeError> {
@@ -57,10 +60,10 @@ pub(crate) fn merge(
     let mut narrow = def.clone();
     narrow.columns.retain(|c| kept.contains(&c.id));
     let schema = rewrite::with_row_ids(&narrow.arrow_schema_nullable());
-    let (mut batches, mut dropped) = (Vec::new(), RowSet::default());
+    let (mut batches, mut dropped, mut input_runs) = (Vec::new(), RowSet::default(), Vec::new());
     for (segment, object) in inputs {
         let footer = Footer::parse(segment)?;
-        let mut first_row = 0;
+        let (mut first_row, mut row_ids) = (0, Vec::new());
         for (row_group, meta) in segment.row_groups.iter().enumerate() {
             let page = |column, ty| page(&footer, segment, row_group, column, ty, object);
             let mut arrays = narrow.columns.iter().map(|c| page(c.id, c.ty)).collect::<Result<Vec<_>, _>>()?;
@@ -72,13 +75,16 @@ pub(crate) fn merge(
                 RowIds::Column => page(ROW_ID_COLUMN, SqlType::Int8)?,
             });
             first_row += u64::from(meta.rows);
+            row_ids.extend_from_slice(arrays[kept.len()].as_primitive::<Int64Type>().values());
             let rows = RecordBatch::try_new(schema.clone(), arrays)?;
             batches.push(rewrite::without_deleted(rows, deleted, &mut dropped)?);
         }
+        input_runs.push(InputRuns { runs: runs::computed_runs(def, segment, &footer, object, new), row_ids });
     }
     let rows = concat_batches(&schema, &batches)?;
     drop(batches);
-    Ok(Merged { segments: rewrite::encode(&narrow, rows, (term, 1), segment_id)?, dropped })
+    let runs = |rows: &RecordBatch| runs::of_output(def, &kept, &input_runs, rows);
+    Ok(Merged { segments: rewrite::encode(&narrow, rows, (term, 1), &runs, segment_id)?, dropped })
 }
 
 fn page(

@@ -43,7 +43,7 @@ out.extend(general.map(|(of, now)| write(&AccessChange::Defaults { of: *of, was:
         | CatalogChange::MoveSequence { .. }
         | CatalogChange::SetComment { .. }
         // See `catalog_writes`.
-        | CatalogChange::Extension { .. }
+        | CatalogChange::Extension { .. } | CatalogChange::TextObject(_)
         | CatalogChange::Database(_)
         | CatalogChange::Type(_)
         | CatalogChange::Function(_)

@@ -8,7 +8,8 @@ use std::time::Duration;
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt};
 use openraft::raft::AppendEntriesRequest;
-use quire_kit::clock;
+use openraft::type_config::alias::LogIdOf;
+use quire_kit::clock::{self, Instant};
 
 use super::Group;
 
@@ -29,6 +30,24 @@ pub(super) fn joined(requests: impl Stream<Item = Request> + Send + Unpin + 'sta
         Some((later.unwrap_or(request), requests))
     };
     stream::unfold(requests.fuse(), next).boxed()
+}
+
+/// What a follower was last told to be committed, and when.
+#[derive(Default)]
+pub(super) struct Told(Option<(LogIdOf<Group>, Instant)>);
+
+impl Told {
+    /// Repeats the last notice while it is new, so that the follower applies the entries of several appends at once. Only a request with entries
+    /// that are not committed yet is changed: their commit brings another notice.
+    pub(super) fn hold_back(&mut self, request: &mut Request, now: Instant) {
+        let Some(committed) = request.leader_commit else { return };
+        match self.0 {
+            Some((told, at)) if now - at < WAIT_MAX && request.entries.last().is_some_and(|last| last.log_id > committed) => {
+                request.leader_commit = Some(told.min(committed));
+            }
+            _ => self.0 = Some((committed, now)),
+        }
+    }
 }
 
 #[cfg(test)]
@@ -68,6 +87,16 @@ mod tests {
         assert_eq!(told(sent.next().await), Some((5, 0)));
         given.unbounded_send(request(5, 2)).unwrap();
         assert_eq!(told(sent.next().await), Some((5, 2)));
+    }
+
+    #[test]
+    fn a_notice_is_held_back_only_briefly_and_when_another_follows() {
+        let (mut last, start) = (Told::default(), clock::now());
+        for (committed, entries, waits, said) in [(1, 1, 0, 1), (2, 1, 0, 1), (3, 1, 1, 3), (4, 0, 1, 4)] {
+            let mut request = request(committed, entries);
+            last.hold_back(&mut request, start + WAIT_MAX * waits);
+            assert_eq!(told(Some(request)), Some((said, entries as usize)));
+        }
     }
 
     #[tokio::test]

@@ -49,6 +49,7 @@ async fn hand_over(replica: &Replica, reach: &Reach, is_fit: fn(&v1::StatusReply
     while let Some(successor) = successors.next().await {
         let Some(successor) = successor else { continue };
         let _changing = replica.leases.end().await;
+        replica.leader_lease.suspend(clock::now());
         if raft.trigger().transfer_leader(successor).await.is_err() {
             return false;
         }

@@ -8,8 +8,9 @@ use openraft::type_config::alias::EntryOf;
 
 use super::Group;
 
-const ENTRIES_MAX: usize = 64;
-/// A larger entry is not kept, so that all take 4 MiB at most.
+/// As many as a spare follower is behind.
+const ENTRIES_MAX: usize = super::spare_followers::ENTRIES_MAX;
+/// A larger entry is not kept, so that all take 8 MiB at most.
 const ENTRY_BYTES_MAX: usize = 64 << 10;
 
 /// Entries that follow each other, as the store has them.
@@ -55,14 +56,14 @@ mod tests {
         let mut tail = LogTail::default();
         let push = |tail: &mut LogTail, index, bytes| tail.push(EntryOf::<Group>::new_blank(log_id::<Group>(1, 1, index)), bytes);
         let got = |tail: &LogTail, range| tail.get(range).map(|entries| entries.iter().map(RaftEntry::index).collect::<Vec<_>>());
-        (1..=100).for_each(|index| push(&mut tail, index, 10));
-        assert_eq!(got(&tail, 98..101), Some(vec![98, 99, 100]));
-        assert_eq!(got(&tail, 37..38), Some(vec![37]));
-        assert_eq!((got(&tail, 36..38), got(&tail, 100..102)), (None, None));
-        push(&mut tail, 101, ENTRY_BYTES_MAX + 1);
-        push(&mut tail, 102, 10);
-        assert_eq!((got(&tail, 101..103), got(&tail, 102..103)), (None, Some(vec![102])));
-        push(&mut tail, 200, 10);
-        assert_eq!((got(&tail, 102..104), got(&tail, 200..201)), (None, Some(vec![200])), "after a snapshot");
+        (1..=200).for_each(|index| push(&mut tail, index, 10));
+        assert_eq!(got(&tail, 198..201), Some(vec![198, 199, 200]));
+        assert_eq!(got(&tail, 73..74), Some(vec![73]));
+        assert_eq!((got(&tail, 72..74), got(&tail, 200..202)), (None, None));
+        push(&mut tail, 201, ENTRY_BYTES_MAX + 1);
+        push(&mut tail, 202, 10);
+        assert_eq!((got(&tail, 201..203), got(&tail, 202..203)), (None, Some(vec![202])));
+        push(&mut tail, 300, 10);
+        assert_eq!((got(&tail, 202..204), got(&tail, 300..301)), (None, Some(vec![300])), "after a snapshot");
     }
 }

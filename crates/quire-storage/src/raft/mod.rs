@@ -31,6 +31,7 @@ pub(crate) mod network;
 pub(crate) mod peer_connections;
 mod runtime;
 pub(crate) mod snapshot;
+mod spare_followers;
 pub(crate) mod state_machine;
 mod watch;
 

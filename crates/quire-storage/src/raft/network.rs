@@ -21,6 +21,7 @@ use openraft::raft::{
 };
 use openraft::type_config::alias::{SnapshotOf, VoteOf};
 use quire_kit::clock;
+use quire_link::KeptCall;
 use quire_proto::v1;
 use quire_proto::v1::raft_client::RaftClient;
 use quire_proto::v1::snapshot_part::Part;
@@ -28,7 +29,6 @@ use tokio::sync::mpsc;
 use tonic::Status;
 
 use super::Group;
-use super::agreed::Agreed;
 use super::cluster::Cluster;
 use super::codec::{Enveloped, decode, encode};
 use super::commit_notices;
@@ -36,6 +36,8 @@ use super::large_entries::{Ahead, carried, carried_mut};
 use super::peer_connections::{Line, Reach};
 use super::runtime::CALL_MAX;
 use super::snapshot::SnapshotBytes;
+use super::spare_followers::{self, Followers};
+use crate::replica::Published;
 
 /// Parts of a snapshot transfer.
 const PART_BYTES: usize = 1 << 20;
@@ -46,18 +48,22 @@ const TRANSFER_BYTES_PER_SECOND: usize = 1 << 20;
 /// Largest message between nodes: an entry of the largest commit, with room.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 288 << 20;
 
+/// A larger append has a call of its own, whose buffers are freed with it.
+const KEPT_CALL_BYTES_MAX: usize = 1 << 20;
+
 /// Makes connections to the other nodes.
 #[derive(Clone)]
 pub(crate) struct Network {
     cluster: Cluster,
     reach: Reach,
-    agreed: Agreed,
+    published: Arc<Published>,
     ahead: Arc<Ahead>,
+    followers: Arc<Followers>,
 }
 
 impl Network {
-    pub(crate) fn new(cluster: Cluster, reach: Reach, agreed: Agreed) -> Network {
-        Network { ahead: Ahead::new(cluster.clone()), cluster, reach, agreed }
+    pub(crate) fn new(cluster: Cluster, reach: Reach, published: Arc<Published>) -> Network {
+        Network { ahead: Ahead::new(cluster.clone()), cluster, reach, published, followers: Arc::default() }
     }
 
     /// What goes ahead of its entry.
@@ -82,8 +88,12 @@ impl RaftNetworkFactory<Group> for Network {
             address: node.addr.clone(),
             client: connect(&self.reach, &node.addr),
             reachable: AtomicBool::new(true),
-            agreed: self.agreed.clone(),
+            published: self.published.clone(),
             ahead: self.ahead.clone(),
+            appends: KeptCall::default(),
+            told: commit_notices::Told::default(),
+            followers: self.followers.clone(),
+            is_spare: Arc::default(),
         }
     }
 }
@@ -97,9 +107,14 @@ pub(crate) struct Peer {
     client: Option<RaftClient<Line>>,
     /// As of the last call.
     reachable: AtomicBool,
-    /// Says how to write.
-    agreed: Agreed,
+    /// Says how to write, and who votes.
+    published: Arc<Published>,
     ahead: Arc<Ahead>,
+    appends: KeptCall<v1::RaftMessage, v1::RaftMessage>,
+    told: commit_notices::Told,
+    followers: Arc<Followers>,
+    /// Set when a pause is to come before the next append.
+    is_spare: Arc<AtomicBool>,
 }
 
 #[derive(Clone, Copy)]
@@ -130,7 +145,7 @@ impl Peer {
     }
 
     async fn call<Q: Enveloped, A: Enveloped>(&self, call: Call, request: &Q, deadline: Duration) -> Result<A, RPCError<Group>> {
-        let payload = encode(self.agreed.form(), request).map_err(|e| NetworkError::new(&e))?;
+        let payload = encode(self.published.agreed().form(), request).map_err(|e| NetworkError::new(&e))?;
         let message = self.cluster.message(self.node, payload);
         self.answer(self.ask(call, message, deadline).await?)
     }
@@ -177,6 +192,25 @@ impl Peer {
         }
     }
 
+    /// A small append, over the call that stays open. `None` when the node is of a version without that call.
+    async fn append_small(&self, request: &AppendEntriesRequest<Group>) -> Result<Option<AppendEntriesResponse<Group>>, RPCError<Group>> {
+        let Some(client) = &self.client else { return Ok(None) };
+        let payload = encode(self.published.agreed().form(), request).map_err(|e| NetworkError::new(&e))?;
+        let message = self.cluster.message(self.node, payload);
+        let open = |messages| async move { client.clone().appends(messages).await };
+        let answer = clock::timeout(TRANSFER_TIMEOUT, self.appends.ask(&message, open)).await;
+        let answer = answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer to an append in time")));
+        answer.transpose().map(|answer| self.answer(answer.map(|answer| answer.payload))).transpose()
+    }
+
+    /// An append with a call of its own.
+    async fn append_alone(&self, request: &AppendEntriesRequest<Group>) -> Result<AppendEntriesResponse<Group>, RPCError<Group>> {
+        match self.append_rest(request).await {
+            Some(answer) => answer,
+            None => self.call(Call::Append, request, append_deadline(request)).await,
+        }
+    }
+
     /// Entries of which the node has large parts already, without these. `None` when it has none, or says that it does not have them any more.
     async fn append_rest(&self, whole: &AppendEntriesRequest<Group>) -> Option<Result<AppendEntriesResponse<Group>, RPCError<Group>>> {
         let mut there = vec![];
@@ -200,7 +234,7 @@ impl Peer {
             name: Bytes::copy_from_slice(&name.to_be_bytes()),
         };
         let ahead = there.iter().map(left_out).collect();
-        let payload = match encode(self.agreed.form(), &rest) {
+        let payload = match encode(self.published.agreed().form(), &rest) {
             Ok(payload) => payload,
             Err(error) => return Some(Err(NetworkError::new(&error).into())),
         };
@@ -224,7 +258,11 @@ fn transfer_deadline(bytes: usize) -> Duration {
 }
 
 fn append_deadline(request: &AppendEntriesRequest<Group>) -> Duration {
-    transfer_deadline(request.entries.iter().flat_map(carried).map(Bytes::len).sum())
+    transfer_deadline(carried_bytes(request))
+}
+
+fn carried_bytes(request: &AppendEntriesRequest<Group>) -> usize {
+    request.entries.iter().flat_map(carried).map(Bytes::len).sum()
 }
 
 impl RaftNetworkV2<Group> for Peer {
@@ -232,16 +270,25 @@ impl RaftNetworkV2<Group> for Peer {
 
     async fn append_entries(
         &mut self,
-        rpc: AppendEntriesRequest<Group>,
+        mut rpc: AppendEntriesRequest<Group>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Group>, RPCError<Group>> {
-        if rpc.entries.is_empty() {
-            return self.sign_of_life(&rpc, option.hard_ttl()).await;
-        }
-        match self.append_rest(&rpc).await {
+        self.told.hold_back(&mut rpc, clock::now());
+        let Some(last) = rpc.entries.last().map(|last| last.log_id) else {
+            return Box::pin(self.sign_of_life(&rpc, option.hard_ttl())).await;
+        };
+        let bytes = carried_bytes(&rpc);
+        let answer = if bytes < KEPT_CALL_BYTES_MAX { self.append_small(&rpc).await? } else { None };
+        let answer = match answer {
             Some(answer) => answer,
-            None => self.call(Call::Append, &rpc, append_deadline(&rpc)).await,
+            None => Box::pin(self.append_alone(&rpc)).await?,
+        };
+        if matches!(answer, AppendEntriesResponse::Success) {
+            let is_spare = self.followers.answered(self.node, last, &self.published.voters(), clock::now());
+            let is_small = rpc.entries.len() < spare_followers::ENTRIES_MAX && bytes < spare_followers::BYTES_MAX;
+            self.is_spare.store(is_spare && is_small, Ordering::Relaxed);
         }
+        Ok(answer)
     }
 
     fn stream_append<'s, S>(
@@ -252,7 +299,8 @@ impl RaftNetworkV2<Group> for Peer {
     where
         S: Stream<Item = AppendEntriesRequest<Group>> + Send + Unpin + 'static,
     {
-        stream_append_sequential(self, commit_notices::joined(input), option)
+        let requests = spare_followers::paced(commit_notices::joined(input), self.is_spare.clone());
+        stream_append_sequential(self, requests, option)
     }
 
     async fn vote(&mut self, rpc: VoteRequest<Group>, _: RPCOption) -> Result<VoteResponse<Group>, RPCError<Group>> {
@@ -278,7 +326,7 @@ impl RaftNetworkV2<Group> for Peer {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<Group>, StreamingError<Group>> {
-        let header = encode(self.agreed.form(), &(vote, snapshot.meta)).map_err(|e| NetworkError::new(&e))?;
+        let header = encode(self.published.agreed().form(), &(vote, snapshot.meta)).map_err(|e| NetworkError::new(&e))?;
         let header = self.cluster.message(self.node, header);
         let (parts, taken) = mpsc::channel(1);
         let patience = option.hard_ttl();

@@ -112,11 +112,11 @@ impl Applied {
 
     /// The group for who reads it off the disk.
     pub(crate) fn group(&self) -> KnownGroup {
-        let Members { as_of, addresses, removed } = self.members();
+        let Members { as_of, addresses, voters, removed } = self.members();
         KnownGroup {
             as_of,
             members: addresses.into_iter().map(|(id, address)| (NodeId(id), address)).collect(),
-            voters: self.membership.voter_ids().map(NodeId).collect(),
+            voters: voters.iter().copied().map(NodeId).collect(),
             removed: removed.into_iter().map(NodeId).collect(),
         }
     }
@@ -125,6 +125,7 @@ impl Applied {
         Members {
             as_of: self.membership.log_id().as_ref().map_or(0, |at| at.index),
             addresses: self.membership.nodes().map(|(id, node)| (*id, node.addr.clone())).collect(),
+            voters: self.membership.voter_ids().collect(),
             removed: self.removed.clone(),
         }
     }
@@ -226,6 +227,7 @@ impl StateMachine {
         log_id: LogIdOf<Group>,
         batch: &mut Decided,
     ) -> Result<Reply, Unknown> {
+        batch.is_urgent |= !matches!(payload, EntryPayload::Normal(Proposal::Timed { .. }));
         let reply = match payload {
             EntryPayload::Blank => vec![],
             EntryPayload::Membership(membership) => {
@@ -325,6 +327,7 @@ impl StateMachine {
         let lsn_before = self.state.view().lsn;
         // What a kept view shares with the state is copied when it changes: kept only where it is needed.
         let before = persist::may_retire_segments(&entry).then(|| self.state.view().clone());
+        batch.is_urgent |= before.is_some();
         let applied = self.state.apply(entry);
         let outcome = applied.outcome.clone();
         let rows = if is_small { applied.delta.clone() } else { vec![] };
@@ -367,7 +370,7 @@ impl StateMachine {
 
     /// Writes down, as one, what entries did, and shows it.
     fn record(&mut self, batch: Decided) -> Result<(), io::Error> {
-        let Decided { mut writes, told, notified, changes_members } = batch;
+        let Decided { mut writes, told, notified, changes_members, is_urgent } = batch;
         while let Some(retired) = self.retired.front()
             && clock::since(retired.since) > self.retention
             && self.is_archived(retired.lsn)
@@ -377,8 +380,12 @@ impl StateMachine {
             self.retired.pop_front();
         }
         writes.push(Write::Put(Family::Meta, APPLIED.to_vec(), encode(Form::at(self.applied.level), &self.applied)?));
-        self.store.write(store::in_order(writes))?;
-        self.published.name(self.applied.log_name.clone());
+        if is_urgent {
+            self.store.write(store::in_order(writes))?;
+            self.published.name(self.applied.log_name.clone());
+        } else {
+            self.store.write_behind(writes)?;
+        }
         self.agree();
         if changes_members {
             self.published.belong(self.applied.members());
@@ -427,6 +434,8 @@ struct Decided {
     told: Vec<Told>,
     notified: Vec<ToldBy>,
     changes_members: bool,
+    /// An entry has done more than to change rows, so the batch is not [written behind](OrderedStore::write_behind).
+    is_urgent: bool,
 }
 
 impl RaftStateMachine<Group> for StateMachine {

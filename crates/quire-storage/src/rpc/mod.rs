@@ -1,7 +1,9 @@
 //! The service on the wire: requests checked and turned into our types, answers turned into protobuf. No generated type goes further.
 
+use futures::stream::{self, BoxStream, StreamExt};
+use quire_kit::Shutdown;
 use tonic::metadata::MetadataValue;
-use tonic::{Code, Status};
+use tonic::{Code, Status, Streaming};
 
 use crate::replica::ProposeError;
 
@@ -10,6 +12,7 @@ mod decisions;
 mod descriptions;
 pub(crate) mod directory;
 pub(crate) mod holds;
+pub(crate) mod indexes;
 mod listen;
 pub(crate) mod locks;
 pub(crate) mod members;
@@ -40,4 +43,14 @@ fn propose_status(error: ProposeError) -> Status {
         ProposeError::Unknown(reason) => Status::unavailable(reason),
         ProposeError::Stopped(reason) => Status::unavailable(format!("this node has stopped: {reason}")),
     }
+}
+
+/// The requests of a call that stays open: the first in any case, and the others until the node stops, which the call would hold up.
+async fn until_stopped<Q: Send + 'static>(
+    mut requests: Streaming<Q>,
+    stopping: Shutdown,
+) -> Result<BoxStream<'static, Result<Q, Status>>, Status> {
+    let first = requests.message().await?.ok_or_else(|| Status::invalid_argument("the call has no request"))?;
+    let later = requests.take_until(async move { stopping.triggered().await });
+    Ok(stream::iter([Ok(first)]).chain(later).boxed())
 }

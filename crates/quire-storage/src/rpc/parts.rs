@@ -13,6 +13,8 @@ const PART_BYTES: usize = 4 << 20;
 const ROWS_MAX: u64 = 128 << 10;
 /// Names of segments in one list: at most 28 bytes each, mostly 15.
 const NAMES_MAX: usize = 128 << 10;
+/// Rows that go along with a snapshot. More is worth a request of its own.
+const SNAPSHOT_ROWS_BYTES_MAX: usize = 128 << 10;
 
 /// The messages, at least one, for the LSN. `rows` go with the last.
 pub(crate) fn of(since: Since, rows: Vec<v1::SnapshotRows>) -> impl Iterator<Item = v1::SnapshotReply> + Send {
@@ -73,6 +75,19 @@ fn names(view: &View) -> impl Iterator<Item = v1::NamedSegments> {
         rows: segments.iter().map(|s| s.rows).collect(),
         bytes: segments.iter().map(|s| s.bytes).collect(),
     })
+}
+
+/// The rows that a snapshot's reader will want next, while they are few: those of the small commits since its last one.
+pub(super) fn rows_along(since: &Since) -> Vec<v1::SnapshotRows> {
+    let mut left = SNAPSHOT_ROWS_BYTES_MAX;
+    let mut along = vec![];
+    for (table, first, rows) in since.told.iter().flat_map(|told| &told.rows) {
+        if rows.len() <= left {
+            left -= rows.len();
+            along.push(v1::SnapshotRows { table: table.0, first: first.0, rows: rows.clone() });
+        }
+    }
+    along
 }
 
 #[cfg(test)]

@@ -3,13 +3,17 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::stream::{BoxStream, StreamExt, TryStreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::storage::Snapshot;
+use quire_kit::{Shutdown, clock};
 use quire_proto::v1;
 use tonic::{Request, Response, Status, Streaming};
 
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 
+use super::until_stopped;
+use crate::leader_lease::LeaderLease;
 use crate::raft::cluster::{Cluster, Said};
 use crate::raft::codec::{Enveloped, Form, decode, encode};
 use crate::raft::envelope::SnapshotHead;
@@ -36,6 +40,10 @@ pub(crate) struct RaftService {
     pub(crate) arrived: Arc<Arrived>,
     /// The disk on which a snapshot is spooled.
     pub(crate) space: Arc<Space>,
+    /// A vote for another node ends it.
+    pub(crate) lease: Arc<LeaderLease>,
+    /// Ends the calls that stay open.
+    pub(crate) stopping: Shutdown,
 }
 
 impl RaftService {
@@ -78,9 +86,21 @@ fn stopped(error: impl std::fmt::Display) -> Status {
 
 #[tonic::async_trait]
 impl v1::raft_server::Raft for RaftService {
+    type AppendsStream = BoxStream<'static, Result<v1::RaftMessage, Status>>;
+
     async fn append(&self, request: Request<v1::RaftMessage>) -> Result<Response<v1::RaftMessage>, Status> {
         let (request, form) = self.open(request.into_inner())?;
         self.take_entries(request, form).await
+    }
+
+    async fn appends(&self, request: Request<Streaming<v1::RaftMessage>>) -> Result<Response<Self::AppendsStream>, Status> {
+        let messages = until_stopped(request.into_inner(), self.stopping.clone()).await?;
+        let service = Arc::new(self.clone());
+        let answers = messages.and_then(move |message| {
+            let service = service.clone();
+            async move { service.append(Request::new(message)).await.map(Response::into_inner) }
+        });
+        Ok(Response::new(answers.boxed()))
     }
 
     async fn send_ahead(&self, request: Request<v1::AheadPart>) -> Result<Response<v1::AheadReply>, Status> {
@@ -117,6 +137,7 @@ impl v1::raft_server::Raft for RaftService {
     async fn vote(&self, request: Request<v1::RaftMessage>) -> Result<Response<v1::RaftMessage>, Status> {
         self.gate.admit_vote()?;
         let (request, form) = self.open(request.into_inner())?;
+        self.lease.suspend(clock::now());
         self.close(&self.raft.vote(request).await.map_err(stopped)?, form)
     }
 

@@ -156,7 +156,7 @@ impl Filtered {
     }
 }
 
-fn field(id: ColumnId, ty: SqlType) -> Field {
+pub(crate) fn field(id: ColumnId, ty: SqlType) -> Field {
     let mut field = ty.field("", true);
     field.metadata_mut().insert(FIELD_COLUMN_ID.to_string(), id.0.to_string());
     field

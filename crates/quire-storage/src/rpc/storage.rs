@@ -15,7 +15,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::decisions::Decisions;
 use super::locks::LockService;
-use super::{descriptions, listen, propose_status};
+use super::{descriptions, listen, propose_status, until_stopped};
 use crate::archive::past::{Past, PastError};
 use crate::archive::replay::RestoreTarget;
 use crate::pressure::{self, PressureOptions};
@@ -31,9 +31,6 @@ const BATCHES_MAX: usize = 65_536;
 
 /// A commit that waits for another transaction's is tried again after this time.
 const HELD_UP_DELAY: Duration = Duration::from_millis(5);
-
-/// Rows that go along with a snapshot. More is worth a request of its own.
-const SNAPSHOT_ROWS_BYTES_MAX: usize = 128 << 10;
 
 /// Who reads, as it calls itself.
 fn reader(id: &[u8]) -> Result<u128, Status> {
@@ -86,9 +83,12 @@ impl StorageService {
         let _heard = request.locks.as_ref().map(|operations| self.locks.hear(operations));
         let lease = self.replica.linearize_leased().await.map_err(propose_status)?;
         // The snapshot comes after the locks, so it has the commits of their earlier holders.
+        let connection = request.locks.as_ref().map(|operations| operations.connection);
         let locks = request.locks.and_then(|operations| self.locks.operate(operations));
         let since = self.replica.published().since(&request.log_id, Lsn(request.known_lsn), request.names_only);
-        Ok((since.ok_or_else(|| Status::unavailable("the log is being set up"))?, lease, locks))
+        let since = since.ok_or_else(|| Status::unavailable("the log is being set up"))?;
+        connection.into_iter().for_each(|connection| self.locks.note_snapshot(connection, since.lsn));
+        Ok((since, lease, locks))
     }
 
     async fn snapshot_parts(&self, request: v1::SnapshotRequest) -> Result<Parts<v1::SnapshotReply>, Status> {
@@ -103,7 +103,7 @@ impl StorageService {
             Err(status) => tracing::debug!(rpc = "snapshot", known_lsn, milliseconds, outcome = ?status.code()),
         }
         let (since, lease, mut locks) = result?;
-        let rows = rows_along(&since);
+        let rows = parts::rows_along(&since);
         let leased = move |part: v1::SnapshotReply| {
             let locks = if part.continues { None } else { locks.take() };
             Ok(v1::SnapshotReply { lease_us: lease.as_micros() as u32, locks, ..part })
@@ -231,6 +231,7 @@ fn reply(answers: &[Answer]) -> v1::CommitReply {
 impl v1::storage_server::Storage for StorageService {
     type SnapshotStream = Parts<v1::SnapshotReply>;
     type SnapshotsStream = Parts<v1::SnapshotReply>;
+    type CommitsStream = Parts<v1::CommitReply>;
     type PastStream = Parts<v1::PastReply>;
     type ListenStream = Parts<v1::ListenReply>;
     type ReadDeltasStream = Parts<v1::ReadDeltasReply>;
@@ -241,18 +242,13 @@ impl v1::storage_server::Storage for StorageService {
     }
 
     async fn snapshots(&self, request: Request<Streaming<v1::SnapshotRequest>>) -> Result<Response<Self::SnapshotsStream>, Status> {
-        let mut requests = request.into_inner();
-        let first = requests.message().await?.ok_or_else(|| Status::invalid_argument("no snapshot is asked for"))?;
-        let first = self.snapshot_parts(first).await?;
-        // A call that stays open would hold up the node's stop.
-        let stopping = self.stopping.clone();
-        let requests = requests.take_until(async move { stopping.triggered().await });
+        let requests = until_stopped(request.into_inner(), self.stopping.clone()).await?;
         let service = Arc::new(self.clone());
-        let later = requests.and_then(move |request| {
+        let answers = requests.and_then(move |request| {
             let service = service.clone();
             async move { service.snapshot_parts(request).await }
         });
-        Ok(Response::new(Box::pin(first.chain(later.try_flatten()))))
+        Ok(Response::new(Box::pin(answers.try_flatten())))
     }
 
     async fn past(&self, request: Request<v1::PastRequest>) -> Result<Response<Self::PastStream>, Status> {
@@ -277,9 +273,9 @@ impl v1::storage_server::Storage for StorageService {
         match &result {
             Ok(answers) => {
                 metrics::histogram!("quire_storage_commits_per_request").record(answers.len() as f64);
-                for answer in answers {
-                    if let Answer::Decided(outcome) = answer {
-                        count(label(outcome), 1);
+                for alike in answers.chunk_by(|a, b| label(a) == label(b)) {
+                    if let Some(label) = label(&alike[0]) {
+                        count(label, alike.len());
                     }
                 }
                 tracing::debug!(rpc = "commit", milliseconds = seconds * 1e3, ?answers);
@@ -290,6 +286,15 @@ impl v1::storage_server::Storage for StorageService {
             }
         }
         Ok(Response::new(reply(&result?)))
+    }
+
+    async fn commits(&self, request: Request<Streaming<v1::CommitRequest>>) -> Result<Response<Self::CommitsStream>, Status> {
+        let requests = until_stopped(request.into_inner(), self.stopping.clone()).await?;
+        let service = Arc::new(self.clone());
+        Ok(Response::new(Box::pin(requests.and_then(move |request| {
+            let service = service.clone();
+            async move { service.commit(Request::new(request)).await.map(Response::into_inner) }
+        }))))
     }
 
     async fn transaction_outcome(
@@ -361,23 +366,11 @@ impl v1::storage_server::Storage for StorageService {
     }
 }
 
-fn label(outcome: &Outcome) -> &'static str {
-    match outcome {
-        Outcome::Committed(_) => "committed",
-        outcome if outcome.retryable() => "conflict",
-        _ => "refused",
+fn label(answer: &Answer) -> Option<&'static str> {
+    match answer {
+        Answer::Decided(Outcome::Committed(_)) => Some("committed"),
+        Answer::Decided(outcome) if outcome.retryable() => Some("conflict"),
+        Answer::Decided(_) => Some("refused"),
+        Answer::Waits(_) => None,
     }
-}
-
-/// The rows that a snapshot's reader will want next, while they are few: those of the small commits since its last one.
-fn rows_along(since: &Since) -> Vec<v1::SnapshotRows> {
-    let mut left = SNAPSHOT_ROWS_BYTES_MAX;
-    let mut along = vec![];
-    for (table, first, rows) in since.told.iter().flat_map(|told| &told.rows) {
-        if rows.len() <= left {
-            left -= rows.len();
-            along.push(v1::SnapshotRows { table: table.0, first: first.0, rows: rows.clone() });
-        }
-    }
-    along
 }

@@ -203,7 +203,7 @@ impl World {
         let deleted = self.state.view().tables[&T].deleted.clone();
         let read: Vec<_> = inputs.iter().map(|s| (s.clone(), self.objects[&s.id].clone())).collect();
         let ids = self.ids();
-        let Merged { segments, dropped } = merge::merge(&self.def(), &read, &deleted, Term(1), ids).unwrap();
+        let Merged { segments, dropped } = merge::merge(&self.def(), &read, &deleted, None, Term(1), ids).unwrap();
         let outputs = self.put(segments);
         self.begun.push(LogEntry::Compact(Compact { table: T, inputs: inputs.iter().map(|s| s.id).collect(), outputs, dropped }));
     }

@@ -19,7 +19,7 @@ impl Cure {
     /// What becomes of a call of another node without it: the longest time that it may take.
     pub(super) fn without(self, call: &str) -> Result<Option<Duration>, Status> {
         match (self, call) {
-            (Cure::TimeForLargeEntries, "SendAhead") => Err(Status::unimplemented("sent whole")),
+            (Cure::TimeForLargeEntries, "SendAhead" | "Appends") => Err(Status::unimplemented("sent whole")),
             (Cure::TimeForLargeEntries, "Append") => Ok(Some(Duration::from_millis(150))),
             (Cure::Succession, "TransferLeader") => Err(Status::unavailable("lost")),
             _ => Ok(None),

@@ -10,10 +10,11 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::FutureExt;
+use futures::channel::{mpsc, oneshot};
 use futures::future::BoxFuture;
+use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use http::{HeaderMap, Request, Response};
-use http_body_util::{BodyExt, Full};
+use http_body_util::{BodyExt, BodyStream, Full, StreamBody};
 use parking_lot::Mutex;
 use quire_kit::clock::{self, Instant};
 use quire_kit::simulation::Process;
@@ -163,6 +164,9 @@ impl Network {
     async fn call(self, way: Way, request: Request<Body>) -> Result<Response<Body>, Status> {
         let without = self.0.lock().without;
         let most = without.map_or(Ok(None), |cure| cure.without(name_of(&request)))?;
+        if name_of(&request) == "Appends" {
+            return self.carry_stream(way, request).await;
+        }
         match time_limit(request.headers()).into_iter().chain(most).min() {
             Some(limit) => {
                 clock::timeout(limit, self.carry(way, request)).await.unwrap_or_else(|_| Err(Status::from_error(TimeoutExpired(()).into())))
@@ -193,6 +197,45 @@ impl Network {
         self.travel((to, from), &message).await?;
         self.note(format_args!("{from}<{to} {call} {message}"));
         Ok(Response::from_parts(head, events.unwrap_or_else(|| message.into_body())))
+    }
+
+    /// A call that stays open.
+    async fn carry_stream(&self, (from, to): Way, request: Request<Body>) -> Result<Response<Body>, Status> {
+        let headers = Message { bytes: Bytes::new(), trailers: None };
+        self.travel((from, to), &headers).await?;
+        let port = self.0.lock().ports.get(&to).cloned();
+        let Open { process, mut routes, calls } = port.ok_or_else(|| Status::unavailable("connection refused"))?;
+        // The first message has travelled with the headers.
+        let request = request.map(|body| self.relayed((from, to), body, true));
+        let ((answered, head), (sent, frames)) = (oneshot::channel(), mpsc::unbounded());
+        process.spawn(async move {
+            let _under_way = calls;
+            let (head, body) = routes.call(request).await.unwrap_or_else(|never| match never {}).into_parts();
+            if answered.send(head).is_ok() {
+                let _caller_is_gone = BodyStream::new(body).map(Ok).forward(sent).await;
+            }
+        });
+        let reset = || Status::unavailable("connection reset");
+        let head = head.await.map_err(|_| reset())?;
+        // A caller reads no further than the trailers, so only the call of a killed process ends with this error.
+        let body = Body::new(StreamBody::new(frames.chain(stream::iter([Err(reset())]))));
+        Ok(Response::from_parts(head, self.relayed((to, from), body, false)))
+    }
+
+    /// The same messages, each after it has travelled.
+    fn relayed(&self, (from, to): Way, body: Body, mut has_arrived: bool) -> Body {
+        let network = self.clone();
+        Body::new(StreamBody::new(BodyStream::new(body).and_then(move |frame| {
+            let (network, has_arrived) = (network.clone(), std::mem::take(&mut has_arrived));
+            async move {
+                let message = Message { bytes: frame.data_ref().cloned().unwrap_or_default(), trailers: None };
+                if !has_arrived {
+                    network.travel((from, to), &message).await?;
+                }
+                network.note(format_args!("{from}>{to} stream {message}"));
+                Ok(frame)
+            }
+        })))
     }
 
     /// Completes when the message is there, or has got lost.

@@ -123,7 +123,12 @@ pub(crate) struct Room<'a> {
 
 impl<'a> Room<'a> {
     pub(crate) fn of(config: &'a ConfigOptions) -> Room<'a> {
-        Room { memory: config.extensions.get::<Memory>(), reservation: OnceCell::new(), reserved: Cell::new(0), taken: Cell::new(0) }
+        Room { memory: config.extensions.get::<Memory>(), ..Room::uncounted() }
+    }
+
+    /// For a result that is known to be small.
+    pub(crate) fn uncounted() -> Room<'a> {
+        Room { memory: None, reservation: OnceCell::new(), reserved: Cell::new(0), taken: Cell::new(0) }
     }
 
     /// Whether a value of so many bytes may be made, before it is: 53200 when there is no room for it.

@@ -38,7 +38,7 @@ fn each(call: &Call, uuid: fn() -> Uuid) -> Result<ArrayRef> {
     call.texts((0..call.rows).map(|_| Ok(Some(uuid().hyphenated().to_string()))))
 }
 
-fn random() -> Uuid {
+pub(crate) fn random() -> Uuid {
     Builder::from_random_bytes(quire_kit::random::u128().to_be_bytes()).into_uuid()
 }
 

@@ -21,7 +21,7 @@ pub use constant_sets::with_in_lists;
 
 pub use keys::{ELEMENT_KEYS, KEY, equal_by};
 pub use row_sets::{SET_COLUMNS_MAX, among_rows};
-pub use term_conditions::{Indexed, has_terms, postings};
+pub use term_conditions::Indexed;
 
 /// The scalar functions of this folder.
 pub(super) fn udfs() -> Vec<ScalarUDF> {

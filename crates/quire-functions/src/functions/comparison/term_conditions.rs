@@ -1,138 +1,129 @@
-//! What a GIN index is for: the [terms](crate::terms) of arrays and documents, and the conditions that ask for some.
+//! What a GIN index is for: the [terms](crate::terms) of values, and the conditions that ask for some.
 
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::compute::{CastOptions, cast, cast_with_options};
-use arrow::datatypes::DataType;
-use arrow::row::{RowConverter, SortField};
+use arrow::datatypes::{DataType, Decimal128Type, Int64Type};
 use datafusion::common::Result;
 use datafusion::logical_expr::Operator;
-use datafusion::physical_expr::expressions::{BinaryExpr, Literal};
+use datafusion::physical_expr::expressions::{BinaryExpr, LikeExpr, Literal};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
-use quire_kit::cancel;
-use quire_types::{SqlType, page_checksum};
+use quire_types::{SqlType, list_items, page_checksum};
 
-use crate::SqlError;
 use crate::functions::arrays::items::arrays_of;
 use crate::functions::base::native::sql_error;
 use crate::functions::json::json_parts::Paths;
 use crate::functions::json::jsonb::CONTAINS;
+use crate::functions::text::trigram_terms;
 use crate::json::{Path, terms};
-use crate::terms::{Postings, Term, Wanted};
+use crate::terms::{Scheme, Wanted};
+use crate::text_search::{Query, Vector};
+use crate::values::hstore::{Pair, pairs};
 
 /// The term of an array without items, which every other array contains.
-const NO_ITEMS: Term = Term(0);
+const NO_ITEMS: &[u8] = &[];
 
-/// Whether values of a type have terms: documents, and arrays of items that are equal only where their bytes are.
-pub fn has_terms(ty: SqlType) -> bool {
-    use SqlType::{Bytea, Date, Enum, Int2, Int4, Int8, Numeric, Text, Timestamp, Timestamptz, Uuid, Varchar};
-    match ty.element() {
-        Some(item) => {
-            matches!(
-                item,
-                Int2 | Int4 | Int8 | Numeric { .. } | Text | Varchar(_) | Bytea | Date | Timestamp | Timestamptz | Uuid | Enum(_)
-            )
+impl Scheme {
+    /// Calls `take` with each row's number and each of its terms, with some of them more than once.
+    pub fn each_term(self, values: &ArrayRef, take: &mut dyn FnMut(usize, &[u8])) -> Result<()> {
+        let (mut hashes, mut bytes) = (vec![], vec![]);
+        match self {
+            Scheme::Items(item) => each_item_term(values, item, take),
+            Scheme::Document => each_text(values, &mut |row, document| {
+                terms::add_terms(document, &mut hashes, &mut bytes);
+                hashes.drain(..).for_each(|term| take(row, &term.0));
+                Ok(())
+            }),
+            Scheme::Pairs => each_text(values, &mut |row, value| {
+                for pair in pairs(value) {
+                    take(row, pair.0.as_bytes());
+                    take(row, &pair_term(&pair));
+                }
+                Ok(())
+            }),
+            Scheme::Lexemes => each_text(values, &mut |row, vector| {
+                Vector::each_word(vector, |word| take(row, word.as_bytes())).map_err(|error| sql_error(crate::SqlError::from(error)))
+            }),
+            Scheme::Trigrams => each_text(values, &mut |row, text| {
+                trigram_terms::each_term(text, &mut |term| take(row, term));
+                Ok(())
+            }),
         }
-        None => ty == SqlType::Jsonb,
+    }
+
+    /// The terms that an indexed value has if an operator is true of it and the first row of `operand`.
+    pub fn wanted(self, operator: &str, indexed_is_left: bool, operand: &ArrayRef) -> Wanted {
+        match () {
+            () if !self.answers(operator, indexed_is_left) => Wanted::ANYTHING,
+            () if operand.logical_nulls().is_some_and(|nulls| nulls.is_null(0)) => Wanted::NOTHING,
+            // The condition itself reports an operand that cannot be read.
+            () => self.try_wanted(operator, indexed_is_left, &operand.slice(0, 1)).unwrap_or(Wanted::ANYTHING),
+        }
+    }
+
+    fn try_wanted(self, operator: &str, indexed_is_left: bool, operand: &ArrayRef) -> Option<Wanted> {
+        let texts = Some(operand).filter(|operand| operand.data_type().is_string()).and_then(|text| cast(text, &DataType::Utf8View).ok());
+        let text = texts.as_ref().map(|texts| texts.as_string_view().value(0));
+        let having = |key: &str| if self == Scheme::Document { terms::having(key) } else { Wanted::Term(key.into()) };
+        let keys = || {
+            let mut keys = Paths::of(operand).ok()?;
+            Some(keys.at(0).ok()??.iter().flatten().map(|key| having(key)).collect())
+        };
+        Some(match (self, operator) {
+            (Scheme::Items(item), _) => wanted_items(&item.arrow(), operator, indexed_is_left, operand)?,
+            (Scheme::Lexemes, _) => Query::read(text?).ok()?.wanted(),
+            (Scheme::Trigrams, _) => trigram_terms::wanted(operator, text?),
+            (_, "?") => having(text?),
+            (_, "?|") => Wanted::Any(keys()?),
+            (_, "?&") => Wanted::All(keys()?),
+            (Scheme::Pairs, _) => Wanted::All(pairs(text?).iter().map(|pair| Wanted::Term(pair_term(pair).into())).collect()),
+            (Scheme::Document, "@?") => terms::finding(&Path::parse(text?).ok()?.root),
+            (Scheme::Document, "@@") => terms::matching(&Path::parse(text?).ok()?.root),
+            (Scheme::Document, _) => terms::containing(text?),
+        })
     }
 }
 
-/// The index of a page of such values.
-pub fn postings(values: &ArrayRef, ty: SqlType) -> Result<Postings> {
-    let goes_on = || cancel::check().map_err(|_| sql_error(SqlError::cancelled()));
-    if let Some(item) = ty.element() {
-        let lists = arrays_of(values)?.lists;
-        let items = item_terms(&cast(lists.values(), &item.arrow())?)?;
-        return Postings::new(lists.len(), |row, terms| {
-            match &items[lists.value_offsets()[row] as usize..lists.value_offsets()[row + 1] as usize] {
-                _ if lists.is_null(row) => {}
-                [] => terms.push(NO_ITEMS),
-                items => terms.extend(items.iter().flatten()),
-            }
-            goes_on()
-        });
-    }
-    let documents = cast(values, &DataType::Utf8View)?;
-    let (documents, mut bytes) = (documents.as_string_view(), vec![]);
-    Postings::new(documents.len(), |row, terms| {
-        if documents.is_valid(row) {
-            terms::add_terms(documents.value(row), terms, &mut bytes);
+fn each_text(values: &ArrayRef, take: &mut dyn FnMut(usize, &str) -> Result<()>) -> Result<()> {
+    let texts = cast(values, &DataType::Utf8View)?;
+    texts.as_string_view().iter().enumerate().try_for_each(|(row, text)| text.map_or(Ok(()), |text| take(row, text)))
+}
+
+fn pair_term((key, value): &Pair) -> [u8; 8] {
+    page_checksum([key.as_str(), value.as_deref().unwrap_or_default()].join("\0").as_bytes()).to_be_bytes()
+}
+
+fn each_item_term(values: &ArrayRef, item: SqlType, take: &mut dyn FnMut(usize, &[u8])) -> Result<()> {
+    let lists = arrays_of(values)?.lists;
+    let (terms, offsets) = (item_terms(&cast(&list_items(&lists), &item.arrow())?)?, lists.value_offsets());
+    for row in (0..lists.len()).filter(|row| lists.is_valid(*row)) {
+        match &terms[(offsets[row] - offsets[0]) as usize..(offsets[row + 1] - offsets[0]) as usize] {
+            [] => take(row, NO_ITEMS),
+            terms => terms.iter().flatten().for_each(|term| take(row, &term.to_be_bytes())),
         }
-        goes_on()
+    }
+    Ok(())
+}
+
+/// A number is its own term, and a string has its hash. NULL has none: it equals nothing.
+fn item_terms(items: &ArrayRef) -> Result<Vec<Option<u64>>> {
+    Ok(match items.data_type() {
+        DataType::Utf8View => items.as_string_view().iter().map(|item| item.map(str::as_bytes).map(page_checksum)).collect(),
+        DataType::BinaryView => items.as_binary_view().iter().map(|item| item.map(page_checksum)).collect(),
+        DataType::Decimal128(..) => items.as_primitive::<Decimal128Type>().iter().map(|item| item.map(|item| item as u64)).collect(),
+        _ => cast(items, &DataType::Int64)?.as_primitive::<Int64Type>().iter().map(|item| item.map(i64::cast_unsigned)).collect(),
     })
 }
 
-/// NULL has none: it equals nothing.
-fn item_terms(items: &ArrayRef) -> Result<Vec<Option<Term>>> {
-    let rows = RowConverter::new(vec![SortField::new(items.data_type().clone())])?.convert_columns(std::slice::from_ref(items))?;
-    Ok(rows.iter().enumerate().map(|(at, row)| items.is_valid(at).then(|| Term::of(page_checksum(row.as_ref())))).collect())
-}
-
-/// An expression whose values have terms.
-pub struct Indexed<'a> {
-    /// Whether an operand is this expression.
-    pub is_it: &'a dyn Fn(&Arc<dyn PhysicalExpr>) -> bool,
-    /// The type of its values.
-    pub ty: SqlType,
-}
-
-impl Indexed<'_> {
-    /// The terms that its value has in every row of which a condition is true.
-    pub fn wanted(&self, condition: &Arc<dyn PhysicalExpr>) -> Wanted {
-        if let Some(binary) = condition.downcast_ref::<BinaryExpr>() {
-            let sides = || vec![self.wanted(binary.left()), self.wanted(binary.right())];
-            return match binary.op() {
-                Operator::And => Wanted::All(sides()),
-                Operator::Or => Wanted::Any(sides()),
-                _ => Wanted::ANYTHING,
-            };
-        }
-        let wanted = condition.downcast_ref::<ScalarFunctionExpr>().and_then(|call| match self.ty.element() {
-            Some(item) => self.of_array(call, &item.arrow()),
-            None => self.of_document(call),
-        });
-        wanted.unwrap_or(Wanted::ANYTHING)
-    }
-
-    fn of_document(&self, call: &ScalarFunctionExpr) -> Option<Wanted> {
-        let [document, operand] = call.args() else { return None };
-        let operand = operand.downcast_ref::<Literal>().filter(|_| (self.is_it)(document))?.value();
-        let text = || operand.try_as_str().flatten();
-        let keys = || {
-            let mut keys = Paths::of(&operand.to_array().ok()?).ok()?;
-            Some(keys.at(0).ok()??.iter().flatten().map(|key| terms::having(key)).collect())
-        };
-        Some(match call.fun().name() {
-            CONTAINS => terms::containing(text()?),
-            "quire_jsonb_has" => terms::having(text()?),
-            "quire_jsonb_has_any" => Wanted::Any(keys()?),
-            "quire_jsonb_has_all" => Wanted::All(keys()?),
-            "quire_jsonb_path_exists" => terms::finding(&Path::parse(text()?).ok()?.root),
-            "quire_jsonb_path_match" => terms::matching(&Path::parse(text()?).ok()?.root),
-            _ => return None,
-        })
-    }
-
-    fn of_array(&self, call: &ScalarFunctionExpr, item: &DataType) -> Option<Wanted> {
-        let constant = |operand: &Arc<dyn PhysicalExpr>| operand.downcast_ref::<Literal>()?.value().to_array().ok();
-        let items = |operand| {
-            let lists = arrays_of(&constant(operand).filter(|array| array.data_type().is_nested() && array.is_valid(0))?).ok()?.lists;
-            asked_for(&lists.value(0), item)
-        };
-        match (call.fun().name(), call.args()) {
-            ("quire_array_contains", [array, part]) if (self.is_it)(array) => Some(Wanted::All(items(part)?)),
-            ("quire_array_contains", [whole, array]) if (self.is_it)(array) => {
-                Some(Wanted::Any(vec![Wanted::Any(items(whole)?), Wanted::Term(NO_ITEMS)]))
-            }
-            ("quire_array_overlaps", [array, other] | [other, array]) if (self.is_it)(array) => Some(Wanted::Any(items(other)?)),
-            ("quire_any", [operator, value, array]) if (self.is_it)(array) => {
-                let is_equal = operator.downcast_ref::<Literal>()?.value().try_as_str()?? == "=";
-                Some(Wanted::Any(asked_for(&constant(value).filter(|_| is_equal)?, item)?))
-            }
-            _ => None,
-        }
-    }
+fn wanted_items(item: &DataType, operator: &str, indexed_is_left: bool, operand: &ArrayRef) -> Option<Wanted> {
+    let items = || asked_for(&arrays_of(Some(operand).filter(|array| array.data_type().is_nested())?).ok()?.lists.value(0), item);
+    Some(match (operator, indexed_is_left) {
+        ("= ANY", _) => Wanted::Any(asked_for(operand, item)?),
+        ("&&", _) => Wanted::Any(items()?),
+        ("<@", true) | ("@>", false) => Wanted::Any(vec![Wanted::Any(items()?), Wanted::Term(NO_ITEMS.into())]),
+        _ => Wanted::All(items()?),
+    })
 }
 
 /// The terms of constants as items of a type; `None` where they are compared as values of another.
@@ -141,5 +132,68 @@ fn asked_for(constants: &ArrayRef, item: &DataType) -> Option<Vec<Wanted>> {
     let is_alike = given == item || given.is_integer() && item.is_integer() || given.is_string() && item.is_string();
     let exactly = CastOptions { safe: false, ..CastOptions::default() };
     let constants = if is_alike { cast_with_options(constants, item, &exactly).ok()? } else { return None };
-    Some(item_terms(&constants).ok()?.into_iter().flatten().map(Wanted::Term).collect())
+    Some(item_terms(&constants).ok()?.into_iter().flatten().map(|term| Wanted::Term(term.to_be_bytes().into())).collect())
+}
+
+type Operand = Arc<dyn PhysicalExpr>;
+
+/// An expression whose values have terms.
+pub struct Indexed<'a> {
+    /// Whether an operand is this expression.
+    pub is_it: &'a dyn Fn(&Operand) -> bool,
+    /// How its values become terms.
+    pub scheme: Scheme,
+}
+
+impl Indexed<'_> {
+    /// The terms that its value has in every row of which a condition is true.
+    pub fn wanted(&self, condition: &Operand) -> Wanted {
+        if let Some(binary) = condition.downcast_ref::<BinaryExpr>().filter(|binary| binary.op().is_logic_operator()) {
+            let sides = vec![self.wanted(binary.left()), self.wanted(binary.right())];
+            return if *binary.op() == Operator::And { Wanted::All(sides) } else { Wanted::Any(sides) };
+        }
+        let Some((operator, left, right)) = self.operation(condition) else { return Wanted::ANYTHING };
+        let wanted = [(left, right, true), (right, left, false)].into_iter().find_map(|(indexed, other, is_left)| {
+            let operand = other.downcast_ref::<Literal>().filter(|_| (self.is_it)(indexed))?.value().to_array().ok()?;
+            Some(self.scheme.wanted(operator, is_left, &operand))
+        });
+        wanted.unwrap_or(Wanted::ANYTHING)
+    }
+
+    /// The operator of SQL that a condition is, and its operands.
+    fn operation<'e>(&self, condition: &'e Operand) -> Option<(&'static str, &'e Operand, &'e Operand)> {
+        if let Some(binary) = condition.downcast_ref::<BinaryExpr>() {
+            return (*binary.op() == Operator::Eq).then(|| ("=", binary.left(), binary.right()));
+        }
+        if let Some(like) = condition.downcast_ref::<LikeExpr>() {
+            return (!like.negated()).then(|| ("~~*", like.expr(), like.pattern()));
+        }
+        let call = condition.downcast_ref::<ScalarFunctionExpr>()?;
+        match (call.fun().name(), call.args()) {
+            ("quire_any", [operator, value, array]) => {
+                (operator.downcast_ref::<Literal>()?.value().try_as_str()?? == "=").then_some(("= ANY", value, array))
+            }
+            (kernel, [left, right]) => Some((operator_of(self.scheme, kernel)?, left, right)),
+            _ => None,
+        }
+    }
+}
+
+fn operator_of(scheme: Scheme, kernel: &str) -> Option<&'static str> {
+    use Scheme::{Document, Items, Lexemes, Pairs, Trigrams};
+    Some(match (scheme, kernel) {
+        (Items(_), "quire_array_contains") | (Document, CONTAINS) | (Pairs, "hs_contains") => "@>",
+        (Items(_), "quire_array_overlaps") => "&&",
+        (Pairs, "hs_contained") => "<@",
+        (Document, "quire_jsonb_has") | (Pairs, "exist") => "?",
+        (Document, "quire_jsonb_has_any") | (Pairs, "exists_any") => "?|",
+        (Document, "quire_jsonb_has_all") | (Pairs, "exists_all") => "?&",
+        (Document, "quire_jsonb_path_exists") => "@?",
+        (Document, "quire_jsonb_path_match") | (Lexemes, "ts_match_vq") => "@@",
+        (Trigrams, "quire_similar") => "%",
+        (Trigrams, "quire_word_similar") => "<%",
+        (Trigrams, "quire_strict_word_similar") => "<<%",
+        (Trigrams, "quire_regex_match" | "quire_regex_imatch") => "~*",
+        _ => return None,
+    })
 }

@@ -61,7 +61,7 @@ pub(crate) fn between() -> Form {
 }
 
 #[inline]
-fn moved(day: i32, count: Option<i64>) -> Row<i32> {
+pub(crate) fn moved(day: i32, count: Option<i64>) -> Row<i32> {
     if is_infinite_date(day) {
         return Ok(Some(day));
     }

@@ -245,9 +245,9 @@ fn digits(unit: Option<Unit>, of_date: bool) -> u32 {
 
 /// A unit with the name it was given, for messages.
 #[derive(Clone, Copy)]
-struct Named<'a> {
-    unit: Unit,
-    text: &'a str,
+pub(crate) struct Named<'a> {
+    pub(crate) unit: Unit,
+    pub(crate) text: &'a str,
 }
 
 /// The rows of a strict function whose first argument names a unit for values of the type `ty`.
@@ -263,7 +263,7 @@ fn whole(value: i64) -> Row<i128> {
 
 /// What the calendar says of a day.
 #[inline(always)]
-fn of_day(unit: Unit, days: i64) -> Option<i64> {
+pub(crate) fn of_day(unit: Unit, days: i64) -> Option<i64> {
     let civil = Civil::of_day(days);
     let year = civil.year;
     Some(match unit {
@@ -394,7 +394,7 @@ fn of_interval(named: Named, span: IntervalMonthDayNano) -> Row<i128> {
 }
 
 #[inline(always)]
-fn truncate(named: Named, micros: i64, ty: &str) -> std::result::Result<i64, SqlError> {
+pub(crate) fn truncate(named: Named, micros: i64, ty: &str) -> std::result::Result<i64, SqlError> {
     // Each arm divides by a constant, which compiles to a multiplication.
     let excess = match named.unit {
         Unit::Microseconds => 0,
@@ -443,7 +443,7 @@ fn clock_size(unit: Unit) -> Option<i64> {
 }
 
 #[inline(always)]
-fn truncate_in(named: Named, micros: i64, zone: &mut Offsets) -> std::result::Result<i64, SqlError> {
+pub(crate) fn truncate_in(named: Named, micros: i64, zone: &mut Offsets) -> std::result::Result<i64, SqlError> {
     let local = zone.local(micros)?;
     let cut = truncate(named, local, TIMESTAMPTZ)?;
     // Within a day the offset stays, also in the hour that comes twice.

@@ -38,7 +38,7 @@ pub(crate) fn lengths(spans: &ArrayRef) -> Result<ArrayRef> {
     Ok(Arc::new(lengths.with_precision_and_scale(38, 0)?))
 }
 
-fn times(span: IntervalMonthDayNano, number: f64) -> Option<IntervalMonthDayNano> {
+pub(crate) fn times(span: IntervalMonthDayNano, number: f64) -> Option<IntervalMonthDayNano> {
     scale(span, |part| part * number)
 }
 

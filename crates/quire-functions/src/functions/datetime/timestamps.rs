@@ -75,7 +75,7 @@ fn moved_moments(call: &Call, is_back: bool) -> Result<ArrayRef> {
 }
 
 #[inline]
-fn between(later: i64, earlier: i64) -> Row<IntervalMonthDayNano> {
+pub(crate) fn between(later: i64, earlier: i64) -> Row<IntervalMonthDayNano> {
     if is_infinite(later) || is_infinite(earlier) {
         return Err(SqlError::new("22008", "cannot subtract infinite timestamps"));
     }

@@ -267,17 +267,18 @@ pub fn as_json(array: &ArrayRef, field: &Field, home: &TimeContext<'_>) -> Resul
         SqlType::Int2 | SqlType::Int4 | SqlType::Int8 | SqlType::Numeric { .. } => text.to_string(),
         SqlType::Float4 | SqlType::Float8 | SqlType::Exact(_) if text.ends_with(|c: char| c.is_ascii_digit()) => text.to_string(),
         SqlType::Hstore => values::hstore::as_json(text, false),
-        SqlType::Timestamp => quoted(&text.replacen(' ', "T", 1)),
-        // ISO 8601 has minutes in an offset.
-        SqlType::Timestamptz => {
-            let iso = text.replacen(' ', "T", 1);
-            let (moment, era) = iso.split_at(iso.find(' ').unwrap_or(iso.len()));
-            let hours_only = moment.len() > 3 && matches!(moment.as_bytes()[moment.len() - 3], b'+' | b'-');
-            quoted(&if hours_only { format!("{moment}:00{era}") } else { iso })
-        }
+        SqlType::Timestamp | SqlType::Timestamptz => iso_moment(text, ty),
         _ => quoted(text),
     };
     Ok(shown.iter().map(|v| v.map(one)).collect())
+}
+
+/// A timestamp's text in the default style as a JSON string. ISO 8601 has minutes in an offset.
+pub(crate) fn iso_moment(text: &str, ty: SqlType) -> String {
+    let iso = text.replacen(' ', "T", 1);
+    let (moment, era) = iso.split_at(iso.find(' ').unwrap_or(iso.len()));
+    let hours_only = ty == SqlType::Timestamptz && moment.len() > 3 && matches!(moment.as_bytes()[moment.len() - 3], b'+' | b'-');
+    quoted(&if hours_only { format!("{moment}:00{era}") } else { iso })
 }
 
 fn build_array(call: &Call) -> Result<ArrayRef> {

@@ -106,7 +106,7 @@ fn is_ordered(call: &Call) -> bool {
 }
 
 /// A part as it is, or as text: a string without its quotes, NULL for null.
-fn leave(part: Option<&str>, as_text: bool) -> Option<Cow<'_, str>> {
+pub(crate) fn leave(part: Option<&str>, as_text: bool) -> Option<Cow<'_, str>> {
     match part {
         Some(part) if as_text => match kind(part) {
             json::Kind::String => Some(json::plain(part)),

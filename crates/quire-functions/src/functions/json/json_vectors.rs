@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use arrow::array::{Array as _, ArrayRef};
+use arrow::array::ArrayRef;
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 
@@ -11,28 +11,19 @@ use crate::functions::base::overloads::{Function, Gives, Kind, form};
 use crate::functions::text::text_search::configured;
 use crate::{SqlError, json};
 
-use Kind::{Json, Jsonb, Text, Tsvector};
+use Kind::{Any, Json, Jsonb, Tsvector};
 
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
-    let udf = |name, document| {
-        let with_config: &'static [Kind] = if document == Json { &[Text, Json, Jsonb] } else { &[Text, Jsonb, Jsonb] };
-        let without: &'static [Kind] = if document == Json { &[Json, Jsonb] } else { &[Jsonb, Jsonb] };
-        Function::udf(name, vec![form(with_config, Gives::Is(Tsvector), vectors), form(without, Gives::Is(Tsvector), vectors)])
-    };
-    vec![udf("json_to_tsvector", Json), udf("jsonb_to_tsvector", Jsonb)]
+    let udf = |name, takes: &'static [Kind]| Function::udf(name, vec![form(takes, Gives::Is(Tsvector), vectors)]);
+    vec![udf("json_to_tsvector", &[Any, Json, Jsonb]), udf("jsonb_to_tsvector", &[Any, Jsonb, Jsonb])]
 }
 
 fn vectors(call: &Call) -> Result<ArrayRef> {
-    let last = call.arrays.len() - 1;
-    let asked = call.text(last);
-    configured(call, last - 1, |config, document, row| {
-        if asked.is_null(row) {
-            return Ok(None);
-        }
-        let parts = Parts::asked(asked.value(row))?;
+    configured(call, |config, document, row| {
+        let parts = Parts::asked(call.text(2).value(row))?;
         let mut words = vec![];
         parts.of(document.trim_start(), &mut words);
-        Ok(Some(config.vector(words.iter().map(AsRef::as_ref))?.write()))
+        Ok(config.vector(words.iter().map(AsRef::as_ref))?.write())
     })
 }
 

@@ -79,7 +79,7 @@ fn lengths() -> Vec<ScalarUDF> {
 
 /// The part from a position (from 1, and perhaps before it) of so many: where it begins, from 0, and how many there are to take.
 #[inline]
-fn part(start: i32, count: Option<i32>) -> std::result::Result<(usize, usize), SqlError> {
+pub(crate) fn part(start: i32, count: Option<i32>) -> std::result::Result<(usize, usize), SqlError> {
     let start = i64::from(start);
     let Some(count) = count else { return Ok(((start - 1).max(0) as usize, usize::MAX)) };
     if count < 0 {
@@ -90,7 +90,7 @@ fn part(start: i32, count: Option<i32>) -> std::result::Result<(usize, usize), S
     Ok(((start - 1) as usize, (end - start).max(0) as usize))
 }
 
-fn cut(text: &str, (skip, take): (usize, usize)) -> &str {
+pub(crate) fn cut(text: &str, (skip, take): (usize, usize)) -> &str {
     let rest = &text[prefix_bytes(text, skip)..];
     &rest[..prefix_bytes(rest, take)]
 }
@@ -281,7 +281,7 @@ fn argument<'v>(values: &[Option<&'v str>], at: usize) -> std::result::Result<Op
 }
 
 /// `%[position$][-][width]type`
-fn formatted(template: &str, values: &[Option<&str>], room: &Room) -> std::result::Result<String, SqlError> {
+pub(crate) fn formatted(template: &str, values: &[Option<&str>], room: &Room) -> std::result::Result<String, SqlError> {
     let unterminated = || SqlError::new("22023", "unterminated format() type specifier").with_hint("For a single \"%\" use \"%%\".");
     let mut out = Growing::within(room);
     let mut chars = template.chars().peekable();

@@ -4,11 +4,14 @@ use datafusion::logical_expr::ScalarUDF;
 
 pub(crate) mod basic;
 pub(crate) mod characters;
+mod collations;
+mod dictionaries;
 pub(crate) mod parse_ident;
 pub(crate) mod patterns;
 pub(crate) mod regexp;
 pub(crate) mod strings;
 pub(crate) mod text_search;
+pub(crate) mod trigram_terms;
 pub(crate) mod trigrams;
 pub(crate) mod unicode;
 
@@ -27,6 +30,8 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
     all.extend(unicode::udfs());
     all.extend(strings::udfs());
     all.extend(text_search::udfs());
+    all.extend(collations::udfs());
+    all.extend(dictionaries::udfs());
     all.extend([parse_ident::udf()]);
     all
 }

@@ -158,6 +158,12 @@ fn compile(pattern: &str, options: Options) -> std::result::Result<Expression, S
     Expression::new(&syntax::translate(pattern, options)?)
 }
 
+/// The parts of a pattern; `None` if it is invalid, or has look-around or back references.
+pub(super) fn structure(pattern: &str) -> Option<regex_syntax::hir::Hir> {
+    let translated = syntax::translate(pattern, Options::default()).ok().filter(|translated| !translated.needs_backtracking)?;
+    regex_syntax::parse(&translated.pattern).ok()
+}
+
 /// A compiled pattern, cached for the next call: a scan makes a call for each batch, and a trigger for each row.
 fn for_call(call: &Call, pattern: &str, options: Options) -> std::result::Result<Expression, SqlError> {
     static RECENT: LazyLock<Mutex<HashMap<(String, Options), Expression>>> = LazyLock::new(Mutex::default);

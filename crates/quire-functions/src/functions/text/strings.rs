@@ -59,14 +59,20 @@ fn concatenate(call: &Call) -> Result<ArrayRef> {
 }
 
 pub(crate) fn lower(call: &Call) -> Result<ArrayRef> {
-    recased(call, str::make_ascii_lowercase, |letter| letter.to_lowercase().next().unwrap_or(letter))
+    recased(call, str::make_ascii_lowercase, lower_letter)
+}
+
+pub(crate) fn lower_letter(letter: char) -> char {
+    letter.to_lowercase().next().unwrap_or(letter)
 }
 
 pub(crate) fn upper(call: &Call) -> Result<ArrayRef> {
-    recased(call, str::make_ascii_uppercase, |letter| {
-        let mut upper = letter.to_uppercase();
-        if upper.len() == 1 { upper.next().unwrap_or(letter) } else { letter }
-    })
+    recased(call, str::make_ascii_uppercase, upper_letter)
+}
+
+pub(crate) fn upper_letter(letter: char) -> char {
+    let mut upper = letter.to_uppercase();
+    if upper.len() == 1 { upper.next().unwrap_or(letter) } else { letter }
 }
 
 /// Changes the case letter by letter, as PostgreSQL does: no letter depends on those around it, or becomes two.

@@ -1,5 +1,6 @@
 //! Functions and operators of `tsvector` and `tsquery`.
 
+use std::collections::btree_map::{BTreeMap, Entry};
 use std::sync::Arc;
 
 use arrow::array::{Array as _, ArrayRef, AsArray, BinaryViewBuilder, Float32Array, StringViewArray};
@@ -13,16 +14,13 @@ use crate::functions::base::native::{Call, plain, sql_error};
 use crate::functions::base::overloads::{Form, Function, Gives, Kind, costly, each1, each2, each3, form};
 use crate::functions::json::json_parts::{Paths, each_path};
 use crate::text_search::{
-    Config, DISTANCE_MAX, Lexeme, Node, Options, Query, Vector, WORTH, headline, joined, matches, rank, rank_by_covers, weight,
+    Config, DISTANCE_MAX, Lexeme, Node, Options, Query, Vector, WORTH, headline, joined, rank, rank_by_covers, weight,
 };
 use crate::{SqlError, json};
 
-use Kind::{Array, Int4, Json, Jsonb, Text, Tsquery, Tsvector};
+use Kind::{Any, Array, Int4, Json, Jsonb, Text, Tsquery, Tsvector};
 
 type Answer<T> = std::result::Result<T, SqlError>;
-
-/// What texts are taken for where nobody says it.
-const DEFAULT: Config = Config::English;
 
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
     [makers(), operators(), of_vectors(), of_queries()].into_iter().flatten().collect()
@@ -77,64 +75,44 @@ impl<T> Last<T> {
     }
 }
 
-/// Each text of an argument, with the configuration that the first one names where it is another.
-pub(crate) fn configured(call: &Call, at: usize, make: impl Fn(Config, &str, usize) -> Row<String>) -> Result<ArrayRef> {
-    let names = (at > 0).then(|| call.text(0));
-    let mut last = Last::new();
-    call.texts(call.text(at).iter().enumerate().map(|(row, text)| {
-        let config = match names {
-            Some(names) if names.is_null(row) => None,
-            Some(names) => Some(*last.read(names.value(row), Config::named)?),
-            None => Some(DEFAULT),
+/// Makes a text of each row's second argument, by the configuration in the first one: an oid, or the name of a built-in one.
+pub(crate) fn configured(call: &Call, mut make: impl FnMut(&Config, &str, usize) -> Answer<String>) -> Result<ArrayRef> {
+    let (mut configs, mut named) = (BTreeMap::new(), Last::new());
+    call.texts(call.strict(|row| {
+        let oid = match call.arrays[0].as_string_view_opt() {
+            Some(names) => *named.read(names.value(row), |name| {
+                Config::builtin_oid(name).ok_or_else(|| SqlError::internal("a configuration is not built in"))
+            })?,
+            None => call.int8(0).value(row),
         };
-        match config.zip(text) {
-            Some((config, text)) => make(config, text, row),
-            None => Ok(None),
-        }
+        let config: &Arc<Config> = match configs.entry(oid) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => new.insert(Config::of(oid, call.home.catalog())?),
+        };
+        make(config, call.text(1).value(row), row).map(Some)
     }))
-}
-
-/// Likewise of the last argument.
-fn of_last(call: &Call, make: impl Fn(Config, &str) -> Answer<String>) -> Result<ArrayRef> {
-    configured(call, call.arrays.len() - 1, |config, text, _| make(config, text).map(Some))
 }
 
 fn makers() -> Vec<ScalarUDF> {
     let vector = Gives::Is(Tsvector);
-    let of_text = |call: &Call| of_last(call, |config, text| Ok(config.vector([text])?.write()));
+    let of_text = |call: &Call| configured(call, |config, text, _| Ok(config.vector([text])?.write()));
     let of_document = |call: &Call| {
-        of_last(call, |config, document| {
+        configured(call, |config, document, _| {
             let mut strings = vec![];
             strings_of(document.trim_start(), &mut strings);
             Ok(config.vector(strings.iter().map(AsRef::as_ref))?.write())
         })
     };
-    let query = |name, run| Function::udf(name, vec![form(&[Text, Text], Gives::Is(Tsquery), run), form(&[Text], Gives::Is(Tsquery), run)]);
+    let query = |name, run| Function::udf(name, vec![form(&[Any, Text], Gives::Is(Tsquery), run)]);
     vec![
         Function::udf(
             "to_tsvector",
-            vec![
-                costly(&[Text, Text], vector, of_text),
-                costly(&[Text], vector, of_text),
-                form(&[Text, Json], vector, of_document),
-                form(&[Text, Jsonb], vector, of_document),
-                form(&[Json], vector, of_document),
-                form(&[Jsonb], vector, of_document),
-            ],
+            vec![costly(&[Any, Text], vector, of_text), form(&[Any, Json], vector, of_document), form(&[Any, Jsonb], vector, of_document)],
         ),
-        query("to_tsquery", |call| of_last(call, |config, text| Ok(config.query(text)?.write()))),
-        query("plainto_tsquery", |call| of_last(call, |config, text| Ok(config.plain_query(text).write()))),
-        query("phraseto_tsquery", |call| of_last(call, |config, text| Ok(config.phrase_query(text).write()))),
-        query("websearch_to_tsquery", |call| of_last(call, |config, text| Ok(config.web_query(text).write()))),
-        // A cast to `regconfig`.
-        Function::udf(
-            "quire_text_config",
-            vec![form(&[Text], Gives::Is(Text), |call| call.texts(each1(call.text(0), |name| Ok(Some(Config::named(name)?.name())))))],
-        ),
-        Function::udf(
-            "get_current_ts_config",
-            vec![form(&[], Gives::Is(Text), |call| call.texts((0..call.rows).map(|_| Ok(Some("english")))))],
-        ),
+        query("to_tsquery", |call| configured(call, |config, text, _| Ok(config.query(text)?.write()))),
+        query("plainto_tsquery", |call| configured(call, |config, text, _| Ok(config.plain_query(text).write()))),
+        query("phraseto_tsquery", |call| configured(call, |config, text, _| Ok(config.phrase_query(text).write()))),
+        query("websearch_to_tsquery", |call| configured(call, |config, text, _| Ok(config.web_query(text).write()))),
     ]
 }
 
@@ -184,7 +162,7 @@ fn matched(call: &Call) -> Result<ArrayRef> {
     let mut last = Last::new();
     bools(call.text(0).iter().zip(call.text(1)).map(|(vector, query)| {
         let Some((vector, query)) = vector.zip(query) else { return Ok(None) };
-        Ok(Some(matches(&Vector::read(vector)?, last.read(query, Query::read)?)))
+        Ok(Some(last.read(query, Query::read)?.matches_kept(vector)?))
     }))
 }
 
@@ -334,34 +312,17 @@ fn of_queries() -> Vec<ScalarUDF> {
         ),
         Function::udf(
             "ts_headline",
-            vec![
-                form(&[Text, Tsquery], Gives::Is(Text), |call| headlines(call, 0)),
-                form(&[Text, Tsquery, Text], Gives::Is(Text), |call| headlines(call, 0)),
-                form(&[Text, Text, Tsquery], Gives::Is(Text), |call| headlines(call, 1)),
-                form(&[Text, Text, Tsquery, Text], Gives::Is(Text), |call| headlines(call, 1)),
-            ],
+            vec![form(&[Any, Text, Tsquery], Gives::Is(Text), headlines), form(&[Any, Text, Tsquery, Text], Gives::Is(Text), headlines)],
         ),
     ]
 }
 
-/// The document is the first argument, or the second behind a configuration's name.
-fn headlines(call: &Call, document: usize) -> Result<ArrayRef> {
-    let (documents, queries) = (call.text(document), call.text(document + 1));
-    let names = (document > 0).then(|| call.text(0));
-    let options = (call.arrays.len() > document + 2).then(|| call.text(document + 2));
-    let (mut configs, mut read, mut said) = (Last::new(), Last::new(), Last::new());
-    call.texts((0..call.rows).map(|row| {
-        let is_null = |column: &StringViewArray| column.is_null(row);
-        if is_null(documents) || is_null(queries) || names.is_some_and(is_null) || options.is_some_and(is_null) {
-            return Ok(None);
-        }
-        let config = match names {
-            Some(names) => *configs.read(names.value(row), Config::named)?,
-            None => DEFAULT,
-        };
-        let options = said.read(options.map_or("", |options| options.value(row)), Options::read)?;
-        Ok(Some(headline(config, documents.value(row), read.read(queries.value(row), Query::read)?, options)))
-    }))
+fn headlines(call: &Call) -> Result<ArrayRef> {
+    let (mut queries, mut options) = (Last::new(), Last::new());
+    configured(call, |config, document, row| {
+        let options = options.read(if call.arrays.len() > 3 { call.text(3).value(row) } else { "" }, Options::read)?;
+        Ok(headline(config, document, queries.read(call.text(2).value(row), Query::read)?, options))
+    })
 }
 
 /// How much a document says about a query, given what places are worth, and how to divide.

@@ -1,6 +1,6 @@
 //! How alike texts are, as pg_trgm has it: by the groups of three characters that they share.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use arrow::array::{ArrayRef, Float32Array};
@@ -19,13 +19,15 @@ const SIMILAR: &str = "quire_similar";
 const DISTANCE: &str = "quire_text_distance";
 
 /// From here on `%` says that texts are alike: `pg_trgm.similarity_threshold`, as it is if nobody sets it.
-const THRESHOLD: f32 = 0.3;
+pub(super) const THRESHOLD: f32 = 0.3;
 /// Likewise `<%` and `<<%`: `pg_trgm.word_similarity_threshold` and `pg_trgm.strict_word_similarity_threshold`.
-const WORD_THRESHOLD: f32 = 0.6;
-const STRICT_THRESHOLD: f32 = 0.5;
+pub(super) const WORD_THRESHOLD: f32 = 0.6;
+pub(super) const STRICT_THRESHOLD: f32 = 0.5;
 
-/// Three characters, or three bytes of the checksum of those that take more than a byte each. They are sorted as signed bytes.
-type Trigram = [i8; 3];
+/// Three characters, or three bytes of the checksum of those that take more than a byte each. Each byte has its highest bit flipped:
+/// PostgreSQL sorts them as signed bytes.
+type Trigram = u32;
+const SIGN_BITS: Trigram = 0x80_80_80;
 
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
     vec![
@@ -76,7 +78,7 @@ fn similarity(a: &str, b: &str) -> f32 {
     if a.is_empty() || b.is_empty() {
         return 0.0;
     }
-    let shared = a.intersection(&b).count();
+    let shared = a.iter().filter(|trigram| b.binary_search(trigram).is_ok()).count();
     shared as f32 / (a.len() + b.len() - shared) as f32
 }
 
@@ -85,14 +87,15 @@ fn similarity(a: &str, b: &str) -> f32 {
 /// A run ends at each trigram where it may, and begins there where it is most alike; the next one begins no earlier.
 fn word_similarity(text: &str, among: &str, whole: bool) -> f32 {
     let wanted = trigrams(text);
-    let places = places(among);
+    let mut places = Vec::with_capacity(among.len() + 1);
+    each_place(among, |place| places.push(place));
     let alike = |run: &Run| run.shared as f32 / (wanted.len() + run.different - run.shared) as f32;
     // Where each trigram of the run stands last.
-    let mut last: HashMap<Trigram, usize> = HashMap::new();
+    let mut last: HashMap<Trigram, usize, foldhash::fast::RandomState> = HashMap::default();
     let mut run: Option<Run> = whole.then(Run::default);
     let mut best = 0.0_f32;
     for (end, place) in places.iter().enumerate() {
-        let is_wanted = wanted.contains(&place.trigram);
+        let is_wanted = wanted.binary_search(&place.trigram).is_ok();
         if run.is_none() && is_wanted {
             run = Some(Run { begin: end, ..Run::default() });
         }
@@ -113,7 +116,7 @@ fn word_similarity(text: &str, among: &str, whole: bool) -> f32 {
             }
             if last.get(&place.trigram) == Some(&begin) {
                 shorter.different -= 1;
-                shorter.shared -= usize::from(wanted.contains(&place.trigram));
+                shorter.shared -= usize::from(wanted.binary_search(&place.trigram).is_ok());
             }
         }
         best = best.max(alike(run));
@@ -135,37 +138,43 @@ struct Run {
 }
 
 /// A trigram where it stands in a text.
-struct Place {
-    trigram: Trigram,
+pub(super) struct Place {
+    pub(super) trigram: Trigram,
     begins_word: bool,
     ends_word: bool,
 }
 
 /// Of each word, in small letters, with two blanks before it and one after.
-fn places(text: &str) -> Vec<Place> {
-    let mut found = vec![];
+pub(super) fn each_place(text: &str, mut take: impl FnMut(Place)) {
     for word in text.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty()) {
-        let padded: Vec<char> = "  ".chars().chain(word.to_lowercase().chars()).chain([' ']).collect();
-        let count = padded.len() - 2;
-        found.extend(padded.windows(3).enumerate().map(|(at, three)| Place {
-            trigram: trigram(&three.iter().collect::<String>()),
-            begins_word: at == 0,
-            ends_word: at + 1 == count,
-        }));
+        let lower = (!word.is_ascii()).then(|| word.to_lowercase());
+        let mut three = [' '; 3];
+        for letter in lower.as_deref().unwrap_or(word).chars().chain([' ']) {
+            three = [three[1], three[2], letter.to_ascii_lowercase()];
+            take(Place { trigram: trigram(three), begins_word: three[1] == ' ', ends_word: letter == ' ' });
+        }
     }
+}
+
+/// Ascending, each once.
+pub(super) fn trigrams(text: &str) -> Vec<Trigram> {
+    let mut found = Vec::with_capacity(text.len() + 1);
+    each_place(text, |place| found.push(place.trigram));
+    found.sort_unstable();
+    found.dedup();
     found
 }
 
-fn trigrams(text: &str) -> BTreeSet<Trigram> {
-    places(text).into_iter().map(|place| place.trigram).collect()
+#[inline]
+pub(super) fn trigram(characters: [char; 3]) -> Trigram {
+    let [a, b, c] = characters.map(u32::from);
+    SIGN_BITS ^ if (a | b | c) < 0x80 { a << 16 | b << 8 | c } else { checksum(String::from_iter(characters).as_bytes()).swap_bytes() >> 8 }
 }
 
-fn trigram(characters: &str) -> Trigram {
-    let bytes = characters.as_bytes().try_into().unwrap_or_else(|_| {
-        let [a, b, c, _] = checksum(characters.as_bytes()).to_le_bytes();
-        [a, b, c]
-    });
-    bytes.map(u8::cast_signed)
+#[inline]
+pub(super) fn trigram_bytes(trigram: Trigram) -> [u8; 3] {
+    let [_, bytes @ ..] = (trigram ^ SIGN_BITS).to_be_bytes();
+    bytes
 }
 
 /// As PostgreSQL's older versions computed CRC-32: by the table for reflected bits, but shifted the other way.
@@ -175,7 +184,7 @@ fn checksum(bytes: &[u8]) -> u32 {
 }
 
 fn shown(trigram: Trigram) -> String {
-    let bytes = trigram.map(i8::cast_unsigned);
+    let bytes = trigram_bytes(trigram);
     match std::str::from_utf8(&bytes) {
         Ok(text) if text.bytes().all(|b| b.is_ascii_alphanumeric() || b == b' ') => text.to_string(),
         _ => format!("0x{}", hex::encode(bytes)),

@@ -48,7 +48,7 @@ const RESPELLED: &str = "¡! ©(C) «<< ®(R) ±+/- »>> ¿? ÆAE ÐD ×* ØO Þ
     —- ―- ‖|| ‘' ’' ‚, ‛' „,, ′' ‹< ›> ⁄/ ⁅[ ⁆] ⁎*";
 
 /// As the extension `unaccent` does with its own rules: Latin and Greek letters, and few of the Cyrillic ones.
-fn unaccent(text: &str) -> Row<String> {
+pub(crate) fn without_accents(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
         if c.is_ascii() {
@@ -61,7 +61,11 @@ fn unaccent(text: &str) -> Row<String> {
             None => out.push(c),
         }
     }
-    Ok(Some(out))
+    out
+}
+
+fn unaccent(text: &str) -> Row<String> {
+    Ok(Some(without_accents(text)))
 }
 
 /// Whether an accent is taken from the character.

@@ -122,7 +122,7 @@ fn text(value: &Decimal) -> String {
 }
 
 /// One division rounds correctly if a float holds both of its operands exactly.
-fn nearest_float(value: Short) -> Option<f64> {
+pub(crate) fn nearest_float(value: Short) -> Option<f64> {
     let (unscaled, power) = (value.unscaled, TENS.get(value.scale)?.value);
     let are_exact = unscaled.unsigned_abs().max(power) <= (1 << f64::MANTISSA_DIGITS);
     are_exact.then_some(unscaled as i64 as f64 / power as i64 as f64)

@@ -29,7 +29,7 @@ mod functions;
 pub(crate) use functions::Cut;
 
 mod convert;
-pub(crate) use convert::{from_numbers, to_numbers};
+pub(crate) use convert::{from_numbers, nearest_float, to_numbers};
 
 use super::ValueError;
 

@@ -91,7 +91,7 @@ impl Short {
     }
 
     /// The value as a column of this precision and scale keeps it.
-    pub(super) fn within(self, precision: usize, scale: i64) -> Option<Short> {
+    pub(crate) fn within(self, precision: usize, scale: i64) -> Option<Short> {
         self.cut(scale, Cut::Round).filter(|rounded| digit_count(rounded.unscaled.unsigned_abs()) <= precision)
     }
 

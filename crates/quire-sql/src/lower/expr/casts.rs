@@ -49,7 +49,7 @@ impl Lowering<'_> {
         let from = value.sql_type();
         match (from, to) {
             (SqlType::QuotedChar, SqlType::Int4) | (SqlType::Int4, SqlType::QuotedChar) => Ok(pinned(CHAR_CODE, vec![value], ty, field)),
-            (_, SqlType::Text) if ty == Type::REGCONFIG && from.is_read_as_text() => self.kernel("quire_text_config", vec![value], ty),
+
             (SqlType::Array(_), SqlType::Hstore) => self.kernel("hstore", vec![value], ty),
             _ if has_same_values(from, to) => self.represent(Value { ty, ..value }, &field),
             _ if context == CastContext::Explicit || self.innermost(ty).length().is_none() => self.cast_call(CAST, value, ty),

@@ -7,9 +7,11 @@ use arrow::datatypes::{DataType, FieldRef};
 use datafusion::functions_aggregate::count::count_udaf;
 use datafusion::logical_expr::expr::{AggregateFunction, NullTreatment, Sort};
 use datafusion::logical_expr::{AggregateUDF, Expr, lit, when};
+use quire_binder::collations::KEY_FUNCTION;
 use quire_binder::tree::{self, Aggregate, Function, SortKey};
 use quire_binder::{Result, SqlError, Type};
 use quire_functions::functions::{self as kernels, INTERVAL_ADDEND, INTERVAL_AVERAGE, INTERVAL_SUM};
+use quire_types::SqlType;
 use quire_walk::Walk;
 
 use super::missing::described;
@@ -94,6 +96,7 @@ impl Lowering<'_> {
             Aggregation::Count => self.count_aggregate(input),
             Aggregation::Sum => self.sum_aggregate(input),
             Aggregation::IntervalSum => self.interval_sum(input),
+            Aggregation::Extreme if aggregate.call.args.len() > 1 => self.collated_extreme(input),
             Aggregation::Extreme => self.min_or_max(input),
             Aggregation::Gathered { each, all } => self.gathering_aggregate(input, each, all),
             Aggregation::Joined => self.string_agg(input),
@@ -118,9 +121,10 @@ impl Lowering<'_> {
     /// The keys of ORDER BY; with DISTINCT, followed by the arguments. Accumulators miscount keys that are constant or repeated.
     fn aggregate_order(&mut self, input: &Input) -> Result<Vec<Sort>> {
         let Aggregate { call, order, distinct, .. } = input.aggregate;
+        let adds_arguments = *distinct && !input.aggregate.is_distinct_by_order();
         let written = order.iter().map(|SortKey { key, descending, nulls_first }| (key, *descending, *nulls_first));
         let mut keys: Vec<Sort> = vec![];
-        for (key, descending, nulls_first) in written.chain(call.args.iter().filter(|_| *distinct).map(|arg| (arg, false, false))) {
+        for (key, descending, nulls_first) in written.chain(call.args.iter().filter(|_| adds_arguments).map(|arg| (arg, false, false))) {
             let value = self.aggregated_value(input, key)?;
             let key = self.key(&value, KeyKind::Order)?.unwrap_or(value.expr);
             if !is_constant(&key) && keys.iter().all(|known| known.expr != key) {
@@ -200,6 +204,19 @@ impl Lowering<'_> {
         self.convert(value.with_expr(found), *ty)
     }
 
+    /// `min` or `max` under the collation that the further arguments name.
+    fn collated_extreme(&mut self, input: &mut Input) -> Result<Value> {
+        let (Aggregate { call, ty, .. }, mut args) = (input.aggregate, self.aggregated_values(input)?);
+        let value = self.once(args.remove(0))?;
+        let [text, bytes] =
+            [SqlType::Text, SqlType::Bytea].map(|held| Type::of(if value.data_type().is_nested() { held.array() } else { held }));
+        args.insert(0, self.convert(value.clone(), text)?);
+        let (key, function) = (self.kernel(KEY_FUNCTION, args, bytes)?, kernels::extreme_by_key(call.function.name() == "quire_max_by"));
+        let key = self.key(&key, KeyKind::Order)?.unwrap_or(key.expr);
+        let found = input.emit(function, vec![value.expr.clone(), key], false, vec![], value.field.clone())?;
+        self.convert(value.with_expr(found), *ty)
+    }
+
     /// The array of a value over the aggregate's rows, in its order. With DISTINCT, rows with equal keys of that order count once.
     fn gathered(&mut self, input: &mut Input, value: Value) -> Result<Value> {
         let (order, distinct) = (self.aggregate_order(input)?, input.aggregate.distinct);
@@ -239,7 +256,7 @@ impl Lowering<'_> {
     /// Percentiles and `mode` select among numbers, dates and times without sorting them.
     fn ordered_set(&mut self, input: &mut Input) -> Result<Value> {
         let Aggregate { call, ty, order, .. } = input.aggregate;
-        let (value, mut args) = (self.aggregated_value(input, &order[0].key)?, self.exprs(&call.args)?);
+        let (value, mut args) = (self.aggregated_value(input, &order[order.len() - 1].key)?, self.exprs(&call.args)?);
         let is_selected =
             value.ty.is_number() || matches!(value.ty.plain(), Type::BOOL | Type::DATE | Type::TIME | Type::TIMESTAMP | Type::TIMESTAMPTZ);
         if is_selected && input.filter.is_none() {

@@ -8,6 +8,7 @@ mod registry;
 mod sets;
 mod special;
 mod table;
+mod text_search;
 mod windows;
 
 pub(crate) use aggregates::IN_ORDER;

@@ -92,11 +92,14 @@ pub(super) fn ignoring_case(this: &mut Lowering<'_>, name: &str, args: Vec<Value
     this.template(&format!("{name}($1::text, $2::text, {rest})"), args, ty)
 }
 
-pub(super) fn unaccent(this: &mut Lowering<'_>, name: &str, mut args: Vec<Value>, ty: Type) -> Result<Value> {
-    if constant_text(&args.remove(0)).and_then(|dictionary| dictionary.rsplit('.').next()) != Some(name) {
-        return Err(SqlError::unsupported("unaccent with another dictionary than its own"));
+/// `pg_collation_for` of a value that has the collation of its type. The binder has replaced all other calls.
+pub(super) fn collation_for(this: &mut Lowering<'_>, _: &str, args: Vec<Value>, ty: Type) -> Result<Value> {
+    match args[0].ty {
+        Type::UNKNOWN => this.constant(&Constant::Null, ty),
+        Type::NAME => Ok(Value::text("\"C\"")),
+        given if given.is_collatable(&this.catalog) => Ok(Value::text("\"default\"")),
+        given => Err(SqlError::new("42804", format!("collations are not supported by type {}", given.name(&this.catalog)))),
     }
-    this.kernel(name, args, ty)
 }
 
 /// Old and new elements need one representation.

@@ -27,6 +27,7 @@ use datafusion::common::{Column, DFSchemaRef};
 use datafusion::logical_expr::LogicalPlan;
 use quire_binder::tree::{self, Id};
 pub(crate) use subqueries::COMPARED_ROWS;
+pub(crate) use tables::PLACE_BITS;
 
 use crate::lower::{Lowering, Result, Value};
 use crate::transaction::row_handles::RowLocker;

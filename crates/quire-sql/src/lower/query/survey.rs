@@ -61,7 +61,7 @@ impl Survey {
 }
 
 /// Drops the targets, DISTINCT and ORDER BY where they do not decide whether the query has a row. PostgreSQL does the same.
-fn drop_targets(query: &mut Query) {
+pub(crate) fn drop_targets(query: &mut Query) {
     let Body::Select(select) = &mut query.body else { return };
     if query.offset.is_none()
         && query.locks.is_empty()

@@ -25,7 +25,7 @@ use crate::table::row_places;
 use crate::transaction::row_handles::{HANDLE_COLUMN, MakeHandles, RowLocker, locking_key};
 
 /// Among several tables, the bits of a row id from here on are the table's place in `Catalog::with_rows`.
-const PLACE_BITS: u32 = 44;
+pub(crate) const PLACE_BITS: u32 = 44;
 
 /// A sample gives each row one of so many numbers, and takes the lowest.
 const SAMPLE_NUMBERS: i64 = 1 << 32;

@@ -1,33 +1,50 @@
 //! What assignments of PL/pgSQL compute: casts, and values with one part replaced.
 
-use std::sync::Arc;
-
 use datafusion::sql::sqlparser::ast::{self, AccessExpr, Ident, Subscript};
 use quire_binder::tree::{CastContext, Expr};
 use quire_binder::{Binder, Type};
-use quire_plpgsql::{Part, Scalar, Value};
+use quire_functions::scalar::ScalarForm;
+use quire_plpgsql::{Datum, Part, Query, Value};
+use quire_types::SqlType;
 
 use crate::SqlError;
+use crate::base::row_value::RowValue;
 use crate::planner::binding::select_values;
-use crate::planner::parameters::{Parameters, Sender};
-use crate::session::connection::Session;
-use crate::session::procedural::values::{declared_type, to_array};
+use crate::session::procedural::host::SessionHost;
+use crate::session::procedural::values::{RECORD, shown};
+use crate::values::TimeContext;
 
-/// Compiled assignments that a session keeps.
-const ASSIGNMENTS_MAX: usize = 1000;
+/// The number of targets for which a session keeps compiled assignments.
+const TARGETS_MAX: usize = 1000;
 
-impl Session {
+/// A type, the oid and modifier that it is declared with, and the part of a value that is assigned to.
+pub(super) type Target = (SqlType, Option<(u32, i32)>, Vec<AccessExpr>);
+
+impl SessionHost<'_> {
     /// A value as a variable of that type has it.
-    pub(super) fn assigned(&mut self, value: &Value, to: &Scalar) -> Result<Value, SqlError> {
-        let ty = declared_type(to);
-        self.computed_assignment(&[value], (ty, vec![]), &|binder| assignment(binder, ty))
+    pub(super) fn assigned(&mut self, value: Value, to: SqlType, declared: Option<(u32, i32)>) -> Result<Value, SqlError> {
+        let ty = || declared.map_or_else(|| Type::of(to), |(oid, modifier)| Type { oid, modifier });
+        self.computed_assignment(&[value], (to, declared, vec![]), &|binder| assignment(binder, ty()))
+    }
+
+    /// A value as a column of a result or of a table has it. There a record is its text.
+    pub(super) fn stored(&mut self, value: &Value, ty: SqlType) -> Result<RowValue, SqlError> {
+        match &value.datum {
+            Datum::Null => Ok(RowValue::Null),
+            _ if ty == RECORD => {
+                let home = TimeContext::unknown().with_types_of(self.session.statement.cell.catalog());
+                Ok(RowValue::text(&shown(value, &home)?.unwrap_or_default()))
+            }
+            Datum::Single(single) if ScalarForm::keeps_values(value.ty, ty) => Ok(single.clone()),
+            _ => Ok(self.assigned(value.clone(), ty, None)?.datum.as_single().cloned().unwrap_or_default()),
+        }
     }
 
     /// A variable's value with one of its parts replaced.
-    pub(super) fn with_part(&mut self, whole: &Value, parts: &[Part], with: &Value) -> Result<Value, SqlError> {
-        let (mut values, mut chain) = (vec![with, whole], vec![]);
-        let mut given = |value| {
-            values.push(value);
+    pub(super) fn with_part(&mut self, whole: Value, parts: &[Part], with: Value) -> Result<Value, SqlError> {
+        let (ty, mut values, mut chain) = (whole.ty, vec![with, whole], vec![]);
+        let mut given = |value: &Value| {
+            values.push(value.clone());
             parameter(values.len())
         };
         for part in parts {
@@ -41,7 +58,7 @@ impl Session {
                 Part::Field(name) => AccessExpr::Dot(ast::Expr::Identifier(Ident::with_quote('"', &**name))),
             });
         }
-        self.computed_assignment(&values, (Type::of(whole.ty), chain.clone()), &|binder| {
+        self.computed_assignment(&values, (ty, None, chain.clone()), &|binder| {
             let root = Box::new(ast::Expr::Nested(Box::new(parameter(2))));
             let part = binder.expr(&ast::Expr::CompoundFieldAccess { root, access_chain: chain.clone() })?;
             let (whole, value) = (binder.expr(&parameter(2))?, assignment(binder, part.ty)?);
@@ -49,31 +66,24 @@ impl Session {
         })
     }
 
-    /// Computes an expression over `values`, of which the first is assigned to this part of this type.
+    /// Computes an expression over `values`, of which the first is assigned to the target.
     fn computed_assignment(
         &mut self,
-        values: &[&Value],
-        (ty, part): (Type, Vec<AccessExpr>),
+        values: &[Value],
+        target: Target,
         bind: &dyn Fn(&mut Binder<'_>) -> Result<Expr, SqlError>,
     ) -> Result<Value, SqlError> {
-        self.enter_open_transaction();
-        let arrays = values.iter().map(|value| to_array(value)).collect::<Result<_, _>>()?;
-        let parameters = Parameters::new(values.iter().map(|value| Type::of(value.ty)).collect(), arrays, Sender::Client);
-        let (key, cache) = ((parameters.types[0], ty, part), &mut self.procedural.assignments);
-        let compiled = match cache.get(&key).filter(|compiled| compiled.is_for(&parameters, &self.statement)) {
-            Some(compiled) => compiled.clone(),
-            None => {
-                let compiled = Arc::new(
-                    self.statement.compiled(&parameters, &mut |binder| bind(binder).map(|expr| select_values(binder, vec![expr])))?,
-                );
-                if cache.len() >= ASSIGNMENTS_MAX {
-                    cache.clear();
-                }
-                cache.insert(key, compiled.clone());
-                compiled
-            }
-        };
-        self.statement.compute(&compiled, &parameters)?.ok_or_else(|| SqlError::internal("an assignment needs a query"))
+        let context = self.context().map_err(|error| *error)?;
+        let (cache, statement) = (&mut self.session.procedural.assignments, &self.session.statement);
+        if cache.len() >= TARGETS_MAX {
+            cache.clear();
+        }
+        let variant = cache.entry(target).or_default().load(&Query::Text("", values), &mut self.values).map_err(|error| *error)?;
+        let compiled = variant.compiled(statement, context, &mut |binder| bind(binder).map(|expr| select_values(binder, vec![expr])));
+        let compiled = compiled.map_err(|error| *error)?.ok_or_else(|| SqlError::internal("an assignment needs a query"))?;
+        let value = compiled.value(&statement.cell, &self.values);
+        self.values.clear();
+        value
     }
 }
 

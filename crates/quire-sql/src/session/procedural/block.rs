@@ -79,7 +79,8 @@ impl Session {
                     self.begin_shared().await?;
                 }
                 let outer_may = std::mem::replace(&mut self.procedural.may_commit, may_commit);
-                let done = work(self).await;
+                let is_outermost = self.procedural.depth == 0 && self.statement.depth == 0;
+                let done = if is_outermost { self.run_as_one_statement(&work).await } else { work(self).await };
                 self.procedural.may_commit = outer_may;
                 if !is_own {
                     return done;
@@ -109,6 +110,7 @@ impl Session {
     /// Forgets the block of a statement that was stopped, or that has panicked.
     pub(crate) fn leave_own_block(&mut self) {
         self.procedural.depth = 0;
+        self.end_shared_snapshots();
         self.procedural.may_commit = false;
         if std::mem::take(&mut self.procedural.owns_block) {
             self.block = Block::None;
@@ -119,20 +121,17 @@ impl Session {
     }
 
     /// Runs a function in the open transaction.
-    pub(crate) fn call_plpgsql<'a>(&'a mut self, function: &'a Arc<Function>, call: Call) -> BoxFuture<'a, Result<Returned, SqlError>> {
-        async move {
-            if self.procedural.depth >= DEPTH_MAX {
-                let error = SqlError::new("54001", "stack depth limit exceeded");
-                return Err(error.with_hint(format!("Functions call each other at most {DEPTH_MAX} deep.")));
-            }
-            self.procedural.depth += 1;
-            let savepoints = self.savepoints.len();
-            let returned = quire_plpgsql::run(&mut SessionHost::new(self), function, call).await;
-            self.procedural.depth -= 1;
-            self.savepoints.truncate(savepoints);
-            returned.map_err(outer)
+    pub(super) async fn call_plpgsql(&mut self, function: &Function, call: Call<'_>) -> Result<Returned, SqlError> {
+        if self.procedural.depth >= DEPTH_MAX {
+            let error = SqlError::new("54001", "stack depth limit exceeded");
+            return Err(error.with_hint(format!("Functions call each other at most {DEPTH_MAX} deep.")));
         }
-        .boxed()
+        self.procedural.depth += 1;
+        let savepoints = self.savepoints.len();
+        let returned = quire_plpgsql::run(&mut SessionHost::new(self), function, call).await;
+        self.procedural.depth -= 1;
+        self.savepoints.truncate(savepoints);
+        returned.map_err(outer)
     }
 }
 

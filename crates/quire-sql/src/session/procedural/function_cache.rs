@@ -1,43 +1,99 @@
-//! A session's cache of parsed PL/pgSQL functions.
+//! What a session keeps of PL/pgSQL: parsed functions with their prepared SQL, and the state of the calls under way.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::AccessExpr;
-use quire_binder::Type;
-use quire_types::{Catalog, FunctionDef, FunctionId};
+use foldhash::HashMap;
+use quire_plpgsql::{Error, Function, RowType, Sql};
+use quire_types::{Catalog, FunctionDef, FunctionId, TableId, TypeId};
+use tokio::time::Instant;
 
-use crate::session::prepared::Repeated;
-use crate::session::procedural::compiled::Compiled;
-use crate::syntax::parse::Parsed;
+use crate::SqlError;
+use crate::session::connection::Session;
+use crate::session::procedural::assignments::Target;
+use crate::session::procedural::functions::read;
+use crate::session::procedural::sql_text::Text;
+use crate::session::procedural::types::row_type;
+use crate::session::procedural::variants::Variants;
+use crate::session::text_cache::TextCache;
+use crate::syntax::parse::TextSource;
+
+/// More than an application calls. A session that gets here begins anew.
+const FUNCTIONS_MAX: usize = 1024;
+/// Of one function: for the types of its polymorphic arguments, and from before it was replaced.
+const INSTANCES_MAX: usize = 16;
 
 /// What a session keeps of its functions.
 #[derive(Default)]
 pub(crate) struct Procedural {
     /// Cursors that have got a name by themselves.
-    pub(crate) portals: u32,
+    pub(super) portals: u32,
     /// Transactions that functions have ended.
-    pub(crate) ended: u64,
+    pub(super) ended: u64,
     /// Calls under way.
     pub(crate) depth: usize,
     /// The function under way may end the transaction.
-    pub(crate) may_commit: bool,
+    pub(super) may_commit: bool,
     /// The block is that of a statement, and ends with it however that ends.
-    pub(crate) owns_block: bool,
-    /// By the value's type, the variable's type, and the part that is assigned to.
-    pub(crate) assignments: HashMap<(Type, Type, Vec<AccessExpr>), Arc<Compiled>>,
-    /// Functions as they were read.
-    pub(crate) read: ReadFunctions,
-    pub(crate) bodies: ReadBodies,
+    pub(super) owns_block: bool,
+    /// When the statements of the client's DO or CALL have last taken a snapshot.
+    pub(super) snapshot_at: Option<Instant>,
+    pub(super) assignments: HashMap<Target, Variants>,
+    /// The definitions by which `functions` and `row_types` were read.
+    catalog: Option<Arc<Catalog>>,
+    /// A trigger's function is read once for each table.
+    functions: HashMap<(FunctionId, Option<TableId>), Vec<(Arc<FunctionDef>, Arc<Function>)>>,
+    row_types: HashMap<TypeId, Option<Arc<RowType>>>,
+    /// The texts that EXECUTE has run more than once.
+    dynamic: TextCache<Arc<Text>>,
 }
 
-/// Functions that a session has read, as they were defined then.
-pub(crate) type ReadFunctions = HashMap<FunctionId, (Arc<FunctionDef>, Arc<Catalog>, Arc<quire_plpgsql::Function>)>;
+impl Procedural {
+    pub(super) fn dynamic_text(&mut self, sql: &str) -> Result<Arc<Text>, Error> {
+        if let Some(known) = self.dynamic.get(sql) {
+            return Ok(known.clone());
+        }
+        let text = Arc::new(Text::read(sql, Sql::Statement, TextSource::User)?.allowed()?);
+        if self.dynamic.recurs(sql) {
+            self.dynamic.insert(sql, text.clone());
+        }
+        Ok(text)
+    }
 
-/// Functions in SQL that a session has read, as they were defined then.
-pub(crate) type ReadBodies = HashMap<FunctionId, Arc<ReadBody>>;
+    /// Forgets what was read, unless names of relations and types still mean the same.
+    fn move_to(&mut self, now: &Arc<Catalog>) {
+        if self.catalog.as_ref().is_some_and(|then| Arc::ptr_eq(then, now)) {
+            return;
+        }
+        let is_same = |then: Arc<Catalog>| {
+            then.tables == now.tables && then.views == now.views && then.types == now.types && then.schemas == now.schemas
+        };
+        if !self.catalog.replace(now.clone()).is_some_and(is_same) {
+            self.functions.clear();
+            self.row_types.clear();
+        }
+    }
+}
 
-pub(crate) struct ReadBody {
-    pub(crate) function: Arc<FunctionDef>,
-    pub(crate) statements: Vec<(Arc<Parsed>, Repeated)>,
+impl Session {
+    pub(super) fn read_function(&mut self, function: &Arc<FunctionDef>, table: Option<TableId>) -> Result<Arc<Function>, SqlError> {
+        self.statement.cell.with(|scope| self.procedural.move_to(&scope.catalog));
+        if self.procedural.functions.len() >= FUNCTIONS_MAX {
+            self.procedural.functions.clear();
+        }
+        let instances = self.procedural.functions.entry((function.id, table)).or_default();
+        if let Some((_, known)) = instances.iter().find(|(def, _)| Arc::ptr_eq(def, function) || def == function) {
+            return Ok(known.clone());
+        }
+        let new = Arc::new(read(&self.statement, function, false)?);
+        instances.truncate(INSTANCES_MAX - 1);
+        instances.insert(0, (function.clone(), new.clone()));
+        Ok(new)
+    }
+
+    /// The fields of a composite type or of a relation's rows.
+    pub(super) fn row_type(&mut self, id: TypeId) -> Option<Arc<RowType>> {
+        let statement = &self.statement;
+        statement.cell.with(|scope| self.procedural.move_to(&scope.catalog));
+        self.procedural.row_types.entry(id).or_insert_with(|| row_type(id, &statement.cell.catalog(), &statement.search_path())).clone()
+    }
 }

@@ -2,12 +2,15 @@
 
 mod assignments;
 pub(crate) mod block;
-pub(crate) mod compiled;
 pub(crate) mod errors;
+mod expressions;
 pub(crate) mod function_cache;
 pub(crate) mod functions;
 pub(crate) mod host;
 pub(crate) mod results;
+mod shared_snapshots;
 pub(crate) mod sql_text;
+mod triggers;
 pub(crate) mod types;
 pub(crate) mod values;
+mod variants;

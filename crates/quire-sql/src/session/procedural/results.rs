@@ -7,76 +7,106 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, StreamExt};
 use quire_kit::threads;
-use quire_plpgsql::{Direction, Error, Outcome, RowSource, Value};
+use quire_plpgsql::{Columns, Direction, Error, Outcome, RowSource, Value};
+use quire_types::{Catalog, SqlType};
 
 use crate::SqlError;
-use crate::base::result::{OutputColumn, Rows};
+use crate::base::result::{OutputColumn, Rows, ValueResult};
+use crate::base::row_value::RowValue;
+use crate::base::value_rows::ValueRows;
 use crate::dml::response::Response;
 use crate::session::procedural::errors::inner;
-use crate::session::procedural::values::from_array;
+use crate::session::procedural::values::from_result;
 use crate::transaction::cursor_rows::{CursorRows, Wanted, wanted_rows};
 
-/// Rows as values, of the columns' types.
-pub(super) fn converted(batch: &RecordBatch, columns: &[OutputColumn], rows_max: usize) -> Vec<Vec<Value>> {
-    let row = |row: usize| batch.columns().iter().zip(columns).map(|(array, column)| from_array(array, row, column.ty.stored())).collect();
-    (0..batch.num_rows().min(rows_max)).map(row).collect()
+/// So many rows at a time get their types, which doubles their size.
+const TYPED_ROWS_MAX: usize = 256;
+
+pub(super) fn columns_of(columns: &[OutputColumn]) -> Columns {
+    columns.iter().map(|column| (column.name.as_str().into(), column.ty.stored())).collect()
 }
 
-pub(super) fn names(columns: &[OutputColumn]) -> Vec<Arc<str>> {
-    columns.iter().map(|column| column.name.as_str().into()).collect()
+/// A variable may outlive the page that its value is read from.
+fn typed(row: &[RowValue], columns: &[(Arc<str>, SqlType)]) -> Vec<Value> {
+    row.iter().zip(columns).map(|(value, (_, ty))| Value::of(*ty, value.clone().into_owned())).collect()
+}
+
+fn converted(batch: &RecordBatch, row: usize, columns: &[(Arc<str>, SqlType)], catalog: &Arc<Catalog>) -> Result<Vec<Value>, Error> {
+    batch.columns().iter().zip(columns).map(|(array, (_, ty))| from_result(array, row, *ty, catalog).map_err(inner)).collect()
 }
 
 /// The rows of a statement, made where statements run.
-pub(super) fn stream(rows: Rows) -> BoxStream<'static, Result<RecordBatch, SqlError>> {
+fn stream(rows: Rows) -> BoxStream<'static, Result<RecordBatch, SqlError>> {
     if rows.run.is_at_hand { rows.stream } else { threads::stream_apart("result", rows.stream).boxed() }
 }
 
-pub(super) async fn outcome(response: Response, rows_max: usize) -> Result<Outcome, Error> {
-    match response {
-        Response::Rows(rows) => {
-            let (columns, is_select) = (rows.columns.clone(), rows.tag == "SELECT");
-            let types = columns.iter().map(|column| column.ty.stored()).collect();
-            let mut outcome = Outcome { columns: Some(names(&columns)), types, is_select, ..Outcome::default() };
-            let mut batches = stream(rows);
-            while let Some(batch) = batches.next().await {
-                let batch = batch.map_err(inner)?;
-                outcome.count += batch.num_rows() as u64;
-                let wanted = rows_max - outcome.rows.len();
-                outcome.rows.extend(converted(&batch, &columns, wanted));
-                if is_select && rows_max > 0 && outcome.rows.len() == rows_max {
-                    // Nobody asks for the others.
-                    outcome.count = outcome.rows.len() as u64;
-                    break;
-                }
-            }
-            Ok(outcome)
+pub(super) fn outcome_of_values(result: &ValueResult, columns: Columns, rows_max: usize) -> Outcome {
+    let row = result.rows.iter().next().filter(|_| rows_max > 0).map(|row| typed(row, &columns));
+    Outcome { columns: Some(columns), row, count: result.rows.len() as u64, is_select: result.tag == "SELECT" }
+}
+
+pub(super) async fn outcome_of_rows(rows: Rows, rows_max: usize, catalog: Arc<Catalog>) -> Result<Outcome, Error> {
+    let (columns, is_select) = (columns_of(&rows.columns), rows.tag == "SELECT");
+    let (mut batches, mut row, mut count) = (stream(rows), None, 0);
+    while let Some(batch) = batches.next().await {
+        let batch = batch.map_err(inner)?;
+        if row.is_none() && rows_max > 0 && batch.num_rows() > 0 {
+            row = Some(converted(&batch, 0, &columns, &catalog)?);
         }
-        Response::Complete(tag) => {
-            let count = tag.rsplit(' ').next().and_then(|count| count.parse().ok()).unwrap_or(0);
-            Ok(Outcome { count, ..Outcome::default() })
+        count += batch.num_rows();
+        if is_select && (1..=count).contains(&rows_max) {
+            count = rows_max;
+            break;
         }
-        Response::Empty => Ok(Outcome::default()),
-        Response::CopyIn(_) | Response::CopyOut(_) => Err(Error::new("0A000", "cannot COPY to/from client in PL/pgSQL")),
+    }
+    Ok(Outcome { columns: Some(columns), row, count: count as u64, is_select })
+}
+
+pub(super) fn outcome_without_rows(response: &Response) -> Result<Outcome, Error> {
+    let count = match response {
+        Response::Count(_, count) => *count,
+        Response::Complete(tag) => tag.rsplit(' ').next().and_then(|count| count.parse().ok()).unwrap_or(0),
+        Response::CopyIn(_) | Response::CopyOut(_) => return Err(Error::new("0A000", "cannot COPY to/from client in PL/pgSQL")),
+        _ => 0,
+    };
+    Ok(Outcome { count, ..Outcome::default() })
+}
+
+/// Rows that are all there.
+pub(super) struct Listed {
+    pub(super) columns: Columns,
+    pub(super) rows: ValueRows,
+    pub(super) taken: usize,
+}
+
+impl RowSource for Listed {
+    fn columns(&self) -> Columns {
+        self.columns.clone()
+    }
+
+    fn next(&mut self) -> BoxFuture<'_, Result<Vec<Vec<Value>>, Error>> {
+        let places = self.taken..self.rows.len().min(self.taken + TYPED_ROWS_MAX);
+        self.taken = places.end;
+        async move { Ok(places.map(|place| typed(self.rows.row(place), &self.columns)).collect()) }.boxed()
     }
 }
 
 /// Rows that come as they are asked for.
 pub(super) struct Streamed {
-    pub(super) names: Vec<Arc<str>>,
-    pub(super) columns: Arc<Vec<OutputColumn>>,
-    pub(super) batches: BoxStream<'static, Result<RecordBatch, SqlError>>,
+    columns: Columns,
+    batches: BoxStream<'static, Result<RecordBatch, SqlError>>,
+    catalog: Arc<Catalog>,
 }
 
 impl Streamed {
-    pub(super) fn boxed(rows: Rows) -> Box<dyn RowSource> {
-        let columns = rows.columns.clone();
-        Box::new(Streamed { names: names(&columns), columns, batches: stream(rows) })
+    pub(super) fn boxed(rows: Rows, catalog: Arc<Catalog>) -> Box<dyn RowSource> {
+        Box::new(Streamed { columns: columns_of(&rows.columns), batches: stream(rows), catalog })
     }
 }
 
 impl RowSource for Streamed {
-    fn columns(&self) -> &[Arc<str>] {
-        &self.names
+    fn columns(&self) -> Columns {
+        self.columns.clone()
     }
 
     fn next(&mut self) -> BoxFuture<'_, Result<Vec<Vec<Value>>, Error>> {
@@ -84,7 +114,7 @@ impl RowSource for Streamed {
             while let Some(batch) = self.batches.next().await {
                 let batch = batch.map_err(inner)?;
                 if batch.num_rows() > 0 {
-                    return Ok(converted(&batch, &self.columns, usize::MAX));
+                    return (0..batch.num_rows()).map(|row| converted(&batch, row, &self.columns, &self.catalog)).collect();
                 }
             }
             Ok(vec![])
@@ -95,26 +125,21 @@ impl RowSource for Streamed {
 
 /// Rows of a cursor on each of which it stands while that is looked at: `WHERE CURRENT OF` may ask.
 pub(super) struct Stepped {
-    pub(super) names: Vec<Arc<str>>,
-    pub(super) columns: Arc<Vec<OutputColumn>>,
+    pub(super) columns: Columns,
     pub(super) rows: Arc<CursorRows>,
+    pub(super) catalog: Arc<Catalog>,
 }
 
 impl RowSource for Stepped {
-    fn columns(&self) -> &[Arc<str>] {
-        &self.names
+    fn columns(&self) -> Columns {
+        self.columns.clone()
     }
 
     fn next(&mut self) -> BoxFuture<'_, Result<Vec<Vec<Value>>, Error>> {
         let next = wanted_rows(self.rows.clone(), Wanted::Forward(1), self.columns.len());
-        let mut next = threads::stream_apart("result", next).boxed();
-        async move {
-            match next.next().await {
-                Some(row) => Ok(converted(&row.map_err(inner)?, &self.columns, 1)),
-                None => Ok(vec![]),
-            }
-        }
-        .boxed()
+        let batches = threads::stream_apart("result", next).boxed();
+        let mut one = Streamed { columns: self.columns.clone(), batches, catalog: self.catalog.clone() };
+        async move { one.next().await }.boxed()
     }
 }
 

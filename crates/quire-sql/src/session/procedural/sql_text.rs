@@ -3,17 +3,14 @@
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{Declare, DeclareType, Ident, Statement};
-use parking_lot::Mutex;
 use quire_binder::{Type, VariableConflict};
-use quire_plpgsql::{Arguments, Conflict, Error, Mention, Query, Sql, Value};
+use quire_plpgsql::{Conflict, Error, Mention, Sql};
 
 use crate::SqlError;
 use crate::planner::parameters::{Parameters, Sender};
 use crate::planner::statement_context::StatementContext;
-use crate::session::prepared::Repeated;
-use crate::session::procedural::compiled::Compiled;
-use crate::session::procedural::errors::{inner, inner_in, outer};
-use crate::session::procedural::values::to_array;
+use crate::session::procedural::errors::{inner, inner_in};
+use crate::session::procedural::variants::Variants;
 use crate::session::transaction_block::is_transaction_control;
 use crate::syntax::parse::{self, Parsed, TextSource};
 use crate::syntax::pg_statement::Command;
@@ -29,12 +26,7 @@ pub(crate) struct Text {
     shown: Arc<str>,
     /// Characters that were put before that text.
     put_before: usize,
-    sender: Sender,
-    /// The types of those variables whose values do not tell them, such as `refcursor`.
-    declared: Vec<Option<Type>>,
-    /// The expression as it was last compiled.
-    compiled: Mutex<Option<Arc<Compiled>>>,
-    pub(crate) repeated: Repeated,
+    pub(super) variants: Variants,
 }
 
 impl Text {
@@ -45,22 +37,14 @@ impl Text {
         let source = SourceText::from(Arc::<str>::from(text));
         let mut parsed = parse::split_from(&source, from).map_err(|error| inner_in(error.located_in(&source), sql, put_before))?;
         match (parsed.pop(), parsed.is_empty()) {
-            (Some(parsed), true) => Ok(Text {
-                parsed: Arc::new(parsed),
-                shown: sql.into(),
-                put_before,
-                sender: Sender::Client,
-                declared: vec![],
-                compiled: Mutex::default(),
-                repeated: Repeated::default(),
-            }),
+            (Some(parsed), true) => Ok(Text { parsed: Arc::new(parsed), shown: sql.into(), put_before, variants: Variants::default() }),
             (None, _) => Err(Error::syntax("missing SQL statement")),
             (Some(_), false) => Err(Error::syntax("cannot insert multiple commands into a prepared statement")),
         }
     }
 
     /// Lets the binder find these variables.
-    pub(crate) fn with_variables(self, mentions: Vec<Mention>, conflict: Conflict) -> Text {
+    pub(crate) fn with_variables(self, mentions: Vec<Mention>, conflict: Conflict, statement: &StatementContext) -> Result<Text, Error> {
         let conflict = match conflict {
             Conflict::Error => VariableConflict::Error,
             Conflict::Variable => VariableConflict::UseVariable,
@@ -69,27 +53,23 @@ impl Text {
         // An assignment has checked a variable's domain, so the variable is read by its base type.
         let declared = |mention: &Mention| mention.declared.map(|(oid, modifier)| Type { oid, modifier }).filter(|ty| ty.is_builtin());
         let declared = mentions.iter().map(declared).collect();
-        Text { sender: Sender::Procedural(mentions.into_iter().map(|mention| mention.name).collect(), conflict), declared, ..self }
+        let mut collations = vec![];
+        for (place, mention) in mentions.iter().enumerate() {
+            collations.extend(statement.collation_of(mention).map_err(inner)?.map(|collation| (place, collation)));
+        }
+        let sender = Sender::Procedural(mentions.into_iter().map(|mention| mention.name).collect(), conflict);
+        Ok(Text { variants: Variants::new(Parameters { sender, collations, ..Parameters::default() }, declared), ..self })
     }
 
-    /// A statement with its parameters. 0A000 for what a function cannot run.
-    pub(crate) fn of(query: Query<'_>, arguments: Arguments) -> Result<(Arc<Text>, Parameters), Error> {
-        let text: Arc<Text> = match query {
-            Query::Prepared(prepared) => prepared.plan.clone().downcast().map_err(|_| Error::new("XX000", "SQL was not prepared here"))?,
-            Query::Text(sql) => Arc::new(Text::read(sql, Sql::Statement, TextSource::User)?),
-        };
+    /// 0A000 for what a function cannot run.
+    pub(super) fn allowed(self) -> Result<Text, Error> {
         let is_refused = |sql: &Statement| {
             is_transaction_control(sql) || matches!(sql, Statement::Savepoint { .. } | Statement::ReleaseSavepoint { .. })
         };
-        if text.parsed.command.sql().is_some_and(is_refused) {
+        if self.parsed.command.sql().is_some_and(is_refused) {
             return Err(Error::new("0A000", "unsupported transaction command in PL/pgSQL"));
         }
-        let type_of = |(at, value): (usize, &Value)| text.declared.get(at).copied().flatten().unwrap_or_else(|| Type::of(value.ty));
-        let types = arguments.values.iter().enumerate().map(type_of).collect();
-        let values = arguments.values.iter().map(to_array).collect::<Result<_, _>>().map_err(inner)?;
-        let missing = arguments.missing.into_iter().map(|(at, error)| (at, outer(error))).collect();
-        let parameters = Parameters { missing, ..Parameters::new(types, values, text.sender.clone()) };
-        Ok((text, parameters))
+        Ok(self)
     }
 
     /// An error of the statement, with its place in the function's text.
@@ -97,19 +77,10 @@ impl Text {
         inner_in(error.located_in(&self.parsed.source), &self.shown, self.put_before)
     }
 
-    /// The value of an expression that needs no query.
-    pub(crate) fn computed(&self, statement: &StatementContext, parameters: &Parameters) -> Result<Option<Value>, SqlError> {
-        let Some(query) = self.parsed.command.sql().filter(|_| self.put_before > 0 && parameters.missing.is_empty()) else {
-            return Ok(None);
-        };
-        let known = self.compiled.lock().clone().filter(|compiled| compiled.is_for(parameters, statement));
-        let compile = || {
-            statement
-                .compiled(parameters, &mut |binder| binder.statement(query))
-                .map(|new| self.compiled.lock().insert(Arc::new(new)).clone())
-        };
-        // A query gets a new snapshot, and reports the error if that is still there.
-        known.or_else(|| compile().ok()).map_or(Ok(None), |compiled| statement.compute(&compiled, parameters))
+    /// The query around an expression; `None` for a statement.
+    #[inline]
+    pub(super) fn expression(&self) -> Option<&Statement> {
+        self.parsed.command.sql().filter(|_| self.put_before > 0)
     }
 
     /// DECLARE of the query.

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{DataType, Expr, SelectItem, SetExpr, Statement};
 use quire_binder::Type as BoundType;
-use quire_plpgsql::{Error, Known, RowType, Scalar, Sql, Type};
-use quire_types::{Catalog, SqlType, TypeId};
+use quire_binder::text_objects::TextNames;
+use quire_plpgsql::{Error, Known, Mention, RowType, Scalar, Sql, Type};
+use quire_types::{Catalog, Collation, SqlType, TypeId};
 
 use crate::SqlError;
 use crate::names::functions::{type_of_column, type_of_rows};
@@ -17,6 +18,23 @@ use crate::syntax::ast::object_name;
 use crate::syntax::parse;
 
 impl StatementContext {
+    /// A variable's collation: its own, that of its domain, or that of the column which it is a field for.
+    pub(super) fn collation_of(&self, mention: &Mention) -> Result<Option<Collation>, SqlError> {
+        let catalog = self.cell.catalog();
+        if let Some(name) = &mention.collation {
+            return TextNames { catalog: &catalog, path: &self.search_path() }
+                .collation(&object_name(name)?)
+                .map(Some)
+                .map_err(SqlError::without_place);
+        }
+        Ok(match mention.row.and_then(|row| catalog.tables.get(&row.relation()?)) {
+            Some(table) => {
+                table.columns.iter().find(|column| Some(&column.name) == mention.name.last()).and_then(|column| column.collation.clone())
+            }
+            None => mention.declared.and_then(|(oid, _)| BoundType::new(oid).domain_collation(&catalog).cloned()),
+        })
+    }
+
     /// The type of that name: `integer`, `t.a%TYPE`, `t%ROWTYPE`, `record`, `void`. 42704 and so on.
     pub(crate) fn type_named(&self, text: &str) -> Result<Type, SqlError> {
         let (path, catalog) = (self.search_path(), self.cell.catalog());

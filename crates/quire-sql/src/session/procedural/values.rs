@@ -2,66 +2,94 @@
 
 use std::sync::Arc;
 
-use arrow::array::{
-    Array, ArrayRef, AsArray, BooleanArray, Float64Array, Int16Array, Int32Array, Int64Array, StringViewArray, StructArray, new_null_array,
-};
-use arrow::datatypes::{DataType, Float64Type, Int16Type, Int32Type, Int64Type};
-use quire_binder::Type;
-use quire_plpgsql::{Datum, Row, Scalar, Value};
-use quire_types::SqlType;
+use arrow::array::{Array, ArrayRef, AsArray, ListArray};
+use arrow::buffer::OffsetBuffer;
+use arrow::datatypes::Field;
+use quire_plpgsql::{Datum, RowType, Value};
+use quire_types::{Catalog, SqlType, TypeId};
 
 use crate::SqlError;
-use crate::base::wire_values::field_of;
+use crate::base::row_value::RowValue;
+use crate::values::{Arrays, Shape, TimeContext, named, shown_text, write_styled};
 
-/// A value of a column.
-pub(crate) fn from_array(array: &ArrayRef, row: usize, ty: SqlType) -> Value {
-    if array.is_null(row) {
-        return Value::null(ty);
-    }
-    let datum = match array.data_type() {
-        DataType::Boolean => Datum::Bool(array.as_boolean().value(row)),
-        DataType::Int16 => Datum::Int(array.as_primitive::<Int16Type>().value(row).into()),
-        DataType::Int32 => Datum::Int(array.as_primitive::<Int32Type>().value(row).into()),
-        DataType::Int64 if matches!(ty, SqlType::Int8) => Datum::Int(array.as_primitive::<Int64Type>().value(row)),
-        DataType::Float64 => Datum::Float(array.as_primitive::<Float64Type>().value(row)),
-        DataType::Utf8View if matches!(ty, SqlType::Reg(_)) => return from_array(array, row, SqlType::Text),
-        DataType::Utf8View => Datum::Text(array.as_string_view().value(row).into()),
-        DataType::Struct(fields) if matches!(ty, SqlType::Composite(_)) => {
-            let columns = array.as_struct().columns();
-            let parts = fields.iter().zip(columns).map(|(field, column)| {
-                let ty = SqlType::of_rows(field).or_else(|| SqlType::of_field(field)).unwrap_or(SqlType::Text);
-                (Arc::from(field.name().as_str()), from_array(column, row, ty))
-            });
-            Datum::Row(Arc::new(Row { ty: None, fields: parts.collect() }))
+pub(super) const RECORD: SqlType = SqlType::Composite(TypeId::RECORD);
+
+pub(super) fn type_of(field: &Field) -> SqlType {
+    SqlType::of_rows(field).or_else(|| SqlType::of_field(field)).unwrap_or(SqlType::Text)
+}
+
+/// A value of a result's column. Some columns of the system catalogs have names for a `regproc`.
+pub(super) fn from_result(array: &ArrayRef, row: usize, ty: SqlType, catalog: &Arc<Catalog>) -> Result<Value, SqlError> {
+    let ty = if matches!(ty, SqlType::Reg(_)) && array.data_type().is_string() { SqlType::Text } else { ty };
+    Ok(Value::of(ty, RowValue::from_result(array, row, ty, catalog)?))
+}
+
+/// A row with its fields at hand. A record that is held as its text has no known fields, and stays as it is.
+pub(super) fn expanded(row: &RowValue, declared: Option<&Arc<RowType>>, catalog: &Arc<Catalog>) -> Result<Value, SqlError> {
+    match (declared, row) {
+        (Some(ty), _) => {
+            let fields = ty.fields.iter().zip(row.fields(SqlType::Composite(ty.id), catalog)?);
+            Ok(Value::row(ty, fields.map(|((_, field), value)| Value::of(field.ty, value))))
         }
-        _ => Datum::Other(array.slice(row, 1)),
-    };
-    Value { ty, datum }
-}
-
-/// The type that a variable is declared with.
-pub(crate) fn declared_type(scalar: &Scalar) -> Type {
-    scalar.declared.map_or_else(|| Type::of(scalar.ty), |(oid, modifier)| Type { oid, modifier })
-}
-
-/// An array of one item, of the type's Arrow type. A row is a struct.
-pub(crate) fn to_array(value: &Value) -> Result<ArrayRef, SqlError> {
-    let arrow = value.ty.arrow();
-    let mismatch = || SqlError::internal("a variable has a value of another type");
-    Ok(match (&value.datum, &arrow) {
-        (Datum::Null, _) => new_null_array(&arrow, 1),
-        (Datum::Bool(truth), _) => Arc::new(BooleanArray::from(vec![*truth])),
-        (Datum::Int(number), DataType::Int16) => Arc::new(Int16Array::from(vec![i16::try_from(*number).map_err(|_| mismatch())?])),
-        (Datum::Int(number), DataType::Int32) => Arc::new(Int32Array::from(vec![i32::try_from(*number).map_err(|_| mismatch())?])),
-        (Datum::Int(number), _) => Arc::new(Int64Array::from(vec![*number])),
-        (Datum::Float(number), _) => Arc::new(Float64Array::from(vec![*number])),
-        (Datum::Text(text), _) => Arc::new(StringViewArray::from(vec![&**text])),
-        (Datum::Other(array), _) => array.clone(),
-        (Datum::Row(row), _) => {
-            let columns = row.fields.iter().map(|(_, value)| to_array(value)).collect::<Result<Vec<_>, _>>()?;
+        (None, RowValue::Other(rows, at)) => {
+            let columns = rows.as_struct().fields().iter().zip(rows.as_struct().columns());
             let fields =
-                row.fields.iter().zip(&columns).map(|((name, value), column)| field_of(column, value.ty).with_name(&**name)).collect();
-            Arc::new(StructArray::try_new_with_length(fields, columns, None, 1).map_err(|_| mismatch())?)
+                columns.map(|(field, column)| Ok((field.name().as_str().into(), from_result(column, *at, type_of(field), catalog)?)));
+            fields.collect::<Result<_, SqlError>>().map(Value::record)
         }
-    })
+        (None, _) => Ok(Value::of(RECORD, row.clone())),
+    }
+}
+
+/// What FOREACH goes through: the elements of an array, or its slices of so many dimensions.
+pub(super) fn items(value: &Value, slice: usize) -> Result<Vec<Value>, SqlError> {
+    let Some((element, array)) = value.ty.element().zip(value.datum.as_single()) else {
+        return Err(SqlError::new("42804", format!("FOREACH expression must yield an array, not type {}", value.ty.unbounded_name())));
+    };
+    if slice == 0 {
+        return Ok(array.elements(element).iter().map(|item| Value::of(element, item.clone())).collect());
+    }
+    let (shape, elements) = Shape::split(&array.to_array(value.ty)?.as_list::<i32>().value(0));
+    let dimensions = shape.dimensions();
+    if slice > dimensions.len() {
+        return Err(SqlError::new("2202E", format!("slice dimension ({slice}) is out of the valid range 0..{}", dimensions.len())));
+    }
+    let (shape, field) =
+        (Shape::new(&dimensions[dimensions.len() - slice..])?, Arc::new(Field::new_list_field(elements.data_type().clone(), true)));
+    let one = |start: usize| {
+        let list = ListArray::new(field.clone(), OffsetBuffer::from_lengths([shape.items()]), elements.slice(start, shape.items()), None);
+        Value::of(value.ty, RowValue::Other(Arc::new(Arrays::new(list, Some(vec![shape])).kept()), 0))
+    };
+    Ok((0..elements.len()).step_by(shape.items()).map(one).collect())
+}
+
+fn shown_single(value: &RowValue, ty: SqlType, home: &TimeContext<'_>) -> Result<String, SqlError> {
+    let mut text = vec![];
+    if !value.write_text(ty, home.zone(), home.style(), &mut text) {
+        let array = value.to_array(ty)?;
+        let SqlType::Reg(_) = ty.element().unwrap_or(ty) else { return Ok(shown_text(&array, 0, ty, home)) };
+        write_styled(&named(&array, &ty.field("", true), home)?, 0, ty, home.style(), &mut text);
+    }
+    Ok(String::from_utf8_lossy(&text).into_owned())
+}
+
+/// A value as text. `None` for NULL.
+pub(super) fn shown(value: &Value, home: &TimeContext<'_>) -> Result<Option<String>, SqlError> {
+    let row = match &value.datum {
+        Datum::Null => return Ok(None),
+        Datum::Single(single) => return shown_single(single, value.ty, home).map(Some),
+        Datum::Row(row) => row,
+    };
+    let mut fields = vec![];
+    for (_, value) in &row.fields {
+        let text = shown(value, home)?;
+        let is_plain =
+            |text: &str| !text.is_empty() && !text.contains(|c: char| matches!(c, '(' | ')' | ',' | '"' | '\\') || c.is_ascii_whitespace());
+        fields.push(match text {
+            None => String::new(),
+            Some(text) if is_plain(&text) => text,
+            Some(text) => format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\"\"")),
+        });
+    }
+    Ok(Some(format!("({})", fields.join(","))))
 }

@@ -65,7 +65,7 @@ impl ScanExec {
         }
         share.spec.share = Some(Arc::new(row_groups));
         if !is_coordinators {
-            (share.spec.delta, share.spec.own.batches, share.spec.own.segments) = (vec![], vec![], vec![]);
+            (share.spec.delta, share.spec.own.batches, share.spec.own.segments) = Default::default();
         }
         share
     }

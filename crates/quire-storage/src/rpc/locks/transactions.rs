@@ -5,23 +5,29 @@ use std::sync::Arc;
 
 use futures::StreamExt;
 use parking_lot::Mutex;
+use prost::Message;
 use quire_kit::random;
 use quire_log::Level;
 use quire_proto::v1::lock_answer::Status as Stopped;
 use quire_proto::v1::lock_operation::Operation;
 use quire_proto::v1::take_locks::Policy as WirePolicy;
 use quire_proto::{Malformed, decode_rows, v1};
-use quire_types::{Commit, LockMode, LockName, Outcome, RowId, TableId};
+use quire_types::{Commit, LockMode, LockName, Lsn, Outcome, RowId, TableId};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::Status;
 
 use super::{LockService, Replies, State, changing};
 use crate::locks::{Answer, Asked, ClientId, LockTable, OwnerId, Policy, Session, is_weak_table_lock};
+use crate::replica::Published;
+use crate::rpc::parts;
 
 /// A node that holds locks sends a request every half second. After so many looks without one, about 3.5 s, it loses them. Looks are counted
 /// instead of time, so that a leader that was stalled itself does not blame the node.
 const SILENT_LOOKS_MAX: u32 = 35;
+/// A snapshot goes along with a grant if it has no more entries and bytes than these. Other events wait behind it.
+const GRANT_ENTRIES_MAX: u64 = 256;
+const GRANT_BYTES_MAX: usize = 256 << 10;
 
 /// A compute node's connection.
 pub(super) struct Node {
@@ -32,6 +38,8 @@ pub(super) struct Node {
     silent_looks: u32,
     /// A clone is held for each of its requests that this node has not come to yet.
     requests: Arc<()>,
+    /// The LSN of the last snapshot that it was sent.
+    sent_lsn: Lsn,
 }
 
 impl Node {
@@ -49,10 +57,25 @@ impl Node {
     }
 }
 
-/// Closes a connection when its stream of events is dropped.
-struct Closes(Arc<Mutex<State>>, ClientId);
+/// The connection of a stream of events. It is closed when the stream is dropped.
+struct Attached(Arc<Mutex<State>>, ClientId);
 
-impl Drop for Closes {
+impl Attached {
+    /// What has changed since the node's last snapshot, if that is little, and that snapshot's LSN. It saves the next holder of a busy row a round trip.
+    fn next_snapshot(&self, published: &Published) -> Option<(Lsn, v1::SnapshotReply)> {
+        let from = self.0.lock().nodes.get(&self.1)?.sent_lsn;
+        if from == Lsn(0) || published.view().lsn.0 > from.0 + GRANT_ENTRIES_MAX {
+            return None;
+        }
+        let since = published.since(&published.log_name()?, from, true).filter(|since| !since.full)?;
+        let rows = parts::rows_along(&since);
+        let snapshot = parts::of(since, rows).next().filter(|part| !part.continues && part.encoded_len() <= GRANT_BYTES_MAX)?;
+        self.0.lock().note_snapshot(self.1, Lsn(snapshot.lsn));
+        Some((from, snapshot))
+    }
+}
+
+impl Drop for Attached {
     fn drop(&mut self) {
         self.0.lock().close(self.1, None);
     }
@@ -79,6 +102,12 @@ impl Drop for Committing {
 }
 
 impl State {
+    fn note_snapshot(&mut self, client: ClientId, lsn: Lsn) {
+        if let Some(node) = self.nodes.get_mut(&client) {
+            node.sent_lsn = node.sent_lsn.max(lsn);
+        }
+    }
+
     pub(super) fn close_silent_nodes(&mut self) {
         let mut silent = vec![];
         for (client, node) in &mut self.nodes {
@@ -97,8 +126,10 @@ impl State {
 impl LockService {
     pub(super) fn open_connection(&self) -> Replies<v1::LockEvent> {
         let (events, outgoing) = mpsc::unbounded_channel();
-        let (node, outgoing) =
-            (Node { events, sequence: 0, silent_looks: 0, requests: Arc::default() }, UnboundedReceiverStream::new(outgoing));
+        let (node, outgoing) = (
+            Node { events, sequence: 0, silent_looks: 0, requests: Arc::default(), sent_lsn: Lsn(0) },
+            UnboundedReceiverStream::new(outgoing),
+        );
         if self.replica.published().agreed().level() < Level::SEVENTH {
             node.tell(v1::lock_event::Event::Connected(0));
             return Box::pin(outgoing);
@@ -108,11 +139,23 @@ impl LockService {
         let mut state = self.state.lock();
         state.lead_in(term);
         state.nodes.insert(client, node);
-        let closes = Closes(self.state.clone(), client);
-        Box::pin(outgoing.map(move |event| {
-            let _with_the_stream = &closes;
+        let attached = Attached(self.state.clone(), client);
+        let replica = Arc::downgrade(&self.replica);
+        Box::pin(outgoing.map(move |mut event| {
+            if let Ok(v1::LockEvent { event: Some(v1::lock_event::Event::Answer(answer)) }) = &mut event
+                && answer.status() == Stopped::Done
+                && let Some(replica) = replica.upgrade()
+                && let Some((from, snapshot)) = attached.next_snapshot(replica.published())
+            {
+                (answer.snapshot_from, answer.snapshot) = (from.0, snapshot.encode_to_vec().into());
+            }
             event
         }))
+    }
+
+    /// A node is sent the snapshot at this LSN.
+    pub(crate) fn note_snapshot(&self, connection: u64, lsn: Lsn) {
+        self.state.lock().note_snapshot(ClientId(connection), lsn);
     }
 
     /// A node is not silent while what this gives is kept: its request may wait behind a large entry of the log.

@@ -1,0 +1,57 @@
+"""Starts both servers, runs the parts and reports their figures."""
+
+import argparse
+import os
+from dataclasses import asdict
+
+import harness
+import postgres
+import psycopg
+from cluster import Dev, Unfit, running
+from pgbench import Failure
+
+from . import __doc__ as description
+from .large_table import large_table
+from .rates import pgbench, sysbench, tpcc
+from .statements import statements
+
+PARTS = {part.__name__: part for part in (statements, pgbench, sysbench, tpcc, large_table)}
+# The tables stay in memory, and a standby that lags during a load is not lost.
+POSTGRES_SETTINGS = {"shared_buffers": "2GB", "wal_keep_size": "2GB", "max_wal_size": "2GB"}
+
+
+def arguments() -> argparse.Namespace:
+    parser = harness.parser("applications", description)
+    harness.option(parser, "only", list(PARTS), nargs="+", choices=list(PARTS))
+    harness.option(parser, "cases", "", metavar="REGEX", help="only these of the single statements")
+    harness.option(parser, "rows", 10_000_000, type=int, help="of the large table")
+    harness.option(parser, "clients", 32, type=int)
+    harness.option(parser, "duration", 10, type=int, help="seconds of one run with many clients")
+    harness.option(parser, "rounds", 3, type=int, help="the median of so many runs counts")
+    return parser.parse_args()
+
+
+def measure(args: argparse.Namespace) -> None:
+    harness.bind(args.threads)
+    os.environ["PGSSLMODE"] = "disable"
+    # Neither server logs statements.
+    os.environ.setdefault("QUIRE_LOG", "error")
+    theirs = postgres.Replicated(args.work, args.logs, POSTGRES_SETTINGS, tls=False)
+    ours = Dev(args.quire, args.work / "quire", args.logs / "dev.log")
+    figures = []
+    with running(theirs, ours):
+        theirs.start()
+        ours.start()
+        print("| | PostgreSQL | Quire | Ratio | Bar |\n|---|---:|---:|---:|---|")
+        for part in args.only:
+            for figure in PARTS[part](args, [theirs.url, ours.url]):
+                print(figure, flush=True)
+                figures.append(asdict(figure) | {"met": figure.is_met})
+        if theirs.following() < len(theirs.standbys):
+            raise Unfit("PostgreSQL has lost a standby: its figures are not those of three copies")
+    options = {name: getattr(args, name) for name in ("rows", "clients", "duration", "rounds")}
+    print(harness.save(harness.conditions("oltp", args) | options | {"figures": figures}, args.out, "applications"))
+
+
+if __name__ == "__main__":
+    harness.conduct("applications", arguments(), measure, Failure, psycopg.Error)

@@ -1,0 +1,58 @@
+"""Connections, timing and figures, for all parts."""
+
+import time
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+import psycopg
+from cluster import Unfit
+
+# The background work on indexes takes seconds for these tables.
+INDEXED_SECONDS_MAX = 300
+
+
+@dataclass(frozen=True)
+class Figure:
+    name: str
+    unit: str
+    postgres: float
+    quire: float
+    # The greatest time or the least rate that Quire is to have; None for a figure without a bar.
+    bar: float | None
+
+    @property
+    def is_met(self) -> bool:
+        return self.bar is None or (self.quire >= self.bar if self.unit == "tps" else self.quire <= self.bar)
+
+    def __str__(self) -> str:
+        verdict = "" if self.bar is None else f"{self.bar:.2f}: {'met' if self.is_met else 'MISSED'}"
+        return f"| {self.name}, {self.unit} | {self.postgres:.2f} | {self.quire:.2f} | {self.quire / self.postgres:.2f} | {verdict} |"
+
+
+def connect(url: str) -> psycopg.Connection:
+    return psycopg.connect(url, autocommit=True, prepare_threshold=None)
+
+
+def timed(connection: psycopg.Connection, sql: str, parameters: Sequence[object]) -> tuple[float, list[object]]:
+    """Parses, binds and executes in one round trip, as most drivers do. Gives the milliseconds inside libpq, and the answer."""
+    text, values = sql.encode(), [str(value).encode() for value in parameters]
+    started = time.perf_counter()
+    result = connection.pgconn.exec_params(text, values)
+    ms = (time.perf_counter() - started) * 1000
+    if result.error_message:
+        raise Unfit(f"{sql}\n{result.error_message.decode()}")
+    rows = [[result.get_value(row, column) for column in range(result.nfields)] for row in range(result.ntuples)]
+    return ms, [result.command_status, *rows]
+
+
+def settle(postgres: psycopg.Connection, quire: psycopg.Connection) -> None:
+    """Lets both servers finish the work that follows a load."""
+    postgres.execute("VACUUM ANALYZE")
+    postgres.execute("CHECKPOINT")
+    unindexed = """SELECT relname FROM pg_class
+        WHERE relkind = 'r' AND relnamespace = 'public'::regnamespace AND quire_unindexed_rows(oid) > 0"""
+    end = time.monotonic() + INDEXED_SECONDS_MAX
+    while tables := quire.execute(unindexed).fetchall():
+        if time.monotonic() > end:
+            raise Unfit(f"{tables} are not indexed after {INDEXED_SECONDS_MAX} s")
+        time.sleep(0.2)

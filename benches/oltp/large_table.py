@@ -1,0 +1,98 @@
+"""Loads and lookups in a table that is larger than the compute node's memory."""
+
+import argparse
+import pathlib
+import shutil
+import statistics
+import time
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+import duckdb
+import psycopg
+from cluster import Cluster, running
+
+from .cases import Case
+from .common import Figure, connect, settle, timed
+from .statements import medians
+
+WARM_MS_MAX = 2
+NEW_NODE_MS_MAX = 20
+LOAD_TIMES_MAX = 1.5
+STARTS = 5
+# Each value of `device` is in so many rows, which lie all over the table.
+ROWS_PER_VALUE = 10
+INDEXED = ["device", "at", "token"]
+
+
+def generate(file: pathlib.Path, rows: int) -> None:
+    duckdb.execute(
+        f"""COPY (SELECT g, g * 7919 % {rows // ROWS_PER_VALUE}, TIMESTAMP '2026-01-01' + to_seconds(g + g * 31 % 600),
+        (g * 104729 % 1000003 * 0.01)::DECIMAL(10, 2), md5(g::TEXT) FROM range({rows}) numbers (g)) TO $file (HEADER false)""",
+        {"file": str(file)},
+    )
+
+
+def load(connection: psycopg.Connection, file: pathlib.Path, indexed: Sequence[str]) -> float:
+    """Makes the table anew, and gives the seconds of its COPY."""
+    connection.execute("DROP TABLE IF EXISTS reading")
+    connection.execute("CREATE TABLE reading (id bigint PRIMARY KEY, device int, at timestamp, amount numeric(10, 2), token text)")
+    for column in indexed:
+        connection.execute(f"CREATE INDEX ON reading ({column})")
+    started = time.perf_counter()
+    with file.open("rb") as source, connection.cursor().copy("COPY reading FROM STDIN (FORMAT csv)") as copy:
+        shutil.copyfileobj(source, copy, 1 << 20)
+    return time.perf_counter() - started
+
+
+def lookups(rows: int) -> list[Case]:
+    def value(n: int) -> tuple[int]:
+        return ((n + 1) * 611_953 % (rows // ROWS_PER_VALUE - 10),)
+
+    return [
+        Case("lookup of 10 rows", "SELECT * FROM reading WHERE device = $1::int ORDER BY id", value),
+        Case("range of 100 rows", "SELECT * FROM reading WHERE device BETWEEN $1::int AND $1::int + 9 ORDER BY id", value),
+    ]
+
+
+def first_statement(url: str, case: Case, run: int) -> float:
+    with connect(url) as connection:
+        return timed(connection, case.sql, case.parameters(run))[0]
+
+
+def replace_compute(cluster: Cluster) -> None:
+    cluster.compute.stop()
+    shutil.rmtree(cluster.cache_dir(0))
+    cluster.compute.start()
+    cluster.compute.wait_for(f"http://{cluster.compute_http}/readyz")
+
+
+def measure_lookup(case: Case, postgres_url: str, cluster: Cluster) -> Iterator[Figure]:
+    """A warm lookup asks for rows that the node has read before. PostgreSQL has no new node: it gets a new connection."""
+    with connect(postgres_url) as postgres, connect(cluster.url) as quire:
+        theirs, ours = medians(case, [postgres, quire])
+        yield Figure(f"{case.name}, not read before", "ms", theirs, ours, None)
+        theirs, ours = medians(replace(case, parameters=lambda n: case.parameters(n % 5)), [postgres, quire])
+        yield Figure(f"{case.name}, warm", "ms", theirs, ours, WARM_MS_MAX)
+    firsts = []
+    for run in range(1000, 1000 + STARTS):
+        replace_compute(cluster)
+        firsts.append([first_statement(url, case, run) for url in (postgres_url, cluster.url)])
+    theirs, ours = map(statistics.median, zip(*firsts, strict=True))
+    yield Figure(f"{case.name}, new node", "ms", theirs, ours, NEW_NODE_MS_MAX)
+
+
+def large_table(args: argparse.Namespace, urls: Sequence[str]) -> Iterator[Figure]:
+    file = args.work / "reading.csv"
+    generate(file, args.rows)
+    cluster = Cluster(args.quire, args.work, args.logs, f"file://{args.work}/objects")
+    cluster.compute.command += ["--memory-limit", "256MiB"]
+    with running(cluster):
+        cluster.start()
+        with connect(urls[0]) as postgres, connect(cluster.url) as quire:
+            ours, theirs = ([load(server, file, indexed) for indexed in ([], INDEXED)] for server in (quire, postgres))
+            yield Figure("load without indexes", "s", theirs[0], ours[0], None)
+            yield Figure("load with three indexes", "s", theirs[1], ours[1], LOAD_TIMES_MAX * ours[0])
+            settle(postgres, quire)
+        for case in lookups(args.rows):
+            yield from measure_lookup(case, urls[0], cluster)

@@ -1,0 +1,145 @@
+//! Applies collations to groups, aggregates and windows.
+
+use super::derivation::{Derivation, needs_deterministic};
+use super::keys::{KEY_FUNCTION, Purpose, arguments, is_repeatable};
+use crate::builtins::{self, FunctionKind};
+use crate::tree::walk::NodeMut;
+use crate::tree::{Aggregate, Call, Case, Expr, ExprKind, Function, Id, Select, SortKey, Test, Volatility, Window};
+use crate::{Binder, Result, Type};
+
+impl Aggregate {
+    /// The sort key by which a `min` or `max` of texts chooses under a collation; `None` for any other aggregate.
+    pub fn collated_key(&self) -> Option<Expr> {
+        let ("quire_min_by" | "quire_max_by", [value, rules @ ..]) = (self.call.function.name(), &self.call.args[..]) else { return None };
+        let is_of_texts = value.ty == Type::TEXT && matches!(self.call.function, Function::Builtin(_));
+        is_of_texts.then(|| super::keys::call(KEY_FUNCTION, [value].into_iter().chain(rules).cloned().collect()))
+    }
+
+    /// Whether DISTINCT goes by the keys of ORDER BY alone, because different arguments may be equal under their collation.
+    pub fn is_distinct_by_order(&self) -> bool {
+        let is_nondeterministic = |key: &Expr| matches!(&key.kind, ExprKind::Call(call) if call.function.name() == KEY_FUNCTION && call.args.last() == Some(&Expr::boolean(false)));
+        self.distinct && self.order.iter().any(|order| is_nondeterministic(&order.key))
+    }
+}
+
+impl Binder<'_> {
+    pub(super) fn collate_grouping(&mut self, select: &mut Select) -> Result<()> {
+        let Some(grouping) = &mut select.grouping else { return Ok(()) };
+        let (count, mut keys) = (grouping.keys.len(), vec![]);
+        for (place, (id, value)) in grouping.keys.iter_mut().chain(&mut grouping.determined).enumerate() {
+            let derivation = self.collate_expr(value)?;
+            keys.extend(self.compared_key(value, &derivation, Purpose::Equality)?.filter(|_| place < count).map(|key| (place, key)));
+            self.collations.columns.insert(*id, derivation);
+        }
+        for (id, aggregate) in &mut grouping.aggregates {
+            if aggregate.distinct && aggregate.call.function.name() != "count" {
+                self.order_distinct_values(aggregate)?;
+            }
+            self.collate_aggregate(*id, aggregate)?;
+        }
+        keys.into_iter().try_for_each(|(place, key)| self.group_by_key(select, place, key))
+    }
+
+    /// Groups by a value's key. The first value of each group stands for all.
+    fn group_by_key(&mut self, select: &mut Select, place: usize, key: Expr) -> Result<()> {
+        let Some(grouping) = &mut select.grouping else { return Ok(()) };
+        let (key_id, key_type, has_sets) = (self.new_id(), key.ty, !grouping.sets.is_empty());
+        let (id, value) = std::mem::replace(&mut grouping.keys[place], (key_id, key));
+        if !is_repeatable(&value) {
+            return Err(needs_deterministic("such a key of GROUP BY").with_hint("Select the key in a subquery."));
+        }
+        let (ty, call) = (value.ty, Call::new(Function::Foreign("first_value".into(), Volatility::Immutable), vec![value]));
+        grouping.aggregates.push((id, Aggregate { call, ty, distinct: false, order: vec![], filter: None, ignores_nulls: false }));
+        let rename = |ids: &mut Vec<Id>| ids.iter_mut().filter(|known| **known == id).for_each(|known| *known = key_id);
+        grouping.sets.iter_mut().for_each(rename);
+        select.walk_mut(&mut |node| {
+            let NodeMut::Expr(expr) = node else { return true };
+            match &mut expr.kind {
+                ExprKind::Grouping(keys) => rename(keys),
+                ExprKind::Column(read) if *read == id && has_sets => {
+                    let is_grouped = Expr::new(ExprKind::Is(Box::new(Expr::column(key_id, key_type)), Test::NotNull), Type::BOOL);
+                    expr.kind = ExprKind::Case(Box::new(Case {
+                        operand: None,
+                        branches: vec![[is_grouped, Expr::column(id, ty)]],
+                        otherwise: Expr::null(ty),
+                    }));
+                }
+                _ => return true,
+            }
+            false
+        });
+        Ok(())
+    }
+
+    /// DISTINCT sorts an aggregate's arguments. Where a collation decides that order, they become keys of ORDER BY.
+    fn order_distinct_values(&mut self, aggregate: &mut Aggregate) -> Result<()> {
+        let mut has_key = false;
+        for mut value in aggregate.call.args.iter().filter(|value| value.as_constant().is_none()).cloned() {
+            let derivation = self.collate_expr(&mut value)?;
+            has_key |= self.compared_key(&value, &derivation, Purpose::Order)?.is_some();
+        }
+        for value in aggregate.call.args.iter().filter(|value| has_key && value.as_constant().is_none()) {
+            if aggregate.order.iter().all(|order| order.key != *value) {
+                aggregate.order.push(SortKey { key: value.clone(), descending: false, nulls_first: false });
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn collate_window(&mut self, window: &mut Window) -> Result<()> {
+        window.partition.iter_mut().try_for_each(|key| self.collate_key(key, Purpose::Equality))?;
+        window.order.iter_mut().try_for_each(|order| self.collate_key(&mut order.key, Purpose::Order))?;
+        for bound in window.frame.iter_mut().flat_map(|frame| [&mut frame.start, &mut frame.end]) {
+            self.collate_nodes(&mut |visit| bound.walk_mut(visit))?;
+        }
+        window.calls.iter_mut().try_for_each(|(id, call)| self.collate_aggregate(*id, call))
+    }
+
+    fn collate_aggregate(&mut self, id: Id, aggregate: &mut Aggregate) -> Result<()> {
+        let Aggregate { call, ty, distinct, order, filter, .. } = aggregate;
+        self.collate_all(&mut filter.iter_mut())?;
+        let (name, kind) =
+            if let Function::Builtin(signature) = call.function { (signature.name, signature.kind) } else { ("", FunctionKind::Aggregate) };
+        let derivation = match kind {
+            FunctionKind::Hypothetical => self.collate_hypothetical(&mut call.args, order).map(|()| Derivation::Default)?,
+            // The last key of WITHIN GROUP is the aggregated value.
+            FunctionKind::OrderedSet => {
+                let derivation = self.collate_all(&mut call.args.iter_mut().chain(order.iter_mut().map(|order| &mut order.key)))?;
+                if let Some(key) = self.compared_key(&order[0].key, &derivation, Purpose::Order)? {
+                    order.insert(0, SortKey { key, descending: order[0].descending, nulls_first: order[0].nulls_first });
+                }
+                derivation
+            }
+            _ => {
+                order.iter_mut().try_for_each(|order| self.collate_key(&mut order.key, Purpose::Order))?;
+                self.collate_all(&mut call.args.iter_mut())?
+            }
+        };
+        match (name, &mut call.args[..]) {
+            ("count", [value]) if *distinct => {
+                *value = self.compared_key(value, &derivation, Purpose::Equality)?.unwrap_or_else(|| value.take())
+            }
+            ("min" | "max", _)
+                if ty.is_collatable(self.catalog)
+                    && let Some(rules) = self.rules_for(&derivation, "string comparison")? =>
+            {
+                call.function = Function::Builtin(&builtins::functions_named(&format!("quire_{name}_by"))[0]);
+                call.args.extend(arguments(&rules));
+            }
+            _ => {}
+        }
+        self.collations.columns.insert(id, derivation);
+        Ok(())
+    }
+
+    /// Each value of the hypothetical row is compared with one key.
+    fn collate_hypothetical(&mut self, values: &mut [Expr], order: &mut [SortKey<Expr>]) -> Result<()> {
+        for (value, order) in values.iter_mut().zip(order) {
+            let derivation = self.collate_all(&mut [&mut *value, &mut order.key].into_iter())?;
+            for side in [value, &mut order.key] {
+                *side = self.compared_key(side, &derivation, Purpose::Order)?.unwrap_or_else(|| side.take());
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,100 @@
+//! Where an expression's collation comes from, and which of two collations wins.
+
+use quire_types::{Catalog, Collation, TextObjectKind};
+
+use crate::tree::Position;
+use crate::{Binder, Result, SqlError, Type};
+
+#[derive(Clone, Default)]
+pub(super) enum Derivation {
+    /// The database's collation, or none for a type without collations.
+    #[default]
+    Default,
+    /// The collation of a column or of a type.
+    Implicit(Collation),
+    /// Two implicit collations differ. That is an error only where a collation is needed.
+    Conflict([u32; 2]),
+    /// COLLATE
+    Explicit(Collation),
+}
+
+impl Derivation {
+    pub(super) fn implicit(collation: Option<&Collation>) -> Derivation {
+        collation.filter(|own| own.oid != Collation::DEFAULT_OID).cloned().map_or(Derivation::Default, Derivation::Implicit)
+    }
+
+    /// The derivation of a result's column, as an outer query sees it.
+    pub(super) fn exported(self) -> Derivation {
+        if let Derivation::Explicit(collation) = &self { Derivation::implicit(Some(collation)) } else { self }
+    }
+
+    pub(super) fn collation(&self) -> Option<Collation> {
+        match self {
+            Derivation::Implicit(own) | Derivation::Explicit(own) if own.oid != Collation::DEFAULT_OID => Some(own.clone()),
+            _ => None,
+        }
+    }
+}
+
+impl Type {
+    /// Whether values, or the elements of arrays, have a collation.
+    pub fn is_collatable(self, catalog: &Catalog) -> bool {
+        matches!(self, Type::UNKNOWN | Type::PG_NODE_TREE) || self.element(catalog).unwrap_or(self).category(catalog) == b'S'
+    }
+
+    /// The collation of a domain, or of an array of a domain.
+    pub fn domain_collation(self, catalog: &Catalog) -> Option<&Collation> {
+        self.definition(catalog).or_else(|| self.element(catalog)?.definition(catalog))?.domain()?.collation.as_ref()
+    }
+}
+
+impl Binder<'_> {
+    pub(super) fn derivation_of_type(&self, ty: Type) -> Derivation {
+        Derivation::implicit(if ty == Type::NAME { Collation::builtin("C") } else { ty.domain_collation(self.catalog) })
+    }
+
+    /// The derivation of an expression with these two inputs. Collations that both order by bytes do not conflict.
+    pub(super) fn merge_derivations(&self, left: Derivation, right: Derivation, at: Position) -> Result<Derivation> {
+        use Derivation::{Conflict, Default, Explicit, Implicit};
+        let differ = |one: &Collation, other: &Collation| {
+            one.oid != other.oid && [one, other].into_iter().any(|own| self.catalog.linguistic(Some(own)).is_some())
+        };
+        Ok(match (&left, &right) {
+            (Explicit(one), Explicit(other)) if differ(one, other) => {
+                return Err(at.locate(self.mismatch("explicit", [one.oid, other.oid])));
+            }
+            (Implicit(one), Implicit(other)) if differ(one, other) => Conflict([one.oid, other.oid]),
+            (Default, _) | (Implicit(_), Conflict(_)) | (Implicit(_) | Conflict(_), Explicit(_)) => right,
+            _ => left,
+        })
+    }
+
+    /// The language's rules for an operation; `None` if bytes decide.
+    pub(super) fn rules_for(&self, derivation: &Derivation, operation: &str) -> Result<Option<Collation>> {
+        match derivation {
+            Derivation::Conflict(_) => Err(SqlError::new("42P22", format!("could not determine which collation to use for {operation}"))
+                .with_hint("Use the COLLATE clause to set the collation explicitly.")),
+            known => Ok(self.catalog.linguistic(known.collation().as_ref())),
+        }
+    }
+
+    /// The language's rules for a key of a sort, a group or a set operation.
+    pub(super) fn rules_for_key(&self, derivation: &Derivation, at: Position) -> Result<Option<Collation>> {
+        match derivation {
+            Derivation::Conflict(oids) => Err(at
+                .locate(self.mismatch("implicit", *oids))
+                .with_hint("You can choose the collation by applying the COLLATE clause to one or both expressions.")),
+            known => Ok(self.catalog.linguistic(known.collation().as_ref())),
+        }
+    }
+
+    fn mismatch(&self, strength: &str, oids: [u32; 2]) -> SqlError {
+        let [one, other] = oids.map(|oid| self.text_names().parts(TextObjectKind::Collation, oid).unwrap_or_default().1);
+        SqlError::new("42P21", format!("collation mismatch between {strength} collations \"{one}\" and \"{other}\""))
+    }
+}
+
+/// 0A000 for an operation that needs equal texts to have equal bytes.
+pub(super) fn needs_deterministic(operation: &str) -> SqlError {
+    SqlError::new("0A000", format!("nondeterministic collations are not supported for {operation}"))
+}

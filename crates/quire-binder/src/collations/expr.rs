@@ -1,0 +1,200 @@
+//! Derives the collations of expressions, and applies them to comparisons and to calls.
+
+use quire_types::TextObjectKind;
+
+use super::derivation::{Derivation, needs_deterministic};
+use super::keys::{KEY_FUNCTION, Purpose, arguments, call, cast, is_repeatable};
+use crate::builtins::{self, Operator};
+use crate::tree::walk::{NodeMut, VisitMut};
+use crate::tree::{Case, Choice, Expr, ExprKind, Function, Step, SubqueryKind};
+use crate::{Binder, Result, Type};
+
+const COMPARISON: &str = "string comparison";
+
+impl Binder<'_> {
+    /// Applies collations to the outermost nodes that a walk meets, and returns the derivations of the expressions among them.
+    pub(super) fn collate_nodes(&mut self, walk: &mut dyn FnMut(&mut VisitMut<'_>)) -> Result<Vec<Derivation>> {
+        let (mut derivations, mut outcome) = (vec![], Ok(()));
+        walk(&mut |node| {
+            if outcome.is_ok() {
+                outcome = match node {
+                    NodeMut::Expr(expr) => self.collate_expr(expr).map(|derivation| derivations.push(derivation)),
+                    NodeMut::Query(query) => self.collate_query(query).map(drop),
+                    NodeMut::Relation(relation) => self.collate_relation(relation),
+                    NodeMut::Aggregate(_) => return true,
+                };
+            }
+            false
+        });
+        outcome.map(|()| derivations)
+    }
+
+    #[recursive::recursive]
+    pub(super) fn collate_expr(&mut self, expr: &mut Expr) -> Result<Derivation> {
+        quire_kit::cancel::check()?;
+        let ty = expr.ty;
+        let derivation = match &mut expr.kind {
+            ExprKind::Column(id) if let Some(known) = self.collations.columns.get(id) => known.clone(),
+            ExprKind::Parameter(place) if let Some(known) = self.collations.parameters.get(place) => known.clone(),
+            ExprKind::Column(_) | ExprKind::Constant(_) | ExprKind::Parameter(_) => self.derivation_of_type(ty),
+            ExprKind::Collate(value, collation) => self.collate_expr(value).map(|_| Derivation::Explicit(collation.clone()))?,
+            ExprKind::Cast(value, _) if ty.domain_collation(self.catalog).is_some() => {
+                self.collate_expr(value).map(|_| self.derivation_of_type(ty))?
+            }
+            ExprKind::Part(row, Step::Field(place, _)) => {
+                self.collate_expr(row)?;
+                let column = self.table_of_rows(row.ty).and_then(|table| table.columns.get(*place));
+                column.map_or_else(|| self.derivation_of_type(ty), |column| Derivation::implicit(column.collation.as_ref()))
+            }
+            ExprKind::Row(fields) => {
+                fields.iter_mut().try_for_each(|(_, field)| self.collate_expr(field).map(drop)).map(|()| Derivation::Default)?
+            }
+            ExprKind::RowComparison(pairs) => {
+                for (operator, pair) in pairs {
+                    let derivation = self.collate_all(&mut pair.iter_mut())?;
+                    self.collate_operator(operator, pair, &derivation)?;
+                }
+                Derivation::Default
+            }
+            ExprKind::Case(case) => {
+                if let Some((id, operand)) = &mut case.operand {
+                    let derivation = self.collate_expr(operand)?.exported();
+                    self.collations.columns.insert(*id, derivation);
+                }
+                self.collate_all(&mut case.branches.iter_mut().flatten().chain([&mut case.otherwise]))?
+            }
+            ExprKind::Subquery(query, kind) => {
+                let first = self.collate_query(query)?.into_iter().next().unwrap_or_default().exported();
+                if let SubqueryKind::Compared(_, comparison) = kind { self.collate_expr(comparison)? } else { first }
+            }
+            _ => self.collate_operation(expr)?,
+        };
+        Ok(if ty.is_collatable(self.catalog) { derivation } else { Derivation::Default })
+    }
+
+    /// The common derivation of several expressions.
+    pub(super) fn collate_all(&mut self, values: &mut dyn Iterator<Item = &mut Expr>) -> Result<Derivation> {
+        let mut common = Derivation::Default;
+        for value in values {
+            let own = self.collate_expr(value)?;
+            common = self.merge_derivations(common, own, value.at)?;
+        }
+        Ok(common)
+    }
+
+    /// An expression whose inputs have one common collation.
+    fn collate_operation(&mut self, expr: &mut Expr) -> Result<Derivation> {
+        let (ty, at, mut is_root) = (expr.ty, expr.at, true);
+        let inputs = self.collate_nodes(&mut |visit| expr.walk_mut(&mut |node| std::mem::take(&mut is_root) || visit(node)))?;
+        let derivation = inputs.into_iter().try_fold(Derivation::Default, |common, own| self.merge_derivations(common, own, at))?;
+        match &mut expr.kind {
+            ExprKind::Operator(operator, operands) => self.collate_operator(operator, operands, &derivation)?,
+            ExprKind::Distinct(operator, pair) | ExprKind::Quantified(operator, _, pair) => {
+                self.collate_operator(operator, &mut pair[..], &derivation)?
+            }
+            ExprKind::NullIf(equals, pair) if derivation.collation().is_some_and(|own| !own.is_deterministic) => {
+                if !is_repeatable(&pair[0]) {
+                    return Err(needs_deterministic("such an argument of NULLIF").with_hint("Select the argument in a subquery."));
+                }
+                let (mut equals, mut operands) = (*equals, pair.to_vec());
+                self.collate_operator(&mut equals, &mut operands, &derivation)?;
+                let branches = vec![[Expr::new(ExprKind::Operator(equals, operands), Type::BOOL), Expr::null(ty)]];
+                expr.kind = ExprKind::Case(Box::new(Case { operand: None, branches, otherwise: pair[0].take() }));
+            }
+            ExprKind::Choice(choice @ (Choice::Greatest | Choice::Least), values) if ty.category(self.catalog) == b'S' => {
+                if let Some(rules) = self.rules_for(&derivation, COMPARISON)? {
+                    let texts =
+                        Expr::new(ExprKind::Array(values.drain(..).map(|value| cast(value, Type::TEXT)).collect()), Type::TEXT_ARRAY);
+                    let args = [texts].into_iter().chain(arguments(&rules)).chain([Expr::boolean(*choice == Choice::Greatest)]);
+                    *expr = cast(call("quire_collated_choice", args.collect()), ty);
+                }
+            }
+            _ => self.collate_call(expr, &derivation)?,
+        }
+        Ok(if matches!(derivation, Derivation::Default) { self.derivation_of_type(ty) } else { derivation })
+    }
+
+    pub(super) fn collate_operator(&self, operator: &mut &'static Operator, operands: &mut [Expr], derivation: &Derivation) -> Result<()> {
+        if !operands.iter().all(|operand| operand.ty.is_collatable(self.catalog)) {
+            return Ok(());
+        }
+        let purpose = match operator.name.trim_start_matches('!') {
+            "<" | "<=" | ">" | ">=" => Purpose::Order,
+            "=" | "<>" | "@>" | "<@" | "&&" => Purpose::Equality,
+            "~~" => return self.require_deterministic(derivation, "LIKE"),
+            "~~*" => return self.require_deterministic(derivation, "ILIKE"),
+            "~" | "~*" => return self.require_deterministic(derivation, "regular expressions"),
+            "^@" => return self.require_deterministic(derivation, "substring searches"),
+            _ => return Ok(()),
+        };
+        let Some(rules) = self.rules_for(derivation, COMPARISON)?.filter(|rules| purpose.needs_key(rules)) else { return Ok(()) };
+        operands.iter_mut().for_each(|operand| *operand = self.collation_key(operand.take(), &rules));
+        if operator.operands[0] != Type::ANYARRAY {
+            *operator = builtins::operator(operator.name, &[Type::BYTEA; 2]).expect("bytea has each comparison of texts");
+        }
+        Ok(())
+    }
+
+    fn collate_call(&self, expr: &mut Expr, derivation: &Derivation) -> Result<()> {
+        let ExprKind::Call(called) = &mut expr.kind else { return Ok(()) };
+        let (Function::Builtin(signature), args) = (&called.function, &mut called.args) else { return Ok(()) };
+        if args.first().is_none_or(|first| !first.ty.is_collatable(self.catalog)) {
+            return Ok(());
+        }
+        match signature.name {
+            KEY_FUNCTION => args[0] = self.bare_text(args[0].take()),
+            name @ ("lower" | "upper") => {
+                // Among the locales of libc, only those with a dotless i have letters of their own.
+                let rules = self.rules_for(derivation, &format!("{name}() function"))?;
+                if let Some(rules) = rules.filter(|rules| rules.is_icu || rules.locale.starts_with("tr-")) {
+                    *expr = call(&format!("quire_collated_{name}"), vec![args[0].take(), Expr::text(&rules.locale, Type::TEXT)]);
+                }
+            }
+            "array_position" | "array_positions" => {
+                if let Some(rules) = self.rules_for(derivation, COMPARISON)?.filter(|rules| !rules.is_deterministic) {
+                    args[..2].iter_mut().for_each(|arg| *arg = self.collation_key(arg.take(), &rules));
+                }
+            }
+            "pg_collation_for" => match (derivation, derivation.collation()) {
+                (Derivation::Conflict(_), _) => *expr = Expr::null(Type::TEXT),
+                (_, Some(own)) => *expr = Expr::text(&self.text_names().shown(TextObjectKind::Collation, own.oid), Type::TEXT),
+                (_, None) => {}
+            },
+            "position" | "strpos" | "replace" | "split_part" | "starts_with" | "string_to_array" | "string_to_table" => {
+                self.require_deterministic(derivation, "substring searches")?
+            }
+            name @ ("array_remove" | "array_replace") if args[1].as_constant() != Some(&crate::tree::Constant::Null) => {
+                self.require_deterministic(derivation, name)?
+            }
+            name if name.starts_with("regexp_") => self.require_deterministic(derivation, "regular expressions")?,
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn require_deterministic(&self, derivation: &Derivation, operation: &str) -> Result<()> {
+        if derivation.collation().is_some_and(|own| !own.is_deterministic) { Err(needs_deterministic(operation)) } else { Ok(()) }
+    }
+
+    /// What a sort or a group compares in the place of a value whose collations are applied; `None` if that is the value itself.
+    #[recursive::recursive]
+    pub(super) fn compared_key(&mut self, value: &Expr, derivation: &Derivation, purpose: Purpose) -> Result<Option<Expr>> {
+        if let ExprKind::Row(fields) = &value.kind {
+            let mut keys = fields.clone();
+            keys.iter_mut().try_for_each(|(_, field)| self.collate_key(field, purpose))?;
+            return Ok((keys != *fields).then(|| self.row(keys)));
+        }
+        let rules =
+            self.rules_for_key(derivation, value.at)?.filter(|rules| purpose.needs_key(rules) && value.ty.is_collatable(self.catalog));
+        Ok(rules.map(|rules| self.collation_key(value.clone(), &rules)))
+    }
+
+    /// Applies collations to a value that is only compared, and replaces it by its key.
+    pub(super) fn collate_key(&mut self, value: &mut Expr, purpose: Purpose) -> Result<()> {
+        let derivation = self.collate_expr(value)?;
+        if let Some(key) = self.compared_key(value, &derivation, purpose)? {
+            *value = key;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,89 @@
+//! Applies collations to a bound tree.
+//!
+//! One pass derives the collation of each expression, by section 24.2.1 of PostgreSQL's manual. Where a language's rules decide, the pass
+//! puts sort keys in the place of the texts, so that whoever runs the tree compares only bytes. A tree that is to be printed is left as it is.
+
+mod aggregates;
+mod derivation;
+mod expr;
+mod keys;
+mod query;
+
+use std::collections::HashMap;
+
+use quire_types::{Collation, TableDef, TypeId};
+
+use self::derivation::Derivation;
+pub use self::keys::{KEY_FUNCTION, ordered_form};
+use crate::text_objects::TextNames;
+use crate::tree::{Expr, Id, Relation, Statement};
+use crate::{Binder, Result, Type};
+
+/// What a binder knows about collations.
+#[derive(Default)]
+pub(crate) struct State {
+    /// Binding has met a collation. Most statements have none, and skip the pass.
+    pub(crate) is_met: bool,
+    columns: HashMap<Id, Derivation>,
+    parameters: HashMap<usize, Derivation>,
+    /// The columns of each WITH query.
+    results: HashMap<Id, Vec<Derivation>>,
+}
+
+impl<'a> Binder<'a> {
+    /// Makes an expression ready to run, and returns its collation unless that is the default one.
+    pub fn apply_collations(&mut self, expr: &mut Expr) -> Result<Option<Collation>> {
+        if self.has_collations() { Ok(self.collate_expr(expr)?.collation()) } else { Ok(None) }
+    }
+
+    /// Makes a statement ready to run, and notes the collations of its result among the findings.
+    pub fn apply_collations_to(&mut self, statement: &mut Statement) -> Result<()> {
+        if self.has_collations() {
+            self.findings.collations = self.collate_statement(statement)?.iter().map(Derivation::collation).collect();
+        }
+        Ok(())
+    }
+
+    pub(crate) fn has_collations(&self) -> bool {
+        self.collations.is_met
+            || self.catalog.linguistic(None).is_some()
+            || self.findings.parameters.iter().any(|ty| self.brings_collation(*ty))
+    }
+
+    /// Stored text names only built-in objects, which no search path may hide.
+    pub(crate) fn text_names(&self) -> TextNames<'a> {
+        TextNames { catalog: self.catalog, path: if self.options.is_stored { &[] } else { self.env.search_path() } }
+    }
+
+    /// Notes the collations of a table's columns.
+    pub(crate) fn note_collations(&mut self, relation: &Relation, table: &TableDef) {
+        for (column, def) in relation.columns.iter().zip(&table.columns) {
+            // A column may set aside the collation of its domain.
+            if def.collation.is_some() || self.brings_collation(column.ty) {
+                self.collations.is_met = true;
+                self.collations.columns.insert(column.id, Derivation::implicit(def.collation.as_ref()));
+            }
+        }
+    }
+
+    /// Gives a parameter the collation of the variable that it stands for.
+    pub fn note_parameter_collation(&mut self, place: usize, collation: &Collation) {
+        self.collations.is_met = true;
+        self.collations.parameters.insert(place, Derivation::implicit(Some(collation)));
+    }
+
+    /// Notes that the statement has a value of a type.
+    pub(crate) fn note_collation_of(&mut self, ty: Type) {
+        self.collations.is_met |= self.brings_collation(ty);
+    }
+
+    fn brings_collation(&self, ty: Type) -> bool {
+        !ty.is_builtin()
+            && (ty.domain_collation(self.catalog).is_some()
+                || self.table_of_rows(ty).is_some_and(|table| table.collations().next().is_some()))
+    }
+
+    fn table_of_rows(&self, ty: Type) -> Option<&'a TableDef> {
+        self.catalog.tables.get(&TypeId(ty.oid).relation()?).map(AsRef::as_ref)
+    }
+}

@@ -1,0 +1,125 @@
+//! The names of collations, text search configurations and text search dictionaries.
+
+use quire_error::quoted;
+use quire_types::text_search::{UNACCENT, builtin_configurations, builtin_dictionaries};
+use quire_types::{Catalog, Collation, TextObjectDef, TextObjectKind};
+use sqlparser::ast::ObjectName;
+
+use crate::names::{schema_named, searched, split};
+use crate::{Result, SqlError, Type};
+
+/// Stands before the oid of a user's collation in stored text.
+const COLLATION: &str = "collation:";
+const SYSTEM: &str = "pg_catalog";
+
+/// Looks up and prints names under a search path.
+#[derive(Clone, Copy)]
+pub struct TextNames<'a> {
+    pub catalog: &'a Catalog,
+    pub path: &'a [String],
+}
+
+impl TextNames<'_> {
+    /// The oid of the object with a name.
+    pub fn find(self, kind: TextObjectKind, schema: Option<&str>, name: &str) -> Option<u32> {
+        let found = searched(self.path, schema).find_map(|schema| match schema {
+            SYSTEM => builtin(kind, name),
+            _ => Some(self.catalog.text_object_named(kind, schema_named(self.catalog, schema)?, name)?.oid),
+        });
+        // Like the extension's functions, its dictionary is always there.
+        found.or((kind == TextObjectKind::Dictionary && name == "unaccent").then_some(UNACCENT))
+    }
+
+    /// The oid of the object with a name; 42704 if there is none.
+    pub fn oid(self, kind: TextObjectKind, written: &ObjectName) -> Result<u32> {
+        let (schema, name) = split(written)?;
+        self.find(kind, schema.as_deref(), &name).ok_or_else(|| {
+            let encoding = if kind == TextObjectKind::Collation { " for encoding \"UTF8\"" } else { "" };
+            match schema.as_deref() {
+                Some(schema) if schema != SYSTEM && schema_named(self.catalog, schema).is_none() => {
+                    SqlError::new("3F000", format!("schema \"{schema}\" does not exist"))
+                }
+                Some(schema) => SqlError::new("42704", format!("{} \"{schema}.{name}\"{encoding} does not exist", kind.name())),
+                None => SqlError::new("42704", format!("{} \"{name}\"{encoding} does not exist", kind.name())),
+            }
+        })
+    }
+
+    /// The collation with a name, or with the name that [`stored_collation`] gives it.
+    pub fn collation(self, written: &ObjectName) -> Result<Collation> {
+        let stored = split(written)?.1.strip_prefix(COLLATION).and_then(|oid| oid.parse().ok());
+        let oid = stored.map_or_else(|| self.oid(TextObjectKind::Collation, written), Ok)?;
+        let found = match self.catalog.text_object(oid).map(|object| &object.def) {
+            Some(TextObjectDef::Collation { rules, .. }) => Some(rules),
+            _ => Collation::builtins().iter().map(|(_, known)| known).find(|known| known.oid == oid),
+        };
+        found.cloned().ok_or_else(|| SqlError::new("42704", format!("collation with OID {oid} does not exist")))
+    }
+
+    /// The schema and the name of an object.
+    pub fn parts(self, kind: TextObjectKind, oid: u32) -> Option<(String, String)> {
+        let schema_name = |id| self.catalog.schemas.get(&id).map(|schema| schema.name.clone());
+        if let Some(object) = self.catalog.text_object(oid).filter(|object| object.kind() == kind) {
+            return Some((schema_name(object.schema)?, object.name.clone()));
+        }
+        let schema = self.catalog.extension("unaccent").filter(|_| oid == UNACCENT).and_then(schema_name);
+        Some((schema.unwrap_or_else(|| SYSTEM.into()), builtin_name(kind, oid)?))
+    }
+
+    /// Whether an object's bare name means it.
+    pub fn is_visible(self, kind: TextObjectKind, oid: u32) -> Option<bool> {
+        let (schema, name) = self.parts(kind, oid)?;
+        Some(searched(self.path, None).any(|searched| searched == schema) && self.find(kind, None, &name) == Some(oid))
+    }
+
+    /// An object's name as SQL has it, with the schema if that is needed; the oid of an object that is gone.
+    pub fn shown(self, kind: TextObjectKind, oid: u32) -> String {
+        match self.parts(kind, oid) {
+            Some((_, name)) if self.is_visible(kind, oid) == Some(true) => quoted(&name),
+            Some((schema, name)) => format!("{}.{}", quoted(&schema), quoted(&name)),
+            None => oid.to_string(),
+        }
+    }
+}
+
+fn builtin(kind: TextObjectKind, name: &str) -> Option<u32> {
+    match kind {
+        TextObjectKind::Collation => Collation::builtin(name).map(|collation| collation.oid),
+        TextObjectKind::Configuration => builtin_configurations().find(|(_, known)| *known == name).map(|(oid, _)| oid),
+        TextObjectKind::Dictionary => builtin_dictionaries().find(|(_, known)| known == name).map(|(oid, _)| oid),
+    }
+}
+
+/// The name of an object that no user has defined.
+pub fn builtin_name(kind: TextObjectKind, oid: u32) -> Option<String> {
+    match kind {
+        TextObjectKind::Collation => Collation::builtins().iter().find(|(_, known)| known.oid == oid).map(|(name, _)| name.clone()),
+        TextObjectKind::Configuration => builtin_configurations().find(|(known, _)| *known == oid).map(|(_, name)| name.into()),
+        TextObjectKind::Dictionary if oid == UNACCENT => Some("unaccent".into()),
+        TextObjectKind::Dictionary => builtin_dictionaries().find(|(known, _)| *known == oid).map(|(_, name)| name),
+    }
+}
+
+/// The kind of objects whose oids are the values of a type.
+pub fn kind_of(ty: Type) -> Option<TextObjectKind> {
+    match ty {
+        Type::REGCONFIG => Some(TextObjectKind::Configuration),
+        Type::REGDICTIONARY => Some(TextObjectKind::Dictionary),
+        _ => None,
+    }
+}
+
+/// The name of a collation in stored text, which no renaming changes.
+pub fn stored_collation(collation: &Collation) -> String {
+    collation.builtin_name().map_or_else(|| format!("{COLLATION}{}", collation.oid), String::from)
+}
+
+/// Whether a stored text names the user's object with an oid.
+pub fn is_named_in(sql: &str, oid: u32) -> bool {
+    sql.match_indices(&oid.to_string()).any(|(at, digits)| {
+        let (before, after) = (&sql[..at], &sql[at + digits.len()..]);
+        let is_constant = !before.ends_with(|c: char| c.is_ascii_digit())
+            && ["::regconfig", "::regdictionary"].iter().any(|cast| after.starts_with(cast));
+        is_constant || before.ends_with(COLLATION) && after.starts_with('"')
+    })
+}

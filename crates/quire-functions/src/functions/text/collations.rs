@@ -1,0 +1,64 @@
+//! The calls that the binder puts where a collation decides. The second argument of each is the collation's language tag.
+
+use arrow::array::{Array, ArrayRef, new_null_array};
+use datafusion::common::Result;
+use datafusion::logical_expr::ScalarUDF;
+use icu_casemap::CaseMapper;
+use icu_locale_core::LanguageIdentifier;
+use quire_types::concatenated;
+
+use crate::collation::{Collator, parsed};
+use crate::functions::base::native::{Call, sql_error};
+use crate::functions::base::overloads::Kind::{self, Bool, Bytea, Text};
+use crate::functions::base::overloads::{Function, Gives, costly, form};
+use crate::functions::json::json_parts::Paths;
+
+pub(super) fn udfs() -> [ScalarUDF; 4] {
+    let lower = |call: &Call| recased(call, |text, language| CaseMapper::new().lowercase_to_string(text, language).into_owned());
+    let upper = |call: &Call| recased(call, |text, language| CaseMapper::new().uppercase_to_string(text, language).into_owned());
+    [
+        Function::udf(
+            "quire_collation_key",
+            vec![costly(&[Text, Text, Bool], Gives::Is(Bytea), keys), form(&[Kind::Array, Text, Bool], Gives::List(Bytea), element_keys)],
+        ),
+        Function::udf("quire_collated_lower", vec![form(&[Text, Text], Gives::Is(Text), lower)]),
+        Function::udf("quire_collated_upper", vec![form(&[Text, Text], Gives::Is(Text), upper)]),
+        Function::udf("quire_collated_choice", vec![form(&[Kind::Array, Text, Bool, Bool], Gives::Is(Text), chosen)]),
+    ]
+}
+
+fn collator(call: &Call, row: usize) -> Result<Collator, crate::SqlError> {
+    Collator::new(call.text(1).value(row), call.truth(2).value(row))
+}
+
+fn keys(call: &Call) -> Result<ArrayRef> {
+    call.blobs(call.strict(|row| Ok(Some(collator(call, row)?.key(call.text(0).value(row))))))
+}
+
+fn element_keys(call: &Call) -> Result<ArrayRef> {
+    let nulls = |rows| new_null_array(call.returns.data_type(), rows);
+    let rows = call.strict(|row| collator(call, row)?.keys(&call.arrays[0].slice(row, 1)).map(Some));
+    let rows = rows.map(|keys| Ok(keys.map_err(sql_error)?.unwrap_or_else(|| nulls(1)))).collect::<Result<Vec<_>>>()?;
+    if rows.is_empty() { Ok(nulls(0)) } else { Ok(concatenated(&rows)?) }
+}
+
+fn recased(call: &Call, change: fn(&str, &LanguageIdentifier) -> String) -> Result<ArrayRef> {
+    let mut last = ("und", LanguageIdentifier::UNKNOWN);
+    call.texts(call.strict(|row| {
+        let tag = call.text(1).value(row);
+        if tag != last.0 {
+            last = (tag, parsed(tag)?.id);
+        }
+        Ok(Some(change(call.text(0).value(row), &last.1)))
+    }))
+}
+
+/// `greatest` of an array's elements if the last argument is true, otherwise `least`. The first of equal ones counts.
+fn chosen(call: &Call) -> Result<ArrayRef> {
+    let mut arrays = Paths::of(&call.arrays[0])?;
+    call.texts(call.strict(|row| {
+        let (collator, texts) = (collator(call, row)?, arrays.at(row)?.unwrap_or_default().iter().flatten());
+        let key = |text: &&String| collator.key(text);
+        Ok(if call.truth(3).value(row) { texts.rev().max_by_key(key) } else { texts.min_by_key(key) }.cloned())
+    }))
+}

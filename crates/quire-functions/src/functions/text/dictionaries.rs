@@ -1,0 +1,64 @@
+//! Functions of text search's dictionaries and of its parser.
+
+use std::borrow::Cow;
+
+use arrow::array::{ArrayRef, AsArray};
+use datafusion::common::Result;
+use datafusion::logical_expr::ScalarUDF;
+use quire_types::text_search::{PARSER, TokenType};
+
+use crate::SqlError;
+use crate::functions::base::native::Call;
+use crate::functions::base::overloads::Kind::{Int8, Text};
+use crate::functions::base::overloads::{Function, Gives, form};
+use crate::text_search::{Dictionary, Verdict};
+
+pub(super) fn udfs() -> [ScalarUDF; 5] {
+    let column = |name, run| Function::udf(name, vec![form(&[Int8], Gives::List(Text), run), form(&[Text], Gives::List(Text), run)]);
+    [
+        Function::udf("ts_lexize", vec![form(&[Int8, Text], Gives::List(Text), |call| call.text_lists(lexemes(call)))]),
+        Function::udf("quire_unaccent_by", vec![form(&[Int8, Text], Gives::Is(Text), unaccented)]),
+        column("quire_token_numbers", |call| token_types(call, |(token, ..)| (token as u8).to_string())),
+        column("quire_token_aliases", |call| token_types(call, |(_, alias, _)| alias.into())),
+        column("quire_token_descriptions", |call| token_types(call, |(.., description)| description.into())),
+    ]
+}
+
+/// For each row, what the dictionary in the first argument makes of the second one.
+fn lexemes(call: &Call) -> impl Iterator<Item = Result<Option<Vec<Option<String>>>, SqlError>> {
+    let (catalog, mut last) = (call.home.catalog().map(Cow::Borrowed).unwrap_or_default(), None::<(i64, Dictionary)>);
+    call.strict(move |row| {
+        let oid = call.int8(0).value(row);
+        let dictionary = match last {
+            Some((known, dictionary)) if known == oid => dictionary,
+            _ => last.insert((oid, Dictionary::of(oid as u32, &catalog)?)).1,
+        };
+        Ok(match dictionary.look_up(call.text(1).value(row)) {
+            Verdict::Unknown => None,
+            Verdict::StopWord => Some(vec![]),
+            Verdict::Lexeme(text) | Verdict::Filtered(text) => Some(vec![Some(text)]),
+        })
+    })
+}
+
+/// `unaccent(dictionary, text)` leaves a text as it is if the dictionary has no lexeme for it.
+fn unaccented(call: &Call) -> Result<ArrayRef> {
+    let texts = call.strict(|row| Ok(Some(call.text(1).value(row))));
+    call.texts(
+        lexemes(call)
+            .zip(texts)
+            .map(|(found, text)| Ok(found?.and_then(|mut found| found.pop()?).map(Cow::Owned).or(text?.map(Cow::Borrowed)))),
+    )
+}
+
+/// One column of `ts_token_type`.
+fn token_types(call: &Call, column: fn((TokenType, &str, &str)) -> String) -> Result<ArrayRef> {
+    call.text_lists(call.strict(|row| {
+        let parser =
+            call.arrays[0].as_string_view_opt().map_or_else(|| call.int8(0).value(row).to_string(), |names| names.value(row).into());
+        if parser.trim_start_matches("pg_catalog.").trim_matches('"') != "default" && parser.parse() != Ok(PARSER) {
+            return Err(SqlError::new("42704", format!("text search parser \"{parser}\" does not exist")));
+        }
+        Ok(Some(TokenType::ALL.map(|token| Some(column(token))).to_vec()))
+    }))
+}

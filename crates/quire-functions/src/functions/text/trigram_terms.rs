@@ -1,0 +1,123 @@
+//! The terms of a text in a trigram index, and the terms that a text must have to be similar to another one or to match a pattern.
+//!
+//! Similarity counts the trigrams of words in lower case. A pattern that ignores case also takes `ſ` for `s` and `ς` for `σ`, so patterns ask
+//! for the trigrams of the case-folded text. A text has both kinds, which are nearly always the same.
+
+use regex_syntax::hir::{Hir, HirKind};
+
+use super::regexp::structure;
+use super::trigrams::{STRICT_THRESHOLD, THRESHOLD, WORD_THRESHOLD, each_place, trigram, trigram_bytes, trigrams};
+use crate::terms::Wanted;
+
+/// Calls `take` with each term of a text, with some of them more than once.
+pub(crate) fn each_term(text: &str, take: &mut dyn FnMut(&[u8])) {
+    let folded = (!text.is_ascii()).then(|| text.chars().map(folded).collect::<String>());
+    for text in [Some(text), folded.as_deref()].into_iter().flatten() {
+        each_place(text, |place| take(&trigram_bytes(place.trigram)));
+    }
+}
+
+/// The terms that an operator asks of the indexed text, given its other operand.
+pub(crate) fn wanted(operator: &str, operand: &str) -> Wanted {
+    match operator {
+        "%" => similar(operand, THRESHOLD),
+        "<%" | "%>" => similar(operand, WORD_THRESHOLD),
+        "<<%" | "%>>" => similar(operand, STRICT_THRESHOLD),
+        "=" => containing(&format!(" {operand} ")),
+        "~~" | "~~*" => like(operand),
+        "~" | "~*" => structure(operand).map_or(Wanted::ANYTHING, |pattern| matching(&pattern)),
+        _ => Wanted::ANYTHING,
+    }
+}
+
+fn folded(letter: char) -> char {
+    let mut upper = letter.to_uppercase();
+    let upper = upper.next().filter(|_| upper.len() == 0).unwrap_or(letter);
+    upper.to_lowercase().next().unwrap_or(upper)
+}
+
+/// No kind of similarity is above the share of the operand's trigrams that the indexed text has.
+fn similar(text: &str, threshold: f32) -> Wanted {
+    let terms: Vec<Vec<u8>> = trigrams(text).into_iter().map(|trigram| trigram_bytes(trigram).into()).collect();
+    let least = (1..=terms.len()).find(|shared| *shared as f32 / terms.len() as f32 >= threshold);
+    least.map_or(Wanted::NOTHING, |least| Wanted::AtLeast(least, terms))
+}
+
+/// For a text that has this piece somewhere. A word at either end of the piece may go on, so it gets no blanks there.
+fn containing(piece: &str) -> Wanted {
+    let piece: String = piece.chars().map(folded).collect();
+    let words: Vec<&str> = piece.split(|c: char| !c.is_alphanumeric()).collect();
+    let mut found = vec![];
+    for (at, word) in words.iter().enumerate().filter(|(_, word)| !word.is_empty()) {
+        let (before, after) = (if at > 0 { "  " } else { "" }, if at + 1 < words.len() { " " } else { "" });
+        let padded: Vec<char> = before.chars().chain(word.chars()).chain(after.chars()).collect();
+        found.extend(padded.windows(3).map(|three| trigram([three[0], three[1], three[2]])));
+    }
+    found.sort_unstable();
+    found.dedup();
+    Wanted::All(found.into_iter().map(|trigram| Wanted::Term(trigram_bytes(trigram).into())).collect())
+}
+
+/// The ends of the text end a word as a blank does.
+fn like(pattern: &str) -> Wanted {
+    let (mut wanted, mut piece, mut rest) = (vec![], String::from(" "), pattern.chars());
+    while let Some(next) = rest.next() {
+        match next {
+            '%' | '_' => wanted.push(containing(&std::mem::take(&mut piece))),
+            '\\' => piece.extend(rest.next()),
+            _ => piece.push(next),
+        }
+    }
+    wanted.push(containing(&(piece + " ")));
+    Wanted::All(wanted)
+}
+
+/// The parser has bounded the depth.
+fn matching(pattern: &Hir) -> Wanted {
+    match pattern.kind() {
+        HirKind::Literal(literal) => str::from_utf8(&literal.0).map_or(Wanted::ANYTHING, containing),
+        HirKind::Capture(group) => matching(&group.sub),
+        HirKind::Repetition(repeated) if repeated.min > 0 => matching(&repeated.sub),
+        HirKind::Concat(parts) => Wanted::All(parts.iter().map(matching).collect()),
+        HirKind::Alternation(parts) => Wanted::Any(parts.iter().map(matching).collect()),
+        HirKind::Empty | HirKind::Class(_) | HirKind::Look(_) | HirKind::Repetition(_) => Wanted::ANYTHING,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn holds(wanted: &Wanted, terms: &[Vec<u8>]) -> bool {
+        match wanted {
+            Wanted::Term(term) | Wanted::Prefix(term) => terms.contains(term),
+            Wanted::AtLeast(count, among) => among.iter().filter(|term| terms.contains(term)).count() >= *count,
+            Wanted::All(parts) => parts.iter().all(|part| holds(part, terms)),
+            Wanted::Any(parts) => parts.iter().any(|part| holds(part, terms)),
+        }
+    }
+
+    #[test]
+    fn a_text_that_matches_has_the_terms_and_another_lacks_some() {
+        for (operator, operand, matching, other) in [
+            ("~~*", "%LLO W%", "Hello world", "Hellow orld"),
+            ("~~", "h%", "hello", "oh"),
+            ("~~", r"%00\%_of", "100% of", "1001 of"),
+            ("~~*", "%ΟΔΟΣ%", "οδοσα", "οδοι"),
+            ("~~*", "%οδοσ", "ΟΔΟΣ", "οδοσα"),
+            ("~~*", "%wasser%", "Waſſer", "Water"),
+            ("~", "(foo|bar)+x?baz(qux)*", "barbaz", "foobar"),
+            ("=", "ab", "ab", "abc"),
+            ("%", "word", "words", "wax"),
+            ("<%", "word", "two words", "two woods"),
+        ] {
+            let is_found = [matching, other].map(|text| {
+                let mut terms = vec![];
+                each_term(text, &mut |term| terms.push(term.to_vec()));
+                holds(&wanted(operator, operand), &terms)
+            });
+            assert_eq!(is_found, [true, false], "{operator} {operand}");
+        }
+        assert!(["foo|.", "(foo)?", "(?!foo)", "(foo"].iter().all(|pattern| !wanted("~", pattern).narrows()));
+    }
+}

@@ -1,0 +1,107 @@
+//! Scalar forms for arrays.
+
+use std::sync::Arc;
+
+use quire_types::SqlType::{self, Array, Int4};
+use quire_types::TypeId;
+
+use super::RowValue;
+use super::form::{ScalarForm, binary, lenient, strict, unary};
+use super::strings::RESULT_BYTES_MAX;
+use crate::values::{Dimension, ITEMS_MAX};
+
+/// Elements are compared pair by pair up to this many pairs. The kernel has a hash table.
+const PAIRS_MAX: usize = 512;
+
+impl ScalarForm {
+    /// The form of `array[i][j]`.
+    pub fn of_subscripts(element: SqlType) -> Option<ScalarForm> {
+        strict(move |values| {
+            let found = match values {
+                [RowValue::List(elements), RowValue::Int(at)] => usize::try_from(at - 1).ok().and_then(|at| elements.get(at).cloned()),
+                _ => {
+                    let (shape, elements) = values[0].stored_elements()?;
+                    let subscripts = values[1..].iter().map(|subscript| subscript.as_int()).collect::<Option<Vec<_>>>()?;
+                    shape.place(&subscripts).map(|place| RowValue::from_array(&elements, place, element))
+                }
+            };
+            Some(found.unwrap_or_default())
+        })
+    }
+}
+
+impl RowValue {
+    /// Replaces the element with a subscript, or appends one, without copying the others. Returns the old element; `None`, with no
+    /// change of the value, unless the array is a plain list before and after.
+    pub fn set_element(&mut self, subscript: Option<i64>, value: &RowValue, element: SqlType) -> Option<RowValue> {
+        let length = Some(self.shape()).filter(|shape| shape.is_plain())?.items();
+        let place = subscript.map_or(Some(length), |subscript| usize::try_from(subscript.checked_sub(1)?).ok())?;
+        if place > length || place >= ITEMS_MAX {
+            return None;
+        }
+        let mut shared = std::mem::take(self).elements(element);
+        let elements = Arc::make_mut(&mut shared);
+        elements.resize(length.max(place + 1), RowValue::Null);
+        let old = std::mem::replace(&mut elements[place], value.clone());
+        *self = RowValue::List(shared);
+        Some(old)
+    }
+}
+
+pub(super) fn operator(name: &str, operands: &[SqlType], result: SqlType) -> Option<ScalarForm> {
+    match (name, operands) {
+        ("||", &[left, right]) => concatenation([left, right], result.element()?),
+        ("@>" | "<@" | "&&", [Array(left), Array(right)]) if RowValue::is_own_key(left.ty()) => {
+            let test: fn(&[RowValue], &[RowValue]) -> bool = match name {
+                "@>" => |a, b| b.iter().all(|value| !value.is_null() && a.contains(value)),
+                "<@" => |a, b| a.iter().all(|value| !value.is_null() && b.contains(value)),
+                _ => |a, b| a.iter().any(|value| !value.is_null() && b.contains(value)),
+            };
+            let (left, right) = (left.ty(), right.ty());
+            binary(move |a, b| {
+                let are_few = a.shape().items().max(1) * b.shape().items().max(1) <= PAIRS_MAX;
+                are_few.then(|| RowValue::Bool(test(&a.elements(left), &b.elements(right))))
+            })
+        }
+        _ => None,
+    }
+}
+
+pub(super) fn function(name: &str, arguments: &[SqlType], result: SqlType) -> Option<ScalarForm> {
+    match (name, arguments) {
+        ("array_append" | "array_prepend" | "array_cat", _) => operator("||", arguments, result),
+        ("cardinality", [Array(_)]) => unary(|array| Some(RowValue::Int(array.shape().items() as i64))),
+        ("array_length", [Array(_), Int4]) => of_dimension(|dimension| dimension.length),
+        ("array_lower", [Array(_), Int4]) => of_dimension(|dimension| dimension.first),
+        ("array_upper", [Array(_), Int4]) => of_dimension(Dimension::last),
+        _ => None,
+    }
+}
+
+fn of_dimension(measure: fn(Dimension) -> i32) -> Option<ScalarForm> {
+    binary(move |array, number| {
+        let found = usize::try_from(number.as_int()? - 1).ok().and_then(|place| array.shape().dimensions().get(place).copied());
+        Some(found.map_or(RowValue::Null, |dimension| RowValue::Int(measure(dimension).into())))
+    })
+}
+
+/// Each operand is an array or an element.
+fn concatenation(operands: [SqlType; 2], element: SqlType) -> Option<ScalarForm> {
+    let fits = |ty: &SqlType| ScalarForm::keeps_values(ty.element().unwrap_or(*ty), element);
+    if element == SqlType::Composite(TypeId::RECORD) || !operands.iter().all(fits) {
+        return None;
+    }
+    lenient(move |values| {
+        let mut all = vec![];
+        for (value, ty) in values.iter().zip(operands) {
+            match ty.element() {
+                None => all.push(RowValue::clone(value)),
+                Some(own) if value.shape().is_plain() && value.heap_bytes() <= RESULT_BYTES_MAX => {
+                    all.extend_from_slice(&value.elements(own))
+                }
+                Some(_) => return None,
+            }
+        }
+        Some(if all.is_empty() && values.iter().all(|value| value.is_null()) { RowValue::Null } else { RowValue::list(all) })
+    })
+}

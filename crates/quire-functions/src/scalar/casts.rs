@@ -1,0 +1,118 @@
+//! Scalar forms of casts. A text that is too long goes to the kernel, so explicit casts and assignments share their forms.
+
+use quire_types::SqlType::{self, Bool, Char, Enum, Exact, Float4, Float8, Int2, Int4, Int8, Json, Jsonb, Numeric, Text, Uuid, Varchar};
+use quire_types::TypeId;
+
+use super::form::{Home, ScalarForm, unary};
+use super::numbers::{float, integer};
+use super::strings::RESULT_BYTES_MAX;
+use super::{RowValue, datetime};
+use crate::functions::text::characters;
+use crate::json;
+use crate::values::Style;
+use crate::values::exact::{Cut, nearest_float};
+
+impl ScalarForm {
+    /// Whether a cast leaves every value as it is.
+    pub fn keeps_values(from: SqlType, to: SqlType) -> bool {
+        match (from, to) {
+            (Int2, Int4) | (Int2 | Int4, Int8) | (Float4, Float8) | (Numeric { .. } | Exact(_), Exact(None)) | (Jsonb, Json) => true,
+            (_, Text | Varchar(None)) => from.is_read_as_text() || matches!(from, Uuid | Json | Jsonb | Enum(_) | SqlType::Citext),
+            (SqlType::Array(from), SqlType::Array(to)) if matches!((from.ty(), to.ty()), (Text | Varchar(_), Text | Varchar(None))) => true,
+            _ => from == to,
+        }
+    }
+
+    /// The cast from `char(length)` to `bpchar`, which keeps its blanks.
+    pub fn padding(length: u32) -> Option<ScalarForm> {
+        unary(move |value| printed(value, Char(length), "UTC", Style::default()))
+    }
+
+    /// The cast from `bpchar` to another type of strings.
+    pub fn trimming(to: SqlType) -> Option<ScalarForm> {
+        matches!(to, Text | Varchar(_) | Char(_)).then(|| unary(move |value| fitted(value.without_blanks(), to)))?
+    }
+}
+
+pub(super) fn cast(from: SqlType, to: SqlType, home: Home<'_>) -> Option<ScalarForm> {
+    match (from, to) {
+        _ if ScalarForm::keeps_values(from, to) => unary(|value| Some(value.clone())),
+        (_, Text | Varchar(_) | Char(_)) => to_text(from, to, home),
+        (Text | Varchar(_) | Char(_), _) => from_text(to, home),
+        (Int2 | Int4 | Int8, Int2 | Int4) => unary(move |value| integer(value.as_int()?, to)),
+        (Int2 | Int4 | Int8, Float8) => unary(|value| Some(RowValue::Float(value.as_int()? as f64))),
+        (Int2 | Int4 | Int8, Float4) => unary(|value| Some(RowValue::Float((value.as_int()? as f32).into()))),
+        (Int2 | Int4 | Int8, Exact(None)) => unary(|value| Some(RowValue::Decimal(value.as_int()?.into(), 0))),
+        (Int2 | Int4 | Int8 | Numeric { .. } | Exact(_), Numeric { precision, scale }) => {
+            unary(move |value| RowValue::of_short(value.as_short()?.within(precision.into(), scale.into())?))
+        }
+        (Numeric { .. } | Exact(_), Int2 | Int4 | Int8) => {
+            unary(move |value| integer(value.as_short()?.cut(0, Cut::Round)?.unscaled.try_into().ok()?, to))
+        }
+        (Numeric { .. } | Exact(_), Float8) => unary(|value| nearest_float(value.as_short()?).map(RowValue::Float)),
+        (Float4 | Float8, Int2 | Int4 | Int8) => unary(move |value| {
+            let rounded = Some(value.as_float()?.round_ties_even()).filter(|rounded| rounded.abs() < i64::MAX as f64)?;
+            integer(rounded as i64, to)
+        }),
+        (Float8, Float4) => unary(|value| value.as_float().and_then(|number| float(number, Float4, number == 0.0))),
+        (Bool, Int4) => unary(|value| Some(RowValue::Int(value.is_true().into()))),
+        (Int4, Bool) => unary(|value| Some(RowValue::Bool(value.as_int()? != 0))),
+        (Json, Jsonb) => from_text(to, home),
+        _ => datetime::cast(from, to, home),
+    }
+}
+
+/// Whether [`RowValue::write_text`] prints the usual values of a type.
+pub(super) fn is_printed(ty: SqlType) -> bool {
+    matches!(ty, Bool | Int2 | Int4 | Int8 | Float4 | Float8 | Numeric { .. } | Exact(_))
+        || matches!(ty, SqlType::Date | SqlType::Time | SqlType::Timestamp | SqlType::Timestamptz)
+        || ScalarForm::keeps_values(ty, Text)
+}
+
+pub(super) fn printed(value: &RowValue, ty: SqlType, zone: &str, style: Style) -> Option<RowValue> {
+    /// Numbers and timestamps are shorter.
+    const USUAL_BYTES: usize = 48;
+    let mut out = Vec::with_capacity(USUAL_BYTES);
+    value.write_text(ty, zone, style, &mut out).then(|| RowValue::text(&String::from_utf8_lossy(&out)))
+}
+
+fn to_text(from: SqlType, to: SqlType, home: Home<'_>) -> Option<ScalarForm> {
+    match from {
+        _ if ScalarForm::keeps_values(from, Text) => unary(move |value| fitted(value.clone(), to)),
+        Bool => unary(move |value| fitted(RowValue::text(if value.is_true() { "true" } else { "false" }), to)),
+        Int2 | Int4 | Int8 => unary(move |value| fitted(RowValue::text(itoa::Buffer::new().format(value.as_int()?)), to)),
+        _ if is_printed(from) => {
+            let home = home();
+            unary(move |value| fitted(printed(value, from, home.zone(), home.style())?, to))
+        }
+        _ => None,
+    }
+}
+
+fn fitted(text: RowValue, to: SqlType) -> Option<RowValue> {
+    let (text, length) = match to {
+        Varchar(Some(length)) => (text, length as usize),
+        Char(length) => (text.without_blanks(), length as usize),
+        _ => return Some(text),
+    };
+    (text.as_bytes()?.len() <= length || characters::count(text.as_str()?) <= length).then_some(text)
+}
+
+fn from_text(to: SqlType, home: Home<'_>) -> Option<ScalarForm> {
+    match to {
+        Bool | Int2 | Int4 | Int8 | Numeric { .. } | Exact(None) => unary(move |value| RowValue::parse_plain(value.as_str()?, to)),
+        Jsonb => unary(|value| Some(RowValue::text(&json::canonical(value.as_str().filter(|text| text.len() <= RESULT_BYTES_MAX)?).ok()?))),
+        Uuid => unary(|value| is_stored_uuid(value.as_bytes()?).then(|| value.clone())),
+        Enum(id) => to_enum(id, home),
+        _ => None,
+    }
+}
+
+fn is_stored_uuid(text: &[u8]) -> bool {
+    text.len() == uuid::fmt::Hyphenated::LENGTH && !text.iter().any(u8::is_ascii_uppercase) && uuid::Uuid::try_parse_ascii(text).is_ok()
+}
+
+fn to_enum(id: TypeId, home: Home<'_>) -> Option<ScalarForm> {
+    let home = home();
+    unary(move |value| home.labels(id).ok()?.iter().any(|label| Some(label.as_bytes()) == value.as_bytes()).then(|| value.clone()))
+}

@@ -1,0 +1,127 @@
+//! Scalar forms for dates, timestamps and intervals.
+
+use arrow::datatypes::IntervalMonthDayNano;
+use quire_types::SqlType::{self, Date, Float8, Int4, Interval, Text, Time, Timestamp, Timestamptz};
+
+use super::form::{Comparison, Home, ScalarForm, binary, lenient, unary};
+use super::{RowValue, casts};
+use crate::functions::base::session::now;
+use crate::functions::datetime::calendar::{DAY, Unit, add_interval, add_interval_in, at_zone};
+use crate::functions::datetime::date_arithmetic::moved;
+use crate::functions::datetime::extract::{Named, of_day, truncate, truncate_in};
+use crate::functions::datetime::intervals::times;
+use crate::functions::datetime::timestamps::between;
+use crate::values::datetime::Offsets;
+use crate::values::seconds::{rounded_moment, rounded_time};
+
+/// About 5,000 years around 1970. The kernels decide about the infinities and the ends of the calendar.
+const ORDINARY_DAYS_MAX: i64 = 2_000_000;
+
+fn ordinary(micros: i64) -> Option<i64> {
+    (-ORDINARY_DAYS_MAX * DAY..ORDINARY_DAYS_MAX * DAY).contains(&micros).then_some(micros)
+}
+
+/// The microseconds of a timestamp, or of a date's midnight.
+fn micros(value: &RowValue, ty: SqlType) -> Option<i64> {
+    ordinary(if matches!(ty, Date) { value.as_int()?.checked_mul(DAY)? } else { value.as_int()? })
+}
+
+fn local(value: &RowValue, ty: SqlType, zone: &str) -> Option<i64> {
+    let micros = micros(value, ty)?;
+    if matches!(ty, Timestamptz) && zone != "UTC" { Offsets::of(zone).checked_local(micros) } else { Some(micros) }
+}
+
+fn converted(value: &RowValue, from: SqlType, to: SqlType, zone: &str) -> Option<RowValue> {
+    let local = local(value, from, zone)?;
+    Some(RowValue::Int(match to {
+        Date => local.div_euclid(DAY),
+        Time => local.rem_euclid(DAY),
+        Timestamptz if zone != "UTC" => Offsets::of(zone).checked_utc(local)?,
+        _ => local,
+    }))
+}
+
+/// A cast between two different types.
+pub(super) fn cast(from: SqlType, to: SqlType, home: Home<'_>) -> Option<ScalarForm> {
+    let home = matches!((from, to), (Date | Timestamp | Timestamptz, Date | Time | Timestamp | Timestamptz)).then(home)?;
+    unary(move |value| converted(value, from, to, home.zone()))
+}
+
+/// A cast, followed by the precision of its type.
+pub(super) fn rounded(cast: ScalarForm, ty: SqlType, digits: u8) -> Option<ScalarForm> {
+    let round: fn(i64, i32) -> i64 = match ty {
+        Time => rounded_time,
+        Timestamp | Timestamptz => rounded_moment,
+        _ => return None,
+    };
+    unary(move |value| Some(RowValue::Int(round(cast.apply(&[value])?.as_int()?, digits.into()))))
+}
+
+pub(super) fn operator(name: &str, operands: &[SqlType], home: Home<'_>) -> Option<ScalarForm> {
+    let is_back = name == "-";
+    let span = move |value: &RowValue| -> Option<IntervalMonthDayNano> {
+        if is_back { value.as_interval()?.checked_neg() } else { value.as_interval() }
+    };
+    match (name, operands) {
+        ("+" | "-", [Timestamptz, Interval]) => {
+            let home = home();
+            binary(move |at, by| add_interval_in(at.as_int()?, span(by)?, &mut Offsets::of(home.zone())).ok().map(RowValue::Int))
+        }
+        ("+" | "-", &[ty @ (Date | Timestamp), Interval]) => {
+            binary(move |at, by| ordinary(add_interval(micros(at, ty)?, span(by)?)?).map(RowValue::Int))
+        }
+        ("+" | "-", [Interval, Interval]) => binary(move |a, b| a.as_interval()?.checked_add(span(b)?).map(RowValue::of_interval)),
+        ("+" | "-", [Date, Int4]) => binary(move |day, count| {
+            let count = count.as_int().map(|count| if is_back { -count } else { count });
+            Some(RowValue::Int(moved(day.as_int()? as i32, count).ok()??.into()))
+        }),
+        ("-", [Date, Date]) => binary(|a, b| Some(RowValue::Int((micros(a, Date)? - micros(b, Date)?) / DAY))),
+        ("-", [Timestamp, Timestamp] | [Timestamptz, Timestamptz]) => {
+            binary(|a, b| between(a.as_int()?, b.as_int()?).ok()?.map(RowValue::of_interval))
+        }
+        ("*", [Interval, Float8]) => binary(|span, factor| times(span.as_interval()?, factor.as_float()?).map(RowValue::of_interval)),
+        ("*", [Float8, Interval]) => binary(|factor, span| times(span.as_interval()?, factor.as_float()?).map(RowValue::of_interval)),
+        (_, &[left @ (Date | Timestamp | Timestamptz), right @ (Date | Timestamp | Timestamptz)]) => {
+            let (comparison, common) = (Comparison::named(name)?, if operands.contains(&Timestamptz) { Timestamptz } else { Timestamp });
+            let (left, right) = (casts::cast(left, common, home)?, casts::cast(right, common, home)?);
+            binary(move |a, b| comparison.test(&left.apply(&[a])?, &right.apply(&[b])?).map(RowValue::Bool))
+        }
+        _ => None,
+    }
+}
+
+pub(super) fn function(name: &str, arguments: &[SqlType], home: Home<'_>) -> Option<ScalarForm> {
+    match (name, arguments) {
+        ("clock_timestamp", []) => lenient(|_| Some(RowValue::Int(now()))),
+        ("timezone", &[Text, from @ (Timestamp | Timestamptz)]) => {
+            let to = if from == Timestamp { Timestamptz } else { Timestamp };
+            binary(move |zone, at| converted(at, from, to, &at_zone(zone.as_str()?)))
+        }
+        ("date_trunc", &[Text, ty @ (Timestamp | Timestamptz)]) => {
+            let home = home();
+            binary(move |unit, at| truncated(unit.as_str()?, micros(at, ty)?, (ty == Timestamptz).then(|| home.zone())).map(RowValue::Int))
+        }
+        ("extract", &[Text, ty @ (Date | Timestamp | Timestamptz)]) => {
+            let home = home();
+            binary(move |unit, at| extracted(Unit::parse(unit.as_str()?)?, at, ty, home.zone()))
+        }
+        _ => None,
+    }
+}
+
+fn truncated(unit: &str, micros: i64, zone: Option<&str>) -> Option<i64> {
+    let named = Named { unit: Unit::parse(unit)?, text: unit };
+    match zone {
+        Some(zone) => truncate_in(named, micros, &mut Offsets::of(zone)).ok(),
+        None => truncate(named, micros, "timestamp").ok(),
+    }
+}
+
+fn extracted(unit: Unit, at: &RowValue, ty: SqlType, zone: &str) -> Option<RowValue> {
+    const SECOND_DIGITS: i8 = 6;
+    match unit {
+        Unit::Epoch if ty != Date => Some(RowValue::Decimal(micros(at, ty)?.into(), SECOND_DIGITS)),
+        Unit::Epoch | Unit::Julian => None,
+        _ => Some(RowValue::Decimal(of_day(unit, local(at, ty, zone)?.div_euclid(DAY))?.into(), 0)),
+    }
+}

@@ -1,0 +1,148 @@
+//! Scalar forms for `json` and `jsonb`: parts of documents, and documents of single values.
+
+use std::collections::BTreeMap;
+
+use arrow::array::Array;
+use datafusion::common::Result;
+use quire_types::SqlType::{self, Int4, Json, Jsonb, Text};
+
+use super::RowValue;
+use super::form::{ScalarForm, binary, unary};
+use super::strings::RESULT_BYTES_MAX;
+use crate::functions::base::result_limits::requested;
+use crate::functions::json::building::iso_moment;
+use crate::functions::json::json_parts::leave;
+use crate::functions::{as_json, sql_error};
+use crate::json::{self, Kind, canonical, kind, members, nth, plain, quoted};
+use crate::values::{Style, TimeContext, trimmed};
+
+/// The kernel searches a longer document for a key, which is quicker than reading it member by member.
+const SCANNED_BYTES_MAX: usize = 4096;
+/// A document's buffer begins with so many bytes for each value and its key.
+const MEMBER_BYTES: usize = 48;
+
+pub(super) fn operator(name: &str, operands: &[SqlType]) -> Option<ScalarForm> {
+    let as_text = name == "->>";
+    let part = move |found: Option<&str>| leave(found, as_text).map_or(RowValue::Null, |text| RowValue::text(&text));
+    match (name, operands) {
+        ("->" | "->>", &[ty @ (Json | Jsonb), Text]) => binary(move |document, key| Some(part(member(document, key.as_str()?, ty)?))),
+        ("->" | "->>", [Json | Jsonb, Int4]) => binary(move |array, place| Some(part(nth(of_kind(array, Kind::Array)?, place.as_int()?)))),
+        ("?", [Jsonb, Text]) => binary(|document, key| Some(RowValue::Bool(member(document, key.as_str()?, Jsonb)?.is_some()))),
+        ("@>", [Jsonb, Jsonb]) => binary(|a, b| Some(RowValue::Bool(json::contains(of_kind(a, Kind::Object)?, of_kind(b, Kind::Object)?)))),
+        ("||", [Jsonb, Jsonb]) => {
+            binary(|a, b| Some(RowValue::text(&json::concatenated(of_kind(a, Kind::Object)?, of_kind(b, Kind::Object)?).ok()?)))
+        }
+        _ => None,
+    }
+}
+
+pub(super) fn function(name: &str, arguments: &[SqlType]) -> Option<ScalarForm> {
+    match (name, arguments) {
+        ("json_typeof" | "jsonb_typeof", [_]) => unary(|document| Some(RowValue::text(kind(trimmed(document.as_str()?)).name()))),
+        ("json_array_length" | "jsonb_array_length", [_]) => {
+            unary(|array| Some(RowValue::Int(json::items(of_kind(array, Kind::Array)?).count() as i64)))
+        }
+        _ => None,
+    }
+}
+
+fn of_kind(document: &RowValue, wanted: Kind) -> Option<&str> {
+    Some(trimmed(document.as_str()?)).filter(|text| text.len() <= RESULT_BYTES_MAX && kind(text) == wanted)
+}
+
+/// The member of a short object, if there is one. In a `json` the last of several counts.
+fn member<'d>(document: &'d RowValue, key: &str, ty: SqlType) -> Option<Option<&'d str>> {
+    let object = of_kind(document, Kind::Object).filter(|object| object.len() <= SCANNED_BYTES_MAX)?;
+    let mut found = members(object).filter(|(name, _)| plain(name) == key).map(|(_, value)| value);
+    Some(if ty == Jsonb { found.next() } else { found.last() })
+}
+
+/// A document whose keys are known beforehand. Those of a `jsonb` are sorted once, so the result is not parsed again.
+pub struct JsonTemplate {
+    /// The text before each value, and the value's place among the arguments.
+    parts: Vec<(String, usize)>,
+    brackets: [&'static str; 2],
+    types: Vec<SqlType>,
+    is_jsonb: bool,
+    home: TimeContext<'static>,
+}
+
+impl JsonTemplate {
+    /// `to_json` or `to_jsonb` of one value. `result` says which.
+    pub fn value(ty: SqlType, result: SqlType, home: TimeContext<'static>) -> JsonTemplate {
+        JsonTemplate { brackets: ["", ""], ..JsonTemplate::array(vec![ty], result, home) }
+    }
+
+    /// `json_build_array`
+    pub fn array(types: Vec<SqlType>, result: SqlType, home: TimeContext<'static>) -> JsonTemplate {
+        let parts = (0..types.len()).map(|place| (if place == 0 { "" } else { ", " }.to_string(), place)).collect();
+        JsonTemplate { parts, brackets: ["[", "]"], types, is_jsonb: result == Jsonb, home }
+    }
+
+    /// Makes an array the object with these keys: that of a row, or that of `json_build_object`, which has more blanks.
+    pub fn with_keys(self, keys: &[&str], is_row: bool) -> JsonTemplate {
+        let (comma, colon, places): (_, _, Vec<usize>) = match (self.is_jsonb, is_row) {
+            (true, _) => {
+                let mut sorted = BTreeMap::new();
+                sorted.extend(keys.iter().enumerate().map(|(place, key)| ((key.len(), key), place)));
+                (", ", ": ", sorted.into_values().collect())
+            }
+            (false, true) => (",", ":", (0..keys.len()).collect()),
+            (false, false) => (", ", " : ", (0..keys.len()).collect()),
+        };
+        let part = |(at, place): (usize, usize)| (format!("{}{}{colon}", if at == 0 { "" } else { comma }, quoted(keys[place])), place);
+        JsonTemplate { parts: places.into_iter().enumerate().map(part).collect(), brackets: ["{", "}"], ..self }
+    }
+
+    /// The document of these values.
+    pub fn fill(&self, values: &[&RowValue]) -> Result<RowValue> {
+        let [opening, closing] = self.brackets;
+        if opening.is_empty() && values[0].is_null() {
+            return Ok(RowValue::Null);
+        }
+        let mut out = Vec::with_capacity(MEMBER_BYTES * values.len());
+        out.extend_from_slice(opening.as_bytes());
+        for (before, place) in &self.parts {
+            out.extend_from_slice(before.as_bytes());
+            if !self.write_plain(values[*place], self.types[*place], &mut out) {
+                out.extend_from_slice(self.by_kernel(values[*place], self.types[*place])?.as_bytes());
+            }
+            requested(Some(out.len())).map_err(sql_error)?;
+        }
+        out.extend_from_slice(closing.as_bytes());
+        Ok(RowValue::text(str::from_utf8(&out).expect("whole texts were appended")))
+    }
+
+    /// Appends a value that needs no array, and says whether it did.
+    fn write_plain(&self, value: &RowValue, ty: SqlType, out: &mut Vec<u8>) -> bool {
+        let print = |out: &mut Vec<u8>| value.write_text(ty, self.home.zone(), Style::default(), out);
+        match (value, ty) {
+            (RowValue::Null, _) => out.extend_from_slice(b"null"),
+            (RowValue::Bool(truth), _) => out.extend_from_slice(if *truth { b"true" } else { b"false" }),
+            (RowValue::Decimal(..), _) | (_, SqlType::Int2 | Int4 | SqlType::Int8 | Jsonb) => return print(out),
+            (_, Json) => return !self.is_jsonb && print(out),
+            // A `jsonb` has no exponents.
+            (RowValue::Float(number), _) if (1e-3..1e5).contains(&number.abs()) && self.home.style().extra_float_digits > 0 => {
+                return print(out);
+            }
+            (RowValue::Text(text), Text | SqlType::Varchar(_) | SqlType::Uuid | SqlType::Enum(_) | SqlType::Name) => {
+                out.extend_from_slice(quoted(text.as_str()).as_bytes());
+            }
+            (_, SqlType::Char(_) | SqlType::Date | SqlType::Time | SqlType::Timestamp | SqlType::Timestamptz) => {
+                let mut shown = Vec::with_capacity(MEMBER_BYTES);
+                print(&mut shown);
+                let (shown, is_moment) = (String::from_utf8_lossy(&shown), matches!(ty, SqlType::Timestamp | SqlType::Timestamptz));
+                out.extend_from_slice(if is_moment { iso_moment(&shown, ty) } else { quoted(&shown) }.as_bytes());
+            }
+            _ => return false,
+        }
+        true
+    }
+
+    fn by_kernel(&self, value: &RowValue, ty: SqlType) -> Result<String> {
+        let array = value.to_array(ty).map_err(sql_error)?;
+        let field = ty.field("", true).with_data_type(array.data_type().clone());
+        let text = as_json(&array, &field, &self.home)?.pop().flatten().unwrap_or_default();
+        if self.is_jsonb { canonical(&text).map_err(sql_error) } else { Ok(text) }
+    }
+}

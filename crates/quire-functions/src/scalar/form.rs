@@ -1,0 +1,102 @@
+//! Finds the scalar form of an operator, a function or a cast by its name and types.
+
+use std::cmp::Ordering;
+
+use quire_types::SqlType;
+
+use super::{RowValue, arrays, casts, datetime, documents, numbers, strings};
+use crate::values::TimeContext;
+
+/// Makes the session's time zone, style and types. Most callers never need them.
+pub type Home<'a> = &'a dyn Fn() -> TimeContext<'static>;
+
+/// Computes one row of a kernel. It keeps the settings with which it was made, but never a time.
+pub struct ScalarForm(Box<dyn Fn(&[&RowValue]) -> Option<RowValue> + Send + Sync>);
+
+impl ScalarForm {
+    /// The form of a built-in operator. Values of one type are compared by their keys instead.
+    pub fn of_operator(name: &str, operands: &[SqlType], result: SqlType, home: Home<'_>) -> Option<ScalarForm> {
+        numbers::operator(name, operands, result)
+            .or_else(|| arrays::operator(name, operands, result))
+            .or_else(|| strings::operator(name, operands, result, home))
+            .or_else(|| datetime::operator(name, operands, home))
+            .or_else(|| documents::operator(name, operands))
+    }
+
+    /// The form of a built-in function.
+    pub fn of_function(name: &str, arguments: &[SqlType], result: SqlType, home: Home<'_>) -> Option<ScalarForm> {
+        numbers::function(name, arguments, result)
+            .or_else(|| arrays::function(name, arguments, result))
+            .or_else(|| strings::function(name, arguments, home))
+            .or_else(|| datetime::function(name, arguments, home))
+            .or_else(|| documents::function(name, arguments))
+    }
+
+    /// The form of a cast in any context. `second_digits` is the precision of a time or a timestamp.
+    pub fn of_cast(from: SqlType, to: SqlType, second_digits: Option<u8>, home: Home<'_>) -> Option<ScalarForm> {
+        match second_digits {
+            None => casts::cast(from, to, home),
+            Some(digits) => datetime::rounded(casts::cast(from, to, home)?, to, digits),
+        }
+    }
+
+    /// The result; `None` if the Arrow kernel has to decide.
+    #[inline]
+    pub fn apply(&self, arguments: &[&RowValue]) -> Option<RowValue> {
+        (self.0)(arguments)
+    }
+}
+
+/// A form that also sees NULLs. Like its kin it returns what the searches return.
+pub(super) fn lenient(run: impl Fn(&[&RowValue]) -> Option<RowValue> + Send + Sync + 'static) -> Option<ScalarForm> {
+    Some(ScalarForm(Box::new(run)))
+}
+
+/// A form that is NULL if an argument is.
+pub(super) fn strict(run: impl Fn(&[&RowValue]) -> Option<RowValue> + Send + Sync + 'static) -> Option<ScalarForm> {
+    lenient(move |values| if values.iter().any(|value| value.is_null()) { Some(RowValue::Null) } else { run(values) })
+}
+
+pub(super) fn unary(run: impl Fn(&RowValue) -> Option<RowValue> + Send + Sync + 'static) -> Option<ScalarForm> {
+    lenient(move |values| if values[0].is_null() { Some(RowValue::Null) } else { run(values[0]) })
+}
+
+pub(super) fn binary(run: impl Fn(&RowValue, &RowValue) -> Option<RowValue> + Send + Sync + 'static) -> Option<ScalarForm> {
+    lenient(move |values| if values[0].is_null() || values[1].is_null() { Some(RowValue::Null) } else { run(values[0], values[1]) })
+}
+
+/// A comparison operator: one bit each for less, equal and greater, from the lowest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Comparison(u8);
+
+impl Comparison {
+    /// `=`
+    pub const EQUAL: Comparison = Comparison(0b010);
+    /// `<>`
+    pub const NOT_EQUAL: Comparison = Comparison(0b101);
+
+    /// The comparison that an operator's name means.
+    pub fn named(name: &str) -> Option<Comparison> {
+        Some(match name {
+            "=" => Comparison::EQUAL,
+            "<>" => Comparison::NOT_EQUAL,
+            "<" | "~<~" => Comparison(0b001),
+            "<=" | "~<=~" => Comparison(0b011),
+            ">" | "~>~" => Comparison(0b100),
+            ">=" | "~>=~" => Comparison(0b110),
+            _ => return None,
+        })
+    }
+
+    /// Whether the comparison holds for operands in this order.
+    #[inline]
+    pub fn holds(self, order: Ordering) -> bool {
+        (self.0 >> (order as i8 + 1)) & 1 == 1
+    }
+
+    /// The truth for two keys; `None` if one is NULL.
+    #[inline]
+    pub fn test(self, left: &RowValue, right: &RowValue) -> Option<bool> {
+        (!left.is_null() && !right.is_null()).then(|| self.holds(left.cmp(right)))
+    }
+}

@@ -1,0 +1,30 @@
+//! Single values, and the scalar forms of the kernels that small statements use most.
+//!
+//! An Arrow kernel takes a microsecond or two before its first row. A scalar form computes one row by the kernel's own inner functions,
+//! and leaves all that is unusual to the kernel, errors included.
+
+mod value;
+pub use value::RowValue;
+
+mod text;
+pub use text::Text;
+
+mod columns;
+mod keys;
+mod output;
+mod rows;
+
+mod form;
+pub use form::{Comparison, Home, ScalarForm};
+
+mod arrays;
+mod casts;
+mod datetime;
+mod numbers;
+mod strings;
+
+mod documents;
+pub use documents::JsonTemplate;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,130 @@
+//! Scalar forms for integers, floats and numerics.
+
+use quire_types::SqlType::{self, Exact, Float4, Float8, Int2, Int4, Int8, Numeric};
+
+use super::RowValue;
+use super::form::{ScalarForm, binary, lenient, strict, unary};
+use crate::values::exact::{Cut, Short};
+
+/// A number, if it is in the range of an integer type.
+#[inline]
+pub(super) fn integer(number: i64, ty: SqlType) -> Option<RowValue> {
+    let fits = match ty {
+        Int2 => i16::try_from(number).is_ok(),
+        Int4 => i32::try_from(number).is_ok(),
+        _ => true,
+    };
+    fits.then_some(RowValue::Int(number))
+}
+
+/// A number as a float of a type, unless it may have overflowed or underflowed.
+#[inline]
+pub(super) fn float(number: f64, ty: SqlType, may_be_zero: bool) -> Option<RowValue> {
+    // A double has more than twice the digits of a real, so rounding twice gives the real's own result.
+    let number = if matches!(ty, Float4) { f64::from(number as f32) } else { number };
+    (number.is_finite() && (number != 0.0 || may_be_zero)).then_some(RowValue::Float(number))
+}
+
+pub(super) fn operator(name: &str, operands: &[SqlType], ty: SqlType) -> Option<ScalarForm> {
+    match (name, operands) {
+        (_, [Int2 | Int4 | Int8, Int2 | Int4 | Int8]) => of_integers(name, ty),
+        (_, [Float4 | Float8, Float4 | Float8]) => of_floats(name, ty),
+        (_, [Numeric { .. } | Exact(_), Numeric { .. } | Exact(_)]) => of_numerics(name),
+        ("-", [Int2 | Int4 | Int8]) => unary(move |x| integer(x.as_int()?.checked_neg()?, ty)),
+        ("-", [Float4 | Float8]) => unary(move |x| float(-x.as_float()?, ty, true)),
+        ("-", [Numeric { .. } | Exact(_)]) => unary(|x| RowValue::of_short(Short::whole(0).subtract(x.as_short()?)?)),
+        _ => None,
+    }
+}
+
+fn of_integers(name: &str, ty: SqlType) -> Option<ScalarForm> {
+    let step: fn(i64, i64) -> Option<i64> = match name {
+        "+" => i64::checked_add,
+        "-" => i64::checked_sub,
+        "*" => i64::checked_mul,
+        "/" => i64::checked_div,
+        "%" => i64::checked_rem,
+        "&" => |a, b| Some(a & b),
+        "|" => |a, b| Some(a | b),
+        "#" => |a, b| Some(a ^ b),
+        "<<" => |a, b| a.checked_mul(1 << Some(b).filter(|_| (0..31).contains(&b))?),
+        ">>" => |a, b| (0..31).contains(&b).then(|| a >> b),
+        _ => return None,
+    };
+    binary(move |a, b| integer(step(a.as_int()?, b.as_int()?)?, ty))
+}
+
+fn of_floats(name: &str, ty: SqlType) -> Option<ScalarForm> {
+    let step: fn(f64, f64) -> (f64, bool) = match name {
+        "+" => |a, b| (a + b, true),
+        "-" => |a, b| (a - b, true),
+        "*" => |a, b| (a * b, a == 0.0 || b == 0.0),
+        "/" => |a, b| (a / b, a == 0.0),
+        "^" => |a, b| (if a.is_finite() && b.is_finite() { a.powf(b) } else { f64::NAN }, a == 0.0),
+        _ => return None,
+    };
+    binary(move |a, b| {
+        let (number, may_be_zero) = step(a.as_float()?, b.as_float()?);
+        float(number, ty, may_be_zero)
+    })
+}
+
+fn of_numerics(name: &str) -> Option<ScalarForm> {
+    let step: fn(Short, Short) -> Option<Short> = match name {
+        "+" => Short::add,
+        "-" => Short::subtract,
+        "*" => Short::multiply,
+        "/" => Short::divide,
+        "%" => Short::remainder,
+        _ => return None,
+    };
+    binary(move |a, b| RowValue::of_short(step(a.as_short()?, b.as_short()?)?))
+}
+
+pub(super) fn function(name: &str, arguments: &[SqlType], ty: SqlType) -> Option<ScalarForm> {
+    match (name, arguments) {
+        ("random", []) => lenient(|_| {
+            const BITS: u32 = f64::MANTISSA_DIGITS;
+            Some(RowValue::Float((quire_kit::random::u64() >> (u64::BITS - BITS)) as f64 / (1u64 << BITS) as f64))
+        }),
+        ("mod", _) => operator("%", arguments, ty),
+        ("power" | "pow", _) => operator("^", arguments, ty),
+        ("abs", [Int2 | Int4 | Int8]) => unary(move |x| integer(x.as_int()?.checked_abs()?, ty)),
+        ("abs", [Numeric { .. } | Exact(_)]) => unary(|x| {
+            let number = x.as_short()?;
+            RowValue::of_short(Short { unscaled: number.unscaled.checked_abs()?, ..number })
+        }),
+        (_, [Float8]) => of_float(name),
+        (_, [Numeric { .. } | Exact(_)] | [Numeric { .. } | Exact(_), Int4]) => rounding(name),
+        _ => None,
+    }
+}
+
+fn of_float(name: &str) -> Option<ScalarForm> {
+    let step: fn(f64) -> f64 = match name {
+        "abs" => f64::abs,
+        "floor" => f64::floor,
+        "ceil" | "ceiling" => f64::ceil,
+        "trunc" => f64::trunc,
+        "round" => f64::round_ties_even,
+        "sqrt" => f64::sqrt,
+        "ln" => f64::ln,
+        "exp" => f64::exp,
+        "sin" => f64::sin,
+        "cos" => f64::cos,
+        _ => return None,
+    };
+    let may_be_zero = name != "exp";
+    unary(move |x| float(step(x.as_float()?), Float8, may_be_zero))
+}
+
+fn rounding(name: &str) -> Option<ScalarForm> {
+    let cut = match name {
+        "floor" => Cut::Floor,
+        "ceil" | "ceiling" => Cut::Ceil,
+        "trunc" => Cut::Truncate,
+        "round" => Cut::Round,
+        _ => return None,
+    };
+    strict(move |values| RowValue::of_short(values[0].as_short()?.cut(values.get(1).map_or(Some(0), |scale| scale.as_int())?, cut)?))
+}

@@ -1,0 +1,91 @@
+//! Input and output functions of single values.
+
+use quire_types::SqlType;
+
+use super::{Home, RowValue};
+use crate::SqlError;
+use crate::functions::text::characters;
+use crate::values::binary::{days_bytes, micros_bytes, write_numeric};
+use crate::values::datetime::{write_date, write_time, write_timestamp};
+use crate::values::numeric::{parse_decimal, parse_int, write_decimal};
+use crate::values::{Style, parse_text};
+
+/// A numeral of at most so many characters fits into 128 bits.
+const NUMERAL_BYTES_MAX: u8 = 36;
+
+impl RowValue {
+    /// Reads a text by the input function of a type.
+    pub fn parse(text: &str, ty: SqlType, home: Home<'_>) -> Result<RowValue, SqlError> {
+        match RowValue::parse_plain(text, ty) {
+            Some(value) => Ok(value),
+            None => Ok(RowValue::from_array(&parse_text(ty, text, &home())?, 0, ty)),
+        }
+    }
+
+    /// Reads the usual forms of the types that need no setting.
+    pub fn parse_plain(text: &str, ty: SqlType) -> Option<RowValue> {
+        match ty {
+            SqlType::Int2 | SqlType::Int4 | SqlType::Int8 => super::numbers::integer(parse_int(text.as_bytes()).ok()??, ty),
+            SqlType::Text | SqlType::Varchar(None) => (!text.contains('\0')).then(|| RowValue::text(text)),
+            SqlType::Bool => matches!(text, "t" | "true" | "f" | "false").then(|| RowValue::Bool(text.starts_with('t'))),
+            SqlType::Numeric { precision, scale } => Some(RowValue::Decimal(parse_decimal(text.as_bytes(), precision, scale).ok()?, scale)),
+            SqlType::Exact(None)
+                if text.len() <= NUMERAL_BYTES_MAX.into() && text.bytes().all(|b| matches!(b, b'0'..=b'9' | b'.' | b'-')) =>
+            {
+                let scale = text.split_once('.').map_or(0, |(_, fraction)| fraction.len()) as i8;
+                RowValue::parse_plain(text, SqlType::Numeric { precision: NUMERAL_BYTES_MAX, scale })
+            }
+            _ => None,
+        }
+    }
+
+    /// Appends the value as a session shows it. Returns false, and appends nothing, for NULL and for a value that needs an array.
+    pub fn write_text(&self, ty: SqlType, zone: &str, style: Style, out: &mut Vec<u8>) -> bool {
+        match (self, ty) {
+            (RowValue::Null | RowValue::List(_) | RowValue::Other(..), _) | (_, SqlType::Composite(_) | SqlType::Reg(_)) => return false,
+            (RowValue::Bool(truth), _) => out.push(if *truth { b't' } else { b'f' }),
+            (RowValue::Int(days), SqlType::Date) => write_date(*days as i32, style, out),
+            (RowValue::Int(micros), SqlType::Time) => write_time(*micros, out),
+            (RowValue::Int(micros), SqlType::Timestamp) => write_timestamp(*micros, None, style, out),
+            (RowValue::Int(micros), SqlType::Timestamptz) => write_timestamp(*micros, Some(zone), style, out),
+            (RowValue::Int(number), _) => out.extend_from_slice(itoa::Buffer::new().format(*number).as_bytes()),
+            (RowValue::Float(number), SqlType::Float4) => style.write_float(*number, format_args!("{:e}", *number as f32), 6, out),
+            (RowValue::Float(number), _) => style.write_float(*number, format_args!("{number:e}"), 15, out),
+            (RowValue::Decimal(unscaled, scale), _) => write_decimal(*unscaled, *scale, out),
+            (RowValue::Text(text), SqlType::Char(length)) => {
+                out.extend_from_slice(text.as_bytes());
+                out.resize(out.len() + (length as usize).saturating_sub(characters::count(text.as_str())), b' ');
+            }
+            (RowValue::Text(text), _) => out.extend_from_slice(text.as_bytes()),
+        }
+        true
+    }
+
+    /// Like [`RowValue::write_text`], in the binary format.
+    pub fn write_binary(&self, ty: SqlType, out: &mut Vec<u8>) -> bool {
+        match (self, ty) {
+            (RowValue::Bool(truth), _) => out.push((*truth).into()),
+            (RowValue::Int(number), SqlType::Int2) => out.extend_from_slice(&(*number as i16).to_be_bytes()),
+            (RowValue::Int(number), SqlType::Int4 | SqlType::Oid) => out.extend_from_slice(&(*number as i32).to_be_bytes()),
+            (RowValue::Int(number), SqlType::Int8 | SqlType::Time) => out.extend_from_slice(&number.to_be_bytes()),
+            (RowValue::Int(days), SqlType::Date) => out.extend_from_slice(&days_bytes(*days as i32)),
+            (RowValue::Int(micros), SqlType::Timestamp | SqlType::Timestamptz) => out.extend_from_slice(&micros_bytes(*micros)),
+            (RowValue::Float(number), SqlType::Float4) => out.extend_from_slice(&(*number as f32).to_be_bytes()),
+            (RowValue::Float(number), _) => out.extend_from_slice(&number.to_be_bytes()),
+            (RowValue::Decimal(unscaled, scale), _) => write_numeric(*unscaled, *scale, out),
+            (RowValue::Text(text), SqlType::Uuid) if let Ok(uuid) = uuid::Uuid::try_parse_ascii(text.as_bytes()) => {
+                out.extend_from_slice(uuid.as_bytes());
+            }
+            (RowValue::Text(text), SqlType::Jsonb) => {
+                const VERSION: u8 = 1;
+                out.push(VERSION);
+                out.extend_from_slice(text.as_bytes());
+            }
+            _ if ty.is_read_as_text() || matches!(ty, SqlType::Json | SqlType::Citext | SqlType::Enum(_)) => {
+                return self.write_text(ty, "UTC", Style::default(), out);
+            }
+            _ => return false,
+        }
+        true
+    }
+}

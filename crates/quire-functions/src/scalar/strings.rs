@@ -1,0 +1,191 @@
+//! Scalar forms for texts.
+
+use md5::{Digest, Md5};
+use quire_types::SqlType::{self, Int4, Text, Varchar};
+
+use super::RowValue;
+use super::casts::{cast, is_printed, printed};
+use super::form::{Home, ScalarForm, binary, lenient, strict, unary};
+use crate::SqlError;
+use crate::functions::base::result_limits::{Room, joined};
+use crate::functions::binary::uuids;
+use crate::functions::text::basic::{cut, formatted, part, quoted_literal};
+use crate::functions::text::characters::{count, prefix_bytes};
+use crate::functions::text::strings::{lower_letter, upper_letter};
+
+/// A longer result is left to the kernel, which counts its memory.
+pub(super) const RESULT_BYTES_MAX: usize = 1 << 20;
+
+impl RowValue {
+    /// Texts one after the other. 54000 if a value cannot be that long.
+    pub fn joined(parts: &[&str]) -> Result<RowValue, SqlError> {
+        Ok(RowValue::text(&joined(parts.iter().copied(), "")?))
+    }
+}
+
+fn text(text: &str) -> Option<RowValue> {
+    Some(RowValue::text(text))
+}
+
+fn length(number: usize) -> Option<RowValue> {
+    Some(RowValue::Int(number as i64))
+}
+
+/// A text that is short enough to be copied without counting.
+fn short(value: &RowValue) -> Option<&str> {
+    value.as_str().filter(|text| text.len() <= RESULT_BYTES_MAX)
+}
+
+pub(super) fn operator(name: &str, operands: &[SqlType], result: SqlType, home: Home<'_>) -> Option<ScalarForm> {
+    match (name, operands) {
+        ("||", [Text | Varchar(_), Text | Varchar(_)]) => binary(concatenated),
+        ("||", [left, right]) if result == Text => {
+            let (left, right) = (cast(*left, Text, home)?, cast(*right, Text, home)?);
+            binary(move |a, b| concatenated(&left.apply(&[a])?, &right.apply(&[b])?))
+        }
+        ("~~" | "!~~" | "~~*" | "!~~*", [Text | Varchar(_), Text | Varchar(_)]) => {
+            let (is_negated, test) = (name.starts_with('!'), if name.ends_with('*') { is_like_in_any_case } else { is_like });
+            binary(move |text, pattern| Some(RowValue::Bool(test(text.as_str()?, pattern.as_str()?)? != is_negated)))
+        }
+        _ => None,
+    }
+}
+
+fn concatenated(left: &RowValue, right: &RowValue) -> Option<RowValue> {
+    let (RowValue::Text(left), RowValue::Text(right)) = (left, right) else { return None };
+    (left.heap_bytes() + right.heap_bytes() <= RESULT_BYTES_MAX).then(|| RowValue::Text(left.followed_by(right)))
+}
+
+/// LIKE. On a mismatch only the last `%` takes another character. The kernel gets the patterns that could take long this way.
+fn is_like(text: &str, pattern: &str) -> Option<bool> {
+    /// So many steps take about as long as the kernel needs to compile a regular expression.
+    const STEPS_MAX: usize = 1 << 16;
+    if pattern.ends_with('\\') || text.len().saturating_mul(pattern.len()) > STEPS_MAX {
+        return None;
+    }
+    let (mut text, mut pattern, mut retry) = (text.chars(), pattern.chars(), None);
+    loop {
+        let is_match = match pattern.next() {
+            Some('%') if pattern.as_str().is_empty() => return Some(true),
+            Some('%') => {
+                retry = Some((text.clone(), pattern.clone()));
+                true
+            }
+            Some('_') => text.next().is_some(),
+            Some('\\') => pattern.next() == text.next(),
+            None if text.as_str().is_empty() => return Some(true),
+            wanted => wanted == text.next(),
+        };
+        if !is_match {
+            let Some((rest, after)) = retry.as_mut() else { return Some(false) };
+            if rest.next().is_none() {
+                return Some(false);
+            }
+            (text, pattern) = (rest.clone(), after.clone());
+        }
+    }
+}
+
+/// ILIKE for a pattern in ASCII. Only two other letters, the Kelvin sign and the long s, fold to letters of ASCII.
+fn is_like_in_any_case(text: &str, pattern: &str) -> Option<bool> {
+    let folds_as_ascii = pattern.is_ascii() && (text.is_ascii() || !text.contains(['\u{212a}', '\u{17f}']));
+    folds_as_ascii.then(|| is_like(&text.to_ascii_lowercase(), &pattern.to_ascii_lowercase()))?
+}
+
+pub(super) fn function(name: &str, arguments: &[SqlType], home: Home<'_>) -> Option<ScalarForm> {
+    match (name, arguments) {
+        ("concat" | "concat_ws" | "format", [_, ..]) => of_outputs(name, arguments, home),
+        ("gen_random_uuid" | "uuid_generate_v4", []) => {
+            lenient(|_| text(uuids::random().hyphenated().encode_lower(&mut uuid::Uuid::encode_buffer())))
+        }
+        ("chr", [Int4]) => unary(|code| text(char::from_u32(code.as_int()? as u32).filter(|c| *c != '\0')?.encode_utf8(&mut [0; 4]))),
+        (_, [Text]) => of_text(name),
+        (_, [Text, Text, ..]) => of_texts(name, &arguments[2..]),
+        (_, [Text, Int4, ..]) => of_text_and_count(name),
+        _ => None,
+    }
+}
+
+fn of_text(name: &str) -> Option<ScalarForm> {
+    let step: fn(&str) -> Option<RowValue> = match name {
+        "length" | "char_length" | "character_length" => |own| length(count(own)),
+        "octet_length" => |own| length(own.len()),
+        "ascii" => |own| length(own.chars().next().map_or(0, |first| first as usize)),
+        "lower" => |own| text(&if own.is_ascii() { own.to_ascii_lowercase() } else { own.chars().map(lower_letter).collect() }),
+        "upper" => |own| text(&if own.is_ascii() { own.to_ascii_uppercase() } else { own.chars().map(upper_letter).collect() }),
+        "btrim" => |own| text(own.trim_matches(' ')),
+        "ltrim" => |own| text(own.trim_start_matches(' ')),
+        "rtrim" => |own| text(own.trim_end_matches(' ')),
+        "reverse" => |own| text(&own.chars().rev().collect::<String>()),
+        "md5" => |own| text(&hex::encode(Md5::digest(own.as_bytes()))),
+        "quote_ident" => |own| text(&crate::quoted(own)),
+        "quote_literal" => |own| text(&quoted_literal(own)),
+        _ => return None,
+    };
+    unary(move |value| step(short(value)?))
+}
+
+fn of_texts(name: &str, others: &[SqlType]) -> Option<ScalarForm> {
+    let step: fn(&str, &str, &[&RowValue]) -> Option<RowValue> = match (name, others) {
+        ("strpos" | "position", []) => |own, sought, _| length(own.find(sought).map_or(0, |at| count(&own[..at]) + 1)),
+        ("starts_with", []) => |own, start, _| Some(RowValue::Bool(own.starts_with(start))),
+        ("replace", [Text]) => |own, old, rest| {
+            let new = rest[0].as_str().filter(|new| !old.is_empty() && new.len() * own.len() <= RESULT_BYTES_MAX)?;
+            text(&own.replace(old, new))
+        },
+        ("split_part", [Int4]) => |own, separator, rest| {
+            let before = usize::try_from(rest[0].as_int()? - 1).ok().filter(|_| !separator.is_empty())?;
+            text(own.split(separator).nth(before).unwrap_or_default())
+        },
+        _ => return None,
+    };
+    strict(move |values| step(short(values[0])?, short(values[1])?, &values[2..]))
+}
+
+fn of_text_and_count(name: &str) -> Option<ScalarForm> {
+    let step: fn(&str, i32, Option<&RowValue>) -> Option<RowValue> = match name {
+        "substr" | "substring" => |own, start, count| text(cut(own, part(start, count.and_then(RowValue::as_int).map(|n| n as i32)).ok()?)),
+        "left" => |own, kept, _| text(cut(own, (0, kept.try_into().ok()?))),
+        "right" => |own, kept, _| text(cut(own, (count(own).saturating_sub(kept.try_into().ok()?), usize::MAX))),
+        "repeat" => |own, times, _| text(&own.repeat(usize::try_from(times).ok().filter(|times| times * own.len() <= RESULT_BYTES_MAX)?)),
+        "lpad" => |own, length, fill| padding(own, length, fill).and_then(|(kept, padding)| text(&(padding + kept))),
+        "rpad" => |own, length, fill| padding(own, length, fill).and_then(|(kept, padding)| text(&(kept.to_string() + &padding))),
+        _ => return None,
+    };
+    strict(move |values| step(short(values[0])?, values[1].as_int()? as i32, values.get(2).copied()))
+}
+
+/// What is kept of a text, and what fills it up to a length.
+fn padding<'t>(text: &'t str, length: i32, fill: Option<&RowValue>) -> Option<(&'t str, String)> {
+    let length = usize::try_from(length).ok().filter(|length| *length <= RESULT_BYTES_MAX / size_of::<char>())?;
+    let kept = &text[..prefix_bytes(text, length)];
+    Some((kept, fill.map_or(Some(" "), RowValue::as_str)?.chars().cycle().take(length - count(kept)).collect()))
+}
+
+/// The functions that take the output of values of any type.
+fn of_outputs(name: &str, types: &[SqlType], home: Home<'_>) -> Option<ScalarForm> {
+    if !types.iter().all(|ty| is_printed(*ty)) {
+        return None;
+    }
+    let step: fn(&[Option<&str>]) -> Option<String> = match name {
+        "concat" => |texts| Some(texts.iter().flatten().copied().collect()),
+        "concat_ws" => |texts| Some(texts[1..].iter().flatten().copied().collect::<Vec<_>>().join(texts[0]?)),
+        _ => |texts| formatted(texts[0].filter(|template| !has_width(template))?, &texts[1..], &Room::uncounted()).ok(),
+    };
+    let (types, home) = (types.to_vec(), home());
+    lenient(move |values| {
+        if values.iter().any(|value| value.heap_bytes() * values.len() > RESULT_BYTES_MAX) {
+            return None;
+        }
+        let mut outputs = Vec::with_capacity(values.len());
+        for (value, ty) in values.iter().zip(&types) {
+            outputs.push(if value.is_null() { RowValue::Null } else { printed(value, *ty, home.zone(), home.style())? });
+        }
+        text(&step(&outputs.iter().map(RowValue::as_str).collect::<Vec<_>>())?)
+    })
+}
+
+/// Whether a template of `format` may have a width or a position, which can make the result much longer than the arguments.
+fn has_width(template: &str) -> bool {
+    template.split('%').skip(1).any(|rest| rest.starts_with(|c: char| c.is_ascii_digit() || c == '-' || c == '*'))
+}

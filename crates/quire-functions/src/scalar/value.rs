@@ -1,0 +1,194 @@
+//! One value of any type.
+
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, AsArray, IntervalMonthDayNanoArray};
+use arrow::datatypes::{DataType, IntervalMonthDayNano, IntervalMonthDayNanoType};
+use quire_types::bytes_of;
+
+use super::Text;
+use crate::values::exact::{Cut, Short};
+
+/// One value, as tables store it. It does not know its SQL type, and it is cheap to clone.
+///
+/// Equality, order and hash are those of a key: see [`RowValue::is_own_key`].
+#[derive(Clone, Debug, Default)]
+pub enum RowValue {
+    /// NULL of any type.
+    #[default]
+    Null,
+    /// A `boolean`.
+    Bool(bool),
+    /// An integer or an oid; a date in days, or a time or a timestamp in microseconds.
+    Int(i64),
+    /// A `double precision`, or a `real` that is widened.
+    Float(f64),
+    /// A `numeric` that fits: its unscaled value and its own scale, which is not negative.
+    Decimal(i128, i8),
+    /// A value of any type that is stored as text.
+    Text(Text),
+    /// A computed array of one dimension that begins at 1. Keys and the results of functions also hold the fields of a row this way.
+    List(Arc<Vec<RowValue>>),
+    /// Any other value: a row of an array, which is not NULL there.
+    Other(ArrayRef, usize),
+}
+
+impl RowValue {
+    /// A copy of a text.
+    #[inline]
+    pub fn text(text: &str) -> RowValue {
+        RowValue::Text(Text::new(text))
+    }
+
+    /// The array of these elements.
+    #[inline]
+    pub fn list(elements: Vec<RowValue>) -> RowValue {
+        RowValue::List(Arc::new(elements))
+    }
+
+    /// Whether the value is NULL.
+    #[inline]
+    pub fn is_null(&self) -> bool {
+        matches!(self, RowValue::Null)
+    }
+
+    /// Whether the value is true, and so neither false nor NULL.
+    #[inline]
+    pub fn is_true(&self) -> bool {
+        matches!(self, RowValue::Bool(true))
+    }
+
+    /// The truth of a [`RowValue::Bool`].
+    #[inline]
+    pub fn as_bool(&self) -> Option<bool> {
+        if let RowValue::Bool(truth) = self { Some(*truth) } else { None }
+    }
+
+    /// The number of a [`RowValue::Int`].
+    #[inline]
+    pub fn as_int(&self) -> Option<i64> {
+        if let RowValue::Int(number) = self { Some(*number) } else { None }
+    }
+
+    /// The number of a [`RowValue::Float`].
+    #[inline]
+    pub fn as_float(&self) -> Option<f64> {
+        if let RowValue::Float(number) = self { Some(*number) } else { None }
+    }
+
+    /// The characters of a [`RowValue::Text`].
+    #[inline]
+    pub fn as_str(&self) -> Option<&str> {
+        if let RowValue::Text(text) = self { Some(text.as_str()) } else { None }
+    }
+
+    /// The bytes of a text, or of a value whose Arrow type is binary.
+    #[inline]
+    pub fn as_bytes(&self) -> Option<&[u8]> {
+        match self {
+            RowValue::Text(text) => Some(text.as_bytes()),
+            RowValue::Other(array, row) => binary(array, *row),
+            _ => None,
+        }
+    }
+
+    /// The digits of an integer or a numeric at another scale; `None` if that would lose some, or if they do not fit.
+    pub fn unscaled(&self, scale: i8) -> Option<i128> {
+        let own = self.as_short()?;
+        if own.scale == scale as usize {
+            return Some(own.unscaled);
+        }
+        let rescaled = own.cut(scale.into(), Cut::Truncate)?;
+        (rescaled.subtract(own)?.unscaled == 0).then_some(rescaled.unscaled)
+    }
+
+    /// The bytes that the value takes beside itself.
+    #[inline]
+    pub fn heap_bytes(&self) -> usize {
+        match self {
+            RowValue::Text(text) => text.heap_bytes(),
+            RowValue::List(elements) => list_bytes(elements),
+            RowValue::Other(array, row) => row_bytes(array, *row),
+            _ => 0,
+        }
+    }
+
+    /// Whether two values of one type are surely the same, to the last digit shown.
+    pub fn is_identical(&self, other: &RowValue) -> bool {
+        use RowValue::{Decimal, Float, List, Other};
+        match (self, other) {
+            (Float(left), Float(right)) => left.to_bits() == right.to_bits(),
+            (Decimal(left, left_scale), Decimal(right, right_scale)) => left == right && left_scale == right_scale,
+            (List(left), List(right)) => {
+                Arc::ptr_eq(left, right) || left.len() == right.len() && left.iter().zip(right.iter()).all(|(a, b)| a.is_identical(b))
+            }
+            (Other(left, at), Other(right, row)) => {
+                Arc::ptr_eq(left, right) && at == row || left.slice(*at, 1).to_data() == right.slice(*row, 1).to_data()
+            }
+            (Other(..), _) | (_, Other(..)) => false,
+            _ => self == other,
+        }
+    }
+
+    #[inline]
+    pub(super) fn as_short(&self) -> Option<Short> {
+        match self {
+            RowValue::Decimal(unscaled, scale) => Some(Short { unscaled: *unscaled, scale: *scale as usize }),
+            RowValue::Int(number) => Some(Short::whole(*number)),
+            RowValue::Other(array, row) => Short::read(array.as_binary_opt::<i64>()?.value(*row)),
+            _ => None,
+        }
+    }
+
+    #[inline]
+    pub(super) fn of_short(number: Short) -> Option<RowValue> {
+        Some(RowValue::Decimal(number.unscaled, i8::try_from(number.scale).ok()?))
+    }
+
+    pub(super) fn as_interval(&self) -> Option<IntervalMonthDayNano> {
+        let RowValue::Other(array, row) = self else { return None };
+        Some(array.as_primitive_opt::<IntervalMonthDayNanoType>()?.value(*row))
+    }
+
+    pub(super) fn of_interval(span: IntervalMonthDayNano) -> RowValue {
+        RowValue::Other(Arc::new(IntervalMonthDayNanoArray::new(vec![span].into(), None)), 0)
+    }
+}
+
+fn binary(array: &ArrayRef, row: usize) -> Option<&[u8]> {
+    match array.data_type() {
+        DataType::BinaryView => Some(array.as_binary_view().value(row)),
+        DataType::LargeBinary => Some(array.as_binary::<i64>().value(row)),
+        DataType::FixedSizeBinary(_) => Some(array.as_fixed_size_binary().value(row)),
+        _ => None,
+    }
+}
+
+fn list_bytes(elements: &[RowValue]) -> usize {
+    size_of_val(elements) + elements.iter().map(RowValue::heap_bytes).sum::<usize>()
+}
+
+fn row_bytes(array: &ArrayRef, row: usize) -> usize {
+    size_of_val(array.as_ref()) + binary(array, row).map_or_else(|| bytes_of(&array.slice(row, 1)), <[u8]>::len)
+}
+
+impl From<bool> for RowValue {
+    #[inline]
+    fn from(truth: bool) -> RowValue {
+        RowValue::Bool(truth)
+    }
+}
+
+impl From<i64> for RowValue {
+    #[inline]
+    fn from(number: i64) -> RowValue {
+        RowValue::Int(number)
+    }
+}
+
+impl From<f64> for RowValue {
+    #[inline]
+    fn from(number: f64) -> RowValue {
+        RowValue::Float(number)
+    }
+}

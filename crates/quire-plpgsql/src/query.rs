@@ -1,0 +1,84 @@
+//! SQL for the host to run, with its arguments. They are read from the variables in place.
+
+use std::sync::Arc;
+
+use quire_types::SqlType;
+
+use crate::error::Error;
+use crate::scope::{Reference, VariableId};
+use crate::tree::{Function, Prepared};
+use crate::value::{Datum, RowType, Type, Value};
+
+/// SQL to run.
+#[derive(Clone, Copy)]
+pub enum Query<'a> {
+    /// SQL of the function, whose arguments are the variables that it names.
+    Prepared(&'a Prepared, Variables<'a>),
+    /// A text with `$1` and so on, and their values.
+    Text(&'a str, &'a [Value]),
+}
+
+impl<'a> Query<'a> {
+    /// The number of arguments.
+    #[inline]
+    pub fn argument_count(&self) -> usize {
+        match self {
+            Query::Prepared(prepared, _) => prepared.references.len(),
+            Query::Text(_, values) => values.len(),
+        }
+    }
+
+    /// An argument with its type. The error is for SQL that reads a field which its record does not have.
+    #[inline]
+    pub fn argument(&self, place: usize) -> Result<(&'a SqlType, &'a Datum), Box<Error>> {
+        match *self {
+            Query::Prepared(prepared, variables) => variables.get(&prepared.references[place]),
+            Query::Text(_, values) => Ok((&values[place].ty, &values[place].datum)),
+        }
+    }
+}
+
+/// The variables of one call.
+#[derive(Clone, Copy)]
+pub struct Variables<'a> {
+    pub(crate) function: &'a Function,
+    pub(crate) values: &'a [Value],
+    /// The type of a trigger's NEW and OLD.
+    pub(crate) trigger_rows: Option<&'a Arc<RowType>>,
+}
+
+impl<'a> Variables<'a> {
+    #[inline]
+    pub(crate) fn get(&self, reference: &Reference) -> Result<(&'a SqlType, &'a Datum), Box<Error>> {
+        let value = &self.values[reference.variable.0];
+        match &reference.field {
+            None => Ok((&value.ty, &value.datum)),
+            Some(field) => self.field(reference.variable, field),
+        }
+    }
+
+    pub(crate) fn field(&self, id: VariableId, field: &str) -> Result<(&'a SqlType, &'a Datum), Box<Error>> {
+        let name = &self.function.variables[id.0].name;
+        let found = match &self.values[id.0].datum {
+            Datum::Row(row) => row.fields.iter().find(|(own, _)| **own == *field).map(|(_, value)| (&value.ty, &value.datum)),
+            _ => {
+                let declared = self.row_type(id).ok_or_else(|| unassigned(name))?;
+                declared.fields.iter().find(|(own, _)| **own == *field).map(|(_, scalar)| (&scalar.ty, &Datum::Null))
+            }
+        };
+        found.ok_or_else(|| Box::new(Error::new("42703", format!("record \"{name}\" has no field \"{field}\""))))
+    }
+
+    /// The fields that a variable has even while it is NULL.
+    pub(crate) fn row_type(&self, id: VariableId) -> Option<&'a Arc<RowType>> {
+        match &self.function.variables[id.0].ty {
+            Type::Row(row) => Some(row),
+            _ => self.trigger_rows.filter(|_| self.function.special.iter().any(|(_, special)| *special == id)),
+        }
+    }
+}
+
+pub(crate) fn unassigned(name: &str) -> Error {
+    let error = Error::new("55000", format!("record \"{name}\" is not assigned yet"));
+    error.with_detail("The tuple structure of a not-yet-assigned record is indeterminate.")
+}

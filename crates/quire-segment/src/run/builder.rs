@@ -1,0 +1,95 @@
+//! Makes a run of keys or terms that come in any order.
+
+use arrow::array::ArrayRef;
+use arrow::buffer::Buffer;
+
+use super::block::POSITION_BYTES;
+use super::key::{KEY_BYTES_MAX, KeyOrder, Keys, cut};
+use super::postings::Postings;
+use super::reader::{EncodedRun, RunId, all_leaves};
+use super::sort::sorted;
+use super::writer::{RunWriter, is_full_leaf};
+use crate::SegmentError;
+
+/// A run in the making.
+pub struct RunBuilder(Entries);
+
+enum Entries {
+    Keys(Keys),
+    Terms(Postings),
+}
+
+impl RunBuilder {
+    /// For a run with at most one key for each row.
+    pub fn of_keys() -> RunBuilder {
+        RunBuilder(Entries::Keys(Keys::default()))
+    }
+
+    /// For a run with any number of terms for each row.
+    pub fn of_terms() -> RunBuilder {
+        RunBuilder(Entries::Terms(Postings::default()))
+    }
+
+    /// Adds a key or a term of the rows at these positions.
+    pub fn push(&mut self, key: &[u8], positions: &[u32]) {
+        match &mut self.0 {
+            Entries::Keys(keys) => positions.iter().for_each(|position| keys.push(cut(key), *position)),
+            Entries::Terms(postings) => postings.push(key, positions),
+        }
+    }
+
+    /// Adds the keys that columns make. `positions` has one for each of their rows.
+    pub fn push_rows(&mut self, columns: &[(ArrayRef, KeyOrder)], positions: &[u32]) -> Result<(), SegmentError> {
+        match &mut self.0 {
+            Entries::Keys(keys) => keys.push_rows(columns, positions, KEY_BYTES_MAX),
+            Entries::Terms(_) => Err(SegmentError::Inconsistent("a run of terms takes no columns".into())),
+        }
+    }
+
+    /// Adds the entries of another segment's run. `moved` says where each row of that segment is in this one, if it is.
+    pub fn push_moved(&mut self, run: &EncodedRun, moved: &[Option<u32>]) -> Result<(), SegmentError> {
+        let (mut key, mut old, mut new) = (vec![], vec![], vec![]);
+        for leaf in all_leaves(&run.bytes)? {
+            for at in 0..leaf.len() {
+                key.clear();
+                new.clear();
+                leaf.write_key(at, &mut key);
+                leaf.write_positions(at, &mut old);
+                new.extend(old.drain(..).filter_map(|position| moved[position as usize]));
+                self.push(&key, &new);
+            }
+        }
+        Ok(())
+    }
+
+    /// Sorts and encodes the entries.
+    pub fn finish(self, id: RunId) -> EncodedRun {
+        let bytes = match self.0 {
+            Entries::Keys(keys) => encode_keys(keys),
+            Entries::Terms(postings) => postings.finish(),
+        };
+        EncodedRun { id, bytes }
+    }
+}
+
+fn encode_keys(mut keys: Keys) -> Buffer {
+    keys.sort_by_position();
+    assert!(keys.is_empty() || keys.position(keys.len() - 1) >> (8 * POSITION_BYTES) == 0, "a run is of one segment's rows");
+    let order = sorted(&keys);
+    let mut writer = RunWriter::new(0, (0..keys.len()).map(|at| keys.key(at).len() + POSITION_BYTES + 2).sum());
+    let (mut leaf, mut positions, mut bytes) = (vec![], vec![], 0);
+    for at in order {
+        let (key, [position @ .., _]) = (keys.key(at as usize), keys.position(at as usize).to_le_bytes());
+        leaf.push(key);
+        positions.push(position);
+        bytes += key.len();
+        if is_full_leaf(leaf.len(), bytes) {
+            writer.leaf(&leaf, &positions, leaf.len());
+            leaf.clear();
+            positions.clear();
+            bytes = 0;
+        }
+    }
+    writer.leaf(&leaf, &positions, leaf.len());
+    writer.finish()
+}

@@ -1,0 +1,287 @@
+//! The keys of runs: bytes that sort as an index's values do. No key is the beginning of another one with as many parts.
+
+use arrow::array::{Array, ArrayRef, AsArray};
+use arrow::buffer::NullBuffer;
+use arrow::datatypes::{DataType, Decimal128Type, Float32Type, Float64Type, IntervalMonthDayNanoType, IntervalUnit};
+use bytes::Buf;
+use quire_types::{IndexKey, SqlType};
+
+use super::malformed;
+use crate::SegmentError;
+use crate::plain::Values;
+
+/// A run has only so many bytes of a longer key, which keeps its root small.
+pub const KEY_BYTES_MAX: usize = 1024;
+
+// Each part begins with one of these.
+const NULL_FIRST: u8 = 0;
+const PRESENT: u8 = 1;
+const NULL_LAST: u8 = 2;
+/// Ends a string or an array.
+const END: u8 = 0;
+/// In a string, this byte and [`END`] are written as this byte and one more than their value.
+const ESCAPE: u8 = 1;
+/// A numeric of any length ends in the number of digits that it shows, which equal numbers need not share.
+const SCALE_BYTES: usize = 2;
+const DAY_MICROSECONDS: i128 = 86_400_000_000;
+
+/// Whether [`KeyOrder`] gives equal values of a type the same bytes. Values of other types need a normal form first, which takes SQL.
+pub fn has_direct_keys(ty: SqlType) -> bool {
+    !ty.has_keys() && !matches!(ty, SqlType::Composite(_) | SqlType::Array(_) | SqlType::Range(_) | SqlType::Multirange(_))
+}
+
+/// Makes of a prefix the first bytes that are above all keys with that prefix.
+#[inline]
+pub fn key_successor(prefix: &mut Vec<u8>) {
+    while prefix.pop_if(|last| *last == u8::MAX).is_some() {}
+    match prefix.last_mut() {
+        Some(last) => *last += 1,
+        None => prefix.push(u8::MAX),
+    }
+}
+
+/// The order of one part of a key. Its methods append a part to a key, or take one from the front.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct KeyOrder {
+    /// DESC
+    pub descending: bool,
+    /// NULLS FIRST
+    pub nulls_first: bool,
+}
+
+impl KeyOrder {
+    /// The order that an index declares for a key.
+    pub fn of(key: &IndexKey) -> KeyOrder {
+        KeyOrder { descending: key.descending, nulls_first: key.nulls_first }
+    }
+
+    /// Appends NULL.
+    #[inline]
+    pub fn null(self, out: &mut Vec<u8>) {
+        out.push(if self.nulls_first { NULL_FIRST } else { NULL_LAST });
+    }
+
+    /// Appends what all other values begin with.
+    #[inline]
+    pub fn not_null(self, out: &mut Vec<u8>) {
+        out.push(PRESENT);
+    }
+
+    /// Appends a boolean, an integer of any width, a date or a time.
+    #[inline]
+    pub fn int(self, value: i64, out: &mut Vec<u8>) {
+        out.push(PRESENT);
+        out.extend_from_slice(&(value ^ if self.descending { i64::MAX } else { i64::MIN }).to_be_bytes());
+    }
+
+    /// Appends a float. There is one zero, and one NaN above all else.
+    #[inline]
+    pub fn float(self, value: f64, out: &mut Vec<u8>) {
+        let bits = if value.is_nan() { i64::MAX } else { (value + 0.0).to_bits().cast_signed() };
+        self.int(if bits < 0 { bits ^ i64::MAX } else { bits }, out);
+    }
+
+    /// Appends a numeric in units of its column's last digit.
+    #[inline]
+    pub fn decimal(self, value: i128, out: &mut Vec<u8>) {
+        out.push(PRESENT);
+        out.extend_from_slice(&(value ^ if self.descending { i128::MAX } else { i128::MIN }).to_be_bytes());
+    }
+
+    /// Appends a text or a string of bytes.
+    #[inline]
+    pub fn bytes(self, value: &[u8], out: &mut Vec<u8>) {
+        self.bytes_prefix(value, out);
+        out.push(END ^ self.mask());
+    }
+
+    /// Appends what all strings with this prefix begin with.
+    #[inline]
+    pub fn bytes_prefix(self, prefix: &[u8], out: &mut Vec<u8>) {
+        out.push(PRESENT);
+        let start = out.len();
+        if prefix.iter().fold(u8::MAX, |least, byte| least.min(*byte)) > ESCAPE {
+            out.extend_from_slice(prefix);
+        } else {
+            escape(prefix, out);
+        }
+        if self.descending {
+            out[start..].iter_mut().for_each(|byte| *byte = !*byte);
+        }
+    }
+
+    /// Appends a value of an array that is not packed. The bytes of SQL's arrays tell which are equal, but not their order.
+    pub fn value(self, array: &dyn Array, row: usize, out: &mut Vec<u8>) -> Result<(), SegmentError> {
+        Part::of(array, self).write(row, out)
+    }
+
+    /// Takes what [`KeyOrder::int`] has written; `None` for NULL.
+    #[inline]
+    pub fn read_int(self, key: &mut &[u8]) -> Result<Option<i64>, SegmentError> {
+        if key.try_get_u8().map_err(|_| malformed("key"))? != PRESENT {
+            return Ok(None);
+        }
+        Ok(Some(key.try_get_i64().map_err(|_| malformed("key"))? ^ if self.descending { i64::MAX } else { i64::MIN }))
+    }
+
+    #[inline]
+    fn mask(self) -> u8 {
+        if self.descending { u8::MAX } else { 0 }
+    }
+}
+
+fn escape(value: &[u8], out: &mut Vec<u8>) {
+    for &byte in value {
+        match byte {
+            END | ESCAPE => out.extend_from_slice(&[ESCAPE, byte + 1]),
+            _ => out.push(byte),
+        }
+    }
+}
+
+/// A column whose values become one part of each key.
+struct Part<'a> {
+    array: &'a dyn Array,
+    order: KeyOrder,
+    nulls: Option<&'a NullBuffer>,
+    /// The common types are told apart once for all rows.
+    values: Option<Values<'a>>,
+}
+
+impl<'a> Part<'a> {
+    fn of(array: &'a dyn Array, order: KeyOrder) -> Part<'a> {
+        Part { array, order, nulls: array.nulls(), values: Values::try_of(array) }
+    }
+
+    #[inline]
+    fn write(&self, row: usize, out: &mut Vec<u8>) -> Result<(), SegmentError> {
+        match self.values {
+            _ if self.nulls.is_some_and(|nulls| nulls.is_null(row)) => self.order.null(out),
+            Some(Values::Int16(values)) => self.order.int(values[row].into(), out),
+            Some(Values::Int32(values)) => self.order.int(values[row].into(), out),
+            Some(Values::Int64(values)) => self.order.int(values[row], out),
+            Some(Values::Decimal(values)) => self.order.decimal(values[row], out),
+            Some(Values::Text(texts)) => self.order.bytes(texts.value(row).as_bytes(), out),
+            None => return self.write_other(row, out),
+        }
+        Ok(())
+    }
+
+    fn write_other(&self, row: usize, out: &mut Vec<u8>) -> Result<(), SegmentError> {
+        let Part { array, order, .. } = *self;
+        match array.data_type() {
+            DataType::Null => order.null(out),
+            DataType::Boolean => order.int(array.as_boolean().value(row).into(), out),
+            DataType::Float32 => order.float(array.as_primitive::<Float32Type>().value(row).into(), out),
+            DataType::Float64 => order.float(array.as_primitive::<Float64Type>().value(row), out),
+            DataType::Decimal128(..) => order.decimal(array.as_primitive::<Decimal128Type>().value(row), out),
+            DataType::Interval(IntervalUnit::MonthDayNano) => {
+                let span = array.as_primitive::<IntervalMonthDayNanoType>().value(row);
+                let days = i128::from(span.months) * 30 + i128::from(span.days);
+                order.decimal(days * DAY_MICROSECONDS + i128::from(span.nanoseconds / 1000), out);
+            }
+            DataType::Utf8 => order.bytes(array.as_string::<i32>().value(row).as_bytes(), out),
+            DataType::Binary => order.bytes(array.as_binary::<i32>().value(row), out),
+            DataType::BinaryView => order.bytes(array.as_binary_view().value(row), out),
+            DataType::FixedSizeBinary(_) => order.bytes(array.as_fixed_size_binary().value(row), out),
+            DataType::LargeBinary => {
+                let numeric = array.as_binary::<i64>().value(row);
+                order.bytes(&numeric[..numeric.len().saturating_sub(SCALE_BYTES)], out);
+            }
+            DataType::Struct(_) if let Some(range) = quire_types::range_bytes(&array.slice(row, 1)) => order.bytes(range.value(0), out),
+            DataType::List(_) => {
+                let items = array.as_list::<i32>().value(row);
+                let part = Part::of(items.as_ref(), KeyOrder::default());
+                out.push(PRESENT);
+                (0..items.len()).try_for_each(|item| part.write(item, out))?;
+                out.push(END);
+            }
+            other => return Err(SegmentError::Inconsistent(format!("values of {other} are no keys"))),
+        }
+        Ok(())
+    }
+}
+
+/// Keys in the order in which they came, each with the position of its row.
+#[derive(Debug, Default)]
+pub struct Keys {
+    bytes: Vec<u8>,
+    /// Where a key begins, its length, and its position. They lie together because a run reads them in no order.
+    entries: Vec<(usize, u32, u32)>,
+}
+
+impl Keys {
+    /// The one key that the first row of columns makes.
+    pub fn of_first_row<'a>(columns: impl ExactSizeIterator<Item = (&'a ArrayRef, KeyOrder)>) -> Result<Keys, SegmentError> {
+        let mut bytes = Vec::with_capacity(32 * columns.len());
+        for (column, order) in columns {
+            order.value(column.as_ref(), 0, &mut bytes)?;
+        }
+        Ok(Keys { entries: vec![(0, bytes.len() as u32, 0)], bytes })
+    }
+
+    /// How many there are.
+    #[inline]
+    pub fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    /// Whether there is none.
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    /// The bytes of a key.
+    #[inline]
+    pub fn key(&self, at: usize) -> &[u8] {
+        let (start, length, _) = self.entries[at];
+        &self.bytes[start..start + length as usize]
+    }
+
+    /// The position of a key's row.
+    #[inline]
+    pub fn position(&self, at: usize) -> u32 {
+        self.entries[at].2
+    }
+
+    /// Adds a key.
+    #[inline]
+    pub fn push(&mut self, key: &[u8], position: u32) {
+        self.entries.push((self.bytes.len(), key.len() as u32, position));
+        self.bytes.extend_from_slice(key);
+    }
+
+    /// Adds the first `bytes_max` bytes of the keys that columns make. `positions` has one for each of their rows.
+    pub fn push_rows(&mut self, columns: &[(ArrayRef, KeyOrder)], positions: &[u32], bytes_max: usize) -> Result<(), SegmentError> {
+        let parts: Vec<Part<'_>> = columns.iter().map(|(array, order)| Part::of(array.as_ref(), *order)).collect();
+        self.entries.reserve(positions.len());
+        let guessed: usize = columns.iter().map(|(array, _)| quire_types::bytes_of(array) + 5 * positions.len()).sum();
+        self.bytes.reserve(guessed.min(positions.len().saturating_mul(bytes_max)));
+        for (row, position) in positions.iter().enumerate() {
+            let start = self.bytes.len();
+            for part in &parts {
+                part.write(row, &mut self.bytes)?;
+            }
+            self.bytes.truncate(start.saturating_add(bytes_max));
+            self.entries.push((start, (self.bytes.len() - start) as u32, *position));
+        }
+        Ok(())
+    }
+
+    pub(super) fn sort_by_position(&mut self) {
+        self.entries.sort_unstable_by_key(|(_, _, position)| *position);
+    }
+}
+
+/// What a run has of a key.
+#[inline]
+pub(super) fn cut(key: &[u8]) -> &[u8] {
+    &key[..key.len().min(KEY_BYTES_MAX)]
+}
+
+/// The length of the prefix that two keys share.
+#[inline]
+pub(super) fn shared_bytes(one: &[u8], other: &[u8]) -> usize {
+    one.iter().zip(other).take_while(|(one, other)| one == other).count()
+}

@@ -1,0 +1,33 @@
+//! Runs: the keys of one index for one segment, sorted, with the positions of their rows. docs/internals/formats.md has them byte by byte.
+//!
+//! A run is a root block above leaves. Its offsets count from its own first byte, so the same bytes serve in a segment's file, in memory and
+//! on the wire.
+
+mod key;
+pub use key::{KEY_BYTES_MAX, KeyOrder, Keys, has_direct_keys, key_successor};
+
+mod block;
+pub use block::Block;
+
+mod reader;
+pub use reader::{EncodedRun, Leaf, Run, RunId, StoredRun};
+pub(crate) use reader::{RUNS_KEY, RunPlace};
+
+mod builder;
+pub use builder::RunBuilder;
+
+mod sort;
+
+mod postings;
+
+mod writer;
+
+mod plain;
+pub use plain::{PlainRun, stored_as};
+
+/// A smaller segment has no runs in its file: a reader sorts its keys in about the time that it takes to ask for a root and a leaf.
+pub const RUN_ROWS_MIN: u64 = 4096;
+
+fn malformed(what: &str) -> crate::SegmentError {
+    crate::SegmentError::Inconsistent(format!("a run has a malformed {what}"))
+}

@@ -1,0 +1,89 @@
+//! Runs over the bare columns of all rows. They take no SQL, so whoever encodes a segment writes them.
+
+use arrow::array::ArrayRef;
+use arrow::datatypes::DataType;
+use quire_types::{ColumnDef, ColumnId, IndexForm, IndexKey, KeyPart, SqlType, TableDef};
+
+use super::{EncodedRun, KeyOrder, RUN_ROWS_MIN, RunBuilder, RunId, has_direct_keys};
+use crate::SegmentError;
+use crate::strips::is_marked;
+
+/// The definition of such a run.
+#[derive(Clone, Debug)]
+pub struct PlainRun {
+    /// Its fingerprint.
+    pub id: RunId,
+    /// The parts of its keys.
+    pub columns: Vec<(ColumnDef, KeyOrder)>,
+}
+
+impl PlainRun {
+    /// The run of an index, unless that is computed. Texts are in the order of their bytes, whatever their collation.
+    pub fn of(table: &TableDef, index: &IndexForm) -> Option<PlainRun> {
+        if !index.method.is_ordered() || index.predicate.is_some() {
+            return None;
+        }
+        let column = |key: &IndexKey| match &key.part {
+            KeyPart::Column(id) => {
+                table.column(*id).filter(|column| has_direct_keys(column.ty)).map(|column| (column.clone(), KeyOrder::of(key)))
+            }
+            KeyPart::Expression { .. } => None,
+        };
+        let columns: Vec<(ColumnDef, KeyOrder)> = index.keys.iter().map(column).collect::<Option<_>>()?;
+        let part = |(column, order): &(ColumnDef, KeyOrder)| {
+            format!("{} {} {} {}", column.id.0, stored_as(column.ty), order.descending, order.nulls_first)
+        };
+        Some(PlainRun { id: RunId::plain(&columns.iter().map(part).collect::<Vec<_>>().join(";")), columns })
+    }
+
+    /// The run of each of a table's indexes; `None` for a computed one.
+    pub fn of_indexes(table: &TableDef) -> impl Iterator<Item = Option<PlainRun>> {
+        table.indexes().map(move |(ordinal, _, columns)| match table.constraints[ordinal as usize].kind.index_form() {
+            Some(index) => PlainRun::of(table, index),
+            None => PlainRun::of(table, &IndexForm::over(columns)),
+        })
+    }
+
+    /// The runs that a segment of the table should have, given its size and its order.
+    pub fn wanted(table: &TableDef, rows: u64, sorted_by: &[ColumnId]) -> Vec<PlainRun> {
+        if rows < RUN_ROWS_MIN {
+            return vec![];
+        }
+        let mut runs: Vec<PlainRun> = PlainRun::of_indexes(table).flatten().filter(|run| !run.is_clustered(sorted_by)).collect();
+        runs.sort_by_key(|run| run.id);
+        runs.dedup_by_key(|run| run.id);
+        runs
+    }
+
+    /// Whether rows that are sorted by these columns are in the run's order already.
+    pub fn is_clustered(&self, sorted_by: &[ColumnId]) -> bool {
+        let agrees = |((column, order), id): (&(ColumnDef, KeyOrder), &ColumnId)| {
+            column.id == *id && *order == KeyOrder::default() && is_marked(&column.ty.arrow())
+        };
+        self.columns.len() <= sorted_by.len() && self.columns.iter().zip(sorted_by).all(agrees)
+    }
+
+    /// Makes the run of a segment that has these columns with these values. Other columns were added to the table later.
+    pub fn encode(&self, columns: &[ColumnId], values: &[ArrayRef]) -> Result<EncodedRun, SegmentError> {
+        let rows = values.first().map_or(0, |values| values.len());
+        let part = |(column, order): &(ColumnDef, KeyOrder)| match columns.iter().position(|id| *id == column.id) {
+            Some(at) => Ok((values[at].clone(), *order)),
+            None => crate::missing_values(column, rows).map(|values| (values, *order)),
+        };
+        let mut builder = RunBuilder::of_keys();
+        builder.push_rows(&self.columns.iter().map(part).collect::<Result<Vec<_>, _>>()?, &(0..rows as u32).collect::<Vec<_>>())?;
+        Ok(builder.finish(self.id))
+    }
+}
+
+/// A type in a fingerprint. It leaves out what does not change a key: widths, lengths, and the ids of users' types, which branches renumber.
+pub fn stored_as(ty: SqlType) -> String {
+    match (ty, ty.arrow()) {
+        (SqlType::Array(element), _) => format!("{}[]", stored_as(element.ty())),
+        (SqlType::Composite(_), _) => "record".into(),
+        (_, DataType::Int16 | DataType::Int32 | DataType::Int64) => "integer".into(),
+        (_, DataType::Decimal128(_, scale)) => format!("decimal {scale}"),
+        (_, DataType::Utf8View) if !ty.has_keys() => "text".into(),
+        _ => ty.unbounded_name(),
+    }
+}

@@ -1,0 +1,261 @@
+//! The entry for all statements that change rows. A statement is prepared once, with its parameters, and then runs any number of times.
+//!
+//! Few rows are written as values ([`row_change`](super::row_change)). For many rows, and for what only their writer can do, constants
+//! replace the parameters and the statement runs over batches ([`modifying_ctes`](super::modifying_ctes)).
+
+use std::sync::Arc;
+
+use arrow::record_batch::RecordBatch;
+use quire_binder::tree::{Change, ExprKind, Query, Source, Statement, Volatility};
+use quire_types::{LockMode, SqlType, TableDef};
+
+use crate::SqlError;
+use crate::base::result::{OutputColumn, ValueResult, output_columns};
+use crate::base::row_value::RowValue;
+use crate::base::value_rows::ValueRows;
+use crate::base::wire_values::as_stored;
+use crate::dml::found_rows::{Found, as_batch, stored_types};
+use crate::dml::modifying_ctes::Remaining;
+use crate::dml::named_rows::NamedRows;
+use crate::dml::own_queries::{batch_of, redirecting};
+use crate::dml::response::Response;
+use crate::dml::returning::Written;
+use crate::dml::row_change::RowChange;
+use crate::dml::row_run::Ran;
+use crate::planner::binding::has_expression;
+use crate::planner::parameters::substitute_values_in;
+use crate::planner::statement_context::StatementContext;
+use crate::program::prepared_query::{Inputs, PreparedQuery, QueryRows, STAGED};
+use crate::transaction::locks::Locks;
+use crate::transaction::scope::Scope;
+use crate::transaction::state::Transaction;
+
+pub(crate) struct PreparedChange {
+    statement: Statement,
+    columns: Arc<Vec<OutputColumn>>,
+    /// The changes in WITH, each with the types of its RETURNING. Later parts read what the nth returns as `Ephemeral(STAGED + n)`.
+    parts: Vec<(RowChange, Vec<SqlType>)>,
+    /// `None` for a statement that runs over batches only.
+    main: Option<Main>,
+    writes_briefly: bool,
+    reads_only_keys: bool,
+    naming_mode: Option<LockMode>,
+}
+
+enum Main {
+    Change(Box<RowChange>),
+    Query(Box<PreparedQuery>),
+}
+
+impl PreparedChange {
+    pub(crate) fn new(cx: &StatementContext, statement: Statement) -> PreparedChange {
+        let (parts, main) = match &statement {
+            Statement::Change(change) if change.with.is_empty() => {
+                (vec![], RowChange::new(cx, change).map(|change| Main::Change(Box::new(change))))
+            }
+            _ => prepare_parts(cx, statement.clone()).map_or((vec![], None), |(parts, main)| (parts, Some(main))),
+        };
+        let columns = output_columns(statement.columns().unwrap_or_default(), &cx.cell.catalog());
+        let mut prepared =
+            PreparedChange { statement, columns, parts, main, writes_briefly: false, reads_only_keys: false, naming_mode: None };
+        let writes_briefly = prepared.main.is_some() && prepared.changes().all(RowChange::writes_briefly);
+        let is_volatile = || {
+            has_expression(
+                &prepared.statement,
+                &|expr| matches!(&expr.kind, ExprKind::Call(call) if call.function.volatility() == Volatility::Volatile),
+            )
+        };
+        let reads_only_keys =
+            prepared.only_change().is_some_and(|change| change.reads_only_keys() && (change.query().is_none() || !is_volatile()));
+        prepared.naming_mode = prepared.only_change().and_then(RowChange::naming_mode);
+        PreparedChange { writes_briefly, reads_only_keys, ..prepared }
+    }
+
+    #[inline]
+    fn main_change(&self) -> Option<&RowChange> {
+        if let Some(Main::Change(change)) = &self.main { Some(change) } else { None }
+    }
+
+    #[inline]
+    fn only_change(&self) -> Option<&RowChange> {
+        self.main_change().filter(|_| self.parts.is_empty())
+    }
+
+    fn changes(&self) -> impl Iterator<Item = &RowChange> {
+        self.parts.iter().map(|(change, _)| change).chain(self.main_change())
+    }
+
+    /// The target of a statement that changes one table as values.
+    pub(crate) fn table(&self) -> Option<&Arc<TableDef>> {
+        self.only_change().map(|change| &change.table.def)
+    }
+
+    /// Whether it does little and cheap work, so that it may run on a thread that serves clients.
+    pub(crate) fn is_brief(&self) -> bool {
+        self.writes_briefly
+            && self.changes().filter_map(RowChange::query).all(PreparedQuery::is_brief)
+            && !matches!(&self.main, Some(Main::Query(query)) if !query.is_brief())
+    }
+
+    /// Whether it may run in a [joint transaction](crate::transaction::joint), should it name its rows.
+    pub(crate) fn may_join(&self) -> bool {
+        self.only_change().is_some_and(RowChange::computes_little)
+    }
+
+    /// Whether it inserts given values. The locks on their keys, or the commit, make up for a snapshot.
+    pub(crate) fn inserts_values(&self) -> bool {
+        self.reads_only_keys && self.only_change().is_some_and(|change| change.query().is_none() && change.upsert.is_none())
+    }
+
+    /// Whether it needs no snapshot when the transaction holds its [named rows](PreparedChange::named_rows).
+    pub(crate) fn reads_only_named_rows(&self) -> bool {
+        self.reads_only_keys && self.is_brief()
+    }
+
+    /// The rows that it changes, if it names them by their keys alone.
+    pub(crate) fn named_rows(&self, cx: &StatementContext, parameters: &[RowValue]) -> Option<NamedRows> {
+        self.only_change()?.named_rows(cx, parameters, self.naming_mode?)
+    }
+
+    /// Runs the statement in the context's scope.
+    pub(crate) async fn run(
+        &self,
+        cx: &mut StatementContext,
+        transaction: &mut Transaction,
+        parameters: &[RowValue],
+    ) -> Result<Response, SqlError> {
+        let pin = transaction.pin_ids(self.table().map(|table| table.id));
+        let response = match (self.only_change(), &self.main) {
+            (Some(change), _) => self.run_last(change, cx, transaction, Inputs { parameters, rows_max: None, staged: &[] }).await?,
+            (None, Some(main)) => Box::pin(self.run_parts(main, cx, transaction, parameters)).await?,
+            (None, None) => {
+                let mut statement = self.statement.clone();
+                substitute_values_in(&mut statement, parameters, &cx.cell)?;
+                Box::pin(cx.run_change(statement, transaction)).await?
+            }
+        };
+        drop(pin);
+        transaction.drop_dead_rows(&cx.engine.held_rows).map(|()| response)
+    }
+
+    async fn run_last(
+        &self,
+        change: &RowChange,
+        cx: &mut StatementContext,
+        transaction: &mut Transaction,
+        inputs: Inputs<'_>,
+    ) -> Result<Response, SqlError> {
+        let tag = change.change.command();
+        Ok(match change.run(cx, transaction, inputs).await? {
+            Ran::Done(count, None) => Response::Count(tag, count),
+            Ran::Done(_, Some(rows)) => Response::Values(ValueResult { columns: self.columns.clone(), rows, tag }),
+            Ran::Left(found) => {
+                let written = Box::pin(cx.change_in_batches(&change.change, found, inputs, transaction)).await?;
+                cx.written(written)
+            }
+        })
+    }
+
+    /// As in PostgreSQL, all parts see the tables as they were before the statement.
+    async fn run_parts(
+        &self,
+        main: &Main,
+        cx: &mut StatementContext,
+        transaction: &mut Transaction,
+        parameters: &[RowValue],
+    ) -> Result<Response, SqlError> {
+        let (scope, parts, mut returned) = (cx.cell.get(), cx.begin_parts(), Vec::<Vec<RecordBatch>>::new());
+        for (change, types) in &self.parts {
+            let staged: Vec<&[RecordBatch]> = returned.iter().map(Vec::as_slice).collect();
+            let inputs = Inputs { parameters, rows_max: None, staged: &staged };
+            let rows = match change.run(cx, transaction, inputs).await? {
+                Ran::Done(_, rows) => vec![as_batch(&rows.unwrap_or_default(), types.iter().copied())?],
+                Ran::Left(found) => {
+                    let written = Box::pin(cx.change_in_batches(&change.change, found, inputs, transaction)).await?;
+                    cx.stored_batches(written, types)?
+                }
+            };
+            returned.push(rows);
+            cx.cell.set(scope.clone());
+        }
+        let staged: Vec<&[RecordBatch]> = returned.iter().map(Vec::as_slice).collect();
+        let (inputs, columns) = (Inputs { parameters, rows_max: None, staged: &staged }, self.columns.clone());
+        let response = match main {
+            Main::Change(change) => self.run_last(change, cx, transaction, inputs).await?,
+            Main::Query(query) => match query.run_with(cx, transaction, inputs).await? {
+                QueryRows::Values(rows) => Response::Values(ValueResult { columns, rows, tag: "SELECT" }),
+                QueryRows::Stream(rows) => Response::Rows(cx.rows(columns, rows, "SELECT", true)),
+            },
+        };
+        Box::pin(cx.end_parts(parts, transaction)).await?;
+        // The response's rows may be still to be computed.
+        cx.cell.set(scope);
+        Ok(response)
+    }
+}
+
+/// `None` unless each change of a statement with WITH can be written as values.
+fn prepare_parts(cx: &StatementContext, statement: Statement) -> Option<(Vec<(RowChange, Vec<SqlType>)>, Main)> {
+    let (mut remaining, mut plain, mut parts) = (Remaining::of(statement), vec![], vec![]);
+    while let Some(part) = remaining.parts.pop_front() {
+        match part.statement {
+            Statement::Change(mut change) => {
+                change.with = [plain.clone(), change.with].concat();
+                remaining.redirect(part.id, &Source::Ephemeral(STAGED + parts.len() as u64));
+                parts.push((RowChange::new(cx, &change)?, stored_types(change.columns().unwrap_or_default(), &cx.cell.catalog())?));
+            }
+            Statement::Query(_) if remaining.would_vary(&part) => return None,
+            Statement::Query(_) => plain.push(part),
+        }
+    }
+    let main = match remaining.main {
+        Statement::Change(change) => Main::Change(Box::new(RowChange::new(cx, &Change { with: plain, ..*change })?)),
+        Statement::Query(query) => Main::Query(Box::new(PreparedQuery::new(cx, Query { with: plain, ..*query }))),
+    };
+    Some((parts, main))
+}
+
+impl StatementContext {
+    /// Runs a prepared change over batches.
+    async fn change_in_batches(
+        &mut self,
+        change: &Change,
+        found: Found,
+        inputs: Inputs<'_>,
+        transaction: &mut Transaction,
+    ) -> Result<Written, SqlError> {
+        transaction.require_snapshot()?;
+        let mut statement = Statement::Change(Box::new(change.clone()));
+        substitute_values_in(&mut statement, inputs.parameters, &self.cell)?;
+        let staged = inputs.staged.iter().map(|rows| self.stage(rows)).collect::<Result<Vec<_>, _>>()?;
+        for (rows, number) in staged.iter().zip(STAGED..) {
+            statement.walk_mut(&mut redirecting(&Source::Ephemeral(number), &Source::Ephemeral(rows.number)));
+        }
+        let Statement::Change(change) = statement else { return Err(SqlError::internal("a change has become a query")) };
+        Box::pin(self.change_found_rows(*change, found, transaction)).await
+    }
+
+    /// What a change has returned, as at least one batch of these types.
+    fn stored_batches(&self, written: Written, types: &[SqlType]) -> Result<Vec<RecordBatch>, SqlError> {
+        let (home, mut batches) = (self.statement_home(), vec![as_batch(&ValueRows::new(types.len()), types.iter().copied())?]);
+        for rows in written.returned.into_iter().flat_map(|(_, rows)| rows) {
+            let columns = rows
+                .columns()
+                .iter()
+                .zip(types)
+                .map(|(values, ty)| Ok((Arc::new(ty.field("value", true)), as_stored(values, *ty, &home)?)));
+            batches.push(batch_of(columns.collect::<Result<_, SqlError>>()?, rows.num_rows())?);
+        }
+        Ok(batches)
+    }
+
+    /// Settles the [postponed locks](crate::transaction::postponed_locks) of an outermost statement. False if it has to run again.
+    pub(crate) async fn settle_locks(&self, locks: &Locks) -> Result<bool, SqlError> {
+        Box::pin(Scope { locks: locks.clone(), ..self.cell.get() }.settle_locks(&self.engine.source)).await
+    }
+
+    /// Settles them before a function does what cannot be repeated.
+    pub(crate) async fn require_locks(&self, locks: &Locks) -> Result<(), SqlError> {
+        Box::pin(Scope { locks: locks.clone(), ..self.cell.get() }.require_locks(&self.engine.source)).await
+    }
+}

@@ -1,0 +1,152 @@
+//! The expressions that a change computes over one row: policies' checks, DO UPDATE, RETURNING, and stored expressions.
+
+use arrow::array::ArrayRef;
+use arrow::record_batch::RecordBatch;
+use quire_binder::tree::walk::{Node, replacing};
+use quire_binder::tree::{Change, Column, Expr, ExprKind, HiddenColumn, Query, Source};
+use quire_types::{SqlType, TableDef};
+
+use crate::SqlError;
+use crate::base::row_value::RowValue;
+use crate::dml::own_queries::{batch_of, columns_of, evaluate, select};
+use crate::dml::varying_queries::{count_nodes, varies};
+use crate::lower::definitions::BoundRow;
+use crate::planner::statement_context::StatementContext;
+use crate::program::expr::{Frame, RowExpr};
+use crate::program::prepared_query::PreparedQuery;
+use crate::transaction::state::Transaction;
+
+/// For more rows a stored expression is worth compiling for batches.
+const STORED_ROWS_MAX: usize = 64;
+
+/// Compiles an expression over a row of these columns. One that would block its thread is left to a plan.
+pub(super) fn compile_over(cx: &StatementContext, expr: &Expr, columns: &[Column]) -> Result<RowExpr, SqlError> {
+    let waits = |name: &str| name.starts_with("pg_sleep") || name == "quire_txn_status" || quire_optimizer::is_advisory(name);
+    match expr.any(&mut |expr| matches!(&expr.kind, ExprKind::Call(call) if waits(call.function.name()))) {
+        true => Err(SqlError::unsupported("a wait in an expression over one row")),
+        false => RowExpr::over(&cx.cell, expr, columns),
+    }
+}
+
+/// An expression's value. Its functions run in the transaction.
+#[inline]
+pub(super) async fn value_of(
+    expr: &RowExpr,
+    cx: &mut StatementContext,
+    transaction: &mut Transaction,
+    row: &[RowValue],
+    parameters: &[RowValue],
+) -> Result<RowValue, SqlError> {
+    if expr.is_pure() {
+        return expr.evaluate(&Frame::new(&cx.cell, row, parameters));
+    }
+    Box::pin(expr.evaluate_with(cx, transaction, row, parameters)).await
+}
+
+/// An expression of a statement over one row.
+pub(super) enum Computed {
+    Expr(RowExpr),
+    /// `SELECT expression`, for one with subqueries. The row's values come before the statement's parameters.
+    Query(Box<PreparedQuery>),
+}
+
+impl Computed {
+    /// `None` if the expression has to be computed for all rows together.
+    pub(super) fn new(cx: &StatementContext, change: &Change, expr: &Expr, columns: &[Column]) -> Option<Computed> {
+        if !expr.has_subquery() {
+            return compile_over(cx, expr, columns).ok().map(Computed::Expr);
+        }
+        let query = cx.compose_after(change.next_id, |binder| Ok(select(binder, vec![expr.clone()], vec![], None))).ok()?;
+        let mut query = Query { with: change.with.clone(), ..query };
+        query.walk_mut(&mut replacing(|expr| {
+            let place = match expr.kind {
+                ExprKind::Parameter(place) => columns.len() + place,
+                ExprKind::Column(id) => columns.iter().position(|column| column.id == id)?,
+                _ => return None,
+            };
+            Some(Expr::new(ExprKind::Parameter(place), expr.ty))
+        }));
+        let hidden = HiddenColumn::ALL.map(|column| Some(column.id(change.target.id)));
+        let is_refused = |node: Node<'_>| match node {
+            Node::Expr(expr) if hidden.contains(&expr.as_column()) => true,
+            Node::Relation(relation) if matches!(relation.source, Source::Ephemeral(_)) => true,
+            other => varies(other),
+        };
+        let query = (count_nodes(&|visit| query.walk(visit), &is_refused) == 0).then(|| Box::new(PreparedQuery::new(cx, query)))?;
+        query.is_program().then_some(Computed::Query(query))
+    }
+
+    pub(super) fn is_brief(&self) -> bool {
+        match self {
+            Computed::Expr(expr) => expr.is_cheap(),
+            Computed::Query(query) => query.is_brief(),
+        }
+    }
+
+    /// Whether it takes no time, and depends only on its row, the parameters and the clock.
+    pub(super) fn is_simple(&self) -> bool {
+        matches!(self, Computed::Expr(expr) if expr.is_cheap() && expr.is_pure())
+    }
+
+    pub(super) async fn value(
+        &self,
+        cx: &mut StatementContext,
+        transaction: &mut Transaction,
+        row: &[RowValue],
+        parameters: &[RowValue],
+    ) -> Result<RowValue, SqlError> {
+        match self {
+            Computed::Expr(expr) => value_of(expr, cx, transaction, row, parameters).await,
+            Computed::Query(query) => Box::pin(selected(query, cx, transaction, row, parameters)).await,
+        }
+    }
+}
+
+async fn selected(
+    query: &PreparedQuery,
+    cx: &mut StatementContext,
+    transaction: &mut Transaction,
+    row: &[RowValue],
+    parameters: &[RowValue],
+) -> Result<RowValue, SqlError> {
+    let parameters = [row, parameters].concat();
+    let rows = query.values(cx, transaction, &parameters, None).await?;
+    rows.into_values().pop().ok_or_else(|| SqlError::internal("an expression has no value"))
+}
+
+/// A stored expression over one or more rows of a table side by side, and the places of the columns that it reads.
+struct Stored {
+    bound: BoundRow,
+    reads: Vec<usize>,
+    expr: Option<RowExpr>,
+}
+
+impl StatementContext {
+    /// The values of an expression of a trigger, which is known by its text, over batches of the table's rows side by side.
+    pub(super) fn stored_values(
+        &self,
+        table: &TableDef,
+        (text, ty): (&str, SqlType),
+        bind: &dyn Fn() -> Result<BoundRow, SqlError>,
+        sides: &[&RecordBatch],
+    ) -> Result<ArrayRef, SqlError> {
+        let stored = self.prepared_for(table, text, || {
+            let bound = bind()?;
+            Ok(Stored { reads: bound.reads(), expr: compile_over(self, &bound.exprs[0], &bound.columns).ok(), bound })
+        })?;
+        let (Stored { bound, reads, expr }, rows, width) =
+            (stored.as_ref(), sides.first().map_or(1, |rows| rows.num_rows()), table.columns.len());
+        let Some(expr) = expr.as_ref().filter(|_| rows <= STORED_ROWS_MAX) else {
+            let rows = batch_of(sides.iter().flat_map(|side| columns_of(side)).collect(), rows)?;
+            return Ok(evaluate(self.compile(&bound.exprs[0], &bound.columns)?.as_ref(), &rows)?.1);
+        };
+        let (mut slots, mut values) = (vec![RowValue::Null; bound.columns.len()], Vec::with_capacity(rows));
+        for row in 0..rows {
+            for place in reads {
+                slots[*place] = RowValue::from_array(sides[place / width].column(place % width), row, table.columns[place % width].ty);
+            }
+            values.push(expr.evaluate(&Frame::new(&self.cell, &slots, &[]))?);
+        }
+        RowValue::array_of(values.iter(), ty)
+    }
+}

@@ -1,0 +1,37 @@
+//! Gives the kernels of text search their configuration.
+
+use datafusion::common::ScalarValue;
+use quire_binder::Type;
+use quire_binder::text_objects::{TextNames, builtin_name};
+use quire_binder::tree::Constant;
+use quire_types::TextObjectKind;
+
+use crate::lower::{Lowering, Result, Value};
+use crate::syntax::ast::object_name;
+
+/// `get_current_ts_config`. A plan serves only as long as the setting and the catalog stay the same.
+pub(super) fn current_config(this: &mut Lowering<'_>, _: &str, _: Vec<Value>, ty: Type) -> Result<Value> {
+    let planning = this.cell.settings().lock().in_force().planning.clone();
+    let names = TextNames { catalog: &this.catalog, path: &planning.search_path };
+    let oid = names.oid(TextObjectKind::Configuration, &object_name(&planning.text_search_config)?)?;
+    this.constant(&Constant::Integer(oid.into()), ty)
+}
+
+/// A function whose first argument is a configuration, which a call may give as a text or leave out.
+pub(super) fn configured(this: &mut Lowering<'_>, name: &str, mut args: Vec<Value>, ty: Type) -> Result<Value> {
+    let has_config = match name {
+        "ts_headline" => args[1].ty != Type::TSQUERY,
+        "json_to_tsvector" | "jsonb_to_tsvector" => args.len() > 2,
+        _ => args.len() > 1,
+    };
+    let config =
+        if has_config { this.convert(args.remove(0), Type::REGCONFIG)? } else { current_config(this, name, vec![], Type::REGCONFIG)? };
+    args.insert(0, config);
+    // A built-in configuration needs no catalog. By its name it can go to the other nodes of a distributed query.
+    if let Some(ScalarValue::Int64(Some(oid))) = args[0].as_literal()
+        && let Some(name) = builtin_name(TextObjectKind::Configuration, *oid as u32)
+    {
+        args[0] = Value::text(name);
+    }
+    this.kernel(name, args, ty)
+}

@@ -1,0 +1,189 @@
+//! The code of the operators that collect rows in a buffer.
+
+use std::sync::Arc;
+
+use quire_binder::tree::walk::Node;
+use quire_binder::tree::{Expr, Grouping, Id, LockWait, SortKey};
+
+use super::Compiler;
+use crate::lower::keys::KeyKind;
+use crate::program::aggregates::RowAggregate;
+use crate::program::code::{Demand, Instruction, Label, LockCode, Slot};
+use crate::program::conditions::{has_effects, is_effect};
+use crate::program::expr::{Resolver, RowExpr};
+use crate::program::plan::{LockTarget, Plan};
+
+/// With SKIP LOCKED the first request offers so many rows more than it needs. Finding them costs less than a second request.
+const SPARE_ROWS: usize = 16;
+
+/// A condition, or the value of a column.
+type Step<'p> = (Option<Id>, &'p Expr);
+
+/// The columns of a buffer, for expressions that are evaluated over its rows.
+struct Layout(Vec<Id>);
+
+impl Resolver for Layout {
+    fn slot(&mut self, id: Id) -> Option<usize> {
+        self.0.iter().position(|known| *known == id).or_else(|| {
+            self.0.push(id);
+            Some(self.0.len() - 1)
+        })
+    }
+}
+
+/// The labels of an operator that works through its input in several batches.
+struct Batches {
+    buffer: usize,
+    has_ended: Slot,
+    ended: Label,
+}
+
+impl Compiler<'_> {
+    /// A Filter or a Compute. If all rows are needed anyway, they are collected before the first step that has an Arrow kernel, which then
+    /// runs once for many rows, or that has a side effect, so that the run gives up before it if there are too many.
+    pub(super) fn steps(&mut self, plan: &Plan, steps: Vec<Step<'_>>, done: Label, demand: Demand) -> Option<Label> {
+        let input = &plan.inputs[0];
+        let mut steps = steps.into_iter().map(|step| Some((step, self.expr(step.1, None)?))).collect::<Option<Vec<_>>>()?;
+        let is_vectorized = |((_, expr), compiled): &(Step<'_>, RowExpr)| compiled.is_pure() && !has_effects(expr);
+        let wants_buffer = |step: &(Step<'_>, RowExpr)| has_effects(step.0.1) || step.1.has_kernel() && is_vectorized(step);
+        let may_collect = demand == Demand::All && !input.estimate.is_single && !input.estimate.has_effects;
+        let Some(first) = may_collect.then(|| steps.iter().position(wants_buffer)).flatten() else {
+            let next = self.rows(input, done, demand)?;
+            return Some(self.for_each_row(steps, next));
+        };
+        let mut vectorized = steps.split_off(first);
+        let later = vectorized.split_off(vectorized.iter().take_while(|step| is_vectorized(step)).count());
+        let mut layout = Layout(plan.kept.iter().copied().chain(steps.iter().filter_map(|((id, _), _)| *id)).collect());
+        let (buffer, filled) = (self.cleared_buffer(vec![]), self.label());
+        let next = self.rows(input, filled, demand)?;
+        self.for_each_row(steps, next);
+        self.push(Instruction::Save(buffer));
+        self.jump_then(next, filled);
+        for ((id, expr), _) in vectorized {
+            let expr = RowExpr::compile(self.cell, expr, &mut layout).ok()?;
+            self.push(Instruction::EvaluateAll { buffer, expr, column: id.and_then(|id| layout.slot(id)) });
+        }
+        self.program.buffers[buffer] = self.slots_of(&layout.0);
+        let next = self.labeled(Instruction::Load(buffer, done));
+        Some(self.for_each_row(later, next))
+    }
+
+    fn for_each_row(&mut self, steps: Vec<(Step<'_>, RowExpr)>, next: Label) -> Label {
+        for ((id, expr), compiled) in steps {
+            self.persist_for(expr);
+            match id.map(|id| self.slot_of(id)) {
+                Some(slot) => self.push(Instruction::Evaluate(compiled, slot)),
+                None => self.push(Instruction::Test(compiled, next)),
+            }
+        }
+        next
+    }
+
+    pub(super) fn hash(&mut self, plan: &Plan, pairs: &[[Expr; 2]], done: Label) -> Option<Label> {
+        let (slots, is_built, built) = (self.slots_of(&plan.kept), self.new_slot(), self.label());
+        let buffer = self.buffer(slots);
+        self.push(Instruction::JumpIf(is_built, built));
+        self.set_flag(is_built, true);
+        let next = self.rows(&plan.inputs[0], built, Demand::All)?;
+        let keys = self.equality_keys(&mut pairs.iter().map(|[own, _]| own))?;
+        self.push(Instruction::Insert(buffer, keys));
+        self.jump_then(next, built);
+        let keys = self.equality_keys(&mut pairs.iter().map(|[_, outer]| outer))?;
+        self.push(Instruction::Probe(buffer, keys));
+        Some(self.labeled(Instruction::Load(buffer, done)))
+    }
+
+    pub(super) fn group(&mut self, plan: &Plan, grouping: &Grouping, done: Label) -> Option<Label> {
+        let (aggregates, has_effects) = self.aggregates(grouping)?;
+        let shown = || grouping.keys.iter().chain(&grouping.determined);
+        let slots: Vec<Slot> = shown().map(|(id, _)| self.slot_of(*id)).collect();
+        let (buffer, filled) = (self.cleared_buffer(slots.clone()), self.label());
+        if grouping.keys.is_empty() {
+            self.push(Instruction::Group(buffer, 0..0, aggregates.clone()));
+        }
+        let next = self.rows(&plan.inputs[0], filled, Demand::All)?;
+        if !grouping.keys.is_empty() {
+            shown().zip(slots).try_for_each(|((_, value), slot)| self.evaluate(value, None, slot))?;
+            let keys = self.equality_keys(&mut grouping.keys.iter().map(|(_, key)| key))?;
+            self.push(Instruction::Group(buffer, keys, aggregates.clone()));
+        }
+        if has_effects {
+            self.push(Instruction::Persist);
+        }
+        self.push(Instruction::Accumulate(buffer, aggregates.clone(), aggregates.iter().all(RowAggregate::is_pure)));
+        self.jump_then(next, filled);
+        let next = self.labeled(Instruction::Load(buffer, done));
+        let results = grouping.aggregates.iter().map(|(id, _)| self.slot_of(*id)).collect();
+        self.push(Instruction::Finish(buffer, aggregates, results));
+        Some(next)
+    }
+
+    /// Also says whether one of the aggregates has a side effect.
+    fn aggregates(&mut self, grouping: &Grouping) -> Option<(Arc<[RowAggregate]>, bool)> {
+        let (mut all, mut has_effects) = (vec![], false);
+        for (_, aggregate) in &grouping.aggregates {
+            aggregate.walk(&mut |node| {
+                has_effects |= matches!(node, Node::Expr(expr) if is_effect(expr));
+                true
+            });
+            let mut aggregate = aggregate.clone();
+            self.mark_subplans(&mut |visit| aggregate.walk_mut(visit));
+            all.push(RowAggregate::compile(self.cell, &aggregate, self).ok()?);
+        }
+        self.program.is_cheap &= all.iter().all(RowAggregate::is_cheap);
+        Some((all.into(), has_effects))
+    }
+
+    /// An input that has a part of the order is sorted one group of peers at a time.
+    pub(super) fn sort(&mut self, plan: &Plan, keys: &[SortKey<Expr>], presorted: usize, done: Label, demand: Demand) -> Option<Label> {
+        let (key_slots, is_incremental) = (self.new_slots(keys.len()), presorted > 0 && demand != Demand::All);
+        let slots = key_slots.clone().chain(self.slots_of(&plan.kept)).collect();
+        let batches = self.begin_batches(slots);
+        let next = self.rows(&plan.inputs[0], batches.ended, if is_incremental { demand } else { Demand::All })?;
+        keys.iter().zip(key_slots).try_for_each(|(order, slot)| self.evaluate(&order.key, Some(KeyKind::Order), slot))?;
+        let (buffer, save) = (batches.buffer, self.labeled(Instruction::Save(batches.buffer)));
+        self.push(if is_incremental { Instruction::JumpIfPeer { buffer, columns: presorted, to: next } } else { Instruction::Jump(next) });
+        let keys =
+            keys.iter().enumerate().map(|(key, order)| SortKey { key, descending: order.descending, nulls_first: order.nulls_first });
+        Some(self.end_batches(batches, Instruction::Sort(buffer, keys.collect()), save, done))
+    }
+
+    pub(super) fn lock(
+        &mut self,
+        plan: &Plan,
+        targets: &[Arc<LockTarget>],
+        counters: Option<[Id; 2]>,
+        done: Label,
+        demand: Demand,
+    ) -> Option<Label> {
+        let (slots, counters) = (self.slots_of(&plan.kept), counters.map(|ids| ids.map(|id| self.slot_of(id))));
+        let batches = self.begin_batches(slots);
+        // A condition with side effects must not see rows that are not needed.
+        let spare = (targets[0].lock.wait == LockWait::SkipLocked && !plan.inputs[0].estimate.has_effects).then(|| self.new_slot());
+        spare.into_iter().for_each(|slot| self.set_number(slot, SPARE_ROWS));
+        let lock = Arc::new(LockCode { buffer: batches.buffer, targets: targets.to_vec(), columns: plan.kept.clone(), counters, spare });
+        let next = self.rows(&plan.inputs[0], batches.ended, demand)?;
+        self.push(Instruction::Save(batches.buffer));
+        self.push(Instruction::JumpIfFew(lock.clone(), next));
+        Some(self.end_batches(batches, Instruction::Lock(lock), next, done))
+    }
+
+    fn begin_batches(&mut self, slots: Vec<Slot>) -> Batches {
+        let batches = Batches { buffer: self.cleared_buffer(slots), has_ended: self.new_slot(), ended: self.label() };
+        self.set_flag(batches.has_ended, false);
+        batches
+    }
+
+    /// The code before falls through with a full batch. `process` selects its rows, and `refill` begins the next batch.
+    fn end_batches(&mut self, Batches { buffer, has_ended, ended }: Batches, process: Instruction, refill: Label, done: Label) -> Label {
+        let (full, drained) = (self.label(), self.label());
+        self.jump_then(full, drained);
+        self.push(Instruction::JumpIf(has_ended, done));
+        self.push(Instruction::Restore(buffer));
+        self.jump_then(refill, ended);
+        self.set_flag(has_ended, true);
+        self.place(full);
+        self.push(process);
+        self.labeled(Instruction::Load(buffer, drained))
+    }
+}

@@ -1,0 +1,233 @@
+//! Compiles a plan to instructions. A function that gives `None` has met an expression that only DataFusion computes.
+
+mod blocking;
+mod operators;
+mod subprograms;
+
+use std::borrow::Cow;
+use std::ops::Range;
+
+use foldhash::HashMap;
+use quire_binder::Type;
+use quire_binder::tree::walk::{VisitMut, replacing};
+use quire_binder::tree::{Body, Column, Expr, ExprKind, Id, Query, SubqueryKind};
+use quire_types::Catalog;
+
+use super::code::{Demand, Instruction, Label, Program, Slot};
+use super::conditions::has_effects;
+use super::expr::{Resolver, RowExpr};
+use super::plan::{Plan, QueryPlan};
+use crate::base::row_value::RowValue;
+use crate::lower::keys::KeyKind;
+use crate::transaction::scope::ScopeCell;
+
+/// A run may do so many times the work up to which a program is planned. It has then lost little more than DataFusion's start.
+const BUDGET_FACTOR: f64 = 3.0;
+
+/// Where EXPLAIN ANALYZE finds the figures of each operator, by the operator's address.
+#[derive(Default)]
+pub(super) struct Probes(HashMap<usize, Probe>);
+
+#[derive(Clone, Copy)]
+pub(super) struct Probe {
+    /// The counter of the operator's starts. The next one counts its rows.
+    pub(super) counter: usize,
+    /// The operator's first scan.
+    pub(super) scan: usize,
+}
+
+impl Probes {
+    pub(super) fn of(&self, plan: &Plan) -> Option<Probe> {
+        self.0.get(&std::ptr::from_ref(plan).addr()).copied()
+    }
+}
+
+struct Compiler<'a> {
+    cell: &'a ScopeCell,
+    catalog: &'a Catalog,
+    query: &'a QueryPlan,
+    program: Program,
+    slots: HashMap<Id, Slot>,
+    /// The subplans and WITH queries that the code refers to. Their own code follows the main program.
+    subplans: Vec<Id>,
+    with: Vec<WithCode>,
+    probes: Option<&'a mut Probes>,
+}
+
+/// A WITH query is a coroutine that appends one row to its buffer each time it is resumed.
+#[derive(Clone, Copy)]
+struct WithCode {
+    number: usize,
+    buffer: usize,
+    entry: Label,
+    has_started: Slot,
+    has_ended: Slot,
+    /// Has the label of the reader that waits.
+    reader: Slot,
+    /// The range of the working table in the buffer.
+    working: [Slot; 2],
+}
+
+pub(super) fn compile(query: &QueryPlan, cell: &ScopeCell, probes: Option<&mut Probes>) -> Option<Program> {
+    let (program, catalog) =
+        (Program { is_cheap: true, budget: (query.cost_max * BUDGET_FACTOR) as u64, ..Program::default() }, cell.catalog());
+    let mut compiler =
+        Compiler { cell, catalog: &catalog, query, program, slots: HashMap::default(), subplans: vec![], with: vec![], probes };
+    let done = compiler.label();
+    let next = compiler.rows(&query.root, done, Demand::All)?;
+    compiler.program.outputs = compiler.slots_of(&query.outputs);
+    compiler.push(Instruction::Yield);
+    if !query.root.estimate.is_single {
+        compiler.push(Instruction::Jump(next));
+    }
+    compiler.place(done);
+    compiler.push(Instruction::Return);
+    compiler.subprograms()?;
+    Some(compiler.program)
+}
+
+impl Resolver for Compiler<'_> {
+    fn slot(&mut self, id: Id) -> Option<usize> {
+        Some(self.slot_of(id))
+    }
+
+    fn subquery(&mut self, expr: &Expr) -> Option<usize> {
+        let ExprKind::Subquery(placeholder, _) = &expr.kind else { return None };
+        let id = placeholder.columns.first()?.id;
+        self.subplans.iter().position(|known| *known == id).or_else(|| {
+            self.subplans.push(id);
+            Some(self.subplans.len() - 1)
+        })
+    }
+}
+
+impl Compiler<'_> {
+    /// Compiles a plan that jumps to `done` when it has no more rows. Gives the label at which it is resumed.
+    #[recursive::recursive]
+    fn rows(&mut self, plan: &Plan, done: Label, demand: Demand) -> Option<Label> {
+        let Some(probes) = &mut self.probes else { return self.operator(plan, done, demand) };
+        let counter = self.program.counters;
+        probes.0.insert(std::ptr::from_ref(plan).addr(), Probe { counter, scan: self.program.scans.len() });
+        self.program.counters += 2;
+        self.push(Instruction::Count(counter));
+        let next = self.operator(plan, done, demand)?;
+        self.push(Instruction::Count(counter + 1));
+        Some(next)
+    }
+
+    fn push(&mut self, instruction: Instruction) {
+        self.program.code.push(instruction);
+    }
+
+    /// A label that is placed later.
+    fn label(&mut self) -> Label {
+        self.program.labels.push(usize::MAX);
+        self.program.labels.len() - 1
+    }
+
+    fn place(&mut self, label: Label) {
+        self.program.labels[label] = self.program.code.len();
+    }
+
+    /// Adds an instruction, and gives its label.
+    fn labeled(&mut self, instruction: Instruction) -> Label {
+        let label = self.label();
+        self.place(label);
+        self.push(instruction);
+        label
+    }
+
+    /// Jumps to one label, and places another behind the jump.
+    fn jump_then(&mut self, to: Label, placed: Label) {
+        self.push(Instruction::Jump(to));
+        self.place(placed);
+    }
+
+    fn set_flag(&mut self, slot: Slot, value: bool) {
+        self.push(Instruction::Set(slot, RowValue::Bool(value)));
+    }
+
+    fn set_number(&mut self, slot: Slot, number: usize) {
+        self.push(Instruction::Set(slot, RowValue::Int(number as i64)));
+    }
+
+    fn new_slots(&mut self, count: usize) -> Range<Slot> {
+        self.program.slots += count;
+        self.program.slots - count..self.program.slots
+    }
+
+    fn new_slot(&mut self) -> Slot {
+        self.new_slots(1).start
+    }
+
+    fn slot_of(&mut self, id: Id) -> Slot {
+        *self.slots.entry(id).or_insert_with(|| {
+            self.program.slots += 1;
+            self.program.slots - 1
+        })
+    }
+
+    fn slots_of(&mut self, ids: &[Id]) -> Vec<Slot> {
+        ids.iter().map(|id| self.slot_of(*id)).collect()
+    }
+
+    fn buffer(&mut self, slots: Vec<Slot>) -> usize {
+        self.program.buffers.push(slots);
+        self.program.buffers.len() - 1
+    }
+
+    fn cleared_buffer(&mut self, slots: Vec<Slot>) -> usize {
+        let buffer = self.buffer(slots);
+        self.push(Instruction::Clear(buffer));
+        buffer
+    }
+
+    /// Replaces the columns that stand for subplans by empty subqueries, which [`Resolver::subquery`] recognizes.
+    fn mark_subplans(&self, walk: &mut dyn FnMut(&mut VisitMut<'_>)) {
+        walk(&mut replacing(|expr| {
+            let id = expr.as_column().filter(|id| self.query.subplans.contains_key(id))?;
+            let placeholder = Query::new(Body::Values(vec![]), vec![Column { id, name: String::new(), ty: expr.ty, origin: None }]);
+            Some(Expr::new(ExprKind::Subquery(Box::new(placeholder), SubqueryKind::Scalar), expr.ty))
+        }));
+    }
+
+    fn marked<'e>(&self, expr: &'e Expr) -> Cow<'e, Expr> {
+        let mut expr = Cow::Borrowed(expr);
+        if !self.query.subplans.is_empty() {
+            self.mark_subplans(&mut |visit| expr.to_mut().walk_mut(visit));
+        }
+        expr
+    }
+
+    fn expr(&mut self, expr: &Expr, key: Option<KeyKind>) -> Option<RowExpr> {
+        let (cell, expr) = (self.cell, self.marked(expr));
+        let compiled = match key {
+            Some(kind) => RowExpr::compile_key(cell, &expr, kind, self),
+            None => RowExpr::compile(cell, &expr, self),
+        };
+        compiled.ok().inspect(|compiled| self.program.is_cheap &= compiled.is_cheap())
+    }
+
+    fn persist_for(&mut self, expr: &Expr) {
+        if has_effects(expr) {
+            self.push(Instruction::Persist);
+        }
+    }
+
+    fn evaluate(&mut self, expr: &Expr, key: Option<KeyKind>, slot: Slot) -> Option<()> {
+        self.persist_for(expr);
+        self.expr(expr, key).map(|compiled| self.push(Instruction::Evaluate(compiled, slot)))
+    }
+
+    /// Evaluates a value that is searched for among stored ones, which have no trailing blanks.
+    fn evaluate_searched(&mut self, value: &Expr, slot: Slot) -> Option<()> {
+        self.evaluate(value, value.ty.is(Type::BPCHAR).then_some(KeyKind::Equality), slot)
+    }
+
+    /// Evaluates keys for a hash table into adjacent slots.
+    fn equality_keys(&mut self, keys: &mut dyn ExactSizeIterator<Item = &Expr>) -> Option<Range<Slot>> {
+        let slots = self.new_slots(keys.len());
+        keys.zip(slots.clone()).try_for_each(|(key, slot)| self.evaluate(key, Some(KeyKind::Equality), slot))?;
+        Some(slots)
+    }
+}

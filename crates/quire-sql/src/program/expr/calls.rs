@@ -1,0 +1,148 @@
+//! Compiles operators and calls of functions.
+
+use quire_binder::builtins::Operator;
+use quire_binder::tree::{Call, CastContext, Constant, Expr, ExprKind, Function, Volatility};
+use quire_binder::{Result, Type};
+use quire_functions::scalar::{JsonTemplate, ScalarForm};
+use quire_types::{SqlType, TypeId};
+use smallvec::SmallVec;
+
+use crate::base::errors::datafusion_error;
+use crate::base::row_value::RowValue;
+use crate::lower::row_kernels::input;
+use crate::lower::user_functions::UserCall;
+use crate::names::functions::value_type;
+use crate::program::expr::compiler::{Compiler, not_compiled};
+use crate::program::expr::kernel::Extent;
+use crate::program::expr::node::{Node, Operation, Traits};
+
+/// Functions with scalar forms whose results can be much longer than their arguments.
+const GROWING: [&str; 5] = ["format", "lpad", "repeat", "replace", "rpad"];
+
+impl Compiler<'_> {
+    pub(super) fn operator(&mut self, operator: &'static Operator, operands: &[Expr], expr: &Expr) -> Result<Node> {
+        if let [left, right] = operands
+            && let Some(comparison) = self.comparison(operator, left.ty, right.ty)
+        {
+            return Ok(Node::apply(Operation::Compare(comparison), self.keys(operands, comparison)?, Traits::NONE));
+        }
+        let types = self.plain_types(operands, expr.ty);
+        match types.and_then(|(types, result)| ScalarForm::of_operator(operator.name, &types, result, &|| self.home())) {
+            Some(form) => self.form(form, operands, &|inputs| Expr::new(ExprKind::Operator(operator, inputs), expr.ty), Traits::NONE),
+            None => self.kernel(expr, Extent::Node),
+        }
+    }
+
+    pub(super) fn call(&mut self, call: &Call, expr: &Expr) -> Result<Node> {
+        match &call.function {
+            function if function.returns_set() => Err(not_compiled("a function that returns a set")),
+            Function::Builtin(signature) if !call.form.is_variadic => self.builtin(signature.name, call, expr),
+            Function::User(_) if let Some(user) = UserCall::of(call, expr.ty, &self.catalog) => {
+                let (gives, held) = (user.gives.clone(), self.held(expr.ty)?);
+                let (node, catalog) = (self.user_call(user, &call.args)?, self.catalog.clone());
+                Ok(match held {
+                    // A function may return the list of a row's fields.
+                    SqlType::Composite(_) => Node::direct(vec![node], move |values, _| {
+                        Ok(RowValue::from_array(&RowValue::array_for([values[0]], &gives, &catalog)?, 0, held))
+                    }),
+                    _ => node,
+                })
+            }
+            // Such functions pass each other values that have no SQL type.
+            Function::Foreign(..) => self.kernel(expr, Extent::Subtree),
+            _ => self.kernel(expr, Extent::Node),
+        }
+    }
+
+    /// The result as the function returns it.
+    pub(super) fn user_call(&mut self, call: UserCall, args: &[Expr]) -> Result<Node> {
+        let mut arguments = vec![];
+        for (arg, declared) in args.iter().zip(call.function.given()) {
+            // Within a function a `char(n)` has no length, and the numerics in an array have no scale.
+            let loses_modifier = arg.ty.modifier >= 0 && value_type(declared.ty) != SqlType::Composite(TypeId::RECORD);
+            arguments.push(self.node_as(arg, if loses_modifier { arg.ty.plain() } else { arg.ty })?);
+        }
+        Ok(Node::apply(Operation::Call(call), arguments, Traits::AWAITS | Traits::VARIES | Traits::COSTLY))
+    }
+
+    fn builtin(&mut self, name: &str, call: &Call, expr: &Expr) -> Result<Node> {
+        let document = if expr.ty == Type::JSONB { SqlType::Jsonb } else { SqlType::Json };
+        match (name, call.args.as_slice()) {
+            ("now" | "current_timestamp" | "transaction_timestamp" | "localtimestamp" | "localtime" | "current_date", []) => {
+                let now = Node::direct(vec![], |_, cell| Ok(RowValue::Int(cell.moments.transaction())));
+                self.converted(now, Type::TIMESTAMPTZ, expr.ty.plain(), CastContext::Explicit)
+            }
+            ("statement_timestamp", []) => Ok(Node::direct(vec![], |_, cell| Ok(RowValue::Int(cell.moments.statement())))),
+            ("nextval", [sequence]) if sequence.ty == Type::REGCLASS => {
+                Ok(Node::apply(Operation::NextValue, vec![self.node(sequence)?], Traits::AWAITS | Traits::VARIES))
+            }
+            ("to_json" | "to_jsonb" | "row_to_json", [value]) => self.json(value, document),
+            ("json_build_array" | "jsonb_build_array", values) => self.document(values.iter().collect(), None, document),
+            ("json_build_object" | "jsonb_build_object", args) if let Some(keys) = constant_keys(args) => {
+                self.document(args.iter().skip(1).step_by(2).collect(), Some((keys, false)), document)
+            }
+            _ => self.scalar_function(name, call, expr),
+        }
+    }
+
+    fn scalar_function(&mut self, name: &str, call: &Call, expr: &Expr) -> Result<Node> {
+        let types = self.plain_types(&call.args, expr.ty);
+        let Some(form) = types.and_then(|(types, result)| ScalarForm::of_function(name, &types, result, &|| self.home())) else {
+            return self.kernel(expr, Extent::Node);
+        };
+        let traits = Traits::VARIES.when(call.function.volatility() == Volatility::Volatile) | Traits::COSTLY.when(GROWING.contains(&name));
+        self.form(
+            form,
+            &call.args,
+            &|inputs| Expr::new(ExprKind::Call(Box::new(Call::new(call.function.clone(), inputs))), expr.ty),
+            traits,
+        )
+    }
+
+    fn plain_types(&self, operands: &[Expr], result: Type) -> Option<(SmallVec<[SqlType; 4]>, SqlType)> {
+        Some((operands.iter().map(|operand| self.plain(operand.ty)).collect::<Option<_>>()?, self.plain(result)?))
+    }
+
+    /// `shell` makes the expression for the kernel, which sees the operands that are constants.
+    pub(super) fn form(&mut self, form: ScalarForm, operands: &[Expr], shell: &dyn Fn(Vec<Expr>) -> Expr, own: Traits) -> Result<Node> {
+        let seen =
+            |(place, operand): (usize, &Expr)| if operand.as_constant().is_some() { operand.clone() } else { input(place, operand.ty) };
+        let (types, arguments) = (operands.iter().map(|operand| operand.ty).collect::<SmallVec<[Type; 4]>>(), self.nodes(operands)?);
+        self.form_over(form, shell(operands.iter().enumerate().map(seen).collect()), &types, arguments, own)
+    }
+
+    /// `to_json` or `to_jsonb`. A row that is made of its fields goes straight into the document.
+    #[recursive::recursive]
+    pub(crate) fn json(&mut self, value: &Expr, result: SqlType) -> Result<Node> {
+        let ExprKind::Row(fields) = &value.kind else {
+            return Ok(filled(JsonTemplate::value(self.held(value.ty)?, result, self.home()), vec![self.node(value)?]));
+        };
+        let (keys, values) = fields.iter().map(|(name, value)| (name.as_str(), value)).unzip();
+        self.document(values, Some((keys, true)), result)
+    }
+
+    /// An array of values, or with `keys` an object: see [`JsonTemplate::with_keys`].
+    fn document(&mut self, values: Vec<&Expr>, keys: Option<(Vec<&str>, bool)>, result: SqlType) -> Result<Node> {
+        let (mut types, mut arguments) = (vec![], vec![]);
+        for value in values {
+            let is_row = matches!(value.kind, ExprKind::Row(_));
+            types.push(if is_row { result } else { self.held(value.ty)? });
+            arguments.push(if is_row { self.json(value, result)? } else { self.node(value)? });
+        }
+        let array = JsonTemplate::array(types, result, self.home());
+        Ok(filled(if let Some((keys, is_row)) = keys { array.with_keys(&keys, is_row) } else { array }, arguments))
+    }
+}
+
+fn filled(template: JsonTemplate, arguments: Vec<Node>) -> Node {
+    Node::direct(arguments, move |values, _| Ok(template.fill(values).map_err(datafusion_error)?))
+}
+
+/// The keys among alternating keys and values, if all are constant texts.
+fn constant_keys(args: &[Expr]) -> Option<Vec<&str>> {
+    let keys = args.chunks(2).map(|pair| match pair {
+        [Expr { kind: ExprKind::Constant(Constant::Text(key)), ty: Type::TEXT | Type::UNKNOWN, .. }, _] => Some(&**key),
+        _ => None,
+    });
+    keys.collect()
+}

@@ -1,0 +1,119 @@
+//! Expressions over one row at a time.
+//!
+//! A bound expression is compiled once into a tree of [`node`]s. Control forms and the usual kernels compute with single values. Any other
+//! node runs its Arrow kernel over one row, or over a chunk of rows.
+//!
+//! A compiled expression belongs to one session, and is valid for as long as its binding is. It reads the time, the role and sequences
+//! when it runs.
+
+mod calls;
+mod casts;
+mod comparisons;
+pub(super) mod compiler;
+mod kernel;
+pub(super) mod node;
+mod rows;
+mod runtime;
+mod sets;
+
+use std::borrow::Cow;
+
+use quire_binder::Result;
+use quire_binder::tree::{Column, Expr, Id};
+
+pub(crate) use self::comparisons::ValueKey;
+use self::compiler::Compiler;
+use self::node::{Node, Traits};
+pub(crate) use self::runtime::Runtime;
+pub(crate) use self::sets::RowFunction;
+use crate::base::row_value::RowValue;
+use crate::lower::keys::KeyKind;
+use crate::transaction::scope::ScopeCell;
+
+/// Says where the values of columns and subqueries come from. After `None` the expression is not compiled.
+pub(crate) trait Resolver {
+    fn slot(&mut self, id: Id) -> Option<usize>;
+
+    /// The number by which [`Runtime::subquery`] knows a subquery's node.
+    fn subquery(&mut self, _expr: &Expr) -> Option<usize> {
+        None
+    }
+}
+
+/// Each column has the slot of its position.
+struct Positions<'a>(&'a [Column]);
+
+impl Resolver for Positions<'_> {
+    fn slot(&mut self, id: Id) -> Option<usize> {
+        self.0.iter().position(|column| column.id == id)
+    }
+}
+
+/// What an expression reads.
+#[derive(Clone, Copy)]
+pub(crate) struct Frame<'a> {
+    pub(crate) cell: &'a ScopeCell,
+    slots: &'a [RowValue],
+    parameters: &'a [RowValue],
+    /// The `x` of the innermost `CASE x WHEN`.
+    operand: &'a RowValue,
+}
+
+impl<'a> Frame<'a> {
+    #[inline]
+    pub(crate) fn new(cell: &'a ScopeCell, slots: &'a [RowValue], parameters: &'a [RowValue]) -> Frame<'a> {
+        Frame { cell, slots, parameters, operand: &RowValue::Null }
+    }
+}
+
+/// A compiled expression. Its values are those of its type as tables store it.
+pub(crate) struct RowExpr(Node);
+
+impl RowExpr {
+    /// An error means that only DataFusion can compute the expression, if anything can.
+    pub(crate) fn compile(cell: &ScopeCell, expr: &Expr, resolver: &mut dyn Resolver) -> Result<RowExpr> {
+        Compiler::new(cell, resolver).node(expr).map(RowExpr)
+    }
+
+    /// An expression over rows of these columns.
+    pub(crate) fn over(cell: &ScopeCell, expr: &Expr, columns: &[Column]) -> Result<RowExpr> {
+        RowExpr::compile(cell, expr, &mut Positions(columns))
+    }
+
+    /// The key by which the expression's values are compared.
+    pub(crate) fn compile_key(cell: &ScopeCell, expr: &Expr, kind: KeyKind, resolver: &mut dyn Resolver) -> Result<RowExpr> {
+        Compiler::new(cell, resolver).key(expr, kind).map(RowExpr)
+    }
+
+    /// The value. `nextval` and users' functions block the thread here, and a subquery is an error: see [`RowExpr::evaluate_in`].
+    #[inline]
+    pub(crate) fn evaluate(&self, frame: &Frame<'_>) -> Result<RowValue> {
+        self.0.value(frame).map(Cow::into_owned).map_err(|error| *error)
+    }
+
+    #[inline]
+    pub(crate) fn is_true(&self, frame: &Frame<'_>) -> Result<bool> {
+        self.0.value(frame).map(|value| value.is_true()).map_err(|error| *error)
+    }
+
+    /// The values for rows with the same parameters. Each Arrow kernel that every row needs runs once.
+    pub(crate) fn evaluate_all(&self, frames: &[Frame<'_>]) -> Result<Vec<RowValue>> {
+        self.0.values(frames).map_err(|error| *error)
+    }
+
+    /// Whether the expression has nothing to await: no subquery, no user's function and no `nextval`.
+    #[inline]
+    pub(crate) fn is_pure(&self) -> bool {
+        !self.0.traits.has(Traits::AWAITS)
+    }
+
+    /// Whether the expression, apart from its subqueries, never blocks and takes time in proportion to its inputs.
+    pub(crate) fn is_cheap(&self) -> bool {
+        !self.0.traits.has(Traits::COSTLY)
+    }
+
+    #[inline]
+    pub(crate) fn has_kernel(&self) -> bool {
+        self.0.traits.has(Traits::KERNEL)
+    }
+}

@@ -1,0 +1,160 @@
+//! Asynchronous evaluation: of subqueries, users' functions and `nextval`, and of the nodes above them.
+
+use futures::future::BoxFuture;
+use quire_binder::Result;
+use quire_types::{Rights, RightsTarget, SqlType, TableId};
+use smallvec::SmallVec;
+
+use crate::SqlError;
+use crate::base::row_value::RowValue;
+use crate::lower::user_functions::UserCall;
+use crate::names::functions::value_type;
+use crate::names::user_function::FunctionCall;
+use crate::planner::statement_context::StatementContext;
+use crate::program::expr::node::{Case, Fallible, Kind, Node, Operation, Traits, truth};
+use crate::program::expr::{Frame, RowExpr};
+use crate::transaction::scope::ScopeCell;
+use crate::transaction::state::Transaction;
+
+/// Runs what an expression cannot compute by itself.
+pub(crate) trait Runtime: Send {
+    fn frame(&self) -> Frame<'_>;
+
+    /// The value of the subquery to which the resolver has given this number.
+    fn subquery(&mut self, _index: usize) -> BoxFuture<'_, Result<RowValue>> {
+        Box::pin(std::future::ready(Err(SqlError::internal("a subquery is evaluated without its program"))))
+    }
+
+    fn call<'a>(&'a mut self, call: &'a UserCall, arguments: Vec<RowValue>) -> BoxFuture<'a, Result<RowValue>>;
+}
+
+/// The runtime of an expression without subqueries.
+struct InStatement<'a> {
+    statement: &'a mut StatementContext,
+    transaction: &'a mut Transaction,
+    slots: &'a [RowValue],
+    parameters: &'a [RowValue],
+}
+
+impl Runtime for InStatement<'_> {
+    fn frame(&self) -> Frame<'_> {
+        Frame::new(&self.statement.cell, self.slots, self.parameters)
+    }
+
+    fn call<'a>(&'a mut self, call: &'a UserCall, arguments: Vec<RowValue>) -> BoxFuture<'a, Result<RowValue>> {
+        Box::pin(async move { self.statement.call_row(call, &arguments, self.transaction).await })
+    }
+}
+
+impl RowExpr {
+    /// The value of any expression.
+    pub(crate) async fn evaluate_in(&self, runtime: &mut dyn Runtime) -> Result<RowValue> {
+        self.0.value_in(runtime, &RowValue::Null).await.map_err(|error| *error)
+    }
+
+    /// The value of an expression without subqueries. Its functions run in the transaction.
+    pub(crate) async fn evaluate_with(
+        &self,
+        statement: &mut StatementContext,
+        transaction: &mut Transaction,
+        slots: &[RowValue],
+        parameters: &[RowValue],
+    ) -> Result<RowValue> {
+        self.evaluate_in(&mut InStatement { statement, transaction, slots, parameters }).await
+    }
+}
+
+impl Node {
+    pub(crate) async fn value_in(&self, runtime: &mut dyn Runtime, operand: &RowValue) -> Fallible<RowValue> {
+        match self.kind {
+            Kind::Subquery(index) => Ok(runtime.subquery(index).await?),
+            _ if self.traits.has(Traits::AWAITS) => self.awaited(runtime, operand).await,
+            _ => self.computed(&Frame { operand, ..runtime.frame() }),
+        }
+    }
+
+    fn awaited<'a>(&'a self, runtime: &'a mut dyn Runtime, operand: &'a RowValue) -> BoxFuture<'a, Fallible<RowValue>> {
+        match &self.kind {
+            Kind::Apply(operation, arguments) => Box::pin(applied(operation, arguments, runtime, operand)),
+            Kind::Connective(decisive, terms) => Box::pin(connected(*decisive, terms, runtime, operand)),
+            Kind::Coalesce(values) => Box::pin(first_given(values, runtime, operand)),
+            Kind::Case(case) => Box::pin(chosen(case, runtime, operand)),
+            Kind::Constant(_) | Kind::Slot(_) | Kind::Parameter(_) | Kind::Operand | Kind::Subquery(_) => {
+                unreachable!("leaves need no future")
+            }
+        }
+    }
+}
+
+pub(super) async fn values_in(nodes: &[Node], runtime: &mut dyn Runtime, operand: &RowValue) -> Fallible<Vec<RowValue>> {
+    let mut values = Vec::with_capacity(nodes.len());
+    for node in nodes {
+        values.push(node.value_in(runtime, operand).await?);
+    }
+    Ok(values)
+}
+
+async fn applied(operation: &Operation, arguments: &[Node], runtime: &mut dyn Runtime, operand: &RowValue) -> Fallible<RowValue> {
+    let values = values_in(arguments, runtime, operand).await?;
+    match operation {
+        Operation::Call(call) => Ok(runtime.call(call, values).await?),
+        Operation::NextValue => {
+            let cell = runtime.frame().cell;
+            next_value(&values[0], cell).await
+        }
+        _ => operation.apply(&values.iter().collect::<SmallVec<[_; 4]>>(), runtime.frame().cell),
+    }
+}
+
+async fn connected(decisive: bool, terms: &[Node], runtime: &mut dyn Runtime, operand: &RowValue) -> Fallible<RowValue> {
+    let mut result = Some(!decisive);
+    for term in terms {
+        match term.value_in(runtime, operand).await?.as_bool() {
+            Some(truth) if truth == decisive => return Ok(RowValue::Bool(decisive)),
+            Some(_) => {}
+            None => result = None,
+        }
+    }
+    Ok(truth(result))
+}
+
+async fn first_given(nodes: &[Node], runtime: &mut dyn Runtime, operand: &RowValue) -> Fallible<RowValue> {
+    for node in nodes {
+        let value = node.value_in(runtime, operand).await?;
+        if !value.is_null() {
+            return Ok(value);
+        }
+    }
+    Ok(RowValue::Null)
+}
+
+async fn chosen(case: &Case, runtime: &mut dyn Runtime, outer: &RowValue) -> Fallible<RowValue> {
+    let operand = match &case.operand {
+        Some(operand) => operand.value_in(runtime, outer).await?,
+        None => outer.clone(),
+    };
+    for [condition, result] in &case.branches {
+        if condition.value_in(runtime, &operand).await?.is_true() {
+            return result.value_in(runtime, &operand).await;
+        }
+    }
+    case.otherwise.value_in(runtime, &operand).await
+}
+
+/// `nextval`
+pub(super) fn next_value<'a>(sequence: &'a RowValue, cell: &'a ScopeCell) -> BoxFuture<'a, Fallible<RowValue>> {
+    Box::pin(async move {
+        let Some(id) = sequence.as_int().and_then(|oid| u32::try_from(oid).ok()).map(TableId) else { return Ok(RowValue::Null) };
+        cell.check_movable(id, "nextval")?;
+        cell.check_right(RightsTarget::Relation(id), Rights::USAGE | Rights::UPDATE)?;
+        Ok(RowValue::Int(cell.next_values(id, 1).await?[0]))
+    })
+}
+
+/// Calls a function as DataFusion's plans do: the thread blocks while a session runs it.
+pub(super) fn call_apart(call: &UserCall, values: &[&RowValue], cell: &ScopeCell) -> Fallible<RowValue> {
+    let arguments = values.iter().zip(call.function.given()).map(|(value, declared)| value.to_array(value_type(declared.ty)));
+    let arguments = arguments.collect::<Result<_>>()?;
+    let result = cell.calls.run(FunctionCall { function: call.function.clone(), arguments, gives: call.gives.clone(), rows: 1 })?;
+    Ok(RowValue::from_array(&result, 0, SqlType::of_field(&call.gives).unwrap_or(SqlType::Text)))
+}

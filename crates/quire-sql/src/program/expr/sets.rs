@@ -1,0 +1,114 @@
+//! Functions in FROM, and other calls that return sets.
+
+use std::sync::Arc;
+
+use arrow::datatypes::FieldRef;
+use quire_binder::tree::{Call, Expr, ExprKind};
+use quire_binder::{Result, Type};
+use quire_types::{Catalog, SqlType};
+
+use crate::SqlError;
+use crate::base::row_value::RowValue;
+use crate::lower::user_functions::UserCall;
+use crate::program::expr::compiler::{Compiler, not_compiled};
+use crate::program::expr::kernel::{Extent, Kernel};
+use crate::program::expr::node::{Kind, Node, Operation, Traits};
+use crate::program::expr::runtime::values_in;
+use crate::program::expr::{Resolver, Runtime};
+use crate::transaction::scope::ScopeCell;
+
+/// A call that yields rows.
+pub(crate) struct RowFunction {
+    source: Source,
+    arguments: Vec<Node>,
+    /// The type of one row.
+    held: SqlType,
+    /// The number of columns into which each row is spread.
+    fields: Option<usize>,
+    catalog: Arc<Catalog>,
+}
+
+/// How the values of the arguments become rows.
+enum Source {
+    Single,
+    Elements,
+    Integers,
+    /// The only argument is the call of a user's function, which returns the set that this field describes.
+    Members(FieldRef),
+    Kernel(Box<Kernel>),
+}
+
+impl RowFunction {
+    pub(crate) fn compile(cell: &ScopeCell, expr: &Expr, fields: Option<usize>, resolver: &mut dyn Resolver) -> Result<RowFunction> {
+        let mut compiler = Compiler::new(cell, resolver);
+        let (source, arguments) = match &expr.kind {
+            ExprKind::Call(call) => match (UserCall::of(call, expr.ty, &compiler.catalog), call.function.returns_set()) {
+                (Some(user), true) => (Source::Members(user.gives.clone()), vec![compiler.user_call(user, &call.args)?]),
+                (Some(user), false) if fields.is_some() => (Source::Single, vec![compiler.user_call(user, &call.args)?]),
+                (None, true) => compiler.builtin_set(call, expr)?,
+                (_, false) => (Source::Single, vec![compiler.node(expr)?]),
+            },
+            _ => (Source::Single, vec![compiler.node(expr)?]),
+        };
+        Ok(RowFunction { source, arguments, held: compiler.held(expr.ty)?, fields, catalog: compiler.catalog })
+    }
+
+    pub(crate) fn is_cheap(&self) -> bool {
+        !matches!(self.source, Source::Kernel(_)) && !Traits::of(&self.arguments).has(Traits::COSTLY)
+    }
+
+    /// The values of all rows, one row after the other; `None` for a series of more than `rows_max` numbers.
+    pub(crate) async fn rows(&self, runtime: &mut dyn Runtime, rows_max: usize) -> Result<Option<Vec<RowValue>>> {
+        let values = values_in(&self.arguments, runtime, &RowValue::Null).await.map_err(|error| *error)?;
+        self.rows_of(values, rows_max, runtime.frame().cell)
+    }
+
+    fn rows_of(&self, mut values: Vec<RowValue>, rows_max: usize, cell: &ScopeCell) -> Result<Option<Vec<RowValue>>> {
+        let rows = match &self.source {
+            Source::Single => values,
+            Source::Elements => Arc::unwrap_or_clone(values[0].elements(self.held)),
+            Source::Integers => return series(&values, rows_max),
+            Source::Members(set) if self.fields.is_none() && matches!(self.held, SqlType::Composite(_)) => {
+                RowValue::from_array(&RowValue::array_for(&values, set, &self.catalog)?, 0, self.held).members(self.held)
+            }
+            Source::Members(_) => values.remove(0).members(self.held),
+            Source::Kernel(kernel) => kernel.members(&values.iter().collect::<Vec<_>>(), cell)?,
+        };
+        let Some(width) = self.fields else { return Ok(Some(rows)) };
+        let mut spread = Vec::with_capacity(rows.len() * width);
+        for (before, row) in rows.into_iter().enumerate() {
+            spread.extend(row.fields(self.held, &self.catalog)?);
+            spread.resize((before + 1) * width, RowValue::Null);
+        }
+        Ok(Some(spread))
+    }
+}
+
+impl Compiler<'_> {
+    fn builtin_set(&mut self, call: &Call, expr: &Expr) -> Result<(Source, Vec<Node>)> {
+        match (call.function.name(), call.args.as_slice()) {
+            ("generate_series", bounds) if expr.ty.is_integer() => Ok((Source::Integers, self.nodes(bounds)?)),
+            // A plan makes these one batch at a time, however long they are.
+            ("generate_series" | "range", _) => Err(not_compiled("a series")),
+            ("unnest", [array])
+                if array.ty.element(&self.catalog).is_some_and(|element| element == expr.ty || !element.is(Type::BPCHAR)) =>
+            {
+                Ok((Source::Elements, vec![self.node(array)?]))
+            }
+            _ => match self.kernel(expr, Extent::Node)?.kind {
+                Kind::Apply(Operation::Kernel(kernel), arguments) => Ok((Source::Kernel(kernel), arguments)),
+                _ => unreachable!("the node of a kernel applies it"),
+            },
+        }
+    }
+}
+
+fn series(bounds: &[RowValue], rows_max: usize) -> Result<Option<Vec<RowValue>>> {
+    let number = |place: usize| bounds.get(place).map_or(Some(1), RowValue::as_int).map(i128::from);
+    let (Some(first), Some(last), Some(step)) = (number(0), number(1), number(2)) else { return Ok(Some(vec![])) };
+    if step == 0 {
+        return Err(SqlError::new("22023", "step size cannot equal zero"));
+    }
+    let count = usize::try_from(((last - first + step) / step).max(0)).ok().filter(|count| *count <= rows_max);
+    Ok(count.map(|count| (0..count).map(|before| RowValue::Int((first + before as i128 * step) as i64)).collect()))
+}

@@ -1,0 +1,336 @@
+//! Runs a row program. Instructions run in a synchronous loop, which is left only to wait: for a page, a lock, a subquery or a function.
+
+mod buffers;
+mod locks;
+mod read_sets;
+mod scans;
+mod sources;
+
+use std::time::Duration;
+
+use arrow::record_batch::RecordBatch;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use quire_kit::{cancel, clock};
+
+use self::buffers::Buffer;
+use self::scans::OpenScan;
+use super::code::{Instruction, Label, Program, Slot};
+use super::expr::{Frame, Runtime};
+use crate::SqlError;
+use crate::base::row_value::RowValue;
+use crate::base::value_rows::ValueRows;
+use crate::execution::held_rows::Charge;
+use crate::lower::user_functions::UserCall;
+use crate::planner::statement_context::StatementContext;
+use crate::table::cursor::CursorCounts;
+use crate::transaction::state::Transaction;
+
+type Result<T> = std::result::Result<T, SqlError>;
+
+/// After so much work, a fraction of a millisecond, a run looks at its budget and lets other tasks have the thread.
+const SLICE_WORK: u64 = 2_048;
+/// The work of one call of an Arrow kernel.
+const KERNEL_WORK: u64 = 4;
+/// A run that holds more gives up if it can, because DataFusion streams and spills. Otherwise it reserves memory in such steps.
+const UNCOUNTED_BYTES_MAX: usize = 4 << 20;
+
+/// What differs between the runs of a query.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Inputs<'a> {
+    pub(crate) parameters: &'a [RowValue],
+    /// Acts as a LIMIT.
+    pub(crate) rows_max: Option<usize>,
+    /// Each has at least one batch, in stored types.
+    pub(crate) staged: &'a [&'a [RecordBatch]],
+}
+
+/// What EXPLAIN ANALYZE shows of a run.
+#[derive(Default)]
+pub(super) struct Figures {
+    /// How often each counter was passed, and the time since the counter before.
+    pub(super) counters: Vec<(u64, Duration)>,
+    pub(super) scans: Vec<CursorCounts>,
+}
+
+/// The state of one run.
+pub(super) struct Machine<'a> {
+    program: &'a Program,
+    context: &'a mut StatementContext,
+    transaction: &'a mut Transaction,
+    inputs: Inputs<'a>,
+    slots: Vec<RowValue>,
+    buffers: Vec<Buffer>,
+    scans: Vec<Option<OpenScan>>,
+    result: ValueRows,
+    pub(super) work: u64,
+    slice_end: u64,
+    may_give_up: bool,
+    has_given_up: bool,
+    held_bytes: usize,
+    reserved: Vec<Charge>,
+    pub(super) figures: Figures,
+    last_count: Option<clock::Instant>,
+}
+
+/// What follows an instruction.
+enum Flow {
+    Next,
+    Jump(Label),
+    /// The instruction has done nothing, and needs [`Machine::wait`].
+    Wait,
+    /// The instruction runs again.
+    Again,
+    Return,
+}
+
+impl Flow {
+    #[inline]
+    fn unless(is_met: bool, label: Label) -> Flow {
+        if is_met { Flow::Next } else { Flow::Jump(label) }
+    }
+}
+
+impl<'a> Machine<'a> {
+    #[inline]
+    pub(super) fn new(
+        program: &'a Program,
+        context: &'a mut StatementContext,
+        transaction: &'a mut Transaction,
+        inputs: Inputs<'a>,
+    ) -> Self {
+        Machine {
+            program,
+            context,
+            transaction,
+            inputs,
+            slots: std::iter::repeat_with(RowValue::default).take(program.slots).collect(),
+            buffers: program.buffers.iter().map(|slots| Buffer::new(slots.len())).collect(),
+            scans: program.scans.iter().map(|_| None).collect(),
+            result: ValueRows::new(program.outputs.len()),
+            work: 0,
+            slice_end: SLICE_WORK,
+            may_give_up: program.budget < u64::MAX,
+            has_given_up: false,
+            held_bytes: 0,
+            reserved: vec![],
+            figures: Figures { counters: vec![Default::default(); program.counters], scans: vec![] },
+            last_count: None,
+        }
+    }
+
+    /// The result; `None` if the run has given up, before any side effect.
+    pub(super) async fn run(&mut self) -> Result<Option<ValueRows>> {
+        match self.run_from(0).await {
+            Err(_) if self.has_given_up => Ok(None),
+            // A value that fails may be of a row that a later condition or a join leaves out. DataFusion's plans hold such errors back.
+            Err(error) if self.may_give_up && error.code.starts_with("22") && !self.program.scans.is_empty() => Ok(None),
+            ended => {
+                self.close_scans();
+                ended.map(|()| Some(std::mem::take(&mut self.result)))
+            }
+        }
+    }
+
+    async fn run_from(&mut self, mut place: usize) -> Result<()> {
+        while let Some(waiting) = self.advance(place)? {
+            place = match self.wait(waiting).await? {
+                Flow::Next => waiting + 1,
+                Flow::Jump(label) => self.program.labels[label],
+                Flow::Again | Flow::Wait => waiting,
+                Flow::Return => break,
+            };
+        }
+        Ok(())
+    }
+
+    /// Runs instructions until one has to wait, and gives its place; `None` at the end.
+    fn advance(&mut self, mut place: usize) -> Result<Option<usize>> {
+        let program = self.program;
+        while self.work < self.slice_end {
+            place = match self.execute(&program.code[place])? {
+                Flow::Next => place + 1,
+                Flow::Jump(label) => program.labels[label],
+                Flow::Again => place,
+                Flow::Wait => break,
+                Flow::Return => return Ok(None),
+            };
+        }
+        Ok(Some(place))
+    }
+
+    #[inline(always)]
+    fn execute(&mut self, instruction: &Instruction) -> Result<Flow> {
+        match instruction {
+            Instruction::Return => return Ok(Flow::Return),
+            Instruction::Yield => return self.add_to_result(),
+            Instruction::Persist => self.may_give_up = false,
+            Instruction::Jump(label) => return Ok(Flow::Jump(*label)),
+            Instruction::JumpVia(slot) => {
+                self.work += 1;
+                return Ok(Flow::Jump(self.number(*slot)));
+            }
+            Instruction::JumpIf(slot, label) => return Ok(Flow::unless(!self.slots[*slot].is_true(), *label)),
+            Instruction::Set(slot, value) => self.slots[*slot] = value.clone(),
+            Instruction::Copy(from, to) => self.slots[*to] = self.slots[*from].clone(),
+            Instruction::Evaluate(expr, _) | Instruction::Test(expr, _) if !expr.is_pure() => return Ok(Flow::Wait),
+            Instruction::Evaluate(expr, slot) => {
+                self.note_kernel(expr.has_kernel())?;
+                self.slots[*slot] = expr.evaluate(&self.frame())?;
+            }
+            Instruction::Test(condition, label) => {
+                self.note_kernel(condition.has_kernel())?;
+                return Ok(Flow::unless(condition.is_true(&self.frame())?, *label));
+            }
+            Instruction::CheckCounts(counters, label) => return Ok(Flow::unless(self.check_counts(*counters)?, *label)),
+            Instruction::CountDown { counter, floor, to } => {
+                if let RowValue::Int(count) = &mut self.slots[*counter]
+                    && *count > *floor
+                {
+                    *count -= 1;
+                    return Ok(Flow::Jump(*to));
+                }
+            }
+            Instruction::Seek(scan, empty) => return self.seek(*scan, *empty),
+            Instruction::Step(scan, ended) => return self.step(*scan, *ended),
+            Instruction::Route { partitions, key, children } => return self.route(partitions, key.clone(), children),
+            Instruction::JumpIfFew(lock, label) => return Ok(Flow::unless(self.has_candidates(lock), *label)),
+            Instruction::Lock(_) | Instruction::Functions(..) | Instruction::Accumulate(_, _, false) => return Ok(Flow::Wait),
+            Instruction::Count(counter) => self.count(*counter),
+            Instruction::Ephemeral { buffer, number, types } => self.fill_with_ephemeral(*buffer, *number, types)?,
+            Instruction::Keys { buffer, array, element, key, descending } => {
+                self.fill_with_keys(*buffer, &self.slots[*array].elements(*element), key.as_ref(), *descending)?;
+            }
+            other => return self.execute_on_buffer(other),
+        }
+        Ok(Flow::Next)
+    }
+
+    /// Each kind of wait is boxed by itself, so that the frequent ones stay small.
+    fn wait(&mut self, place: usize) -> BoxFuture<'_, Result<Flow>> {
+        match &self.program.code[place] {
+            _ if self.work >= self.slice_end => self.end_slice().boxed(),
+            Instruction::Evaluate(expr, slot) => Box::pin(async move {
+                self.slots[*slot] = expr.evaluate_in(self).await?;
+                Ok(Flow::Next)
+            }),
+            Instruction::Test(condition, label) => {
+                Box::pin(async move { Ok(Flow::unless(condition.evaluate_in(self).await?.is_true(), *label)) })
+            }
+            Instruction::Seek(scan, _) => self.open_and_seek(*scan).boxed(),
+            Instruction::Step(scan, _) => self.load(*scan).boxed(),
+            Instruction::Functions(buffer, functions) => self.fill_with_functions(*buffer, functions).boxed(),
+            Instruction::Accumulate(buffer, aggregates, _) => self.accumulate_waiting(*buffer, aggregates).boxed(),
+            Instruction::Lock(lock) => self.lock(lock).boxed(),
+            _ => unreachable!("no other instruction waits"),
+        }
+    }
+
+    async fn end_slice(&mut self) -> Result<Flow> {
+        self.expect_work(0)?;
+        self.slice_end = self.work + SLICE_WORK;
+        tokio::task::yield_now().await;
+        cancel::check()?;
+        Ok(Flow::Again)
+    }
+
+    /// A kernel may take long for one value.
+    #[inline]
+    fn note_kernel(&mut self, has_kernel: bool) -> Result<()> {
+        if has_kernel {
+            self.work += KERNEL_WORK;
+            cancel::check()?;
+        }
+        Ok(())
+    }
+
+    /// Gives up if so much more work is beyond the budget, and if that is still possible.
+    #[inline]
+    fn expect_work(&mut self, more: u64) -> Result<()> {
+        if self.may_give_up && self.work.saturating_add(more) > self.program.budget { Err(self.give_up()) } else { Ok(()) }
+    }
+
+    /// The error only unwinds to [`Machine::run`].
+    fn give_up(&mut self) -> SqlError {
+        self.has_given_up = self.may_give_up;
+        SqlError::internal("a row program cannot go on")
+    }
+
+    /// Counts memory that the run now holds: 53200.
+    #[inline]
+    fn hold(&mut self, bytes: usize) -> Result<()> {
+        self.held_bytes += bytes;
+        while self.held_bytes > (self.reserved.len() + 1) * UNCOUNTED_BYTES_MAX {
+            self.expect_work(u64::MAX)?;
+            let charge = self.context.engine.held_rows.reserve(UNCOUNTED_BYTES_MAX)?;
+            self.reserved.push(charge.expect("so many bytes are counted"));
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn add_to_result(&mut self) -> Result<Flow> {
+        self.result.push(self.program.outputs.iter().map(|slot| self.slots[*slot].clone()));
+        self.hold(bytes_of(self.result.row(self.result.len() - 1)))?;
+        Ok(if self.inputs.rows_max.is_some_and(|rows| self.result.len() >= rows) { Flow::Return } else { Flow::Next })
+    }
+
+    /// A count, a position or a label.
+    #[inline]
+    fn number(&self, slot: Slot) -> usize {
+        self.slots[slot].as_int().expect("the code sets a counter before it reads it") as usize
+    }
+
+    /// The rows that a limit still takes or skips.
+    #[inline]
+    fn rows_wanted(&self, [offset, limit]: [Slot; 2]) -> usize {
+        self.number(offset).saturating_add(self.number(limit))
+    }
+
+    /// Replaces NULL counts, and says whether any row is wanted.
+    fn check_counts(&mut self, [offset, limit]: [Slot; 2]) -> Result<bool> {
+        for (slot, absent, code, clause) in [(offset, 0, "2201X", "OFFSET"), (limit, i64::MAX, "2201W", "LIMIT")] {
+            match self.slots[slot].as_int() {
+                None => self.slots[slot] = RowValue::Int(absent),
+                Some(..0) => return Err(SqlError::new(code, format!("{clause} must not be negative"))),
+                Some(_) => {}
+            }
+        }
+        Ok(self.number(limit) > 0)
+    }
+
+    fn count(&mut self, counter: usize) {
+        let (count, time) = &mut self.figures.counters[counter];
+        *count += 1;
+        *time += self.last_count.replace(clock::now()).map_or(Duration::ZERO, clock::since);
+    }
+}
+
+impl Runtime for Machine<'_> {
+    #[inline]
+    fn frame(&self) -> Frame<'_> {
+        Frame::new(&self.context.cell, &self.slots, self.inputs.parameters)
+    }
+
+    fn subquery(&mut self, index: usize) -> BoxFuture<'_, Result<RowValue>> {
+        let code = &self.program.subqueries[index];
+        Box::pin(async move {
+            if !code.has_run.is_some_and(|slot| self.slots[slot].is_true()) {
+                self.run_from(self.program.labels[code.start]).await?;
+            }
+            Ok(self.slots[code.result].clone())
+        })
+    }
+
+    fn call<'c>(&'c mut self, call: &'c UserCall, arguments: Vec<RowValue>) -> BoxFuture<'c, Result<RowValue>> {
+        Box::pin(async move {
+            cancel::check()?;
+            self.context.call_row(call, &arguments, self.transaction).await
+        })
+    }
+}
+
+#[inline]
+fn bytes_of(row: &[RowValue]) -> usize {
+    size_of_val(row) + row.iter().map(RowValue::heap_bytes).sum::<usize>()
+}

@@ -1,0 +1,49 @@
+//! What a search reads at SERIALIZABLE: the committed row with a primary key, the absence of that key, or else the whole table.
+
+use std::sync::Arc;
+
+use arrow::record_batch::RecordBatch;
+use quire_client::View;
+use quire_types::ConstraintKind;
+
+use super::Result;
+use crate::base::row_value::RowValue;
+use crate::program::code::ScanCode;
+use crate::table::cursor::{Cursor, Direction, KeyRange};
+use crate::table::permits::Permit;
+use crate::table::read_set::{AbsentKeys, ReadsOf};
+use crate::table::unique_key::UniqueKey;
+
+pub(super) async fn note(reads: &ReadsOf, scan: &ScanCode, equal: &[RowValue], view: &Arc<View>, permit: Permit<'_>) -> Result<()> {
+    // A definition that the transaction has changed may have another key.
+    let Some((key, values)) = primary_key(scan, equal).filter(|_| permit.table().version == reads.version()) else {
+        reads.note_whole();
+        return Ok(());
+    };
+    // What the transaction wrote itself is certified with its writes.
+    let committed = scan.source.access.open(view, permit, None).await?;
+    let mut cursor = Cursor::new(committed, scan.source.path.clone(), Arc::default());
+    cursor.seek(&KeyRange::equal(equal), Direction::Unordered, 1)?;
+    if cursor.next().await? {
+        reads.note_keys([cursor.id()], []);
+    } else {
+        reads.note_keys([], key.asserts(&values)?);
+        reads.note_absent_values(AbsentKeys { ordinal: key.ordinal, values });
+    }
+    Ok(())
+}
+
+/// The primary key and its value, if the search is for a value that the key's columns can hold.
+fn primary_key(scan: &ScanCode, equal: &[RowValue]) -> Option<(UniqueKey, RecordBatch)> {
+    let (table, path) = (&scan.source.access.def, scan.source.path.as_ref()?);
+    let constraint = table.constraints.get(path.ordinal as usize)?;
+    if !matches!(constraint.kind, ConstraintKind::PrimaryKey(_)) || equal.len() < path.keys.len() {
+        return None;
+    }
+    let columns = path.keys.iter().zip(equal).map(|(key, value)| {
+        let array = value.to_array(key.ty).ok().filter(|array| !value.is_null() && RowValue::from_array(array, 0, key.ty) == *value)?;
+        Some((&table.columns[key.column?].name, array))
+    });
+    let values = RecordBatch::try_from_iter(columns.collect::<Option<Vec<_>>>()?).ok()?;
+    Some((UniqueKey::over(table, path.ordinal, &constraint.name, table.primary_key()?).ok()?, values))
+}

@@ -1,0 +1,201 @@
+//! The instructions that read tables through cursors. A table is opened when its first row is needed.
+
+use std::ops::{Bound, Range};
+use std::sync::Arc;
+
+use quire_binder::tree;
+use quire_client::View;
+use quire_functions::terms::Wanted;
+use quire_scan::OWN_SEGMENT_ROWS;
+use quire_types::TableId;
+
+use super::{Flow, Machine, Result};
+use crate::base::row_value::RowValue;
+use crate::program::code::{Demand, Label, ScanCode, Slot};
+use crate::program::plan::{SEEK_COST, ScanSource};
+use crate::table::access::OpenTable;
+use crate::table::cursor::{Cursor, KeyRange, Step};
+use crate::table::partitions::Partitions;
+use crate::table::permits::{Permit, Purpose};
+use crate::transaction::scope::Scope;
+
+/// A row that a scan finds passes further operators, so it is expected to cost so much.
+const CANDIDATE_WORK: u64 = 2;
+
+pub(super) struct OpenScan {
+    cursor: Cursor,
+    /// The transaction is SERIALIZABLE, and each search has to be noted.
+    notes_reads: bool,
+    /// The size of the search's range is still to be compared with the budget.
+    is_unchecked: bool,
+}
+
+/// Only the rows to change are found in the scope's newer view.
+pub(super) fn view_of<'s>(scope: &'s Scope, source: &ScanSource) -> &'s Arc<View> {
+    scope.target_view.as_ref().filter(|_| source.is_target && source.purpose == tree::Purpose::Find).unwrap_or(&scope.view)
+}
+
+impl OpenScan {
+    fn new(table: Arc<OpenTable>, code: &ScanCode, notes_reads: bool) -> OpenScan {
+        OpenScan { cursor: Cursor::new(table, code.source.path.clone(), code.positions.clone()), notes_reads, is_unchecked: false }
+    }
+}
+
+impl Machine<'_> {
+    pub(super) fn seek(&mut self, number: usize, empty: Label) -> Result<Flow> {
+        let code = &self.program.scans[number];
+        if code.strict.iter().any(|slot| self.slots[*slot].is_null()) {
+            return Ok(Flow::Jump(empty));
+        }
+        if self.scans[number].is_none() {
+            self.scans[number] = self.context.cell.with(|scope| -> Result<_> {
+                let ScanSource { access, .. } = &code.source;
+                let table =
+                    access.open_now(view_of(scope, &code.source), self.permit(scope, &code.source)?, scope.own.get(&access.def.id))?;
+                Ok(table.map(|table| OpenScan::new(table, code, scope.reads.is_some())))
+            })?;
+        }
+        if self.scans[number].as_ref().is_none_or(|scan| scan.notes_reads) { Ok(Flow::Wait) } else { self.search(number) }
+    }
+
+    pub(super) async fn open_and_seek(&mut self, number: usize) -> Result<Flow> {
+        let (code, scope) = (&self.program.scans[number], self.context.cell.get());
+        let (access, permit) = (&code.source.access, self.permit(&scope, &code.source)?);
+        if self.scans[number].is_none() {
+            let table = access.open(view_of(&scope, &code.source), permit, scope.own.get(&access.def.id)).await?;
+            self.scans[number] = Some(OpenScan::new(table, code, scope.reads.is_some()));
+        }
+        if let Some(reads) = scope.reads_of(access.def.id).filter(|reads| !reads.is_whole()) {
+            super::read_sets::note(&reads, code, &self.slots[code.equal.clone()], view_of(&scope, &code.source), permit).await?;
+        }
+        self.search(number)
+    }
+
+    fn permit<'t>(&self, scope: &Scope, source: &'t ScanSource) -> Result<Permit<'t>> {
+        let purpose = match source.purpose {
+            tree::Purpose::Select => Purpose::Select,
+            tree::Purpose::Find => Purpose::Find,
+            tree::Purpose::Constraint => Purpose::Constraint,
+        };
+        // A row that is changed by its key is covered by its own lock.
+        if !(self.program.is_keyed && source.is_target && purpose == Purpose::Find) {
+            scope.note_read(source.access.def.id);
+        }
+        self.context.cell.permits.table(&source.access.def, purpose, &scope.catalog)
+    }
+
+    fn search(&mut self, number: usize) -> Result<Flow> {
+        let code = &self.program.scans[number];
+        let rows_wanted = match code.demand {
+            _ if code.is_single => 1,
+            Demand::Counted(counters) => self.rows_wanted(counters),
+            Demand::All | Demand::Unknown => usize::MAX,
+        };
+        let (scan, slots) = (self.scans[number].as_mut().expect("the table is open"), &self.slots);
+        (scan.is_unchecked, self.work) = (!code.is_single && code.demand == Demand::All, self.work + SEEK_COST);
+        if !code.terms.is_empty() {
+            let terms = code
+                .terms
+                .iter()
+                .map(|(test, slot, ty)| Ok(test.scheme.wanted(test.operator, test.is_key_left, &slots[*slot].to_array(*ty)?)));
+            scan.cursor.seek_terms(Wanted::All(terms.collect::<Result<_>>()?));
+        } else {
+            let prefix = code.pattern.and_then(|slot| slots[slot].as_str()).map(prefix_range);
+            let [lower, upper] = match &prefix {
+                Some((first, end)) => [Bound::Included(&first[..]), end.as_ref().map_or(Bound::Unbounded, |end| Bound::Excluded(&end[..]))],
+                None => code.bounds.each_ref().map(|bound| bound_of(bound.as_ref(), slots)),
+            };
+            scan.cursor.seek(&KeyRange { equal: &slots[code.equal.clone()], lower, upper }, code.source.direction, rows_wanted)?;
+        }
+        Ok(Flow::Next)
+    }
+
+    #[inline]
+    pub(super) fn step(&mut self, number: usize, ended: Label) -> Result<Flow> {
+        let (code, scan) = (&self.program.scans[number], self.scans[number].as_mut().expect("the table is open"));
+        match scan.cursor.step()? {
+            Step::Row => {}
+            Step::End => return Ok(Flow::Jump(ended)),
+            Step::Load => return Ok(Flow::Wait),
+        }
+        for (column, slot) in code.slots.iter().enumerate() {
+            self.slots[*slot] = scan.cursor.value(column);
+        }
+        if let Some(slot) = code.row_id {
+            let id = scan.cursor.id();
+            self.slots[slot] = RowValue::Int((if id < OWN_SEGMENT_ROWS { id + code.source.id_offset } else { id }) as i64);
+        }
+        self.work += 1;
+        if std::mem::take(&mut scan.is_unchecked) {
+            let candidates = scan.cursor.candidates();
+            self.expect_work(candidates * CANDIDATE_WORK)?;
+        }
+        Ok(Flow::Next)
+    }
+
+    pub(super) async fn load(&mut self, number: usize) -> Result<Flow> {
+        self.scans[number].as_mut().expect("the table is open").cursor.load().await?;
+        Ok(Flow::Again)
+    }
+
+    pub(super) fn route(&self, partitions: &Partitions, key: Range<Slot>, children: &[(TableId, Label)]) -> Result<Flow> {
+        // No row has a value that the key's type cannot hold.
+        let key = self.slots[key].iter().zip(partitions.types()).map(|(value, ty)| value.to_array(*ty).ok());
+        let Some(key) = key.collect::<Option<Vec<_>>>() else { return Ok(Flow::Next) };
+        let found = partitions.find(&key)?.pop().flatten();
+        Ok(children.iter().find(|(child, _)| Some(*child) == found).map_or(Flow::Next, |(_, start)| Flow::Jump(*start)))
+    }
+
+    /// Adds what the cursors have counted to the figures of the tables and of the statement.
+    pub(super) fn close_scans(&mut self) {
+        if self.program.counters > 0 {
+            self.figures.scans = self.scans.iter().map(|scan| scan.as_ref().map(|scan| scan.cursor.counts()).unwrap_or_default()).collect();
+        }
+        for OpenScan { cursor, .. } in self.scans.iter_mut().flatten() {
+            let (counts, total) = (cursor.counts(), &mut self.context.work.scanned);
+            total.rows_scanned += counts.rows;
+            total.pages_memory += counts.pages_memory;
+            total.pages_disk += counts.pages_disk;
+            total.pages_remote += counts.pages_remote;
+            total.bytes_disk += counts.bytes_disk;
+            total.bytes_remote += counts.bytes_remote;
+            cursor.note_usage();
+        }
+    }
+}
+
+/// A row comparison with a NULL is decided by the values before it, if at all.
+fn bound_of<'v>(bound: Option<&(Range<Slot>, bool)>, slots: &'v [RowValue]) -> Bound<&'v [RowValue]> {
+    let Some((range, is_inclusive)) = bound else { return Bound::Unbounded };
+    let values = slots[range.clone()].split(RowValue::is_null).next().unwrap_or_default();
+    if *is_inclusive { Bound::Included(values) } else { Bound::Excluded(values) }
+}
+
+/// The first text that a LIKE pattern can match, and one that is greater than all matches.
+fn prefix_range(pattern: &str) -> ([RowValue; 1], Option<[RowValue; 1]>) {
+    let (mut prefix, mut letters) = (String::new(), pattern.chars());
+    while let Some(letter) = letters.next().filter(|letter| !matches!(letter, '%' | '_')) {
+        prefix.extend(if letter == '\\' { letters.next() } else { Some(letter) });
+    }
+    let first = [RowValue::text(&prefix)];
+    let successor = std::iter::from_fn(|| prefix.pop()).find_map(|last| (last..=char::MAX).nth(1));
+    (first, successor.map(|last| [RowValue::text(&format!("{prefix}{last}"))]))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pattern_bounds_its_matches() {
+        for (pattern, first, end) in [
+            ("ab%", "ab", Some("ac")),
+            ("a\\%b_c", "a%b", Some("a%c")),
+            ("%a", "", None),
+            ("a\u{10ffff}%", "a\u{10ffff}", Some("b")),
+            ("\u{d7ff}", "\u{d7ff}", Some("\u{e000}")),
+        ] {
+            assert_eq!(prefix_range(pattern), ([RowValue::text(first)], end.map(|end| [RowValue::text(end)])), "{pattern}");
+        }
+    }
+}

@@ -1,0 +1,301 @@
+//! The plan of a row program: a tree of operators over bound expressions, with estimates.
+//!
+//! An operator yields a row by setting columns, which are known by their ids. The inner side of a join and a correlated subquery simply
+//! read the columns that outer operators have set. Costs are counted in rows that a cursor reads.
+
+use std::sync::Arc;
+
+use foldhash::HashMap;
+use quire_binder::tree::{Column, Expr, Grouping, Id, Purpose, Quantifier, RowLock, SortKey, TableFunction};
+use quire_functions::terms::Scheme;
+use quire_types::{TableDef, TableId};
+
+use crate::table::access::{AccessPath, TableAccess};
+use crate::table::cursor::Direction;
+use crate::table::partitions::Partitions;
+use crate::transaction::row_keys::RowKey;
+
+/// A search in an index takes about as long as reading so many rows.
+pub(super) const SEEK_COST: u64 = 8;
+
+/// The plan of a whole query.
+pub(super) struct QueryPlan {
+    pub(super) root: Plan,
+    pub(super) outputs: Vec<Id>,
+    /// In expressions, a column with this id stands for the subquery.
+    pub(super) subplans: HashMap<Id, SubPlan>,
+    pub(super) with: Vec<WithPlan>,
+    /// DataFusion is expected to be faster from this cost on.
+    pub(super) cost_max: f64,
+}
+
+pub(super) struct Plan {
+    pub(super) operator: Operator,
+    pub(super) inputs: Vec<Plan>,
+    pub(super) estimate: Estimate,
+    /// The columns of the last input that this or a later operator reads. `unused_columns` finds them.
+    pub(super) kept: Vec<Id>,
+}
+
+#[derive(Clone, Copy, Default)]
+pub(super) struct Estimate {
+    /// Less than 1 for a lookup that mostly finds nothing.
+    pub(super) rows: f64,
+    /// The cost up to the first row, and up to the last.
+    pub(super) startup: f64,
+    pub(super) cost: f64,
+    /// The cost of hash tables, which are built once however often the plan runs.
+    pub(super) once: f64,
+    /// The rows are sorted by so many keys of the order that was asked for.
+    pub(super) sorted: usize,
+    /// There is certainly at most one row.
+    pub(super) is_single: bool,
+    /// The plan locks rows, or calls a volatile function or one of a user.
+    pub(super) has_effects: bool,
+}
+
+pub(super) enum Operator {
+    /// One row without columns.
+    Row,
+    Scan(Box<Scan>),
+    /// The distinct elements of an array, sorted, as keys for a scan.
+    Keys {
+        id: Id,
+        array: Expr,
+        descending: bool,
+    },
+    /// An id behind the functions' columns is the ordinality.
+    Functions(Vec<TableFunction>, Vec<Id>),
+    Ephemeral(u64, Vec<Column>),
+    /// Reads a WITH query; within its recursive term, the rows of the previous iteration.
+    With {
+        number: usize,
+        ids: Vec<Id>,
+        is_working_table: bool,
+    },
+    /// One row for each iteration of a recursive WITH query.
+    Iterations(usize),
+    /// Forgets the rows of a correlated WITH query, then runs the input.
+    Reset(usize),
+    /// The conditions are tested in their order.
+    Filter(Vec<Expr>),
+    Compute(Vec<(Id, Expr)>),
+    /// A nested loop.
+    Join {
+        is_left: bool,
+    },
+    /// Reads its uncorrelated input once, and yields the rows whose first expression of each pair equals the second.
+    Hash(Vec<[Expr; 2]>),
+    /// All inputs set the same columns.
+    Append,
+    /// Runs only the input for the partition that has the key.
+    Route {
+        partitions: Arc<Partitions>,
+        key: Vec<Expr>,
+        children: Vec<TableId>,
+    },
+    Group(Box<Grouping>),
+    /// Yields the first row of each key.
+    Distinct(Vec<Expr>),
+    /// The input is already sorted by the first `presorted` keys.
+    Sort {
+        keys: Vec<SortKey<Expr>>,
+        presorted: usize,
+    },
+    /// OFFSET and LIMIT, and the columns in which they are counted down.
+    Limit(Box<[Option<Expr>; 2]>, [Id; 2]),
+    /// Locks only as many rows as the counters of the limit above ask for.
+    Lock(Vec<Arc<LockTarget>>, Option<[Id; 2]>),
+}
+
+/// Reads one table, without its partitions.
+pub(super) struct Scan {
+    pub(super) source: ScanSource,
+    /// Positions in the table.
+    pub(super) columns: Vec<(usize, Id)>,
+    pub(super) row_id: Option<Id>,
+    pub(super) search: Search,
+    /// The conditions that the search was made of, for EXPLAIN.
+    pub(super) conditions: Vec<Expr>,
+}
+
+#[derive(Clone)]
+pub(super) struct ScanSource {
+    pub(super) access: Arc<TableAccess>,
+    pub(super) path: Option<Arc<AccessPath>>,
+    pub(super) direction: Direction,
+    pub(super) purpose: Purpose,
+    /// The statement changes the rows.
+    pub(super) is_target: bool,
+    /// Tells the committed rows of several partitions apart.
+    pub(super) id_offset: u64,
+}
+
+/// What a scan looks for in its index.
+#[derive(Default)]
+pub(super) struct Search {
+    /// The first keys; `None` for IS NULL.
+    pub(super) equal: Vec<Option<Expr>>,
+    /// The lower and the upper bound of the next keys, each with whether it is inclusive.
+    pub(super) bounds: [Option<(Vec<Expr>, bool)>; 2],
+    /// A LIKE pattern for the next key.
+    pub(super) pattern: Option<Expr>,
+    pub(super) terms: Vec<(TermTest, Expr)>,
+}
+
+/// An operator that an inverted index answers.
+#[derive(Clone)]
+pub(super) struct TermTest {
+    pub(super) scheme: Scheme,
+    pub(super) operator: &'static str,
+    pub(super) is_key_left: bool,
+}
+
+/// One relation of a locking clause.
+pub(super) struct LockTarget {
+    pub(super) lock: RowLock,
+    pub(super) row_id: Id,
+    /// The column with the oid of each row's table, if there are several tables.
+    pub(super) table_oid: Option<Id>,
+    pub(super) tables: Vec<LockedTable>,
+}
+
+pub(super) struct LockedTable {
+    pub(super) def: Arc<TableDef>,
+    pub(super) id_offset: u64,
+    pub(super) key: Option<RowKey>,
+    pub(super) key_columns: Vec<Id>,
+}
+
+/// A subquery of an expression.
+pub(super) struct SubPlan {
+    pub(super) plan: Plan,
+    pub(super) fold: Fold,
+    /// Is computed for each row.
+    pub(super) value: Expr,
+    /// The outer columns that it depends on.
+    pub(super) reads: Vec<Id>,
+    /// It runs at most once in a statement.
+    pub(super) is_constant: bool,
+    pub(super) is_volatile: bool,
+}
+
+/// How the values of a subquery's rows become one value. EXISTS is ANY of `true`.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Fold {
+    Only,
+    Array,
+    Quantified(Quantifier),
+}
+
+/// A WITH query whose rows are kept. It runs only as far as they are read.
+pub(super) struct WithPlan {
+    pub(super) name: String,
+    pub(super) plan: Plan,
+    pub(super) outputs: Vec<Id>,
+}
+
+impl Estimate {
+    /// The cost of the first rows.
+    pub(super) fn cost_of(&self, wanted: f64) -> f64 {
+        self.startup + (self.cost - self.startup) * (wanted / self.rows).min(1.0)
+    }
+
+    /// A nested loop with this outer side.
+    pub(super) fn joined(self, inner: Estimate) -> Estimate {
+        Estimate {
+            rows: self.rows.max(1.0) * inner.rows,
+            startup: self.startup + inner.startup,
+            cost: self.cost + self.rows.max(1.0) * inner.cost,
+            once: self.once + inner.once,
+            sorted: if self.is_single { inner.sorted } else { self.sorted },
+            is_single: self.is_single && inner.is_single,
+            has_effects: self.has_effects || inner.has_effects,
+        }
+    }
+}
+
+impl Plan {
+    pub(super) fn leaf(operator: Operator, rows: f64) -> Plan {
+        Plan { operator, inputs: vec![], estimate: Estimate { rows: rows.max(1.0), cost: rows, ..Estimate::default() }, kept: vec![] }
+    }
+
+    pub(super) fn one_row() -> Plan {
+        Plan::leaf(Operator::Row, 0.0).estimated(|estimate| estimate.is_single = true)
+    }
+
+    /// An operator over this plan, with the same estimate.
+    pub(super) fn then(self, operator: Operator) -> Plan {
+        Plan { operator, estimate: self.estimate, inputs: vec![self], kept: vec![] }
+    }
+
+    pub(super) fn estimated(mut self, change: impl FnOnce(&mut Estimate)) -> Plan {
+        change(&mut self.estimate);
+
+        self
+    }
+
+    pub(super) fn join(self, inner: Plan, is_left: bool) -> Plan {
+        if matches!(self.operator, Operator::Row) && !is_left {
+            return inner;
+        }
+        let rows = if is_left { inner.estimate.rows.max(1.0) } else { inner.estimate.rows };
+        let estimate = self.estimate.joined(Estimate { rows, ..inner.estimate });
+        Plan { operator: Operator::Join { is_left }, estimate, inputs: vec![self, inner], kept: vec![] }
+    }
+
+    pub(super) fn append(mut inputs: Vec<Plan>) -> Plan {
+        if inputs.len() == 1 {
+            return inputs.remove(0);
+        }
+        let sum = |part: fn(&Estimate) -> f64| inputs.iter().map(|input| part(&input.estimate)).sum::<f64>();
+        let estimate = Estimate {
+            rows: sum(|input| input.rows).max(1.0),
+            startup: sum(|input| input.startup),
+            cost: sum(|input| input.cost),
+            once: sum(|input| input.once),
+            has_effects: inputs.iter().any(|input| input.estimate.has_effects),
+            ..Estimate::default()
+        };
+        Plan { operator: Operator::Append, inputs, estimate, kept: vec![] }
+    }
+}
+
+impl Operator {
+    /// Visits the expressions that the operator evaluates.
+    pub(super) fn each_expr(&self, visit: &mut dyn FnMut(&Expr)) {
+        match self {
+            Operator::Scan(scan) => scan.search.values().flatten().for_each(visit),
+            Operator::Compute(values) => values.iter().for_each(|(_, value)| visit(value)),
+            Operator::Keys { array, .. } => visit(array),
+            Operator::Functions(functions, _) => functions.iter().for_each(|function| visit(&function.expr)),
+            Operator::Filter(exprs) | Operator::Distinct(exprs) | Operator::Route { key: exprs, .. } => exprs.iter().for_each(visit),
+            Operator::Hash(pairs) => pairs.iter().flatten().for_each(visit),
+            Operator::Group(grouping) => {
+                grouping.keys.iter().chain(&grouping.determined).for_each(|(_, key)| visit(key));
+                for (_, aggregate) in &grouping.aggregates {
+                    let order = aggregate.order.iter().map(|order| &order.key);
+                    aggregate.call.args.iter().chain(order).chain(&aggregate.filter).for_each(&mut *visit);
+                }
+            }
+            Operator::Sort { keys, .. } => keys.iter().for_each(|order| visit(&order.key)),
+            Operator::Limit(counts, _) => counts.iter().flatten().for_each(visit),
+            Operator::Row | Operator::Ephemeral(..) | Operator::With { .. } | Operator::Iterations(_) | Operator::Reset(_) => {}
+            Operator::Join { .. } | Operator::Append | Operator::Lock(..) => {}
+        }
+    }
+}
+
+impl Search {
+    /// The values that the search needs, in the order of the fields.
+    pub(super) fn values(&self) -> impl Iterator<Item = Option<&Expr>> {
+        let bounds = self.bounds.iter().flatten().flat_map(|(values, _)| values);
+        self.equal.iter().map(Option::as_ref).chain(bounds.chain(&self.pattern).chain(self.terms.iter().map(|(_, value)| value)).map(Some))
+    }
+}
+
+impl LockTarget {
+    pub(super) fn columns(&self) -> impl Iterator<Item = Id> {
+        self.tables.iter().flat_map(|table| table.key_columns.iter().copied()).chain([self.row_id]).chain(self.table_oid)
+    }
+}

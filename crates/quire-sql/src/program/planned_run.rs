@@ -1,0 +1,110 @@
+//! Runs a query by DataFusion, where no row program does.
+
+use std::sync::Arc;
+
+use arrow::array::ArrayRef;
+use arrow::datatypes::{Fields, Schema};
+use arrow::record_batch::{RecordBatch, RecordBatchOptions};
+use datafusion::datasource::MemTable;
+use datafusion::physical_plan::SendableRecordBatchStream;
+use futures::TryStreamExt;
+use quire_binder::tree::walk::NodeMut;
+use quire_binder::tree::{Column, Query, Source};
+use quire_types::{SqlType, TypeId};
+
+use crate::SqlError;
+use crate::base::errors::datafusion_error;
+use crate::base::row_value::RowValue;
+use crate::base::value_rows::ValueRows;
+use crate::base::wire_values::as_stored;
+use crate::planner::plan_cache::Runnable;
+use crate::planner::query;
+use crate::planner::statement_context::StatementContext;
+use crate::transaction::ephemeral_relations::EphemeralRelation;
+use crate::transaction::state::Transaction;
+
+/// `Source::Ephemeral(STAGED + i)` reads the staged rows at `i` of a run's inputs.
+pub(crate) const STAGED: u64 = 1 << 62;
+
+/// Starts a query without parameters. Volatile functions of users have run when this returns.
+pub(super) async fn start(
+    context: &mut StatementContext,
+    transaction: &mut Transaction,
+    mut bound: Query,
+    staged: &[&[RecordBatch]],
+) -> Result<SendableRecordBatchStream, SqlError> {
+    let _relations = stage(context, &mut bound, staged)?;
+    let Runnable { query, physical, origin } = Box::pin(context.planned(bound)).await?;
+    let physical = Box::pin(context.distributed(&query, &physical, origin)).await?.unwrap_or(physical);
+    let served = context.serve_calls(&query);
+    let mut stream = query::run(&context.context, &query, physical.clone())?;
+    if let Some(served) = served {
+        stream = Box::pin(context.with_functions(served, stream, transaction)).await?;
+    }
+    context.work.plan = Some(physical);
+    Ok(query::with_metadata(stream, &query))
+}
+
+/// Makes ephemeral relations of the staged rows, and has the query read these.
+fn stage(context: &StatementContext, query: &mut Query, staged: &[&[RecordBatch]]) -> Result<Vec<EphemeralRelation>, SqlError> {
+    let relations = staged.iter().map(|batches| Ok(context.cell.ephemeral.add(Arc::new(table_of(batches).map_err(datafusion_error)?))));
+    let relations = relations.collect::<Result<Vec<_>, SqlError>>()?;
+    query.walk_mut(&mut |node| {
+        if let NodeMut::Relation(relation) = node
+            && let Source::Ephemeral(number) = &mut relation.source
+            && let Some(rows) = number.checked_sub(STAGED).and_then(|place| relations.get(place as usize))
+        {
+            *number = rows.number;
+        }
+        !relations.is_empty()
+    });
+    Ok(relations)
+}
+
+/// Batches with the same types as a table whose columns have unique names.
+pub(crate) fn table_of(batches: &[RecordBatch]) -> datafusion::common::Result<MemTable> {
+    let fields = batches.iter().take(1).flat_map(|first| first.schema_ref().fields().iter().enumerate());
+    let fields: Fields =
+        fields.map(|(place, field)| field.as_ref().clone().with_name(format!("column{place}")).with_nullable(true)).collect();
+    let schema = Arc::new(Schema::new(fields));
+    let renamed = |rows: &RecordBatch| {
+        RecordBatch::try_new_with_options(
+            schema.clone(),
+            rows.columns().to_vec(),
+            &RecordBatchOptions::new().with_row_count(Some(rows.num_rows())),
+        )
+    };
+    MemTable::try_new(schema.clone(), vec![batches.iter().map(renamed).collect::<Result<_, _>>()?])
+}
+
+/// The first rows of a stream. They count against the memory limit while they are gathered.
+pub(super) async fn collect(
+    context: &StatementContext,
+    stream: SendableRecordBatchStream,
+    columns: &[Column],
+    rows_max: usize,
+) -> Result<ValueRows, SqlError> {
+    let (catalog, held) = (context.cell.catalog(), &context.engine.held_rows);
+    let types: Vec<SqlType> = columns.iter().map(|column| column.ty.sql_type(&catalog).unwrap_or(SqlType::Text)).collect();
+    let (mut stream, mut rows, mut charge) = (query::apart(stream), ValueRows::new(types.len()), None);
+    while rows.len() < rows_max
+        && let Some(batch) = stream.try_next().await.map_err(datafusion_error)?
+    {
+        let batch = held.count_next(rows.len(), batch.slice(0, batch.num_rows().min(rows_max - rows.len())))?;
+        let columns = stored_columns(context, &batch, &types)?;
+        (0..batch.num_rows())
+            .for_each(|at| rows.push(columns.iter().zip(&types).map(|(column, ty)| RowValue::from_array(column, at, *ty))));
+        drop(charge);
+        charge = held.reserve(size_of_val(rows.values()))?;
+    }
+    Ok(rows)
+}
+
+/// The first columns of a batch as tables store them. Anonymous records stay structs.
+pub(super) fn stored_columns(context: &StatementContext, batch: &RecordBatch, types: &[SqlType]) -> Result<Vec<ArrayRef>, SqlError> {
+    let stored = |(column, ty): (&ArrayRef, &SqlType)| {
+        let stays = *column.data_type() == ty.arrow() || ty.element().unwrap_or(*ty) == SqlType::Composite(TypeId::RECORD);
+        if stays { Ok(column.clone()) } else { as_stored(column, *ty, &context.statement_home()) }
+    };
+    batch.columns().iter().zip(types).map(stored).collect()
+}

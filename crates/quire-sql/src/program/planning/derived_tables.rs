@@ -1,0 +1,100 @@
+//! Relations other than tables. Conditions on a subquery or a view move into its query, where they can use indexes.
+
+use quire_binder::tree::walk::replacing;
+use quire_binder::tree::{Body, Column, Distinct, Expr, ExprKind, HiddenColumn, Id, Query, Relation, Select, Source};
+
+use super::from_list::Item;
+use super::query::UNKNOWN_ROWS;
+use super::{Goal, Planner};
+use crate::program::conditions::is_leakproof;
+use crate::program::plan::{Operator, Plan};
+
+impl Planner<'_> {
+    pub(super) fn relation_rows(&mut self, relation: &Relation, item: &Item, mut conditions: Vec<Expr>, goal: Goal<'_>) -> Option<Plan> {
+        let ids: Vec<Id> = relation.columns.iter().map(|column| column.id).collect();
+        let plan = match &relation.source {
+            Source::Subquery(query) | Source::View(_, Some(query)) => {
+                let mut query = Query::clone(query);
+                let is_barrier = matches!(&relation.source, Source::View(view, _) if view.options.security_barrier);
+                conditions.retain(|condition| {
+                    let is_opaque = self.has_subplan(condition, |subplan| !subplan.is_constant)
+                        || self.reads_any(condition, &|id| if item.has(id) { !ids.contains(&id) } else { item.is_volatile });
+                    let may_leak = is_barrier && (!is_leakproof(condition, self.catalog) || self.has_subplan(condition, |_| true));
+                    is_opaque || may_leak || !self.push(&mut query, &relation.columns, condition)
+                });
+                if item.semi_keys.is_empty() {
+                    self.drop_unread_subqueries(&mut query, relation);
+                }
+                self.query(query, &ids, goal)?
+            }
+            Source::Cte(id) => self.with_scan(*id, ids)?,
+            Source::Functions { functions, .. } => self.functions(functions.clone(), ids),
+            Source::Ephemeral(number) => Plan::leaf(Operator::Ephemeral(*number, relation.columns.clone()), UNKNOWN_ROWS),
+            Source::Table(_) | Source::View(_, None) | Source::Sequence(_) | Source::System(..) => return None,
+        };
+        Some(self.filter(self.compute(plan, self.whole_row(relation).into_iter().collect()), conditions))
+    }
+
+    /// The relation's columns as one value, if the statement reads that.
+    pub(super) fn whole_row(&self, relation: &Relation) -> Option<(Id, Expr)> {
+        self.survey.reads_hidden(relation.id, HiddenColumn::WholeRow).then(|| {
+            // The fields of a named row type keep their names, whatever aliases the columns have.
+            let mut names = relation.row_type.attributes(self.catalog).into_iter().flatten().map(|(name, _)| name);
+            let fields = relation.columns.iter().map(|column| (names.next().unwrap_or_else(|| column.name.clone()), column.expr()));
+            (HiddenColumn::WholeRow.id(relation.id), Expr::new(ExprKind::Row(fields.collect()), relation.row_type))
+        })
+    }
+
+    /// A target that nothing reads must not count in the estimates.
+    fn drop_unread_subqueries(&self, query: &mut Query, relation: &Relation) {
+        let Body::Select(select) = &mut query.body else { return };
+        if select.distinct.is_some() || self.survey.reads_hidden(relation.id, HiddenColumn::WholeRow) {
+            return;
+        }
+        for (place, (target, column)) in select.targets.iter_mut().zip(&relation.columns).enumerate() {
+            let is_read = self.survey.reads(column.id) || query.order.iter().any(|order| order.key == place);
+            if !is_read && target.has_subquery() && !target.is_volatile() && target.set_call().is_none() {
+                target.take();
+            }
+        }
+    }
+
+    /// Adds a condition over a query's result to the query's WHERE, where that means the same. Says whether all rows then meet it.
+    #[recursive::recursive]
+    fn push(&self, query: &mut Query, columns: &[Column], condition: &Expr) -> bool {
+        if query.limit.is_some() || query.offset.is_some() {
+            return false;
+        }
+        match &mut query.body {
+            Body::Select(select) => {
+                let Some(condition) = self.over_input(select, columns, condition) else { return false };
+                select.filter = Some(Expr::and(select.filter.take().into_iter().chain([condition]).collect()));
+                true
+            }
+            Body::SetOperation(union) if union.all || is_leakproof(condition, self.catalog) => {
+                let have_types = query.columns.iter().zip(columns).all(|(own, outer)| own.ty == outer.ty);
+                have_types && union.queries.iter_mut().map(|term| self.push(term, columns, condition)).filter(|is_met| !is_met).count() == 0
+            }
+            Body::SetOperation(_) | Body::Values(_) => false,
+        }
+    }
+
+    /// A condition over a SELECT's result, written over the columns of its FROM.
+    fn over_input(&self, select: &Select, columns: &[Column], condition: &Expr) -> Option<Expr> {
+        let merges_rows = select.distinct.is_some() || select.grouping.is_some();
+        let mut is_possible = !merges_rows || is_leakproof(condition, self.catalog);
+        let mut condition = condition.clone();
+        let is_repeatable = |value: &Expr| !value.is_volatile() && !value.has_subquery() && value.set_call().is_none();
+        condition.walk_mut(&mut replacing(|expr| {
+            let place = columns.iter().position(|column| Some(column.id) == expr.as_column())?;
+            let target = &select.targets[place];
+            is_possible &= target.ty == columns[place].ty && is_repeatable(target);
+            is_possible &= !matches!(&select.distinct, Some(Distinct::On(places)) if !places.contains(&place));
+            let Some(grouping) = &select.grouping else { return Some(target.clone()) };
+            let key = grouping.keys.iter().chain(&grouping.determined).find(|(id, _)| Some(*id) == target.as_column());
+            is_possible &= key.is_some_and(|(_, key)| is_repeatable(key));
+            key.map(|(_, key)| key.clone())
+        }));
+        is_possible.then_some(condition)
+    }
+}

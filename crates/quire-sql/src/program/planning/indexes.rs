@@ -1,0 +1,147 @@
+//! The tables of a relation, with their indexes written over the relation's columns.
+
+use std::sync::Arc;
+
+use quire_binder::tree::walk::replacing;
+use quire_binder::tree::{Column, Expr, ExprKind, HiddenColumn, Id, Purpose, Quantifier, Relation, RowLock, Source};
+use quire_binder::{Binder, Options, Type};
+use quire_functions::terms::Scheme;
+use quire_types::TableDef;
+
+use super::{Planner, ids_of, table_rows};
+use crate::lower::environment::SessionEnvironment;
+use crate::lower::query::PLACE_BITS;
+use crate::program::conditions::{bare, conjuncts};
+use crate::program::plan::{LockTarget, LockedTable};
+use crate::table::access::{AccessPath, TableAccess};
+use crate::transaction::row_keys::RowKey;
+use crate::transaction::row_locks::row_key;
+use crate::transaction::scope::Scope;
+
+/// Each partition is planned and compiled by itself.
+const TABLES_MAX: usize = 256;
+/// A longer IN list proves no predicate of a partial index.
+const PROVEN_ELEMENTS_MAX: usize = 16;
+
+/// A relation whose source is a table.
+pub(super) struct StoredRelation {
+    pub(super) relation: Relation,
+    pub(super) def: Arc<TableDef>,
+    pub(super) purpose: Purpose,
+    pub(super) lock: Option<RowLock>,
+    pub(super) policy: Vec<Expr>,
+    /// The table and its descendants, as far as they hold rows.
+    pub(super) tables: Vec<StoredTable>,
+}
+
+pub(super) struct StoredTable {
+    pub(super) access: Arc<TableAccess>,
+    /// The position in this table of each column of the relation.
+    pub(super) columns: Vec<(usize, Id)>,
+    /// The key by which rows are locked comes first.
+    pub(super) indexes: Vec<Index>,
+    pub(super) rows: f64,
+    pub(super) id_offset: u64,
+}
+
+pub(super) struct Index {
+    pub(super) path: Arc<AccessPath>,
+    /// One for each key of the path.
+    pub(super) keys: Vec<Expr>,
+    pub(super) predicate: Option<Expr>,
+    pub(super) scheme: Option<Scheme>,
+}
+
+impl Planner<'_> {
+    pub(super) fn stored_relation(&mut self, mut relation: Relation) -> Option<StoredRelation> {
+        let Source::Table(table) = &mut relation.source else { return None };
+        let (def, purpose, lock, mut policy) = (table.def.0.clone(), table.purpose, table.lock, conjuncts(table.policy.take()));
+        let parts =
+            if table.only || def.stands_alone() { vec![self.catalog.tables.get(&def.id)?.clone()] } else { self.catalog.with_rows(&def) };
+        let reads_places = [HiddenColumn::Ctid, HiddenColumn::Xmin].iter().any(|column| self.survey.reads_hidden(relation.id, *column));
+        if reads_places || parts.len() > TABLES_MAX {
+            return None;
+        }
+        for condition in &mut policy {
+            self.plan_subqueries(condition)?;
+            self.plan_stable_calls(condition);
+        }
+        let tables = parts.iter().zip(0u64..).map(|(part, place)| self.stored_table(part, place << PLACE_BITS, &def, &relation));
+        Some(StoredRelation { tables: tables.collect::<Option<_>>()?, relation, def, purpose, lock, policy })
+    }
+
+    fn stored_table(&mut self, def: &Arc<TableDef>, id_offset: u64, named: &TableDef, relation: &Relation) -> Option<StoredTable> {
+        let position =
+            |place: usize| if std::ptr::eq(&**def, named) { Some(place) } else { def.column_index(&named.columns.get(place)?.name) };
+        let columns =
+            relation.columns.iter().enumerate().map(|(place, column)| Some((position(place)?, column.id))).collect::<Option<_>>()?;
+        let (access, rows) = (self.context.engine.source.access(def), table_rows(self.scope, def).max(1) as f64);
+        let mut table = StoredTable { access, columns, indexes: vec![], rows, id_offset };
+        let paths = table.access.paths(&self.context.run_forms(def).ok()?);
+        table.indexes = paths.iter().filter_map(|path| self.index(path.clone(), &table, relation)).collect();
+        let locking = row_key(def);
+        table.indexes.sort_by_key(|index| Some(index.path.ordinal) != locking);
+        Some(table)
+    }
+
+    fn index(&mut self, path: Arc<AccessPath>, table: &StoredTable, relation: &Relation) -> Option<Index> {
+        let (def, scheme) = (&table.access.def, path.form.scheme);
+        let column_at = |position: usize| Some(&relation.columns[table.columns.iter().position(|(own, _)| *own == position)?]);
+        if !path.is_partial && path.keys.iter().all(|key| key.column.is_some()) {
+            let keys = path.keys.iter().map(|key| column_at(key.column?).map(Column::expr)).collect::<Option<_>>()?;
+            return Some(Index { path, keys, predicate: None, scheme });
+        }
+        // A child table may have columns that the relation lacks.
+        let mut unseen = |position: usize| Column {
+            id: self.new_id(),
+            name: String::new(),
+            ty: Type::of_column(&def.columns[position], self.catalog),
+            origin: None,
+        };
+        let columns = (0..def.columns.len()).map(|position| column_at(position).cloned().unwrap_or_else(|| unseen(position))).collect();
+        let rows = Relation { columns, name: String::new(), source: relation.source.clone(), ..*relation };
+        let environment = SessionEnvironment::new(&self.context.cell);
+        // As in the statement, the bodies of SQL functions replace their calls.
+        let mut binder = Binder::new(&environment, Options { is_stored: true, expands: true, ..Options::default() }, vec![]);
+        binder.continue_after(ids_of(relation).max()?);
+        let bound = binder.index_over(def, &path.form.index, &rows).ok()?;
+        let keys = path.keys.iter().map(|key| bare(&bound.keys[key.number], self.catalog).clone()).collect();
+        Some(Index { path, keys, predicate: bound.predicate.map(with_lists_as_or), scheme })
+    }
+}
+
+impl StoredTable {
+    /// The number of a column's distinct values, if it is known.
+    pub(super) fn distinct(&self, key: &Expr, scope: &Scope) -> Option<f64> {
+        if self.indexes.iter().any(|index| index.path.is_unique && index.predicate.is_none() && index.keys == std::slice::from_ref(key)) {
+            return Some(self.rows);
+        }
+        let (position, _) = self.columns.iter().find(|(_, id)| Some(*id) == key.as_column())?;
+        self.access.distinct(&scope.view, *position).map(|count| count.max(1.0))
+    }
+}
+
+impl StoredRelation {
+    pub(super) fn lock_target(&self, lock: RowLock) -> Option<LockTarget> {
+        let locked = |table: &StoredTable| {
+            let key = RowKey::locking(&table.access.def).ok()?;
+            let id_at = |position: &usize| table.columns.iter().find(|(own, _)| own == position).map(|(_, id)| *id);
+            let key_columns = key.iter().flat_map(|key| &key.key.positions).map(id_at).collect::<Option<_>>()?;
+            Some(LockedTable { def: table.access.def.clone(), id_offset: table.id_offset, key, key_columns })
+        };
+        let [row_id, table_oid] = [HiddenColumn::RowId, HiddenColumn::TableOid].map(|column| column.id(self.relation.id));
+        let tables: Vec<LockedTable> = self.tables.iter().map(locked).collect::<Option<_>>()?;
+        (!tables.is_empty()).then_some(LockTarget { lock, row_id, table_oid: (tables.len() > 1).then_some(table_oid), tables })
+    }
+}
+
+/// A condition with its short IN lists spelled out, for proofs of implication.
+pub(super) fn with_lists_as_or(mut condition: Expr) -> Expr {
+    condition.walk_mut(&mut replacing(|expr| {
+        let ExprKind::Quantified(operator, Quantifier::Any, pair) = &expr.kind else { return None };
+        let ExprKind::Array(elements) = &pair[1].kind else { return None };
+        let compared = |element: &Expr| Expr::new(ExprKind::Operator(operator, vec![pair[0].clone(), element.clone()]), Type::BOOL);
+        (elements.len() <= PROVEN_ELEMENTS_MAX).then(|| Expr::or(elements.iter().map(compared).collect()))
+    }));
+    condition
+}

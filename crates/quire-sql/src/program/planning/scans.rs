@@ -1,0 +1,216 @@
+//! Chooses how to read a table: by the cheapest index, by one search for each arm of an OR, or all rows.
+//!
+//! A search computes nothing of a row, so it may use any condition. Of the conditions that remain, the policy's are tested first.
+
+use std::sync::Arc;
+
+use quire_binder::tree::{Expr, ExprKind, HiddenColumn};
+use quire_types::TableDef;
+
+use super::index_search::IndexMatch;
+use super::indexes::{Index, StoredRelation, StoredTable, with_lists_as_or};
+use super::restrictions::{KeyTest, Restriction};
+use super::{DEFAULT_SELECTIVITY, Goal, Planner, RELATION_COST, ids_of};
+use crate::program::conditions::{conjuncts, has_column, is_leakproof, is_text};
+use crate::program::plan::{Estimate, Operator, Plan, SEEK_COST, Scan, ScanSource};
+
+/// A row of a large table costs so much more if no index narrows the scan. Such scans are DataFusion's, unless a limit ends them soon.
+const LARGE_SCAN_FACTOR: f64 = 4.0;
+/// Reading all rows in the order of an index costs so much more than reading them as they are stored.
+const ORDERED_SCAN_FACTOR: f64 = 2.0;
+/// An OR with more arms is only a filter.
+const ARMS_MAX: usize = 200;
+
+/// One table of a relation.
+#[derive(Clone, Copy)]
+struct Scanned<'s> {
+    stored: &'s StoredRelation,
+    table: &'s StoredTable,
+}
+
+impl Planner<'_> {
+    pub(super) fn stored_rows(&mut self, stored: &StoredRelation, mut conditions: Vec<Expr>, goal: Goal<'_>) -> Option<Plan> {
+        conditions.splice(..0, stored.policy.iter().cloned());
+        match &stored.tables[..] {
+            [table] => self.table_plan(Scanned { stored, table }, conditions, goal),
+            [_, ..] if stored.def.is_partitioned() => self.partitions(stored, &stored.def, &conditions, goal),
+            tables => {
+                let plans = tables.iter().map(|table| self.table_plan(Scanned { stored, table }, conditions.clone(), Goal::ALL));
+                plans.collect::<Option<_>>().map(Plan::append)
+            }
+        }
+    }
+
+    /// Where the conditions give the whole partition key, a run reads one partition.
+    #[recursive::recursive]
+    fn partitions(&mut self, stored: &StoredRelation, def: &Arc<TableDef>, conditions: &[Expr], goal: Goal<'_>) -> Option<Plan> {
+        if !def.is_partitioned() {
+            let table = stored.tables.iter().find(|table| table.access.def.id == def.id)?;
+            return self.table_plan(Scanned { stored, table }, conditions.to_vec(), goal);
+        }
+        let (catalog, restrictions) = (self.catalog, self.restrictions_of(stored, conditions));
+        let partitions = self.context.engine.source.partitions.of(def, catalog).ok()?;
+        let value_of = |id| {
+            let column = stored.relation.columns[stored.def.column_index(&def.column(id)?.name)?].id;
+            let mut own = restrictions.iter().filter(|restriction| restriction.key.as_column() == Some(column));
+            own.find_map(|restriction| if let KeyTest::Equal(value) = &restriction.test { Some(Expr::clone(value)) } else { None })
+        };
+        let key: Option<Vec<Expr>> = partitions.columns().and_then(|columns| columns.into_iter().map(value_of).collect());
+        let (children, goal) =
+            (catalog.children(def).map(|child| child.id).collect::<Vec<_>>(), if key.is_some() { goal } else { Goal::ALL });
+        let inputs = children.iter().map(|child| self.partitions(stored, catalog.tables.get(child)?, conditions, goal));
+        let inputs: Vec<Plan> = inputs.collect::<Option<_>>()?;
+        let estimates = || inputs.iter().map(|input| input.estimate);
+        let Some((key, worst)) = key.zip(estimates().max_by(|one, other| one.cost.total_cmp(&other.cost))) else {
+            return Some(Plan::append(inputs));
+        };
+        let estimate =
+            Estimate { sorted: estimates().map(|input| input.sorted).min()?, is_single: estimates().all(|input| input.is_single), ..worst };
+        Some(Plan { operator: Operator::Route { partitions, key, children }, inputs, estimate, kept: vec![] })
+    }
+
+    fn restrictions_of<'c>(&self, stored: &StoredRelation, conditions: &'c [Expr]) -> Vec<Restriction<'c>> {
+        self.restrictions(conditions, &|id| ids_of(&stored.relation).any(|own| own == id))
+    }
+
+    fn table_plan(&mut self, scanned: Scanned<'_>, conditions: Vec<Expr>, goal: Goal<'_>) -> Option<Plan> {
+        self.step()?;
+        let (found, cost, shares) = self.best_match(scanned, &conditions, goal);
+        let union = if found.is_unique { None } else { self.union_of_arms(scanned, &conditions) };
+        if let Some(union) = union.filter(|union| goal.cost(&union.estimate) < cost || found.index.is_none()) {
+            return Some(self.filter(self.with_hidden_columns(union, scanned), conditions));
+        }
+        let is_met = |place: usize| found.used.contains(&(place, true));
+        let rest =
+            conditions.iter().enumerate().filter(|(place, _)| !is_met(*place)).map(|(place, condition)| (condition.clone(), shares[place]));
+        let (rest, shares): (Vec<Expr>, Vec<f64>) = rest.unzip();
+        let plan = self.with_hidden_columns(self.scan(scanned, found, conditions), scanned);
+        Some(self.filter_with(plan, rest, &|place| shares[place]))
+    }
+
+    /// The best way, its cost, and for each condition the share of the rows found that pass it. Any index that narrows the scan is better
+    /// than none, because the table may grow.
+    fn best_match<'s>(&mut self, scanned: Scanned<'s>, conditions: &[Expr], goal: Goal<'_>) -> (IndexMatch<'s>, f64, Vec<f64>) {
+        let (table, restrictions) = (scanned.table, self.restrictions_of(scanned.stored, conditions));
+        let mut shares = vec![DEFAULT_SELECTIVITY; conditions.len()];
+        restrictions.iter().for_each(|restriction| shares[restriction.condition] = self.selectivity(table, restriction));
+        let rated = |found: IndexMatch<'s>| {
+            let (mut estimate, mut shares) = (estimate_of(&found), shares.clone());
+            found.used.iter().for_each(|(place, _)| shares[*place] = 1.0);
+            if let Some(predicate) = found.index.and_then(|index| index.predicate.as_ref()) {
+                shares.iter_mut().zip(conditions).filter(|(_, condition)| predicate.implies(condition)).for_each(|(share, _)| *share = 1.0);
+            }
+            let searches: f64 = found.lists.iter().map(|list| list.expected_length()).product();
+            (estimate.rows, estimate.cost) = (estimate.rows * searches * shares.iter().product::<f64>(), estimate.cost * searches);
+            estimate.is_single &= found.lists.is_empty();
+            // Under a small limit many ways cost the same. The one with fewer rows risks less.
+            (found, goal.cost(&estimate) + estimate.cost.ln_1p(), shares)
+        };
+        let mut best = rated(IndexMatch::all_rows(None, table.rows));
+        for index in &table.indexes {
+            if !self.has_rows_for(index, conditions) {
+                continue;
+            }
+            let mut found = self.match_index(table, index, &restrictions);
+            if found.is_unique && found.lists.is_empty() {
+                return rated(found);
+            }
+            self.match_order(&mut found, goal.order, table, conditions);
+            let is_usable = if index.scheme.is_some() { !found.used.is_empty() } else { found.narrows() || found.sorted > 0 };
+            if let Some(next) = is_usable.then(|| rated(found)).filter(|next| next.1 < best.1 || best.0.index.is_none() && next.0.narrows())
+            {
+                best = next;
+            }
+        }
+        best
+    }
+
+    /// Whether an index has all rows that meet the conditions.
+    fn has_rows_for(&mut self, index: &Index, conditions: &[Expr]) -> bool {
+        let Some(predicate) = &index.predicate else { return true };
+        let is_implied = with_lists_as_or(Expr::and(conditions.to_vec())).implies(predicate);
+        let is_relevant = |condition: &Expr| self.reads_any(condition, &|id| predicate.any(&mut |part| part.as_column() == Some(id)));
+        let may_follow =
+            |condition: &Expr| condition.any(&mut |part| matches!(part.kind, ExprKind::Parameter(_))) && is_relevant(condition);
+        self.wants_values |= !is_implied && conditions.iter().any(may_follow);
+        is_implied
+    }
+
+    /// A superset of the rows, each once, if an index serves each arm of an OR.
+    fn union_of_arms(&mut self, scanned: Scanned<'_>, conditions: &[Expr]) -> Option<Plan> {
+        let (relation, mut best) = (&scanned.stored.relation, None::<Plan>);
+        for condition in conditions.iter().filter(|_| !scanned.table.indexes.is_empty()) {
+            let ExprKind::Or(arms) = &condition.kind else { continue };
+            let plan_arm = |arm: &Expr| {
+                self.step().filter(|()| arms.len() <= ARMS_MAX)?;
+                let is_gate =
+                    |part: &Expr| !self.reads_any(part, &|id| ids_of(relation).any(|own| own == id)) && is_leakproof(part, self.catalog);
+                let (gates, mut all): (Vec<Expr>, Vec<Expr>) = conjuncts(Some(arm.clone())).into_iter().partition(is_gate);
+                all.extend(conditions.iter().filter(|other| !matches!(other.kind, ExprKind::Or(_))).cloned());
+                let (found, ..) = self.best_match(scanned, &all, Goal::ALL);
+                // One arm may guard another against an error, so a search takes only values that cannot fail.
+                let values = found.search.values().flatten().chain(found.lists.iter().map(|list| &list.array));
+                let is_safe =
+                    values.into_iter().all(|value| is_leakproof(value, self.catalog) || !has_column(value) && !parses_text(value));
+                (is_safe && (found.narrows() || !gates.is_empty())).then(|| self.gate(gates, self.scan(scanned, found, all)))
+            };
+            let union = arms.iter().map(plan_arm).collect::<Option<_>>().map(Plan::append);
+            best = best.into_iter().chain(union).min_by(|one, other| one.estimate.cost.total_cmp(&other.estimate.cost));
+        }
+        Some(best?.then(Operator::Distinct(vec![relation.hidden(HiddenColumn::RowId)])))
+    }
+
+    fn scan(&self, Scanned { stored, table }: Scanned<'_>, found: IndexMatch<'_>, mut conditions: Vec<Expr>) -> Plan {
+        let (estimate, relation) = (estimate_of(&found), stored.relation.id);
+        let source = ScanSource {
+            access: table.access.clone(),
+            path: found.index.map(|index| index.path.clone()),
+            direction: found.direction,
+            purpose: stored.purpose,
+            is_target: self.survey.reads_hidden(relation, HiddenColumn::RowId),
+            id_offset: table.id_offset,
+        };
+        let conditions = found.used.iter().map(|(place, _)| conditions[*place].take()).collect();
+        let scan = Scan {
+            source,
+            columns: table.columns.clone(),
+            row_id: Some(HiddenColumn::RowId.id(relation)),
+            search: found.search,
+            conditions,
+        };
+        let mut plan = Plan { operator: Operator::Scan(Box::new(scan)), inputs: vec![], estimate, kept: vec![] };
+        for list in found.lists.into_iter().rev() {
+            let length = list.expected_length();
+            plan = Plan::leaf(Operator::Keys { id: list.id, array: list.array, descending: list.descending }, length).join(plan, false);
+        }
+        plan.estimated(|estimate| estimate.sorted = found.sorted)
+    }
+
+    fn with_hidden_columns(&self, plan: Plan, Scanned { stored, table }: Scanned<'_>) -> Plan {
+        let (relation, mut values) = (&stored.relation, Vec::from_iter(self.whole_row(&stored.relation)));
+        for column in [HiddenColumn::TableOid, HiddenColumn::Xmax, HiddenColumn::Cmin, HiddenColumn::Cmax] {
+            if self.survey.reads_hidden(relation.id, column) || stored.lock.is_some() && stored.tables.len() > 1 {
+                let value = if column == HiddenColumn::TableOid { table.access.def.id.0.into() } else { 0 };
+                values.push((column.id(relation.id), Expr::integer(value, column.ty(relation.row_type))));
+            }
+        }
+        self.compute(plan, values)
+    }
+}
+
+/// Whether a value is cast from a text, as in `$1 = '' OR id = $1::int`.
+fn parses_text(value: &Expr) -> bool {
+    value.any(&mut |part| matches!(&part.kind, ExprKind::Cast(from, _) if is_text(from.ty) && !is_text(part.ty)))
+}
+
+/// The estimate of one search.
+fn estimate_of(found: &IndexMatch<'_>) -> Estimate {
+    let row_cost = match found.index {
+        _ if found.narrows() => 1.0,
+        _ if found.rows > RELATION_COST => LARGE_SCAN_FACTOR,
+        Some(_) => ORDERED_SCAN_FACTOR,
+        None => 1.0,
+    };
+    let (rows, startup) = (found.rows, SEEK_COST as f64);
+    Estimate { rows, startup, cost: startup + rows * row_cost, sorted: found.sorted, is_single: found.is_unique, ..Estimate::default() }
+}

@@ -1,0 +1,258 @@
+//! [`PreparedQuery`]: the one entry for queries. It runs a row program where that pays, and DataFusion otherwise.
+
+use std::sync::{Arc, LazyLock};
+
+use datafusion::physical_plan::SendableRecordBatchStream;
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use quire_binder::Type;
+use quire_binder::tree::{Column, Expr, Query};
+
+use super::code::Program;
+use super::keyed_row::KeyedRow;
+pub(crate) use super::machine::Inputs;
+use super::machine::Machine;
+pub(crate) use super::planned_run::STAGED;
+use super::planning;
+use super::survey::Survey;
+use super::{compiler, explain, planned_run};
+use crate::SqlError;
+use crate::base::row_value::RowValue;
+use crate::base::value_rows::ValueRows;
+use crate::planner::parameters::substitute_values;
+use crate::planner::statement_context::StatementContext;
+use crate::transaction::state::Transaction;
+
+/// A program that is expected to cost no more, some hundred microseconds, may run on a thread that serves clients.
+const BRIEF_COST_MAX: f64 = 4_000.0;
+/// The most runs that go to DataFusion before a program is tried again.
+const PAUSE_RUNS_MAX: u32 = 64;
+/// After so much work, a few milliseconds, a program's tables are compared with the sizes that it was planned for.
+const REVIEW_WORK: u64 = 20_000;
+
+static RUNS: LazyLock<metrics::Counter> = LazyLock::new(|| metrics::counter!("quire_sql_row_programs_total"));
+
+/// A bound query with parameters, for the definitions and settings of one statement context.
+pub(crate) struct PreparedQuery {
+    query: Query,
+    /// `None` if no program can run the query.
+    survey: Option<Survey>,
+    keyed_row: Option<KeyedRow>,
+    state: Mutex<State>,
+}
+
+/// The result of a run.
+pub(crate) enum QueryRows {
+    /// All rows. Those of a locking clause are locked.
+    Values(ValueRows),
+    /// DataFusion's rows, which are computed where the stream is polled.
+    Stream(SendableRecordBatchStream),
+}
+
+#[derive(Default)]
+struct State {
+    program: Option<Arc<Program>>,
+    /// The limit that the program was planned for, unless it has at most one row anyway.
+    rows_max: Option<usize>,
+    is_single: bool,
+    is_brief: bool,
+    /// Each run is planned with the values of its parameters, which may prove the predicate of a partial index.
+    wants_values: bool,
+    /// The binary logarithms of the tables' sizes at planning time.
+    sizes: Vec<u32>,
+    /// Since the sizes were last compared.
+    work: u64,
+    /// Runs that go to DataFusion before the query is planned again, and that number after the next failure.
+    pause: u32,
+    next_pause: u32,
+}
+
+impl PreparedQuery {
+    pub(crate) fn new(context: &StatementContext, query: Query) -> PreparedQuery {
+        let (survey, mut state) = (Survey::of(&query), State::default());
+        let keyed_row =
+            survey.as_ref().filter(|_| planning::is_enabled(context)).and_then(|survey| state.plan(context, query.clone(), survey));
+        // The first run may have a newer snapshot than this plan.
+        state.work = REVIEW_WORK;
+        PreparedQuery { query, survey, keyed_row, state: Mutex::new(state) }
+    }
+
+    pub(crate) fn columns(&self) -> &[Column] {
+        &self.query.columns
+    }
+
+    /// Whether the next run tries a program.
+    pub(crate) fn is_program(&self) -> bool {
+        self.state.lock().program.is_some()
+    }
+
+    /// Whether the next run may take place on a thread that serves clients.
+    #[inline]
+    pub(crate) fn is_brief(&self) -> bool {
+        self.state.lock().is_brief
+    }
+
+    #[inline]
+    pub(crate) fn keyed_row(&self) -> Option<&KeyedRow> {
+        self.keyed_row.as_ref()
+    }
+
+    /// Runs the query in the context's scope, with the permits of the statement under way.
+    pub(crate) async fn run(
+        &self,
+        context: &mut StatementContext,
+        transaction: &mut Transaction,
+        parameters: &[RowValue],
+        rows_max: Option<usize>,
+    ) -> Result<QueryRows, SqlError> {
+        self.run_with(context, transaction, Inputs { parameters, rows_max, staged: &[] }).await
+    }
+
+    pub(crate) async fn run_with(
+        &self,
+        context: &mut StatementContext,
+        transaction: &mut Transaction,
+        inputs: Inputs<'_>,
+    ) -> Result<QueryRows, SqlError> {
+        if let Some(rows) = self.try_values(context, transaction, inputs).await? {
+            return Ok(QueryRows::Values(rows));
+        }
+        self.start_planned(context, transaction, inputs).await.map(QueryRows::Stream)
+    }
+
+    /// Like [`PreparedQuery::run`], with all rows as values.
+    pub(crate) async fn values(
+        &self,
+        context: &mut StatementContext,
+        transaction: &mut Transaction,
+        parameters: &[RowValue],
+        rows_max: Option<usize>,
+    ) -> Result<ValueRows, SqlError> {
+        match self.run(context, transaction, parameters, rows_max).await? {
+            QueryRows::Values(rows) => Ok(rows),
+            QueryRows::Stream(stream) => {
+                Box::pin(planned_run::collect(context, stream, self.columns(), rows_max.unwrap_or(usize::MAX))).await
+            }
+        }
+    }
+
+    /// The rows of a program; `None` if there is none or it has given up. Nothing has happened then.
+    pub(crate) async fn try_values(
+        &self,
+        context: &mut StatementContext,
+        transaction: &mut Transaction,
+        inputs: Inputs<'_>,
+    ) -> Result<Option<ValueRows>, SqlError> {
+        let Some(survey) = self.survey.as_ref().filter(|_| planning::is_enabled(context)) else { return Ok(None) };
+        if context.work.analyzed.as_ref().is_some_and(Vec::is_empty) && !survey.tables.is_empty() {
+            return self.analyze(context, transaction, inputs).await;
+        }
+        let Some(program) = self.program_for(context, survey, inputs)? else { return Ok(None) };
+        let (rows, work) = {
+            let mut machine = Machine::new(&program, context, transaction, inputs);
+            (machine.run().await?, machine.work)
+        };
+        match rows {
+            Some(_) => self.state.lock().note_run(work),
+            None => self.state.lock().note_failure(),
+        }
+        Ok(rows)
+    }
+
+    fn program_for(&self, context: &StatementContext, survey: &Survey, inputs: Inputs<'_>) -> Result<Option<Arc<Program>>, SqlError> {
+        let mut state = self.state.lock();
+        // A program with side effects cannot rely on giving up, so its tables are looked at before each run.
+        let is_due = self.keyed_row.is_none() && (state.work >= REVIEW_WORK || survey.has_effects || state.program.is_none());
+        let has_paused = state.program.is_none() && state.pause == 0 && !state.wants_values;
+        if has_paused || state.rows_max != inputs.rows_max && !state.is_single || is_due && state.is_outdated(context, survey) {
+            state.rows_max = inputs.rows_max;
+            state.plan(context, self.limited(inputs.rows_max), survey);
+        }
+        if state.program.is_none() && state.wants_values {
+            let mut custom = State::default();
+            custom.plan(context, self.with_values(context, inputs)?, survey);
+            return Ok(custom.program);
+        }
+        state.pause = state.pause.saturating_sub(1);
+        Ok(state.program.clone())
+    }
+
+    fn start_planned<'a>(
+        &'a self,
+        context: &'a mut StatementContext,
+        transaction: &'a mut Transaction,
+        inputs: Inputs<'a>,
+    ) -> BoxFuture<'a, Result<SendableRecordBatchStream, SqlError>> {
+        Box::pin(async move {
+            let query = self.with_values(context, inputs)?;
+            planned_run::start(context, transaction, query, inputs.staged).await
+        })
+    }
+
+    /// Runs the query of a change for EXPLAIN ANALYZE.
+    fn analyze<'a>(
+        &'a self,
+        context: &'a mut StatementContext,
+        transaction: &'a mut Transaction,
+        inputs: Inputs<'a>,
+    ) -> BoxFuture<'a, Result<Option<ValueRows>, SqlError>> {
+        Box::pin(async move {
+            let Some(program) = explain::Explained::of(context, &self.with_values(context, inputs)?) else { return Ok(None) };
+            let Some((rows, node)) = program.run(context, transaction, inputs).await? else { return Ok(None) };
+            context.work.analyzed = Some(vec![node]);
+            Ok(Some(rows))
+        })
+    }
+
+    fn limited(&self, rows_max: Option<usize>) -> Query {
+        let mut query = self.query.clone();
+        query.limit = query.limit.or_else(|| Some(Expr::integer(i64::try_from(rows_max?).ok()?, Type::INT8)));
+        query
+    }
+
+    fn with_values(&self, context: &StatementContext, inputs: Inputs<'_>) -> Result<Query, SqlError> {
+        let mut query = self.limited(inputs.rows_max);
+        substitute_values(&mut query, inputs.parameters, &context.cell).map(|()| query)
+    }
+}
+
+impl State {
+    /// Plans and compiles the query, and gives the row that it names.
+    fn plan(&mut self, context: &StatementContext, query: Query, survey: &Survey) -> Option<KeyedRow> {
+        *self = State { rows_max: self.rows_max, next_pause: self.next_pause, pause: PAUSE_RUNS_MAX, ..State::default() };
+        let (plan, wants_values) = planning::plan(context, query, survey);
+        (self.wants_values, self.sizes) = (wants_values, sizes(context, survey).collect());
+        let plan = plan?;
+        let mut program = compiler::compile(&plan, &context.cell, None)?;
+        let (keyed_row, estimate) = (KeyedRow::of(&plan, survey, &context.cell), plan.root.estimate);
+        if keyed_row.is_some() {
+            (program.is_keyed, program.budget) = (true, u64::MAX);
+        }
+        self.is_brief = program.is_cheap && !survey.calls_users && estimate.cost + estimate.once <= BRIEF_COST_MAX;
+        self.is_single = estimate.is_single && self.rows_max.is_none();
+        (self.program, self.pause) = (Some(Arc::new(program)), 0);
+        keyed_row
+    }
+
+    #[inline]
+    fn note_run(&mut self, work: u64) {
+        RUNS.increment(1);
+        (self.work, self.next_pause) = (self.work + work, self.next_pause / 2);
+    }
+
+    fn is_outdated(&mut self, context: &StatementContext, survey: &Survey) -> bool {
+        self.work = 0;
+        sizes(context, survey).zip(&self.sizes).any(|(now, then)| now.abs_diff(*then) > 1)
+    }
+
+    fn note_failure(&mut self) {
+        metrics::counter!("quire_sql_row_programs_abandoned_total").increment(1);
+        // If a program for the very values has failed, values do not help.
+        self.wants_values &= self.program.take().is_some();
+        (self.is_brief, self.pause, self.next_pause) = (false, self.next_pause, (2 * self.next_pause + 1).min(PAUSE_RUNS_MAX));
+    }
+}
+
+fn sizes(context: &StatementContext, survey: &Survey) -> impl Iterator<Item = u32> {
+    survey.tables.iter().map(move |table| context.cell.with(|scope| planning::rows_with_descendants(scope, table) + 1).ilog2())
+}

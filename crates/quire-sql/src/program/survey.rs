@@ -1,0 +1,104 @@
+//! One walk through a query, which finds what it reads and whether a row program can run it.
+
+use std::sync::Arc;
+
+use foldhash::HashSet;
+use quire_binder::tree::walk::Node;
+use quire_binder::tree::{Body, ExprKind, Function, HiddenColumn, Id, Query, SetOperator, Source};
+use quire_types::TableDef;
+
+use super::conditions::is_effect;
+
+/// A statement with more nodes is mostly constants, which Arrow handles better.
+const NODES_MAX: usize = 20_000;
+/// Bounds the depth of the planner's recursion, of a plan, and of subqueries that wait for each other.
+const QUERIES_MAX: usize = 40;
+/// The planner keeps a set of relations in the bits of a `u64`.
+const RELATIONS_MAX: usize = 40;
+
+#[derive(Default)]
+pub(super) struct Survey {
+    read: HashSet<Id>,
+    /// One entry for each reference to a WITH query.
+    pub(super) with_references: Vec<Id>,
+    pub(super) tables: Vec<Arc<TableDef>>,
+    pub(super) relations: usize,
+    pub(super) has_effects: bool,
+    pub(super) calls_users: bool,
+    tries_locks: bool,
+    queries: usize,
+    nodes: usize,
+}
+
+impl Survey {
+    /// `None` if only DataFusion can run the query.
+    pub(super) fn of(query: &Query) -> Option<Survey> {
+        let (mut survey, mut is_supported) = (Survey::default(), true);
+        query.walk(&mut |node| {
+            is_supported = is_supported && survey.note(node);
+            is_supported
+        });
+        // Which rows get an advisory lock depends on the plan, and must not change with the size of a table.
+        (is_supported && (!survey.tries_locks || survey.tables.is_empty())).then_some(survey)
+    }
+
+    pub(super) fn reads(&self, id: Id) -> bool {
+        self.read.contains(&id)
+    }
+
+    pub(super) fn reads_hidden(&self, relation: Id, column: HiddenColumn) -> bool {
+        self.reads(column.id(relation))
+    }
+
+    fn note(&mut self, node: Node<'_>) -> bool {
+        self.nodes += 1;
+        let is_supported = match node {
+            Node::Expr(expr) => {
+                self.read.extend(expr.as_column());
+                self.has_effects |= is_effect(expr);
+                if let ExprKind::Call(call) = &expr.kind { self.note_call(&call.function) } else { true }
+            }
+            Node::Aggregate(_) => true,
+            Node::Query(query) => {
+                self.queries += 1;
+                !query.with_ties && has_operators_for(&query.body)
+            }
+            Node::Relation(relation) => {
+                self.relations += 1;
+                self.note_source(&relation.source)
+            }
+        };
+        is_supported && self.nodes <= NODES_MAX && self.queries <= QUERIES_MAX && self.relations <= RELATIONS_MAX
+    }
+
+    fn note_call(&mut self, function: &Function) -> bool {
+        self.calls_users |= matches!(function, Function::User(_));
+        self.tries_locks |= function.name().starts_with("pg_try_advisory");
+        !blocks_thread(function.name())
+    }
+
+    fn note_source(&mut self, source: &Source) -> bool {
+        match source {
+            Source::Table(table) if table.sample.is_none() => self.tables.push(table.def.0.clone()),
+            Source::Cte(id) => self.with_references.push(*id),
+            Source::View(_, Some(_)) | Source::Subquery(_) | Source::Functions { .. } | Source::Ephemeral(_) => {}
+            Source::Table(_) | Source::View(_, None) | Source::Sequence(_) | Source::System(..) => return false,
+        }
+        true
+    }
+}
+
+fn has_operators_for(body: &Body) -> bool {
+    match body {
+        Body::Select(select) => select.windows.is_empty() && select.grouping.as_ref().is_none_or(|grouping| grouping.sets.is_empty()),
+        Body::Values(_) => true,
+        Body::SetOperation(operation) => operation.operator == SetOperator::Union,
+    }
+}
+
+/// These functions may wait for long. A program runs in its session's task, which has to stay responsive.
+fn blocks_thread(function: &str) -> bool {
+    ["pg_sleep", "pg_advisory_lock", "pg_advisory_xact_lock", "pg_terminate_backend", "quire_txn_status"]
+        .iter()
+        .any(|start| function.starts_with(start))
+}

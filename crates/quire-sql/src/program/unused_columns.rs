@@ -1,0 +1,90 @@
+//! Removes from a plan the columns that nothing reads, and tells each operator which columns it has to keep with a row.
+
+use foldhash::{HashMap, HashSet};
+use quire_binder::tree::{Expr, Id};
+
+use super::conditions::each_column;
+use super::plan::{Operator, Plan, QueryPlan, SubPlan};
+
+/// Also drops the subplans of alternatives that the planner has rejected.
+pub(super) fn remove(query: &mut QueryPlan) {
+    let needed = query.outputs.iter().copied().collect();
+    let mut pass = Pass { needed, unused: std::mem::take(&mut query.subplans), used: HashMap::default() };
+    // A WITH query runs whenever a reader asks for a row, so the outer columns that it reads are needed everywhere.
+    for with in &mut query.with {
+        pass.needed.extend(&with.outputs);
+        pass.visit(&mut with.plan);
+    }
+    pass.visit(&mut query.root);
+    query.subplans = pass.used;
+}
+
+/// Visits operators against the order in which they run.
+struct Pass {
+    needed: HashSet<Id>,
+    unused: HashMap<Id, SubPlan>,
+    used: HashMap<Id, SubPlan>,
+}
+
+impl Pass {
+    #[recursive::recursive]
+    fn visit(&mut self, plan: &mut Plan) {
+        self.note(&mut plan.operator);
+        let keeps_rows = match plan.operator {
+            Operator::Filter(_) | Operator::Compute(_) => !plan.inputs[0].estimate.is_single,
+            Operator::Join { is_left } => is_left,
+            Operator::Hash(_) | Operator::Sort { .. } | Operator::Lock(..) => true,
+            _ => false,
+        };
+        if let Some(input) = plan.inputs.last().filter(|_| keeps_rows) {
+            add_outputs(input, &mut plan.kept);
+            plan.kept.retain(|id| self.needed.contains(id));
+            plan.kept.sort_unstable();
+            plan.kept.dedup();
+        }
+        plan.inputs.iter_mut().rev().for_each(|input| self.visit(input));
+    }
+
+    fn note(&mut self, operator: &mut Operator) {
+        match operator {
+            Operator::Scan(scan) => {
+                scan.columns.retain(|(_, id)| self.needed.contains(id));
+                scan.row_id.take_if(|id| !self.needed.contains(id));
+            }
+            Operator::Compute(values) => values.retain(|(id, value)| self.needed.contains(id) || value.is_volatile()),
+            Operator::Group(grouping) => grouping.aggregates.retain(|(id, _)| self.needed.contains(id)),
+            Operator::Lock(targets, _) => self.needed.extend(targets.iter().flat_map(|target| target.columns())),
+            _ => {}
+        }
+        operator.each_expr(&mut |expr| self.need(expr));
+    }
+
+    fn need(&mut self, expr: &Expr) {
+        each_column(expr, &mut |id| {
+            if self.needed.insert(id)
+                && let Some(mut subplan) = self.unused.remove(&id)
+            {
+                self.need(&subplan.value);
+                self.visit(&mut subplan.plan);
+                self.used.insert(id, subplan);
+            }
+        });
+    }
+}
+
+/// Adds the columns that a plan sets.
+#[recursive::recursive]
+fn add_outputs(plan: &Plan, ids: &mut Vec<Id>) {
+    match &plan.operator {
+        Operator::Scan(scan) => ids.extend(scan.columns.iter().map(|(_, id)| *id).chain(scan.row_id)),
+        Operator::Functions(_, own) | Operator::With { ids: own, .. } => ids.extend(own),
+        Operator::Ephemeral(_, columns) => ids.extend(columns.iter().map(|column| column.id)),
+        Operator::Compute(values) => ids.extend(values.iter().map(|(id, _)| *id)),
+        Operator::Group(grouping) => {
+            ids.extend(grouping.keys.iter().chain(&grouping.determined).map(|(id, _)| *id));
+            return ids.extend(grouping.aggregates.iter().map(|(id, _)| *id));
+        }
+        _ => {}
+    }
+    plan.inputs.iter().for_each(|input| add_outputs(input, ids));
+}

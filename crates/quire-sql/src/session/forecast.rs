@@ -1,0 +1,125 @@
+//! What a session expects of a statement before the statement has its snapshot.
+//!
+//! The statement is prepared under the definitions that were known last. That decides which rows it locks together with its snapshot, and
+//! whether it is *brief*: over so soon that it runs on the threads that serve. If the snapshot has other definitions, the statement is
+//! prepared again, and at worst has waited for nothing.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use datafusion::sql::sqlparser::ast::{Expr, Statement};
+use quire_binder::Findings;
+use quire_types::Catalog;
+use quire_walk::{visit_expressions, visit_relations};
+
+use crate::base::row_printer::are_small;
+use crate::ddl::lock_waits::is_of_rows;
+use crate::names::resolver::Resolver;
+use crate::session::connection::Session;
+use crate::session::executable::Executable;
+use crate::session::prepared::{KeptStatement, Request};
+use crate::session::transaction_block::{Block, is_transaction_control};
+use crate::syntax::parse::Parsed;
+use crate::syntax::short_texts::is_short;
+
+/// A longer text is bound only on its snapshot, because a statement that fails here is bound twice.
+const TEXT_BYTES_MAX: usize = 16 << 10;
+
+impl Session {
+    /// Whether a run is brief.
+    pub fn runs_briefly(&mut self, request: &mut Request) -> bool {
+        let Request { statement, values, source, expected } = request;
+        let Some(sql) = statement.parsed.command.sql() else { return false };
+        if statement.is_of_rows {
+            if expected.is_none() {
+                *expected = self.forecast_if(statement, &|session| is_short(source) && session.binds_briefly(sql));
+            }
+            let is_brief = |expected: &Executable| expected.is_brief() && (expected.change().is_none() || self.ends_briefly());
+            return expected.as_deref().is_some_and(is_brief) && are_small(values);
+        }
+        is_short(source)
+            && match sql {
+                Statement::StartTransaction { .. } | Statement::Set(_) => true,
+                Statement::Commit { .. } | Statement::Rollback { savepoint: None, .. } => self.ends_briefly(),
+                Statement::Savepoint { .. } | Statement::ReleaseSavepoint { .. } => self.ends_briefly(),
+                Statement::Prepare { statement, .. } => self.binds_briefly(statement),
+                _ => false,
+            }
+    }
+
+    /// Whether [`Session::prepare`] is brief. Drivers prepare a statement for each execution.
+    pub fn prepares_briefly(&self, parsed: &Parsed) -> bool {
+        let known = self.texts.prepared.get(&parsed.source).and_then(|known| known.analysed.as_ref());
+        known.is_some_and(|known| self.statement.binding_context().is_ok_and(|context| context == known.context))
+            || is_short(&parsed.source) && parsed.command.sql().is_some_and(|sql| is_transaction_control(sql) || self.binds_briefly(sql))
+    }
+
+    /// Whether the transaction can be ended in no time, and a row be changed in it.
+    pub fn ends_briefly(&self) -> bool {
+        match &self.block {
+            Block::Open(transaction) => transaction.is_small(),
+            Block::None | Block::Failed => true,
+        }
+    }
+
+    /// Whether a statement is a query or a change in which the binder has no view, policy or user's function to expand.
+    pub(super) fn binds_briefly(&self, statement: &Statement) -> bool {
+        let (catalog, path) = (self.statement.cell.catalog(), self.statement.search_path());
+        let resolver = Resolver { catalog: &catalog, search_path: &path };
+        let goes_on = |is_plain| if is_plain { ControlFlow::Continue(()) } else { ControlFlow::Break(()) };
+        let is_table = |name: &_| goes_on(matches!(resolver.find_table(name), Ok(Some(table)) if !table.row_security.enabled));
+        let is_builtin = |expr: &Expr| match expr {
+            Expr::Function(call) => goes_on(resolver.functions(&call.name, |_| true).is_ok_and(|found| found.is_empty())),
+            _ => ControlFlow::Continue(()),
+        };
+        is_of_rows(statement)
+            && visit_relations(statement, is_table).is_continue()
+            && (catalog.functions.0.is_empty() || visit_expressions(statement, is_builtin).is_continue())
+    }
+
+    /// The executable that a query or a change will most likely run as. If the statement is wrong, it says so when it runs.
+    pub(super) fn forecast(&mut self, statement: &KeptStatement) -> Option<Arc<Executable>> {
+        statement.is_of_rows.then(|| self.forecast_if(statement, &|_| statement.parsed.source.len() <= TEXT_BYTES_MAX))?
+    }
+
+    fn forecast_if(&mut self, statement: &KeptStatement, may_bind: &dyn Fn(&Session) -> bool) -> Option<Arc<Executable>> {
+        self.enter_likely_scope()?;
+        statement.executable(&self.statement).or_else(|| {
+            let sql = statement.parsed.command.sql().filter(|_| !statement.is_template && may_bind(self))?;
+            self.enter_scope_to_prepare()?;
+            Some(statement.keep(Executable::bind(&self.statement, sql, &statement.parameters, &mut Findings::default()).ok()?))
+        })
+    }
+
+    /// Enters the likely scope with the latest rows too, since programs are chosen by the sizes of tables.
+    pub(super) fn enter_scope_to_prepare(&mut self) -> Option<()> {
+        self.apply_settings();
+        match &self.block {
+            Block::Open(transaction) if transaction.queried => self.statement.cell.set(transaction.scope()),
+            _ => self.likely_catalogs = None,
+        }
+        self.enter_likely_scope()
+    }
+
+    /// Gives the scope the definitions that the next statement will most likely see; `None` if they are not known.
+    pub(super) fn enter_likely_scope(&mut self) -> Option<()> {
+        let cell = &self.statement.cell;
+        let is_current = |catalog: &Arc<Catalog>| cell.with(|scope| Arc::ptr_eq(&scope.catalog, catalog));
+        match &self.block {
+            Block::Failed => return None,
+            Block::Open(transaction) if transaction.queried && is_current(transaction.catalog()) => {}
+            Block::Open(transaction) if transaction.queried => cell.set(transaction.scope()),
+            Block::Open(_) | Block::None => {
+                let latest = self.statement.engine.client.latest_view()?;
+                let is_entered =
+                    self.likely_catalogs.as_ref().is_some_and(|(all, own)| Arc::ptr_eq(all, &latest.catalog) && is_current(own));
+                if !is_entered || self.temp.schema.is_some() {
+                    let view = self.statement.of_database(&latest).ok().filter(|_| self.statement.in_force().as_of.is_none())?;
+                    self.likely_catalogs = Some((latest.catalog.clone(), view.catalog.clone()));
+                    cell.set(self.new_transaction(view).scope());
+                }
+            }
+        }
+        Some(())
+    }
+}

@@ -1,0 +1,174 @@
+//! Spares the parser and the binder for a text that a session has sent before, or that differs from such a text only in its constants.
+
+use std::sync::Arc;
+
+use quire_binder::Type;
+use quire_binder::tree::walk::Node;
+use quire_binder::tree::{Source, Statement};
+use quire_types::{ConstraintKind, SqlType};
+
+use crate::base::constants::is_transient;
+use crate::base::row_value::RowValue;
+use crate::base::wire_type::WireType;
+use crate::planner::parameters::{Parameters, Sender, substitute_values_in};
+use crate::session::analysis::inferred;
+use crate::session::connection::Session;
+use crate::session::executable::Executable;
+use crate::session::prepared::{KeptStatement, Prepared, Request};
+use crate::session::text_cache::{TEXT_BYTES_MAX, TriedTemplate};
+use crate::session::transaction_block::is_transaction_control;
+use crate::syntax::long_names;
+use crate::syntax::parse::{self, Parsed};
+use crate::syntax::short_texts::is_short;
+use crate::syntax::templates::Template;
+use crate::values::parse_text;
+
+/// Forms of one template: for `5` and `5.5`, and for a few roles in turn.
+const FORMS_MAX: usize = 4;
+
+/// The types whose literals mean the same as the texts of their parameters.
+const PLAIN_TYPES: [Type; 16] = [
+    Type::BOOL,
+    Type::INT2,
+    Type::INT4,
+    Type::INT8,
+    Type::NUMERIC,
+    Type::FLOAT4,
+    Type::FLOAT8,
+    Type::TEXT,
+    Type::VARCHAR,
+    Type::BPCHAR,
+    Type::UUID,
+    Type::DATE,
+    Type::TIMESTAMP,
+    Type::TIMESTAMPTZ,
+    Type::JSON,
+    Type::JSONB,
+];
+
+impl Session {
+    /// The statement of a Parse message, if its text is known.
+    pub fn known_statement(&self, sql: &str) -> Option<Arc<Parsed>> {
+        self.texts.prepared.get(sql).map(|known| known.statement.parsed.clone())
+    }
+
+    /// Takes note of the statement of a Parse message, whose text had so many bytes.
+    pub fn remember(&mut self, prepared: &Arc<Prepared>, bytes: usize) {
+        let text = &prepared.statement.parsed.source;
+        let is_known = self.texts.prepared.get(text).is_some_and(|known| Arc::ptr_eq(known, prepared));
+        if !is_known && self.texts.prepared.recurs(text) && self.may_keep(&prepared.statement, bytes) {
+            self.texts.prepared.insert(text, prepared.clone());
+        }
+    }
+
+    /// The runs of the statements of a query string, which had so many bytes.
+    pub fn requests(&mut self, statements: Vec<Parsed>, bytes: usize) -> Vec<Request> {
+        let requests: Vec<Request> =
+            statements.into_iter().map(|parsed| Request::of(Arc::new(KeptStatement::of(parsed)), vec![])).collect();
+        if let [Request { statement, source, .. }] = &requests[..]
+            && self.texts.simple.recurs(source)
+            && self.may_keep(statement, bytes)
+        {
+            self.texts.simple.insert(source, statement.clone());
+        }
+        requests
+    }
+
+    /// Whether a statement is of a kind that recurs, and its syntax tree depends on its text alone. A text is shorter than it was sent if a
+    /// name in it was truncated, which the client is told each time.
+    fn may_keep(&self, statement: &KeptStatement, bytes: usize) -> bool {
+        let Parsed { command, source } = &*statement.parsed;
+        let (text, database) = (source.to_lowercase().replace('"', ""), self.statement.options.database.to_lowercase());
+        (statement.is_of_rows || command.sql().is_some_and(is_transaction_control))
+            && source.len() == bytes
+            && !text.contains(&format!("{database}."))
+    }
+
+    /// The run of a query string that need not be parsed.
+    pub fn known_request(&mut self, sql: &str) -> Option<Request> {
+        if let Some(known) = self.texts.simple.get(sql) {
+            return Some(Request::of(known.clone(), vec![]));
+        }
+        let settings = self.statement.in_force();
+        if sql.len() > TEXT_BYTES_MAX || !settings.keeps_plans || !settings.row_programs {
+            return None;
+        }
+        let template = Template::of(sql)?;
+        let prepared = self.prepared_template(sql, &template)?;
+        Some(Request {
+            values: self.read_constants(&template, &prepared.parameters)?,
+            expected: Some(prepared.statement.executable(&self.statement)?),
+            statement: prepared.statement.clone(),
+            source: Arc::<str>::from(sql).into(),
+        })
+    }
+
+    fn prepared_template(&mut self, sql: &str, template: &Template<'_>) -> Option<Arc<Prepared>> {
+        if !self.texts.templates.recurs(&template.text) {
+            return None;
+        }
+        self.enter_likely_scope()?;
+        let (context, given) = (self.statement.binding_context().ok()?, template.constants.iter().map(|(_, ty)| *ty));
+        let forms = self.texts.templates.get(&template.text).map(Vec::as_slice).unwrap_or_default();
+        if let Some(form) = forms.iter().find(|form| form.context == context && form.given.iter().copied().eq(given.clone())) {
+            return form.prepared.clone();
+        }
+        let mut forms = forms[forms.len().saturating_sub(FORMS_MAX - 1)..].to_vec();
+        self.enter_scope_to_prepare()?;
+        let prepared = self.try_template(sql, template, given.clone().collect()).map(Arc::new);
+        forms.push(TriedTemplate { context, given: given.collect(), prepared: prepared.clone() });
+        self.texts.templates.insert(&template.text, forms);
+        prepared
+    }
+
+    /// Prepares a template if it is brief, and has the same bound tree as the text. If the text is wrong, it says so when it runs.
+    fn try_template(&self, sql: &str, template: &Template<'_>, given: Vec<Type>) -> Option<Prepared> {
+        if !is_short(sql) || long_names::cut(sql).is_some() {
+            return None;
+        }
+        let (cx, text) = (&self.statement, KeptStatement::of(only_statement(sql)?));
+        let written = text.parsed.command.sql().filter(|written| self.binds_briefly(written) && self.may_keep(&text, sql.len()))?;
+        let meant = cx.bind_with(&text.parameters, &mut |binder| binder.statement(written)).ok()?.statement;
+        let (parsed, env) = (Arc::new(only_statement(&template.text)?), text.parameters.environment(&cx.cell));
+        let open = parsed.command.sql()?;
+        let bound = inferred(&env, &Parameters::new(given, vec![], Sender::Client), &mut |binder| binder.statement(open)).ok()?;
+        let parameters: Vec<WireType> = bound.findings.parameters.iter().map(|ty| WireType::new(*ty, &env.catalog)).collect();
+        let is_plain = |ty: &WireType| PLAIN_TYPES.contains(&ty.bound) || matches!(ty.stored(), SqlType::Enum(_));
+        if !parameters.iter().all(is_plain) || env.has_timed_literal() || has_computed_index(&meant) {
+            return None;
+        }
+        let mut filled = bound.statement.clone();
+        substitute_values_in(&mut filled, &self.read_constants(template, &parameters)?, &cx.cell).ok().filter(|()| filled == meant)?;
+        let mut statement = KeptStatement::new(parsed, Parameters::new(bound.findings.parameters.clone(), vec![], Sender::Client));
+        statement.is_template = true;
+        statement.keep(Executable::new(cx, bound, &statement.parameters, &env).ok().filter(Executable::is_brief)?);
+        Some(Prepared { statement: Arc::new(statement), parameters, columns: None, analysed: None })
+    }
+
+    /// `None` leaves a constant to the binder, whose errors have positions.
+    fn read_constants(&self, template: &Template<'_>, types: &[WireType]) -> Option<Vec<RowValue>> {
+        let read = |text: &str, ty: WireType| match ty.read_plain_text(text) {
+            None if !is_transient(text, ty.stored()) => parse_text(ty.stored(), text, &self.home()).ok().map(|array| ty.value_of(&array)),
+            plain => plain,
+        };
+        template.constants.iter().zip(types).map(|((text, _), ty)| read(text, *ty)).collect()
+    }
+}
+
+fn only_statement(sql: &str) -> Option<Parsed> {
+    parse::split(&Arc::<str>::from(sql).into()).ok().filter(|statements| statements.len() == 1)?.pop()
+}
+
+/// Whether a constant may decide that an index with a predicate or an expression applies.
+fn has_computed_index(statement: &Statement) -> bool {
+    let mut found = false;
+    statement.walk(&mut |node| {
+        if let Node::Relation(relation) = node
+            && let Source::Table(table) = &relation.source
+        {
+            found |= table.def.constraints.iter().any(|constraint| matches!(constraint.kind, ConstraintKind::Index { form: Some(_), .. }));
+        }
+        !found
+    });
+    found
+}

@@ -1,0 +1,185 @@
+//! SQL of a function is prepared once for each shape of its arguments: a record may have other fields from one run to the next.
+
+use std::borrow::Cow;
+use std::sync::{Arc, OnceLock};
+
+use arrow::array::{Array, ArrayRef, new_null_array};
+use arrow::datatypes::DataType;
+use parking_lot::Mutex;
+use quire_binder::Type;
+use quire_plpgsql::{Columns, Datum, Query, Sqlstate};
+use quire_types::SqlType;
+
+use crate::SqlError;
+use crate::base::result::OutputColumn;
+use crate::base::row_value::RowValue;
+use crate::planner::parameters::{Parameters, is_anonymous};
+use crate::planner::row_parameters::RowParameter;
+use crate::session::prepared::KeptStatement;
+use crate::session::procedural::errors::outer;
+use crate::session::procedural::expressions::Compilation;
+use crate::session::procedural::results::columns_of;
+use crate::session::procedural::values::RECORD;
+use crate::syntax::parse::Parsed;
+
+/// A trigger's SQL sees three shapes, since NEW or OLD may be NULL. Beyond this many the oldest variant but the first goes.
+const VARIANTS_MAX: usize = 8;
+/// A loop can put a record into itself again and again, and shapes are compared by recursion.
+const NESTING_MAX: usize = 64;
+
+/// All that the binder knows of an argument.
+enum Shape {
+    Single(SqlType),
+    /// An anonymous record, or an array of them, with the Arrow type that tells its fields.
+    Anonymous(SqlType, DataType),
+    Row(SqlType, Vec<(Arc<str>, Shape)>),
+    /// A field that its record does not have, with the code of that error.
+    Missing(Sqlstate),
+}
+
+/// The variants of one piece of SQL.
+#[derive(Default)]
+pub(super) struct Variants {
+    /// What the parameters of all variants have in common.
+    common: Parameters,
+    /// The types of those variables whose values do not tell them, such as `refcursor`.
+    declared: Vec<Option<Type>>,
+    /// Most SQL has no other variant, and finds this one without a lock.
+    first: OnceLock<Arc<Variant>>,
+    others: Mutex<Vec<Arc<Variant>>>,
+}
+
+pub(super) struct Variant {
+    shapes: Vec<Shape>,
+    pub(super) parameters: Parameters,
+    pub(super) compilation: Mutex<Option<Compilation>>,
+    statement: OnceLock<KeptStatement>,
+    /// The columns of the last result, and the same for the interpreter.
+    columns: Mutex<Option<(Arc<Vec<OutputColumn>>, Columns)>>,
+}
+
+impl Variants {
+    pub(super) fn new(common: Parameters, declared: Vec<Option<Type>>) -> Variants {
+        Variants { common, declared, ..Variants::default() }
+    }
+
+    /// The variant for a query's arguments. `values` become those of its parameters.
+    #[inline]
+    pub(super) fn load(&self, query: &Query<'_>, values: &mut Vec<RowValue>) -> Result<Cow<'_, Arc<Variant>>, Box<SqlError>> {
+        match self.first.get() {
+            Some(first) if first.takes(query, values) => Ok(Cow::Borrowed(first)),
+            _ => self.load_other(query, values).map(Cow::Owned),
+        }
+    }
+
+    fn load_other(&self, query: &Query<'_>, values: &mut Vec<RowValue>) -> Result<Arc<Variant>, Box<SqlError>> {
+        let mut others = self.others.lock();
+        if let Some(known) = others.iter().find(|variant| variant.takes(query, values)) {
+            return Ok(known.clone());
+        }
+        let variant = Arc::new(self.variant_for(query, values)?);
+        if self.first.set(variant.clone()).is_err() {
+            others.truncate(VARIANTS_MAX - 2);
+            others.insert(0, variant.clone());
+        }
+        Ok(variant)
+    }
+
+    fn variant_for(&self, query: &Query<'_>, values: &mut Vec<RowValue>) -> Result<Variant, SqlError> {
+        let (mut parameters, mut shapes) = (Parameters { types: vec![Type::TEXT; query.argument_count()], ..self.common.clone() }, vec![]);
+        for place in 0..query.argument_count() {
+            match query.argument(place) {
+                Ok((ty, datum)) => shapes.push(Shape::of(*ty, datum, (place, 0), &mut parameters)?),
+                Err(error) => {
+                    shapes.push(Shape::Missing(error.code));
+                    parameters.missing.push((place, outer(*error)));
+                }
+            }
+        }
+        parameters.types.iter_mut().zip(&self.declared).for_each(|(ty, declared)| *ty = declared.unwrap_or(*ty));
+        let mut variant =
+            Variant { shapes, parameters, compilation: Mutex::default(), statement: OnceLock::new(), columns: Mutex::default() };
+        assert!(variant.takes(query, values), "arguments have their own shapes");
+        variant.parameters.values = samples(&variant.parameters.types, values)?;
+        Ok(variant)
+    }
+}
+
+/// NULLs that tell the binder the fields of anonymous records; none if no value is such a record.
+fn samples(types: &[Type], values: &[RowValue]) -> Result<Vec<ArrayRef>, SqlError> {
+    let is_sampled = |(ty, value): &(&Type, &RowValue)| is_anonymous(**ty) && !value.is_null();
+    let sample = |pair: (&Type, &RowValue)| {
+        let held = if pair.0.is(Type::RECORD) { RECORD } else { RECORD.array() };
+        let arrow = if is_sampled(&pair) { pair.1.to_array(held)?.data_type().clone() } else { DataType::Utf8View };
+        Ok(new_null_array(&arrow, 1))
+    };
+    if types.iter().zip(values).any(|pair| is_sampled(&pair)) { types.iter().zip(values).map(sample).collect() } else { Ok(vec![]) }
+}
+
+impl Variant {
+    /// Whether the arguments have this variant's shapes. If so, `values` are now those of the parameters.
+    fn takes(&self, query: &Query<'_>, values: &mut Vec<RowValue>) -> bool {
+        values.clear();
+        values.resize_with(self.parameters.types.len(), RowValue::default);
+        let mut next = self.shapes.len();
+        let takes = |(place, shape): (usize, &Shape)| match query.argument(place) {
+            Ok((ty, datum)) => shape.takes(ty, datum, (place, &mut next), values),
+            Err(error) => matches!(shape, Shape::Missing(code) if *code == error.code),
+        };
+        self.shapes.len() == query.argument_count() && self.shapes.iter().enumerate().all(takes)
+    }
+
+    #[inline]
+    pub(super) fn statement(&self, parsed: &Arc<Parsed>) -> &KeptStatement {
+        self.statement.get_or_init(|| KeptStatement::new(parsed.clone(), self.parameters.clone()))
+    }
+
+    pub(super) fn columns(&self, columns: &Arc<Vec<OutputColumn>>) -> Columns {
+        let mut last = self.columns.lock();
+        last.take_if(|(then, _)| then != columns);
+        last.get_or_insert_with(|| (columns.clone(), columns_of(columns))).1.clone()
+    }
+}
+
+impl Shape {
+    /// The shape of the parameter at a place. The fields of a row are appended to the parameters.
+    fn of(ty: SqlType, datum: &Datum, (place, depth): (usize, usize), parameters: &mut Parameters) -> Result<Shape, SqlError> {
+        parameters.types[place] = Type::of(ty);
+        let row = match datum {
+            Datum::Row(_) if depth >= NESTING_MAX => return Err(SqlError::new("54001", "stack depth limit exceeded")),
+            Datum::Row(row) => row,
+            _ if ty.element().unwrap_or(ty) != RECORD => return Ok(Shape::Single(ty)),
+            Datum::Single(value) => return Ok(Shape::Anonymous(ty, value.to_array(ty)?.data_type().clone())),
+            Datum::Null => return Ok(Shape::Anonymous(ty, ty.arrow())),
+        };
+        let (first, mut fields) = (parameters.types.len(), vec![]);
+        parameters.types.resize(first + row.fields.len(), Type::TEXT);
+        parameters.rows.push(RowParameter { place, first, names: row.fields.iter().map(|(name, _)| name.to_string()).collect() });
+        for ((name, field), place) in row.fields.iter().zip(first..) {
+            fields.push((name.clone(), Shape::of(field.ty, &field.datum, (place, depth + 1), parameters)?));
+        }
+        Ok(Shape::Row(ty, fields))
+    }
+
+    /// Puts a value of this shape in its place, and the fields of a row from `next` on.
+    fn takes(&self, ty: &SqlType, datum: &Datum, (place, next): (usize, &mut usize), values: &mut [RowValue]) -> bool {
+        if let Datum::Single(value) = datum {
+            values[place] = value.clone();
+        }
+        match (self, datum) {
+            (Shape::Single(own), Datum::Null | Datum::Single(_)) => own == ty,
+            (Shape::Anonymous(own, arrow), Datum::Null | Datum::Single(_)) => {
+                own == ty && values[place].to_array(*ty).is_ok_and(|array| array.data_type() == arrow)
+            }
+            (Shape::Row(own, shapes), Datum::Row(row)) if own == ty && shapes.len() == row.fields.len() => {
+                let first = *next;
+                *next += shapes.len();
+                let mut fields = shapes.iter().zip(&row.fields).zip(first..);
+                fields.all(|(((own, shape), (name, field)), place)| {
+                    own == name && shape.takes(&field.ty, &field.datum, (place, &mut *next), values)
+                })
+            }
+            _ => false,
+        }
+    }
+}

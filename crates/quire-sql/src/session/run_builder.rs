@@ -1,0 +1,224 @@
+//! Makes the computed runs that segments lack, in the background, and hands them to the leader, which knows no SQL.
+//!
+//! Each compute node looks at the views that its sessions fetch anyway. The leader lets one node at a time work on a segment.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::FutureExt;
+use parking_lot::Mutex;
+use quire_client::View;
+use quire_kit::clock::{self, Instant};
+use quire_kit::{Backoff, random, task, threads};
+use quire_scan::ColumnSource;
+use quire_segment::{PlainRun, RUN_ROWS_MIN};
+use quire_types::{Catalog, FunctionDef, Manifest, RightsTarget, SegmentId, SegmentMeta, TableDef, TableId};
+
+use crate::base::errors::client_error;
+use crate::planner::index_forms::{IndexScopes, all_indexes};
+use crate::planner::statement_context::StatementContext;
+use crate::table::run_form::RunForm;
+use crate::table::run_forms::{Forms, lacking};
+use crate::transaction::scope::{Scope, ScopeCell};
+use crate::{Engine, Login, Session, SessionOptions, SqlError};
+
+/// How often a node looks for work.
+const TICK: Duration = Duration::from_millis(500);
+/// After so long a table begins no further segment, and the others have their turn.
+const TURN: Duration = Duration::from_secs(2);
+/// After a failure a table waits. The reason may last, such as a leader of an earlier version.
+const BACKOFF_FIRST: Duration = Duration::from_secs(2);
+const BACKOFF_MAX: Duration = Duration::from_secs(3600);
+/// For one turn: a function that never returns must not hold up the other tables.
+const BUILD_TIMEOUT: Duration = Duration::from_secs(1800);
+
+/// Starts the task, which ends with the engine.
+pub(super) fn start(engine: &Arc<Engine>) {
+    let (for_scopes, for_task) = (Arc::downgrade(engine), Arc::downgrade(engine));
+    let open = move |catalog: Arc<Catalog>, table: &TableDef, functions: &[Arc<FunctionDef>]| {
+        index_scope(&for_scopes.upgrade().ok_or_else(SqlError::cancelled)?, catalog, table, functions)
+    };
+    engine.template.config().get_extension::<IndexScopes>().expect("the template has the extension").0.get_or_init(|| Box::new(open));
+    task::spawn("build runs", run(for_task));
+}
+
+/// What the task knows of a table.
+enum Progress {
+    /// This definition needs nothing more of these segments.
+    Done(Arc<TableDef>, Vec<SegmentId>),
+    Failed(Instant, Backoff),
+}
+
+async fn run(engine: Weak<Engine>) {
+    let mut tables = HashMap::new();
+    loop {
+        clock::sleep(TICK).await;
+        let Some(engine) = engine.upgrade() else { return };
+        look(&engine, &mut tables).boxed().await;
+    }
+}
+
+async fn look(engine: &Arc<Engine>, tables: &mut HashMap<TableId, Progress>) {
+    let missed = engine.source.runs.take_missed();
+    let view = if missed.is_empty() { engine.client.known_view() } else { engine.newest_view().await.ok() };
+    let Some(view) = view else { return };
+    tables.retain(|table, _| view.tables.contains_key(table));
+    let large: Vec<TableId> = view.tables.iter().filter(|(_, rows)| rows.segments.rows() >= RUN_ROWS_MIN).map(|(id, _)| *id).collect();
+    for id in large {
+        let (Some(table), Some(rows), is_missed) = (view.catalog.tables.get(&id), view.tables.get(&id), missed.contains(&id)) else {
+            continue;
+        };
+        match tables.get(&id) {
+            Some(Progress::Failed(retry, _)) if clock::now() < *retry => continue,
+            Some(Progress::Done(known, ids)) if !is_missed && Arc::ptr_eq(known, table) && rows.segments.ids().eq(ids.iter().copied()) => {
+                continue;
+            }
+            _ => {}
+        }
+        let job = Job { engine: engine.clone(), table: id, is_missed };
+        let outcome = if is_missed || has_computed_index(&view.catalog, table) { job.run_apart().await } else { Ok(true) };
+        let progress = match (outcome, tables.remove(&id)) {
+            (Ok(true), _) => Progress::Done(table.clone(), rows.segments.ids().collect()),
+            (Ok(false), _) => continue,
+            (Err(error), before) => failed(table, &error, before),
+        };
+        tables.insert(id, progress);
+    }
+}
+
+fn has_computed_index(catalog: &Catalog, table: &TableDef) -> bool {
+    all_indexes(catalog, table).iter().any(|(_, index)| PlainRun::of(table, index).is_none())
+}
+
+fn failed(table: &TableDef, error: &SqlError, before: Option<Progress>) -> Progress {
+    tracing::info!(table = table.name, %error, "an index is not stored yet, trying again later");
+    metrics::counter!("quire_sql_index_builds_failed_total").increment(1);
+    let mut backoff = match before {
+        Some(Progress::Failed(_, backoff)) => backoff,
+        _ => Backoff::new(BACKOFF_FIRST, BACKOFF_MAX),
+    };
+    Progress::Failed(clock::now() + backoff.next_delay(), backoff)
+}
+
+/// One turn of a table.
+struct Job {
+    engine: Arc<Engine>,
+    table: TableId,
+    /// Whether somebody has asked for the table's runs. Only then does a clone get its own copy of a segment that it shares.
+    is_missed: bool,
+}
+
+impl Job {
+    /// Whether there was nothing to do. A panic ends only this job.
+    async fn run_apart(self) -> Result<bool, SqlError> {
+        let work = std::panic::AssertUnwindSafe(threads::apart("build a run", self.run().boxed())).catch_unwind();
+        let ended = clock::timeout(BUILD_TIMEOUT, work).await.map_err(|_| SqlError::internal("the keys of a segment take too long"))?;
+        ended.map_err(|_| SqlError::internal("the computation of the keys has panicked"))?
+    }
+
+    async fn run(self) -> Result<bool, SqlError> {
+        let client = &self.engine.client;
+        let view = client.snapshot().await.map_err(client_error)?;
+        let Some(table) = view.catalog.tables.get(&self.table) else { return Ok(true) };
+        let Some(rows) = client.table(&view, table.id).await.map_err(client_error)? else { return Ok(false) };
+        let (forms, mut is_done) = (self.forms(&view, table)?, true);
+        // Nodes begin at different segments, because a long build outlasts its claim.
+        let (start, count) = (clock::now(), rows.segments.len());
+        for segment in rows.segments.iter().cycle().skip(random::u64() as usize % count.max(1)).take(count) {
+            let is_own = segment.table == table.id;
+            let mut lacking = lacking(&forms, segment, &*self.engine.source.footer(segment).map_err(read_error)?);
+            let lacks_plain = lacking.extract_if(.., |form| !form.id.is_computed()).count() > 0;
+            let is_wanted = if is_own { !lacking.is_empty() } else { self.is_missed && (lacks_plain || !lacking.is_empty()) };
+            is_done &= !is_wanted;
+            if is_wanted && client.claim_segment(table.id, segment.id).await.map_err(client_error)? {
+                let mut runs = vec![];
+                for form in &lacking {
+                    runs.push((form.id.0, self.build(table, segment, form).await?));
+                }
+                client.add_runs(table.id, segment.id, runs, forms.iter().map(|form| form.id.0).collect()).await.map_err(client_error)?;
+                if clock::since(start) >= TURN {
+                    break;
+                }
+            }
+        }
+        if self.is_missed && !is_done {
+            self.engine.source.runs.missed(table.id);
+        }
+        Ok(is_done)
+    }
+
+    fn forms(&self, view: &View, table: &TableDef) -> Result<Forms, SqlError> {
+        let schema = view.catalog.schemas.get(&table.schema).ok_or_else(|| SqlError::internal("a table is in no schema"))?;
+        let catalog = self.engine.databases.view(schema.database, view)?.catalog.clone();
+        owner_session(&self.engine, catalog, table, &[])?.statement.run_forms(table)
+    }
+
+    async fn build(&self, table: &TableDef, segment: &Arc<SegmentMeta>, form: &RunForm) -> Result<Bytes, SqlError> {
+        let (mut run, mut first) = (form.builder(), 0);
+        for (row_group, meta) in segment.row_groups.iter().enumerate() {
+            let mut columns = vec![];
+            for id in &form.reads {
+                let column = table.column(*id).expect("the form was made of this definition");
+                columns.push(self.engine.source.column(segment, row_group, column).await.map_err(read_error)?.0);
+            }
+            tokio::task::block_in_place(|| form.add(&mut run, &columns, first..first + meta.rows))?;
+            first += meta.rows;
+        }
+        Ok(tokio::task::block_in_place(|| Bytes::copy_from_slice(&run.finish(form.id).bytes)))
+    }
+}
+
+fn read_error(error: quire_scan::ScanError) -> SqlError {
+    SqlError::internal(error.to_string())
+}
+
+/// A session of a table's owner that no client has. It finds names in the schemas of these functions and of the table, and in `public`.
+fn owner_session(
+    engine: &Arc<Engine>,
+    catalog: Arc<Catalog>,
+    table: &TableDef,
+    functions: &[Arc<FunctionDef>],
+) -> Result<Session, SqlError> {
+    let gone = || SqlError::internal("a table has no owner or no database");
+    let user = catalog.access.roles.get(&catalog.owner_of(RightsTarget::Relation(table.id))).ok_or_else(gone)?.name.clone();
+    let database = catalog.databases.get(&catalog.database).ok_or_else(gone)?;
+    let schemas = functions.iter().map(|function| function.schema).chain([table.schema]).filter_map(|id| catalog.schemas.get(&id));
+    let mut seen = HashSet::new();
+    let names = schemas.map(|schema| schema.name.as_str()).chain(["public"]).filter(|name| seen.insert(*name));
+    let path: Vec<String> = names.map(|name| format!("\"{}\"", name.replace('"', "\"\""))).collect();
+    let options = SessionOptions {
+        login: Some(Login::new(&user, &catalog.access)),
+        user,
+        database: database.name.clone(),
+        parameters: vec![("search_path".into(), path.join(", "))],
+        ..SessionOptions::default()
+    };
+    let settings = Session::first_settings(&options, Some(database))?.of_session(&options, database);
+    let session = Session::of(StatementContext::new(engine.clone(), options, Arc::new(Mutex::new(settings)))?);
+    session.statement.cell.set(Scope { catalog, ..session.statement.cell.get() });
+    Ok(session)
+}
+
+/// A scope whose calls of users' functions run as the table's owner, read-only, on the newest rows that the node knows.
+fn index_scope(
+    engine: &Arc<Engine>,
+    catalog: Arc<Catalog>,
+    table: &TableDef,
+    functions: &[Arc<FunctionDef>],
+) -> Result<ScopeCell, SqlError> {
+    let owner = owner_session(engine, catalog.clone(), table, functions)?.statement.cell.clone();
+    let (cell, client) = (ScopeCell::new(engine.source.clone()).in_database(catalog.database), engine.client.clone());
+    cell.set(owner.get());
+    cell.calls.run_apart(Arc::new(move |call| {
+        if let Some(view) = client.known_view() {
+            owner.set(Scope {
+                view: Arc::new(View { lsn: view.lsn, catalog: catalog.clone(), tables: view.tables.clone() }),
+                ..owner.get()
+            });
+        }
+        std::future::ready(owner.calls.run(call)).boxed()
+    }));
+    Ok(cell)
+}

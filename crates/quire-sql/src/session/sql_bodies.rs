@@ -1,0 +1,60 @@
+//! The statements of the SQL functions that a session has called.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use quire_binder::FunctionArguments;
+use quire_types::{FunctionDef, FunctionId};
+
+use crate::SqlError;
+use crate::base::row_value::RowValue;
+use crate::planner::function_bodies::statements_of;
+use crate::planner::parameters::{Parameters, Sender, is_anonymous};
+use crate::session::prepared::KeptStatement;
+use crate::syntax::parse::TextSource;
+use crate::transaction::scope::ScopeCell;
+
+/// More than an application calls. Only a session that keeps defining functions gets here, and then begins anew.
+const FUNCTIONS_MAX: usize = 1024;
+/// Of one function: for the types of its polymorphic arguments, and from before it was replaced.
+const BODIES_MAX: usize = 8;
+
+#[derive(Default)]
+pub(super) struct SqlBodies(HashMap<FunctionId, Vec<Body>, foldhash::fast::RandomState>);
+
+struct Body {
+    function: Arc<FunctionDef>,
+    statements: Arc<[KeptStatement]>,
+}
+
+impl SqlBodies {
+    /// The statements for a call with these arguments.
+    pub(super) fn of(
+        &mut self,
+        function: &Arc<FunctionDef>,
+        arguments: &[RowValue],
+        cell: &ScopeCell,
+    ) -> Result<Arc<[KeptStatement]>, SqlError> {
+        let is_same = |body: &&Body| Arc::ptr_eq(&body.function, function) || body.function == *function;
+        if let Some(known) = self.0.get(&function.id).and_then(|bodies| bodies.iter().find(is_same)) {
+            return Ok(known.statements.clone());
+        }
+        let parameters = Parameters::new(FunctionArguments(function).types(), vec![], Sender::Function(function.clone()));
+        // The next call's anonymous rows may have other fields.
+        if parameters.types.iter().any(|ty| is_anonymous(*ty)) {
+            return read(function, &parameters.with_values(arguments, &cell.catalog())?);
+        }
+        if self.0.len() >= FUNCTIONS_MAX {
+            self.0.clear();
+        }
+        let (statements, bodies) = (read(function, &parameters)?, self.0.entry(function.id).or_default());
+        bodies.truncate(BODIES_MAX - 1);
+        bodies.insert(0, Body { function: function.clone(), statements: statements.clone() });
+        Ok(statements)
+    }
+}
+
+fn read(function: &FunctionDef, parameters: &Parameters) -> Result<Arc<[KeptStatement]>, SqlError> {
+    let statements = statements_of(function, TextSource::Stored)?;
+    Ok(statements.into_iter().map(|parsed| KeptStatement::new(Arc::new(parsed), parameters.clone())).collect())
+}

@@ -1,0 +1,252 @@
+//! Single values and blocks of runs, out of memory. What is not there is noted, and [fetched](super::row_fetch) together.
+//!
+//! So a lookup is plain code that never waits: it gives `None`, and is repeated after the fetch.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use arrow::array::{ArrayRef, AsArray};
+use arrow::buffer::Buffer;
+use arrow::datatypes::{Int64Type, UInt8Type};
+use foldhash::HashMap;
+use parking_lot::Mutex;
+use quire_scan::MemoryRows;
+use quire_segment::{Block, Leaf, MARK_ROWS, Run, SegmentError};
+use quire_types::{ColumnDef, ColumnId, PageId, PageRead, ROW_ID_COLUMN, RowIds, SegmentId, SegmentMeta, SqlType};
+
+use crate::SqlError;
+use crate::base::errors::scan_error;
+use crate::table::page_reader::{PageColumns, decode_error, missing};
+use crate::table::spans::{Index, Span, SpanOrder};
+use crate::table::usage::CursorCounts;
+
+/// The bytes of one generation of [`SingleValues`]: some ten thousand rows.
+const GENERATION_BYTES: usize = 4 << 20;
+
+/// Consecutive rows of one column of a segment.
+#[derive(Clone)]
+pub(super) struct Window {
+    pub(super) segment: SegmentId,
+    /// Positions in the segment.
+    pub(super) rows: Range<u32>,
+    /// Packed or not.
+    pub(super) values: ArrayRef,
+    /// The one of `values` that all the rows have; `None` if each has its own.
+    pub(super) only: Option<u32>,
+}
+
+impl Window {
+    #[inline]
+    pub(super) fn has(&self, segment: SegmentId, position: u32) -> bool {
+        self.segment == segment && self.rows.contains(&position)
+    }
+
+    #[inline]
+    pub(super) fn cell(&self, position: u32) -> (&ArrayRef, usize) {
+        (&self.values, self.only.unwrap_or(position - self.rows.start) as usize)
+    }
+}
+
+/// A page, and a position in its segment.
+pub(super) type Place = (PageId, u32);
+
+/// The values that were last read without their pages, on this node. A full generation replaces the one before.
+#[derive(Default)]
+pub(super) struct SingleValues(Mutex<Generations>);
+
+#[derive(Default)]
+struct Generations {
+    new: HashMap<Place, Window>,
+    old: HashMap<Place, Window>,
+    new_bytes: usize,
+}
+
+impl SingleValues {
+    fn get(&self, place: &Place) -> Option<Window> {
+        let kept = self.0.lock();
+        kept.new.get(place).or_else(|| kept.old.get(place)).cloned()
+    }
+
+    pub(super) fn keep(&self, values: &[(Place, Window)], bytes: usize) {
+        let bytes = bytes + size_of_val(values);
+        if bytes > GENERATION_BYTES {
+            return;
+        }
+        let mut kept = self.0.lock();
+        if kept.new_bytes + bytes > GENERATION_BYTES {
+            (kept.old, kept.new_bytes) = (std::mem::take(&mut kept.new), 0);
+        }
+        kept.new_bytes += bytes;
+        kept.new.extend(values.iter().cloned());
+    }
+}
+
+/// What is wanted of one page.
+pub(super) struct WantedPage {
+    pub(super) segment: Arc<SegmentMeta>,
+    pub(super) ty: SqlType,
+    /// Single values, by their positions in the segment.
+    pub(super) values: Vec<u32>,
+    /// The rows between two marks.
+    pub(super) between_marks: Vec<Range<u32>>,
+    pub(super) is_whole: bool,
+}
+
+/// What is wanted of an index.
+pub(super) enum WantedOrder {
+    Block(Arc<Span>, PageRead),
+    Run(Arc<Span>),
+    Marks(Arc<Span>),
+    Batch(Arc<MemoryRows>),
+}
+
+/// What a lookup lacks, and what was fetched for it. It holds that itself, since the caches may have no room.
+#[derive(Default)]
+pub(super) struct Misses {
+    pub(super) wanted_pages: HashMap<PageId, WantedPage>,
+    pub(super) wanted_orders: Vec<WantedOrder>,
+    pub(super) pages: HashMap<PageId, ArrayRef>,
+    pub(super) values: HashMap<Place, Window>,
+    pub(super) between_marks: HashMap<Place, Window>,
+}
+
+pub(super) struct RowReader {
+    pub(super) source: Arc<PageColumns>,
+    /// The rows of all the table's segments.
+    pub(super) table_rows: u64,
+    pub(super) misses: Option<Box<Misses>>,
+    pub(super) counts: CursorCounts,
+}
+
+impl RowReader {
+    #[inline]
+    pub(super) fn new(source: Arc<PageColumns>, table_rows: u64) -> RowReader {
+        RowReader { source, table_rows, misses: None, counts: CursorCounts::default() }
+    }
+
+    /// Moves a window to a row. False if the value has to be fetched.
+    #[inline]
+    pub(super) fn reach(
+        &mut self,
+        window: &mut Option<Window>,
+        segment: &Arc<SegmentMeta>,
+        column: &ColumnDef,
+        position: u32,
+    ) -> Result<bool, SqlError> {
+        if window.as_ref().is_some_and(|window| window.has(segment.id, position)) {
+            return Ok(true);
+        }
+        *window = match segment.column_ordinal(column.id) {
+            Some(_) => self.value(segment, (column.id, column.ty), position),
+            None => Some(Window { segment: segment.id, rows: 0..u32::MAX, values: missing(column, 1).map_err(scan_error)?, only: Some(0) }),
+        };
+        Ok(window.is_some())
+    }
+
+    #[inline]
+    pub(super) fn row_id(&mut self, window: &mut Option<Window>, segment: &Arc<SegmentMeta>, position: u32) -> Option<u64> {
+        if let RowIds::Base(base) = segment.row_ids {
+            return Some(base.0 + u64::from(position));
+        }
+        if !window.as_ref().is_some_and(|window| window.has(segment.id, position)) {
+            *window = self.value(segment, (ROW_ID_COLUMN, SqlType::Int8), position);
+        }
+        let (ids, row) = window.as_ref()?.cell(position);
+        Some(ids.as_primitive::<Int64Type>().value(row) as u64)
+    }
+
+    fn value(&mut self, segment: &Arc<SegmentMeta>, (column, ty): (ColumnId, SqlType), position: u32) -> Option<Window> {
+        let (page, rows) = page_at(segment, column, position);
+        if let Some(values) = self.page(&page) {
+            return Some(Window { segment: segment.id, rows, values, only: None });
+        }
+        let held = self.misses.as_ref().and_then(|misses| misses.values.get(&(page, position)).cloned());
+        let found = held.or_else(|| self.source.single_values.get(&(page, position)));
+        if found.is_none() {
+            self.wanted(page, segment, ty).values.push(position);
+        }
+        found
+    }
+
+    /// A key column's whole page, or at least its rows between the marks around a position.
+    pub(super) fn keys_around(&mut self, segment: &Arc<SegmentMeta>, (column, ty): (ColumnId, SqlType), position: u32) -> Option<Window> {
+        let (page, rows) = page_at(segment, column, position);
+        if let Some(values) = self.page(&page) {
+            return Some(Window { segment: segment.id, rows, values, only: None });
+        }
+        let mark = position - (position - rows.start) % MARK_ROWS as u32;
+        let held = self.misses.as_ref().and_then(|misses| misses.between_marks.get(&(page, mark)).cloned());
+        if held.is_none() {
+            self.wanted(page, segment, ty).between_marks.push(mark..rows.end.min(mark + MARK_ROWS as u32));
+        }
+        held
+    }
+
+    /// A page or a block that is in memory.
+    #[inline]
+    pub(super) fn page(&mut self, page: &PageId) -> Option<ArrayRef> {
+        if let Some(held) = self.misses.as_ref().and_then(|misses| misses.pages.get(page)) {
+            return Some(held.clone());
+        }
+        self.source.cache().decoded_if_resident(page).inspect(|_| self.counts.pages_memory += 1)
+    }
+
+    pub(super) fn wanted(&mut self, page: PageId, segment: &Arc<SegmentMeta>, ty: SqlType) -> &mut WantedPage {
+        let new = || WantedPage { segment: segment.clone(), ty, values: vec![], between_marks: vec![], is_whole: false };
+        self.misses.get_or_insert_default().wanted_pages.entry(page).or_insert_with(new)
+    }
+
+    pub(super) fn want(&mut self, order: WantedOrder) {
+        self.misses.get_or_insert_default().wanted_orders.push(order);
+    }
+
+    /// A span's run. The stored one and the one in memory have the same entries, so a walk may change from one to the other.
+    pub(super) fn run(&mut self, index: &Index, span: &Arc<Span>) -> Result<Option<Run>, SqlError> {
+        let is_stored_only = matches!(&span.order, SpanOrder::Stored(_, has_failed) if !has_failed.load(Ordering::Relaxed));
+        if !is_stored_only && let Some(run) = self.page(&index.page_of(&self.source, span)?) {
+            return Run::in_memory(kept_bytes(&run)).map(Some).map_err(run_error);
+        }
+        let SpanOrder::Stored(stored, _) = &span.order else {
+            self.want(WantedOrder::Run(span.clone()));
+            return Ok(None);
+        };
+        self.block(span, stored.root()).map(|root| stored.open(root)).transpose().map_err(run_error)
+    }
+
+    pub(super) fn leaf(&mut self, span: &Arc<Span>, run: &Run, number: usize) -> Result<Option<Block>, SqlError> {
+        match run.leaf(number).map_err(run_error)? {
+            Leaf::InMemory(leaf) => Ok(Some(leaf)),
+            Leaf::Stored(read) => self.block(span, read).map(Block::new).transpose().map_err(run_error),
+        }
+    }
+
+    fn block(&mut self, span: &Arc<Span>, read: PageRead) -> Option<Buffer> {
+        let block = self.page(&read.page);
+        if block.is_none() {
+            self.want(WantedOrder::Block(span.clone(), read));
+        }
+        block.as_ref().map(kept_bytes)
+    }
+}
+
+/// The page of a column that has a position of the segment, and the positions of all its rows.
+#[inline]
+fn page_at(segment: &SegmentMeta, column: ColumnId, position: u32) -> (PageId, Range<u32>) {
+    let (mut row_group, mut rows) = (0, 0..segment.row_groups[0].rows);
+    while rows.end <= position {
+        row_group += 1;
+        rows = rows.end..rows.end + segment.row_groups[row_group].rows;
+    }
+    (PageId { segment: segment.id, row_group: row_group as u32, column }, rows)
+}
+
+/// The page cache keeps blocks and runs as arrays of bytes.
+#[inline]
+pub(super) fn kept_bytes(kept: &ArrayRef) -> Buffer {
+    kept.as_primitive::<UInt8Type>().values().inner().clone()
+}
+
+pub(super) fn run_error(error: SegmentError) -> SqlError {
+    scan_error(decode_error("a run of an index".into(), error))
+}

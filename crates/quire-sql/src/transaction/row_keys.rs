@@ -1,0 +1,229 @@
+//! The unique keys of single rows: their hashes, which name locks and claims, and the lookup of the rows that have them.
+
+use std::sync::Arc;
+
+use arrow::array::Array;
+use arrow::record_batch::RecordBatch;
+use quire_client::View;
+use quire_scan::OwnRows;
+use quire_types::{KeyAssert, LockName, SqlType, TableDef, TableId, page_checksum};
+use smallvec::SmallVec;
+
+use crate::SqlError;
+use crate::base::row_value::RowValue;
+use crate::table::access::{AccessPath, TableAccess};
+use crate::table::cursor::{Cursor, Direction, KeyRange};
+use crate::table::permits::Permit;
+use crate::table::unique_key::{UniqueKey, arrow_error};
+
+/// Arrow's row format has a text of up to 32 bytes in blocks of 8.
+const BLOCK_BYTES: usize = 8;
+const SHORT_TEXT_BYTES_MAX: usize = 32;
+
+/// The values of a key's columns.
+pub(crate) type KeyParts = SmallVec<[RowValue; 2]>;
+
+/// A key over columns, for rows that are values.
+pub(crate) struct RowKey {
+    pub(crate) key: UniqueKey,
+    types: Vec<SqlType>,
+}
+
+impl RowKey {
+    pub(crate) fn new(table: &TableDef, key: UniqueKey) -> RowKey {
+        RowKey { types: key.positions.iter().map(|position| table.columns[*position].ty).collect(), key }
+    }
+
+    pub(crate) fn width(&self) -> usize {
+        self.types.len()
+    }
+
+    /// The name of the lock on a value of the key.
+    pub(crate) fn lock_name(&self, table: TableId, parts: &[RowValue]) -> Result<LockName, SqlError> {
+        Ok(LockName::of_key(table, KeyAssert { constraint: self.key.ordinal, hash: self.hash(parts)? }))
+    }
+
+    /// What [`UniqueKey::hashes`] gives. Integers and short texts are encoded here, without arrays.
+    fn hash(&self, parts: &[RowValue]) -> Result<u64, SqlError> {
+        let mut bytes = SmallVec::new();
+        if !self.key.is_hashed() && parts.iter().zip(&self.types).all(|(part, ty)| encode(part, *ty, &mut bytes).is_some()) {
+            return Ok(page_checksum(&bytes));
+        }
+        Ok(self.key.hashes(&self.columns(parts)?)?[0])
+    }
+
+    /// Values of the key, row after row, as columns.
+    pub(crate) fn columns(&self, parts: &[RowValue]) -> Result<RecordBatch, SqlError> {
+        let column = |(at, ty): (usize, &SqlType)| Ok(("key", RowValue::array_of(parts.iter().skip(at).step_by(self.width()), *ty)?));
+        RecordBatch::try_from_iter(self.types.iter().enumerate().map(column).collect::<Result<Vec<_>, SqlError>>()?).map_err(arrow_error)
+    }
+}
+
+/// Appends a value in Arrow's row format; `None` for a value that is left to Arrow.
+fn encode(value: &RowValue, ty: SqlType, bytes: &mut SmallVec<[u8; 64]>) -> Option<()> {
+    let mut fixed = |value: &[u8]| {
+        bytes.push(1);
+        bytes.extend_from_slice(value);
+    };
+    match ty {
+        SqlType::Int2 => fixed(&(i16::try_from(value.as_int()?).ok()? ^ i16::MIN).to_be_bytes()),
+        SqlType::Int4 | SqlType::Date => fixed(&(i32::try_from(value.as_int()?).ok()? ^ i32::MIN).to_be_bytes()),
+        SqlType::Int8 | SqlType::Timestamp | SqlType::Timestamptz => fixed(&(value.as_int()? ^ i64::MIN).to_be_bytes()),
+        SqlType::Text | SqlType::Varchar(_) => {
+            let text = value.as_bytes().filter(|text| (1..=SHORT_TEXT_BYTES_MAX).contains(&text.len()))?;
+            bytes.push(2);
+            let mut blocks = text.chunks(BLOCK_BYTES).peekable();
+            while let Some(block) = blocks.next() {
+                bytes.extend_from_slice(block);
+                bytes.extend_from_slice(&[0; BLOCK_BYTES][block.len()..]);
+                bytes.push(if blocks.peek().is_some() { u8::MAX } else { block.len() as u8 });
+            }
+        }
+        _ => return None,
+    }
+    Some(())
+}
+
+/// A unique key with the index by which its rows are found.
+pub(crate) struct IndexedKey {
+    pub(crate) of_rows: RowKey,
+    access: Arc<TableAccess>,
+    path: Arc<AccessPath>,
+    no_columns: Arc<[usize]>,
+}
+
+impl IndexedKey {
+    pub(crate) fn new(access: &Arc<TableAccess>, key: UniqueKey) -> Result<Arc<IndexedKey>, SqlError> {
+        let path = access.path_of_key(&key)?;
+        Ok(Arc::new(IndexedKey { of_rows: RowKey::new(&access.def, key), access: access.clone(), path, no_columns: Arc::default() }))
+    }
+
+    #[inline]
+    pub(crate) fn table(&self) -> &Arc<TableDef> {
+        &self.access.def
+    }
+
+    #[inline]
+    pub(crate) fn key(&self) -> &UniqueKey {
+        &self.of_rows.key
+    }
+
+    /// The value of a key over columns, from these positions of a row; `None` if one of them is NULL.
+    pub(crate) fn value_at(self: &Arc<Self>, row: &[RowValue], positions: &[usize]) -> Result<Option<KeyValue>, SqlError> {
+        if positions.iter().any(|position| row[*position].is_null()) {
+            return Ok(None);
+        }
+        let parts: KeyParts = positions.iter().map(|position| row[*position].clone().into_owned()).collect();
+        Ok(Some(KeyValue { hash: self.of_rows.hash(&parts)?, key: self.clone(), sought: Sought::Parts(parts) }))
+    }
+
+    /// The value of a computed key in each row; `None` for a row that is not in the index.
+    pub(crate) fn computed_values(self: &Arc<Self>, rows: &RecordBatch) -> Result<Vec<Option<KeyValue>>, SqlError> {
+        let keys = self.key().of_new(rows)?;
+        if keys.column(0).null_count() == keys.num_rows() {
+            return Ok(vec![None; keys.num_rows()]);
+        }
+        let value = |(row, hash)| {
+            keys.column(0).is_valid(row).then(|| KeyValue { key: self.clone(), hash, sought: Sought::Computed(keys.clone(), row) })
+        };
+        Ok(self.key().hashes(&keys)?.into_iter().enumerate().map(value).collect())
+    }
+
+    /// A cursor over the index that reads these columns, or only row ids.
+    pub(crate) async fn cursor(&self, view: &View, own: Option<&OwnRows>, columns: Option<&Arc<[usize]>>) -> Result<Cursor, SqlError> {
+        let permit = Permit::for_constraint(self.table());
+        let open = match self.access.open_now(view, permit, own)? {
+            Some(open) => open,
+            None => Box::pin(self.access.open(view, permit, own)).await?,
+        };
+        Ok(Cursor::new(open, Some(self.path.clone()), columns.unwrap_or(&self.no_columns).clone()))
+    }
+}
+
+/// One value of a unique key.
+#[derive(Clone)]
+pub(crate) struct KeyValue {
+    pub(crate) key: Arc<IndexedKey>,
+    pub(crate) hash: u64,
+    sought: Sought,
+}
+
+#[derive(Clone)]
+enum Sought {
+    Parts(KeyParts),
+    /// A row among keys.
+    Computed(RecordBatch, usize),
+}
+
+impl KeyValue {
+    #[inline]
+    pub(crate) fn claim(&self) -> KeyAssert {
+        KeyAssert { constraint: self.key.key().ordinal, hash: self.hash }
+    }
+
+    #[inline]
+    pub(crate) fn lock_name(&self) -> LockName {
+        LockName::of_key(self.key.table().id, self.claim())
+    }
+
+    /// Whether two values of one key are equal. Equal values that are spelled differently may count as different.
+    pub(crate) fn is_same(&self, other: &KeyValue) -> bool {
+        self.hash == other.hash
+            && match (&self.sought, &other.sought) {
+                (Sought::Parts(own), Sought::Parts(other)) => own.iter().zip(other).all(|(own, other)| own.is_identical(other)),
+                (Sought::Computed(own, at), Sought::Computed(other, other_at)) => own.slice(*at, 1) == other.slice(*other_at, 1),
+                _ => false,
+            }
+    }
+
+    /// The value as one row of the key's columns.
+    pub(crate) fn to_batch(&self) -> Result<RecordBatch, SqlError> {
+        match &self.sought {
+            Sought::Parts(parts) => self.key.of_rows.columns(parts),
+            Sought::Computed(keys, row) => Ok(keys.slice(*row, 1)),
+        }
+    }
+
+    /// Puts a cursor of the key before the rows that have the value.
+    pub(crate) fn seek(&self, cursor: &mut Cursor, rows_wanted: usize) -> Result<(), SqlError> {
+        match &self.sought {
+            Sought::Parts(_) if self.key.key().is_hashed() => cursor.seek_key(&self.to_batch()?, 0),
+            Sought::Parts(parts) => cursor.seek(&KeyRange::equal(parts), Direction::Unordered, rows_wanted),
+            Sought::Computed(keys, row) => cursor.seek_key(keys, *row),
+        }
+    }
+
+    /// The id of a row that has the value.
+    pub(crate) async fn first_row(&self, view: &View, own: Option<&OwnRows>) -> Result<Option<u64>, SqlError> {
+        let mut cursor = self.key.cursor(view, own, None).await?;
+        self.seek(&mut cursor, 1)?;
+        Ok(cursor.next().await?.then(|| cursor.id()))
+    }
+}
+
+/// Whether nothing has happened to a table's rows between two views.
+pub(crate) fn has_same_rows(one: &View, other: &View, table: TableId) -> bool {
+    one.tables.get(&table).map(Arc::as_ptr) == other.tables.get(&table).map(Arc::as_ptr)
+}
+
+#[cfg(test)]
+mod tests {
+    use arrow::row::{RowConverter, SortField};
+
+    use super::*;
+
+    /// Locks and claims of single rows have to meet those of batches, and those of nodes of other versions.
+    #[test]
+    fn values_are_encoded_as_arrow_encodes_them() {
+        let numbers = [SqlType::Int2, SqlType::Int4, SqlType::Int8, SqlType::Date, SqlType::Timestamp, SqlType::Timestamptz];
+        let numbers = numbers.into_iter().flat_map(|ty| [-32_768, -1, 0, 258].map(|number| (RowValue::Int(number), ty)));
+        let texts = (1..=SHORT_TEXT_BYTES_MAX).map(|length| (RowValue::text(&"0123456789".repeat(4)[..length]), SqlType::Text));
+        for (value, ty) in numbers.chain(texts) {
+            let converter = RowConverter::new(vec![SortField::new(ty.arrow())]).expect("the type has a row format");
+            let rows = converter.convert_columns(&[value.to_array(ty).expect("the value fits")]).expect("the array has that type");
+            let mut bytes = SmallVec::new();
+            assert!(encode(&value, ty, &mut bytes).is_some());
+            assert_eq!(bytes.as_slice(), rows.row(0).data(), "{value:?}");
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! Decides when locks are [postponed](super::postponed_locks), and settles them: takes them, and checks that it was right to go on without.
+
+use std::sync::Arc;
+
+use quire_client::{View, WantedLock};
+use quire_types::{LockMode, TableId};
+
+use crate::SqlError;
+use crate::table::page_reader::PageColumns;
+use crate::transaction::locks::Locks;
+use crate::transaction::postponed_locks::{BackOff, Postponed, PostponedLock, UNASKED_MAX, unwinding};
+use crate::transaction::row_keys::{KeyValue, has_same_rows};
+use crate::transaction::row_locks::{FoundKeys, FoundRows};
+use crate::transaction::scope::Scope;
+
+impl Locks {
+    /// An outermost statement begins that can be undone and run again.
+    pub(crate) fn allow_postponing(&self) {
+        let allowed_at = self.back_off().is_some_and(BackOff::allows).then(|| self.mark());
+        if let Some(mut state) = self.state() {
+            state.postponed = Postponed::default();
+            state.postponed.allowed_at = allowed_at;
+        }
+    }
+
+    /// From now on the statement takes each lock at once. Says whether it has locks to settle.
+    pub(crate) fn end_postponing(&self) -> bool {
+        self.state().is_some_and(|mut state| {
+            state.postponed.allowed_at = None;
+            state.postponed.needs_settling()
+        })
+    }
+
+    /// Notes a lock on a row that was found in a view, or on a key that was checked there.
+    pub(crate) fn postpone(&self, lock: WantedLock, view: &Arc<View>, value: Option<KeyValue>) {
+        if let Some(mut state) = self.state() {
+            state.postponed.first_mark.get_or_insert_with(|| self.new_mark());
+            state.postponed.add(PostponedLock { lock, mark: self.mark(), view: view.clone(), value });
+        }
+    }
+}
+
+impl Scope {
+    #[inline]
+    pub(crate) fn postpones_locks(&self) -> bool {
+        self.is_within_statement && self.locks.owner().is_some() && self.locks.state().is_some_and(|state| state.postponed.has_room())
+    }
+
+    /// The statement depends on rows of a table that it does not lock.
+    #[inline]
+    pub(crate) fn note_read(&self, table: TableId) {
+        if self.is_within_statement
+            && let Some(mut state) = self.locks.state()
+        {
+            state.postponed.note_read(table, &self.view);
+        }
+    }
+
+    /// Settles the locks at the outermost statement's end. False if the statement has to run again.
+    pub(crate) async fn settle_locks(&self, source: &PageColumns) -> Result<bool, SqlError> {
+        let is_settled = self.take_and_check(source).await?;
+        let first_mark = self.locks.state().and_then(|mut state| state.postponed.end_run(!is_settled));
+        if let Some(mark) = first_mark.filter(|_| !is_settled) {
+            self.locks.release_since(mark);
+        }
+        self.locks.back_off().into_iter().for_each(|back_off| back_off.note(is_settled));
+        Ok(is_settled)
+    }
+
+    /// Settles the locks before a function does what cannot be repeated. The error unwinds the outermost statement.
+    pub(crate) async fn require_locks(&self, source: &PageColumns) -> Result<(), SqlError> {
+        if self.take_and_check(source).await? {
+            return Ok(());
+        }
+        self.locks.state().into_iter().for_each(|mut state| state.postponed.has_failed = true);
+        Err(unwinding())
+    }
+
+    async fn take_and_check(&self, source: &PageColumns) -> Result<bool, SqlError> {
+        let all = self.locks.state().filter(|state| !state.postponed.has_failed).map(|mut state| state.postponed.take_locks());
+        let Some(all) = all else { return Ok(false) };
+        // The request has all the locks: one that was taken within an exception block went with that block's rollback.
+        let wanted: Vec<WantedLock> = all.iter().filter(|postponed| !postponed.is_probe()).map(|postponed| postponed.lock).collect();
+        if !self.locks.try_postponed(&wanted).await? {
+            return Ok(false);
+        }
+        let mut probes: Vec<WantedLock> = all.iter().filter(|postponed| postponed.is_probe()).map(|postponed| postponed.lock).collect();
+        probes.retain(|lock| !self.locks.holds(lock.name, lock.mode));
+        for probes in probes.chunks(UNASKED_MAX) {
+            if !self.locks.try_postponed(probes).await? {
+                return Ok(false);
+            }
+            self.locks.release(probes.iter().map(|lock| (lock.name, lock.mode)).collect());
+        }
+        let mut scope = self.clone();
+        for postponed in &all {
+            scope.view.clone_from(&postponed.view);
+            match scope.is_unchanged(postponed, source).await {
+                Ok(true) => {}
+                Err(error) if !self.locks.is_restart(&error) => return Err(error),
+                _ => return Ok(false),
+            }
+        }
+        Ok(true)
+    }
+
+    /// Whether the newest view agrees with this scope's about what a lock guards.
+    async fn is_unchanged(&self, PostponedLock { lock, value, .. }: &PostponedLock, source: &PageColumns) -> Result<bool, SqlError> {
+        let id = lock.name.table().unwrap_or_default();
+        if let Some(value) = value {
+            let newest = self.newest_rows(id)?;
+            if has_same_rows(&self.view, &newest, id) {
+                return Ok(true);
+            }
+            let (found, unseen_from) =
+                (value.first_row(&newest, None).await?, self.view.tables.get(&id).map_or(0, |rows| rows.next_row_id.0));
+            return Ok(if lock.mode == LockMode::Insert { found.is_none_or(|row| row < unseen_from) } else { found.is_some() });
+        }
+        let (Some(row), Some(table)) = (lock.row, self.view.catalog.tables.get(&id)) else {
+            self.locks.need_at_commit();
+            return Ok(true);
+        };
+        if lock.mode != LockMode::Insert {
+            self.note_locked(id, &[row], lock.mode, false);
+        }
+        Ok(self.changed(&FoundRows { table, ids: &[row.0], keys: FoundKeys::None }, lock.mode, source).await?.is_empty())
+    }
+}

@@ -1,0 +1,90 @@
+//! The runs of a segment that is written anew, beside those that the encoder makes. No clock, no IO.
+//!
+//! Storage cannot compute the keys of an expression. It carries such a run over by the ids of the rows, if all inputs have it.
+
+use std::collections::HashMap;
+
+use arrow::array::{AsArray, RecordBatch};
+use arrow::datatypes::Int64Type;
+use bytes::Bytes;
+use quire_segment::{EncodedRun, Footer, PlainRun, Run, RunBuilder, RunId, SegmentError};
+use quire_types::{ColumnId, SegmentMeta, TableDef};
+
+/// What a compute node has sent for a segment.
+pub(crate) struct NewRuns {
+    pub(crate) runs: Vec<EncodedRun>,
+    /// All runs that the table's indexes use.
+    pub(crate) used: Vec<RunId>,
+}
+
+/// The computed runs of an input, the newest first, and the ids of its rows.
+pub(super) struct InputRuns {
+    pub(super) runs: Vec<EncodedRun>,
+    pub(super) row_ids: Vec<i64>,
+}
+
+/// Whether a segment lacks a run that storage can make.
+pub(super) fn lacks_plain_run(def: &TableDef, segment: &SegmentMeta) -> Result<bool, SegmentError> {
+    let footer = Footer::parse(segment)?;
+    Ok(PlainRun::wanted(def, segment.rows, footer.sorted_by()).iter().any(|run| footer.run(segment, run.id).is_none()))
+}
+
+/// The computed runs that a segment passes on. A damaged one is left out, and a compute node makes it again.
+pub(super) fn computed_runs(
+    def: &TableDef,
+    segment: &SegmentMeta,
+    footer: &Footer,
+    file: &Bytes,
+    new: Option<&NewRuns>,
+) -> Vec<EncodedRun> {
+    let mut runs = new.map(|new| new.runs.clone()).unwrap_or_default();
+    // Compute nodes of two versions may use different runs for one index. Each new run spares an unused one, or they would take turns for ever.
+    let mut spared = 0..if new.is_none() && may_compute(def) { usize::MAX } else { runs.len() };
+    for id in footer.run_ids().filter(|id| id.is_computed()) {
+        let is_kept = runs.iter().all(|run| run.id != id) && (new.is_some_and(|new| new.used.contains(&id)) || spared.next().is_some());
+        match footer.run(segment, id).filter(|_| is_kept).map(|run| run.cut_from(file, segment.rows)).transpose() {
+            Ok(run) => runs.extend(run),
+            Err(error) => tracing::warn!(segment = %segment.id, %error, "a run of an index is damaged, and is left out"),
+        }
+    }
+    runs
+}
+
+/// Whether an index of the table may have a computed run. A text may get a collation from its domain or its database.
+fn may_compute(def: &TableDef) -> bool {
+    PlainRun::of_indexes(def).any(|run| run.is_none_or(|run| run.columns.iter().any(|(column, _)| column.ty.is_read_as_text())))
+}
+
+/// The runs of an output, whose rows have the `stored` columns and then their ids.
+pub(super) fn of_output(
+    def: &TableDef,
+    stored: &[ColumnId],
+    inputs: &[InputRuns],
+    rows: &RecordBatch,
+) -> Result<Vec<EncodedRun>, SegmentError> {
+    let mut runs = carried_over(inputs, rows.column(stored.len()).as_primitive::<Int64Type>().values())?;
+    // The encoder does not know the columns that were added to the table after the inputs were written.
+    for run in PlainRun::wanted(def, rows.num_rows() as u64, &[]) {
+        if run.columns.iter().any(|(column, _)| !stored.contains(&column.id)) {
+            runs.push(run.encode(stored, rows.columns())?);
+        }
+    }
+    Ok(runs)
+}
+
+fn carried_over(inputs: &[InputRuns], row_ids: &[i64]) -> Result<Vec<EncodedRun>, SegmentError> {
+    let of_all = |id: RunId| inputs.iter().map(|input| input.runs.iter().find(|run| run.id == id)).collect::<Option<Vec<_>>>();
+    let shared: Vec<Vec<&EncodedRun>> = inputs.iter().take(1).flat_map(|input| &input.runs).filter_map(|run| of_all(run.id)).collect();
+    if shared.is_empty() {
+        return Ok(vec![]);
+    }
+    let positions: HashMap<i64, u32> = row_ids.iter().copied().zip(0..).collect();
+    let moved: Vec<Vec<_>> = inputs.iter().map(|input| input.row_ids.iter().map(|id| positions.get(id).copied()).collect()).collect();
+    let mut runs = vec![];
+    for parts in shared {
+        let mut builder = if Run::in_memory(parts[0].bytes.clone())?.has_terms() { RunBuilder::of_terms() } else { RunBuilder::of_keys() };
+        parts.iter().zip(&moved).try_for_each(|(part, moved)| builder.push_moved(part, moved))?;
+        runs.push(builder.finish(parts[0].id));
+    }
+    Ok(runs)
+}

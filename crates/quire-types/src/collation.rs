@@ -1,0 +1,160 @@
+//! Collations: the rules by which texts are compared.
+
+use std::sync::{Arc, LazyLock};
+
+use crate::{Catalog, ColumnDef, DatabaseDef, IndexKey, KeyPart, TableDef};
+
+/// The stored setting of a database that has the language tag of its default collation.
+pub const COLLATION_SETTING: &str = "quire_database.collation";
+/// The stored setting of a database that has its ICU_LOCALE as it was written.
+pub const ICU_LOCALE_SETTING: &str = "quire_database.icu_locale";
+
+/// The built-in collations that order by bytes, with PostgreSQL's oids. So does `default`, unless the database says otherwise.
+const BY_BYTES: [(&str, u32); 5] =
+    [("default", Collation::DEFAULT_OID), ("C", 950), ("POSIX", 951), ("ucs_basic", 12_340), ("C.utf8", 12_341)];
+/// The oid of the first locale's `-x-icu` collation.
+const FIRST_ICU_OID: u32 = 12_342;
+/// From this oid on, each locale has two for names in the style of libc.
+const FIRST_LIBC_OID: u32 = 14_760;
+
+/// A collation with all that a comparison needs. The rules of a collation never change, so definitions hold copies.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Collation {
+    /// Its oid in `pg_collation`.
+    pub oid: u32,
+    /// A BCP 47 language tag; empty for the order of bytes.
+    pub locale: Arc<str>,
+    /// Whether texts are equal only if their bytes are.
+    pub is_deterministic: bool,
+    /// Whether the provider is ICU, whose rules then also decide upper and lower case.
+    pub is_icu: bool,
+}
+
+impl Collation {
+    /// The oid of the collation `default`, which stands for that of the database.
+    pub const DEFAULT_OID: u32 = 100;
+
+    /// Whether the collation orders by the rules of a language.
+    pub fn is_linguistic(&self) -> bool {
+        !self.locale.is_empty()
+    }
+
+    /// The collations of `pg_catalog` with their names, by oid.
+    pub fn builtins() -> &'static [(String, Collation)] {
+        static ALL: LazyLock<Vec<(String, Collation)>> = LazyLock::new(|| {
+            let new = |oid, locale: &str, is_icu| Collation { oid, locale: locale.into(), is_deterministic: true, is_icu };
+            let mut all = BY_BYTES.map(|(name, oid)| (name.to_string(), new(oid, "", false))).to_vec();
+            for (place, tag) in (0..).zip(locales()) {
+                all.push((format!("{tag}-x-icu"), new(FIRST_ICU_OID + place, &tag, true)));
+                // Only in Chinese does libc leave out a script that CLDR names.
+                let short = tag.replace("zh-Hans-CN", "zh-CN").replace("zh-Hant-", "zh-");
+                if let Some((language, region)) = short.split_once('-').filter(|(_, region)| region.len() == 2) {
+                    all.push((format!("{language}_{region}"), new(FIRST_LIBC_OID + 2 * place, &tag, false)));
+                    all.push((format!("{language}_{region}.utf8"), new(FIRST_LIBC_OID + 2 * place + 1, &tag, false)));
+                }
+            }
+            all.sort_by_key(|(_, collation)| collation.oid);
+            all
+        });
+        &ALL
+    }
+
+    /// The collation of `pg_catalog` with a name. Systems differ in how they spell UTF-8.
+    pub fn builtin(name: &str) -> Option<&'static Collation> {
+        let name = if name == "unicode" { "und-x-icu".into() } else { name.replace(".UTF-8", ".utf8") };
+        Collation::builtins().iter().find(|(known, _)| *known == name).map(|(_, collation)| collation)
+    }
+
+    /// The name in `pg_catalog`; `None` for a collation that a user has defined.
+    pub fn builtin_name(&self) -> Option<&'static str> {
+        let all = Collation::builtins();
+        all.binary_search_by_key(&self.oid, |(_, known)| known.oid).ok().map(|place| all[place].0.as_str())
+    }
+
+    /// The name by which the log knows the collation of an index key below level 9.
+    pub fn legacy_name(&self) -> Option<&'static str> {
+        BY_BYTES[1..].iter().find(|(_, oid)| *oid == self.oid).map(|(name, _)| *name)
+    }
+}
+
+/// The language tags of the built-in collations.
+fn locales() -> impl Iterator<Item = String> {
+    include_str!("locales.txt").lines().filter(|line| !line.starts_with('#')).flat_map(str::split_whitespace).flat_map(|group| {
+        let (language, variants) = group.split_once(':').unwrap_or((group, ""));
+        std::iter::once(language.to_string()).chain(variants.split_terminator(',').map(move |variant| format!("{language}-{variant}")))
+    })
+}
+
+impl DatabaseDef {
+    /// The value of a stored setting.
+    pub fn setting(&self, name: &str) -> Option<&str> {
+        self.settings.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
+    }
+
+    /// The collation of texts that have none of their own; `None` if they are ordered by bytes.
+    pub fn collation(&self) -> Option<Collation> {
+        let locale = self.setting(COLLATION_SETTING)?.into();
+        Some(Collation { oid: Collation::DEFAULT_OID, locale, is_deterministic: true, is_icu: self.setting(ICU_LOCALE_SETTING).is_some() })
+    }
+}
+
+impl Catalog {
+    /// The language's rules for a text with this collation, or with none; `None` for the order of bytes.
+    pub fn linguistic(&self, collation: Option<&Collation>) -> Option<Collation> {
+        match collation.filter(|collation| collation.oid != Collation::DEFAULT_OID) {
+            Some(own) => own.is_linguistic().then(|| own.clone()),
+            None => self.databases.get(&self.database)?.collation(),
+        }
+    }
+}
+
+impl ColumnDef {
+    /// The column's collation, if values with different bytes may be equal under it.
+    pub fn equality_collation(&self) -> Option<&Collation> {
+        self.collation.as_ref().filter(|collation| !collation.is_deterministic)
+    }
+}
+
+impl IndexKey {
+    /// The key's own collation, or else that of its column.
+    pub fn effective_collation<'a>(&'a self, table: &'a TableDef) -> Option<&'a Collation> {
+        match (&self.collation, &self.part) {
+            (None, KeyPart::Column(id)) => table.column(*id)?.collation.as_ref(),
+            (own, _) => own.as_ref(),
+        }
+    }
+
+    /// The key's collation, if values with different bytes may be equal under it.
+    pub fn equality_collation<'a>(&'a self, table: &'a TableDef) -> Option<&'a Collation> {
+        self.effective_collation(table).filter(|collation| !collation.is_deterministic)
+    }
+}
+
+impl TableDef {
+    /// The collations of the table's index keys.
+    pub fn key_collations(&self) -> impl Iterator<Item = &Collation> {
+        let forms = self.constraints.iter().filter_map(|constraint| constraint.kind.index_form());
+        forms.flat_map(|form| &form.keys).filter_map(|key| key.collation.as_ref())
+    }
+
+    /// The collations of the table's columns and index keys.
+    pub fn collations(&self) -> impl Iterator<Item = &Collation> {
+        self.columns.iter().filter_map(|column| column.collation.as_ref()).chain(self.key_collations())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Definitions store these oids.
+    #[test]
+    fn builtin_collations_keep_their_oids() {
+        let oid = |name| Collation::builtin(name).map(|collation| collation.oid);
+        assert_eq!(
+            ["C.UTF-8", "af-x-icu", "zu-ZA-x-icu", "zu_ZA.UTF-8", "xx_XX"].map(oid),
+            [Some(12_341), Some(12_342), Some(13_147), Some(16_371), None]
+        );
+        assert!(Collation::builtins().is_sorted_by(|one, other| one.1.oid < other.1.oid));
+    }
+}

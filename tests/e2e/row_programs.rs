@@ -1,0 +1,83 @@
+//! Which statements run as row programs, how much they read, and what happens when they turn out large.
+
+use anyhow::{Result, ensure};
+use quire_tests::{Quire, program};
+use tokio_postgres::Client;
+
+const TABLES: &str = "CREATE TABLE author (id int PRIMARY KEY, name text UNIQUE);
+    CREATE TABLE post (id int PRIMARY KEY, author int, at int NOT NULL, parent int, state text);
+    CREATE INDEX by_author ON post (author, at);
+    CREATE INDEX by_time ON post (at, id);
+    CREATE INDEX by_parent ON post (parent);
+    CREATE INDEX drafts ON post (id) WHERE state = 'draft';
+    INSERT INTO author SELECT g, 'a' || g FROM generate_series(1, 3000) g;
+    INSERT INTO post SELECT g, 1 + g % 3000, g * 7919 % 30000, g / 3, CASE WHEN g % 10000 = 0 THEN 'draft' END FROM generate_series(1, 30000) g";
+
+async fn start() -> Result<(Quire, Client)> {
+    let quire = Quire::dev().await?;
+    let client = quire.connect().await?;
+    client.batch_execute(TABLES).await?;
+    Ok((quire, client))
+}
+
+async fn explained(client: &Client, sql: &str) -> Result<String> {
+    Ok(client.query(&format!("EXPLAIN {sql}"), &[]).await?.iter().map(|row| row.get(0)).collect::<Vec<&str>>().join("\n"))
+}
+
+/// The programs that have run to their end, and those that have given up.
+async fn programs(quire: &mut Quire) -> Result<[u64; 2]> {
+    let metrics = quire.process().metrics().await?;
+    Ok(["quire_sql_row_programs_total", "quire_sql_row_programs_abandoned_total"].map(|name| program::metric(&metrics, name, &[])))
+}
+
+#[tokio::test]
+async fn a_small_statement_reads_only_the_rows_that_it_needs() -> Result<()> {
+    let (_quire, client) = start().await?;
+    for (sql, rows_max) in [
+        ("SELECT * FROM post p JOIN author a ON a.id = p.author WHERE a.name = 'a7' ORDER BY p.id LIMIT 5", 11),
+        ("SELECT * FROM post p LEFT JOIN author a ON a.id = p.author WHERE (at, p.id) < (900, 5) ORDER BY at DESC, p.id DESC LIMIT 5", 11),
+        ("SELECT * FROM post WHERE at > 900 OR at = 900 AND id > 5 ORDER BY at, id LIMIT 5", 6),
+        ("SELECT min(at), max(at) FROM post WHERE author = 7", 10),
+        ("SELECT max(at) FROM post", 1),
+        ("SELECT * FROM post WHERE id = 5 OR author = 7 OR parent IN (1, 2)", 17),
+        ("SELECT * FROM author WHERE name LIKE 'a299%'", 11),
+        ("SELECT (SELECT count(*) FROM post WHERE author = a.id) FROM author a ORDER BY id LIMIT 2 OFFSET 100", 122),
+        ("SELECT * FROM author a, LATERAL (SELECT * FROM post WHERE author = a.id ORDER BY at DESC LIMIT 2) p WHERE a.id < 4", 9),
+        ("SELECT * FROM post p WHERE EXISTS (SELECT FROM author a WHERE a.id = p.author AND a.name = 'a7')", 11),
+        ("SELECT * FROM author JOIN (SELECT author AS id, count(*) FROM post GROUP BY 1) n USING (id) WHERE name = 'a7'", 11),
+        ("WITH RECURSIVE t AS (SELECT 3000 AS id UNION ALL SELECT p.id FROM post p JOIN t ON p.parent = t.id) TABLE t", 12),
+        ("UPDATE post SET at = 0 WHERE id IN (SELECT id FROM post WHERE state = 'draft' ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED)", 4),
+    ] {
+        let shown = explained(&client, &format!("ANALYZE {sql}")).await?;
+        let scans = shown.split("rows_scanned=").skip(1).filter_map(|rest| rest.split(',').next()?.parse::<u64>().ok());
+        ensure!(shown.contains("searches=") && scans.sum::<u64>() <= rows_max, "{sql}\n{shown}");
+    }
+    let shown = explained(&client, "(COSTS off) SELECT at FROM author a LEFT JOIN post ON author = a.id WHERE name = 'a7' LIMIT 3").await?;
+    let expected = "\
+Limit
+  ->  Nested Loop Left Join
+        ->  Index Scan using author_name_key on author
+              Index Cond: (name = 'a7'::text)
+        ->  Index Scan using by_author on post
+              Index Cond: (author = id)";
+    ensure!(shown == expected, "{shown}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_program_that_turns_out_large_gives_up_before_any_side_effect() -> Result<()> {
+    let (mut quire, client) = start().await?;
+    client.batch_execute("CREATE SEQUENCE s").await?;
+    let (numbered, mut last) = (client.prepare("SELECT max(nextval('s')) FROM post WHERE id <= $1").await?, 0);
+    // After the second failure in a row, one run does not try.
+    for (rows, ran, abandoned) in [(10, 1, 0), (30000, 0, 1), (30000, 0, 1), (10, 0, 0), (10, 1, 0)] {
+        let before = programs(&mut quire).await?;
+        last += i64::from(rows);
+        ensure!(client.query_one(&numbered, &[&rows]).await?.get::<_, i64>(0) == last);
+        ensure!(programs(&mut quire).await? == [before[0] + ran, before[1] + abandoned], "up to {last}");
+    }
+    let [before, _] = programs(&mut quire).await?;
+    ensure!(client.query("SELECT id FROM post WHERE state = $1", &[&"draft"]).await?.len() == 3);
+    ensure!(programs(&mut quire).await?[0] == before + 1, "a parameter proves the predicate of an index");
+    Ok(())
+}

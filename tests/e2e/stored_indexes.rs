@@ -1,0 +1,91 @@
+//! Who writes the runs of indexes into segments, and that they stay right while rows and definitions change.
+
+use anyhow::{Result, ensure};
+use quire_tests::program::metric;
+use quire_tests::{Quire, lines, sqlstate, until_lines};
+use tokio_postgres::Client;
+
+const TABLE: &str = "CREATE EXTENSION pg_trgm;
+    CREATE TABLE t (id int PRIMARY KEY, n int, name text, tags int[]);";
+const LOAD: &str = "INSERT INTO t SELECT g, g % 5000, 'Name' || g, ARRAY[g % 7, g + 10] FROM generate_series(1, 17000) g;";
+const INDEXES: &str = "CREATE INDEX ON t (n DESC);
+    CREATE INDEX ON t (lower(name)) WHERE n > 0;
+    CREATE INDEX ON t USING gin (tags);
+    CREATE INDEX ON t USING gin (name gin_trgm_ops);";
+const UNINDEXED: &str = "SELECT quire_unindexed_rows('t')";
+
+async fn finds(client: &Client, condition: &str, ids: &[&str]) -> Result<()> {
+    let found = lines(client, &format!("SELECT id FROM t WHERE {condition} ORDER BY id + 0")).await?;
+    ensure!(found == ids, "{condition} finds {found:?}");
+    Ok(())
+}
+
+async fn each_index_finds_its_rows(client: &Client) -> Result<()> {
+    finds(client, "n = 2345", &["2345", "7345", "12345"]).await?;
+    for condition in ["lower(name) = 'name12345' AND n > 0", "tags @> '{12355}'", "name ILIKE '%ME12345%'"] {
+        finds(client, condition, &["12345"]).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_load_writes_all_runs_and_compaction_carries_them_over() -> Result<()> {
+    let mut quire = Quire::dev().await?;
+    let client = quire.connect().await?;
+    client.batch_execute(&[TABLE, INDEXES, LOAD].concat()).await?;
+    ensure!(lines(&client, UNINDEXED).await? == ["0"]);
+    each_index_finds_its_rows(&client).await?;
+    let bytes = lines(&client, "SELECT pg_table_size('t')").await?.concat();
+    client.batch_execute("DELETE FROM t WHERE id % 2 = 0").await?;
+    until_lines(&client, &format!("SELECT (pg_table_size('t') < {bytes})::int"), &["1"]).await?;
+    ensure!(lines(&client, UNINDEXED).await? == ["0"]);
+    ensure!(metric(&quire.process().metrics().await?, "quire_storage_compactions_total", &["kind=\"index\""]) == 0);
+    each_index_finds_its_rows(&client).await
+}
+
+#[tokio::test]
+async fn older_segments_get_their_runs_in_the_background() -> Result<()> {
+    let quire = Quire::builder().compute_nodes(2).start().await?;
+    let (client, other) = (quire.connect().await?, quire.connect_to(1).await?);
+    client.batch_execute(&[TABLE, LOAD].concat()).await?;
+    client.batch_execute(&["BEGIN;", INDEXES].concat()).await?;
+    ensure!(lines(&client, UNINDEXED).await? == ["17000"]);
+    each_index_finds_its_rows(&client).await?;
+    client.batch_execute("COMMIT").await?;
+    until_lines(&other, UNINDEXED, &["0"]).await?;
+    client.batch_execute("ALTER TABLE t ADD kind int DEFAULT 3; CREATE INDEX ON t (kind, name)").await?;
+    until_lines(&other, UNINDEXED, &["0"]).await?;
+    finds(&other, "kind = 3 AND name = 'Name77'", &["77"]).await?;
+    each_index_finds_its_rows(&other).await
+}
+
+#[tokio::test]
+async fn a_clone_gets_the_runs_of_its_own_indexes() -> Result<()> {
+    let quire = Quire::dev().await?;
+    let client = quire.connect().await?;
+    client.batch_execute(&[TABLE, LOAD, "ALTER TABLE t RENAME TO original"].concat()).await?;
+    client.batch_execute("CREATE TABLE t CLONE original").await?;
+    client.batch_execute("CREATE INDEX ON t (n)").await?;
+    until_lines(&client, UNINDEXED, &["0"]).await?;
+    finds(&client, "n = 2345", &["2345", "7345", "12345"]).await
+}
+
+#[tokio::test]
+async fn an_index_over_a_function_outlives_its_session_and_follows_the_definition() -> Result<()> {
+    let define = |added: i32| {
+        format!("CREATE OR REPLACE FUNCTION f(a int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN same(a) + {added}; END';")
+    };
+    let quire = Quire::dev().await?;
+    let first = quire.connect().await?;
+    first.batch_execute("CREATE FUNCTION same(a int) RETURNS int IMMUTABLE RETURN a").await?;
+    first.batch_execute(&[TABLE, &define(1), "CREATE UNIQUE INDEX ON t (f(n)) WHERE id < 100;", LOAD].concat()).await?;
+    drop(first);
+    let client = quire.connect().await?;
+    until_lines(&client, "SELECT count(*) FROM pg_stat_activity", &["1"]).await?;
+    finds(&client, "f(n) = 50 AND id < 100", &["49"]).await?;
+    client.batch_execute(&define(1000)).await?;
+    until_lines(&client, UNINDEXED, &["0"]).await?;
+    finds(&client, "f(n) = 1050 AND id < 100", &["50"]).await?;
+    ensure!(sqlstate(&client, "INSERT INTO t VALUES (0, 50)").await? == "23505");
+    Ok(())
+}
