@@ -75,6 +75,8 @@ pub(crate) struct Owner {
     pub(crate) is_remote: bool,
     /// The leader may learn of the transaction only after its commit.
     pub(crate) was_surrendered: bool,
+    /// Its last request that nobody waits for, unless that was answered before its commit.
+    pub(crate) unawaited: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -86,7 +88,7 @@ pub(crate) struct Grant {
 
 impl Owner {
     pub(crate) fn new(wire: v1::LockOwner) -> Owner {
-        Owner { wire, held: BTreeMap::new(), order: vec![], is_remote: false, was_surrendered: false }
+        Owner { wire, held: BTreeMap::new(), order: vec![], is_remote: false, was_surrendered: false, unawaited: None }
     }
 
     fn modes(name: LockName) -> std::ops::RangeInclusive<(LockName, LockMode)> {

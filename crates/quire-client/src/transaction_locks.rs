@@ -216,6 +216,35 @@ impl TransactionLocks {
         self.take_all(wanted, Bytes::new(), patience).await
     }
 
+    /// With the node's next request the leader grants those of these locks on keys that are free, as of a savepoint. Nobody reads the
+    /// answer, so [`TransactionLocks::holds`] does not know them.
+    pub fn reserve(&self, wanted: &[WantedLock], mark: u64) {
+        // At the leader a request ends its owner's wait.
+        let Ok(_asking) = self.asking.try_lock() else { return };
+        self.with(|connection| {
+            for part in wanted.chunks(REQUEST_LOCKS_MAX) {
+                let request = self.client.inner.locks.numbers.fetch_add(1, Ordering::Relaxed) + 1;
+                connection.push(Operation::Take(v1::TakeLocks {
+                    request,
+                    owner: Some(self.wire),
+                    mark,
+                    locks: part.iter().map(wire_lock).collect(),
+                    policy: Policy::Skip.into(),
+                    enough: part.len() as u32,
+                    ..Default::default()
+                }));
+                connection.answers.insert(request, oneshot::channel().0);
+                let owner = self.owner(connection);
+                (owner.is_remote, owner.unawaited) = (true, Some(request));
+            }
+        });
+    }
+
+    /// Has that request sent now.
+    pub fn send_reserved(&self) {
+        snapshot::ask_soon(&self.client.inner);
+    }
+
     /// Locks rows of a table by their ids. Others may hold some of the rows by their keys: see [`Taken::contended`].
     pub async fn take_rows(&self, table: TableId, rows: &RowSet, mode: LockMode, patience: Patience<'_>) -> Result<Taken, LockError> {
         self.take_all(&[WantedLock::new(LockName::RowSet(table, 0), mode)], encode_rows(rows), patience).await
@@ -434,7 +463,11 @@ impl TransactionLocks {
     pub(crate) fn for_commit(&self) -> v1::CommitLocks {
         let (needed, locks_keys) = (self.needed_connection.load(Ordering::Relaxed), self.locks_keys_at_commit.load(Ordering::Relaxed));
         let current = self.with(|connection| {
-            self.owner(connection).is_remote |= locks_keys;
+            let unawaited = self.owner(connection).unawaited;
+            let unanswered = unawaited.filter(|request| connection.answers.contains_key(request));
+            let owner = self.owner(connection);
+            owner.unawaited = unanswered;
+            owner.is_remote |= locks_keys;
             connection.id
         });
         let connection = if needed == 0 { current.unwrap_or_default() } else { needed };
@@ -443,7 +476,15 @@ impl TransactionLocks {
 
     /// It has committed, so the leader has released its locks.
     pub(crate) fn committed(&self) {
-        self.with(|connection| connection.owners.get_mut(&self.wire.number).map(|owner| owner.is_remote = owner.was_surrendered));
+        let is_due = self.with(|connection| {
+            let owner = connection.owners.get_mut(&self.wire.number)?;
+            owner.is_remote = owner.was_surrendered;
+            // The commit may have overtaken that request.
+            owner.unawaited.is_some().then(|| connection.push(Operation::End(self.wire.number)))
+        });
+        if is_due.flatten().is_some() {
+            snapshot::ask_soon(&self.client.inner);
+        }
     }
 }
 
