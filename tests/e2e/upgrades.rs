@@ -41,6 +41,27 @@ async fn inserted(client: &tokio_postgres::Client, writer: i64, n: i64) -> Resul
     }
 }
 
+/// Storage stays at the level of the program that `QUIRE_BEFORE` names.
+#[tokio::test(flavor = "multi_thread")]
+async fn collations_and_locales_are_accepted_before_storage_is_upgraded() -> Result<()> {
+    let mut cluster = Cluster::builder().program(std::env::var_os("QUIRE_BEFORE").map(PathBuf::from)).start().await?;
+    cluster.compute(0).stop().await?;
+    cluster.compute(0).set_program(None);
+    cluster.compute(0).restart().await?;
+    let client = cluster.connect(0).await?;
+    for sql in [
+        r#"CREATE DOMAIN code AS text COLLATE "C""#,
+        r#"CREATE TABLE t (a text COLLATE "C", b text COLLATE "de-x-icu" UNIQUE, c code)"#,
+        r#"ALTER TABLE t ADD d text COLLATE "en_US", ALTER a TYPE text COLLATE "POSIX""#,
+        r#"CREATE TABLE copied AS SELECT a COLLATE "C" FROM t"#,
+        "CREATE DATABASE german LOCALE 'de_DE.UTF-8' TEMPLATE template0",
+    ] {
+        quire_tests::lines(&client, sql).await?;
+    }
+    drop(client);
+    cluster.stop().await
+}
+
 /// From the program that `QUIRE_BEFORE` names, as `make upgrade` does; else from this one to itself.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rolling_upgrade_loses_nothing_and_is_hardly_noticed() -> Result<()> {

@@ -169,6 +169,7 @@ impl StatementContext {
                     return Ok(());
                 }
                 let id = alteration.add_column(&column_def)?;
+                self.fit_collations_to_level(&mut alteration.builder.def.columns).await?;
                 self.fill_added(alteration, id).await?;
             }
             AlterTableOperation::DropColumn { column_names, if_exists, drop_behavior, .. } => {
@@ -176,7 +177,13 @@ impl StatementContext {
                     self.drop_column(alteration, name, if_exists, is_cascade(drop_behavior), transaction).await?;
                 }
             }
-            AlterTableOperation::AlterColumn { column_name, op } => self.alter_column(alteration, &column_name, op, transaction)?,
+            AlterTableOperation::AlterColumn { column_name, op } => {
+                self.alter_column(alteration, &column_name, op, transaction)?;
+                // Here a language's collation is the statement's purpose, so it is refused and not dropped.
+                if alteration.def().collations().all(|collation| !collation.is_linguistic()) {
+                    self.fit_collations_to_level(&mut alteration.builder.def.columns).await?;
+                }
+            }
             AlterTableOperation::AddConstraint { constraint, not_valid } => {
                 match &constraint {
                     TableConstraint::PrimaryKeyUsingIndex(declared) => self.use_index(alteration, declared, true)?,

@@ -117,6 +117,7 @@ impl StatementContext {
         };
         let of_source = source.as_ref().and_then(|source| source.catalog.databases.get(&source.catalog.database));
         set_locale(&mut def, create, of_source.or_else(|| transaction.catalog().database_named(template.as_ref()?)))?;
+        self.fit_locale_to_level(&mut def).await?;
         if of_source.is_some_and(|source| source.collation() != def.collation()) {
             return Err(SqlError::new("22023", "new collation is incompatible with the collation of the template database")
                 .with_hint("Use the same collation as in the template database, or use template0 as template."));

@@ -55,7 +55,7 @@ struct Asked {
 }
 
 impl StatementContext {
-    pub(crate) fn create_domain(&mut self, create: &CreateDomain, transaction: &mut Transaction) -> Result<Response, SqlError> {
+    pub(crate) async fn create_domain(&mut self, create: &CreateDomain, transaction: &mut Transaction) -> Result<Response, SqlError> {
         let name = split(&create.name)?.1;
         let ColumnType { ty, domain: over, collation, .. } =
             ColumnType::named(&create.column.data_type, &self.resolver(transaction, &self.search_path()))?;
@@ -77,6 +77,9 @@ impl StatementContext {
                 }
                 other => return Err(SqlError::syntax(format!("constraint {other} is not possible for domains"))),
             }
+        }
+        if domain.collation.as_ref().is_some_and(|collation| !collation.is_linguistic()) && !self.log_keeps_collations().await? {
+            domain.collation = None;
         }
         let now = self.new_type("CREATE DOMAIN", &create.name, TypeKind::Domain(domain), transaction)?;
         self.check_domain(&now, transaction)?;

@@ -10,6 +10,7 @@ pub(crate) mod altered_rows;
 mod branches;
 mod cloned_rows;
 mod clones;
+mod collation_level;
 pub(crate) mod column_types;
 pub(crate) mod comment;
 pub(crate) mod composite_types;

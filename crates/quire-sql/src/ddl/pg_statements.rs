@@ -36,7 +36,7 @@ impl StatementContext {
             }
             PgStatement::CreateTable(create) => Box::pin(self.create_table_excluding(create, transaction)).await,
             PgStatement::AlterTable(alter) => Box::pin(self.alter_table_further(alter, transaction)).await,
-            PgStatement::CreateDomain(create) => self.create_domain(create, transaction),
+            PgStatement::CreateDomain(create) => Box::pin(self.create_domain(create, transaction)).await,
             PgStatement::AlterDomain { name, action } => Box::pin(self.alter_domain(name, action, transaction)).await,
             PgStatement::AlterType { name, action } => self.alter_type_further(name, action, transaction),
             PgStatement::DropIndexes(drop) => self.drop_indexes(drop, transaction),

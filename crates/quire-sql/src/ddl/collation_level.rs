@@ -1,0 +1,49 @@
+//! COLLATE and LOCALE during a rolling upgrade. While the log has no place for them, they are accepted and dropped.
+
+use quire_types::{COLLATION_SETTING, Collation, ColumnDef, DatabaseDef, ICU_LOCALE_SETTING};
+
+use crate::SqlError;
+use crate::base::errors::client_error;
+use crate::base::locale;
+use crate::planner::statement_context::StatementContext;
+
+/// The first level of the log that stores the collations of columns, domains and databases.
+const COLLATIONS_LEVEL: u32 = 9;
+
+impl StatementContext {
+    /// Asks the leader, because a snapshot does not tell the level.
+    pub(super) async fn log_keeps_collations(&mut self) -> Result<bool, SqlError> {
+        Ok(Box::pin(self.engine.client.leader_status()).await.map_err(client_error)?.level >= COLLATIONS_LEVEL)
+    }
+
+    /// Drops built-in collations that the log cannot store, with a notice where that changes the order.
+    pub(super) async fn fit_collations_to_level(&mut self, columns: &mut [ColumnDef]) -> Result<(), SqlError> {
+        if columns.iter().all(|column| column.collation.is_none()) || self.log_keeps_collations().await? {
+            return Ok(());
+        }
+        for column in columns {
+            let Some(name) = column.collation.as_ref().and_then(Collation::builtin_name) else { continue };
+            if column.collation.take().is_some_and(|dropped| dropped.is_linguistic()) {
+                let message = format!("collation \"{name}\" is not supported: column \"{}\" is ordered by its bytes", column.name);
+                self.notice("NOTICE", "00000", message);
+            }
+        }
+        Ok(())
+    }
+
+    /// Likewise a language's locale of libc. An ICU locale stays, for the log to refuse.
+    pub(super) async fn fit_locale_to_level(&mut self, database: &mut DatabaseDef) -> Result<(), SqlError> {
+        let language = database.settings.iter().find(|(name, value)| name != COLLATION_SETTING && names_language(name, value));
+        let Some((_, language)) = language.cloned() else { return Ok(()) };
+        if database.setting(ICU_LOCALE_SETTING).is_none() && !self.log_keeps_collations().await? {
+            database.settings.retain(|(name, value)| !names_language(name, value));
+            self.notice("NOTICE", "00000", format!("text is ordered by its bytes, not as in locale \"{language}\""));
+        }
+        Ok(())
+    }
+}
+
+/// Whether a setting of a database holds a locale other than `C`.
+fn names_language(name: &str, value: &str) -> bool {
+    locale::is_stored_name(name) && value != "C"
+}
