@@ -65,6 +65,22 @@ Limit
 }
 
 #[tokio::test]
+async fn an_index_serves_the_order_of_a_collation() -> Result<()> {
+    const WORDS: &str = r#"CREATE TABLE word (w varchar(20) COLLATE "de-x-icu");
+        CREATE INDEX ON word (w);
+        INSERT INTO word SELECT 'm' || g FROM generate_series(1, 3000) g;
+        INSERT INTO word VALUES ('Äpfel'), ('Zebra'), (NULL)"#;
+    const ENDS: &str = "SELECT min(w), max(w) FROM word";
+    let quire = Quire::dev().await?;
+    let client = quire.connect().await?;
+    client.batch_execute(WORDS).await?;
+    ensure!(quire_tests::lines(&client, ENDS).await? == ["Äpfel|Zebra"]);
+    let shown = explained(&client, ENDS).await?;
+    ensure!(shown.matches("using word_w_idx").count() == 2, "{shown}");
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_program_that_turns_out_large_gives_up_before_any_side_effect() -> Result<()> {
     let (mut quire, client) = start().await?;
     client.batch_execute("CREATE SEQUENCE s").await?;

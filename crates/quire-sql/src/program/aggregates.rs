@@ -35,7 +35,7 @@ enum Fold {
         add: Node,
         result: Node,
     },
-    /// `min` or `max`
+    /// `min` or `max`. Under a collation, a second input is the sort key.
     Extreme(Ordering, Option<ValueKey>),
     Array,
     /// `string_agg`
@@ -182,7 +182,7 @@ impl Fold {
             Fold::Count => {}
             Fold::Sum { add, .. } => state.add(&values[0], add, cell)?,
             Fold::Extreme(better, key) => {
-                let key = if let Some(key) = key { key.of_value(&values[0], cell)? } else { values[0].clone() };
+                let key = if let Some(key) = key { key.of_value(&values[0], cell)? } else { values[values.len() - 1].clone() };
                 // The last of equal values is the result, but among numerics the kernel goes by the scale.
                 let scale = |value: &RowValue| if let RowValue::Decimal(_, scale) = value { *scale } else { 0 };
                 if state.count == 0 || key.cmp(&state.key).then(scale(&key).cmp(&scale(&state.key))) != better.reverse() {
@@ -224,7 +224,7 @@ impl Compiler<'_> {
     /// How an aggregate is computed, and from which values.
     fn fold(&mut self, aggregate: &Aggregate) -> Result<(Fold, Vec<Node>)> {
         let (name, ty) = (aggregate.call.function.name(), aggregate.ty);
-        let better = if matches!(name, "max" | "bool_or") { Ordering::Greater } else { Ordering::Less };
+        let better = if matches!(name, "max" | "quire_max_by" | "bool_or") { Ordering::Greater } else { Ordering::Less };
         let is_array = |ty: Type| ty.element(&self.catalog).is_some();
         Ok(match (name, aggregate.call.args.as_slice()) {
             ("count", []) => (Fold::Count, vec![]),
@@ -233,7 +233,11 @@ impl Compiler<'_> {
             ("min" | "max" | "bool_and" | "bool_or" | "every", [value]) => {
                 (Fold::Extreme(better, ValueKey::of(ty, KeyKind::Order, &self.catalog)), vec![self.node_as(value, ty)?])
             }
-            ("quire_min_by" | "quire_max_by", _) => return Err(not_compiled("an aggregate with a collation")),
+            ("quire_min_by" | "quire_max_by", [value, ..]) => {
+                // The key computes the value a second time.
+                let key = aggregate.collated_key().filter(|_| !value.is_volatile()).ok_or_else(|| not_compiled("this aggregate"))?;
+                (Fold::Extreme(better, None), vec![self.node(value)?, self.key(&key, KeyKind::Order)?])
+            }
             ("array_agg", [value])
                 if !is_array(value.ty)
                     && let Some(element) = ty.element(&self.catalog) =>
