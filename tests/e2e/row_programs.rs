@@ -77,6 +77,8 @@ async fn an_index_serves_the_order_of_a_collation() -> Result<()> {
     ensure!(quire_tests::lines(&client, ENDS).await? == ["Äpfel|Zebra"]);
     let shown = explained(&client, ENDS).await?;
     ensure!(shown.matches("using word_w_idx").count() == 2, "{shown}");
+    let shown = explained(&client, "SELECT w FROM word WHERE w > 'b' ORDER BY w LIMIT 2").await?;
+    ensure!(shown.contains("Index Cond: ((w)::text > 'b'::text)"), "{shown}");
     Ok(())
 }
 

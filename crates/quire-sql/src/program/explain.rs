@@ -2,9 +2,10 @@
 
 use foldhash::HashMap;
 use quire_binder::Type;
+use quire_binder::collations::KEY_FUNCTION;
 use quire_binder::deparse::Printer;
 use quire_binder::tree::walk::{Node, replacing};
-use quire_binder::tree::{Column, Expr, HiddenColumn, Id, Query, SortKey};
+use quire_binder::tree::{Column, Expr, ExprKind, HiddenColumn, Id, Query, SortKey};
 use quire_functions::quoted;
 
 use super::code::Program;
@@ -224,7 +225,12 @@ impl Writer<'_> {
     }
 
     fn text(&self, expr: &Expr) -> Result<String, SqlError> {
-        let (expr, mut columns) = (self.spelled_out(expr), vec![]);
+        let (mut expr, mut columns) = (self.spelled_out(expr), vec![]);
+        // A collation's sort key only says how its text is compared.
+        expr.walk_mut(&mut replacing(|part| match &part.kind {
+            ExprKind::Call(call) if call.function.name() == KEY_FUNCTION => call.args.first().cloned(),
+            _ => None,
+        }));
         each_column(&expr, &mut |id| columns.push(self.columns.get(&id).cloned().unwrap_or_else(|| named(id, "value", expr.ty))));
         Printer::shown(&self.environment).columns(&columns).expression(&expr)
     }

@@ -8,6 +8,7 @@ use datafusion::physical_expr::expressions::{
 };
 use datafusion::physical_expr::{PhysicalExpr, PhysicalSortExpr, ScalarFunctionExpr};
 use datafusion::physical_expr_common::physical_expr::fmt_sql;
+use quire_binder::collations::KEY_FUNCTION;
 use quire_functions::functions::{
     ARRAY, ASSIGN, CANONICAL, CAST, CEILING_BOUND, ELEMENT_KEYS, EXACT_BOUND, FLOOR_BOUND, KEY, REPRESENT, WITH_SCALE,
 };
@@ -83,7 +84,8 @@ pub(super) fn all_of(conditions: impl Iterator<Item = String>) -> Option<String>
 
 /// With what is not the default of its direction.
 pub(super) fn sort_key(key: &PhysicalSortExpr) -> String {
-    written(&key.expr) + order_words(key.options.descending, key.options.nulls_first)
+    let collated = key.expr.downcast_ref::<ScalarFunctionExpr>().filter(|call| call.name() == KEY_FUNCTION);
+    written(collated.map_or(&key.expr, |call| &call.args()[0])) + order_words(key.options.descending, key.options.nulls_first)
 }
 
 fn listed(exprs: &[Arc<dyn PhysicalExpr>]) -> String {
