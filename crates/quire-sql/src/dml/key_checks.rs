@@ -23,7 +23,7 @@ use crate::transaction::state::Transaction;
 /// The keys that a statement has not checked yet.
 #[derive(Default)]
 pub(super) struct KeyChecks {
-    /// Keys that rows have got, and whether each needs a lock. Nobody else inserts a key that a default has just drawn.
+    /// Keys that rows have got, and whether each needs its lock at once. A key that a default has just drawn does not.
     pub(super) added: Vec<(KeyValue, bool)>,
     /// Keys that rows have lost. Whoever inserts or references one of them waits.
     pub(super) leaving: Vec<LockName>,
@@ -136,6 +136,15 @@ impl KeyChecks {
                     Some(value),
                 ),
                 false => locks_all = false,
+            }
+        }
+        if added < self.added.len() && scope.is_shared(id) && !scope.locks.leaves_keys() {
+            let drawn = self.added.iter().filter(|(_, needs_lock)| !*needs_lock);
+            let drawn = drawn.map(|(value, _)| WantedLock::new(value.lock_name(), LockMode::Insert));
+            if request.wanted.is_empty() {
+                scope.locks.note_drawn_keys(drawn);
+            } else if scope.locks_keys(id, self.added.len(), KEY_LOCKS_MAX) {
+                request.wanted.extend(drawn);
             }
         }
         // Without a snapshot, the locks bring the rows that the keys are checked against.

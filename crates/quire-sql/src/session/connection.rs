@@ -308,6 +308,9 @@ impl Session {
         if ended.is_err() {
             self.fail();
         }
+        if let (Block::Open(transaction), false) = (&self.block, self.implicit) {
+            transaction.locks().send_drawn_keys();
+        }
         self.settle_advisory_locks().await;
         if self.locker.is_releasing() {
             Box::pin(self.locker.await_release()).await;

@@ -17,6 +17,7 @@ use quire_types::{LockMode, LockName, Lsn, RowSet, TableId};
 use crate::SqlError;
 use crate::base::errors::client_error;
 use crate::base::settings::SharedSettings;
+use crate::transaction::drawn_keys::DrawnKeys;
 use crate::transaction::locked_rows::LockedRows;
 use crate::transaction::open_sessions::{OpenSession, Wait, Waiting};
 use crate::transaction::postponed_locks::{BackOff, Postponed, unwinding};
@@ -118,6 +119,7 @@ pub(super) struct State {
     pub(super) leaves_keys: bool,
     pub(super) rows: LockedRows,
     pub(super) postponed: Postponed,
+    pub(super) drawn_keys: DrawnKeys,
     referenced: ReferencedKeys,
     /// The commit must not happen without the locks.
     pub(super) are_needed: bool,
@@ -257,14 +259,25 @@ impl Locks {
             return Ok(Taken { done, since, ..Taken::default() });
         }
         if !matches!(if_locked, IfLocked::Skip { .. } | IfLocked::Fail) {
+            // They need no request of their own here.
+            self.reserve_drawn_keys();
             self.take_postponed().await?;
         }
         Box::pin(held.ask_with_view(Request::Named(wanted), if_locked, None)).await
     }
 
+    /// With the next request the leader grants those of these locks that are free, each with its mark.
+    pub(super) fn reserve(&self, locks: &[(u64, WantedLock)]) {
+        let Some(owner) = self.owner() else { return };
+        for part in locks.chunk_by(|one, other| one.0 == other.0) {
+            owner.reserve(&part.iter().map(|(_, lock)| *lock).collect::<Vec<_>>(), part[0].0);
+        }
+    }
+
     /// Takes the postponed locks, which come before anything that the statement may wait for. If one is not free, the error unwinds the
     /// statement.
     pub(crate) async fn take_postponed(&self) -> Result<(), SqlError> {
+        self.send_drawn_keys();
         let wanted = self.state().map(|mut state| state.postponed.next_request()).unwrap_or_default();
         if wanted.is_empty() || Box::pin(self.try_postponed(&wanted)).await? { Ok(()) } else { Err(unwinding()) }
     }
@@ -387,6 +400,7 @@ impl Locks {
             let mut state = held.state.lock();
             state.rows.forget_since(mark);
             state.postponed.forget_since(mark);
+            state.drawn_keys.forget_since(mark);
             state.taken_ahead.clear();
         }
     }

@@ -10,6 +10,7 @@ pub(crate) mod cursor_rows;
 pub(crate) mod databases;
 pub(crate) mod default_privileges;
 pub(crate) mod deferred_checks;
+mod drawn_keys;
 pub(crate) mod earlier_rights;
 pub(crate) mod ephemeral_relations;
 pub(crate) mod identity;

@@ -1,0 +1,49 @@
+//! Locks on keys that a default has just drawn. Nobody else is likely to hold one, so no statement waits for the leader to grant them.
+//!
+//! They are sent when the transaction is about to wait, for its client or anything else. One that commits before then sends none.
+
+use quire_client::WantedLock;
+
+use crate::transaction::key_locks::KEY_LOCKS_MAX;
+use crate::transaction::locks::Locks;
+
+#[derive(Default)]
+pub(super) struct DrawnKeys {
+    /// Each with the mark of its savepoint, ascending.
+    unsent: Vec<(u64, WantedLock)>,
+    sent: usize,
+}
+
+impl DrawnKeys {
+    pub(super) fn forget_since(&mut self, mark: u64) {
+        self.unsent.truncate(self.unsent.partition_point(|(drawn_at, _)| *drawn_at < mark));
+    }
+}
+
+impl Locks {
+    pub(crate) fn note_drawn_keys(&self, locks: impl Iterator<Item = WantedLock>) {
+        if let Some(mut state) = self.state() {
+            let (mark, room) = (self.mark(), KEY_LOCKS_MAX - state.drawn_keys.sent - state.drawn_keys.unsent.len());
+            state.drawn_keys.unsent.extend(locks.take(room).map(|lock| (mark, lock)));
+        }
+    }
+
+    /// Sends the locks now, without waiting for the answer.
+    pub(crate) fn send_drawn_keys(&self) {
+        if self.reserve_drawn_keys()
+            && let Some(owner) = self.owner()
+        {
+            owner.send_reserved();
+        }
+    }
+
+    /// Lets the locks go with the next request. Says whether there are any.
+    pub(super) fn reserve_drawn_keys(&self) -> bool {
+        let Some(mut state) = self.state() else { return false };
+        let unsent = std::mem::take(&mut state.drawn_keys.unsent);
+        state.drawn_keys.sent += unsent.len();
+        drop(state);
+        self.reserve(&unsent);
+        !unsent.is_empty()
+    }
+}
