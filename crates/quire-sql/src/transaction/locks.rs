@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use arrow::record_batch::RecordBatch;
+use foldhash::HashSet;
 use parking_lot::{Mutex, MutexGuard};
 use quire_client::{IfLocked, ListedLock, LockError, LockSession, Patience, StorageClient, Taken, TransactionLocks, View, WantedLock};
 use quire_kit::clock::{self, Instant};
@@ -20,7 +21,7 @@ use crate::base::settings::SharedSettings;
 use crate::transaction::drawn_keys::DrawnKeys;
 use crate::transaction::locked_rows::LockedRows;
 use crate::transaction::open_sessions::{OpenSession, Wait, Waiting};
-use crate::transaction::postponed_locks::{BackOff, Postponed, unwinding};
+use crate::transaction::postponed_locks::{BackOff, Postponed, PostponedRequest, unwinding};
 use crate::transaction::referenced_keys::{ForeignKey, ReferencedKeys};
 use crate::transaction::row_keys::KeyParts;
 
@@ -278,14 +279,23 @@ impl Locks {
     /// statement.
     pub(crate) async fn take_postponed(&self) -> Result<(), SqlError> {
         self.send_drawn_keys();
-        let wanted = self.state().map(|mut state| state.postponed.next_request()).unwrap_or_default();
-        if wanted.is_empty() || Box::pin(self.try_postponed(&wanted)).await? { Ok(()) } else { Err(unwinding()) }
+        let request = self.state().map(|mut state| state.postponed.next_request()).unwrap_or_default();
+        let is_empty = request.kept.is_empty() && request.probes.is_empty();
+        if is_empty || Box::pin(self.try_postponed(request)).await? { Ok(()) } else { Err(unwinding()) }
     }
 
     /// Whether postponed locks were free, and the tables that were read without them are unchanged.
-    pub(super) async fn try_postponed(&self, wanted: &[WantedLock]) -> Result<bool, SqlError> {
+    pub(super) async fn try_postponed(&self, request: PostponedRequest) -> Result<bool, SqlError> {
         let Some(held) = &self.0 else { return Ok(true) };
-        let are_free = match held.ask_with_view(Request::Named(wanted), IfLocked::Fail, None).await {
+        let PostponedRequest { kept: mut wanted, mut probes } = request;
+        if !probes.is_empty() {
+            let mut known: HashSet<(LockName, LockMode)> = wanted.iter().map(|lock| (lock.name, lock.mode)).collect();
+            probes.retain(|lock| known.insert((lock.name, lock.mode)) && !self.holds(lock.name, lock.mode));
+            wanted.extend_from_slice(&probes);
+        }
+        let answer = held.ask_with_view(Request::Named(&wanted), IfLocked::Fail, None).await;
+        self.release(probes.iter().map(|lock| (lock.name, lock.mode)).collect());
+        let are_free = match answer {
             Err(error) if error.code == "55P03" => false,
             taken => taken.map(|_| true)?,
         };

@@ -15,7 +15,7 @@ use crate::SqlError;
 use crate::transaction::row_keys::{KeyValue, has_same_rows};
 
 /// So many locks fill one request. A long statement takes them then, and so learns early of contention.
-pub(super) const UNASKED_MAX: usize = 4096;
+const UNASKED_MAX: usize = 4096;
 /// So many values of sequences are kept for a second run. Further ones leave gaps.
 const DRAWN_MAX: usize = 4096;
 /// The least and the greatest number of statements for which a session postpones nothing after contention.
@@ -35,9 +35,17 @@ pub(super) struct PostponedLock {
 
 impl PostponedLock {
     /// Whether the lock only has to be free: DO NOTHING waits for whoever changes the row that it meets, and keeps no lock.
-    pub(super) fn is_probe(&self) -> bool {
+    fn is_probe(&self) -> bool {
         self.lock.mode == LockMode::Insert && self.value.is_none()
     }
+}
+
+/// The postponed locks of one request.
+#[derive(Default)]
+pub(super) struct PostponedRequest {
+    pub(super) kept: Vec<WantedLock>,
+    /// Locks that only have to be free.
+    pub(super) probes: Vec<WantedLock>,
 }
 
 /// What the statement under way has postponed.
@@ -53,7 +61,9 @@ pub(super) struct Postponed {
     names: Option<HashSet<(LockName, LockMode)>>,
     /// The leader has been asked for so many of the locks.
     asked: usize,
-    /// The tables that were read after the first of the other locks. An earlier holder of that lock may have written them meanwhile.
+    /// Locks that were rolled back before the leader was asked. They have to be free: their holder may change what made the block fail.
+    undone: Vec<WantedLock>,
+    /// The tables that were read after the first lock that has not been asked for. An earlier holder may have written them meanwhile.
     reads: Vec<(TableId, Arc<View>)>,
     /// The values that sequences gave before the first postponed lock. Later ones are not kept, because the lock may be what orders them.
     drawn: VecDeque<(TableId, i64)>,
@@ -63,11 +73,15 @@ pub(super) struct Postponed {
 
 impl Postponed {
     pub(super) fn has_room(&self) -> bool {
-        self.allowed_at.is_some() && self.locks.len() - self.asked < UNASKED_MAX
+        self.allowed_at.is_some() && self.unasked() < UNASKED_MAX
+    }
+
+    fn unasked(&self) -> usize {
+        self.locks.len() - self.asked + self.undone.len()
     }
 
     pub(super) fn needs_settling(&self) -> bool {
-        self.has_failed || !self.locks.is_empty()
+        self.has_failed || !self.locks.is_empty() || !self.undone.is_empty()
     }
 
     pub(super) fn add(&mut self, postponed: PostponedLock) {
@@ -77,7 +91,7 @@ impl Postponed {
     }
 
     pub(super) fn note_read(&mut self, table: TableId, view: &Arc<View>) {
-        if self.asked < self.locks.len() && !self.reads.iter().any(|(known, _)| *known == table) {
+        if self.unasked() > 0 && !self.reads.iter().any(|(known, then)| *known == table && then.lsn <= view.lsn) {
             self.reads.push((table, view.clone()));
         }
     }
@@ -108,9 +122,16 @@ impl Postponed {
     }
 
     /// The locks that the leader has not been asked for yet.
-    pub(super) fn next_request(&mut self) -> Vec<WantedLock> {
+    pub(super) fn next_request(&mut self) -> PostponedRequest {
         let from = std::mem::replace(&mut self.asked, self.locks.len());
-        self.locks[from..].iter().filter(|postponed| !postponed.is_probe()).map(|postponed| postponed.lock).collect()
+        let mut request = PostponedRequest { kept: vec![], probes: std::mem::take(&mut self.undone) };
+        for postponed in &self.locks[from..] {
+            match postponed.is_probe() {
+                true => request.probes.push(postponed.lock),
+                false => request.kept.push(postponed.lock),
+            }
+        }
+        request
     }
 
     /// Whether the statement may go on after a request, which has brought this view.
@@ -123,9 +144,12 @@ impl Postponed {
         !self.has_failed
     }
 
-    pub(super) fn take_locks(&mut self) -> Vec<PostponedLock> {
+    /// The last request, and all locks. It has the earlier ones again: the node forgets those that it took within a block that has failed.
+    pub(super) fn take_locks(&mut self) -> (PostponedRequest, Vec<PostponedLock>) {
+        let (asked, mut request) = (self.asked, self.next_request());
+        request.kept.extend(self.locks[..asked].iter().filter(|postponed| !postponed.is_probe()).map(|postponed| postponed.lock));
         (self.asked, self.names) = (0, None);
-        std::mem::take(&mut self.locks)
+        (request, std::mem::take(&mut self.locks))
     }
 
     /// The transaction rolls back to a savepoint: one within the statement, or one before it.
@@ -133,8 +157,12 @@ impl Postponed {
         if self.allowed_at.is_some_and(|began| mark <= began) {
             *self = self.after_end();
         }
-        while let Some(PostponedLock { lock, .. }) = self.locks.pop_if(|postponed| postponed.mark >= mark) {
+        while let Some(PostponedLock { lock, view, .. }) = self.locks.pop_if(|postponed| postponed.mark >= mark) {
             self.names.get_or_insert_default().remove(&(lock.name, lock.mode));
+            if self.locks.len() >= self.asked {
+                self.undone.push(lock);
+                self.note_read(lock.name.table().unwrap_or_default(), &view);
+            }
         }
         self.asked = self.asked.min(self.locks.len());
     }
@@ -184,10 +212,13 @@ mod tests {
     fn each_lock_is_asked_for_once_unless_it_is_rolled_back() {
         let mut postponed = Postponed { allowed_at: Some(1), ..Postponed::default() };
         [lock(1, 2), lock(1, 3), lock(2, 3)].into_iter().for_each(|lock| postponed.add(lock));
-        assert_eq!(postponed.next_request().len(), 2);
+        assert_eq!(postponed.next_request().kept.len(), 2);
         postponed.forget_since(3);
         [lock(1, 3), lock(2, 3)].into_iter().for_each(|lock| postponed.add(lock));
-        assert_eq!(postponed.next_request(), [lock(2, 3).lock]);
+        assert_eq!(postponed.next_request().kept, [lock(2, 3).lock]);
+        postponed.add(lock(3, 4));
+        postponed.forget_since(3);
+        assert_eq!(postponed.next_request().probes, [lock(3, 4).lock]);
         postponed.forget_since(1);
         assert!(!postponed.has_room() && !postponed.needs_settling());
     }

@@ -8,7 +8,7 @@ use quire_types::{LockMode, TableId};
 use crate::SqlError;
 use crate::table::page_reader::PageColumns;
 use crate::transaction::locks::Locks;
-use crate::transaction::postponed_locks::{BackOff, Postponed, PostponedLock, UNASKED_MAX, unwinding};
+use crate::transaction::postponed_locks::{BackOff, Postponed, PostponedLock, unwinding};
 use crate::transaction::row_keys::{KeyValue, has_same_rows};
 use crate::transaction::row_locks::{FoundKeys, FoundRows};
 use crate::transaction::scope::Scope;
@@ -78,19 +78,9 @@ impl Scope {
 
     async fn take_and_check(&self, source: &PageColumns) -> Result<bool, SqlError> {
         let all = self.locks.state().filter(|state| !state.postponed.has_failed).map(|mut state| state.postponed.take_locks());
-        let Some(all) = all else { return Ok(false) };
-        // The request has all the locks: one that was taken within an exception block went with that block's rollback.
-        let wanted: Vec<WantedLock> = all.iter().filter(|postponed| !postponed.is_probe()).map(|postponed| postponed.lock).collect();
-        if !self.locks.try_postponed(&wanted).await? {
+        let Some((request, all)) = all else { return Ok(false) };
+        if !self.locks.try_postponed(request).await? {
             return Ok(false);
-        }
-        let mut probes: Vec<WantedLock> = all.iter().filter(|postponed| postponed.is_probe()).map(|postponed| postponed.lock).collect();
-        probes.retain(|lock| !self.locks.holds(lock.name, lock.mode));
-        for probes in probes.chunks(UNASKED_MAX) {
-            if !self.locks.try_postponed(probes).await? {
-                return Ok(false);
-            }
-            self.locks.release(probes.iter().map(|lock| (lock.name, lock.mode)).collect());
         }
         let mut scope = self.clone();
         for postponed in &all {
