@@ -56,6 +56,8 @@ impl LockedRows {
             // Of two locks on a row the earlier one counts.
             let clauses = self.clauses.range((id, 0, false)..=(id, u64::MAX, true));
             let new = rows.iter().filter(|row| !clauses.clone().any(|(_, (_, locked))| locked.contains(**row)));
+            // The list stays in the order of marks, although a postponed lock comes late.
+            let mark = self.listed.last().map_or(mark, |(last, ..)| mark.max(*last));
             self.listed.extend(new.map(|row| (mark, id, *row, locked_at)));
         }
         if !matches!(mode, LockMode::Update | LockMode::Delete) {

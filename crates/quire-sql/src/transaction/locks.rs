@@ -279,6 +279,7 @@ impl Locks {
     /// statement.
     pub(crate) async fn take_postponed(&self) -> Result<(), SqlError> {
         self.send_drawn_keys();
+        self.keep_marks();
         let request = self.state().map(|mut state| state.postponed.next_request()).unwrap_or_default();
         let is_empty = request.kept.is_empty() && request.probes.is_empty();
         if is_empty || Box::pin(self.try_postponed(request)).await? { Ok(()) } else { Err(unwinding()) }

@@ -134,6 +134,12 @@ impl Postponed {
         request
     }
 
+    /// Those locks that the next request keeps and that are from before a savepoint, with their marks.
+    pub(super) fn unasked_before(&self, mark: u64) -> Vec<(u64, WantedLock)> {
+        let earlier = self.locks[self.asked..].iter().filter(|postponed| postponed.mark < mark && !postponed.is_probe());
+        earlier.map(|postponed| (postponed.mark, postponed.lock)).collect()
+    }
+
     /// Whether the statement may go on after a request, which has brought this view.
     pub(super) fn note_answer(&mut self, are_free: bool, newest: Option<&View>) -> bool {
         let are_current = self

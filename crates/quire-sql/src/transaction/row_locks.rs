@@ -277,7 +277,11 @@ impl Scope {
         Ok(concurrent(if is_deleted { "delete" } else { "update" }))
     }
 
-    pub(super) fn note_locked(&self, table: TableId, rows: &[RowId], mode: LockMode, is_set: bool) {
+    fn note_locked(&self, table: TableId, rows: &[RowId], mode: LockMode, is_set: bool) {
+        self.note_locked_at(table, rows, mode, is_set, self.locks.mark());
+    }
+
+    pub(super) fn note_locked_at(&self, table: TableId, rows: &[RowId], mode: LockMode, is_set: bool, mark: u64) {
         if rows.is_empty() {
             return;
         }
@@ -289,7 +293,7 @@ impl Scope {
             // So only this lock keeps the row for those who hold it FOR KEY SHARE.
             self.locks.need_at_commit();
         }
-        let (found_at, mark) = (self.view.lsn, self.locks.mark());
+        let found_at = self.view.lsn;
         let locked_at = self.locks.newest(found_at).map_or(found_at, |newest| newest.lsn);
         let Some(table) = self.view.catalog.tables.get(&table) else { return };
         if self.locks.state().is_some_and(|mut state| state.rows.add(Locked { table, rows, mode, is_set, mark, found_at, locked_at })) {

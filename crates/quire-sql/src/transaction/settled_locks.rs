@@ -31,6 +31,13 @@ impl Locks {
         })
     }
 
+    /// Comes before a request in the midst of a statement. A lock has the mark of its first grant, and the rollback of the block under way
+    /// must not release what was postponed before that block.
+    pub(super) fn keep_marks(&self) {
+        let earlier = self.state().map(|state| state.postponed.unasked_before(self.mark())).unwrap_or_default();
+        self.reserve(&earlier);
+    }
+
     /// Notes a lock on a row that was found in a view, or on a key that was checked there.
     pub(crate) fn postpone(&self, lock: WantedLock, view: &Arc<View>, value: Option<KeyValue>) {
         if let Some(mut state) = self.state() {
@@ -69,6 +76,7 @@ impl Scope {
 
     /// Settles the locks before a function does what cannot be repeated. The error unwinds the outermost statement.
     pub(crate) async fn require_locks(&self, source: &PageColumns) -> Result<(), SqlError> {
+        self.locks.keep_marks();
         if self.take_and_check(source).await? {
             return Ok(());
         }
@@ -95,7 +103,7 @@ impl Scope {
     }
 
     /// Whether the newest view agrees with this scope's about what a lock guards.
-    async fn is_unchanged(&self, PostponedLock { lock, value, .. }: &PostponedLock, source: &PageColumns) -> Result<bool, SqlError> {
+    async fn is_unchanged(&self, PostponedLock { lock, mark, value, .. }: &PostponedLock, source: &PageColumns) -> Result<bool, SqlError> {
         let id = lock.name.table().unwrap_or_default();
         if let Some(value) = value {
             let newest = self.newest_rows(id)?;
@@ -111,7 +119,7 @@ impl Scope {
             return Ok(true);
         };
         if lock.mode != LockMode::Insert {
-            self.note_locked(id, &[row], lock.mode, false);
+            self.note_locked_at(id, &[row], lock.mode, false, *mark);
         }
         Ok(self.changed(&FoundRows { table, ids: &[row.0], keys: FoundKeys::None }, lock.mode, source).await?.is_empty())
     }
