@@ -52,8 +52,12 @@ fn try_lock(cell: &ScopeCell, args: &[ArrayRef], mode: Mode, level: Level) -> Re
 /// Takes the lock of each row, in order, and says whether the session has got it.
 fn take(cell: &ScopeCell, locks: Vec<Option<AdvisoryLock>>, level: Level, waits: bool) -> Result<Vec<Option<bool>>, SqlError> {
     let set = cell.settings().lock().in_force().clone();
+    // A second run would keep the advisory lock while it waits for the rows that come before it.
+    if cell.get().locks.has_postponed() {
+        cell.require_locks()?;
+    }
     cell.advisory_locks.call(async {
-        cell.get().locks.take_postponed().await?;
+        cell.get().locks.send_drawn_keys();
         let mut grants = Vec::with_capacity(locks.len());
         for lock in locks {
             grants.push(match lock {
@@ -74,6 +78,7 @@ fn take(cell: &ScopeCell, locks: Vec<Option<AdvisoryLock>>, level: Level, waits:
 }
 
 fn unlock(cell: &ScopeCell, args: &[ArrayRef], mode: Mode) -> Result<ArrayRef, SqlError> {
+    cell.require_locks()?;
     let unlock_one = |lock: AdvisoryLock| {
         let was_held = cell.advisory_locks.unlock(lock);
         if !was_held {
@@ -92,6 +97,7 @@ fn unlock_all(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<ArrayR
         return Err(SqlError::new("42883", "function pg_advisory_unlock_all does not exist with arguments"));
     }
     if rows > 0 {
+        cell.require_locks()?;
         cell.advisory_locks.unlock_all();
         cell.advisory_locks.call(cell.advisory_locks.flush())?;
     }

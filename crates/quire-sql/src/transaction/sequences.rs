@@ -265,10 +265,7 @@ impl ScopeCell {
     /// `setval`.
     pub(crate) fn set_value(&self, id: TableId, value: i64, called: bool) -> Result<(), SqlError> {
         let (scope, _locks) = self.locking_scope();
-        // A second run of the statement could not undo this.
-        if scope.locks.end_postponing() {
-            task::wait(scope.require_locks(self.source()))?;
-        }
+        self.require_locks()?;
         let (sequence, committed) = task::wait(scope.lock_sequence(id))?;
         check_settable(&sequence, value)?;
         let position = SequencePosition { last: value, called };

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use quire_client::{View, WantedLock};
+use quire_kit::task;
 use quire_types::{LockMode, TableId};
 
 use crate::SqlError;
@@ -11,7 +12,7 @@ use crate::transaction::locks::Locks;
 use crate::transaction::postponed_locks::{BackOff, Postponed, PostponedLock, unwinding};
 use crate::transaction::row_keys::{KeyValue, has_same_rows};
 use crate::transaction::row_locks::{FoundKeys, FoundRows};
-use crate::transaction::scope::Scope;
+use crate::transaction::scope::{Scope, ScopeCell};
 
 impl Locks {
     /// An outermost statement begins that can be undone and run again.
@@ -31,6 +32,10 @@ impl Locks {
         })
     }
 
+    pub(crate) fn has_postponed(&self) -> bool {
+        self.state().is_some_and(|state| state.postponed.needs_settling())
+    }
+
     /// Comes before a request in the midst of a statement. A lock has the mark of its first grant, and the rollback of the block under way
     /// must not release what was postponed before that block.
     pub(super) fn keep_marks(&self) {
@@ -44,6 +49,14 @@ impl Locks {
             state.postponed.first_mark.get_or_insert_with(|| self.new_mark());
             state.postponed.add(PostponedLock { lock, mark: self.mark(), view: view.clone(), value });
         }
+    }
+}
+
+impl ScopeCell {
+    /// Settles the locks and postpones no more, before a step that a second run of the statement could not undo.
+    pub(crate) fn require_locks(&self) -> Result<(), SqlError> {
+        let scope = self.get();
+        if scope.locks.end_postponing() { task::wait(scope.require_locks(self.source())) } else { Ok(()) }
     }
 }
 

@@ -197,6 +197,9 @@ impl Host for SessionHost<'_> {
 
     fn close(&mut self, cursor: &str) -> Result<(), Error> {
         self.session.cursor(cursor).map_err(inner)?;
+        if matches!(&self.session.block, Block::Open(transaction) if transaction.locks().end_postponing()) {
+            quire_kit::task::wait(self.session.take_postponed_locks()).map_err(inner)?;
+        }
         self.session.forget_cursor(cursor);
         Ok(())
     }
