@@ -86,11 +86,7 @@ pub(crate) struct OwnedLocks(pub(crate) Locks);
 
 impl Drop for OwnedLocks {
     fn drop(&mut self) {
-        if let Some(held) = &self.0.0 {
-            held.note_release(held.owner.end());
-            let mut state = held.state.lock();
-            *state = State { has_ended: true, postponed: state.postponed.after_end(), ..State::default() };
-        }
+        self.0.end();
     }
 }
 
@@ -402,6 +398,15 @@ impl Locks {
 
     pub(super) fn mark(&self) -> u64 {
         self.0.as_ref().map_or(0, |held| held.owner.mark())
+    }
+
+    /// Releases all locks, for good.
+    pub(crate) fn end(&self) {
+        if let Some(held) = &self.0 {
+            held.note_release(held.owner.end());
+            let mut state = held.state.lock();
+            *state = State { has_ended: true, postponed: state.postponed.after_end(), ..State::default() };
+        }
     }
 
     /// Releases the locks that were taken since a savepoint.

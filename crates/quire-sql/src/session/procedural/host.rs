@@ -322,7 +322,10 @@ impl Session {
             _ => None,
         };
         let is_shared = self.implicit;
+        let locks = if let Block::Open(transaction) = &self.block { transaction.locks().clone() } else { Default::default() };
         let ended = self.finish(commits).await;
+        // The copy of the transaction that was kept for a second run would keep them.
+        locks.end();
         if is_shared {
             self.begin_shared().await?;
         } else {
