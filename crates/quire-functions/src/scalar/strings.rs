@@ -1,5 +1,8 @@
 //! Scalar forms for texts.
 
+use std::sync::Arc;
+
+use arrow::array::BinaryViewArray;
 use md5::{Digest, Md5};
 use quire_types::SqlType::{self, Int4, Text, Varchar};
 
@@ -7,8 +10,10 @@ use super::RowValue;
 use super::casts::{cast, is_printed, printed};
 use super::form::{Home, ScalarForm, binary, lenient, strict, unary};
 use crate::SqlError;
+use crate::collation::Collator;
 use crate::functions::base::result_limits::{Room, joined};
 use crate::functions::binary::uuids;
+use crate::functions::datetime::to_char;
 use crate::functions::text::basic::{cut, formatted, part, quoted_literal};
 use crate::functions::text::characters::{count, prefix_bytes};
 use crate::functions::text::strings::{lower_letter, upper_letter};
@@ -99,6 +104,14 @@ pub(super) fn function(name: &str, arguments: &[SqlType], home: Home<'_>) -> Opt
             lenient(|_| text(uuids::random().hyphenated().encode_lower(&mut uuid::Uuid::encode_buffer())))
         }
         ("chr", [Int4]) => unary(|code| text(char::from_u32(code.as_int()? as u32).filter(|c| *c != '\0')?.encode_utf8(&mut [0; 4]))),
+        ("to_char", &[ty, Text]) => {
+            let home = home();
+            binary(move |value, pattern| text(&to_char::of_value(value, ty, short(pattern)?, home.zone())?))
+        }
+        ("quire_collation_key", [Text | Varchar(_), Text, SqlType::Bool]) => strict(|values| {
+            let key = Collator::new(values[1].as_str()?, values[2].is_true()).ok()?.key(short(values[0])?);
+            Some(RowValue::Other(Arc::new(BinaryViewArray::from_iter_values([key])), 0))
+        }),
         (_, [Text]) => of_text(name),
         (_, [Text, Text, ..]) => of_texts(name, &arguments[2..]),
         (_, [Text, Int4, ..]) => of_text_and_count(name),

@@ -11,7 +11,7 @@ use quire_types::Notification;
 use crate::SqlError;
 use crate::base::as_of;
 use crate::pg_catalog::udf::{Body, argument, describe, flags, nothing, register_all, repeat, text_of, truths};
-
+use crate::program::expr::session_values::{setting, transaction_number};
 use crate::transaction::scope::ScopeCell;
 
 /// Says something to those who listen, once the transaction has committed.
@@ -48,12 +48,6 @@ fn listening_channels(cell: &ScopeCell, _: &[ArrayRef], rows: usize) -> Result<A
     Ok(Arc::new(builder.finish()))
 }
 
-/// `txid_current()`: the same within a transaction, higher in one that began later, and another one in each session.
-fn transaction_number(cell: &ScopeCell) -> i64 {
-    const SESSIONS: i64 = 1 << 10;
-    cell.get().began * SESSIONS + i64::from(cell.backend_pid()).rem_euclid(SESSIONS)
-}
-
 pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
     let texts = DataType::List(Arc::new(Field::new_list_field(DataType::Utf8, true)));
     let functions: Vec<(&'static str, DataType, Body)> = vec![
@@ -83,17 +77,8 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
 
 fn current_setting(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
     let (names, may_be_missing) = (text_of(argument(args, 0)?)?, flags(args, 1)?);
-    let settings = cell.settings().lock();
-    let mut out = vec![];
-    for (row, name) in names.as_string::<i32>().iter().enumerate() {
-        out.push(match name.map(|name| settings.shown(name)) {
-            None => None,
-            Some(Ok(value)) => Some(value),
-            Some(Err(_)) if may_be_missing(row) => None,
-            Some(Err(error)) => return Err(error),
-        });
-    }
-    Ok(Arc::new(StringArray::from(out)))
+    let values = names.as_string::<i32>().iter().enumerate().map(|(row, name)| setting(cell, name, may_be_missing(row)));
+    Ok(Arc::new(StringArray::from(values.collect::<Result<Vec<_>, _>>()?)))
 }
 
 fn set_config(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {

@@ -15,6 +15,7 @@ use crate::names::functions::value_type;
 use crate::program::expr::compiler::{Compiler, not_compiled};
 use crate::program::expr::kernel::Extent;
 use crate::program::expr::node::{Node, Operation, Traits};
+use crate::program::expr::session_values;
 
 /// Functions with scalar forms whose results can be much longer than their arguments.
 const GROWING: [&str; 5] = ["format", "lpad", "repeat", "replace", "rpad"];
@@ -73,6 +74,11 @@ impl Compiler<'_> {
                 self.converted(now, Type::TIMESTAMPTZ, expr.ty.plain(), CastContext::Explicit)
             }
             ("statement_timestamp", []) => Ok(Node::direct(vec![], |_, cell| Ok(RowValue::Int(cell.moments.statement())))),
+            (_, []) if let Some(node) = session_values::without_arguments(name) => Ok(node),
+            ("current_setting", [setting]) => Ok(session_values::current_setting(self.node(setting)?, false)),
+            ("current_setting", [setting, flag]) if let Some(Constant::Boolean(may_be_missing)) = flag.as_constant() => {
+                Ok(session_values::current_setting(self.node(setting)?, *may_be_missing))
+            }
             ("nextval", [sequence]) if sequence.ty == Type::REGCLASS => {
                 Ok(Node::apply(Operation::NextValue, vec![self.node(sequence)?], Traits::AWAITS | Traits::VARIES))
             }

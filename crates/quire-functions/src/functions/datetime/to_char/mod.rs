@@ -1,11 +1,14 @@
 //! `to_char`, `to_date`, `to_timestamp` and `to_number`: Postgres' patterns for dates, times and numbers.
 
+use arrow::datatypes::DECIMAL128_MAX_PRECISION;
 use datafusion::logical_expr::{ScalarUDF, Volatility};
+use quire_types::SqlType;
 
 use super::calendar::{to_local, to_utc};
 use crate::SqlError;
 use crate::functions::base::column_builders::{Row, dates, timestamptzs};
 use crate::functions::base::overloads::{Function, Gives, Kind, each2, form};
+use crate::scalar::RowValue;
 use crate::values::datetime::is_day;
 
 mod pattern;
@@ -27,6 +30,26 @@ pub(crate) fn read_moment(text: &str, pattern: &str) -> std::result::Result<(i64
     Ok((micros, read.offset))
 }
 
+/// `to_char` of one value; `None` if the kernel has to decide.
+pub(crate) fn of_value(value: &RowValue, ty: SqlType, pattern: &str, zone: &str) -> Option<String> {
+    match (value, ty) {
+        (RowValue::Int(at), SqlType::Timestamp) => moment::shown(moment::Moment::local(*at), pattern).ok()?,
+        (RowValue::Int(at), SqlType::Timestamptz) => zoned(*at, pattern, zone).ok()?,
+        (RowValue::Int(integer), SqlType::Int4 | SqlType::Int8) => number::of_integer(*integer, pattern).ok(),
+        // A longer pattern may ask for more digits than a decimal has.
+        (RowValue::Decimal(unscaled, scale), _) if pattern.len() <= usize::from(DECIMAL128_MAX_PRECISION) => {
+            number::of_numeric(*unscaled, *scale, pattern).ok()
+        }
+        (RowValue::Float(float), SqlType::Float8) => number::of_float(*float, pattern).ok(),
+        (_, SqlType::Interval) => moment::shown(moment::Moment::span(value.as_interval()?), pattern).ok()?,
+        _ => None,
+    }
+}
+
+fn zoned(at: i64, pattern: &str, zone: &str) -> Row<String> {
+    moment::shown(moment::Moment::zoned(at, to_local(at, zone)?, zone), pattern)
+}
+
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
     let text = Gives::Is(Text);
     vec![
@@ -38,11 +61,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
                     call.texts(each2(call.micros(0), call.text(1), |at, pattern| moment::shown(moment::Moment::local(at), pattern)))
                 }),
                 form(&[Timestamptz, Text], text, |call| {
-                    let shown = |at, pattern: &str| {
-                        let local = to_local(at, call.zone)?;
-                        moment::shown(moment::Moment::zoned(at, local, call.zone), pattern)
-                    };
-                    call.texts(each2(call.micros(0), call.text(1), shown))
+                    call.texts(each2(call.micros(0), call.text(1), |at, pattern| zoned(at, pattern, call.zone)))
                 }),
                 form(&[Interval, Text], text, |call| {
                     call.texts(each2(call.interval(0), call.text(1), |span, pattern| moment::shown(moment::Moment::span(span), pattern)))
