@@ -159,6 +159,10 @@ impl Writer<'_> {
                 let (title, strategy) = if keys.is_empty() { ("Aggregate", "Plain") } else { ("HashAggregate", "Hashed") };
                 titled(title.into(), blocking("Aggregate", below).known_by("Strategy", strategy).with_list("Group Key", keys))
             }
+            Operator::SetOp { is_except, .. } => {
+                let command = if *is_except { "Except" } else { "Intersect" };
+                titled(format!("HashSetOp {command}"), PlanNode::new("SetOp", below).known_by("Command", command))
+            }
             Operator::Distinct(_) => PlanNode::over("Unique", below.remove(0)),
             Operator::Sort { keys, presorted } => {
                 let node = if *presorted == 0 { blocking("Sort", below) } else { PlanNode::over("Incremental Sort", below.remove(0)) };

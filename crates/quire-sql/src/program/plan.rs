@@ -88,6 +88,11 @@ pub(super) enum Operator {
     Hash(Vec<[Expr; 2]>),
     /// All inputs set the same columns.
     Append,
+    /// INTERSECT or EXCEPT of two inputs that set the same columns. The first has no duplicates.
+    SetOp {
+        keys: Vec<Expr>,
+        is_except: bool,
+    },
     /// Runs only the input for the partition that has the key.
     Route {
         partitions: Arc<Partitions>,
@@ -270,6 +275,7 @@ impl Operator {
             Operator::Keys { array, .. } => visit(array),
             Operator::Functions(functions, _) => functions.iter().for_each(|function| visit(&function.expr)),
             Operator::Filter(exprs) | Operator::Distinct(exprs) | Operator::Route { key: exprs, .. } => exprs.iter().for_each(visit),
+            Operator::SetOp { keys, .. } => keys.iter().for_each(visit),
             Operator::Hash(pairs) => pairs.iter().flatten().for_each(visit),
             Operator::Group(grouping) => {
                 grouping.keys.iter().chain(&grouping.determined).for_each(|(_, key)| visit(key));

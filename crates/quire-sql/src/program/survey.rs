@@ -92,7 +92,7 @@ fn has_operators_for(body: &Body) -> bool {
     match body {
         Body::Select(select) => select.windows.is_empty() && select.grouping.as_ref().is_none_or(|grouping| grouping.sets.is_empty()),
         Body::Values(_) => true,
-        Body::SetOperation(operation) => operation.operator == SetOperator::Union,
+        Body::SetOperation(operation) => operation.operator == SetOperator::Union || !operation.all,
     }
 }
 

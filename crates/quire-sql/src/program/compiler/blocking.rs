@@ -93,6 +93,21 @@ impl Compiler<'_> {
         Some(self.labeled(Instruction::Load(buffer, done)))
     }
 
+    /// Collects the keys of the second input, then looks up each row of the first.
+    pub(super) fn set_op(&mut self, plan: &Plan, keys: &[Expr], is_except: bool, done: Label, demand: Demand) -> Option<Label> {
+        let (seen, filled, row) = (self.cleared_buffer(vec![]), self.label(), self.label());
+        let next = self.rows(&plan.inputs[1], filled, Demand::All)?;
+        let key = self.equality_keys(&mut keys.iter())?;
+        self.push(Instruction::Distinct(seen, key, next));
+        self.jump_then(next, filled);
+        let next = self.rows(&plan.inputs[0], done, demand)?;
+        let key = self.equality_keys(&mut keys.iter())?;
+        let (if_found, otherwise) = if is_except { (next, row) } else { (row, next) };
+        self.push(Instruction::Distinct(seen, key, if_found));
+        self.jump_then(otherwise, row);
+        Some(next)
+    }
+
     pub(super) fn group(&mut self, plan: &Plan, grouping: &Grouping, done: Label) -> Option<Label> {
         let (aggregates, has_effects) = self.aggregates(grouping)?;
         let shown = || grouping.keys.iter().chain(&grouping.determined);

@@ -37,6 +37,7 @@ impl Compiler<'_> {
             }
             Operator::Hash(pairs) => self.hash(plan, pairs, done),
             Operator::Append | Operator::Route { .. } => self.alternatives(plan, done, demand),
+            Operator::SetOp { keys, is_except } => self.set_op(plan, keys, *is_except, done, demand),
             Operator::Group(grouping) => self.group(plan, grouping, done),
             Operator::Distinct(keys) => {
                 let seen = self.cleared_buffer(vec![]);

@@ -7,7 +7,7 @@ use quire_binder::tree::{Expr, ExprKind, FromItem, Id, Join, JoinKind, LockWait,
 
 use super::indexes::StoredRelation;
 use super::{Planner, WithSource, ids_of, is_volatile};
-use crate::program::conditions::{bare, conjuncts, equality, is_leakproof, rejects_null, split};
+use crate::program::conditions::{bare, conjuncts, equality, has_effects, is_leakproof, rejects_null, split};
 use crate::program::plan::LockTarget;
 
 /// Matching conditions with each other and with indexes takes quadratic time.
@@ -36,6 +36,8 @@ pub(super) enum ItemKind {
     Other(Box<Relation>),
     /// The nullable side of an outer join. Its conditions include the join's.
     Nullable(FromList),
+    /// The two sides of a FULL JOIN, and its conditions.
+    Full(FromList),
 }
 
 impl Item {
@@ -83,21 +85,42 @@ impl Planner<'_> {
             }
             JoinKind::Left => (left, right),
             JoinKind::Right => (right, left),
-            JoinKind::Full => return None,
+            JoinKind::Full => return self.full_join(vec![left, right], condition?).map(|item| list.items.push(item)),
         };
         self.add_item(list, preserved)?;
         let side = self.flatten(vec![nullable], condition)?;
+        let varies = side.conditions.iter().any(|condition| self.varies(condition));
+        let mut nullable = self.nested(side, ItemKind::Nullable);
+        // A volatile condition is tested for each pair of rows.
+        if varies {
+            nullable.reads.extend(list.items.iter().map(|item| item.ids[0]));
+        }
+        list.items.push(nullable);
+        Some(())
+    }
+
+    /// Each side runs twice, so only functions without side effects qualify. Such joins compare documents and arrays.
+    fn full_join(&mut self, sides: Vec<FromItem>, condition: Expr) -> Option<Item> {
+        let is_repeatable = |expr: &Expr| !has_effects(expr) && !expr.has_subquery();
+        let qualifies = |side: &FromItem| {
+            let FromItem::Relation(relation) = side else { return false };
+            matches!(&relation.source, Source::Functions { functions, .. } if functions.iter().all(|call| is_repeatable(&call.expr)))
+        };
+        if !sides.iter().all(qualifies) || !is_repeatable(&condition) {
+            return None;
+        }
+        let both = self.flatten(sides, Some(condition))?;
+        both.conditions.iter().any(|condition| equality(condition).is_some()).then(|| self.nested(both, ItemKind::Full))
+    }
+
+    /// A list as one item of another.
+    fn nested(&self, side: FromList, kind: fn(FromList) -> ItemKind) -> Item {
         let mut ids: Vec<Id> = side.items.iter().flat_map(|item| &item.ids).copied().collect();
         let mut reads: Vec<Id> = side.items.iter().flat_map(|item| &item.reads).copied().collect();
         side.conditions.iter().for_each(|condition| self.each_read(condition, &mut |id| reads.push(id)));
-        // A volatile condition is tested for each pair of rows.
-        if side.conditions.iter().any(|condition| self.varies(condition)) {
-            reads.extend(list.items.iter().map(|item| item.ids[0]));
-        }
         ids.sort_unstable();
         reads.retain(|id| !side.has(*id));
-        list.items.push(Item { kind: ItemKind::Nullable(side), ids, reads, is_volatile: false, semi_keys: vec![] });
-        Some(())
+        Item { kind: kind(side), ids, reads, is_volatile: false, semi_keys: vec![] }
     }
 
     fn item_of(&mut self, mut relation: Relation) -> Option<Item> {

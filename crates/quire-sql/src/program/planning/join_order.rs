@@ -1,6 +1,7 @@
 //! Orders the items of a FROM list as nested loops. Each item is tried as the outermost, and the cheapest next item is added greedily.
 
-use quire_binder::tree::{Expr, ExprKind, Id, Source};
+use quire_binder::Type;
+use quire_binder::tree::{Expr, ExprKind, Id, Source, Test};
 
 use super::from_list::{FromList, Item, ItemKind};
 use super::{Goal, HELD_ROW_COST, Planner};
@@ -221,7 +222,23 @@ impl Planner<'_> {
                 let rows = self.join_in_loop(side, vec![], goal, loops)?;
                 Some(self.filter(Plan::one_row().join(rows, true), conditions))
             }
+            ItemKind::Full(both) => self.full_join_rows(both, loops).map(|rows| self.filter(rows, conditions)),
         }
+    }
+
+    /// The rows of the left join, then those of the right side that have no match.
+    fn full_join_rows(&mut self, both: &FromList, loops: f64) -> Option<Plan> {
+        let [left, right] = &both.items[..] else { return None };
+        let matched = self.new_id();
+        let mut left_join = |outer: &Item, inner: &Item| {
+            let outer = self.item_rows(outer, vec![], Goal::ALL, loops)?;
+            let inner = self.item_plan(inner, both.conditions.clone(), Goal::ALL, loops * outer.estimate.rows, both)?;
+            let inner = self.compute(inner, vec![(matched, Expr::boolean(true))]);
+            Some(outer.join(Plan::one_row().join(inner, true), false))
+        };
+        let (from_left, from_right) = (left_join(left, right)?, left_join(right, left)?);
+        let is_unmatched = Expr::new(ExprKind::Is(Box::new(Expr::column(matched, Type::BOOL)), Test::Null), Type::BOOL);
+        Some(Plan::append(vec![from_left, self.filter(from_right, vec![is_unmatched])]))
     }
 }
 

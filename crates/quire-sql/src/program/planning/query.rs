@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use quire_binder::Type;
 use quire_binder::tree::walk::NodeMut;
-use quire_binder::tree::{Body, CastContext, Column, Distinct, Expr, ExprKind, Id, Query, Select, SetOperation, SortKey, TableFunction};
+use quire_binder::tree::{
+    Body, CastContext, Column, Distinct, Expr, ExprKind, Id, Query, Select, SetOperation, SetOperator, SortKey, TableFunction,
+};
 
 use super::{Goal, HELD_ROW_COST, Planner};
 use crate::program::conditions::{bare, conjuncts, has_effects, integer_of, is_anonymous};
@@ -40,7 +42,8 @@ impl Planner<'_> {
         let mut rows = match body {
             Body::Select(select) => self.select(*select, wanted_order, wanted_rows)?,
             Body::Values(rows) => self.values(rows, &columns)?,
-            Body::SetOperation(union) => self.union(union, &columns)?,
+            Body::SetOperation(union) if union.operator == SetOperator::Union => self.union(union, &columns)?,
+            Body::SetOperation(operation) => self.intersect_or_except(operation, &columns)?,
         };
         rows = self.arrange(rows, &order);
         let (mut plan, counters) = (rows.plan, [self.new_id(), self.new_id()]);
@@ -141,7 +144,20 @@ impl Planner<'_> {
         Some(BodyRows { plan, targets, distinct: (!union.all).then(|| (0..columns.len()).collect()), locks: vec![] })
     }
 
-    /// One query of a UNION, in the types of the union's columns.
+    fn intersect_or_except(&mut self, operation: SetOperation, columns: &[Column]) -> Option<BodyRows> {
+        let (ids, is_except) = (self.new_ids(columns.len()), operation.operator == SetOperator::Except);
+        let (targets, mut terms) = (references(&ids, columns)?, operation.queries.into_iter());
+        let mut plan = self.term(terms.next()?, &ids, columns)?.then(Operator::Distinct(targets.clone()));
+        for term in terms {
+            let (rows, operator) = (plan.estimate.rows, Operator::SetOp { keys: targets.clone(), is_except });
+            let both = Plan::append(vec![plan, self.term(term, &ids, columns)?]);
+            plan = Plan { operator, ..both }.estimated(|estimate| (estimate.rows, estimate.startup) = (rows, estimate.cost));
+        }
+        // The terms run from right to left, which side effects would show.
+        if plan.estimate.has_effects { None } else { Some(BodyRows { plan, targets, distinct: None, locks: vec![] }) }
+    }
+
+    /// One query of a set operation, in the types of the operation's columns.
     pub(super) fn term(&mut self, term: Query, outputs: &[Id], columns: &[Column]) -> Option<Plan> {
         let (mut own, mut casts) = (outputs.to_vec(), vec![]);
         for ((id, from), to) in own.iter_mut().zip(&term.columns).zip(columns).filter(|((_, from), to)| from.ty != to.ty) {
