@@ -92,6 +92,11 @@ impl PreparedQuery {
         self.state.lock().is_brief
     }
 
+    /// Whether the query may call a volatile function or one of a user.
+    pub(crate) fn may_have_effects(&self) -> bool {
+        self.survey.as_ref().is_none_or(|survey| survey.has_effects)
+    }
+
     #[inline]
     pub(crate) fn keyed_row(&self) -> Option<&KeyedRow> {
         self.keyed_row.as_ref()

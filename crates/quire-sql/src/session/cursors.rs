@@ -5,13 +5,15 @@ use std::sync::Arc;
 use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::sql::sqlparser::ast::{CloseCursor, Declare, FetchDirection, Ident, Statement, Value, ValueWithSpan};
 use futures::stream::StreamExt;
+use quire_binder::tree::Query;
 use tokio::sync::Mutex;
 
 use crate::SqlError;
-use crate::base::result::{OutputColumn, Rows, Run};
+use crate::base::result::{OutputColumn, Rows, Run, ValueResult, output_columns};
 use crate::dml::modifying_ctes::changes_rows;
 use crate::dml::response::Response;
 use crate::planner::query;
+use crate::program::prepared_query::{Inputs, PreparedQuery};
 use crate::session::connection::Session;
 use crate::session::prepared::Request;
 use crate::session::transaction_block::Block;
@@ -55,17 +57,24 @@ impl Session {
         if self.statement.cursors.lock().len() >= CURSORS_MAX {
             return Err(SqlError::new("53400", format!("a session has at most {CURSORS_MAX} cursors")));
         }
-        let planned = query::plan_cursor(&self.statement.context, &self.statement.cell, query).await?;
-        let (plan, stream) = query::start_result(&self.statement.context, &planned).await?;
-        self.statement.work.plan = Some(plan);
-        let handles = query::handle_columns(&planned.plan);
-        let (columns, place) = (planned.columns_before(handles), (handles > 0).then(|| Arc::new(CursorPlace::new(handles))));
+        let may_run_ahead = self.procedural.depth > 0 && !locks_rows && query.locks.is_empty();
+        let few = if may_run_ahead { self.few_rows(query.clone(), transaction).await? } else { None };
+        let (columns, handles, mut rows) = match few {
+            Some(rows) => (rows.columns.clone(), 0, rows),
+            None => {
+                let planned = query::plan_cursor(&self.statement.context, &self.statement.cell, query).await?;
+                let (plan, stream) = query::start_result(&self.statement.context, &planned).await?;
+                self.statement.work.plan = Some(plan);
+                let handles = query::handle_columns(&planned.plan);
+                (planned.columns_before(handles), handles, self.statement.rows(planned.columns_before(0), stream, "FETCH", true))
+            }
+        };
+        let place = (handles > 0).then(|| Arc::new(CursorPlace::new(handles)));
         let behind = match declare.scroll {
             Some(true) => Behind::All(MemoryConsumer::new("cursor").register(&self.statement.engine.memory())),
             None if handles == 0 => Behind::Few,
             _ => Behind::None,
         };
-        let mut rows = self.statement.rows(planned.columns_before(0), stream, "FETCH", true);
         if locks_rows {
             rows = self.statement.all_locked(rows).await?;
         }
@@ -79,6 +88,23 @@ impl Session {
         let cursor = Cursor { columns, rows, locks_rows, is_binary, is_held, is_kept: is_held && !self.statement.is_in_block };
         self.statement.cursors.lock().insert(name, cursor);
         Ok(Response::Complete("DECLARE CURSOR".into()))
+    }
+
+    /// All rows of a brief query without side effects, if they are small. Functions open such cursors in each call.
+    async fn few_rows(&mut self, query: Query, transaction: &mut Transaction) -> Result<Option<Rows>, SqlError> {
+        let query = Box::new(PreparedQuery::new(&self.statement, query));
+        if !query.is_brief() || query.may_have_effects() {
+            return Ok(None);
+        }
+        let rows = match query.try_values(&mut self.statement, transaction, Inputs::default()).await {
+            // An error in the data belongs to the FETCH that reaches it.
+            Err(error) if error.code.starts_with('2') => None,
+            ran => ran?,
+        };
+        let Some(rows) = rows else { return Ok(None) };
+        let columns = output_columns(query.columns(), &self.statement.cell.catalog());
+        let rows = self.statement.streamed(ValueResult { columns, rows, tag: "FETCH" })?;
+        Ok(rows.run.is_at_hand.then_some(rows))
     }
 
     pub(crate) fn cursor(&self, name: &str) -> Result<Cursor, SqlError> {
