@@ -5,13 +5,15 @@ use std::sync::Arc;
 use arrow::array::{ArrayRef, AsArray, BooleanArray};
 use arrow::datatypes::{DataType, Int64Type};
 use datafusion::prelude::SessionContext;
+use futures::FutureExt;
 use quire_client::AdvisoryLock;
+use quire_kit::threads;
 use quire_types::SqlType;
 
 use crate::SqlError;
 use crate::pg_catalog::udf::{Body, nothing, read_as, register_all};
+use crate::transaction::advisory_calls::{LockFunction, pair};
 use crate::transaction::advisory_counts::Level;
-use crate::transaction::advisory_locks::Grant;
 use crate::transaction::scope::ScopeCell;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -41,40 +43,21 @@ pub(super) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
 }
 
 fn lock(cell: &ScopeCell, args: &[ArrayRef], mode: Mode, level: Level) -> Result<ArrayRef, SqlError> {
-    let taken = take(cell, named_locks(cell, args, mode)?, level, true)?;
+    let taken = take(cell, args, mode, level, true)?;
     Ok(nothing(taken.iter().map(Option::is_some)))
 }
 
 fn try_lock(cell: &ScopeCell, args: &[ArrayRef], mode: Mode, level: Level) -> Result<ArrayRef, SqlError> {
-    Ok(Arc::new(BooleanArray::from(take(cell, named_locks(cell, args, mode)?, level, false)?)))
+    Ok(Arc::new(BooleanArray::from(take(cell, args, mode, level, false)?)))
 }
 
-/// Takes the lock of each row, in order, and says whether the session has got it.
-fn take(cell: &ScopeCell, locks: Vec<Option<AdvisoryLock>>, level: Level, waits: bool) -> Result<Vec<Option<bool>>, SqlError> {
-    let set = cell.settings().lock().in_force().clone();
-    // A second run would keep the advisory lock while it waits for the rows that come before it.
-    if cell.get().locks.has_postponed() {
-        cell.require_locks()?;
-    }
-    cell.advisory_locks.call(async {
-        cell.get().locks.send_drawn_keys();
-        let mut grants = Vec::with_capacity(locks.len());
-        for lock in locks {
-            grants.push(match lock {
-                Some(lock) => Some(cell.advisory_locks.take(lock, level, waits.then_some(&*set)).await?),
-                None => None,
-            });
-        }
-        // The next statement of a function has to see the commits of the earlier holders.
-        let scope = cell.get();
-        if grants.contains(&Some(Grant::New))
-            && !scope.is_repeatable
-            && (scope.is_within_statement || !scope.catalog.functions.0.is_empty())
-        {
-            scope.locks.note_snapshot().await?;
-        }
-        Ok(grants.into_iter().map(|grant| grant.map(|grant| grant != Grant::Busy)).collect())
-    })
+fn take(cell: &ScopeCell, args: &[ArrayRef], mode: Mode, level: Level, waits: bool) -> Result<Vec<Option<bool>>, SqlError> {
+    let function = LockFunction { level, is_shared: mode == Mode::Shared, waits };
+    threads::wait(function.take(cell, named_locks(cell, args, mode)?))
+}
+
+fn flush(cell: &ScopeCell) -> Result<(), SqlError> {
+    threads::wait(cell.advisory_locks.call(cell.advisory_locks.flush().boxed()))
 }
 
 fn unlock(cell: &ScopeCell, args: &[ArrayRef], mode: Mode) -> Result<ArrayRef, SqlError> {
@@ -88,7 +71,7 @@ fn unlock(cell: &ScopeCell, args: &[ArrayRef], mode: Mode) -> Result<ArrayRef, S
         was_held
     };
     let were_held: BooleanArray = named_locks(cell, args, mode)?.into_iter().map(|lock| lock.map(unlock_one)).collect();
-    cell.advisory_locks.call(cell.advisory_locks.flush())?;
+    flush(cell)?;
     Ok(Arc::new(were_held))
 }
 
@@ -99,7 +82,7 @@ fn unlock_all(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<ArrayR
     if rows > 0 {
         cell.require_locks()?;
         cell.advisory_locks.unlock_all();
-        cell.advisory_locks.call(cell.advisory_locks.flush())?;
+        flush(cell)?;
     }
     Ok(nothing((0..rows).map(|_| true)))
 }
@@ -126,25 +109,6 @@ fn integers(given: &ArrayRef) -> Result<Vec<Option<i64>>, SqlError> {
     Ok(read_as(given, SqlType::Int8)?.as_primitive::<Int64Type>().iter().collect())
 }
 
-/// Two `integer` keys as one, the first in the upper half. `None` when one of them is no `integer`.
-fn pair(first: i64, second: i64) -> Option<i64> {
-    let (first, second) = (i32::try_from(first).ok()?, i32::try_from(second).ok()?);
-    Some(i64::from(first) << 32 | i64::from(second as u32))
-}
-
 fn wrong_keys() -> SqlError {
     SqlError::new("42883", "no function of advisory locks takes arguments of these types").with_hint("A key is a bigint, or two integers.")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::pair;
-
-    #[test]
-    fn two_keys_are_one() {
-        assert_eq!(pair(1, 2), Some(1 << 32 | 2));
-        assert_eq!(pair(-1, -1), Some(-1));
-        assert_eq!(pair(0, -1), Some(0xffff_ffff));
-        assert_eq!(pair(1 << 31, 0), None);
-    }
 }

@@ -8,6 +8,7 @@ use quire_binder::tree::{Body, ExprKind, Function, HiddenColumn, Id, Query, SetO
 use quire_types::TableDef;
 
 use super::conditions::is_effect;
+use crate::transaction::advisory_calls::LockFunction;
 
 /// A statement with more nodes is mostly constants, which Arrow handles better.
 const NODES_MAX: usize = 20_000;
@@ -25,7 +26,7 @@ pub(super) struct Survey {
     pub(super) relations: usize,
     pub(super) has_effects: bool,
     pub(super) calls_users: bool,
-    tries_locks: bool,
+    takes_locks: bool,
     queries: usize,
     nodes: usize,
 }
@@ -39,7 +40,7 @@ impl Survey {
             is_supported
         });
         // Which rows get an advisory lock depends on the plan, and must not change with the size of a table.
-        (is_supported && (!survey.tries_locks || survey.tables.is_empty())).then_some(survey)
+        (is_supported && (!survey.takes_locks || survey.tables.is_empty())).then_some(survey)
     }
 
     pub(super) fn reads(&self, id: Id) -> bool {
@@ -73,7 +74,7 @@ impl Survey {
 
     fn note_call(&mut self, function: &Function) -> bool {
         self.calls_users |= matches!(function, Function::User(_));
-        self.tries_locks |= function.name().starts_with("pg_try_advisory");
+        self.takes_locks |= LockFunction::named(function.name()).is_some();
         !blocks_thread(function.name())
     }
 
@@ -98,7 +99,5 @@ fn has_operators_for(body: &Body) -> bool {
 
 /// These functions may wait for long. A program runs in its session's task, which has to stay responsive.
 fn blocks_thread(function: &str) -> bool {
-    ["pg_sleep", "pg_advisory_lock", "pg_advisory_xact_lock", "pg_terminate_backend", "quire_txn_status"]
-        .iter()
-        .any(|start| function.starts_with(start))
+    ["pg_sleep", "pg_terminate_backend", "quire_txn_status"].iter().any(|start| function.starts_with(start))
 }

@@ -7,9 +7,10 @@ use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use quire_client::{AdvisoryLock, ClientError, LockOutcome, SessionLocks};
-use quire_kit::{cancel, clock, threads};
+use quire_kit::{cancel, clock};
 use quire_types::LockName;
 use tokio::sync::Notify;
 
@@ -227,21 +228,19 @@ impl AdvisoryLocks {
 
 /// What the SQL functions do.
 impl AdvisoryLocks {
-    /// Runs a function's work on the calling thread, until the work is done or its statement has ended.
-    pub(crate) fn call<T>(&self, work: impl Future<Output = Result<T, SqlError>>) -> Result<T, SqlError> {
+    /// Runs a function's work until it is done or its statement has ended.
+    pub(crate) async fn call<T>(&self, work: BoxFuture<'_, Result<T, SqlError>>) -> Result<T, SqlError> {
         let interrupted = self.shared.interrupt.notified();
         let stopped = async {
             let mut interrupted = pin!(interrupted);
             while cancel::check().is_ok() && clock::timeout(CHECK_INTERVAL, interrupted.as_mut()).await.is_err() {}
         };
         self.shared.state.lock().is_in_use = true;
-        let done = threads::wait(async {
-            tokio::select! {
-                biased;
-                () = stopped => Err(SqlError::cancelled()),
-                done = work => done,
-            }
-        });
+        let done = tokio::select! {
+            biased;
+            () = stopped => Err(SqlError::cancelled()),
+            done = work => done,
+        };
         self.send_if_free();
         done
     }

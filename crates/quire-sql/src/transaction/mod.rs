@@ -1,6 +1,7 @@
 //! A transaction on its way to the log: its snapshot, its own rows, locks, sequences, temporary tables. And the sessions that have them.
 
 pub(crate) mod admission;
+pub(crate) mod advisory_calls;
 pub(crate) mod advisory_counts;
 pub(crate) mod advisory_locks;
 pub(crate) mod cluster;

@@ -16,6 +16,7 @@ use crate::program::expr::compiler::{Compiler, not_compiled};
 use crate::program::expr::kernel::Extent;
 use crate::program::expr::node::{Node, Operation, Traits};
 use crate::program::expr::session_values;
+use crate::transaction::advisory_calls::LockFunction;
 
 /// Functions with scalar forms whose results can be much longer than their arguments.
 const GROWING: [&str; 5] = ["format", "lpad", "repeat", "replace", "rpad"];
@@ -81,6 +82,9 @@ impl Compiler<'_> {
             }
             ("nextval", [sequence]) if sequence.ty == Type::REGCLASS => {
                 Ok(Node::apply(Operation::NextValue, vec![self.node(sequence)?], Traits::AWAITS | Traits::VARIES))
+            }
+            (_, keys) if let Some(function) = LockFunction::named(name) => {
+                Ok(Node::apply(Operation::AdvisoryLock(function), self.nodes(keys)?, Traits::AWAITS | Traits::VARIES | Traits::COSTLY))
             }
             ("to_json" | "to_jsonb" | "row_to_json", [value]) => self.json(value, document),
             ("json_build_array" | "jsonb_build_array", values) => self.document(values.iter().collect(), None, document),

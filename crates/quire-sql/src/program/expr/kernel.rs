@@ -16,6 +16,7 @@ use crate::lower::row_kernels::{RowKernel, input};
 use crate::planner::parameters::is_anonymous;
 use crate::program::expr::compiler::{Compiler, not_compiled};
 use crate::program::expr::node::{Fallible, Node, Operation, Traits};
+use crate::transaction::advisory_calls::LockFunction;
 use crate::transaction::scope::ScopeCell;
 
 /// The last arguments and result are kept up to this size. Nobody counts their memory.
@@ -146,6 +147,7 @@ fn split(expr: &Expr, extent: Extent) -> (Expr, Vec<Expr>) {
             _ if extent == Extent::Node => is_constructed(part),
             ExprKind::Column(id) => case_operands.contains(id),
             ExprKind::Parameter(_) | ExprKind::Subquery(..) => false,
+            ExprKind::Call(call) if LockFunction::named(call.function.name()).is_some() => false,
             ExprKind::Call(call) => !matches!(call.function, Function::User(_)) && !call.function.returns_set(),
             _ => true,
         };

@@ -86,7 +86,7 @@ impl RowExpr {
         Compiler::new(cell, resolver).key(expr, kind).map(RowExpr)
     }
 
-    /// The value. `nextval` and users' functions block the thread here, and a subquery is an error: see [`RowExpr::evaluate_in`].
+    /// The value. What has to be awaited blocks the thread here, and a subquery is an error: see [`RowExpr::evaluate_in`].
     #[inline]
     pub(crate) fn evaluate(&self, frame: &Frame<'_>) -> Result<RowValue> {
         self.0.value(frame).map(Cow::into_owned).map_err(|error| *error)
@@ -102,7 +102,7 @@ impl RowExpr {
         self.0.values(frames).map_err(|error| *error)
     }
 
-    /// Whether the expression has nothing to await: no subquery, no user's function and no `nextval`.
+    /// Whether the expression has nothing to await: no subquery, no user's function, no `nextval` and no advisory lock.
     #[inline]
     pub(crate) fn is_pure(&self) -> bool {
         !self.0.traits.has(Traits::AWAITS)

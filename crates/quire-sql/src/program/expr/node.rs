@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::ops::BitOr;
 
+use futures::future::BoxFuture;
 use quire_functions::scalar::{Comparison, ScalarForm};
 use smallvec::SmallVec;
 
@@ -11,7 +12,8 @@ use crate::base::row_value::RowValue;
 use crate::lower::user_functions::UserCall;
 use crate::program::expr::Frame;
 use crate::program::expr::kernel::Kernel;
-use crate::program::expr::runtime::{call_apart, next_value};
+use crate::program::expr::runtime::{advisory_lock, call_apart, next_value};
+use crate::transaction::advisory_calls::LockFunction;
 use crate::transaction::scope::ScopeCell;
 
 /// An error is ten times as large as a value, and each node returns one or the other.
@@ -87,6 +89,7 @@ pub(super) enum Operation {
     Direct(Box<dyn Fn(&[&RowValue], &ScopeCell) -> Fallible<RowValue> + Send + Sync>),
     Call(UserCall),
     NextValue,
+    AdvisoryLock(LockFunction),
 }
 
 #[inline]
@@ -221,7 +224,8 @@ impl Operation {
             Operation::Kernel(kernel) => kernel.apply(values, cell),
             Operation::Direct(run) => run(values, cell),
             Operation::Call(call) => call_apart(call, values, cell),
-            Operation::NextValue => blocking_next_value(values[0], cell),
+            Operation::NextValue => blocking(next_value(values[0], cell)),
+            Operation::AdvisoryLock(function) => blocking(advisory_lock(*function, values[0], values.get(1).copied(), cell)),
         }
     }
 
@@ -236,6 +240,6 @@ impl Operation {
 }
 
 #[inline(never)]
-fn blocking_next_value(sequence: &RowValue, cell: &ScopeCell) -> Fallible<RowValue> {
-    quire_kit::task::wait(next_value(sequence, cell))
+fn blocking(value: BoxFuture<'_, Fallible<RowValue>>) -> Fallible<RowValue> {
+    quire_kit::task::wait(value)
 }

@@ -1,7 +1,8 @@
-//! Asynchronous evaluation: of subqueries, users' functions and `nextval`, and of the nodes above them.
+//! Asynchronous evaluation: of subqueries, users' functions, `nextval` and advisory locks, and of the nodes above them.
 
 use futures::future::BoxFuture;
 use quire_binder::Result;
+use quire_client::AdvisoryLock;
 use quire_types::{Rights, RightsTarget, SqlType, TableId};
 use smallvec::SmallVec;
 
@@ -13,6 +14,7 @@ use crate::names::user_function::FunctionCall;
 use crate::planner::statement_context::StatementContext;
 use crate::program::expr::node::{Case, Fallible, Kind, Node, Operation, Traits, truth};
 use crate::program::expr::{Frame, RowExpr};
+use crate::transaction::advisory_calls::{LockFunction, pair};
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
 
@@ -102,6 +104,10 @@ async fn applied(operation: &Operation, arguments: &[Node], runtime: &mut dyn Ru
             let cell = runtime.frame().cell;
             next_value(&values[0], cell).await
         }
+        Operation::AdvisoryLock(function) => {
+            let cell = runtime.frame().cell;
+            advisory_lock(*function, &values[0], values.get(1), cell).await
+        }
         _ => operation.apply(&values.iter().collect::<SmallVec<[_; 4]>>(), runtime.frame().cell),
     }
 }
@@ -148,6 +154,21 @@ pub(super) fn next_value<'a>(sequence: &'a RowValue, cell: &'a ScopeCell) -> Box
         cell.check_movable(id, "nextval")?;
         cell.check_right(RightsTarget::Relation(id), Rights::USAGE | Rights::UPDATE)?;
         Ok(RowValue::Int(cell.next_values(id, 1).await?[0]))
+    })
+}
+
+/// Takes the lock of one `bigint`, or of two integers.
+pub(super) fn advisory_lock<'a>(
+    function: LockFunction,
+    first: &RowValue,
+    second: Option<&RowValue>,
+    cell: &'a ScopeCell,
+) -> BoxFuture<'a, Fallible<RowValue>> {
+    let key = second.map_or(first.as_int(), |second| pair(first.as_int()?, second.as_int()?));
+    let lock = key.map(|key| AdvisoryLock { key, is_pair: second.is_some(), is_shared: function.is_shared, database: cell.database() });
+    Box::pin(async move {
+        let is_taken = function.take(cell, vec![lock]).await?[0];
+        Ok(if function.waits && is_taken.is_some() { RowValue::text("") } else { truth(is_taken) })
     })
 }
 
