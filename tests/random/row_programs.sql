@@ -35,6 +35,9 @@ SELECT id, coalesce(name, (SELECT name FROM item j WHERE j.id = i.up)) FROM item
 WITH w AS (SELECT * FROM item i WHERE {test i}) SELECT a.id, b.id FROM w a {join} w b ON a.id = b.up
 WITH RECURSIVE r AS (SELECT id, 0 n FROM item WHERE id = {id} {union} SELECT i.id, n + 1 FROM r JOIN item i ON i.up = r.id) SELECT * FROM r
 SELECT u.n, i.id FROM unnest(ARRAY[{id}, {id}, {id}]) WITH ORDINALITY u (id, n) LEFT JOIN item i USING (id)
+SELECT id, count(*) OVER () FROM item i WHERE {test i} ORDER BY {order i} LIMIT {count}
+SELECT id, rank() OVER w, dense_rank() OVER w, sum(price) OVER w, max(name) OVER w FROM item i WHERE {test i} WINDOW w AS (PARTITION BY {column i} ORDER BY {column i} {direction})
+SELECT id, n FROM (SELECT *, row_number() OVER (PARTITION BY done ORDER BY {order j}) n FROM item j WHERE {test j}) i WHERE {test i}
 SELECT id, unnest(tags) FROM item i WHERE {test i}
 SELECT id FROM part i WHERE {test i} AND {test i} ORDER BY {order i} LIMIT {count}
 UPDATE item i SET rank = {small}, name = {text} WHERE {test i} AND id % 3 = 0 RETURNING *

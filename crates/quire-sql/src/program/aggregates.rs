@@ -46,7 +46,7 @@ enum Fold {
 }
 
 /// What an aggregate knows of one group.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct AggregateState {
     count: i64,
     value: RowValue,
@@ -82,6 +82,11 @@ impl RowAggregate {
 
     pub(crate) fn is_cheap(&self) -> bool {
         !self.traits.has(Traits::COSTLY)
+    }
+
+    /// Whether the state keeps no rows, so that a result after each row costs little.
+    pub(crate) fn is_incremental(&self) -> bool {
+        self.order.is_empty() && matches!(self.fold, Fold::Count | Fold::Sum { .. } | Fold::Extreme(..))
     }
 
     #[inline]

@@ -133,6 +133,7 @@ pub(super) enum Instruction {
     Accumulate(usize, Arc<[RowAggregate]>, bool),
     /// Sets slots to the aggregates of the group that was just loaded.
     Finish(usize, Arc<[RowAggregate]>, Vec<Slot>),
+    Window(Box<WindowCode>),
     /// Sets slots from the row of a buffer at a position, which it advances. `end` bounds the position.
     Read {
         buffer: usize,
@@ -165,6 +166,24 @@ pub(super) struct ScanCode {
     pub(super) strict: Vec<Slot>,
     pub(super) demand: Demand,
     pub(super) is_single: bool,
+}
+
+/// Computes a window function for all rows of a buffer, which are sorted.
+pub(super) struct WindowCode {
+    pub(super) buffer: usize,
+    pub(super) function: WindowFunction,
+    /// Columns of the buffer.
+    pub(super) partition: Range<usize>,
+    pub(super) order: Range<usize>,
+    pub(super) result: usize,
+}
+
+pub(super) enum WindowFunction {
+    RowNumber,
+    Rank,
+    DenseRank,
+    /// Over the partition's rows up to the last peer.
+    Aggregate(Box<RowAggregate>),
 }
 
 /// How many of an operator's rows are read.

@@ -159,6 +159,10 @@ impl Writer<'_> {
                 let (title, strategy) = if keys.is_empty() { ("Aggregate", "Plain") } else { ("HashAggregate", "Hashed") };
                 titled(title.into(), blocking("Aggregate", below).known_by("Strategy", strategy).with_list("Group Key", keys))
             }
+            Operator::Window(window) => {
+                self.columns.extend(window.calls.iter().map(|(id, call)| (*id, named(*id, call.call.function.name(), call.ty))));
+                blocking("WindowAgg", below)
+            }
             Operator::SetOp { is_except, .. } => {
                 let command = if *is_except { "Except" } else { "Intersect" };
                 titled(format!("HashSetOp {command}"), PlanNode::new("SetOp", below).known_by("Command", command))

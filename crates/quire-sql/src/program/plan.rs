@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use foldhash::HashMap;
-use quire_binder::tree::{Column, Expr, Grouping, Id, Purpose, Quantifier, RowLock, SortKey, TableFunction};
+use quire_binder::tree::{Column, Expr, Grouping, Id, Purpose, Quantifier, RowLock, SortKey, TableFunction, Window};
 use quire_functions::terms::Scheme;
 use quire_types::{TableDef, TableId};
 
@@ -100,6 +100,8 @@ pub(super) enum Operator {
         children: Vec<TableId>,
     },
     Group(Box<Grouping>),
+    /// A window with the default frame, over an input that is sorted by its keys.
+    Window(Box<Window>),
     /// Yields the first row of each key.
     Distinct(Vec<Expr>),
     /// The input is already sorted by the first `presorted` keys.
@@ -283,6 +285,10 @@ impl Operator {
                     let order = aggregate.order.iter().map(|order| &order.key);
                     aggregate.call.args.iter().chain(order).chain(&aggregate.filter).for_each(&mut *visit);
                 }
+            }
+            Operator::Window(window) => {
+                window.partition.iter().chain(window.order.iter().map(|order| &order.key)).for_each(&mut *visit);
+                window.calls.iter().flat_map(|(_, call)| call.call.args.iter().chain(&call.filter)).for_each(visit);
             }
             Operator::Sort { keys, .. } => keys.iter().for_each(|order| visit(&order.key)),
             Operator::Limit(counts, _) => counts.iter().flatten().for_each(visit),

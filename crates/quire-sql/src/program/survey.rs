@@ -27,6 +27,7 @@ pub(super) struct Survey {
     pub(super) has_effects: bool,
     pub(super) calls_users: bool,
     takes_locks: bool,
+    has_windows: bool,
     queries: usize,
     nodes: usize,
 }
@@ -39,6 +40,8 @@ impl Survey {
             is_supported = is_supported && survey.note(node);
             is_supported
         });
+        // A program reads all rows of a window before a limit stops it, and computes their keys twice.
+        is_supported &= !(survey.has_windows && survey.has_effects);
         // Which rows get an advisory lock depends on the plan, and must not change with the size of a table.
         (is_supported && (!survey.takes_locks || survey.tables.is_empty())).then_some(survey)
     }
@@ -62,6 +65,7 @@ impl Survey {
             Node::Aggregate(_) => true,
             Node::Query(query) => {
                 self.queries += 1;
+                self.has_windows |= matches!(&query.body, Body::Select(select) if !select.windows.is_empty());
                 !query.with_ties && has_operators_for(&query.body)
             }
             Node::Relation(relation) => {
@@ -91,7 +95,7 @@ impl Survey {
 
 fn has_operators_for(body: &Body) -> bool {
     match body {
-        Body::Select(select) => select.windows.is_empty() && select.grouping.as_ref().is_none_or(|grouping| grouping.sets.is_empty()),
+        Body::Select(select) => select.grouping.as_ref().is_none_or(|grouping| grouping.sets.is_empty()),
         Body::Values(_) => true,
         Body::SetOperation(operation) => operation.operator == SetOperator::Union || !operation.all,
     }

@@ -33,7 +33,7 @@ impl Pass {
         let keeps_rows = match plan.operator {
             Operator::Filter(_) | Operator::Compute(_) => !plan.inputs[0].estimate.is_single,
             Operator::Join { is_left } => is_left,
-            Operator::Hash(_) | Operator::Sort { .. } | Operator::Lock(..) => true,
+            Operator::Hash(_) | Operator::Sort { .. } | Operator::Window(_) | Operator::Lock(..) => true,
             _ => false,
         };
         if let Some(input) = plan.inputs.last().filter(|_| keeps_rows) {
@@ -53,6 +53,7 @@ impl Pass {
             }
             Operator::Compute(values) => values.retain(|(id, value)| self.needed.contains(id) || value.is_volatile()),
             Operator::Group(grouping) => grouping.aggregates.retain(|(id, _)| self.needed.contains(id)),
+            Operator::Window(window) => window.calls.retain(|(id, _)| self.needed.contains(id)),
             Operator::Lock(targets, _) => self.needed.extend(targets.iter().flat_map(|target| target.columns())),
             _ => {}
         }
@@ -80,6 +81,7 @@ fn add_outputs(plan: &Plan, ids: &mut Vec<Id>) {
         Operator::Functions(_, own) | Operator::With { ids: own, .. } => ids.extend(own),
         Operator::Ephemeral(_, columns) => ids.extend(columns.iter().map(|column| column.id)),
         Operator::Compute(values) => ids.extend(values.iter().map(|(id, _)| *id)),
+        Operator::Window(window) => ids.extend(window.calls.iter().map(|(id, _)| *id)),
         Operator::Group(grouping) => {
             ids.extend(grouping.keys.iter().chain(&grouping.determined).map(|(id, _)| *id));
             return ids.extend(grouping.aggregates.iter().map(|(id, _)| *id));

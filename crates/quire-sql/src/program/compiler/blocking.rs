@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use quire_binder::tree::walk::Node;
-use quire_binder::tree::{Expr, Grouping, Id, LockWait, SortKey};
+use quire_binder::tree::{Aggregate, Expr, Function, Grouping, Id, LockWait, SortKey, Window};
 
 use super::Compiler;
 use crate::lower::keys::KeyKind;
 use crate::program::aggregates::RowAggregate;
-use crate::program::code::{Demand, Instruction, Label, LockCode, Slot};
+use crate::program::code::{Demand, Instruction, Label, LockCode, Slot, WindowCode, WindowFunction};
 use crate::program::conditions::{has_effects, is_effect};
 use crate::program::expr::{Resolver, RowExpr};
 use crate::program::plan::{LockTarget, Plan};
@@ -147,6 +147,41 @@ impl Compiler<'_> {
         }
         self.program.is_cheap &= all.iter().all(RowAggregate::is_cheap);
         Some((all.into(), has_effects))
+    }
+
+    /// A row of the buffer has the kept columns, the functions' operands and results, and then the keys.
+    pub(super) fn window(&mut self, plan: &Plan, window: &Window, done: Label) -> Option<Label> {
+        let (mut layout, mut functions) = (Layout(plan.kept.clone()), vec![]);
+        for (id, call) in &window.calls {
+            functions.push((self.window_function(window, call, &mut layout)?, layout.slot(*id)?));
+        }
+        let (buffer, filled) = (self.cleared_buffer(vec![]), self.label());
+        let next = self.rows(&plan.inputs[0], filled, Demand::All)?;
+        let partition_slots = self.equality_keys(&mut window.partition.iter())?;
+        let order_slots = self.equality_keys(&mut window.order.iter().map(|order| &order.key))?;
+        self.program.buffers[buffer] = self.slots_of(&layout.0).into_iter().chain(partition_slots).chain(order_slots).collect();
+        self.push(Instruction::Save(buffer));
+        self.jump_then(next, filled);
+        for (function, result) in functions {
+            let partition = layout.0.len()..layout.0.len() + window.partition.len();
+            let order = partition.end..partition.end + window.order.len();
+            self.push(Instruction::Window(Box::new(WindowCode { buffer, function, partition, order, result })));
+        }
+        Some(self.labeled(Instruction::Load(buffer, done)))
+    }
+
+    fn window_function(&mut self, window: &Window, call: &Aggregate, layout: &mut Layout) -> Option<WindowFunction> {
+        let Function::Builtin(signature) = &call.call.function else { return None };
+        match signature.name {
+            "row_number" => Some(WindowFunction::RowNumber),
+            "rank" => Some(WindowFunction::Rank),
+            "dense_rank" => Some(WindowFunction::DenseRank),
+            _ => {
+                let aggregate = RowAggregate::compile(self.cell, call, layout).ok()?;
+                self.program.is_cheap &= aggregate.is_cheap();
+                (window.order.is_empty() || aggregate.is_incremental()).then(|| WindowFunction::Aggregate(Box::new(aggregate)))
+            }
+        }
     }
 
     /// An input that has a part of the order is sorted one group of peers at a time.

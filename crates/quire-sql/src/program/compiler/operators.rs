@@ -39,6 +39,7 @@ impl Compiler<'_> {
             Operator::Append | Operator::Route { .. } => self.alternatives(plan, done, demand),
             Operator::SetOp { keys, is_except } => self.set_op(plan, keys, *is_except, done, demand),
             Operator::Group(grouping) => self.group(plan, grouping, done),
+            Operator::Window(window) => self.window(plan, window, done),
             Operator::Distinct(keys) => {
                 let seen = self.cleared_buffer(vec![]);
                 let next = self.rows(&plan.inputs[0], done, demand)?;

@@ -114,6 +114,7 @@ impl Machine<'_> {
             Instruction::Group(buffer, key, aggregates) => self.select_group(*buffer, key.clone(), aggregates)?,
             Instruction::Accumulate(buffer, aggregates, _) => self.accumulate(*buffer, aggregates)?,
             Instruction::Finish(buffer, aggregates, slots) => self.finish(*buffer, aggregates, slots)?,
+            Instruction::Window(window) => self.window(window)?,
             Instruction::Read { buffer, position, end, slots, empty } => {
                 return Ok(Flow::unless(self.read(*buffer, *position, *end, slots), *empty));
             }

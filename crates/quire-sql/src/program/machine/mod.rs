@@ -5,6 +5,7 @@ mod locks;
 mod read_sets;
 mod scans;
 mod sources;
+mod windows;
 
 use std::time::Duration;
 

@@ -66,7 +66,7 @@ impl Planner<'_> {
             return false;
         }
         match &mut query.body {
-            Body::Select(select) => {
+            Body::Select(select) if select.windows.is_empty() => {
                 let Some(condition) = self.over_input(select, columns, condition) else { return false };
                 select.filter = Some(Expr::and(select.filter.take().into_iter().chain([condition]).collect()));
                 true
@@ -75,7 +75,7 @@ impl Planner<'_> {
                 let have_types = query.columns.iter().zip(columns).all(|(own, outer)| own.ty == outer.ty);
                 have_types && union.queries.iter_mut().map(|term| self.push(term, columns, condition)).filter(|is_met| !is_met).count() == 0
             }
-            Body::SetOperation(_) | Body::Values(_) => false,
+            Body::Select(_) | Body::SetOperation(_) | Body::Values(_) => false,
         }
     }
 

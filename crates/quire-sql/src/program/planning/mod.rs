@@ -12,6 +12,7 @@ mod query;
 mod restrictions;
 mod scans;
 mod subqueries;
+mod windows;
 mod with;
 
 use std::sync::Arc;
@@ -198,9 +199,9 @@ impl<'a> Planner<'a> {
                 }
                 Node::Query(query) => {
                     defined.extend(query.columns.iter().map(|column| column.id).chain(query.with.iter().map(|with| with.id)));
-                    if let Body::Select(select) = &query.body
-                        && let Some(grouping) = &select.grouping
-                    {
+                    let Body::Select(select) = &query.body else { return true };
+                    defined.extend(select.windows.iter().flat_map(|window| &window.calls).map(|(id, _)| *id));
+                    if let Some(grouping) = &select.grouping {
                         defined.extend(grouping.keys.iter().chain(&grouping.determined).map(|(id, _)| *id));
                         defined.extend(grouping.aggregates.iter().map(|(id, _)| *id));
                     }

@@ -1,4 +1,4 @@
-//! The clauses of a query in their order: FROM and WHERE, groups, sets, ORDER BY, DISTINCT, locks, limits, targets.
+//! The clauses of a query in their order: FROM and WHERE, groups, windows, sets, ORDER BY, DISTINCT, locks, limits, targets.
 
 use std::sync::Arc;
 
@@ -8,6 +8,7 @@ use quire_binder::tree::{
     Body, CastContext, Column, Distinct, Expr, ExprKind, Id, Query, Select, SetOperation, SetOperator, SortKey, TableFunction,
 };
 
+use super::windows::with_windows;
 use super::{Goal, HELD_ROW_COST, Planner};
 use crate::program::conditions::{bare, conjuncts, has_effects, integer_of, is_anonymous};
 use crate::program::plan::{LockTarget, Operator, Plan};
@@ -65,7 +66,7 @@ impl Planner<'_> {
     }
 
     fn select(&mut self, select: Select, order: &[SortKey<usize>], rows: f64) -> Option<BodyRows> {
-        let Select { from, filter, grouping, having, mut targets, distinct, windows: _ } = select;
+        let Select { from, filter, grouping, having, mut targets, distinct, windows } = select;
         targets.iter_mut().try_for_each(|target| self.plan_subqueries(target))?;
         let (functions, ids) = self.take_set_calls(&mut targets)?;
         if !functions.is_empty() && matches!(distinct, Some(Distinct::On(_))) {
@@ -75,6 +76,7 @@ impl Planner<'_> {
         let locks = self.lock_targets(&list)?;
         let mut plan = match grouping {
             Some(grouping) => self.group(list, grouping)?,
+            None if !windows.is_empty() => self.join(&list, vec![], Goal::ALL)?,
             None => {
                 let order: Vec<_> = order.iter().map(|key| with_key(key, bare(&targets[key.key], self.catalog).clone())).collect();
                 self.join(&list, vec![], Goal { order: &order, rows: if distinct.is_some() { rows * UNKNOWN_ROWS } else { rows } })?
@@ -82,7 +84,7 @@ impl Planner<'_> {
         };
         let mut having = conjuncts(having);
         having.iter_mut().try_for_each(|condition| self.plan_subqueries(condition))?;
-        plan = self.filter(plan, having);
+        plan = with_windows(self.filter(plan, having), windows)?;
         if !functions.is_empty() {
             plan = plan.join(self.functions(functions, ids), false);
         }
