@@ -107,7 +107,11 @@ async fn a_program_that_turns_out_large_gives_up_before_any_side_effect() -> Res
 async fn common_calls_need_no_plan() -> Result<()> {
     let mut quire = Quire::dev().await?;
     let client = quire.connect().await?;
-    for sql in ["SELECT pg_advisory_lock(1)", "DO $$ BEGIN PERFORM pg_advisory_xact_lock(1, 2); END $$"] {
+    for sql in [
+        "SELECT pg_advisory_lock(1)",
+        "DO $$ BEGIN PERFORM pg_advisory_xact_lock(1, 2); END $$",
+        "SELECT * FROM generate_series(current_date, current_date + 3, '1 day')",
+    ] {
         let [before, _] = programs(&mut quire).await?;
         client.batch_execute(sql).await?;
         ensure!(programs(&mut quire).await?[0] > before, "{sql}");

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use arrow::datatypes::FieldRef;
-use quire_binder::tree::{Call, Expr, ExprKind};
-use quire_binder::{Result, Type};
+use quire_binder::tree::{Call, Constant, Expr, ExprKind};
+use quire_binder::{Result, Type, builtins};
 use quire_types::{Catalog, SqlType};
 
 use crate::SqlError;
@@ -12,9 +12,9 @@ use crate::base::row_value::RowValue;
 use crate::lower::user_functions::UserCall;
 use crate::program::expr::compiler::{Compiler, not_compiled};
 use crate::program::expr::kernel::{Extent, Kernel};
-use crate::program::expr::node::{Kind, Node, Operation, Traits};
+use crate::program::expr::node::{Fallible, Kind, Node, Operation, Traits};
 use crate::program::expr::runtime::values_in;
-use crate::program::expr::{Resolver, Runtime};
+use crate::program::expr::{Frame, Resolver, Runtime};
 use crate::transaction::scope::ScopeCell;
 
 /// A call that yields rows.
@@ -33,9 +33,17 @@ enum Source {
     Single,
     Elements,
     Integers,
+    Timestamps(Box<Stepping>),
     /// The only argument is the call of a user's function, which returns the set that this field describes.
     Members(FieldRef),
     Kernel(Box<Kernel>),
+}
+
+/// The arithmetic of a series of timestamps. The parameters of each node are a timestamp and the step.
+struct Stepping {
+    next: Node,
+    ascends: Node,
+    descends: Node,
 }
 
 impl RowFunction {
@@ -54,10 +62,10 @@ impl RowFunction {
     }
 
     pub(crate) fn is_cheap(&self) -> bool {
-        !matches!(self.source, Source::Kernel(_)) && !Traits::of(&self.arguments).has(Traits::COSTLY)
+        !matches!(self.source, Source::Kernel(_) | Source::Timestamps(_)) && !Traits::of(&self.arguments).has(Traits::COSTLY)
     }
 
-    /// The values of all rows, one row after the other; `None` for a series of more than `rows_max` numbers.
+    /// The values of all rows, one row after the other; `None` for a series of more than `rows_max` values.
     pub(crate) async fn rows(&self, runtime: &mut dyn Runtime, rows_max: usize) -> Result<Option<Vec<RowValue>>> {
         let values = values_in(&self.arguments, runtime, &RowValue::Null).await.map_err(|error| *error)?;
         self.rows_of(values, rows_max, runtime.frame().cell)
@@ -68,6 +76,7 @@ impl RowFunction {
             Source::Single => values,
             Source::Elements => Arc::unwrap_or_clone(values[0].elements(self.held)),
             Source::Integers => return series(&values, rows_max),
+            Source::Timestamps(stepping) => return stepping.series(&values, rows_max, cell).map_err(|error| *error),
             Source::Members(set) if self.fields.is_none() && matches!(self.held, SqlType::Composite(_)) => {
                 RowValue::from_array(&RowValue::array_for(&values, set, &self.catalog)?, 0, self.held).members(self.held)
             }
@@ -88,6 +97,9 @@ impl Compiler<'_> {
     fn builtin_set(&mut self, call: &Call, expr: &Expr) -> Result<(Source, Vec<Node>)> {
         match (call.function.name(), call.args.as_slice()) {
             ("generate_series", bounds) if expr.ty.is_integer() => Ok((Source::Integers, self.nodes(bounds)?)),
+            ("generate_series", [_, _, _]) if matches!(expr.ty, Type::TIMESTAMP | Type::TIMESTAMPTZ) => {
+                Ok((Source::Timestamps(Box::new(self.stepping(expr.ty)?)), self.nodes(&call.args)?))
+            }
             // A plan makes these one batch at a time, however long they are.
             ("generate_series" | "range", _) => Err(not_compiled("a series")),
             ("unnest", [array])
@@ -101,13 +113,54 @@ impl Compiler<'_> {
             },
         }
     }
+
+    fn stepping(&mut self, ty: Type) -> Result<Stepping> {
+        let mut with_step = |left: Expr, name: &str, result: Type| {
+            let operator = builtins::operator(name, &[left.ty, Type::INTERVAL]).expect("intervals are added and compared");
+            self.node(&Expr::new(ExprKind::Operator(operator, vec![left, Expr::new(ExprKind::Parameter(1), Type::INTERVAL)]), result))
+        };
+        let zero = Expr::new(ExprKind::Constant(Constant::Text("00:00:00".into())), Type::INTERVAL);
+        Ok(Stepping {
+            next: with_step(Expr::new(ExprKind::Parameter(0), ty), "+", ty)?,
+            ascends: with_step(zero.clone(), "<", Type::BOOL)?,
+            descends: with_step(zero, ">", Type::BOOL)?,
+        })
+    }
+}
+
+impl Stepping {
+    fn series(&self, bounds: &[RowValue], rows_max: usize, cell: &ScopeCell) -> Fallible<Option<Vec<RowValue>>> {
+        if bounds.iter().any(RowValue::is_null) {
+            return Ok(Some(vec![]));
+        }
+        let (mut operands, mut rows) = ([bounds[0].clone(), bounds[2].clone()], Vec::<RowValue>::new());
+        let frame = Frame::new(cell, &[], &operands);
+        // The sign of the step, which is how a value beyond the end compares with the end.
+        let beyond = self.ascends.computed(&frame)?.is_true().cmp(&self.descends.computed(&frame)?.is_true());
+        if beyond.is_eq() {
+            return Err(Box::new(zero_step()));
+        }
+        while operands[0].cmp(&bounds[1]) != beyond {
+            if rows.len() >= rows_max {
+                return Ok(None);
+            }
+            quire_kit::cancel::check().map_err(|_| SqlError::cancelled())?;
+            let next = self.next.computed(&Frame::new(cell, &[], &operands))?;
+            rows.push(std::mem::replace(&mut operands[0], next));
+        }
+        Ok(Some(rows))
+    }
+}
+
+fn zero_step() -> SqlError {
+    SqlError::new("22023", "step size cannot equal zero")
 }
 
 fn series(bounds: &[RowValue], rows_max: usize) -> Result<Option<Vec<RowValue>>> {
     let number = |place: usize| bounds.get(place).map_or(Some(1), RowValue::as_int).map(i128::from);
     let (Some(first), Some(last), Some(step)) = (number(0), number(1), number(2)) else { return Ok(Some(vec![])) };
     if step == 0 {
-        return Err(SqlError::new("22023", "step size cannot equal zero"));
+        return Err(zero_step());
     }
     let count = usize::try_from(((last - first + step) / step).max(0)).ok().filter(|count| *count <= rows_max);
     Ok(count.map(|count| (0..count).map(|before| RowValue::Int((first + before as i128 * step) as i64)).collect()))
