@@ -144,8 +144,16 @@ impl<'a> Run<'a> {
                     // The key goes before the row is waited for: the holder of the row may want its key.
                     scope.locks.release(unused.extract_if(.., |name| *name == met.key).map(|name| (name, LockMode::Insert)).collect());
                     let found_in = scope.clone().at_newest([def.id])?;
-                    if self.plan.lock_rows(&[(met.id, &met.values)], self.update_mode(update), &found_in, self.cx, self.transaction).await?
-                    {
+                    let mode = self.update_mode(update);
+                    let is_unchanged = self.plan.lock_rows(&[(met.id, &met.values)], mode, &found_in, self.cx, self.transaction).await;
+                    // A key that the row's holder has given up is free, also for a transaction with one snapshot.
+                    if scope.is_repeatable && is_unchanged.as_ref().is_err_and(|error| error.code == "40001") {
+                        let newest = scope.newest_rows(def.id)?;
+                        if self.look_up(upsert, row, &newest).await?.is_none() {
+                            continue;
+                        }
+                    }
+                    if is_unchanged? {
                         return Ok(Some(met));
                     }
                     continue;
