@@ -251,7 +251,7 @@ impl StatementContext {
 
     /// Settles the [postponed locks](crate::transaction::postponed_locks) of an outermost statement. False if it has to run again.
     pub(crate) async fn settle_locks(&self, locks: &Locks) -> Result<bool, SqlError> {
-        Box::pin(Scope { locks: locks.clone(), ..self.cell.get() }.settle_locks(&self.engine.source)).await
+        Box::pin(Scope { locks: locks.clone(), ..self.cell.get() }.settle_locks(&self.cell)).await
     }
 
     /// Settles them before a function does what cannot be repeated.

@@ -13,6 +13,7 @@ use quire_types::{LockMode, LockName, TableId};
 
 use crate::SqlError;
 use crate::transaction::row_keys::{KeyValue, has_same_rows};
+use crate::transaction::sequences::{OwnSequences, SequencesState};
 
 /// So many locks fill one request. A long statement takes them then, and so learns early of contention.
 const UNASKED_MAX: usize = 4096;
@@ -69,6 +70,8 @@ pub(super) struct Postponed {
     drawn: VecDeque<(TableId, i64)>,
     /// In a second run: those values of the first run that it has not got again yet.
     pub(super) redrawn: VecDeque<(TableId, i64)>,
+    /// What `currval` and `lastval` gave before the statement drew its first value.
+    pub(super) sequences_before: Option<SequencesState>,
 }
 
 impl Postponed {
@@ -96,7 +99,10 @@ impl Postponed {
         }
     }
 
-    pub(super) fn note_drawn(&mut self, sequence: TableId, values: &[i64]) {
+    pub(super) fn note_drawn(&mut self, sequence: TableId, values: &[i64], before: &OwnSequences) {
+        if self.allowed_at.is_some() {
+            self.sequences_before.get_or_insert_with(|| before.state());
+        }
         if self.allowed_at.is_some() && self.first_mark.is_none() {
             let room = DRAWN_MAX - self.drawn.len();
             self.drawn.extend(values.iter().take(room).map(|value| (sequence, *value)));
@@ -175,7 +181,7 @@ impl Postponed {
 
     /// What is left when the statement's locks are released.
     pub(super) fn after_end(&self) -> Postponed {
-        Postponed { has_failed: self.has_failed, ..Postponed::default() }
+        Postponed { has_failed: self.has_failed, sequences_before: self.sequences_before.clone(), ..Postponed::default() }
     }
 }
 

@@ -145,8 +145,8 @@ pub(crate) struct OwnSequences {
     uncommitted: HashMap<TableId, SequencePosition>,
 }
 
-/// What `currval` and `lastval` give in a session that moves to another node.
-#[derive(Default, PartialEq, serde::Serialize, serde::Deserialize)]
+/// What `currval` and `lastval` give, for a session that moves to another node or a statement that runs again.
+#[derive(Clone, Default, PartialEq, serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 pub(crate) struct SequencesState {
     values: Vec<(Identity, i64)>,
@@ -249,8 +249,8 @@ impl ScopeCell {
             own.uncommitted.insert(id, here.position);
             values
         };
-        scope.locks.state().into_iter().for_each(|mut state| state.postponed.note_drawn(id, &values));
         let mut own = self.own_sequences().lock();
+        scope.locks.state().into_iter().for_each(|mut state| state.postponed.note_drawn(id, &values, &own));
         own.last = Some(identity(&sequence));
         own.values.extend(values.last().map(|last| (identity(&sequence), *last)));
         Ok(values)

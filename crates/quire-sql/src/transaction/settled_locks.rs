@@ -77,8 +77,12 @@ impl Scope {
     }
 
     /// Settles the locks at the outermost statement's end. False if the statement has to run again.
-    pub(crate) async fn settle_locks(&self, source: &PageColumns) -> Result<bool, SqlError> {
-        let is_settled = self.take_and_check(source).await?;
+    pub(crate) async fn settle_locks(&self, cell: &ScopeCell) -> Result<bool, SqlError> {
+        let is_settled = self.take_and_check(cell.source()).await?;
+        let sequences = self.locks.state().and_then(|mut state| state.postponed.sequences_before.take());
+        if let Some(before) = sequences.filter(|_| !is_settled) {
+            cell.own_sequences().lock().adopt(&before);
+        }
         let first_mark = self.locks.state().and_then(|mut state| state.postponed.end_run(!is_settled));
         if let Some(mark) = first_mark.filter(|_| !is_settled) {
             self.locks.release_since(mark);
