@@ -11,7 +11,7 @@ use quire_types::Notification;
 use crate::SqlError;
 use crate::base::as_of;
 use crate::pg_catalog::udf::{Body, argument, describe, flags, nothing, register_all, repeat, text_of, truths};
-use crate::program::expr::session_values::{setting, transaction_number};
+use crate::program::expr::session_values::{change_setting, setting, transaction_number};
 use crate::transaction::scope::ScopeCell;
 
 /// Says something to those who listen, once the transaction has committed.
@@ -84,20 +84,9 @@ fn current_setting(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<Arra
 fn set_config(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
     let (names, values) = (text_of(argument(args, 0)?)?, text_of(argument(args, 1)?)?);
     let is_local = flags(args, 2)?;
-    let catalog = cell.catalog();
     let mut out = vec![];
     for (row, (name, value)) in names.as_string::<i32>().iter().zip(values.as_string::<i32>()).enumerate() {
-        let Some(name) = name else { return Err(SqlError::new("22004", "SET requires parameter name")) };
-        if let Some(value) = value {
-            cell.check_setting(name, value, &catalog.access)?;
-        }
-        let mut settings = cell.settings().lock();
-        match value {
-            Some(value) if is_local(row) => settings.set_local(name, value)?,
-            Some(value) => settings.set(name, value)?,
-            None => settings.reset(Some(name))?,
-        }
-        out.push(Some(settings.shown(name)?));
+        out.push(change_setting(cell, name, value, is_local(row))?);
     }
     Ok(Arc::new(StringArray::from(out)))
 }

@@ -80,6 +80,10 @@ impl Compiler<'_> {
             ("current_setting", [setting, flag]) if let Some(Constant::Boolean(may_be_missing)) = flag.as_constant() => {
                 Ok(session_values::current_setting(self.node(setting)?, *may_be_missing))
             }
+            ("set_config", [_, _, _]) => Ok(session_values::set_config(self.nodes(&call.args)?)),
+            ("pg_typeof", [value]) if matches!(value.kind, ExprKind::Column(_) | ExprKind::Parameter(_)) => {
+                Ok(Node::constant(RowValue::Int(value.ty.oid.into())))
+            }
             ("nextval", [sequence]) if sequence.ty == Type::REGCLASS => {
                 Ok(Node::apply(Operation::NextValue, vec![self.node(sequence)?], Traits::AWAITS | Traits::VARIES))
             }
