@@ -90,7 +90,10 @@ def large_table(args: argparse.Namespace, urls: Sequence[str]) -> Iterator[Figur
     with running(cluster):
         cluster.start()
         with connect(urls[0]) as postgres, connect(cluster.url) as quire:
-            ours, theirs = ([load(server, file, indexed) for indexed in ([], INDEXED)] for server in (quire, postgres))
+            rounds = [[load(quire, file, indexed) for indexed in ([], INDEXED)] for _ in range(args.rounds)]
+            ours = [statistics.median(times) for times in zip(*rounds, strict=True)]
+            # These take minutes, and no bar depends on them.
+            theirs = [load(postgres, file, indexed) for indexed in ([], INDEXED)]
             yield Figure("load without indexes", "s", theirs[0], ours[0], None)
             yield Figure("load with three indexes", "s", theirs[1], ours[1], LOAD_TIMES_MAX * ours[0])
             settle(postgres, quire)

@@ -259,7 +259,7 @@ async fn storage_out_of_reach_is_an_error_and_no_hang() {
     assert!(start.elapsed() < Duration::from_secs(3), "{:?}", start.elapsed());
     let error = client.page(fake::read(1, 0, b"x")).await.unwrap_err();
     assert!(matches!(&error, PageError::Unavailable { .. }), "{error}");
-    let error = client.upload(TableId(1), SegmentId(1), Bytes::from_static(b"x")).await.unwrap_err();
+    let error = client.upload(TableId(1), SegmentId(1), vec![Bytes::from_static(b"x")]).await.unwrap_err();
     assert!(matches!(&error, ClientError::Unavailable { .. }), "{error}");
     assert!(client.status().await.iter().all(|(_, status)| status.is_err()));
 }
@@ -386,11 +386,11 @@ async fn an_upload_arrives_whole_on_some_node() {
     a.fault(Fault::FailUploads);
     let bytes: Bytes = (0..(3 << 20) + 17).map(|i| (i % 253) as u8).collect();
     for segment in 0..4 {
-        assert_eq!(client.upload(TableId(1), SegmentId(segment), bytes.clone()).await.unwrap(), Term(5));
+        assert_eq!(client.upload(TableId(1), SegmentId(segment), vec![bytes.slice(..1000), bytes.slice(1000..)]).await.unwrap(), Term(5));
         assert_eq!(b.uploaded(segment).unwrap(), bytes);
     }
     b.fault(Fault::Full);
-    assert!(matches!(client.upload(TableId(1), SegmentId(77), bytes.clone()).await, Err(ClientError::Full { .. })));
+    assert!(matches!(client.upload(TableId(1), SegmentId(77), vec![bytes.clone()]).await, Err(ClientError::Full { .. })));
 }
 
 #[tokio::test]

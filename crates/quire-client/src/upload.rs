@@ -5,8 +5,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use quire_kit::{Backoff, clock};
 use quire_proto::v1;
-use quire_types::{SegmentId, TableId, Term, UPLOAD_BYTES_MAX, page_checksum};
+use quire_types::{SegmentId, TableId, Term, UPLOAD_BYTES_MAX};
 use tonic::Status;
+use xxhash_rust::xxh3::Xxh3Default;
 
 use crate::client::StorageClient;
 use crate::error::{ClientError, Verdict, reason};
@@ -20,16 +21,17 @@ const BACKOFF_FIRST: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 impl StorageClient {
-    /// Stores a segment's object; durable when this returns. The term is part of the object's name and belongs in the manifest.
+    /// Stores a segment's object, given as consecutive parts; durable when this returns. The term is part of the object's name and belongs in the manifest.
     ///
     /// Idempotent: a retry stores the same bytes under the same id, under another term at worst, and the name that counts is
     /// the one in the last answer. An object that no commit names is an orphan, for garbage collection to find.
-    pub async fn upload(&self, table: TableId, segment: SegmentId, bytes: Bytes) -> Result<Term, ClientError> {
-        if bytes.len() as u64 > UPLOAD_BYTES_MAX {
-            return Err(ClientError::TooLarge { what: "a file of new rows", bytes: bytes.len() as u64, bytes_max: UPLOAD_BYTES_MAX });
+    pub async fn upload(&self, table: TableId, segment: SegmentId, file: Vec<Bytes>) -> Result<Term, ClientError> {
+        let length = file.iter().map(|part| part.len() as u64).sum();
+        if length > UPLOAD_BYTES_MAX {
+            return Err(ClientError::TooLarge { what: "a file of new rows", bytes: length, bytes_max: UPLOAD_BYTES_MAX });
         }
         let end = clock::now() + self.inner.deadlines.upload;
-        let header = v1::UploadHeader { table: table.0, segment: segment.0, length: bytes.len() as u64, checksum: page_checksum(&bytes) };
+        let header = v1::UploadHeader { table: table.0, segment: segment.0, length, checksum: checksum(&file) };
         let nodes = self.nodes_for(segment.0, 0).into_iter().cycle();
         let mut backoff = Backoff::new(BACKOFF_FIRST, BACKOFF_MAX);
         let mut last = String::from("no storage address is configured");
@@ -38,7 +40,7 @@ impl StorageClient {
             if left.is_zero() {
                 break;
             }
-            let status = match clock::timeout(left.min(ATTEMPT_MAX), send(&node, header, bytes.clone())).await {
+            let status = match clock::timeout(left.min(ATTEMPT_MAX), send(&node, header, &file)).await {
                 Ok(Ok(term)) => return Ok(term),
                 Ok(Err(status)) => status,
                 Err(_) => Status::deadline_exceeded("the upload was not acknowledged in time"),
@@ -57,10 +59,17 @@ impl StorageClient {
     }
 }
 
-async fn send(node: &Node, header: v1::UploadHeader, bytes: Bytes) -> Result<Term, Status> {
+/// The [`quire_types::page_checksum`] of the whole file.
+fn checksum(file: &[Bytes]) -> u64 {
+    let mut hasher = Xxh3Default::new();
+    file.iter().for_each(|part| hasher.update(part));
+    hasher.digest()
+}
+
+async fn send(node: &Node, header: v1::UploadHeader, file: &[Bytes]) -> Result<Term, Status> {
     let header = std::iter::once(v1::upload_request::Part::Header(header));
-    let starts = (0..bytes.len()).step_by(PART_BYTES);
-    let parts = starts.map(move |start| v1::upload_request::Part::Data(bytes.slice(start..(start + PART_BYTES).min(bytes.len()))));
+    let parts: Vec<_> =
+        file.iter().flat_map(|bytes| bytes.chunks(PART_BYTES).map(|part| v1::upload_request::Part::Data(bytes.slice_ref(part)))).collect();
     let requests = header.chain(parts).map(|part| v1::UploadRequest { part: Some(part) });
     let reply = node.pages()?.upload(futures::stream::iter(requests)).await?.into_inner();
     Ok(Term(reply.term))

@@ -21,6 +21,11 @@ use crate::dictionary::Dictionary;
 use crate::strips::{STRIP_BYTES, StripSize};
 use crate::{SegmentError, hybrid, plain};
 
+/// A small strip is decompressed for a single value. That pays only if compression saves one part in so many.
+const SAVED_ONE_IN: usize = 8;
+/// After a strip for which it does not, so many are stored without a try.
+const UNTRIED_STRIPS: usize = 15;
+
 /// A column chunk whose offsets count from its own first byte.
 pub(crate) struct Chunk {
     pub(crate) bytes: Bytes,
@@ -36,11 +41,13 @@ pub(crate) struct ChunkWriter {
     /// A Parquet page before compression.
     body: Vec<u8>,
     chunk: Vec<u8>,
+    /// How many more strips are stored without a try.
+    untried: usize,
 }
 
 impl ChunkWriter {
     pub(crate) fn new(column: ColumnDescPtr, size: StripSize) -> ChunkWriter {
-        ChunkWriter { column, size, values: vec![], body: vec![], chunk: vec![] }
+        ChunkWriter { column, size, values: vec![], body: vec![], chunk: vec![], untried: 0 }
     }
 
     pub(crate) fn write(&mut self, page: &ArrayRef, dictionary: Option<&Dictionary>, bounds: &Bounds) -> Result<Chunk, SegmentError> {
@@ -119,9 +126,21 @@ impl ChunkWriter {
         self.body.extend_from_slice(&(levels.len() as u32).to_le_bytes());
         self.body.extend_from_slice(&levels);
         self.body.extend_from_slice(&self.values);
-        let buf = lz4_flex::block::compress(&self.body).into();
+        let buf = self.compressed_strip().into();
         let (def_level_encoding, rep_level_encoding) = (Encoding::RLE, Encoding::RLE);
         self.append(Page::DataPage { buf, num_values: count as u32, encoding, def_level_encoding, rep_level_encoding, statistics: None })
+    }
+
+    fn compressed_strip(&mut self) -> Vec<u8> {
+        if self.untried > 0 {
+            self.untried -= 1;
+            return literal_block(&self.body);
+        }
+        let compressed = lz4_flex::block::compress(&self.body);
+        if self.size != StripSize::LARGE && compressed.len() > self.body.len() - self.body.len() / SAVED_ONE_IN {
+            self.untried = UNTRIED_STRIPS;
+        }
+        compressed
     }
 
     /// Appends the compressed form of `self.body` behind its header.
@@ -131,6 +150,18 @@ impl ChunkWriter {
         sink.into_inner()?;
         Ok(written)
     }
+}
+
+/// An LZ4 block without matches: the length, in four bits and then in bytes that add up, and the bytes themselves.
+fn literal_block(bytes: &[u8]) -> Vec<u8> {
+    let mut block = Vec::with_capacity(bytes.len() + bytes.len() / 255 + 2);
+    block.push((bytes.len().min(15) as u8) << 4);
+    if let Some(more) = bytes.len().checked_sub(15) {
+        block.resize(1 + more / 255, u8::MAX);
+        block.push((more % 255) as u8);
+    }
+    block.extend_from_slice(bytes);
+    block
 }
 
 /// The manifest's bounds, for other readers of the file. The bounds of texts may be cut, so they are not marked as exact.

@@ -43,9 +43,9 @@ pub struct EncodeOptions {
 
 /// A segment, ready to upload.
 #[derive(Clone, Debug)]
-pub struct EncodedSegment {
+pub struct EncodedSegment<File = Bytes> {
     /// The Parquet file.
-    pub bytes: Bytes,
+    pub bytes: File,
     /// Its manifest entry; the term (and the row id base) are filled in by those who know them.
     pub meta: SegmentMeta,
 }
@@ -116,12 +116,24 @@ impl Encoder {
 
     /// Makes the file, once all calls of [`Encoder::encode_columns`] have returned.
     pub fn finish(&self, table: &TableDef, id: SegmentId) -> Result<EncodedSegment, SegmentError> {
+        let EncodedSegment { bytes: parts, meta } = self.finish_in_parts(table, id)?;
+        let bytes = if let [whole] = parts.as_slice() { whole.clone() } else { parts.concat().into() };
+        Ok(EncodedSegment { bytes, meta })
+    }
+
+    /// Likewise, as consecutive parts: the runs, which may be half of the file, are not copied.
+    pub fn finish_in_parts(&self, table: &TableDef, id: SegmentId) -> Result<EncodedSegment<Vec<Bytes>>, SegmentError> {
         let encoded: Option<Vec<EncodedColumn>> = self.encoded.lock().iter_mut().map(Option::take).collect();
         write_file(self, encoded.ok_or_else(|| SegmentError::Inconsistent("a column is not encoded".into()))?, table, id)
     }
 }
 
-fn write_file(encoder: &Encoder, mut encoded: Vec<EncodedColumn>, table: &TableDef, id: SegmentId) -> Result<EncodedSegment, SegmentError> {
+fn write_file(
+    encoder: &Encoder,
+    mut encoded: Vec<EncodedColumn>,
+    table: &TableDef,
+    id: SegmentId,
+) -> Result<EncodedSegment<Vec<Bytes>>, SegmentError> {
     let (rows, options, group_rows) = (&encoder.rows, encoder.options, encoder.group_rows);
     let mut columns = encoder.columns.clone();
     let fields: Vec<Field> = columns.iter().map(FileColumn::field).collect();
@@ -139,7 +151,7 @@ fn write_file(encoder: &Encoder, mut encoded: Vec<EncodedColumn>, table: &TableD
     let schema = Arc::new(Schema::new(columns.iter().map(FileColumn::field).collect::<Vec<_>>()));
     let properties = properties(&columns, &repeats, sorting_columns(&encoder.sorted_by), encoder.strip_size);
     let writer_options = ArrowWriterOptions::new().with_properties(properties).with_skip_arrow_metadata(true);
-    let mut out = Vec::with_capacity(file_bytes(&encoded, rows) + runs.iter().map(|run| run.bytes.len()).sum::<usize>());
+    let mut out = Vec::with_capacity(file_bytes(&encoded, rows));
     let (mut writer, factory) = ArrowWriter::try_new_with_options(&mut out, schema.clone(), writer_options)?.into_serialized_writer()?;
     let mut directory = DirectoryWriter::new(encoder.strip_size);
     let mut groups = Vec::new();
@@ -159,7 +171,8 @@ fn write_file(encoder: &Encoder, mut encoded: Vec<EncodedColumn>, table: &TableD
         writer.append_key_value_metadata(members);
     }
     write_directory(&mut writer, directory, table, encoder)?;
-    write_runs(&mut writer, runs, if options.row_ids { usize::MAX } else { LOADED_BYTES_MAX })?;
+    let runs_start = writer.bytes_written();
+    let runs = place_runs(&mut writer, runs, if options.row_ids { usize::MAX } else { LOADED_BYTES_MAX })?;
     let metadata = writer.close()?;
     let bytes = Bytes::from(out);
     let mut row_groups = Vec::with_capacity(groups.len());
@@ -178,7 +191,7 @@ fn write_file(encoder: &Encoder, mut encoded: Vec<EncodedColumn>, table: &TableD
         table: table.id,
         term: Term(0),
         rows: rows.num_rows() as u64,
-        bytes: bytes.len() as u64,
+        bytes: (bytes.len() + runs.iter().map(Bytes::len).sum::<usize>()) as u64,
         row_ids,
         row_id_min,
         row_id_max,
@@ -186,7 +199,9 @@ fn write_file(encoder: &Encoder, mut encoded: Vec<EncodedColumn>, table: &TableD
         columns: columns.collect(),
         row_groups,
     };
-    Ok(EncodedSegment { bytes, meta })
+    let parts =
+        if runs.is_empty() { vec![bytes] } else { [vec![bytes.slice(..runs_start)], runs, vec![bytes.slice(runs_start..)]].concat() };
+    Ok(EncodedSegment { bytes: parts, meta })
 }
 
 /// A guess at the file's size, with room for what follows the row groups.
@@ -240,18 +255,24 @@ fn write_directory(
     Ok(())
 }
 
-fn write_runs(writer: &mut SerializedFileWriter<&mut Vec<u8>>, runs: Vec<EncodedRun>, file_bytes_max: usize) -> Result<(), SegmentError> {
-    let mut places = vec![];
+/// Names in the footer the runs that fit, and gives their bytes. They belong before the footer, whose own place no offset names.
+fn place_runs(
+    writer: &mut SerializedFileWriter<&mut Vec<u8>>,
+    runs: Vec<EncodedRun>,
+    file_bytes_max: usize,
+) -> Result<Vec<Bytes>, SegmentError> {
+    let (mut places, mut parts, mut start) = (vec![], vec![], writer.bytes_written());
     for run in runs {
-        if writer.bytes_written() + run.bytes.len() <= file_bytes_max {
-            places.push(run.place(writer.bytes_written() as u64)?.to_string());
-            writer.write_all(&run.bytes).map_err(ParquetError::from)?;
+        if start + run.bytes.len() <= file_bytes_max {
+            places.push(run.place(start as u64)?.to_string());
+            start += run.bytes.len();
+            parts.push(Bytes::from_owner(run));
         }
     }
     if !places.is_empty() {
         writer.append_key_value_metadata(KeyValue::new(RUNS_KEY.to_string(), places.join(";")));
     }
-    Ok(())
+    Ok(parts)
 }
 
 #[derive(Clone)]

@@ -64,6 +64,7 @@ mod decode;
 pub use decode::{Footer, decode, decode_packed};
 
 mod place;
+pub use place::is_run_block;
 
 mod strips;
 pub use strips::{Directory, MARK_ROWS, Strip, WHOLE_BYTES_MAX};

@@ -11,6 +11,11 @@ pub(crate) const FIRST_LEAF: u32 = 3 << 30;
 pub(crate) const ROOT: u32 = u32::MAX - 1;
 pub(crate) const DIRECTORY: u32 = u32::MAX;
 
+/// Whether a page is the root or a leaf of a run.
+pub fn is_run_block(page: PageId) -> bool {
+    (FIRST_LEAF..=ROOT).contains(&page.row_group)
+}
+
 /// Where they are, and their checksum.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Place {

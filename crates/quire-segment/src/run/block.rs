@@ -33,6 +33,12 @@ pub(super) struct Boundary {
 }
 
 impl Boundary {
+    #[inline]
+    fn from_bytes(bytes: &[u8; 16]) -> Boundary {
+        let number = u128::from_le_bytes(*bytes);
+        Boundary { positions: number as u32, offset: (number >> 32) as u32, checksum: (number >> 64) as u64 }
+    }
+
     pub(super) fn to_bytes(self) -> [u8; 16] {
         (u128::from(self.positions) | u128::from(self.offset) << 32 | u128::from(self.checksum) << 64).to_le_bytes()
     }
@@ -95,7 +101,17 @@ impl List {
                 if are_short { out.put_u16_le(end as u16) } else { out.put_u32_le(end as u32) }
             }
         }
-        items.for_each(|item| out.extend_from_slice(item));
+        for item in items {
+            // A copy of a constant length needs no call.
+            match *item {
+                [] => {}
+                [a] => out.push(a),
+                [a, b] => out.extend_from_slice(&[a, b]),
+                [a, b, c] => out.extend_from_slice(&[a, b, c]),
+                [a, b, c, d] => out.extend_from_slice(&[a, b, c, d]),
+                _ => out.extend_from_slice(item),
+            }
+        }
     }
 }
 
@@ -139,9 +155,10 @@ impl Block {
     /// Fails unless each entry lies within the block, and each position within a segment of so many rows.
     pub fn check(bytes: &Buffer, rows: u64) -> Result<(), SegmentError> {
         let block = Block::new(bytes.clone())?;
+        let lengths = if block.keys.width < LONG_ENDS { block.len().min(1) } else { block.len() };
         let is_sound = block.flags <= ROOT | TERMS
             && [block.keys, block.values].iter().all(|list| list.ascends(bytes, block.len()))
-            && (0..block.len()).all(|at| block.prefix().len() + block.key(at).1.len() <= KEY_BYTES_MAX)
+            && (0..lengths).all(|at| block.prefix().len() + block.key(at).1.len() <= KEY_BYTES_MAX)
             && block.has_sound_values(rows);
         if is_sound { Ok(()) } else { Err(malformed("block")) }
     }
@@ -150,7 +167,8 @@ impl Block {
         let (mut all, width) = (0..self.len(), usize::from(self.values.width));
         if self.flags & ROOT != 0 {
             let ascend = |one: &Boundary, next: &Boundary| one.offset < next.offset && one.positions <= next.positions;
-            self.is_empty() || width == size_of::<u128>() && all.map(|at| self.boundary(at)).is_sorted_by(ascend)
+            let (values, _) = self.bytes[self.values.items as usize..].as_chunks();
+            self.is_empty() || width == size_of::<u128>() && values.iter().map(Boundary::from_bytes).is_sorted_by(ascend)
         } else if self.flags & TERMS != 0 {
             all.all(|at| postings::read(self.value(at)).all(|position| u64::from(position) < rows))
         } else {
@@ -221,8 +239,7 @@ impl Block {
 
     #[inline]
     pub(super) fn boundary(&self, at: usize) -> Boundary {
-        let mut value = self.value(at);
-        Boundary { positions: value.get_u32_le(), offset: value.get_u32_le(), checksum: value.get_u64_le() }
+        Boundary::from_bytes(&self.bytes[self.values.items as usize..].as_chunks().0[at])
     }
 
     #[inline]

@@ -7,8 +7,8 @@ use super::block::POSITION_BYTES;
 use super::key::{KEY_BYTES_MAX, KeyOrder, Keys, cut};
 use super::postings::Postings;
 use super::reader::{EncodedRun, RunId, all_leaves};
-use super::sort::sorted;
-use super::writer::{RunWriter, is_full_leaf};
+use super::sort::sort_by_bytes;
+use super::writer::{LEAF_ENTRIES_MAX, RunWriter, prefetch};
 use crate::SegmentError;
 
 /// A run in the making.
@@ -75,21 +75,13 @@ impl RunBuilder {
 fn encode_keys(mut keys: Keys) -> Buffer {
     keys.sort_by_position();
     assert!(keys.is_empty() || keys.position(keys.len() - 1) >> (8 * POSITION_BYTES) == 0, "a run is of one segment's rows");
-    let order = sorted(&keys);
+    let mut order: Vec<u64> = (0..keys.len() as u64).collect();
+    sort_by_bytes(&mut order, |at| keys.key(at));
     let mut writer = RunWriter::new(0, (0..keys.len()).map(|at| keys.key(at).len() + POSITION_BYTES + 2).sum());
-    let (mut leaf, mut positions, mut bytes) = (vec![], vec![], 0);
-    for at in order {
-        let (key, [position @ .., _]) = (keys.key(at as usize), keys.position(at as usize).to_le_bytes());
-        leaf.push(key);
-        positions.push(position);
-        bytes += key.len();
-        if is_full_leaf(leaf.len(), bytes) {
-            writer.leaf(&leaf, &positions, leaf.len());
-            leaf.clear();
-            positions.clear();
-            bytes = 0;
-        }
+    for numbers in order.chunks(LEAF_ENTRIES_MAX) {
+        let sorted: Vec<&[u8]> = numbers.iter().map(|at| keys.key(*at as usize)).collect();
+        prefetch(&sorted);
+        writer.rows(&sorted, numbers.iter().map(|at| keys.position(*at as usize)));
     }
-    writer.leaf(&leaf, &positions, leaf.len());
     writer.finish()
 }

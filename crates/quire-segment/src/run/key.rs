@@ -70,8 +70,14 @@ impl KeyOrder {
     /// Appends a boolean, an integer of any width, a date or a time.
     #[inline]
     pub fn int(self, value: i64, out: &mut Vec<u8>) {
-        out.push(PRESENT);
-        out.extend_from_slice(&(value ^ if self.descending { i64::MAX } else { i64::MIN }).to_be_bytes());
+        out.extend_from_slice(&self.int_key(value));
+    }
+
+    #[inline]
+    pub(super) fn int_key(self, value: i64) -> [u8; 9] {
+        let mut key = [PRESENT; 9];
+        key[1..].copy_from_slice(&(value ^ if self.descending { i64::MAX } else { i64::MIN }).to_be_bytes());
+        key
     }
 
     /// Appends a float. There is one zero, and one NaN above all else.

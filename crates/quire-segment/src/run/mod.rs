@@ -16,6 +16,8 @@ pub(crate) use reader::{RUNS_KEY, RunPlace};
 mod builder;
 pub use builder::RunBuilder;
 
+mod one_column;
+
 mod sort;
 
 mod postings;

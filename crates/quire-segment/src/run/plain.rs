@@ -4,7 +4,7 @@ use arrow::array::ArrayRef;
 use arrow::datatypes::DataType;
 use quire_types::{ColumnDef, ColumnId, IndexForm, IndexKey, KeyPart, SqlType, TableDef};
 
-use super::{EncodedRun, KeyOrder, RUN_ROWS_MIN, RunBuilder, RunId, has_direct_keys};
+use super::{EncodedRun, KeyOrder, RUN_ROWS_MIN, RunBuilder, RunId, has_direct_keys, one_column};
 use crate::SegmentError;
 use crate::strips::is_marked;
 
@@ -70,8 +70,14 @@ impl PlainRun {
             Some(at) => Ok((values[at].clone(), *order)),
             None => crate::missing_values(column, rows).map(|values| (values, *order)),
         };
+        let parts: Vec<(ArrayRef, KeyOrder)> = self.columns.iter().map(part).collect::<Result<_, SegmentError>>()?;
+        if let [(column, order)] = parts.as_slice()
+            && let Some(bytes) = one_column::encode(column.as_ref(), *order)
+        {
+            return Ok(EncodedRun { id: self.id, bytes });
+        }
         let mut builder = RunBuilder::of_keys();
-        builder.push_rows(&self.columns.iter().map(part).collect::<Result<Vec<_>, _>>()?, &(0..rows as u32).collect::<Vec<_>>())?;
+        builder.push_rows(&parts, &(0..rows as u32).collect::<Vec<_>>())?;
         Ok(builder.finish(self.id))
     }
 }

@@ -75,6 +75,12 @@ impl EncodedRun {
     }
 }
 
+impl AsRef<[u8]> for EncodedRun {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
 fn root_range(run: &[u8]) -> Result<Range<usize>, SegmentError> {
     let (blocks, length) = run.split_last_chunk::<TRAILER_BYTES>().ok_or_else(|| malformed("end"))?;
     Ok(blocks.len().checked_sub(u32::from_le_bytes(*length) as usize).ok_or_else(|| malformed("end"))?..blocks.len())

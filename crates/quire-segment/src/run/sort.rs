@@ -1,82 +1,156 @@
-//! Sorts keys by twelve bytes at a time, which stand above the key's number in one integer.
+//! Sorts keys as integers: a digest of some of a key's bytes stands above the key's number.
 
-use super::key::{Keys, shared_bytes};
+use std::ops::RangeInclusive;
 
-const DIGEST_BYTES: usize = 12;
+use super::key::shared_bytes;
+
+/// The bytes of each key that one pass looks at: enough for two integers.
+const WINDOW_BYTES: usize = 18;
+/// Fewer keys are compared with each other, which is quicker than to make the tables for their digests.
+const DIGEST_KEYS_MIN: usize = 256;
 /// So many buckets have their ends in the processor's cache.
-const RADIX_BITS: u32 = 11;
+const RADIX_BITS_MAX: u32 = 10;
 /// Fewer integers are sorted sooner by comparing them.
-const RADIX_ITEMS_MIN: usize = 1024;
+const RADIX_ITEMS_MIN: usize = 64;
 
-/// The numbers of the keys in the order of their bytes. Equal keys keep their order.
-pub(super) fn sorted(keys: &Keys) -> Vec<u32> {
-    let mut items: Vec<u128> = (0..keys.len() as u32).map(u128::from).collect();
-    sort_from(keys, &mut items, 0, &mut vec![]);
-    items.iter().map(|item| *item as u32).collect()
+/// The bits that numbers below `count` need.
+pub(super) fn number_bits(count: usize) -> u32 {
+    count.max(2).next_power_of_two().ilog2()
 }
 
-/// Sorts keys that share `depth` bytes. Each call goes twelve bytes deeper, and the keys are cut.
-fn sort_from(keys: &Keys, items: &mut [u128], depth: usize, scratch: &mut Vec<u128>) {
-    let rest = |item: u128| keys.key(item as u32 as usize).get(depth..).unwrap_or_default();
-    let [first, _, ..] = *items else { return };
-    let shared = items.iter().fold(rest(first), |shared, item| &shared[..shared_bytes(shared, rest(*item))]).len();
-    let (mut shortest, mut longest) = (usize::MAX, 0);
+/// Sorts ascending numbers by the bytes of their keys. Equal keys keep their order.
+pub(super) fn sort_by_bytes<'a>(numbers: &mut [u64], key: impl Fn(usize) -> &'a [u8]) {
+    let bits = number_bits(numbers.last().map_or(0, |last| *last as usize + 1));
+    sort_from(&key, numbers, 0, bits, &mut vec![]);
+    numbers.iter_mut().for_each(|item| *item &= (1 << bits) - 1);
+}
+
+/// Sorts keys that share `depth` bytes. Each call goes at least three bytes deeper, and no key is longer than those of runs.
+fn sort_from<'a>(key: &impl Fn(usize) -> &'a [u8], items: &mut [u64], depth: usize, bits: u32, scratch: &mut Vec<u64>) {
+    let mask = (1_u64 << bits) - 1;
+    let rest = |item: u64| -> &'a [u8] { &key((item & mask) as usize)[depth..] };
+    if items.len() < DIGEST_KEYS_MIN {
+        return items.sort_by_key(|item| rest(*item));
+    }
+    let share = |shared: &'a [u8], item: &u64| Some(&shared[..shared_bytes(shared, rest(*item))]).filter(|shared| !shared.is_empty());
+    let shared = items.iter().try_fold(rest(items[0]), share).map_or(0, <[u8]>::len);
+    let digests = Digests::new(items.iter().map(|item| &rest(*item)[shared..]), u64::BITS - bits);
     for item in items.iter_mut() {
-        let key = &rest(*item)[shared..];
-        (shortest, longest) = (shortest.min(key.len()), longest.max(key.len()));
-        *item = digest(key) | u128::from(*item as u32);
+        *item = digests.of(&rest(*item)[shared..]) << bits | (*item & mask);
     }
     radix_sort(items, scratch);
-    if longest > DIGEST_BYTES || shortest != longest {
-        for tied in items.chunk_by_mut(|one, next| one >> 32 == next >> 32).filter(|tied| tied.len() > 1) {
-            if tied.iter().all(|item| rest(*item).len() >= shared + DIGEST_BYTES) {
-                sort_from(keys, tied, depth + shared + DIGEST_BYTES, scratch);
-            } else {
-                // A digest does not tell the end of a key from zeros. Such keys are nearly always equal, which takes one pass.
-                tied.sort_by_key(|item| rest(*item));
+    if !digests.are_whole {
+        let covered = shared + digests.weights.len();
+        for tied in items.chunk_by_mut(|one, next| one >> bits == next >> bits) {
+            if tied.len() > 1 && rest(tied[0]).len() >= covered {
+                sort_from(key, tied, depth + covered, bits, scratch);
             }
         }
     }
 }
 
-/// The first bytes of a key, in the upper bits.
-#[inline]
-fn digest(key: &[u8]) -> u128 {
-    match key.first_chunk() {
-        Some(bytes) => u128::from_be_bytes(*bytes) >> 32 << 32,
-        None => {
-            key.iter().fold(0_u128, |digest, byte| digest << 8 | u128::from(*byte)).unbounded_shl(128 - 8 * key.len() as u32) >> 32 << 32
+/// Numbers that sort as the first bytes of some keys do. Each byte is a digit, whose base is how many values the keys have in its place.
+struct Digests {
+    /// What each value adds in each place. The end of a key adds nothing.
+    weights: Vec<[u64; 256]>,
+    /// Whether keys with the same digest are equal.
+    are_whole: bool,
+}
+
+impl Digests {
+    fn new<'a>(keys: impl Iterator<Item = &'a [u8]>, bits: u32) -> Digests {
+        let (mut seen, mut shortest, mut longest) = (vec![[false; 256]; WINDOW_BYTES], usize::MAX, 0_usize);
+        for key in keys {
+            (shortest, longest) = (shortest.min(key.len()), longest.max(key.len()));
+            seen.iter_mut().zip(key).for_each(|(seen, byte)| seen[usize::from(*byte)] = true);
         }
+        let (mut weights, mut unit) = (Vec::<[u64; 256]>::new(), 1_u64 << bits);
+        for (place, seen) in seen.iter().enumerate().take(longest) {
+            let mut base = u64::from(place >= shortest);
+            let digits = seen.map(|is_seen| {
+                let digit = base;
+                base += u64::from(is_seen);
+                digit
+            });
+            unit /= base;
+            if unit == 0 {
+                break;
+            }
+            weights.push(digits.map(|digit| digit * unit));
+        }
+        Digests { are_whole: weights.len() == longest, weights }
+    }
+
+    #[inline]
+    fn of(&self, key: &[u8]) -> u64 {
+        self.weights.iter().zip(key).map(|(weights, byte)| weights[usize::from(*byte)]).sum()
     }
 }
 
-/// Spreads the integers by the highest bits in which they differ, and sorts each bucket likewise.
-fn radix_sort(items: &mut [u128], scratch: &mut Vec<u128>) {
+/// Spreads the integers evenly between the least and the greatest, and sorts each bucket likewise.
+fn radix_sort(items: &mut [u64], scratch: &mut Vec<u64>) {
     if items.len() < RADIX_ITEMS_MIN {
         return items.sort_unstable();
     }
     if items.is_sorted() {
         return;
     }
-    let differing = items.iter().fold(0_u128, |bits, item| bits | (item ^ items[0]));
-    let shift = (differing.ilog2() + 1).saturating_sub(RADIX_BITS);
-    let bucket = |item: u128| (item >> shift) as usize % (1 << RADIX_BITS);
-    let mut next = vec![0_usize; 1 << RADIX_BITS];
-    items.iter().for_each(|item| next[bucket(*item)] += 1);
+    let (least, greatest) = items.iter().fold((u64::MAX, 0_u64), |(least, greatest), item| (least.min(*item), greatest.max(*item)));
+    scratch.clear();
+    scratch.extend_from_slice(items);
+    let ends = spread(scratch.iter().copied(), least..=greatest, items);
+    sort_buckets(items, &ends, scratch);
+}
+
+/// Sorts so many integers within bounds. They are computed twice, which costs less than memory for a copy.
+pub(super) fn sorted(items: impl Iterator<Item = u64> + Clone, count: usize, bounds: RangeInclusive<u64>) -> Vec<u64> {
+    let mut sorted = vec![0; count];
+    let ends = spread(items, bounds, &mut sorted);
+    sort_buckets(&mut sorted, &ends, &mut vec![]);
+    sorted
+}
+
+/// Puts at least one integer into buckets of equal width, and says where each bucket ends.
+fn spread(items: impl Iterator<Item = u64> + Clone, bounds: RangeInclusive<u64>, out: &mut [u64]) -> Vec<u32> {
+    let (least, greatest) = bounds.into_inner();
+    // The last pass has a bucket for each integer, or two.
+    let bits = if out.len() <= 4 << RADIX_BITS_MAX { out.len().ilog2() + 1 } else { RADIX_BITS_MAX };
+    let shift = ((greatest - least).ilog2() + 1).saturating_sub(bits);
+    let bucket = |item: u64| ((item - least) >> shift) as usize;
+    let mut next = vec![0_u32; bucket(greatest) + 1];
+    items.clone().for_each(|item| next[bucket(item)] += 1);
     let mut start = 0;
     for count in &mut next {
         start += std::mem::replace(count, start);
     }
-    scratch.clear();
-    scratch.extend_from_slice(items);
-    for item in scratch.iter() {
-        let place = &mut next[bucket(*item)];
-        items[*place] = *item;
+    items.for_each(|item| {
+        let place = &mut next[bucket(item)];
+        out[*place as usize] = item;
         *place += 1;
+    });
+    next
+}
+
+fn sort_buckets(items: &mut [u64], ends: &[u32], scratch: &mut Vec<u64>) {
+    let fullest = ends.iter().zip(&ends[1..]).fold(ends[0], |fullest, (start, end)| fullest.max(end - start));
+    if (fullest as usize) < RADIX_ITEMS_MIN / 2 {
+        return insertion_sort(items);
     }
     let mut start = 0;
-    for end in next {
-        radix_sort(&mut items[start..end], scratch);
-        start = end;
+    for end in ends {
+        radix_sort(&mut items[start..*end as usize], scratch);
+        start = *end as usize;
+    }
+}
+
+/// For integers that are all near their places.
+fn insertion_sort(items: &mut [u64]) {
+    for mut at in 1..items.len() {
+        let item = items[at];
+        while at > 0 && items[at - 1] > item {
+            items[at] = items[at - 1];
+            at -= 1;
+        }
+        items[at] = item;
     }
 }

@@ -4,11 +4,11 @@ use arrow::buffer::Buffer;
 use bytes::BufMut;
 use quire_types::page_checksum;
 
-use super::block::{self, Boundary};
+use super::block::{self, Boundary, POSITION_BYTES};
 use super::key::Keys;
 
 /// A leaf ends at the first of these. A million integers then have a root of 20 KB.
-const LEAF_ENTRIES_MAX: usize = 1024;
+pub(super) const LEAF_ENTRIES_MAX: usize = 1024;
 const LEAF_BYTES: usize = 16 << 10;
 /// But it has so many entries, however long they are: the root has a key for each leaf.
 const LEAF_ENTRIES_MIN: usize = 64;
@@ -16,6 +16,11 @@ const LEAF_ENTRIES_MIN: usize = 64;
 #[inline]
 pub(super) fn is_full_leaf(entries: usize, bytes: usize) -> bool {
     entries >= LEAF_ENTRIES_MAX || bytes >= LEAF_BYTES && entries >= LEAF_ENTRIES_MIN
+}
+
+/// Reads both ends of scattered keys. The cache misses of this short loop overlap, unlike those of a loop that copies the keys.
+pub(super) fn prefetch(keys: &[&[u8]]) {
+    std::hint::black_box(keys.iter().filter_map(|key| Some(key.first()? ^ key.last()?)).fold(0_u8, u8::wrapping_add));
 }
 
 pub(super) struct RunWriter {
@@ -29,6 +34,17 @@ pub(super) struct RunWriter {
 impl RunWriter {
     pub(super) fn new(flags: u8, capacity_bytes: usize) -> RunWriter {
         RunWriter { flags, out: Vec::with_capacity(capacity_bytes), positions: 0, root_keys: Keys::default(), boundaries: vec![] }
+    }
+
+    /// Appends up to [`LEAF_ENTRIES_MAX`] ascending keys with the positions of their rows, in several leaves if they are long.
+    pub(super) fn rows(&mut self, keys: &[&[u8]], positions: impl Iterator<Item = u32>) {
+        let positions: Vec<[u8; POSITION_BYTES]> =
+            positions.map(u32::to_le_bytes).map(|[low, middle, high, _]| [low, middle, high]).collect();
+        let leaves = (keys.iter().map(|key| key.len()).sum::<usize>() / LEAF_BYTES).max(1);
+        let entries = keys.len().div_ceil(leaves).max(LEAF_ENTRIES_MIN);
+        for (keys, positions) in keys.chunks(entries).zip(positions.chunks(entries)) {
+            self.leaf(keys, positions, keys.len());
+        }
     }
 
     /// Appends a leaf whose values have so many positions, unless it has no key.

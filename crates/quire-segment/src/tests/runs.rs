@@ -132,6 +132,28 @@ fn a_large_segment_has_a_run_for_each_index_that_it_is_not_sorted_by() {
     assert!(stored.cut_from(&segment.bytes, 5000).is_ok() && stored.cut_from(&segment.bytes, 4999).is_err());
 }
 
+#[test]
+fn the_run_of_one_column_has_the_entries_of_its_keys() {
+    let numbers = || (0..5000_usize).map(|row| (!row.is_multiple_of(9)).then(|| scattered(row)));
+    let columns: [(SqlType, ArrayRef); 4] = [
+        (SqlType::Int4, Arc::new(numbers().map(|n| Some(n? as i32 % 700)).collect::<Int32Array>())),
+        (SqlType::Int8, Arc::new(numbers().map(|n| Some(n? >> (n? & 63))).collect::<Int64Array>())),
+        (SqlType::Int8, Arc::new(Int64Array::new_null(5000))),
+        (SqlType::Text, Arc::new(numbers().map(|n| Some(format!("{:b}\u{1}", n? >> (n? & 63)))).collect::<StringViewArray>())),
+    ];
+    for (ty, column) in columns {
+        for order in [KeyOrder::default(), KeyOrder { descending: true, nulls_first: true }] {
+            let plain = PlainRun { id: ID, columns: vec![(ColumnDef::new(ColumnId(1), "c", ty), order)] };
+            let run = Run::in_memory(plain.encode(&[ColumnId(1)], std::slice::from_ref(&column)).unwrap().bytes).unwrap();
+            let key_of = |row: u32| key(|out| order.value(column.as_ref(), row as usize, out).unwrap());
+            let mut sorted: Vec<u32> = (0..5000).collect();
+            sorted.sort_by_cached_key(|row| key_of(*row));
+            assert_eq!(found(&run, None, &[], &[0xFF]), sorted);
+            assert!((0..50).all(|row| found(&run, None, &key_of(row), &[key_of(row), vec![0]].concat()).contains(&row)));
+        }
+    }
+}
+
 /// Stored segments have them, so they are for ever.
 #[test]
 fn a_run_has_its_documented_bytes() {

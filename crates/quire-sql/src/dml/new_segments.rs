@@ -7,6 +7,7 @@ use arrow::array::{Array, ArrayRef};
 use arrow::compute::concat;
 use arrow::error::ArrowError;
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
+use bytes::Bytes;
 use quire_client::StorageClient;
 use quire_kit::{cancel, task};
 use quire_segment::{EncodeOptions, EncodedRun, EncodedSegment, Encoder, RUN_ROWS_MIN, sort_by_clustering};
@@ -102,7 +103,7 @@ pub(super) async fn encode(
     batches: Vec<RecordBatch>,
     keys: Arc<Vec<UniqueKey>>,
     forms: Forms,
-) -> Result<(EncodedSegment, Vec<RecordBatch>), SqlError> {
+) -> Result<(EncodedSegment<Vec<Bytes>>, Vec<RecordBatch>), SqlError> {
     let id = SegmentId(quire_kit::random::u64());
     let cancel = cancel::current().unwrap_or_default();
     let (table, encoder, keys) = task::blocking(move || -> Result<_, SqlError> {
@@ -119,7 +120,7 @@ pub(super) async fn encode(
         threads.push(task::blocking(move || encoder.encode_columns().map_err(encode_error)));
     }
     futures::future::try_join_all(threads).await?;
-    Ok((task::blocking(move || encoder.finish(&table, id).map_err(encode_error)).await?, keys))
+    Ok((task::blocking(move || encoder.finish_in_parts(&table, id).map_err(encode_error)).await?, keys))
 }
 
 /// The runs that the encoder cannot make by itself.
@@ -137,7 +138,7 @@ fn computed_runs(table: &TableDef, rows: &RecordBatch, forms: &Forms) -> Result<
 }
 
 /// Puts a segment into the object store.
-pub(super) async fn put(segment: EncodedSegment, client: &StorageClient) -> Result<SegmentMeta, SqlError> {
+pub(super) async fn put(segment: EncodedSegment<Vec<Bytes>>, client: &StorageClient) -> Result<SegmentMeta, SqlError> {
     let EncodedSegment { bytes, meta } = segment;
     let term = client.upload(meta.table, meta.id, bytes).await.map_err(client_error)?;
     Ok(SegmentMeta { term, ..meta })
