@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use quire_tests::program::metric;
-use quire_tests::{Quire, lines, sqlstate, until_lines};
+use quire_tests::{Cluster, Quire, S3, lines, sqlstate, until_lines};
 use tokio_postgres::Client;
 
 const TABLE: &str = "CREATE EXTENSION pg_trgm;
@@ -87,5 +87,27 @@ async fn an_index_over_a_function_outlives_its_session_and_follows_the_definitio
     until_lines(&client, UNINDEXED, &["0"]).await?;
     finds(&client, "f(n) = 1050 AND id < 100", &["50"]).await?;
     ensure!(sqlstate(&client, "INSERT INTO t VALUES (0, 50)").await? == "23505");
+    Ok(())
+}
+
+#[tokio::test]
+async fn rows_of_several_segments_are_picked_from_a_directory_and_from_a_bucket() -> Result<()> {
+    let s3 = S3::start().await?;
+    for builder in [Cluster::builder(), s3.holds(Cluster::builder())] {
+        let mut cluster = builder.storage_nodes(1).start().await?;
+        let client = cluster.connect(0).await?;
+        client.batch_execute("CREATE TABLE t (id int, n int, name text); CREATE INDEX ON t (n)").await?;
+        for first in [0, 40_000, 80_000] {
+            client
+                .batch_execute(&format!("INSERT INTO t SELECT g, g % 20000, md5(g::text) FROM generate_series({first}, {first} + 39999) g"))
+                .await?;
+        }
+
+        let found = lines(&client, "SELECT id FROM t WHERE n = 7 AND name = md5(id::text) ORDER BY id").await?;
+        ensure!(found == ["7", "20007", "40007", "60007", "80007", "100007"], "{found:?}");
+        let picks = metric(&cluster.storage(0).metrics().await?, "quire_storage_picks_total", &["outcome=\"found\""]);
+        ensure!(picks > 0, "storage has picked no rows");
+        cluster.stop().await?;
+    }
     Ok(())
 }

@@ -26,6 +26,7 @@ mod s3_delete;
 mod timeouts;
 
 mod local;
+pub use local::OpenObject;
 
 pub mod simulation;
 

@@ -22,6 +22,26 @@ const NEW: &str = ".new";
 /// A file there of this age belongs to a process that died.
 const NEW_AGE_MAX: Duration = Duration::from_secs(24 * 3600);
 
+/// An object of a directory, for a thread that may block.
+pub struct OpenObject {
+    file: File,
+    bytes_read: u64,
+}
+
+impl OpenObject {
+    fn open(path: &Path) -> io::Result<OpenObject> {
+        Ok(OpenObject { file: File::open(path)?, bytes_read: 0 })
+    }
+
+    /// Reads all of a range.
+    pub fn read(&mut self, range: Range<u64>) -> io::Result<Bytes> {
+        let mut bytes = vec![0; (range.end - range.start) as usize];
+        self.file.read_exact_at(&mut bytes, range.start)?;
+        self.bytes_read += bytes.len() as u64;
+        Ok(bytes.into())
+    }
+}
+
 /// The store's directory.
 #[derive(Clone, Debug)]
 pub(crate) struct Local {
@@ -80,18 +100,27 @@ impl Local {
     pub(crate) async fn get_parts(&self, key: &str, parts: Vec<Range<u64>>) -> Result<Vec<Bytes>, ObjectError> {
         let end = parts.iter().map(|part| part.end).max().unwrap_or(0);
         let read = self.blocking(key, move |path| {
-            let file = File::open(path)?;
-            let length = file.metadata()?.len();
+            let mut object = OpenObject::open(path)?;
+            let length = object.file.metadata()?.len();
             if length < end {
                 return Ok(Err(length));
             }
-            let part = |part: Range<u64>| {
-                let mut bytes = vec![0; (part.end - part.start) as usize];
-                file.read_exact_at(&mut bytes, part.start).map(|()| Bytes::from(bytes))
-            };
-            parts.into_iter().map(part).collect::<io::Result<Vec<_>>>().map(Ok)
+            parts.into_iter().map(|part| object.read(part)).collect::<io::Result<Vec<_>>>().map(Ok)
         });
         read.await?.map_err(|length| ObjectError::TooShort { key: key.to_string(), length, end })
+    }
+
+    /// Gives the result of the work, and the bytes that it has read.
+    pub(crate) async fn read_with<T: Send + 'static>(
+        &self,
+        key: &str,
+        work: impl FnOnce(&mut OpenObject) -> T + Send + 'static,
+    ) -> Result<(T, u64), ObjectError> {
+        self.blocking(key, move |path| {
+            let mut object = OpenObject::open(path)?;
+            Ok((work(&mut object), object.bytes_read))
+        })
+        .await
     }
 
     pub(crate) async fn head(&self, key: &str) -> Result<ObjectInfo, ObjectError> {

@@ -11,7 +11,7 @@ use quire_kit::clock::{self, Instant};
 use tokio::sync::Semaphore;
 
 use crate::error::ObjectError;
-use crate::local::Local;
+use crate::local::{Local, OpenObject};
 use crate::remote::Remote;
 use crate::write_lock::WriteLock;
 
@@ -213,6 +213,19 @@ impl Objects {
         };
         metrics::counter!("quire_objects_bytes_total", "direction" => "in").increment(moved);
         Ok(read)
+    }
+
+    /// Runs work that reads an object of a directory as it goes, on a thread that may block. `None` if the store is a bucket.
+    pub async fn read_with<T: Send + 'static>(
+        &self,
+        key: &str,
+        work: impl FnOnce(&mut OpenObject) -> T + Send + 'static,
+    ) -> Result<Option<T>, ObjectError> {
+        check_key(key)?;
+        let Backend::Local(local) = &self.backend else { return Ok(None) };
+        let (result, bytes) = self.request("get", local.read_with(key, work)).await?;
+        metrics::counter!("quire_objects_bytes_total", "direction" => "in").increment(bytes);
+        Ok(Some(result))
     }
 
     /// The length and time of an object.

@@ -14,7 +14,7 @@ use futures::StreamExt;
 use parking_lot::Mutex;
 use quire_cache::{CacheError, CacheOptions, PageCache, Tier};
 use quire_kit::clock;
-use quire_objects::{ObjectError, Objects};
+use quire_objects::{ObjectError, Objects, OpenObject};
 use quire_types::{PageError, PageRead, PageSource, SegmentId, SegmentMeta, TableId, Term, page_checksum};
 use tokio::sync::oneshot;
 
@@ -33,6 +33,9 @@ pub(crate) struct PageStore {
     objects: Objects,
     cache: PageCache,
 }
+
+/// Gives the bytes of a part of a segment.
+pub(crate) type ReadPart<'a> = &'a mut dyn FnMut(&PageRead) -> Result<Bytes, PageError>;
 
 /// Why a segment was not stored.
 #[derive(Debug, thiserror::Error)]
@@ -62,6 +65,18 @@ impl PageStore {
 
     /// One page, checksum verified, and where it was found.
     pub(crate) async fn read(&self, read: PageRead) -> Result<(Bytes, Tier), PageError> {
+        if quire_segment::is_run_block(read.page) { Box::pin(self.read_part(read)).await } else { self.read_cached(read).await }
+    }
+
+    /// Likewise a part that is not worth caching where the store is a directory.
+    pub(crate) async fn read_part(&self, read: PageRead) -> Result<(Bytes, Tier), PageError> {
+        match self.read_directly(&read, move |part| part(&read).ok()).await {
+            Some(bytes) => Ok((bytes, Tier::Remote)),
+            None => self.read_cached(read).await,
+        }
+    }
+
+    async fn read_cached(&self, read: PageRead) -> Result<(Bytes, Tier), PageError> {
         let timeout = READ_TIMEOUT + read.extra_time();
         match clock::timeout(timeout, self.cache.encoded(read)).await {
             Ok(result) => result,
@@ -69,19 +84,20 @@ impl PageStore {
         }
     }
 
-    /// Small parts of one segment, checksums verified. A directory gives them sooner than the cache could. What is wrong there is read again
-    /// like a page, which finds a good copy or the reason.
-    pub(crate) async fn read_parts(&self, reads: &[PageRead]) -> Result<Vec<Bytes>, PageError> {
-        if let Some(first) = reads.first().filter(|_| self.objects.url().starts_with("file://")) {
-            let ranges: Vec<_> = reads.iter().map(range).collect();
-            if let Ok(parts) = self.objects.get_ranges(&key(first), &ranges).await
-                && reads.iter().zip(&parts).all(|(read, bytes)| is_intact(read, bytes))
-            {
-                return Ok(parts);
-            }
-        }
-        let pages: Vec<_> = reads.iter().map(|read| self.read(*read)).collect();
-        Ok(futures::future::try_join_all(pages).await?.into_iter().map(|(bytes, _)| bytes).collect())
+    /// Runs work on small parts of the object that `first` is in, checksums verified. A directory gives them sooner than the cache could.
+    /// `None` for another store, and if something is wrong: [`PageStore::read`] then finds a good copy or the reason.
+    pub(crate) async fn read_directly<T: Send + 'static>(
+        &self,
+        first: &PageRead,
+        work: impl FnOnce(ReadPart<'_>) -> Option<T> + Send + 'static,
+    ) -> Option<T> {
+        let work = |object: &mut OpenObject| {
+            work(&mut |read| {
+                let bytes = object.read(range(read)).map_err(|error| unavailable(read, error.to_string()))?;
+                if is_intact(read, &bytes) { Ok(bytes) } else { Err(PageError::Corrupt { page: read.page, table: read.table }) }
+            })
+        };
+        self.objects.read_with(&key(first), work).await.ok()??
     }
 
     /// Stores a segment's object. Storing the same bytes again succeeds.

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
-use arrow::array::{RecordBatch, new_empty_array, new_null_array};
+use arrow::array::{ArrayRef, RecordBatch, new_null_array};
 use arrow::datatypes::Schema;
 use bytes::Bytes;
 use futures::future::try_join_all;
@@ -13,7 +14,7 @@ use quire_segment::{Directory, Footer, Pick, SegmentError, encode_rows};
 use quire_types::{ColumnId, PageError, PageRead, READ_BYTES_MAX, SegmentId, SegmentMeta, SqlType, bytes_of, concatenated};
 use tokio::sync::Semaphore;
 
-use crate::pages::PageStore;
+use crate::pages::{PageStore, ReadPart};
 use crate::rpc::scans::field;
 
 /// Requests that are served at once, each with up to [`READ_BYTES_MAX`] in memory. Others wait.
@@ -21,6 +22,8 @@ const OPEN_MAX: usize = 16;
 /// Rows times columns of a request; and the values that it may decode for them, which take some tens of milliseconds.
 const VALUES_MAX: usize = 1 << 17;
 const DECODED_VALUES_MAX: usize = 16 << 20;
+/// A reply of so many bytes is encoded sooner than another thread could begin.
+const INLINE_BYTES_MAX: usize = 64 << 10;
 /// Footers and directories in memory: enough for some 300 million rows.
 const OPENED_BYTES_MAX: usize = 128 << 20;
 /// A parsed footer takes about so many times its bytes.
@@ -40,6 +43,8 @@ pub(crate) enum PickError {
 pub(crate) struct Picker {
     store: Arc<PageStore>,
     open: Semaphore,
+    /// Bounds the threads that decode strips from the cache.
+    decoders: Semaphore,
     opened: Mutex<OpenedSegments>,
 }
 
@@ -69,14 +74,53 @@ impl Plan {
         self.columns.iter().flatten().flatten()
     }
 
-    fn reads(&self) -> Vec<PageRead> {
-        self.picks().flat_map(|pick| [Some(pick.read), pick.dictionary]).flatten().collect()
+    fn reads(&self) -> impl Iterator<Item = PageRead> {
+        self.picks().flat_map(|pick| [Some(pick.read), pick.dictionary]).flatten()
+    }
+
+    /// The values of each column. `None` if the reply gets too long.
+    fn values(&self, reply: &Reply, read: ReadPart<'_>) -> Result<Option<Vec<ArrayRef>>, PickError> {
+        let mut columns = Vec::with_capacity(self.columns.len());
+        for (picks, (_, ty)) in self.columns.iter().zip(&reply.columns) {
+            let mut values = vec![];
+            for pick in picks.iter().flatten() {
+                let (strip, dictionary) = (read(&pick.read)?, pick.dictionary.as_ref().map(&mut *read).transpose()?);
+                let picked = pick.values(&self.opened.footer, &self.segment, *ty, strip, dictionary)?;
+                // Views keep all that was decoded with them, and may repeat a long value.
+                let bytes = bytes_of(&picked).max(picked.get_buffer_memory_size() / 4);
+                if reply.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > READ_BYTES_MAX {
+                    return Ok(None);
+                }
+                values.push(picked);
+            }
+            columns.push(if values.is_empty() {
+                new_null_array(&ty.arrow(), self.rows)
+            } else {
+                concatenated(&values).map_err(SegmentError::from)?
+            });
+        }
+        Ok(Some(columns))
+    }
+}
+
+/// What the segments of one request share.
+struct Reply {
+    columns: Vec<(ColumnId, SqlType)>,
+    /// The size of the values so far.
+    bytes: AtomicUsize,
+}
+
+impl Reply {
+    fn encode(&self, segments: &[Vec<ArrayRef>]) -> Result<Bytes, SegmentError> {
+        let schema = Arc::new(Schema::new(self.columns.iter().map(|(id, ty)| field(*id, *ty)).collect::<Vec<_>>()));
+        let column = |at: usize| concatenated(&segments.iter().map(|columns| columns[at].clone()).collect::<Vec<_>>());
+        encode_rows(&RecordBatch::try_new(schema, (0..self.columns.len()).map(column).collect::<Result<_, _>>()?)?)
     }
 }
 
 impl Picker {
     pub(crate) fn new(store: Arc<PageStore>) -> Picker {
-        Picker { store, open: Semaphore::new(OPEN_MAX), opened: Mutex::default() }
+        Picker { store, open: Semaphore::new(OPEN_MAX), decoders: Semaphore::new(OPEN_MAX), opened: Mutex::default() }
     }
 
     /// The rows at ascending positions of segments, encoded like delta rows; `None` if that is too much work.
@@ -91,14 +135,33 @@ impl Picker {
         let _turn = self.open.acquire().await.expect("the semaphore is never closed");
         let plans: Vec<_> = rows.into_iter().map(|(segment, positions)| self.plan(segment, positions, &columns)).collect();
         let plans = try_join_all(plans).await?;
-        let reads: Vec<Vec<PageRead>> = plans.iter().map(Plan::reads).collect();
         let decoded: usize = plans.iter().flat_map(Plan::picks).map(Pick::decoded_rows).sum();
-        if decoded > DECODED_VALUES_MAX || reads.iter().flatten().map(|read| read.length as usize).sum::<usize>() > READ_BYTES_MAX {
+        if decoded > DECODED_VALUES_MAX
+            || plans.iter().flat_map(Plan::reads).map(|read| read.length as usize).sum::<usize>() > READ_BYTES_MAX
+        {
             return Ok(None);
         }
-        let parts: Vec<_> = reads.iter().map(|reads| self.store.read_parts(reads)).collect();
-        let parts = try_join_all(parts).await?;
-        Ok(task::blocking(move || encoded(&plans, parts, &columns)).await?)
+        let reply = Arc::new(Reply { columns, bytes: AtomicUsize::new(0) });
+        let segments: Vec<_> = plans.into_iter().map(|plan| self.values(Arc::new(plan), reply.clone())).collect();
+        let segments: Option<Vec<_>> = try_join_all(segments).await?.into_iter().collect();
+        let Some(segments) = segments else { return Ok(None) };
+        let is_small = reply.bytes.load(Ordering::Relaxed) <= INLINE_BYTES_MAX;
+        let encode = move || reply.encode(&segments);
+        Ok(Some(if is_small { encode()? } else { task::blocking(encode).await? }))
+    }
+
+    /// From a directory, each strip is decoded as soon as it is read, while the processor's cache has it.
+    async fn values(&self, plan: Arc<Plan>, reply: Arc<Reply>) -> Result<Option<Vec<ArrayRef>>, PickError> {
+        let (first, shared) = (plan.reads().next(), (plan.clone(), reply.clone()));
+        if let Some(first) = first
+            && let Some(values) = self.store.read_directly(&first, move |read| shared.0.values(&shared.1, read).ok()).await
+        {
+            return Ok(values);
+        }
+        let parts: Vec<_> = plan.reads().map(|read| self.store.read(read)).collect();
+        let mut parts = try_join_all(parts).await?.into_iter();
+        let _turn = self.decoders.acquire().await.expect("the semaphore is never closed");
+        task::blocking(move || plan.values(&reply, &mut |_| Ok(parts.next().expect("each read has its bytes").0))).await
     }
 
     async fn plan(&self, segment: Arc<SegmentMeta>, positions: Vec<u32>, columns: &[(ColumnId, SqlType)]) -> Result<Plan, PickError> {
@@ -114,7 +177,10 @@ impl Picker {
 
     async fn open(&self, segment: &SegmentMeta) -> Result<Arc<Opened>, PickError> {
         let footer = Footer::parse(segment)?;
-        let directory = self.store.read_parts(footer.directory(segment).as_slice()).await?.pop();
+        let directory = match footer.directory(segment) {
+            Some(read) => Some(self.store.read_part(read).await?.0),
+            None => None,
+        };
         let bytes = FOOTER_GROWTH * segment.footer.len() + directory.as_ref().map_or(0, Bytes::len);
         let opened = Arc::new(Opened { footer, directory: directory.map(Directory::new).transpose()?, bytes });
         self.opened.lock().insert(segment.id, opened.clone());
@@ -133,28 +199,4 @@ impl OpenedSegments {
         }
         self.bytes -= self.segments.insert(id, opened).map_or(0, |old| old.bytes);
     }
-}
-
-/// `parts` has the bytes of each plan's reads. `None` if the values are too long for a reply.
-fn encoded(plans: &[Plan], parts: Vec<Vec<Bytes>>, columns: &[(ColumnId, SqlType)]) -> Result<Option<Bytes>, SegmentError> {
-    let mut values: Vec<_> = columns.iter().map(|(_, ty)| vec![new_empty_array(&ty.arrow())]).collect();
-    let (mut parts, mut bytes) = (parts.into_iter().flatten(), 0);
-    for plan in plans {
-        for ((picks, (_, ty)), values) in plan.columns.iter().zip(columns).zip(&mut values) {
-            values.extend(picks.is_none().then(|| new_null_array(&ty.arrow(), plan.rows)));
-            for pick in picks.iter().flatten() {
-                let mut next = || parts.next().expect("each read has its bytes");
-                let picked = pick.values(&plan.opened.footer, &plan.segment, *ty, next(), pick.dictionary.map(|_| next()))?;
-                // Views keep all that was decoded with them, and may repeat a long value.
-                bytes += bytes_of(&picked).max(picked.get_buffer_memory_size() / 4);
-                if bytes > READ_BYTES_MAX {
-                    return Ok(None);
-                }
-                values.push(picked);
-            }
-        }
-    }
-    let schema = Arc::new(Schema::new(columns.iter().map(|(id, ty)| field(*id, *ty)).collect::<Vec<_>>()));
-    let rows = RecordBatch::try_new(schema, values.iter().map(|parts| concatenated(parts)).collect::<Result<_, _>>()?)?;
-    encode_rows(&rows).map(Some)
 }
