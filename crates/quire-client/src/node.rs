@@ -93,6 +93,11 @@ impl Node {
         Ok(MembersClient::new(self.channel(&self.control)?))
     }
 
+    /// The members service over the bulk connection, which a request opens.
+    pub(crate) fn members_bulk(&self) -> Result<MembersClient<Channel>, Status> {
+        Ok(MembersClient::new(self.channel(&self.bulk)?))
+    }
+
     pub(crate) fn locks(&self) -> Result<LocksClient<Channel>, Status> {
         Ok(LocksClient::new(self.channel(&self.control)?))
     }

@@ -11,6 +11,8 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use quire_kit::clock;
 use quire_proto::v1;
+use quire_proto::v1::members_client::MembersClient;
+use tonic::transport::Channel;
 
 use crate::client::StorageClient;
 use crate::node::Node;
@@ -71,7 +73,7 @@ impl Nodes {
         let members = self.members();
         let others = members.iter().map(|member| &member.node).filter(|node| !self.configured.iter().any(|known| Arc::ptr_eq(known, node)));
         let asked = self.configured.iter().chain(others).cloned();
-        let answers = join_all(asked.map(|node| async move { Some((node.clone(), ask(&node).await?)) })).await;
+        let answers = join_all(asked.map(|node| async move { Some((node.clone(), ask(node.members().ok()?).await?)) })).await;
         self.learn(answers.into_iter().flatten().collect());
     }
 
@@ -109,12 +111,19 @@ impl Nodes {
     }
 }
 
-async fn ask(node: &Node) -> Option<v1::ListMembersReply> {
-    let mut client = node.members().ok()?;
+async fn ask(mut client: MembersClient<Channel>) -> Option<v1::ListMembersReply> {
     Some(clock::timeout(ASK_TIMEOUT, client.list(v1::ListMembersRequest {})).await.ok()?.ok()?.into_inner())
 }
 
 impl StorageClient {
+    /// Opens the connections for pages, so that the first query need not. A node that does not answer now is connected when it is needed.
+    pub fn connect_for_pages(&self) -> impl Future<Output = ()> + Send + 'static {
+        let questions: Vec<_> = self.inner.nodes.configured().iter().filter_map(|node| node.members_bulk().ok()).map(ask).collect();
+        async move {
+            join_all(questions).await;
+        }
+    }
+
     /// Keeps up with who belongs to the storage group, for as long as the client is there.
     pub fn follow_members(&self) -> impl Future<Output = ()> + Send + 'static {
         let inner = Arc::downgrade(&self.inner);

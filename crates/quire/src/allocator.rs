@@ -10,6 +10,7 @@ use std::thread;
 use std::time::Duration;
 
 use bytesize::ByteSize;
+use quire_kit::Shutdown;
 
 /// Memory that was freed stays with the process for so many milliseconds, ten times as long in whole arenas. Loads and scans ask for the
 /// same again at once; handed back to the kernel in between (mimalloc does so after 10 ms), it comes back as pages to be zeroed, which was a
@@ -104,15 +105,19 @@ const BLOCK_BYTES: usize = 4 << 20;
 /// Has the kernel give the process so much memory, in the background, for what it does first. A page of 4 KiB that is new to it is a fault,
 /// and is zeroed; a virtual machine first gets it from the host. That was a quarter of the processor time of queries that find their caches
 /// empty, as they do on a new node. What is not used goes back after the times above.
-pub(crate) fn touch(memory: ByteSize) {
-    let blocks = memory.as_u64() as usize / BLOCK_BYTES;
-    if blocks == 0 {
-        return;
-    }
-    let touched = move || drop((0..blocks).map_while(|_| block()).collect::<Vec<_>>());
+/// The signal says when that is done.
+pub(crate) fn touch(memory: ByteSize) -> Shutdown {
+    let (blocks, done) = (memory.as_u64() as usize / BLOCK_BYTES, Shutdown::new());
+    let signal = done.clone();
+    let touched = move || {
+        drop((0..blocks).map_while(|_| block()).collect::<Vec<_>>());
+        signal.trigger();
+    };
     if let Err(error) = thread::Builder::new().name("touch memory".into()).spawn(touched) {
         tracing::warn!(%error, "memory is not touched: first queries will wait for it");
+        done.trigger();
     }
+    done
 }
 
 /// Touched memory, unless there is no more.

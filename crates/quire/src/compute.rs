@@ -37,13 +37,14 @@ pub(crate) enum Role {
 pub(crate) fn run(args: Compute) -> anyhow::Result<ExitCode> {
     telemetry::init_logging();
     allocator::give_back(args.memory.limit());
-    allocator::touch(args.memory.touched());
+
     let role = Role::Compute { group: args.group, cache_dir: args.cache_dir, cache_disk_bytes: args.cache_disk.as_u64() };
     life::ComputeThreads::start()?.run(serve(args.member, role, args.memory))
 }
 
 /// Runs a node that has its process to itself.
 pub(crate) async fn serve(args: Member, role: Role, memory: ComputeMemory) -> anyhow::Result<ExitCode> {
+    let touched = allocator::touch(memory.touched());
     let metrics = http::collect_metrics()?;
     let signals = life::stop_at_signal(&Shutdown::new())?;
     let access = access::open(&args.access, &signals.stop)?;
@@ -52,8 +53,23 @@ pub(crate) async fn serve(args: Member, role: Role, memory: ComputeMemory) -> an
     let Member { listen, storage, peer, serving, .. } = args;
     let node = start(NodeOptions { listen, storage, trust, peer, role, memory, serving, access }, signals).await?;
     if let Some(address) = args.http {
+        // The first queries would compete with the thread that touches memory.
+        let has_memory = http::ready(move || {
+            let touched = touched.clone();
+            async move {
+                touched.triggered().await;
+                Ok(())
+            }
+        });
         // Until the process ends: a node that drains is watched more than any other.
-        http::serve(address, metrics, certificate.into_iter().chain([node.readiness()]).collect(), node.console(), Shutdown::new()).await?;
+        http::serve(
+            address,
+            metrics,
+            certificate.into_iter().chain([has_memory, node.readiness()]).collect(),
+            node.console(),
+            Shutdown::new(),
+        )
+        .await?;
     }
     node.stopped().await?;
     Ok(ExitCode::SUCCESS)

@@ -64,6 +64,7 @@ impl Engine {
         async move {
             let client = StorageClient::trusting(options.storage.clone(), options.trust.clone());
             task::spawn("follow the storage group", client.follow_members());
+            task::spawn("connect for pages", client.connect_for_pages());
             let cache = CacheOptions {
                 dir: options.cache_dir.clone(),
                 memory_bytes: options.cache_memory_bytes,
@@ -117,6 +118,7 @@ impl Engine {
                 open_planner: Engine::planner,
                 open_callee: Session::callee,
             });
+            super::warm_up::warm_up(&engine)?;
             super::run_builder::start(&engine);
             Ok(engine)
         }

@@ -42,3 +42,4 @@ pub(crate) mod transaction_block;
 pub(crate) mod transaction_control;
 pub(crate) mod transactions;
 pub(crate) mod two_phase;
+pub(crate) mod warm_up;
