@@ -15,6 +15,8 @@ use super::Group;
 
 /// For so long a request without entries waits for one that takes its place: a follower applies the last entry that much later.
 const WAIT_MAX: Duration = Duration::from_millis(10);
+/// While appends follow each other, a follower applies the entries of this time together.
+const HELD_MAX: Duration = Duration::from_millis(40);
 
 type Request = AppendEntriesRequest<Group>;
 
@@ -42,7 +44,7 @@ impl Told {
     pub(super) fn hold_back(&mut self, request: &mut Request, now: Instant) {
         let Some(committed) = request.leader_commit else { return };
         match self.0 {
-            Some((told, at)) if now - at < WAIT_MAX && request.entries.last().is_some_and(|last| last.log_id > committed) => {
+            Some((told, at)) if now - at < HELD_MAX && request.entries.last().is_some_and(|last| last.log_id > committed) => {
                 request.leader_commit = Some(told.min(committed));
             }
             _ => self.0 = Some((committed, now)),
@@ -94,7 +96,7 @@ mod tests {
         let (mut last, start) = (Told::default(), clock::now());
         for (committed, entries, waits, said) in [(1, 1, 0, 1), (2, 1, 0, 1), (3, 1, 1, 3), (4, 0, 1, 4)] {
             let mut request = request(committed, entries);
-            last.hold_back(&mut request, start + WAIT_MAX * waits);
+            last.hold_back(&mut request, start + HELD_MAX * waits);
             assert_eq!(told(Some(request)), Some((said, entries as usize)));
         }
     }

@@ -93,7 +93,8 @@ impl RaftNetworkFactory<Group> for Network {
             appends: KeptCall::default(),
             told: commit_notices::Told::default(),
             followers: self.followers.clone(),
-            is_spare: Arc::default(),
+            next_pause: Arc::default(),
+            has_appended: false,
         }
     }
 }
@@ -113,8 +114,9 @@ pub(crate) struct Peer {
     appends: KeptCall<v1::RaftMessage, v1::RaftMessage>,
     told: commit_notices::Told,
     followers: Arc<Followers>,
-    /// Set when a pause is to come before the next append.
-    is_spare: Arc<AtomicBool>,
+    next_pause: spare_followers::NextPause,
+    /// False for the connection that carries heartbeats.
+    has_appended: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -273,20 +275,22 @@ impl RaftNetworkV2<Group> for Peer {
         mut rpc: AppendEntriesRequest<Group>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Group>, RPCError<Group>> {
-        self.told.hold_back(&mut rpc, clock::now());
-        let Some(last) = rpc.entries.last().map(|last| last.log_id) else {
+        let (began, last) = (clock::now(), rpc.entries.last().map(|last| last.log_id));
+        self.told.hold_back(&mut rpc, began);
+        self.has_appended |= last.is_some();
+        if !self.has_appended {
             return Box::pin(self.sign_of_life(&rpc, option.hard_ttl())).await;
-        };
+        }
         let bytes = carried_bytes(&rpc);
         let answer = if bytes < KEPT_CALL_BYTES_MAX { self.append_small(&rpc).await? } else { None };
         let answer = match answer {
             Some(answer) => answer,
             None => Box::pin(self.append_alone(&rpc)).await?,
         };
-        if matches!(answer, AppendEntriesResponse::Success) {
-            let is_spare = self.followers.answered(self.node, last, &self.published.voters(), clock::now());
+        if let (AppendEntriesResponse::Success, Some(last)) = (&answer, last) {
+            let pause = self.followers.answered(self.node, last, &self.published.voters(), began..clock::now());
             let is_small = rpc.entries.len() < spare_followers::ENTRIES_MAX && bytes < spare_followers::BYTES_MAX;
-            self.is_spare.store(is_spare && is_small, Ordering::Relaxed);
+            *self.next_pause.lock() = pause.filter(|_| is_small);
         }
         Ok(answer)
     }
@@ -299,7 +303,7 @@ impl RaftNetworkV2<Group> for Peer {
     where
         S: Stream<Item = AppendEntriesRequest<Group>> + Send + Unpin + 'static,
     {
-        let requests = spare_followers::paced(commit_notices::joined(input), self.is_spare.clone());
+        let requests = spare_followers::paced(commit_notices::joined(input), self.next_pause.clone());
         stream_append_sequential(self, requests, option)
     }
 

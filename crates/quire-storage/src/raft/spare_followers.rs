@@ -5,8 +5,9 @@
 //! answers first and pauses no more. Only Raft decides what is committed.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+
 use std::time::Duration;
 
 use futures::stream::{self, BoxStream, StreamExt};
@@ -17,8 +18,11 @@ use quire_kit::clock::{self, Instant};
 
 use super::Group;
 
-/// Several appends' time on a busy log, and the most that a commit loses when a follower stalls.
-const PAUSE: Duration = Duration::from_millis(10);
+/// A pause lasts so many times as long as the append before it, within these bounds. The longest is the most that a commit loses when a
+/// follower stalls.
+const PAUSE_APPENDS: u32 = 12;
+const PAUSE_MIN: Duration = Duration::from_millis(10);
+const PAUSE_MAX: Duration = Duration::from_millis(50);
 /// An append of so many entries or bytes is worth its cost, and its follower may be catching up: no pause follows.
 pub(super) const ENTRIES_MAX: usize = 128;
 pub(super) const BYTES_MAX: usize = 1 << 20;
@@ -33,29 +37,34 @@ struct Follower {
 }
 
 impl Followers {
-    /// Notes that a follower has the log up to an entry. True when it is a spare.
-    pub(super) fn answered(&self, node: u64, has: LogIdOf<Group>, voters: &[u64], now: Instant) -> bool {
+    /// Notes that a follower has the log up to an entry, by an append that took this time. Gives its pause if it is a spare.
+    pub(super) fn answered(&self, node: u64, has: LogIdOf<Group>, voters: &[u64], time: Range<Instant>) -> Option<Duration> {
         let mut followers = self.0.lock();
         followers.retain(|other, _| *other != node && voters.contains(other));
-        let faster = followers.values().filter(|other| other.has >= has && other.pauses_until <= now).count();
+        let faster = followers.values().filter(|other| other.has >= has && other.pauses_until <= time.end).count();
         // The leader completes the majority. A learner never pauses, because it has to catch up.
         let is_spare = voters.contains(&node) && faster >= (voters.len() / 2).max(1);
-        followers.insert(node, Follower { has, pauses_until: if is_spare { now + PAUSE } else { now } });
-        is_spare
+        let pause = is_spare.then(|| ((time.end - time.start) * PAUSE_APPENDS).clamp(PAUSE_MIN, PAUSE_MAX));
+        followers.insert(node, Follower { has, pauses_until: time.end + pause.unwrap_or_default() });
+        pause
     }
 }
 
 type Requests = BoxStream<'static, AppendEntriesRequest<Group>>;
 
-/// The requests, with a pause wherever `is_spare` was set. Raft makes a request when it is asked for one, of all entries up to then.
-pub(super) fn paced(requests: Requests, is_spare: Arc<AtomicBool>) -> Requests {
-    let next = |(mut requests, is_spare): (Requests, Arc<AtomicBool>)| async move {
-        if is_spare.swap(false, Ordering::Relaxed) {
-            clock::sleep(PAUSE).await;
+/// The pause that is to come before a follower's next append.
+pub(super) type NextPause = Arc<Mutex<Option<Duration>>>;
+
+/// The requests, with the pauses between them. Raft makes a request when it is asked for one, of all entries up to then.
+pub(super) fn paced(requests: Requests, next_pause: NextPause) -> Requests {
+    let next = |(mut requests, next_pause): (Requests, NextPause)| async move {
+        let pause = next_pause.lock().take();
+        if let Some(pause) = pause {
+            clock::sleep(pause).await;
         }
-        Some((requests.next().await?, (requests, is_spare)))
+        Some((requests.next().await?, (requests, next_pause)))
     };
-    stream::unfold((requests, is_spare), next).boxed()
+    stream::unfold((requests, next_pause), next).boxed()
 }
 
 #[cfg(test)]
@@ -68,7 +77,12 @@ mod tests {
     fn check(voters: &[u64], answers: &[(u64, u64, u32, bool)]) {
         let (followers, start) = (Followers::default(), clock::now());
         for answer @ (node, index, pauses, is_spare) in answers {
-            assert_eq!(followers.answered(*node, log_id::<Group>(1, 1, *index), voters, start + PAUSE * *pauses), *is_spare, "{answer:?}");
+            let now = start + PAUSE_MIN * *pauses;
+            assert_eq!(
+                followers.answered(*node, log_id::<Group>(1, 1, *index), voters, now..now),
+                is_spare.then_some(PAUSE_MIN),
+                "{answer:?}"
+            );
         }
     }
 

@@ -53,7 +53,7 @@ const SLOW_GOES_ON_WITHIN: Duration = Duration::from_secs(30);
 /// What a group suffers from without a cure, and the seed to try first. A change of the nodes' messages may give a seed another story.
 const FAULTS: &[(Cure, &str, u64)] = &[
     (Cure::TimeForLargeEntries, "the group does not heal", 16),
-    (Cure::NoteBesideTheLog, "lacks what was acknowledged before", 3),
+    (Cure::NoteBesideTheLog, "lacks what was acknowledged before", 6),
     (Cure::Succession, "is full, and nobody commits", 3),
     (Cure::Succession, "stops, and nobody commits", 1),
 ];
