@@ -38,7 +38,7 @@ BUILD := --release --workspace $(LOCKED)
 BIN := $(CARGO_TARGET_DIR)/release/quire
 TIMED := scripts/timed.sh
 
-.PHONY: help setup setup-tests checkout release package demo cluster-demo dev test check fmt python javascript clippy deny build warnings packages tests docs chaos contention contention-slice elastic elastic-slice elastic-demo distributed distributed-slice distributed-sql branches lake migrate migrate-slice upgrade sim random-queries clients applications applications-slice isolation isolation-slice console chart manifests kubernetes fuzz bench bench-tpch bench-tpcds bench-clicks bench-results bench-cold bench-delta bench-statements bench-links bench-steady bench-documents bench-load bench-start bench-floors bench-scaling bench-tpch-tests bench-commits bench-applications bench-pgbench bench-versions bench-planning clean cargo rocksdb
+.PHONY: help setup setup-tests checkout release package demo cluster-demo dev test check fmt python javascript clippy deny build warnings packages tests docs chaos contention contention-slice elastic elastic-slice elastic-demo distributed distributed-slice distributed-sql branches lake migrate migrate-slice upgrade sim random-queries clients applications applications-slice isolation isolation-slice console chart manifests kubernetes fuzz bench bench-tpch bench-tpcds bench-clicks bench-results bench-cold bench-delta bench-statements bench-links bench-steady bench-documents bench-load bench-start bench-floors bench-scaling bench-tpch-tests bench-commits bench-applications bench-pgbench bench-versions bench-planning hot-functions clean cargo rocksdb
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
@@ -275,6 +275,10 @@ bench-versions: setup-tests release ## pgbench in turn on the program FROM=PATH 
 
 bench-planning: setup release ## the time to prepare and to plan the TPC-H queries, in turn on the program FROM=PATH and on this one
 	@scripts/bench.sh $(BIN) planning --before $(abspath $(FROM))
+
+hot-functions: setup-tests release ## profile small transactions, and list their functions for the linker; needs perf
+	@scripts/bench.sh $(BIN) hot_functions
+	@touch crates/quire/src/main.rs
 
 # --- tidy up --------------------------------------------------------------------------------------------------------
 

@@ -16,7 +16,8 @@ COPY . .
 # The caches outlive the layer: DataFusion and RocksDB are not compiled again for every change of ours.
 RUN --mount=type=cache,target=/root/.cargo/registry \
     --mount=type=cache,target=/target,sharing=locked \
-    CARGO_TARGET_DIR=/target cargo build --release --workspace --locked --bin quire \
+    CARGO_TARGET_DIR=/target RUSTC_WORKSPACE_WRAPPER=/quire/scripts/compile-ours.sh \
+    cargo build --release --workspace --locked --bin quire \
     && install -D --strip /target/release/quire /out/quire
 
 FROM debian:bookworm-slim

@@ -11,5 +11,6 @@ case " $* " in
 # To optimize tests takes far longer than they run. The simulation and the programs of tests/ link or start optimized code.
 *" crates/"*" --test "* | *" tests/"*" --test "*) exec clippy-driver "$@" -C opt-level=0 ;;
 *" tests/"* | *" crates/"*"/examples/"* | *" --crate-name build_script_build "*) exec clippy-driver "$@" ;;
+*" crates/quire/src/main.rs "*) exec "$@" -C "linker=$(dirname "${BASH_SOURCE[0]}")/link-hot-first.sh" ;;
 *) exec "$@" ;;
 esac

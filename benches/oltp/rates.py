@@ -73,16 +73,22 @@ def sysbench(args: argparse.Namespace, urls: Sequence[str]) -> Iterator[Figure]:
         raise Unfit(f"sysbench has left these numbers of rows and keys: {counts}")
 
 
-def tpcc(args: argparse.Namespace, urls: Sequence[str]) -> Iterator[Figure]:
+def prepare_tpcc(args: argparse.Namespace, urls: Sequence[str], size: Size) -> list[object]:
+    """Loads the tables, and gives the command of the clients without its URL."""
     command = [builtin.programs() / "pgbench", "-n", "-M", "prepared", "-c", args.clients, "-j", args.threads, "-T", args.duration]
-    for number, (script, weight) in enumerate(scripts(TPCC_SIZE)):
+    for number, (script, weight) in enumerate(scripts(size)):
         file = args.work / f"tpcc-{number}.sql"
         file.write_text(script)
         command += ["-f", f"{file}@{weight}"]
     for url in urls:
         with connect(url) as connection:
-            for statement in definitions(TPCC_SIZE):
+            for statement in definitions(size):
                 connection.execute(statement)
+    return command
+
+
+def tpcc(args: argparse.Namespace, urls: Sequence[str]) -> Iterator[Figure]:
+    command = prepare_tpcc(args, urls, TPCC_SIZE)
     yield compared(args, urls, "TPC-C", 0.5, lambda url: float(re.findall(r"tps = ([\d.]+)", output(args, *command, url))[0]))
     with connect(urls[1]) as quire:
         for condition, violations in VIOLATIONS.items():
