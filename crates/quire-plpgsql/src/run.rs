@@ -348,7 +348,9 @@ impl<'f> Frame<'f, '_> {
             Step::ReturnQuery(source) => Box::pin(self.return_query(source)),
             Step::Raise(raise) => Box::pin(self.raise(raise)),
             Step::Assert { condition, message } => Box::pin(self.assert(condition, message.as_ref())),
-            Step::Sql { statement, into, changes_rows } => Box::pin(self.sql(statement, into.as_ref(), *changes_rows)),
+            Step::Sql { statement, into, changes_rows, sets_found } => {
+                Box::pin(self.sql(statement, into.as_ref(), *changes_rows, *sets_found))
+            }
             Step::Execute { text, into, using } => Box::pin(self.execute(text, into.as_ref(), using)),
             Step::Perform(query) => Box::pin(self.perform(query)),
             Step::Call { statement, .. } => Box::pin(self.call_statement(statement)),

@@ -309,6 +309,8 @@ pub(crate) enum Step {
         statement: Expression,
         into: Option<Into>,
         changes_rows: bool,
+        /// Also when it returns no columns.
+        sets_found: bool,
     },
     Execute {
         text: Expression,

@@ -175,6 +175,7 @@ impl Parser<'_> {
         }
         let first = self.at;
         let changes_rows = ["insert", "update", "delete", "merge"].iter().any(|word| self.is_word(word));
+        let sets_found = changes_rows || self.is_word("with");
         let is_import = self.is_word("import");
         let defines_function = self.defines_function();
         let (mut into, mut hole) = (None, None);
@@ -221,7 +222,7 @@ impl Parser<'_> {
             statement.text.truncate(statement.text.trim_end().len());
         }
         self.check(&statement.text, Sql::Statement, start)?;
-        Ok(Step::Sql { statement, into, changes_rows })
+        Ok(Step::Sql { statement, into, changes_rows, sets_found })
     }
 
     /// CREATE FUNCTION and its kind may have a body with semicolons.

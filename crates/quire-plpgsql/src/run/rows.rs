@@ -23,9 +23,15 @@ impl<'f> Frame<'f, '_> {
         Ok((text, values))
     }
 
-    pub(super) async fn sql(&mut self, statement: &'f Expression, into: Option<&'f Into>, changes_rows: bool) -> Result<Flow, Error> {
+    pub(super) async fn sql(
+        &mut self,
+        statement: &'f Expression,
+        into: Option<&'f Into>,
+        changes_rows: bool,
+        sets_found: bool,
+    ) -> Result<Flow, Error> {
         let outcome = self.query(statement, rows_wanted(into, changes_rows)).await?;
-        let is_about_rows = outcome.columns.is_some() || changes_rows;
+        let is_about_rows = outcome.columns.is_some() || sets_found;
         self.row_count = outcome.count;
         if is_about_rows {
             self.set_found(outcome.count > 0);
