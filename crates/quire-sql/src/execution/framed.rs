@@ -67,7 +67,8 @@ impl WindowUDFImpl for Framed {
     }
 
     fn field(&self, args: WindowUDFFieldArgs) -> Result<FieldRef> {
-        Ok(Arc::new(self.result.as_ref().clone().with_name(args.name())))
+        // A frame may be empty.
+        Ok(Arc::new(self.result.as_ref().clone().with_name(args.name()).with_nullable(true)))
     }
 
     fn partition_evaluator(&self, args: PartitionEvaluatorArgs) -> Result<Box<dyn PartitionEvaluator>> {
