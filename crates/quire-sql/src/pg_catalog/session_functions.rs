@@ -11,8 +11,8 @@ use quire_types::Notification;
 use crate::SqlError;
 use crate::base::as_of;
 use crate::pg_catalog::udf::{Body, argument, describe, flags, nothing, register_all, repeat, text_of, truths};
-use crate::program::expr::session_values::{change_setting, setting, transaction_number};
 use crate::transaction::scope::ScopeCell;
+use crate::transaction::session_calls::{change_setting, setting, transaction_number};
 
 /// Says something to those who listen, once the transaction has committed.
 pub(crate) const PG_NOTIFY: &str = "pg_notify";

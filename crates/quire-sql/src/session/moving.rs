@@ -29,7 +29,7 @@ use crate::syntax::parse::Parsed;
 use crate::syntax::pg_statement::Command;
 use crate::transaction::named_statements::ListedStatement;
 use crate::transaction::open_sessions;
-use crate::transaction::sequences::SequencesState;
+use crate::transaction::own_sequences::SequencesState;
 
 const IDENTITY: &str = "identity";
 const SETTINGS: &str = "settings";

@@ -4,8 +4,10 @@
 
 use quire_client::WantedLock;
 
-use crate::transaction::key_locks::KEY_LOCKS_MAX;
 use crate::transaction::locks::Locks;
+
+/// This bounds the leader's memory for one transaction. The commit checks further keys.
+const LOCKS_MAX: usize = 65_536;
 
 #[derive(Default)]
 pub(super) struct DrawnKeys {
@@ -23,7 +25,7 @@ impl DrawnKeys {
 impl Locks {
     pub(crate) fn note_drawn_keys(&self, locks: impl Iterator<Item = WantedLock>) {
         if let Some(mut state) = self.state() {
-            let (mark, room) = (self.mark(), KEY_LOCKS_MAX - state.drawn_keys.sent - state.drawn_keys.unsent.len());
+            let (mark, room) = (self.mark(), LOCKS_MAX - state.drawn_keys.sent - state.drawn_keys.unsent.len());
             state.drawn_keys.unsent.extend(locks.take(room).map(|lock| (mark, lock)));
         }
     }

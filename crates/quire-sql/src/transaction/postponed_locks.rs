@@ -12,8 +12,8 @@ use quire_client::{View, WantedLock};
 use quire_types::{LockMode, LockName, TableId};
 
 use crate::SqlError;
+use crate::transaction::own_sequences::{OwnSequences, SequencesState};
 use crate::transaction::row_keys::{KeyValue, has_same_rows};
-use crate::transaction::sequences::{OwnSequences, SequencesState};
 
 /// So many locks fill one request. A long statement takes them then, and so learns early of contention.
 const UNASKED_MAX: usize = 4096;

@@ -27,9 +27,10 @@ use crate::transaction::locks::Locks;
 use crate::transaction::named_statements::Listed;
 use crate::transaction::notifications::Inbox;
 use crate::transaction::open_sessions::{OpenSession, OpenSessions};
+use crate::transaction::own_sequences::OwnSequences;
 use crate::transaction::pending_write::Writes;
 use crate::transaction::progress::Progress;
-use crate::transaction::sequences::{OwnSequences, Sequences};
+use crate::transaction::sequences::Sequences;
 
 /// What a statement sees: committed rows at a snapshot, and the transaction's own changes.
 #[derive(Clone)]

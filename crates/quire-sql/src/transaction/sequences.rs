@@ -9,7 +9,6 @@
 //! A sequence that the transaction itself has made or altered is not in the log yet: the session moves it, and the commit carries
 //! where it has come.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -22,7 +21,7 @@ use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::errors::{client_error, outcome_error};
 use crate::transaction::locks::OwnedLocks;
 use crate::transaction::scope::{Scope, ScopeCell};
-use crate::transaction::sequence_blocks::{Blocks, Identity, identity};
+use crate::transaction::sequence_blocks::{Blocks, identity};
 use crate::transaction::state::Transaction;
 
 /// Other nodes take blocks of the same sequence at the same moment; each attempt is one of theirs that succeeded.
@@ -133,50 +132,6 @@ fn check_settable(sequence: &SequenceDef, value: i64) -> Result<(), SqlError> {
 fn exhausted(sequence: &SequenceDef) -> SqlError {
     let (end, bound) = if sequence.increment > 0 { ("maximum", sequence.max) } else { ("minimum", sequence.min) };
     SqlError::new("2200H", format!("nextval: reached {end} value of sequence \"{}\" ({bound})", sequence.name))
-}
-
-/// What a session remembers of sequences.
-#[derive(Default)]
-pub(crate) struct OwnSequences {
-    /// What `currval` gives.
-    values: HashMap<Identity, i64>,
-    last: Option<Identity>,
-    /// Where sequences are that the transaction has made or altered.
-    uncommitted: HashMap<TableId, SequencePosition>,
-}
-
-/// What `currval` and `lastval` give, for a session that moves to another node or a statement that runs again.
-#[derive(Clone, Default, PartialEq, serde::Serialize, serde::Deserialize)]
-#[serde(default)]
-pub(crate) struct SequencesState {
-    values: Vec<(Identity, i64)>,
-    last: Option<Identity>,
-}
-
-impl OwnSequences {
-    pub(crate) fn state(&self) -> SequencesState {
-        SequencesState { values: self.values.iter().map(|(sequence, value)| (*sequence, *value)).collect(), last: self.last }
-    }
-
-    pub(crate) fn adopt(&mut self, state: &SequencesState) {
-        (self.values, self.last) = (state.values.iter().copied().collect(), state.last);
-    }
-
-    /// Where the transaction has brought a sequence that it made or altered.
-    pub(crate) fn uncommitted(&self, id: TableId) -> Option<SequencePosition> {
-        self.uncommitted.get(&id).copied()
-    }
-
-    /// The transaction defines the sequence (again).
-    pub(crate) fn defined(&mut self, id: TableId) {
-        self.uncommitted.remove(&id);
-    }
-
-    /// DISCARD SEQUENCES.
-    pub(crate) fn discard(&mut self) {
-        self.values.clear();
-        self.last = None;
-    }
 }
 
 impl Scope {

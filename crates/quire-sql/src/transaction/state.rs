@@ -26,10 +26,10 @@ use crate::transaction::default_privileges::first_rights;
 use crate::transaction::deferred_checks::{Deferred, Key, Waiting};
 use crate::transaction::locks::{Locks, OwnedLocks};
 use crate::transaction::notifications::Said;
+use crate::transaction::own_sequences::OwnSequences;
 use crate::transaction::pending_write::{PILED_BYTES_MAX, PendingWrite, Writes};
 use crate::transaction::pinned_ids::IdPin;
 use crate::transaction::scope::Scope;
-use crate::transaction::sequences::OwnSequences;
 use crate::transaction::temporary_tables::{TempObjects, is_temporary};
 
 /// Rows and keys that make a commit in no time.

@@ -14,7 +14,7 @@ mod kernel;
 pub(super) mod node;
 mod rows;
 mod runtime;
-pub(crate) mod session_values;
+mod session_values;
 mod sets;
 
 use std::borrow::Cow;

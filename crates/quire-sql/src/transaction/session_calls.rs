@@ -1,0 +1,33 @@
+//! The functions of settings and of the transaction that plans and row programs share.
+
+use crate::SqlError;
+use crate::transaction::scope::ScopeCell;
+
+/// `txid_current()`: the same within a transaction, higher in one that began later, and another one in each session.
+pub(crate) fn transaction_number(cell: &ScopeCell) -> i64 {
+    const SESSIONS: i64 = 1 << 10;
+    cell.with(|scope| scope.began) * SESSIONS + i64::from(cell.backend_pid()).rem_euclid(SESSIONS)
+}
+
+/// `current_setting(name, may_be_missing)`.
+pub(crate) fn setting(cell: &ScopeCell, name: Option<&str>, may_be_missing: bool) -> Result<Option<String>, SqlError> {
+    match name.map(|name| cell.settings().lock().shown(name)) {
+        Some(Err(_)) if may_be_missing => Ok(None),
+        shown => shown.transpose(),
+    }
+}
+
+/// `set_config(name, value, is_local)`.
+pub(crate) fn change_setting(cell: &ScopeCell, name: Option<&str>, value: Option<&str>, is_local: bool) -> Result<String, SqlError> {
+    let Some(name) = name else { return Err(SqlError::new("22004", "SET requires parameter name")) };
+    if let Some(value) = value {
+        cell.check_setting(name, value, &cell.catalog().access)?;
+    }
+    let mut settings = cell.settings().lock();
+    match value {
+        Some(value) if is_local => settings.set_local(name, value)?,
+        Some(value) => settings.set(name, value)?,
+        None => settings.reset(Some(name))?,
+    }
+    settings.shown(name)
+}
