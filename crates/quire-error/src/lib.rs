@@ -2,6 +2,7 @@
 #![forbid(unsafe_code)]
 
 use std::fmt;
+use std::ops::{Deref, DerefMut};
 
 use quire_types::{SchemaId, TableDef, TableId};
 
@@ -9,8 +10,14 @@ mod names;
 pub use names::{is_reserved, quoted};
 
 /// An error in Postgres' terms. Made here and in the engine, printed by the door.
+///
+/// The fields are boxed, because each result of each call would otherwise be as large as they are.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SqlError {
+pub struct SqlError(Box<ErrorFields>);
+
+/// What an [`SqlError`] says.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ErrorFields {
     /// SQLSTATE, five characters.
     pub code: &'static str,
     /// Primary message: lower case, no full stop.
@@ -63,8 +70,9 @@ pub struct ErrorObject {
 
 impl SqlError {
     /// An error with a code and a message.
+    #[cold]
     pub fn new(code: &'static str, message: impl Into<String>) -> SqlError {
-        SqlError {
+        SqlError(Box::new(ErrorFields {
             code,
             message: message.into(),
             detail: None,
@@ -75,7 +83,12 @@ impl SqlError {
             object: ErrorObject::default(),
             inner: None,
             values: RowValues::Unchecked,
-        }
+        }))
+    }
+
+    /// Takes the error apart.
+    pub fn into_fields(self) -> ErrorFields {
+        *self.0
     }
 
     /// Adds a detail.
@@ -139,7 +152,7 @@ impl SqlError {
     /// Adds a context line below those that there are.
     pub fn with_context(mut self, context: impl Into<String>) -> SqlError {
         let context = context.into();
-        self.context = Some(self.context.map_or(context.clone(), |inner| format!("{inner}\n{context}")));
+        self.context = Some(self.context.take().map_or(context.clone(), |inner| format!("{inner}\n{context}")));
         self
     }
 
@@ -185,6 +198,20 @@ impl SqlError {
     /// 57014.
     pub fn cancelled() -> SqlError {
         SqlError::new("57014", "canceling statement due to user request")
+    }
+}
+
+impl Deref for SqlError {
+    type Target = ErrorFields;
+
+    fn deref(&self) -> &ErrorFields {
+        &self.0
+    }
+}
+
+impl DerefMut for SqlError {
+    fn deref_mut(&mut self) -> &mut ErrorFields {
+        &mut self.0
     }
 }
 

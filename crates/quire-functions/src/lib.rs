@@ -1,7 +1,7 @@
 //! Values of Postgres' types, and functions on them: what depends on nothing but its arguments and the session's clock and settings.
 #![forbid(unsafe_code)]
 
-pub use quire_error::{ErrorObject, RowValues, SqlError, character_position, is_reserved, quoted};
+pub use quire_error::{ErrorFields, ErrorObject, RowValues, SqlError, character_position, is_reserved, quoted};
 
 mod geometry;
 mod text_search;

@@ -296,7 +296,7 @@ mod tests {
 
     #[test]
     fn lengths_that_lie_are_refused_before_anything_is_allocated() {
-        let refused = |bytes: &[u8]| split(&mut BytesMut::from(bytes), MAX, None).unwrap_err().message;
+        let refused = |bytes: &[u8]| split(&mut BytesMut::from(bytes), MAX, None).unwrap_err().into_fields().message;
         assert_eq!(refused(b"Q\x40\x00\x00\x00"), "invalid message length");
         assert_eq!(refused(b"Q\xff\xff\xff\xff"), "invalid message length");
         assert_eq!(refused(b"Q\x00\x00\x00\x03"), "invalid message length");

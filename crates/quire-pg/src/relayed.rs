@@ -187,7 +187,7 @@ fn check(door: &Door, hello: &Hello) -> Result<(), SqlError> {
             .with_hint("Give the proxy the --admin-password-file and --hba-file that compute nodes have."));
     }
     if door.proxy.is_none() && door.stop.drain.is_triggered() {
-        return Err(SqlError::new("57P03", shutting_down().message));
+        return Err(SqlError::new("57P03", shutting_down().into_fields().message));
     }
     Ok(())
 }

@@ -79,7 +79,10 @@ impl Binder<'_> {
     pub(crate) fn written_call(&mut self, call: &ast::Function) -> Result<Expr> {
         let (name, clauses) = (QualifiedName::of(&call.name)?, Clauses::of(call));
         if let Some(value) = self.keyword_function(&call.name, arguments::written(call))? {
-            return clauses.check(&name, FunctionKind::Scalar, true).map(|()| value).map_err(|error| name.at.error("42601", error.message));
+            return clauses
+                .check(&name, FunctionKind::Scalar, true)
+                .map(|()| value)
+                .map_err(|error| name.at.error("42601", error.into_fields().message));
         }
         let mut args = self.call_arguments(if clauses.has_star { &[] } else { arguments::written(call) })?;
         for key in clauses.within_group {

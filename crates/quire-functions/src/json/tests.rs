@@ -4,7 +4,9 @@ use super::{canonical, check, concatenated, contains, items, members, plain, pre
 fn a_value_is_kept_in_one_form() {
     let kept = |text: &str| match canonical(text) {
         Ok(value) => value,
-        Err(error) => format!("{} {} {}", error.code, error.detail.unwrap_or(error.message), error.context.unwrap_or_default()),
+        Err(error) => {
+            format!("{} {} {}", error.code, error.detail.as_ref().unwrap_or(&error.message), error.context.as_deref().unwrap_or_default())
+        }
     };
     for (text, expected) in [
         (r#" { "bb" : 1 , "a":[ 1,2 ], "c" : {} } "#, r#"{"a": [1, 2], "c": {}, "bb": 1}"#),

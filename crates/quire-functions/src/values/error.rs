@@ -107,7 +107,7 @@ impl From<ValueError> for SqlError {
 /// What a value is refused for has no place in a statement, and names no object.
 impl From<SqlError> for ValueError {
     fn from(error: SqlError) -> ValueError {
-        let SqlError { code, message, detail, hint, context, .. } = error;
+        let quire_error::ErrorFields { code, message, detail, hint, context, .. } = error.into_fields();
         ValueError { code, message, detail, hint, context }
     }
 }

@@ -315,7 +315,7 @@ pub(super) fn as_alteration(error: SqlError, def: &TableDef) -> SqlError {
         ("23502", Some(column)) => contains_nulls(def, column),
         ("23514", _) => check_violated(def, &constraint),
         ("23505", _) => {
-            let detail = error.detail.unwrap_or_default().replace(" already exists.", " is duplicated.");
+            let detail = error.detail.as_deref().unwrap_or_default().replace(" already exists.", " is duplicated.");
             not_unique(def, &constraint, detail)
         }
         _ => error,

@@ -26,7 +26,7 @@ impl StatementContext {
                 Ok(database) => CommentTarget::Database(database.id),
                 // A dump may be of a database with another name.
                 Err(error) => {
-                    self.notice("WARNING", "3D000", error.message);
+                    self.notice("WARNING", "3D000", error.into_fields().message);
                     return Ok(done);
                 }
             },

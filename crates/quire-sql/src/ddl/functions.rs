@@ -314,7 +314,7 @@ impl StatementContext {
                 found => found?,
             };
             if if_exists && found.is_none() {
-                let missing = missing_routine(&resolver, routine).message;
+                let missing = missing_routine(&resolver, routine).into_fields().message;
                 let missing = match &routine.arguments {
                     Some(_) => missing,
                     None => format!("{} {}() does not exist", kind.name(), split(&routine.name)?.1),

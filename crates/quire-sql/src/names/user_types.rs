@@ -3,6 +3,7 @@
 use datafusion::sql::sqlparser::ast::ObjectName;
 use quire_binder::Type;
 use quire_binder::names::split;
+use quire_functions::ErrorFields;
 use quire_types::{Catalog, TypeDef, TypeId, UserTypes, row_types_named_in};
 
 use crate::SqlError;
@@ -41,7 +42,7 @@ pub(crate) fn named(catalog: &Catalog, path: &[String], text: String) -> String 
 
 /// An error in the words of its user, who knows types by their names.
 pub(crate) fn named_error(catalog: &Catalog, path: &[String], mut error: SqlError) -> SqlError {
-    let SqlError { message, detail, hint, .. } = &mut error;
+    let ErrorFields { message, detail, hint, .. } = &mut *error;
     for text in [Some(message), detail.as_mut(), hint.as_mut()].into_iter().flatten() {
         *text = named(catalog, path, std::mem::take(text));
     }

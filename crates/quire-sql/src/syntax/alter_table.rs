@@ -285,7 +285,7 @@ mod tests {
                 other => (format!("{other:?}"), String::new()),
             },
             Ok(Command::Sql(statement)) => (statement.to_string(), String::new()),
-            Err(error) => (error.message, String::new()),
+            Err(error) => (error.into_fields().message, String::new()),
         }
     }
 

@@ -189,7 +189,7 @@ mod tests {
     fn read(sql: &str) -> Result<CopyStatement, String> {
         let tokens = tokens(sql);
         let mut reader = Reader { tokens: &tokens, at: 1 };
-        parse(&mut reader).and_then(|copy| reader.end().map(|()| copy)).map_err(|error| error.message)
+        parse(&mut reader).and_then(|copy| reader.end().map(|()| copy)).map_err(|error| error.into_fields().message)
     }
 
     fn options(sql: &str) -> Vec<(String, CopyValue)> {

@@ -147,7 +147,7 @@ mod tests {
         let read = |sql: &str| match split(&Arc::<str>::from(sql).into()).map(|mut parsed| parsed.remove(0).command) {
             Ok(Command::Pg(statement)) => format!("{statement:?}"),
             Ok(Command::Sql(statement)) => statement.to_string(),
-            Err(error) => error.message,
+            Err(error) => error.into_fields().message,
         };
         let found = read(
             "CREATE TABLE r (a int, CONSTRAINT x EXCLUDE USING gist (a WITH =, (b + 1) gist_ops WITH OPERATOR(pg_catalog.&&)) \

@@ -173,7 +173,7 @@ mod tests {
         match split(&Arc::<str>::from(sql).into()).map(|mut parsed| parsed.remove(0).command) {
             Ok(Command::Pg(statement)) => format!("{statement:?}"),
             Ok(Command::Sql(statement)) => statement.to_string(),
-            Err(error) => error.message,
+            Err(error) => error.into_fields().message,
         }
     }
 

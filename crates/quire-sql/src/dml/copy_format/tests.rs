@@ -26,7 +26,7 @@ fn decode(options: &CopyOptions, types: &[SqlType], data: &[u8], cut: usize) -> 
 
 fn show(result: Result<RecordBatch, SqlError>) -> String {
     match result {
-        Err(e) => format!("{} {} | {}", e.code, e.message, e.context.unwrap_or_default()),
+        Err(e) => format!("{} {} | {}", e.code, e.message, e.context.as_deref().unwrap_or_default()),
         Ok(batch) => {
             let mut encoder = CopyEncoder::new(
                 CopyOptions { null: Some("∅".into()), ..CopyOptions::new(CopyFormat::Text) },
@@ -173,7 +173,11 @@ fn blocks_give_the_rows_and_the_first_error_that_single_lines_give() {
             data += ["\n", "\r\n", "\r"][case % 3];
         }
         let data: Vec<u8> = data.bytes().map(|byte| if byte == b'~' { 0xff } else { byte }).collect();
-        let read = |cut| decode(&CopyOptions::new(format), &types, &data, cut).map_err(|error| (error.code, error.message, error.context));
+        let read = |cut| {
+            decode(&CopyOptions::new(format), &types, &data, cut)
+                .map_err(SqlError::into_fields)
+                .map_err(|error| (error.code, error.message, error.context))
+        };
         let expected = read(1);
         assert_eq!(read(100 + draw(2000)), expected, "{:?}", String::from_utf8_lossy(&data));
         failures += usize::from(expected.is_err());

@@ -1,13 +1,13 @@
 //! Errors on their way between the interpreter and the session.
 
-use quire_functions::lasting;
+use quire_functions::{ErrorFields, lasting};
 use quire_plpgsql::Error;
 
 use crate::SqlError;
 
 /// What the interpreter is told of an error of a statement.
 pub(crate) fn inner(error: SqlError) -> Error {
-    let SqlError { code, message, detail, hint, context, object, inner, .. } = error;
+    let ErrorFields { code, message, detail, hint, context, object, inner, .. } = error.into_fields();
     Error {
         detail,
         hint,
