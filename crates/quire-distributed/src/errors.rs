@@ -53,7 +53,7 @@ impl Failure {
 
 impl From<SqlError> for Failure {
     fn from(error: SqlError) -> Failure {
-let error = error.into_fields();
+        let error = error.into_fields();
         Failure::Sql {
             code: error.code.to_string(),
             message: error.message,
