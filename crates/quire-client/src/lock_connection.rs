@@ -4,7 +4,7 @@
 //! The ends of waits arrive on a stream of events. When that stream or a request fails, all locks of the connection are lost: the
 //! transactions go on, and the log certifies them. The next request for a lock opens a new connection.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -77,6 +77,32 @@ pub(crate) struct Owner {
     pub(crate) was_surrendered: bool,
     /// Its last request that nobody waits for, unless that was answered before its commit.
     pub(crate) unawaited: Option<u64>,
+    pub(crate) reserved: Reserved,
+}
+
+/// Locks that the leader may have granted without `held` knowing. A statement that takes one of them again must not release it.
+#[derive(Debug, Default)]
+pub(crate) struct Reserved {
+    locks: BTreeSet<(LockName, LockMode)>,
+    by_mark: BTreeMap<u64, Vec<(LockName, LockMode)>>,
+}
+
+impl Reserved {
+    pub(crate) fn add(&mut self, lock: (LockName, LockMode), mark: u64) {
+        if self.locks.insert(lock) {
+            self.by_mark.entry(mark).or_default().push(lock);
+        }
+    }
+
+    pub(crate) fn contains(&self, lock: &(LockName, LockMode)) -> bool {
+        self.locks.contains(lock)
+    }
+
+    pub(crate) fn forget_since(&mut self, mark: u64) {
+        for lock in self.by_mark.split_off(&mark).into_values().flatten() {
+            self.locks.remove(&lock);
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -88,7 +114,15 @@ pub(crate) struct Grant {
 
 impl Owner {
     pub(crate) fn new(wire: v1::LockOwner) -> Owner {
-        Owner { wire, held: BTreeMap::new(), order: vec![], is_remote: false, was_surrendered: false, unawaited: None }
+        Owner {
+            wire,
+            held: BTreeMap::new(),
+            order: vec![],
+            is_remote: false,
+            was_surrendered: false,
+            unawaited: None,
+            reserved: Reserved::default(),
+        }
     }
 
     fn modes(name: LockName) -> std::ops::RangeInclusive<(LockName, LockMode)> {

@@ -236,6 +236,7 @@ impl TransactionLocks {
                 connection.answers.insert(request, oneshot::channel().0);
                 let owner = self.owner(connection);
                 (owner.is_remote, owner.unawaited) = (true, Some(request));
+                part.iter().for_each(|lock| owner.reserved.add((lock.name, lock.mode), mark));
             }
         });
     }
@@ -399,11 +400,12 @@ impl TransactionLocks {
         }
     }
 
-    /// Releases locks that the leader has granted and that have turned out to be needless.
+    /// Releases locks that the leader has granted and that have turned out to be needless. Reserved ones stay.
     pub fn release(&self, locks: impl IntoIterator<Item = (LockName, LockMode)>) {
         let is_due = self.with(|connection| {
             let owner = self.owner(connection);
-            let locks: Vec<v1::Lock> = locks.into_iter().filter(|lock| owner.held.remove(lock).is_some()).map(Into::into).collect();
+            let needless = locks.into_iter().filter(|lock| owner.held.remove(lock).is_some() && !owner.reserved.contains(lock));
+            let locks: Vec<v1::Lock> = needless.map(Into::into).collect();
             (!locks.is_empty()).then(|| connection.push(Operation::Release(Held { owner: Some(self.wire), mark: 0, locks })))
         });
         if is_due.flatten().is_some() {
@@ -425,6 +427,7 @@ impl TransactionLocks {
     pub fn release_since(&self, mark: u64) -> bool {
         let is_due = self.with(|connection| {
             let owner = connection.owners.get_mut(&self.wire.number)?;
+            owner.reserved.forget_since(mark);
             while let Some((taken_at, name, mode)) = owner.order.pop_if(|(taken_at, ..)| *taken_at >= mark) {
                 if owner.held.get(&(name, mode)).is_some_and(|grant| grant.mark == taken_at) {
                     owner.held.remove(&(name, mode));
