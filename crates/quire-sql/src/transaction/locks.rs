@@ -255,7 +255,9 @@ impl Locks {
             held.locker.client.known_view().filter(|_| since > seen).into_iter().for_each(|view| held.note_view(view));
             return Ok(Taken { done, since, ..Taken::default() });
         }
-        if !matches!(if_locked, IfLocked::Skip { .. } | IfLocked::Fail) {
+        if matches!(if_locked, IfLocked::Skip { .. } | IfLocked::Fail) {
+            self.keep_marks_of(wanted);
+        } else {
             // They need no request of their own here.
             self.reserve_drawn_keys();
             self.take_postponed().await?;

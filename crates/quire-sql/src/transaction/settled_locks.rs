@@ -39,8 +39,18 @@ impl Locks {
     /// Comes before a request in the midst of a statement. A lock has the mark of its first grant, and the rollback of the block under way
     /// must not release what was postponed before that block.
     pub(super) fn keep_marks(&self) {
-        let earlier = self.state().map(|state| state.postponed.unasked_before(self.mark())).unwrap_or_default();
+        self.reserve(&self.postponed_before_block());
+    }
+
+    /// Likewise before a request that does not wait, and so leaves the other postponed locks for later.
+    pub(super) fn keep_marks_of(&self, wanted: &[WantedLock]) {
+        let mut earlier = self.postponed_before_block();
+        earlier.retain(|(_, lock)| wanted.iter().any(|other| other.name == lock.name));
         self.reserve(&earlier);
+    }
+
+    fn postponed_before_block(&self) -> Vec<(u64, WantedLock)> {
+        self.state().map(|state| state.postponed.unasked_before(self.mark())).unwrap_or_default()
     }
 
     /// Notes a lock on a row that was found in a view, or on a key that was checked there.
