@@ -39,6 +39,7 @@ impl Binder<'_> {
         let Source::Table(table) = &mut change.target.source else { return Ok(()) };
         // An INSERT looks at no row of the table's children.
         table.only |= is_insert;
+        let relation = table.def.name.clone();
         // Without a kind of check, the conditions choose the rows that the statement finds.
         let wanted = [
             (is_merge, None, Select),
@@ -61,7 +62,9 @@ impl Binder<'_> {
                 conditions.extend(self.policy_checks(&change.target, Select, RowVersion::Existing, role)?);
             }
             if let Some(kind) = kind {
-                change.checks.extend(conditions.into_iter().map(|(name, condition)| RowCheck { kind, name, condition }));
+                for (name, condition) in conditions {
+                    change.checks.push(RowCheck { kind, relation: relation.clone(), name, condition });
+                }
             } else if let Source::Table(table) = &mut change.target.source {
                 table.policy = Some(Expr::and(conditions.into_iter().map(|(_, condition)| condition).collect()));
             }

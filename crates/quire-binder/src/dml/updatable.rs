@@ -124,7 +124,7 @@ impl Binder<'_> {
             let is_checked = (cascades || view.options.check.is_some()) && command != PolicyCommand::Delete;
             cascades |= view.options.check == Some(ViewCheck::Cascaded);
             if let Some(condition) = select.filter.clone().filter(|_| is_checked) {
-                change.checks.insert(0, RowCheck { kind: CheckKind::View, name: Some(view.name.clone()), condition });
+                change.checks.insert(0, RowCheck { kind: CheckKind::View, relation: view.name.clone(), name: None, condition });
             }
             change.views.insert(0, (view, select.filter.clone()));
         }

@@ -116,7 +116,9 @@ pub enum MergeAction {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct RowCheck {
     pub kind: CheckKind,
-    /// The view, or the restrictive policy; `None` for the permissive policies together.
+    /// The name of the view, or of the table that has the policies. The rows may be those of a partition.
+    pub relation: String,
+    /// The restrictive policy; `None` for the permissive policies together, and for a view.
     pub name: Option<String>,
     pub condition: Expr,
 }

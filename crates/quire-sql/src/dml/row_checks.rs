@@ -33,11 +33,11 @@ impl StatementContext {
             CheckKind::Conflicting => ("new", " (USING expression)"),
             CheckKind::MergeUpdate | CheckKind::MergeDelete => ("target", " (USING expression)"),
             CheckKind::View => {
-                return SqlError::new("44000", format!("new row violates check option for view{name}"))
+                return SqlError::new("44000", format!("new row violates check option for view \"{}\"", check.relation))
                     .with_failing_row(table.id, failing_row(table, rows, row, &self.statement_home()));
             }
         };
-        SqlError::new("42501", format!("{which} row violates row-level security policy{name}{using} for table \"{}\"", table.name))
+        SqlError::new("42501", format!("{which} row violates row-level security policy{name}{using} for table \"{}\"", check.relation))
     }
 
     /// The first row of which a condition is not true.
