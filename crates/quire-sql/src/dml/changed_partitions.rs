@@ -47,6 +47,7 @@ impl StatementContext {
         table: &Arc<TableDef>,
         batches: Vec<RecordBatch>,
         what: &'static str,
+        checked: Option<&Change>,
         transaction: &mut Transaction,
     ) -> Result<Vec<RecordBatch>, SqlError> {
         let spread = self.all_spread(table, batches, transaction)?;
@@ -54,7 +55,7 @@ impl StatementContext {
         let intent = Intent { parts: &parts, ..Intent::to_insert(what, table) };
         let Begun { triggers, mode } = self.begin_change(&intent, None, transaction).await?;
         let statement = self.begin_parts();
-        let written = self.insert_spread(table, spread, (what, &mode), transaction).await?;
+        let written = self.insert_spread(table, spread, (what, &mode), checked, transaction).await?;
         self.end_triggers(triggers, intent.operations, transaction).await?;
         self.end_parts(statement, transaction).await?;
         Ok(written)
@@ -66,10 +67,11 @@ impl StatementContext {
         table: &Arc<TableDef>,
         batches: Vec<RecordBatch>,
         statement: (&'static str, &WriteMode),
+        checked: Option<&Change>,
         transaction: &mut Transaction,
     ) -> Result<Vec<RecordBatch>, SqlError> {
         let spread = self.all_spread(table, batches, transaction)?;
-        self.insert_spread(table, spread, statement, transaction).await
+        self.insert_spread(table, spread, statement, checked, transaction).await
     }
 
     async fn insert_spread(
@@ -77,13 +79,14 @@ impl StatementContext {
         table: &Arc<TableDef>,
         spread: Vec<Spread>,
         (what, mode): (&'static str, &WriteMode),
+        checked: Option<&Change>,
         transaction: &mut Transaction,
     ) -> Result<Vec<RecordBatch>, SqlError> {
         let mut written = vec![];
         for Spread { table: part, rows, places } in in_write_order(spread, mode) {
             let intent = Intent::to_insert(what, &part);
             let begun = self.begin_change(&intent, Some(mode.clone()), transaction).await?;
-            let rows = Box::pin(self.insert_rows(&intent, begun, vec![rows], transaction)).await?;
+            let rows = Box::pin(self.insert_rows(&intent, begun, vec![rows], checked, transaction)).await?;
             written.push((shown(&rows, &part, table)?, places));
         }
         in_their_order(table, written)
@@ -190,7 +193,7 @@ impl StatementContext {
     ) -> Result<(), SqlError> {
         for (part, batch) in std::mem::take(&mut self.astray) {
             let batch = as_rows_of(&batch, &part, table)?;
-            Box::pin(self.insert_in_parts(table, vec![batch], statement, transaction)).await?;
+            Box::pin(self.insert_in_parts(table, vec![batch], statement, None, transaction)).await?;
         }
         Ok(())
     }

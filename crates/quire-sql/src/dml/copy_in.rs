@@ -124,7 +124,7 @@ impl StatementContext {
     ) -> Result<u64, SqlError> {
         match taken {
             TakenRows::Held(rows) => {
-                let written = self.insert_batches(table, rows, "COPY FROM", transaction).await?;
+                let written = self.insert_batches(table, rows, "COPY FROM", None, transaction).await?;
                 Ok(written.iter().map(|rows| rows.num_rows() as u64).sum())
             }
             TakenRows::Written(sink) => self.finish_rows(*sink, transaction).await,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, BooleanArray};
+use arrow::array::ArrayRef;
 use arrow::compute::concat_batches;
 use arrow::record_batch::RecordBatch;
 use futures::StreamExt;
@@ -16,9 +16,10 @@ use crate::dml::change_start::{Begun, Intent};
 use crate::dml::column_defaults::read_drawn_numbers;
 use crate::dml::found_rows::Found;
 use crate::dml::key_effects::KeyEffects;
+use crate::dml::partition_rows::as_rows_of;
 use crate::dml::returning::Written;
 use crate::dml::table_writer::{Check, Checks, Finished, TableWriter, WriteTarget};
-use crate::dml::triggers::{chosen, has_triggers};
+use crate::dml::triggers::has_triggers;
 use crate::dml::upserted_rows;
 use crate::lower::definitions::compile_stored;
 use crate::lower::domain_checks::DomainChecks;
@@ -71,9 +72,7 @@ impl StatementContext {
     /// Checks and writes rows that have all the table's columns.
     async fn put(&mut self, change: &Arc<Change>, rows: Vec<RecordBatch>, transaction: &mut Transaction) -> Result<Written, SqlError> {
         let table = change.table();
-        for rows in &rows {
-            self.enforce_checks(change, CheckKind::Inserted, rows).await?;
-        }
+        let checked = (!change.checks.is_empty()).then_some(&**change);
         let (rows, replaced) = match (&change.action, &change.target.source) {
             // Nothing conflicts in a view whose triggers insert the rows.
             (Action::Insert(_, Some(_)), Source::Table(_)) => {
@@ -84,15 +83,10 @@ impl StatementContext {
                 };
                 upserted.in_order(&table)?
             }
-            _ => (self.insert_batches(&table, rows, "INSERT", transaction).await?, vec![]),
+            _ => (self.insert_batches(&table, rows, "INSERT", checked, transaction).await?, vec![]),
         };
-        let (mut count, may_have_changed) = (0, !change.checks.is_empty() && has_triggers(&table, transaction.catalog()));
+        let mut count = 0;
         for rows in &rows {
-            if may_have_changed {
-                // BEFORE triggers may have changed the inserted rows. UPDATE's policies have checked the replaced ones.
-                let is_new: BooleanArray = (count..count + rows.num_rows()).map(|row| Some(replaced.get(row) != Some(&true))).collect();
-                self.enforce_checks(change, CheckKind::Inserted, &chosen(rows, &is_new)?).await?;
-            }
             self.enforce_checks(change, CheckKind::View, rows).await?;
             count += rows.num_rows();
         }
@@ -122,23 +116,24 @@ impl StatementContext {
         self.finish_rows(sink, transaction).await
     }
 
-    /// Writes rows; gives them as triggers have left them.
+    /// Writes rows; gives them as triggers have left them. They have to pass the policies of `checked` in that form.
     pub(crate) async fn insert_batches(
         &mut self,
         table: &Arc<TableDef>,
         batches: Vec<RecordBatch>,
         what: &'static str,
+        checked: Option<&Change>,
         transaction: &mut Transaction,
     ) -> Result<Vec<RecordBatch>, SqlError> {
         if transaction.catalog().views.contains_key(&table.id) {
             return Box::pin(self.insert_instead(table, batches, transaction)).await;
         }
         if table.is_partitioned() {
-            return Box::pin(self.insert_partitioned(table, batches, what, transaction)).await;
+            return Box::pin(self.insert_partitioned(table, batches, what, checked, transaction)).await;
         }
         let intent = Intent::to_insert(what, table);
         let begun = self.begin_change(&intent, None, transaction).await?;
-        self.insert_rows(&intent, begun, batches, transaction).await
+        self.insert_rows(&intent, begun, batches, checked, transaction).await
     }
 
     /// Writes rows to a table that holds them itself; gives them as triggers have left them.
@@ -147,6 +142,7 @@ impl StatementContext {
         intent: &Intent<'_>,
         begun: Begun,
         batches: Vec<RecordBatch>,
+        checked: Option<&Change>,
         transaction: &mut Transaction,
     ) -> Result<Vec<RecordBatch>, SqlError> {
         let mut change = self.table_change(intent, begun, transaction).await?;
@@ -154,6 +150,10 @@ impl StatementContext {
         for batch in batches {
             for rows in slices(batch, change.rows_at_once()) {
                 let (rows, _) = self.before_insert(&change, rows, transaction).await?;
+                if let Some(statement) = checked {
+                    let of_target = as_rows_of(&rows, intent.table, &statement.table())?;
+                    self.enforce_checks(statement, CheckKind::Inserted, &of_target).await?;
+                }
                 self.write_new(&mut change, &rows, transaction).await?;
                 written.push(rows);
             }

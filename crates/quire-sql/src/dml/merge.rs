@@ -95,12 +95,9 @@ impl StatementContext {
         }
         let Merging { change, for_partitions, .. } = merging;
         if !for_partitions.is_empty() {
-            let written = Box::pin(self.insert_in_parts(&table, for_partitions, ("MERGE", change.mode()), transaction)).await?;
-            for rows in &written {
-                // As the partitions' BEFORE triggers have left them.
-                self.enforce_checks(statement, CheckKind::Inserted, rows).await?;
-                count += rows.num_rows();
-            }
+            let checked = (!statement.checks.is_empty()).then_some(&**statement);
+            let written = Box::pin(self.insert_in_parts(&table, for_partitions, ("MERGE", change.mode()), checked, transaction)).await?;
+            count += written.iter().map(RecordBatch::num_rows).sum::<usize>();
         }
         self.end_change(change, &operations, transaction).await?;
         Ok(Written::rows("MERGE", count as u64))
@@ -137,7 +134,6 @@ impl StatementContext {
             Step::Insert(targets) => {
                 let new = self.complete(table, targets, &project(values.collect())?).await?;
                 if table.is_partitioned() {
-                    self.enforce_checks(statement, CheckKind::Inserted, &new).await?;
                     self.engine.held_rows.push(for_partitions, new)?;
                     return Ok(0);
                 }

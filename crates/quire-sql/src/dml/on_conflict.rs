@@ -129,6 +129,7 @@ impl StatementContext {
         transaction: &mut Transaction,
     ) -> Result<(), SqlError> {
         // Also those that will meet a row.
+        self.enforce_checks(&upsert.statement, CheckKind::Inserted, rows).await?;
         upsert.change.check(rows)?;
         let table = upsert.table.clone();
         let locks = self.lock_arbiters((&table, &upsert.keys), rows, update.is_some(), transaction).await?;

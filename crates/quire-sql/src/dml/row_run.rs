@@ -332,7 +332,7 @@ impl Run<'_> {
         let parts = cx.begin_parts();
         for Spread { table: part, rows, .. } in cx.spread(&table.def, &table.batch(&values, &table.nullable_schema)?, &scope.catalog)? {
             let Some(prepared) = cx.prepared_table(&part) else {
-                Box::pin(cx.insert_batches(&part, vec![rows], "INSERT", transaction)).await?;
+                Box::pin(cx.insert_batches(&part, vec![rows], "INSERT", None, transaction)).await?;
                 continue;
             };
             scope.lock_table(part.id, LockMode::RowExclusive).await?;

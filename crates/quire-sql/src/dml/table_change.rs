@@ -343,7 +343,7 @@ impl StatementContext {
         let so_far = change.triggers.as_mut().map(Triggers::take_events);
         self.end_triggers(so_far, &[], transaction).await?;
         let moved = vec![as_rows_of(after, &change.table, &whole)?];
-        let written = Box::pin(self.insert_in_parts(&whole, moved, (change.what, &change.mode), transaction)).await?;
+        let written = Box::pin(self.insert_in_parts(&whole, moved, (change.what, &change.mode), None, transaction)).await?;
         match written.iter().find(|rows| rows.num_rows() > 0) {
             Some(row) => as_rows_of(row, &whole, &change.table),
             None => Ok(after.slice(0, 0)),
