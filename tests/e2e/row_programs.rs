@@ -40,6 +40,7 @@ async fn a_small_statement_reads_only_the_rows_that_it_needs() -> Result<()> {
         ("SELECT min(at), max(at) FROM post WHERE author = 7", 10),
         ("SELECT max(at) FROM post", 1),
         ("SELECT count(*) OVER (), rank() OVER (ORDER BY at) FROM post WHERE author = 7 ORDER BY id LIMIT 3", 10),
+        ("SELECT * FROM (SELECT *, rank() OVER (PARTITION BY author ORDER BY at) FROM post) p WHERE author = 7 AND rank = 1", 10),
         ("SELECT parent FROM post WHERE author = 7 EXCEPT SELECT parent FROM post WHERE id = 6", 11),
         ("SELECT (SELECT count(*) FROM unnest(ARRAY[at]) a FULL JOIN unnest(ARRAY[parent]) b ON a = b) FROM post WHERE id = 6", 1),
         ("SELECT * FROM post WHERE id = 5 OR author = 7 OR parent IN (1, 2)", 17),

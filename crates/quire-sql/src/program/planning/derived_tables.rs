@@ -66,7 +66,7 @@ impl Planner<'_> {
             return false;
         }
         match &mut query.body {
-            Body::Select(select) if select.windows.is_empty() => {
+            Body::Select(select) => {
                 let Some(condition) = self.over_input(select, columns, condition) else { return false };
                 select.filter = Some(Expr::and(select.filter.take().into_iter().chain([condition]).collect()));
                 true
@@ -75,13 +75,13 @@ impl Planner<'_> {
                 let have_types = query.columns.iter().zip(columns).all(|(own, outer)| own.ty == outer.ty);
                 have_types && union.queries.iter_mut().map(|term| self.push(term, columns, condition)).filter(|is_met| !is_met).count() == 0
             }
-            Body::Select(_) | Body::SetOperation(_) | Body::Values(_) => false,
+            Body::SetOperation(_) | Body::Values(_) => false,
         }
     }
 
     /// A condition over a SELECT's result, written over the columns of its FROM.
     fn over_input(&self, select: &Select, columns: &[Column], condition: &Expr) -> Option<Expr> {
-        let merges_rows = select.distinct.is_some() || select.grouping.is_some();
+        let merges_rows = select.distinct.is_some() || select.grouping.is_some() || !select.windows.is_empty();
         let mut is_possible = !merges_rows || is_leakproof(condition, self.catalog);
         let mut condition = condition.clone();
         let is_repeatable = |value: &Expr| !value.is_volatile() && !value.has_subquery() && value.set_call().is_none();
@@ -90,6 +90,8 @@ impl Planner<'_> {
             let target = &select.targets[place];
             is_possible &= target.ty == columns[place].ty && is_repeatable(target);
             is_possible &= !matches!(&select.distinct, Some(Distinct::On(places)) if !places.contains(&place));
+            // A window's partitions stay or go whole.
+            is_possible &= select.windows.iter().all(|window| window.partition.contains(target));
             let Some(grouping) = &select.grouping else { return Some(target.clone()) };
             let key = grouping.keys.iter().chain(&grouping.determined).find(|(id, _)| Some(*id) == target.as_column());
             is_possible &= key.is_some_and(|(_, key)| is_repeatable(key));
