@@ -146,6 +146,7 @@ async fn collations_and_configurations_outlast_a_branch_and_a_restart() -> Resul
     for (database, orders) in [("branch", "äbZ Zbä 1 ä 'haus':1"), ("swedish", "bZä Zbä 1 b 'haus':1")] {
         let client = quire.connect_in(0, database).await?;
         assert_eq!(one(&client, ORDERS).await?, orders, "{database}");
+        client.batch_execute("DO $$ DECLARE x text COLLATE nocase := 'a'; BEGIN ASSERT x = 'A'; COMMIT; ASSERT 'a' < 'B'; END $$").await?;
         assert_eq!(refused(&client, "INSERT INTO t VALUES ('x', 'x', 'Ä')").await?, "23505");
     }
     Ok(())

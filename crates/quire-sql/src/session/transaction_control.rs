@@ -118,7 +118,8 @@ impl Session {
     /// One whose first statement takes a snapshot of its own.
     pub(crate) async fn next_transaction(&self) -> Result<Transaction, SqlError> {
         let view = match self.statement.engine.client.known_view() {
-            Some(view) => view,
+            // PL/pgSQL binds expressions before any statement. If the database is gone, the first statement says so.
+            Some(view) => self.statement.of_database(&view).unwrap_or(view),
             None => Box::pin(self.snapshot()).await?,
         };
         Ok(self.new_transaction(view).with_locks(self.locker.begin()))
