@@ -91,6 +91,18 @@ async fn an_index_over_a_function_outlives_its_session_and_follows_the_definitio
 }
 
 #[tokio::test]
+async fn an_index_over_an_attribute_does_not_take_the_run_of_an_earlier_one_of_that_name() -> Result<()> {
+    let quire = Quire::dev().await?;
+    let client = quire.connect().await?;
+    client.batch_execute("CREATE TYPE pair AS (x int, y int); CREATE TABLE t (id int, p pair); CREATE INDEX i ON t (((p).x))").await?;
+    client.batch_execute("INSERT INTO t SELECT g, ROW(g, g + 1)::pair FROM generate_series(1, 17000) g").await?;
+    finds(&client, "(p).x = 5", &["5"]).await?;
+    client.batch_execute("DROP INDEX i; ALTER TYPE pair DROP ATTRIBUTE x; ALTER TYPE pair RENAME ATTRIBUTE y TO x").await?;
+    client.batch_execute("CREATE INDEX i ON t (((p).x))").await?;
+    finds(&client, "(p).x = 5", &["4"]).await
+}
+
+#[tokio::test]
 async fn rows_of_several_segments_are_picked_from_a_directory_and_from_a_bucket() -> Result<()> {
     let s3 = S3::start().await?;
     for builder in [Cluster::builder(), s3.holds(Cluster::builder())] {

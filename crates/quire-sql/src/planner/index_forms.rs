@@ -9,8 +9,10 @@ use datafusion::datasource::DefaultTableSource;
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::LogicalPlan;
 use quire_binder::collations::ordered_form;
+use quire_binder::tree::Expr;
+use quire_binder::tree::walk::Node;
 use quire_binder::{Clause, Type};
-use quire_types::{Catalog, FunctionBody, FunctionDef, IndexForm, KeyPart, TableDef};
+use quire_types::{Catalog, FunctionBody, FunctionDef, IndexForm, KeyPart, SqlType, TableDef};
 use quire_walk::PlanWalk;
 
 use crate::SqlError;
@@ -101,7 +103,29 @@ fn expressions(state: &SessionState, cell: &ScopeCell, table: &TableDef, index: 
     let searches = !functions.is_empty()
         || row.exprs.iter().any(|expr| expr.any(&mut |part| part.ty.is(Type::REGCONFIG) || part.ty.is(Type::REGDICTIONARY)));
     let rules = if searches { cell.catalog().text_search_rules() } else { String::new() };
-    Ok(IndexExpressions { reads, keys, predicate, definitions: definitions(&functions) + &rules })
+    Ok(IndexExpressions {
+        reads,
+        keys,
+        predicate,
+        definitions: definitions(&functions) + &rules + &attributes(&cell.catalog(), &row.exprs),
+    })
+}
+
+/// The attributes of the composite values in expressions. After ALTER TYPE, the same name may mean another attribute.
+fn attributes(catalog: &Catalog, exprs: &[Expr]) -> String {
+    let mut names: Vec<String> = vec![];
+    for expr in exprs {
+        expr.walk(&mut |node| {
+            if let Node::Expr(part) = node
+                && let Some(SqlType::Composite(id)) = part.ty.sql_type(catalog)
+                && let Some(all) = catalog.attributes(id)
+            {
+                names.extend(all.iter().map(|attribute| format!("\0{} {}", attribute.name, attribute.is_dropped)));
+            }
+            true
+        });
+    }
+    names.concat()
 }
 
 /// The users' functions that an index may call, also through each other. A body in quotes is not bound before it runs, so this goes by names.
