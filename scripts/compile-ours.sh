@@ -11,6 +11,8 @@ case " $* " in
 # To optimize tests takes far longer than they run. The simulation and the programs of tests/ link or start optimized code.
 *" crates/"*" --test "* | *" tests/"*" --test "*) exec clippy-driver "$@" -C opt-level=0 ;;
 *" tests/"* | *" crates/"*"/examples/"* | *" --crate-name build_script_build "*) exec clippy-driver "$@" ;;
+# A linker from cargo's configuration stays: cc cannot link for another platform.
+*" -C linker="* | *" -Clinker="*) exec "$@" ;;
 *" crates/quire/src/main.rs "*) exec "$@" -C "linker=$(dirname "${BASH_SOURCE[0]}")/link-hot-first.sh" ;;
 *) exec "$@" ;;
 esac
