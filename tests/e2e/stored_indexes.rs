@@ -35,6 +35,9 @@ async fn a_load_writes_all_runs_and_compaction_carries_them_over() -> Result<()>
     client.batch_execute(&[TABLE, INDEXES, LOAD].concat()).await?;
     ensure!(lines(&client, UNINDEXED).await? == ["0"]);
     each_index_finds_its_rows(&client).await?;
+    let sizes = "SELECT count(*) FROM pg_index WHERE indrelid = 't'::regclass AND pg_relation_size(indexrelid) > 0
+        HAVING sum(pg_relation_size(indexrelid)) = pg_indexes_size('t') AND pg_table_size('t') + pg_indexes_size('t') = pg_total_relation_size('t')";
+    ensure!(lines(&client, sizes).await? == ["4"]);
     let bytes = lines(&client, "SELECT pg_table_size('t')").await?.concat();
     client.batch_execute("DELETE FROM t WHERE id % 2 = 0").await?;
     until_lines(&client, &format!("SELECT (pg_table_size('t') < {bytes})::int"), &["1"]).await?;

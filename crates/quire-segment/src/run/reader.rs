@@ -123,6 +123,11 @@ impl Footer {
         self.runs.iter().map(|run| run.id)
     }
 
+    /// The same, with their bytes.
+    pub fn run_sizes(&self) -> impl Iterator<Item = (RunId, u64)> {
+        self.runs.iter().map(|run| (run.id, run.root.offset.saturating_sub(run.start) + u64::from(run.root.length) + TRAILER_BYTES as u64))
+    }
+
     /// One of them.
     #[inline]
     pub fn run(&self, segment: &SegmentMeta, id: RunId) -> Option<StoredRun> {

@@ -84,7 +84,11 @@ pub(super) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
             let scope = cell.get();
             Ok(Arc::new(Int64Array::from(vec![sizes::database_bytes(&scope.catalog, &scope.view); n])))
         }),
-        ("pg_indexes_size", DataType::Int64, |_, _, n| Ok(Arc::new(Int64Array::from(vec![0; n])))),
+        ("pg_total_relation_size", DataType::Int64, |cell, args, _| measured(cell, args, sizes::total_bytes)),
+        ("pg_indexes_size", DataType::Int64, |cell, args, _| measured(cell, args, sizes::indexes_bytes)),
+        ("pg_table_size", DataType::Int64, |cell, args, _| measured(cell, args, sizes::relation_bytes)),
+        ("pg_relation_size", DataType::Int64, |cell, args, _| measured(cell, args, sizes::relation_bytes)),
+        ("quire_unindexed_rows", DataType::Int64, |cell, args, _| measured(cell, args, sizes::unindexed_rows)),
         ("pg_my_temp_schema", DataType::Int64, |cell, _, n| {
             let schema = cell.get().catalog.schemas.get(&TEMP_SCHEMA).map_or(0, |schema| i64::from(schema.id.0));
             Ok(Arc::new(Int64Array::from(vec![schema; n])))
@@ -105,10 +109,6 @@ pub(super) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
     for name in ALWAYS {
         functions.push((name, DataType::Boolean, |_, _, n| Ok(truths(vec![true; n]))));
     }
-    for name in ["pg_table_size", "pg_relation_size", "pg_total_relation_size"] {
-        functions.push((name, DataType::Int64, relation_size));
-    }
-    functions.push(("quire_unindexed_rows", DataType::Int64, unindexed_rows));
     register_all(context, cell, functions);
 }
 
@@ -252,18 +252,12 @@ fn column_is_updatable(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<
     Ok(Arc::new(oids.iter().enumerate().map(takes).collect::<BooleanArray>()))
 }
 
-fn relation_size(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
-    let scope = cell.get();
-    let path = cell.settings().lock().search_path();
-    let seen = Seen::of(cell, &scope, &path);
-    let bytes = oids(&seen, argument(args, 0)?)?.iter().map(|oid| sizes::relation_bytes(&seen, oid?)).collect::<Int64Array>();
-    Ok(Arc::new(bytes))
-}
+type Measure = fn(&Seen<'_>, i64) -> Result<Option<i64>, SqlError>;
 
-fn unindexed_rows(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
+fn measured(cell: &ScopeCell, args: &[ArrayRef], measure: Measure) -> Result<ArrayRef, SqlError> {
     let scope = cell.get();
     let path = cell.settings().lock().search_path();
     let seen = Seen::of(cell, &scope, &path);
-    let rows = |oid: Option<i64>| oid.map_or(Ok(None), |oid| sizes::unindexed_rows(&seen, oid));
-    Ok(Arc::new(oids(&seen, argument(args, 0)?)?.iter().map(rows).collect::<Result<Int64Array, _>>()?))
+    let size = |oid: Option<i64>| oid.map_or(Ok(None), |oid| measure(&seen, oid));
+    Ok(Arc::new(oids(&seen, argument(args, 0)?)?.iter().map(size).collect::<Result<Int64Array, _>>()?))
 }
