@@ -23,7 +23,7 @@ use crate::SqlError;
 use crate::base::errors::scan_error;
 use crate::table::batch_index::BatchIndex;
 use crate::table::page_reader::{PageColumns, decode_error, moved};
-use crate::table::row_reader::{Place, RowReader, WantedOrder, WantedPage, Window, kept_bytes, run_error};
+use crate::table::row_reader::{Place, RowReader, WantedOrder, WantedPage, Window, kept_bytes, run_error, windows};
 use crate::table::spans::{Index, Span, SpanOrder, first_row};
 use crate::table::strip_reader::RowGroup;
 
@@ -281,7 +281,8 @@ impl<'a> Fetch<'a> {
         let first = first_row(&wanted.segment, page.row_group as usize);
         let positions: Vec<usize> = wanted.values.iter().map(|position| (position - first) as usize).collect();
         let column = self.row_group(&wanted.segment, page.row_group as usize).values(page.column, wanted.ty, &positions).await?;
-        let values: Vec<_> = wanted.values.iter().enumerate().map(|(row, position)| single(page, *position, &column, row)).collect();
+        let mut values = vec![];
+        windows(page, &wanted.values, &column, |position| wanted.values.partition_point(|other| *other < position), &mut values);
         self.source.single_values.keep(&values, bytes_of(&column));
         Ok(values)
     }
@@ -315,12 +316,8 @@ impl Pick {
         for (page, wanted) in wanted {
             let column = answer.column(self.columns.partition_point(|(id, _)| *id < page.column));
             let row = |position: u32| rows.partition_point(|row| *row < (page.segment, position));
-            values.extend(wanted.values.iter().map(|position| single(*page, *position, column, row(*position))));
+            windows(*page, &wanted.values, column, row, &mut values);
         }
         values
     }
-}
-
-fn single(page: PageId, position: u32, values: &ArrayRef, row: usize) -> (Place, Window) {
-    ((page, position), Window { segment: page.segment, rows: position..position + 1, values: values.clone(), only: Some(row as u32) })
 }

@@ -24,6 +24,9 @@ use crate::table::usage::CursorCounts;
 /// The bytes of one generation of [`SingleValues`]: some ten thousand rows.
 const GENERATION_BYTES: usize = 4 << 20;
 
+/// So many consecutive values, from a multiple of this number on, share one window, which is kept under the first one's place.
+const STRETCH_ROWS: u32 = 8;
+
 /// Consecutive rows of one column of a segment.
 #[derive(Clone)]
 pub(super) struct Window {
@@ -51,6 +54,32 @@ impl Window {
 /// A page, and a position in its segment.
 pub(super) type Place = (PageId, u32);
 
+/// The windows for values of a page at distinct ascending positions. `row_of` tells where a position is in `values`.
+pub(super) fn windows(
+    page: PageId,
+    mut positions: &[u32],
+    values: &ArrayRef,
+    row_of: impl Fn(u32) -> usize,
+    out: &mut Vec<(Place, Window)>,
+) {
+    while let Some(&first) = positions.first() {
+        let (segment, row) = (page.segment, row_of(first));
+        let window = if first.is_multiple_of(STRETCH_ROWS) && positions.get(STRETCH_ROWS as usize - 1) == Some(&(first + STRETCH_ROWS - 1))
+        {
+            Window { segment, rows: first..first + STRETCH_ROWS, values: values.slice(row, STRETCH_ROWS as usize), only: None }
+        } else {
+            Window { segment, rows: first..first + 1, values: values.clone(), only: Some(row as u32) }
+        };
+        positions = &positions[window.rows.len()..];
+        out.push(((page, first), window));
+    }
+}
+
+fn window_at(windows: &HashMap<Place, Window>, (page, position): Place) -> Option<&Window> {
+    let stretch = || windows.get(&(page, position - position % STRETCH_ROWS)).filter(|window| window.rows.contains(&position));
+    windows.get(&(page, position)).or_else(stretch)
+}
+
 /// The values that were last read without their pages, on this node. A full generation replaces the one before.
 #[derive(Default)]
 pub(super) struct SingleValues(Mutex<Generations>);
@@ -63,9 +92,9 @@ struct Generations {
 }
 
 impl SingleValues {
-    fn get(&self, place: &Place) -> Option<Window> {
+    fn get(&self, place: Place) -> Option<Window> {
         let kept = self.0.lock();
-        kept.new.get(place).or_else(|| kept.old.get(place)).cloned()
+        window_at(&kept.new, place).or_else(|| window_at(&kept.old, place)).cloned()
     }
 
     pub(super) fn keep(&self, values: &[(Place, Window)], bytes: usize) {
@@ -75,7 +104,10 @@ impl SingleValues {
         }
         let mut kept = self.0.lock();
         if kept.new_bytes + bytes > GENERATION_BYTES {
-            (kept.old, kept.new_bytes) = (std::mem::take(&mut kept.new), 0);
+            let Generations { new, old, new_bytes } = &mut *kept;
+            std::mem::swap(new, old);
+            new.clear();
+            *new_bytes = 0;
         }
         kept.new_bytes += bytes;
         kept.new.extend(values.iter().cloned());
@@ -158,11 +190,22 @@ impl RowReader {
 
     fn value(&mut self, segment: &Arc<SegmentMeta>, (column, ty): (ColumnId, SqlType), position: u32) -> Option<Window> {
         let (page, rows) = page_at(segment, column, position);
+        if let Some(misses) = &mut self.misses {
+            if let Some(held) = window_at(&misses.values, (page, position)) {
+                return Some(held.clone());
+            }
+            // The neighbour of a missed value is fetched sooner than the caches are searched for it.
+            if let Some(wanted) = misses.wanted_pages.get_mut(&page)
+                && wanted.values.last().is_some_and(|last| last.abs_diff(position) == 1)
+            {
+                wanted.values.push(position);
+                return None;
+            }
+        }
         if let Some(values) = self.page(&page) {
             return Some(Window { segment: segment.id, rows, values, only: None });
         }
-        let held = self.misses.as_ref().and_then(|misses| misses.values.get(&(page, position)).cloned());
-        let found = held.or_else(|| self.source.single_values.get(&(page, position)));
+        let found = self.source.single_values.get((page, position));
         if found.is_none() {
             self.wanted(page, segment, ty).values.push(position);
         }
