@@ -143,7 +143,7 @@ fn put_constants(
         walk(&mut replacing(|expr| {
             let value = match &expr.kind {
                 ExprKind::Parameter(n) => {
-                    let read = || value(*n, expr.ty).and_then(|value| constant(&value, expr.ty, env)).map_err(Box::new);
+                    let read = || value(*n, expr.ty).and_then(|value| constant(&value, expr.ty, env));
                     known.get_mut(*n)?.get_or_insert_with(read).clone()
                 }
                 ExprKind::Part(row, Step::Field(place, _))
@@ -152,11 +152,11 @@ fn put_constants(
                 {
                     // After an error the walk goes on to the parameter itself, and reports the error there.
                     let row = value(n, row.ty).ok().filter(|row| row.is_valid(0))?;
-                    constant(row.as_struct_opt()?.columns().get(*place)?, expr.ty, env).map_err(Box::new)
+                    constant(row.as_struct_opt()?.columns().get(*place)?, expr.ty, env)
                 }
                 _ => return None,
             };
-            value.map_err(|error| failure = Some(*error)).ok().map(|value| value.at(expr.at))
+            value.map_err(|error| failure = Some(error)).ok().map(|value| value.at(expr.at))
         }));
     }
     failure.map_or(Ok(()), Err)

@@ -13,7 +13,7 @@ use crate::lower::keys::KeyKind;
 use crate::lower::row_kernels::AggregateKernel;
 use crate::planner::parameters::is_anonymous;
 use crate::program::expr::compiler::{Compiler, not_compiled};
-use crate::program::expr::node::{Fallible, Node, Traits};
+use crate::program::expr::node::{Node, Traits};
 use crate::program::expr::{Frame, Resolver, Runtime, ValueKey};
 use crate::transaction::scope::ScopeCell;
 
@@ -97,38 +97,32 @@ impl RowAggregate {
     /// Adds a row, and returns by how many bytes the state has grown.
     #[inline]
     pub(crate) fn add(&self, state: &mut AggregateState, frame: &Frame<'_>) -> Result<usize> {
-        self.add_frame(state, frame).map_err(|error| *error)
-    }
-
-    fn add_frame(&self, state: &mut AggregateState, frame: &Frame<'_>) -> Fallible<usize> {
         match (&self.filter, self.inputs.as_slice()) {
             (Some(filter), _) if !filter.value(frame)?.is_true() => Ok(0),
             (_, []) => self.add_values(state, &[], frame.cell),
             (_, [only]) => self.add_values(state, std::slice::from_ref(&*only.value(frame)?), frame.cell),
-            (_, inputs) => self.add_values(
-                state,
-                &inputs.iter().map(|input| input.computed(frame)).collect::<Fallible<SmallVec<[_; 4]>>>()?,
-                frame.cell,
-            ),
+            (_, inputs) => {
+                self.add_values(state, &inputs.iter().map(|input| input.computed(frame)).collect::<Result<SmallVec<[_; 4]>>>()?, frame.cell)
+            }
         }
     }
 
     /// Like [`RowAggregate::add`], for an aggregate that is not pure.
     pub(crate) async fn add_in(&self, state: &mut AggregateState, runtime: &mut dyn Runtime) -> Result<usize> {
         if let Some(filter) = &self.filter
-            && !filter.value_in(runtime, &RowValue::Null).await.map_err(|error| *error)?.is_true()
+            && !filter.value_in(runtime, &RowValue::Null).await?.is_true()
         {
             return Ok(0);
         }
         let mut values = SmallVec::<[RowValue; 2]>::new();
         for input in &self.inputs {
-            values.push(input.value_in(runtime, &RowValue::Null).await.map_err(|error| *error)?);
+            values.push(input.value_in(runtime, &RowValue::Null).await?);
         }
-        self.add_values(state, &values, runtime.frame().cell).map_err(|error| *error)
+        self.add_values(state, &values, runtime.frame().cell)
     }
 
     #[inline]
-    fn add_values(&self, state: &mut AggregateState, values: &[RowValue], cell: &ScopeCell) -> Fallible<usize> {
+    fn add_values(&self, state: &mut AggregateState, values: &[RowValue], cell: &ScopeCell) -> Result<usize> {
         if self.order.is_empty() { self.fold.step(state, values, cell) } else { Ok(state.gather(values)) }
     }
 
@@ -139,7 +133,7 @@ impl RowAggregate {
             rows.sort_by(|left, right| self.compare(left, right));
             rows.dedup_by(|left, right| self.is_distinct && self.compare(left, right).is_eq());
             for row in rows {
-                self.fold.step(&mut state, &row[..row.len() - self.order.len()], frame.cell).map_err(|error| *error)?;
+                self.fold.step(&mut state, &row[..row.len() - self.order.len()], frame.cell)?;
             }
         }
         self.fold.result(state, frame.cell)
@@ -162,7 +156,7 @@ impl AggregateState {
     }
 
     #[inline]
-    fn add(&mut self, addend: &RowValue, add: &Node, cell: &ScopeCell) -> Fallible<()> {
+    fn add(&mut self, addend: &RowValue, add: &Node, cell: &ScopeCell) -> Result<()> {
         self.value = match (&self.value, addend) {
             (RowValue::Null, _) => addend.clone(),
             (RowValue::Int(sum), RowValue::Int(more)) if let Some(sum) = sum.checked_add(*more) => RowValue::Int(sum),
@@ -179,7 +173,7 @@ impl AggregateState {
 }
 
 impl Fold {
-    fn step(&self, state: &mut AggregateState, values: &[RowValue], cell: &ScopeCell) -> Fallible<usize> {
+    fn step(&self, state: &mut AggregateState, values: &[RowValue], cell: &ScopeCell) -> Result<usize> {
         match self {
             Fold::Array | Fold::Json(_) | Fold::Kernel(..) => return Ok(state.gather(values)),
             _ if values.first().is_some_and(RowValue::is_null) => return Ok(0),
@@ -205,7 +199,7 @@ impl Fold {
         let AggregateState { count, value, gathered, .. } = state;
         match self {
             Fold::Count => Ok(RowValue::Int(count)),
-            Fold::Sum { result, .. } => result.computed(&Frame::new(cell, &[], &[value, RowValue::Int(count)])).map_err(|error| *error),
+            Fold::Sum { result, .. } => result.computed(&Frame::new(cell, &[], &[value, RowValue::Int(count)])),
             Fold::Extreme(..) => Ok(value),
             Fold::Kernel(kernel, types) => {
                 let column = |(place, ty): (usize, &SqlType)| RowValue::array_of(gathered.iter().skip(place).step_by(types.len()), *ty);

@@ -41,7 +41,7 @@ pub(crate) struct QuireTable {
     /// Where it stands among the partitions of those above it, for whom it is read.
     placed: Vec<Placed>,
     /// The statement has no permit: the table has no rows here, and a scan fails with this error.
-    refusal: Option<Box<SqlError>>,
+    refusal: Option<SqlError>,
 }
 
 impl QuireTable {
@@ -90,7 +90,7 @@ impl QuireTable {
     /// A table that the statement has no permit for. Its columns can be described, as CREATE VIEW does.
     pub(crate) fn refused(def: Arc<TableDef>, source: Arc<PageColumns>, refusal: SqlError) -> QuireTable {
         let table = QuireTable::new(def, Arc::default(), Lsn::default(), OwnRows::default(), source);
-        QuireTable { refusal: Some(Box::new(refusal)), ..table }
+        QuireTable { refusal: Some(refusal), ..table }
     }
 }
 
@@ -120,7 +120,7 @@ impl QuireTable {
     /// The rows of its delta, each batch with the id of its first row. Every scan begins here, also that of a cached plan.
     pub(crate) async fn delta(&self) -> Result<Vec<(RowId, RecordBatch)>> {
         if let Some(refusal) = &self.refusal {
-            return Err(sql_error(refusal.as_ref().clone()));
+            return Err(sql_error(refusal.clone()));
         }
         if self.own.truncated {
             return Ok(vec![]);

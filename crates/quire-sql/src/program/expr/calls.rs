@@ -149,7 +149,7 @@ impl Compiler<'_> {
 }
 
 fn filled(template: JsonTemplate, arguments: Vec<Node>) -> Node {
-    Node::direct(arguments, move |values, _| Ok(template.fill(values).map_err(datafusion_error)?))
+    Node::direct(arguments, move |values, _| template.fill(values).map_err(datafusion_error))
 }
 
 /// The keys among alternating keys and values, if all are constant texts.

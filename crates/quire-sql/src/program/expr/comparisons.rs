@@ -16,7 +16,7 @@ use crate::lower::keys::KeyKind;
 use crate::planner::parameters::is_anonymous;
 use crate::program::expr::compiler::Compiler;
 use crate::program::expr::kernel::Extent;
-use crate::program::expr::node::{Fallible, Node, Traits, truth};
+use crate::program::expr::node::{Node, Traits, truth};
 use crate::transaction::scope::ScopeCell;
 
 /// A constant list of at most so many values is searched from its start.
@@ -41,7 +41,7 @@ impl ValueKey {
     }
 }
 
-fn key_of<'v>(key: Option<ValueKey>, value: &'v RowValue, cell: &ScopeCell) -> Fallible<Cow<'v, RowValue>> {
+fn key_of<'v>(key: Option<ValueKey>, value: &'v RowValue, cell: &ScopeCell) -> Result<Cow<'v, RowValue>> {
     Ok(if let Some(key) = key { Cow::Owned(key.of_value(value, cell)?) } else { Cow::Borrowed(value) })
 }
 
@@ -76,7 +76,7 @@ impl Compiler<'_> {
         let (node, catalog) = (self.node(expr)?, self.catalog.clone());
         Ok(match node.as_constant().map(|constant| key.of_value(constant, self.cell)) {
             Some(Ok(constant)) => Node::constant(constant),
-            _ => Node::direct(vec![node], move |values, _| Ok(values[0].key(key.ty, key.trims, &catalog)?)),
+            _ => Node::direct(vec![node], move |values, _| values[0].key(key.ty, key.trims, &catalog)),
         })
     }
 
@@ -166,7 +166,7 @@ struct Quantified {
 }
 
 impl Quantified {
-    fn truth(&self, key: &RowValue, array: &RowValue, cell: &ScopeCell) -> Fallible<Option<bool>> {
+    fn truth(&self, key: &RowValue, array: &RowValue, cell: &ScopeCell) -> Result<Option<bool>> {
         match (array, &self.members) {
             (RowValue::Null, _) => Ok(None),
             (RowValue::List(elements), _) if !self.is_constant || elements.len() <= SEARCHED_MAX => self.search(key, elements, cell),
@@ -174,7 +174,7 @@ impl Quantified {
                 let (last, keys) = &mut *members.lock();
                 if !last.is_identical(array) {
                     let elements = array.elements(self.element);
-                    *keys = elements.iter().map(|element| key_of(self.key, element, cell).map(Cow::into_owned)).collect::<Fallible<_>>()?;
+                    *keys = elements.iter().map(|element| key_of(self.key, element, cell).map(Cow::into_owned)).collect::<Result<_>>()?;
                 }
                 // The next row then recognizes the array by its address.
                 last.clone_from(array);
@@ -184,7 +184,7 @@ impl Quantified {
         }
     }
 
-    fn search(&self, key: &RowValue, elements: &[RowValue], cell: &ScopeCell) -> Fallible<Option<bool>> {
+    fn search(&self, key: &RowValue, elements: &[RowValue], cell: &ScopeCell) -> Result<Option<bool>> {
         let mut result = Some(!self.decisive);
         for element in elements {
             match self.comparison.test(key, &*key_of(self.key, element, cell)?) {

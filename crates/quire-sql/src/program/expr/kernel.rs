@@ -15,7 +15,7 @@ use crate::base::row_value::RowValue;
 use crate::lower::row_kernels::{RowKernel, input};
 use crate::planner::parameters::is_anonymous;
 use crate::program::expr::compiler::{Compiler, not_compiled};
-use crate::program::expr::node::{Fallible, Node, Operation, Traits};
+use crate::program::expr::node::{Node, Operation, Traits};
 use crate::transaction::advisory_calls::LockFunction;
 use crate::transaction::scope::ScopeCell;
 
@@ -49,7 +49,7 @@ pub(super) struct Kernel {
 
 impl Kernel {
     #[inline(never)]
-    pub(super) fn apply(&self, values: &[&RowValue], cell: &ScopeCell) -> Fallible<RowValue> {
+    pub(super) fn apply(&self, values: &[&RowValue], cell: &ScopeCell) -> Result<RowValue> {
         if let Some(last) = &self.last
             && let [result, arguments @ ..] = last.lock().as_slice()
             && arguments.iter().zip(values).all(|(then, now)| then.is_identical(now))

@@ -89,17 +89,17 @@ impl RowExpr {
     /// The value. What has to be awaited blocks the thread here, and a subquery is an error: see [`RowExpr::evaluate_in`].
     #[inline]
     pub(crate) fn evaluate(&self, frame: &Frame<'_>) -> Result<RowValue> {
-        self.0.value(frame).map(Cow::into_owned).map_err(|error| *error)
+        self.0.value(frame).map(Cow::into_owned)
     }
 
     #[inline]
     pub(crate) fn is_true(&self, frame: &Frame<'_>) -> Result<bool> {
-        self.0.value(frame).map(|value| value.is_true()).map_err(|error| *error)
+        self.0.value(frame).map(|value| value.is_true())
     }
 
     /// The values for rows with the same parameters. Each Arrow kernel that every row needs runs once.
     pub(crate) fn evaluate_all(&self, frames: &[Frame<'_>]) -> Result<Vec<RowValue>> {
-        self.0.values(frames).map_err(|error| *error)
+        self.0.values(frames)
     }
 
     /// Whether the expression has nothing to await: no subquery, no user's function, no `nextval` and no advisory lock.

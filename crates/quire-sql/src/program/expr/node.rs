@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::ops::BitOr;
 
 use futures::future::BoxFuture;
+use quire_binder::Result;
 use quire_functions::scalar::{Comparison, ScalarForm};
 use smallvec::SmallVec;
 
@@ -15,9 +16,6 @@ use crate::program::expr::kernel::Kernel;
 use crate::program::expr::runtime::{advisory_lock, call_apart, next_value};
 use crate::transaction::advisory_calls::LockFunction;
 use crate::transaction::scope::ScopeCell;
-
-/// An error is ten times as large as a value, and each node returns one or the other.
-pub(crate) type Fallible<T> = Result<T, Box<SqlError>>;
 
 /// What is true of a node, or of one below it.
 #[derive(Clone, Copy)]
@@ -86,7 +84,7 @@ pub(super) enum Operation {
     Form(ScalarForm, Box<Kernel>),
     Kernel(Box<Kernel>),
     /// A function that needs no kernel for any argument.
-    Direct(Box<dyn Fn(&[&RowValue], &ScopeCell) -> Fallible<RowValue> + Send + Sync>),
+    Direct(Box<dyn Fn(&[&RowValue], &ScopeCell) -> Result<RowValue> + Send + Sync>),
     Call(UserCall),
     NextValue,
     AdvisoryLock(LockFunction),
@@ -110,10 +108,7 @@ impl Node {
         Node { traits: own | Traits::of(&arguments), kind: Kind::Apply(operation, arguments) }
     }
 
-    pub(super) fn direct(
-        arguments: Vec<Node>,
-        run: impl Fn(&[&RowValue], &ScopeCell) -> Fallible<RowValue> + Send + Sync + 'static,
-    ) -> Node {
+    pub(super) fn direct(arguments: Vec<Node>, run: impl Fn(&[&RowValue], &ScopeCell) -> Result<RowValue> + Send + Sync + 'static) -> Node {
         Node::apply(Operation::Direct(Box::new(run)), arguments, Traits::NONE)
     }
 
@@ -126,7 +121,7 @@ impl Node {
     }
 
     #[inline(always)]
-    pub(crate) fn value<'a>(&'a self, frame: &Frame<'a>) -> Fallible<Cow<'a, RowValue>> {
+    pub(crate) fn value<'a>(&'a self, frame: &Frame<'a>) -> Result<Cow<'a, RowValue>> {
         match self.at_hand(frame) {
             Some(value) => Ok(Cow::Borrowed(value)),
             None => self.computed(frame).map(Cow::Owned),
@@ -143,7 +138,7 @@ impl Node {
         }
     }
 
-    pub(crate) fn computed(&self, frame: &Frame<'_>) -> Fallible<RowValue> {
+    pub(crate) fn computed(&self, frame: &Frame<'_>) -> Result<RowValue> {
         match &self.kind {
             Kind::Apply(operation, arguments) => match arguments.as_slice() {
                 [only] => operation.apply(&[&*only.value(frame)?], frame.cell),
@@ -162,21 +157,21 @@ impl Node {
     }
 
     #[cold]
-    fn missing(&self) -> Box<SqlError> {
-        Box::new(match self.kind {
+    fn missing(&self) -> SqlError {
+        match self.kind {
             Kind::Parameter(place) => SqlError::new("42P02", format!("there is no parameter ${}", place + 1)),
             _ => SqlError::internal("a subquery is evaluated without its program"),
-        })
+        }
     }
 
     /// The values for a chunk of rows.
-    pub(super) fn values(&self, frames: &[Frame<'_>]) -> Fallible<Vec<RowValue>> {
+    pub(super) fn values(&self, frames: &[Frame<'_>]) -> Result<Vec<RowValue>> {
         match (&self.kind, frames) {
             (_, [first, ..]) if !self.traits.has(Traits::VARIES) => Ok(vec![self.computed(first)?; frames.len()]),
             (Kind::Apply(operation, arguments), [first, _, ..]) if self.traits.has(Traits::KERNEL) => {
-                let columns = arguments.iter().map(|argument| argument.values(frames)).collect::<Fallible<Vec<_>>>()?;
+                let columns = arguments.iter().map(|argument| argument.values(frames)).collect::<Result<Vec<_>>>()?;
                 if let Operation::Kernel(kernel) = operation {
-                    return Ok(kernel.apply_to_columns(&columns, frames.len(), first.cell)?);
+                    return kernel.apply_to_columns(&columns, frames.len(), first.cell);
                 }
                 let row = |row: usize| columns.iter().map(|column| &column[row]).collect::<SmallVec<[_; 4]>>();
                 (0..frames.len()).map(|at| operation.apply(&row(at), first.cell)).collect()
@@ -186,7 +181,7 @@ impl Node {
     }
 }
 
-fn connected(decisive: bool, terms: &[Node], frame: &Frame<'_>) -> Fallible<RowValue> {
+fn connected(decisive: bool, terms: &[Node], frame: &Frame<'_>) -> Result<RowValue> {
     let mut result = Some(!decisive);
     for term in terms {
         match term.value(frame)?.as_bool() {
@@ -198,12 +193,12 @@ fn connected(decisive: bool, terms: &[Node], frame: &Frame<'_>) -> Fallible<RowV
     Ok(truth(result))
 }
 
-fn first_given(values: &[Node], frame: &Frame<'_>) -> Fallible<RowValue> {
+fn first_given(values: &[Node], frame: &Frame<'_>) -> Result<RowValue> {
     values.iter().map(|value| value.computed(frame)).find(|value| !matches!(value, Ok(RowValue::Null))).unwrap_or(Ok(RowValue::Null))
 }
 
 impl Case {
-    fn chosen(&self, frame: &Frame<'_>) -> Fallible<RowValue> {
+    fn chosen(&self, frame: &Frame<'_>) -> Result<RowValue> {
         let operand = self.operand.as_ref().map(|operand| operand.value(frame)).transpose()?;
         let within = Frame { operand: operand.as_deref().unwrap_or(frame.operand), ..*frame };
         for [condition, result] in &self.branches {
@@ -217,7 +212,7 @@ impl Case {
 
 impl Operation {
     #[inline]
-    pub(super) fn apply(&self, values: &[&RowValue], cell: &ScopeCell) -> Fallible<RowValue> {
+    pub(super) fn apply(&self, values: &[&RowValue], cell: &ScopeCell) -> Result<RowValue> {
         match self {
             Operation::Compare(comparison) => Ok(truth(comparison.test(values[0], values[1]))),
             Operation::Form(form, kernel) => form.apply(values).map_or_else(|| kernel.apply(values, cell), Ok),
@@ -230,7 +225,7 @@ impl Operation {
     }
 
     #[inline(never)]
-    fn apply_to_many(&self, arguments: &[Node], frame: &Frame<'_>) -> Fallible<RowValue> {
+    fn apply_to_many(&self, arguments: &[Node], frame: &Frame<'_>) -> Result<RowValue> {
         let mut values = SmallVec::<[_; 8]>::with_capacity(arguments.len());
         for argument in arguments {
             values.push(argument.value(frame)?);
@@ -240,6 +235,6 @@ impl Operation {
 }
 
 #[inline(never)]
-fn blocking(value: BoxFuture<'_, Fallible<RowValue>>) -> Fallible<RowValue> {
+fn blocking(value: BoxFuture<'_, Result<RowValue>>) -> Result<RowValue> {
     quire_kit::task::wait(value)
 }

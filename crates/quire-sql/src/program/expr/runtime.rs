@@ -12,7 +12,7 @@ use crate::lower::user_functions::UserCall;
 use crate::names::functions::value_type;
 use crate::names::user_function::FunctionCall;
 use crate::planner::statement_context::StatementContext;
-use crate::program::expr::node::{Case, Fallible, Kind, Node, Operation, Traits, truth};
+use crate::program::expr::node::{Case, Kind, Node, Operation, Traits, truth};
 use crate::program::expr::{Frame, RowExpr};
 use crate::transaction::advisory_calls::{LockFunction, pair};
 use crate::transaction::scope::ScopeCell;
@@ -51,7 +51,7 @@ impl Runtime for InStatement<'_> {
 impl RowExpr {
     /// The value of any expression.
     pub(crate) async fn evaluate_in(&self, runtime: &mut dyn Runtime) -> Result<RowValue> {
-        self.0.value_in(runtime, &RowValue::Null).await.map_err(|error| *error)
+        self.0.value_in(runtime, &RowValue::Null).await
     }
 
     /// The value of an expression without subqueries. Its functions run in the transaction.
@@ -67,15 +67,15 @@ impl RowExpr {
 }
 
 impl Node {
-    pub(crate) async fn value_in(&self, runtime: &mut dyn Runtime, operand: &RowValue) -> Fallible<RowValue> {
+    pub(crate) async fn value_in(&self, runtime: &mut dyn Runtime, operand: &RowValue) -> Result<RowValue> {
         match self.kind {
-            Kind::Subquery(index) => Ok(runtime.subquery(index).await?),
+            Kind::Subquery(index) => runtime.subquery(index).await,
             _ if self.traits.has(Traits::AWAITS) => self.awaited(runtime, operand).await,
             _ => self.computed(&Frame { operand, ..runtime.frame() }),
         }
     }
 
-    fn awaited<'a>(&'a self, runtime: &'a mut dyn Runtime, operand: &'a RowValue) -> BoxFuture<'a, Fallible<RowValue>> {
+    fn awaited<'a>(&'a self, runtime: &'a mut dyn Runtime, operand: &'a RowValue) -> BoxFuture<'a, Result<RowValue>> {
         match &self.kind {
             Kind::Apply(operation, arguments) => Box::pin(applied(operation, arguments, runtime, operand)),
             Kind::Connective(decisive, terms) => Box::pin(connected(*decisive, terms, runtime, operand)),
@@ -88,7 +88,7 @@ impl Node {
     }
 }
 
-pub(super) async fn values_in(nodes: &[Node], runtime: &mut dyn Runtime, operand: &RowValue) -> Fallible<Vec<RowValue>> {
+pub(super) async fn values_in(nodes: &[Node], runtime: &mut dyn Runtime, operand: &RowValue) -> Result<Vec<RowValue>> {
     let mut values = Vec::with_capacity(nodes.len());
     for node in nodes {
         values.push(node.value_in(runtime, operand).await?);
@@ -96,10 +96,10 @@ pub(super) async fn values_in(nodes: &[Node], runtime: &mut dyn Runtime, operand
     Ok(values)
 }
 
-async fn applied(operation: &Operation, arguments: &[Node], runtime: &mut dyn Runtime, operand: &RowValue) -> Fallible<RowValue> {
+async fn applied(operation: &Operation, arguments: &[Node], runtime: &mut dyn Runtime, operand: &RowValue) -> Result<RowValue> {
     let values = values_in(arguments, runtime, operand).await?;
     match operation {
-        Operation::Call(call) => Ok(runtime.call(call, values).await?),
+        Operation::Call(call) => runtime.call(call, values).await,
         Operation::NextValue => {
             let cell = runtime.frame().cell;
             next_value(&values[0], cell).await
@@ -112,7 +112,7 @@ async fn applied(operation: &Operation, arguments: &[Node], runtime: &mut dyn Ru
     }
 }
 
-async fn connected(decisive: bool, terms: &[Node], runtime: &mut dyn Runtime, operand: &RowValue) -> Fallible<RowValue> {
+async fn connected(decisive: bool, terms: &[Node], runtime: &mut dyn Runtime, operand: &RowValue) -> Result<RowValue> {
     let mut result = Some(!decisive);
     for term in terms {
         match term.value_in(runtime, operand).await?.as_bool() {
@@ -124,7 +124,7 @@ async fn connected(decisive: bool, terms: &[Node], runtime: &mut dyn Runtime, op
     Ok(truth(result))
 }
 
-async fn first_given(nodes: &[Node], runtime: &mut dyn Runtime, operand: &RowValue) -> Fallible<RowValue> {
+async fn first_given(nodes: &[Node], runtime: &mut dyn Runtime, operand: &RowValue) -> Result<RowValue> {
     for node in nodes {
         let value = node.value_in(runtime, operand).await?;
         if !value.is_null() {
@@ -134,7 +134,7 @@ async fn first_given(nodes: &[Node], runtime: &mut dyn Runtime, operand: &RowVal
     Ok(RowValue::Null)
 }
 
-async fn chosen(case: &Case, runtime: &mut dyn Runtime, outer: &RowValue) -> Fallible<RowValue> {
+async fn chosen(case: &Case, runtime: &mut dyn Runtime, outer: &RowValue) -> Result<RowValue> {
     let operand = match &case.operand {
         Some(operand) => operand.value_in(runtime, outer).await?,
         None => outer.clone(),
@@ -148,7 +148,7 @@ async fn chosen(case: &Case, runtime: &mut dyn Runtime, outer: &RowValue) -> Fal
 }
 
 /// `nextval`
-pub(super) fn next_value<'a>(sequence: &'a RowValue, cell: &'a ScopeCell) -> BoxFuture<'a, Fallible<RowValue>> {
+pub(super) fn next_value<'a>(sequence: &'a RowValue, cell: &'a ScopeCell) -> BoxFuture<'a, Result<RowValue>> {
     Box::pin(async move {
         let Some(id) = sequence.as_int().and_then(|oid| u32::try_from(oid).ok()).map(TableId) else { return Ok(RowValue::Null) };
         cell.check_movable(id, "nextval")?;
@@ -163,7 +163,7 @@ pub(super) fn advisory_lock<'a>(
     first: &RowValue,
     second: Option<&RowValue>,
     cell: &'a ScopeCell,
-) -> BoxFuture<'a, Fallible<RowValue>> {
+) -> BoxFuture<'a, Result<RowValue>> {
     let key = second.map_or(first.as_int(), |second| pair(first.as_int()?, second.as_int()?));
     let lock = key.map(|key| AdvisoryLock { key, is_pair: second.is_some(), is_shared: function.is_shared, database: cell.database() });
     Box::pin(async move {
@@ -173,7 +173,7 @@ pub(super) fn advisory_lock<'a>(
 }
 
 /// Calls a function as DataFusion's plans do: the thread blocks while a session runs it.
-pub(super) fn call_apart(call: &UserCall, values: &[&RowValue], cell: &ScopeCell) -> Fallible<RowValue> {
+pub(super) fn call_apart(call: &UserCall, values: &[&RowValue], cell: &ScopeCell) -> Result<RowValue> {
     let arguments = values.iter().zip(call.function.given()).map(|(value, declared)| value.to_array(value_type(declared.ty)));
     let arguments = arguments.collect::<Result<_>>()?;
     let result = cell.calls.run(FunctionCall { function: call.function.clone(), arguments, gives: call.gives.clone(), rows: 1 })?;

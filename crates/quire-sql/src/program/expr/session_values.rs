@@ -2,10 +2,11 @@
 
 use std::sync::atomic::Ordering;
 
+use quire_binder::Result;
 use quire_types::SqlType;
 
 use crate::base::row_value::RowValue;
-use crate::program::expr::node::{Fallible, Node, Traits};
+use crate::program::expr::node::{Node, Traits};
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::session_calls::{change_setting, setting, transaction_number};
 use crate::values::TimeContext;
@@ -23,13 +24,13 @@ pub(super) fn set_config(arguments: Vec<Node>) -> Node {
     Node { traits: node.traits | Traits::VARIES, ..node }
 }
 
-fn client_address(cell: &ScopeCell) -> Fallible<RowValue> {
+fn client_address(cell: &ScopeCell) -> Result<RowValue> {
     let Some(client) = cell.own_session().and_then(|session| session.client) else { return Ok(RowValue::Null) };
-    Ok(RowValue::parse(&client.ip().to_canonical().to_string(), SqlType::Inet, &|| TimeContext::new("UTC", 0))?)
+    RowValue::parse(&client.ip().to_canonical().to_string(), SqlType::Inet, &|| TimeContext::new("UTC", 0))
 }
 
 pub(super) fn without_arguments(name: &str) -> Option<Node> {
-    let value: fn(&ScopeCell) -> Fallible<RowValue> = match name {
+    let value: fn(&ScopeCell) -> Result<RowValue> = match name {
         "current_user" => |cell| Ok(RowValue::text(&cell.catalog().access.name_of(cell.identity()?.current))),
         "session_user" => |cell| Ok(RowValue::text(&cell.catalog().access.name_of(cell.identity()?.session))),
         "current_database" => |cell| Ok(RowValue::text(&cell.catalog().database_name(cell.database()))),

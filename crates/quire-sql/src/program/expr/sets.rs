@@ -12,7 +12,7 @@ use crate::base::row_value::RowValue;
 use crate::lower::user_functions::UserCall;
 use crate::program::expr::compiler::{Compiler, not_compiled};
 use crate::program::expr::kernel::{Extent, Kernel};
-use crate::program::expr::node::{Fallible, Kind, Node, Operation, Traits};
+use crate::program::expr::node::{Kind, Node, Operation, Traits};
 use crate::program::expr::runtime::values_in;
 use crate::program::expr::{Frame, Resolver, Runtime};
 use crate::transaction::scope::ScopeCell;
@@ -67,7 +67,7 @@ impl RowFunction {
 
     /// The values of all rows, one row after the other; `None` for a series of more than `rows_max` values.
     pub(crate) async fn rows(&self, runtime: &mut dyn Runtime, rows_max: usize) -> Result<Option<Vec<RowValue>>> {
-        let values = values_in(&self.arguments, runtime, &RowValue::Null).await.map_err(|error| *error)?;
+        let values = values_in(&self.arguments, runtime, &RowValue::Null).await?;
         self.rows_of(values, rows_max, runtime.frame().cell)
     }
 
@@ -76,7 +76,7 @@ impl RowFunction {
             Source::Single => values,
             Source::Elements => Arc::unwrap_or_clone(values[0].elements(self.held)),
             Source::Integers => return series(&values, rows_max),
-            Source::Timestamps(stepping) => return stepping.series(&values, rows_max, cell).map_err(|error| *error),
+            Source::Timestamps(stepping) => return stepping.series(&values, rows_max, cell),
             Source::Members(set) if self.fields.is_none() && matches!(self.held, SqlType::Composite(_)) => {
                 RowValue::from_array(&RowValue::array_for(&values, set, &self.catalog)?, 0, self.held).members(self.held)
             }
@@ -129,7 +129,7 @@ impl Compiler<'_> {
 }
 
 impl Stepping {
-    fn series(&self, bounds: &[RowValue], rows_max: usize, cell: &ScopeCell) -> Fallible<Option<Vec<RowValue>>> {
+    fn series(&self, bounds: &[RowValue], rows_max: usize, cell: &ScopeCell) -> Result<Option<Vec<RowValue>>> {
         if bounds.iter().any(RowValue::is_null) {
             return Ok(Some(vec![]));
         }
@@ -138,7 +138,7 @@ impl Stepping {
         // The sign of the step, which is how a value beyond the end compares with the end.
         let beyond = self.ascends.computed(&frame)?.is_true().cmp(&self.descends.computed(&frame)?.is_true());
         if beyond.is_eq() {
-            return Err(Box::new(zero_step()));
+            return Err(zero_step());
         }
         while operands[0].cmp(&bounds[1]) != beyond {
             if rows.len() >= rows_max {

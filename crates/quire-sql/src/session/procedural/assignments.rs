@@ -73,14 +73,14 @@ impl SessionHost<'_> {
         target: Target,
         bind: &dyn Fn(&mut Binder<'_>) -> Result<Expr, SqlError>,
     ) -> Result<Value, SqlError> {
-        let context = self.context().map_err(|error| *error)?;
+        let context = self.context()?;
         let (cache, statement) = (&mut self.session.procedural.assignments, &self.session.statement);
         if cache.len() >= TARGETS_MAX {
             cache.clear();
         }
-        let variant = cache.entry(target).or_default().load(&Query::Text("", values), &mut self.values).map_err(|error| *error)?;
+        let variant = cache.entry(target).or_default().load(&Query::Text("", values), &mut self.values)?;
         let compiled = variant.compiled(statement, context, &mut |binder| bind(binder).map(|expr| select_values(binder, vec![expr])));
-        let compiled = compiled.map_err(|error| *error)?.ok_or_else(|| SqlError::internal("an assignment needs a query"))?;
+        let compiled = compiled?.ok_or_else(|| SqlError::internal("an assignment needs a query"))?;
         let value = compiled.value(&statement.cell, &self.values);
         self.values.clear();
         value

@@ -80,12 +80,7 @@ fn needs_statement(expr: &Expr) -> bool {
 impl Compilation {
     /// Compiles the `SELECT expression` that `bind` yields.
     #[cold]
-    fn of(
-        statement: &StatementContext,
-        context: BindingContext,
-        parameters: &Parameters,
-        bind: Bind<'_>,
-    ) -> Result<Compilation, Box<SqlError>> {
+    fn of(statement: &StatementContext, context: BindingContext, parameters: &Parameters, bind: Bind<'_>) -> Result<Compilation, SqlError> {
         let (cell, env) = (&statement.cell, parameters.environment(&statement.cell));
         let mut binder = parameters.binder(&env, Options { expands: true, ..Options::default() });
         let mut bound = bind(&mut binder)?;
@@ -110,7 +105,7 @@ impl Variant {
         statement: &StatementContext,
         context: BindingContext,
         bind: Bind<'_>,
-    ) -> Result<Option<MappedMutexGuard<'_, Arc<Compiled>>>, Box<SqlError>> {
+    ) -> Result<Option<MappedMutexGuard<'_, Arc<Compiled>>>, SqlError> {
         let mut known = self.compilation.lock();
         let holds =
             |known: &Compilation| known.context == context && known.began.is_none_or(|then| then == statement.cell.moments.transaction());
@@ -123,7 +118,7 @@ impl Variant {
 
 impl SessionHost<'_> {
     #[inline]
-    pub(super) fn context(&mut self) -> Result<BindingContext, Box<SqlError>> {
+    pub(super) fn context(&mut self) -> Result<BindingContext, SqlError> {
         if let Some(context) = self.context {
             return Ok(context);
         }
@@ -140,7 +135,7 @@ impl SessionHost<'_> {
 
     /// See [`quire_plpgsql::Host::compute`].
     #[inline]
-    pub(super) fn computed(&mut self, text: &Text, query: &Query<'_>, list: Option<usize>) -> Result<Computed, Box<SqlError>> {
+    pub(super) fn computed(&mut self, text: &Text, query: &Query<'_>, list: Option<usize>) -> Result<Computed, SqlError> {
         let variant = text.variants.load(query, &mut self.values)?;
         let Some(compiled) = self.compiled(text, &variant).filter(|compiled| compiled.expr.is_pure()) else {
             return Ok(Computed::NeedsQuery);

@@ -77,7 +77,7 @@ impl<'a> SessionHost<'a> {
             Query::Prepared(prepared, _) => text_of(prepared).clone(),
             Query::Text(sql, _) => self.session.procedural.dynamic_text(sql)?,
         };
-        let variant = text.variants.load(query, &mut self.values).map_err(|error| inner(*error))?.into_owned();
+        let variant = text.variants.load(query, &mut self.values).map_err(inner)?.into_owned();
         Ok((text, variant))
     }
 
@@ -107,7 +107,7 @@ impl Host for SessionHost<'_> {
     fn compute(&mut self, query: &Query<'_>, list: Option<usize>) -> Result<Computed, Error> {
         let Query::Prepared(prepared, _) = query else { return Ok(Computed::NeedsQuery) };
         let text = text_of(prepared);
-        self.computed(text, query, list).map_err(|error| self.error_in(text, *error))
+        self.computed(text, query, list).map_err(|error| self.error_in(text, error))
     }
 
     fn run<'a>(&'a mut self, query: Query<'a>, rows_max: usize) -> BoxFuture<'a, Result<Outcome, Error>> {

@@ -65,14 +65,14 @@ impl Variants {
 
     /// The variant for a query's arguments. `values` become those of its parameters.
     #[inline]
-    pub(super) fn load(&self, query: &Query<'_>, values: &mut Vec<RowValue>) -> Result<Cow<'_, Arc<Variant>>, Box<SqlError>> {
+    pub(super) fn load(&self, query: &Query<'_>, values: &mut Vec<RowValue>) -> Result<Cow<'_, Arc<Variant>>, SqlError> {
         match self.first.get() {
             Some(first) if first.takes(query, values) => Ok(Cow::Borrowed(first)),
             _ => self.load_other(query, values).map(Cow::Owned),
         }
     }
 
-    fn load_other(&self, query: &Query<'_>, values: &mut Vec<RowValue>) -> Result<Arc<Variant>, Box<SqlError>> {
+    fn load_other(&self, query: &Query<'_>, values: &mut Vec<RowValue>) -> Result<Arc<Variant>, SqlError> {
         let mut others = self.others.lock();
         if let Some(known) = others.iter().find(|variant| variant.takes(query, values)) {
             return Ok(known.clone());

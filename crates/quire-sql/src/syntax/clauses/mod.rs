@@ -28,7 +28,7 @@ pub(crate) use tokens::{check_ordinality, check_tokens};
 
 /// Checks a statement or an expression, with everything in it.
 pub(crate) fn check(tree: &impl Visit) -> Result<(), SqlError> {
-    tree.visit(&mut Checker).break_value().map_or(Ok(()), |error| Err(*error))
+    tree.visit(&mut Checker).break_value().map_or(Ok(()), Err)
 }
 
 /// Checks the type and the constraints of a domain, which are parsed as a column.
@@ -50,7 +50,7 @@ pub(crate) fn check_type(ty: &DataType) -> Result<(), SqlError> {
 struct Checker;
 
 impl Visitor for Checker {
-    type Break = Box<SqlError>;
+    type Break = SqlError;
 
     fn pre_visit_statement(&mut self, statement: &Statement) -> ControlFlow<Self::Break> {
         flow(statements::statement(statement))
@@ -73,8 +73,8 @@ impl Visitor for Checker {
     }
 }
 
-fn flow(checked: Result<(), SqlError>) -> ControlFlow<Box<SqlError>> {
-    checked.map_or_else(|error| ControlFlow::Break(Box::new(error)), ControlFlow::Continue)
+fn flow(checked: Result<(), SqlError>) -> ControlFlow<SqlError> {
+    checked.map_or_else(ControlFlow::Break, ControlFlow::Continue)
 }
 
 /// 42601 for the first clause that is present. Each clause is given with the word that the error names.
