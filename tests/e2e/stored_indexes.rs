@@ -126,3 +126,40 @@ async fn rows_of_several_segments_are_picked_from_a_directory_and_from_a_bucket(
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn picked_values_of_each_kind_are_those_that_were_loaded() -> Result<()> {
+    let s3 = S3::start().await?;
+    for builder in [Cluster::builder(), s3.holds(Cluster::builder())] {
+        let mut cluster = builder.storage_nodes(1).compute_flag("--cache-memory", "1MiB").start().await?;
+        let client = cluster.connect(0).await?;
+        client
+            .batch_execute(
+                "CREATE VIEW loaded AS SELECT g AS id, g * 7919 % 40000 AS scattered, g + 5 AS near, nullif(g % 7, 3)::int2 AS few,
+                    'city number ' || nullif(g % 500, 7) AS city, nullif(g % 3, 0) = 1 AS flag, md5(g::text)::uuid AS token,
+                    (g % 9 * -1.5)::numeric(30, 2) AS wide, (-g)::numeric(9, 2) AS narrow, g / 4::float8 AS ratio, ARRAY[g % 4] AS list,
+                    g % 5 * interval '1 day' AS span, to_timestamp(g) AS at, jsonb_build_object('n', g % 11) AS document
+                 FROM generate_series(1, 40000) g;
+                 CREATE TABLE t AS SELECT * FROM loaded WITH NO DATA; CREATE INDEX ON t (scattered); CREATE INDEX ON t (near)",
+            )
+            .await?;
+        client.batch_execute("INSERT INTO t SELECT * FROM loaded").await?;
+
+        for rows in [
+            "scattered = 77",
+            "scattered BETWEEN 100 AND 140 ORDER BY id",
+            "near BETWEEN 2000 AND 2060 ORDER BY near",
+            "near < 2090 ORDER BY near DESC LIMIT 50",
+        ] {
+            let found = lines(&client, &format!("SELECT * FROM t WHERE {rows}")).await?;
+            ensure!(
+                !found.is_empty() && found == lines(&client, &format!("SELECT * FROM loaded WHERE {rows}")).await?,
+                "{rows}: {found:?}"
+            );
+        }
+        let picks = metric(&cluster.storage(0).metrics().await?, "quire_storage_picks_total", &["outcome=\"found\""]);
+        ensure!(picks >= 4, "storage has picked rows {picks} times");
+        cluster.stop().await?;
+    }
+    Ok(())
+}

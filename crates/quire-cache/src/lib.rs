@@ -9,7 +9,9 @@ mod disk;
 
 mod flight;
 
+mod memory_cache;
 mod page_cache;
+pub use memory_cache::MemoryCache;
 pub use page_cache::{CacheError, CacheOptions, CacheStats, PageCache, Tier};
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ mod error;
 pub use error::ObjectError;
 
 mod objects;
+mod open_object;
 pub use objects::{ObjectInfo, Objects, PutOutcome};
 
 mod write_lock;
@@ -26,7 +27,7 @@ mod s3_delete;
 mod timeouts;
 
 mod local;
-pub use local::OpenObject;
+pub use open_object::OpenObject;
 
 pub mod simulation;
 

@@ -6,9 +6,9 @@
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -16,57 +16,44 @@ use quire_kit::{clock, random, task};
 
 use crate::error::ObjectError;
 use crate::objects::{ObjectInfo, PutOutcome};
+use crate::open_object::OpenObject;
 
 /// Where files are written before they get their names. Keys cannot begin with a dot.
 const NEW: &str = ".new";
 /// A file there of this age belongs to a process that died.
 const NEW_AGE_MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// An object of a directory, for a thread that may block.
-pub struct OpenObject {
-    file: File,
-    bytes_read: u64,
-}
-
-impl OpenObject {
-    fn open(path: &Path) -> io::Result<OpenObject> {
-        Ok(OpenObject { file: File::open(path)?, bytes_read: 0 })
-    }
-
-    /// Reads all of a range.
-    pub fn read(&mut self, range: Range<u64>) -> io::Result<Bytes> {
-        let mut bytes = vec![0; (range.end - range.start) as usize];
-        self.file.read_exact_at(&mut bytes, range.start)?;
-        self.bytes_read += bytes.len() as u64;
-        Ok(bytes.into())
-    }
-}
-
 /// The store's directory.
 #[derive(Clone, Debug)]
 pub(crate) struct Local {
     root: Arc<Path>,
+    /// Set for a file system that cannot read without waiting, such as NFS. Opening a file may wait there too.
+    always_waits: Arc<AtomicBool>,
 }
 
 impl Local {
+    fn at(root: impl Into<Arc<Path>>) -> Local {
+        Local { root: root.into(), always_waits: Arc::default() }
+    }
+
     /// Opens the directory at `path` (the part of a URL after `file://`), making it if there is none.
     pub(crate) fn open(path: &str) -> Result<Local, ObjectError> {
         let root = root(path)?;
         let new = root.join(NEW);
         make_directories(&new).map_err(|e| bad(path, format!("cannot make {}: {e}", new.display())))?;
         remove_abandoned(&new);
-        Ok(Local { root: Arc::from(root) })
+        Ok(Local::at(root))
     }
 
     /// Opens a directory without a look at it. It is made when something is put.
     pub(crate) fn open_unseen(path: &str) -> Result<Local, ObjectError> {
-        Ok(Local { root: Arc::from(root(path)?) })
+        Ok(Local::at(root(path)?))
     }
 
     /// Opens a directory that is there already, and makes nothing in it before something is put.
     pub(crate) fn open_existing(path: &str) -> Result<Local, ObjectError> {
         let root = root(path)?;
-        if root.is_dir() { Ok(Local { root: Arc::from(root) }) } else { Err(bad(path, "there is no such directory".to_string())) }
+        if root.is_dir() { Ok(Local::at(root)) } else { Err(bad(path, "there is no such directory".to_string())) }
     }
 
     pub(crate) async fn put_if_absent(&self, key: &str, bytes: Bytes) -> Result<PutOutcome, ObjectError> {
@@ -101,7 +88,7 @@ impl Local {
         let end = parts.iter().map(|part| part.end).max().unwrap_or(0);
         let read = self.blocking(key, move |path| {
             let mut object = OpenObject::open(path)?;
-            let length = object.file.metadata()?.len();
+            let length = object.length()?;
             if length < end {
                 return Ok(Err(length));
             }
@@ -121,6 +108,19 @@ impl Local {
             Ok((work(&mut object), object.bytes_read))
         })
         .await
+    }
+
+    /// Likewise on this thread, from the operating system's cache.
+    pub(crate) fn read_cached<T>(&self, key: &str, work: impl FnOnce(&mut OpenObject) -> Option<T>) -> Option<(T, u64)> {
+        if self.always_waits.load(Ordering::Relaxed) {
+            return None;
+        }
+        let mut object = OpenObject::open_cached(&self.root.join(key)).ok()?;
+        let result = work(&mut object);
+        if object.has_refused {
+            self.always_waits.store(true, Ordering::Relaxed);
+        }
+        Some((result?, object.bytes_read))
     }
 
     pub(crate) async fn head(&self, key: &str) -> Result<ObjectInfo, ObjectError> {

@@ -11,7 +11,8 @@ use quire_kit::clock::{self, Instant};
 use tokio::sync::Semaphore;
 
 use crate::error::ObjectError;
-use crate::local::{Local, OpenObject};
+use crate::local::Local;
+use crate::open_object::OpenObject;
 use crate::remote::Remote;
 use crate::write_lock::WriteLock;
 
@@ -226,6 +227,17 @@ impl Objects {
         let (result, bytes) = self.request("get", local.read_with(key, work)).await?;
         metrics::counter!("quire_objects_bytes_total", "direction" => "in").increment(bytes);
         Ok(Some(result))
+    }
+
+    /// Runs short work on this thread, which saves the time to wake another one. Its reads fail unless the operating system has the bytes
+    /// in memory. After `None`, [`Objects::read_with`] reads the object or tells what is wrong.
+    pub fn read_cached<T>(&self, key: &str, work: impl FnOnce(&mut OpenObject) -> Option<T>) -> Option<T> {
+        check_key(key).ok()?;
+        let Backend::Local(local) = &self.backend else { return None };
+        let (result, bytes) = local.read_cached(key, work)?;
+        metrics::counter!("quire_objects_requests_total", "operation" => "get", "outcome" => "ok").increment(1);
+        metrics::counter!("quire_objects_bytes_total", "direction" => "in").increment(bytes);
+        Some(result)
     }
 
     /// The length and time of an object.

@@ -96,3 +96,13 @@ fn buckets_open_without_being_contacted() {
     let objects = Objects::open("s3://bucket/some/prefix?x=secret").unwrap();
     assert_eq!(objects.url(), "s3://bucket/some/prefix");
 }
+
+#[tokio::test]
+async fn a_read_that_does_not_wait_gives_the_whole_range_or_nothing() {
+    let (_dir, objects) = open();
+    objects.put_if_absent("a", Bytes::from_static(b"first")).await.unwrap();
+    let read = |key, range| objects.read_cached(key, |object| object.read(range).ok());
+    // Not every file system has such reads.
+    assert!(read("a", 1..4).is_none_or(|bytes| bytes == "irs"));
+    assert_eq!([read("a", 1..6), read("b", 0..1), read("../deep/a", 0..1)], [None, None, None]);
+}

@@ -1,5 +1,7 @@
 //! Parquet's hybrid of run-length encoding and bit packing, which holds dictionary codes and definition levels.
 
+use std::ops::Range;
+
 /// Parquet packs values in groups of this many.
 const GROUP: usize = 8;
 /// The groups that a header of one byte can count.
@@ -57,4 +59,87 @@ fn write_group(group: &[u16; GROUP], width: usize, out: &mut Vec<u8>) {
     // A copy of a constant length needs no call.
     out.extend_from_slice(&(half(&group[..4]) | (half(&group[4..]) << (4 * width))).to_le_bytes());
     out.truncate(end);
+}
+
+/// Reads single values at ascending positions, and skips the runs between them.
+pub(crate) struct Reader<'a> {
+    width: usize,
+    /// The positions of the current run.
+    run: Range<usize>,
+    /// The run's packed values, or the one value that it repeats.
+    bytes: &'a [u8],
+    is_packed: bool,
+    rest: &'a [u8],
+    /// With a width of one bit: the ones before the current run.
+    ones: usize,
+}
+
+impl<'a> Reader<'a> {
+    pub(crate) fn new(bytes: &'a [u8], width: u8) -> Reader<'a> {
+        Reader { width: width.min(32).into(), run: 0..0, bytes: &[], is_packed: false, rest: bytes, ones: 0 }
+    }
+
+    /// `None` if the bytes end before the position.
+    pub(crate) fn value(&mut self, at: usize) -> Option<usize> {
+        while at >= self.run.end {
+            self.next_run()?;
+        }
+        let bit = if self.is_packed { (at - self.run.start) * self.width } else { 0 };
+        let bits = self.bytes[bit / 8..].iter().take(5).rfold(0u64, |bits, byte| (bits << 8) | u64::from(*byte));
+        Some(((bits >> (bit % 8)) & ((1 << self.width) - 1)) as usize)
+    }
+
+    /// With a width of one bit: the ones before the position that was last read.
+    pub(crate) fn ones_before(&self, at: usize) -> usize {
+        let count = at - self.run.start;
+        if !self.is_packed {
+            return self.ones + if self.bytes == [1] { count } else { 0 };
+        }
+        let (whole, last) = self.bytes.split_at(count / 8);
+        let last = last.first().map(|byte| byte & ((1 << (count % 8)) - 1));
+        self.ones + whole.iter().chain(&last).map(|byte| byte.count_ones() as usize).sum::<usize>()
+    }
+
+    fn next_run(&mut self) -> Option<()> {
+        if self.width == 1 {
+            self.ones = self.ones_before(self.run.end);
+        }
+        let last = self.rest.iter().take(5).position(|byte| *byte < 0x80)?;
+        let header = self.rest.split_off(..=last)?.iter().rfold(0, |header, byte| (header << 7) | usize::from(byte & 0x7F));
+        self.is_packed = header & 1 == 1;
+        let (count, length) =
+            if self.is_packed { (GROUP * (header >> 1), self.width * (header >> 1)) } else { (header >> 1, self.width.div_ceil(8)) };
+        self.bytes = self.rest.split_off(..length)?;
+        self.run = self.run.end..self.run.end + count;
+        Some(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn single_values_are_those_that_were_written(
+            runs in vec((any::<u16>(), prop_oneof![1..3usize, 1..200usize]), 0..40),
+            width in prop_oneof![Just(1u8), 1..=16u8],
+            step in 1..300usize,
+        ) {
+            let values: Vec<u16> = runs.iter().flat_map(|(value, count)| std::iter::repeat_n(value >> (16 - width), *count)).collect();
+            let mut bytes = vec![];
+            write(&values, width.into(), &mut bytes);
+            let mut reader = Reader::new(&bytes, width);
+            for at in (0..values.len()).step_by(step) {
+                prop_assert_eq!(reader.value(at), Some(values[at].into()));
+                if width == 1 {
+                    prop_assert_eq!(reader.ones_before(at), values[..at].iter().filter(|value| **value == 1).count());
+                }
+            }
+            prop_assert_eq!(reader.value(values.len() + GROUP), None);
+        }
+    }
 }

@@ -66,6 +66,7 @@ pub use decode::{Footer, decode, decode_packed};
 mod place;
 pub use place::is_run_block;
 
+mod strip_values;
 mod strips;
 pub use strips::{Directory, MARK_ROWS, Strip, WHOLE_BYTES_MAX};
 
@@ -73,7 +74,7 @@ mod strip_decode;
 pub use strip_decode::decode_strip;
 
 mod pick;
-pub use pick::Pick;
+pub use pick::{Pick, PickedColumn, StripDictionary};
 
 mod run;
 pub use run::{

@@ -1,20 +1,18 @@
 //! Single values out of a segment, for rows that an index has found: which bytes they need, and the values in those bytes.
 
 use std::ops::Range;
-use std::sync::Arc;
 
-use arrow::array::{ArrayData, ArrayRef, StringViewBuilder, UInt32Array, make_array};
-use arrow::buffer::MutableBuffer;
+use arrow::array::{ArrayRef, BinaryBuilder, UInt32Array};
 use arrow::compute::take;
-use arrow::datatypes::DataType;
-use bytes::{Buf, Bytes};
-use parquet::basic::{Encoding, Type as PhysicalType};
+use bytes::Bytes;
+use parquet::basic::Encoding;
 use parquet::column::page::{Page, PageReader};
-use quire_types::{ColumnId, PageRead, SegmentMeta, SqlType};
+use quire_types::{ColumnId, PageRead, SegmentMeta, SqlType, bytes_of};
 
-use crate::decode::guarded;
+use crate::decode::{guarded, in_type};
 use crate::strip_decode::{OneStrip, decode_one};
-use crate::{Directory, Footer, SegmentError, decode_packed, hybrid, unpack};
+use crate::strip_values::{Entries, Layout};
+use crate::{Directory, Footer, SegmentError, decode_packed, unpack};
 
 /// Some rows of one strip, or of one page that has no strips.
 pub struct Pick {
@@ -74,80 +72,112 @@ impl Pick {
         self.span.len()
     }
 
-    /// The values, given the bytes of [`Pick::read`] and [`Pick::dictionary`], whose checksums have been verified.
-    pub fn values(
-        &self,
-        footer: &Footer,
-        segment: &SegmentMeta,
-        ty: SqlType,
+    /// Opens the bytes of [`Pick::dictionary`], whose checksum has been verified.
+    pub fn open_dictionary(&self, footer: &Footer, bytes: Bytes) -> Result<StripDictionary, SegmentError> {
+        let Some(layout) = Layout::of(footer, self.ordinal) else {
+            // A copy: the bytes may be a small part of a large read.
+            return Ok(StripDictionary { entries: None, stored: Some(Bytes::copy_from_slice(&bytes)) });
+        };
+        let Page::DictionaryPage { buf, .. } = self.decompressed(footer, bytes)? else { return Err(malformed()) };
+        Ok(StripDictionary { entries: Some(Entries::new(layout, buf).ok_or_else(malformed)?), stored: None })
+    }
+
+    fn decompressed(&self, footer: &Footer, bytes: Bytes) -> Result<Page, SegmentError> {
+        let strip = OneStrip::new(footer, self.row_group, self.span.len(), bytes, None);
+        guarded("strip", || strip.pages(self.ordinal)?.get_next_page()?.ok_or_else(malformed))
+    }
+}
+
+/// The dictionary that the strips of one page share.
+pub struct StripDictionary {
+    entries: Option<Entries>,
+    /// Instead, for a column that only the Parquet library decodes.
+    stored: Option<Bytes>,
+}
+
+impl StripDictionary {
+    /// What it takes in memory.
+    pub fn bytes(&self) -> usize {
+        self.entries.as_ref().map_or(0, Entries::bytes) + self.stored.as_ref().map_or(0, Bytes::len)
+    }
+}
+
+/// Gathers the values of the picks of one column.
+pub struct PickedColumn<'a> {
+    footer: &'a Footer,
+    segment: &'a SegmentMeta,
+    ty: SqlType,
+    arrays: Vec<ArrayRef>,
+    /// The values that follow `arrays`, as they are stored; and the column's layout and ordinal.
+    found: Option<(BinaryBuilder, Layout, usize)>,
+}
+
+impl<'a> PickedColumn<'a> {
+    /// A column without values.
+    pub fn new(footer: &'a Footer, segment: &'a SegmentMeta, ty: SqlType) -> PickedColumn<'a> {
+        PickedColumn { footer, segment, ty, arrays: vec![], found: None }
+    }
+
+    /// Appends a pick's values, given the bytes of [`Pick::read`], whose checksum has been verified. False if `reserve` refuses their size.
+    pub fn append(
+        &mut self,
+        pick: &Pick,
         bytes: Bytes,
-        dictionary: Option<Bytes>,
-    ) -> Result<ArrayRef, SegmentError> {
-        let all = if self.is_strip {
-            let strip = OneStrip::new(footer, self.row_group, self.span.len(), bytes, dictionary);
-            if let Some(values) = guarded("strip", || self.plain_values(footer, &strip, ty))? {
-                return Ok(values);
+        dictionary: Option<&StripDictionary>,
+        reserve: &dyn Fn(usize) -> bool,
+    ) -> Result<bool, SegmentError> {
+        if let Some(layout) = Layout::of(self.footer, pick.ordinal).filter(|_| pick.is_strip)
+            && let Page::DataPage { buf, encoding, .. } = pick.decompressed(self.footer, bytes.clone())?
+            && matches!(encoding, Encoding::PLAIN | Encoding::RLE_DICTIONARY)
+        {
+            let values = match encoding {
+                Encoding::PLAIN => layout.find(&buf, &pick.rows),
+                _ => dictionary.and_then(|dictionary| dictionary.entries.as_ref()?.find(&buf, &pick.rows)),
+            };
+            let values = values.ok_or_else(malformed)?;
+            let length = values.iter().flatten().map(|value| value.len()).sum();
+            if !reserve(length + size_of::<u128>() * values.len()) {
+                return Ok(false);
             }
-            decode_one(footer, &strip, self.ordinal, ty)?
+            self.found.get_or_insert_with(|| (BinaryBuilder::with_capacity(values.len(), length), layout, pick.ordinal)).0.extend(values);
+            return Ok(true);
+        }
+        let values = self.decoded(pick, bytes, dictionary.and_then(|dictionary| dictionary.stored.clone()))?;
+        // Views keep all that was decoded with them, and may repeat a long value.
+        if !reserve(bytes_of(&values).max(values.get_buffer_memory_size() / 4)) {
+            return Ok(false);
+        }
+        self.convert_found()?;
+        self.arrays.push(values);
+        Ok(true)
+    }
+
+    /// All values, in one array or in several.
+    pub fn finish(mut self) -> Result<Vec<ArrayRef>, SegmentError> {
+        self.convert_found()?;
+        Ok(self.arrays)
+    }
+
+    /// Decodes all of the strip or the page.
+    fn decoded(&self, pick: &Pick, bytes: Bytes, dictionary: Option<Bytes>) -> Result<ArrayRef, SegmentError> {
+        let PickedColumn { footer, segment, ty, .. } = *self;
+        let all = if pick.is_strip {
+            decode_one(footer, &OneStrip::new(footer, pick.row_group, pick.span.len(), bytes, dictionary), pick.ordinal, ty)?
         } else {
-            decode_packed(footer, segment, self.row_group, self.read.page.column, ty, bytes)?
+            decode_packed(footer, segment, pick.row_group, pick.read.page.column, ty, bytes)?
         };
-        Ok(unpack(&take(&all, &UInt32Array::from(self.rows.clone()), None)?, &ty.arrow())?)
+        Ok(unpack(&take(&all, &UInt32Array::from(pick.rows.clone()), None)?, &ty.arrow())?)
     }
 
-    /// Takes numbers and texts out of a strip without NULLs and without a dictionary, and leaves its other values alone.
-    fn plain_values(&self, footer: &Footer, strip: &OneStrip<'_>, ty: SqlType) -> Result<Option<ArrayRef>, SegmentError> {
-        let data_type = ty.arrow();
-        let stored_width = match footer.reader.parquet_schema().columns()[self.ordinal].physical_type() {
-            _ if self.dictionary.is_some() || *footer.reader.schema().field(self.ordinal).data_type() != data_type => return Ok(None),
-            PhysicalType::INT32 | PhysicalType::FLOAT if data_type.is_primitive() => Some(4),
-            PhysicalType::INT64 | PhysicalType::DOUBLE if data_type.is_primitive() => Some(8),
-            PhysicalType::BYTE_ARRAY if data_type == DataType::Utf8View => None,
-            _ => return Ok(None),
-        };
-        let Some(Page::DataPage { buf, encoding: Encoding::PLAIN, .. }) = strip.pages(self.ordinal)?.get_next_page()? else {
-            return Ok(None);
-        };
-        let (mut values, mut all_present) = (buf.as_ref(), vec![]);
-        hybrid::write_run(1, self.span.len(), 1, &mut all_present);
-        if counted_bytes(&mut values)? != all_present {
-            return Ok(None);
+    fn convert_found(&mut self) -> Result<(), SegmentError> {
+        if let Some((mut values, layout, ordinal)) = self.found.take() {
+            let stored_type = self.footer.reader.schema().field(ordinal).data_type();
+            self.arrays.push(guarded("strip", || in_type(&layout.array(&values.finish(), stored_type)?, self.ty))?);
         }
-        stored_width.map_or_else(|| self.texts(values), |width| self.numbers(values, width, data_type)).map(Some)
-    }
-
-    fn numbers(&self, values: &[u8], stored_width: usize, data_type: DataType) -> Result<ArrayRef, SegmentError> {
-        let width = data_type.primitive_width().unwrap_or(stored_width);
-        let mut picked = MutableBuffer::new(width * self.rows.len());
-        for row in &self.rows {
-            let mut value = values.chunks_exact(stored_width).nth(*row as usize).ok_or_else(too_short)?;
-            let value = if stored_width == 4 { i128::from(value.get_i32_le()) } else { i128::from(value.get_i64_le()) };
-            picked.extend_from_slice(&value.to_le_bytes()[..width]);
-        }
-        Ok(make_array(ArrayData::builder(data_type).len(self.rows.len()).add_buffer(picked.into()).build()?))
-    }
-
-    fn texts(&self, mut values: &[u8]) -> Result<ArrayRef, SegmentError> {
-        let mut picked = StringViewBuilder::with_capacity(self.rows.len()).with_fixed_block_size(256);
-        let (mut passed, mut text) = (0, &[][..]);
-        for row in &self.rows {
-            while passed <= *row {
-                text = counted_bytes(&mut values)?;
-                passed += 1;
-            }
-            picked.append_value(str::from_utf8(text).map_err(|error| SegmentError::Inconsistent(format!("a strip has {error}")))?);
-        }
-        Ok(Arc::new(picked.finish()))
+        Ok(())
     }
 }
 
-/// Takes a length, and so many bytes.
-#[inline]
-fn counted_bytes<'a>(bytes: &mut &'a [u8]) -> Result<&'a [u8], SegmentError> {
-    let length = bytes.try_get_u32_le().map_err(|_| too_short())?;
-    bytes.split_off(..length as usize).ok_or_else(too_short)
-}
-
-fn too_short() -> SegmentError {
-    SegmentError::Inconsistent("a strip ends too early".into())
+fn malformed() -> SegmentError {
+    SegmentError::Inconsistent("a strip is malformed".into())
 }

@@ -28,6 +28,9 @@ const BATCHES_MAX: usize = 8;
 /// For one page, the object store's retries included. Callers give up sooner and ask again.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// So many bytes are read, checked and decompressed in less than a millisecond, for which one of the runtime's threads may be held.
+pub(crate) const SHORT_WORK_BYTES_MAX: usize = 256 << 10;
+
 /// The pages this node can serve, and the way in for new segments. Cheap to share.
 pub(crate) struct PageStore {
     objects: Objects,
@@ -70,7 +73,7 @@ impl PageStore {
 
     /// Likewise a part that is not worth caching where the store is a directory.
     pub(crate) async fn read_part(&self, read: PageRead) -> Result<(Bytes, Tier), PageError> {
-        match self.read_directly(&read, move |part| part(&read).ok()).await {
+        match self.read_directly(&read, read.length as usize <= SHORT_WORK_BYTES_MAX, move |part| part(&read).ok()).await {
             Some(bytes) => Ok((bytes, Tier::Remote)),
             None => self.read_cached(read).await,
         }
@@ -89,15 +92,20 @@ impl PageStore {
     pub(crate) async fn read_directly<T: Send + 'static>(
         &self,
         first: &PageRead,
-        work: impl FnOnce(ReadPart<'_>) -> Option<T> + Send + 'static,
+        is_short: bool,
+        work: impl Fn(ReadPart<'_>) -> Option<T> + Send + 'static,
     ) -> Option<T> {
-        let work = |object: &mut OpenObject| {
+        let work = move |object: &mut OpenObject| {
             work(&mut |read| {
                 let bytes = object.read(range(read)).map_err(|error| unavailable(read, error.to_string()))?;
                 if is_intact(read, &bytes) { Ok(bytes) } else { Err(PageError::Corrupt { page: read.page, table: read.table }) }
             })
         };
-        self.objects.read_with(&key(first), work).await.ok()??
+        let key = key(first);
+        if is_short && let Some(result) = self.objects.read_cached(&key, &work) {
+            return Some(result);
+        }
+        self.objects.read_with(&key, work).await.ok()??
     }
 
     /// Stores a segment's object. Storing the same bytes again succeeds.

@@ -1,6 +1,6 @@
 //! Picks scattered rows out of segments. Each value needs a strip of some kilobytes, which thus never crosses the network.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -8,13 +8,13 @@ use arrow::array::{ArrayRef, RecordBatch, new_null_array};
 use arrow::datatypes::Schema;
 use bytes::Bytes;
 use futures::future::try_join_all;
-use parking_lot::Mutex;
+use quire_cache::MemoryCache;
 use quire_kit::task;
-use quire_segment::{Directory, Footer, Pick, SegmentError, encode_rows};
-use quire_types::{ColumnId, PageError, PageRead, READ_BYTES_MAX, SegmentId, SegmentMeta, SqlType, bytes_of, concatenated};
+use quire_segment::{Directory, Footer, Pick, PickedColumn, SegmentError, StripDictionary, encode_rows};
+use quire_types::{ColumnId, PageError, PageId, PageRead, READ_BYTES_MAX, SegmentId, SegmentMeta, SqlType, concatenated};
 use tokio::sync::Semaphore;
 
-use crate::pages::{PageStore, ReadPart};
+use crate::pages::{PageStore, ReadPart, SHORT_WORK_BYTES_MAX};
 use crate::rpc::scans::field;
 
 /// Requests that are served at once, each with up to [`READ_BYTES_MAX`] in memory. Others wait.
@@ -26,6 +26,11 @@ const DECODED_VALUES_MAX: usize = 16 << 20;
 const INLINE_BYTES_MAX: usize = 64 << 10;
 /// Footers and directories in memory: enough for some 300 million rows.
 const OPENED_BYTES_MAX: usize = 128 << 20;
+/// Dictionaries in memory. To decompress one can take as long as to pick a hundred values.
+const DICTIONARIES_BYTES_MAX: usize = 64 << 20;
+/// A request for at most so many strips, with so many values in all, is short work.
+const SHORT_WORK_STRIPS_MAX: usize = 64;
+const SHORT_WORK_VALUES_MAX: usize = 128 << 10;
 /// A parsed footer takes about so many times its bytes.
 const FOOTER_GROWTH: usize = 8;
 
@@ -45,14 +50,11 @@ pub(crate) struct Picker {
     open: Semaphore,
     /// Bounds the threads that decode strips from the cache.
     decoders: Semaphore,
-    opened: Mutex<OpenedSegments>,
+    opened: MemoryCache<SegmentId, Opened>,
+    dictionaries: Dictionaries,
 }
 
-#[derive(Default)]
-struct OpenedSegments {
-    segments: BTreeMap<SegmentId, Arc<Opened>>,
-    bytes: usize,
-}
+type Dictionaries = Arc<MemoryCache<PageId, StripDictionary>>;
 
 struct Opened {
     footer: Footer,
@@ -67,6 +69,8 @@ struct Plan {
     rows: usize,
     /// For each column; `None` if the segment lacks it.
     columns: Vec<Option<Vec<Pick>>>,
+    /// Those that were in memory when the plan was made.
+    dictionaries: HashMap<PageId, Arc<StripDictionary>>,
 }
 
 impl Plan {
@@ -74,53 +78,69 @@ impl Plan {
         self.columns.iter().flatten().flatten()
     }
 
+    /// The strips, and once each dictionary that is not in memory.
     fn reads(&self) -> impl Iterator<Item = PageRead> {
-        self.picks().flat_map(|pick| [Some(pick.read), pick.dictionary]).flatten()
+        let lacking = self.picks().filter_map(|pick| pick.dictionary).filter(|read| !self.dictionaries.contains_key(&read.page));
+        let lacking: BTreeMap<_, _> = lacking.map(|read| (read.offset, read)).collect();
+        self.picks().map(|pick| pick.read).chain(lacking.into_values())
     }
 
-    /// The values of each column. `None` if the reply gets too long.
-    fn values(&self, reply: &Reply, read: ReadPart<'_>) -> Result<Option<Vec<ArrayRef>>, PickError> {
+    fn dictionary(&self, pick: &Pick, kept: &Dictionaries, read: ReadPart<'_>) -> Result<Option<Arc<StripDictionary>>, PickError> {
+        let Some(stored) = &pick.dictionary else { return Ok(None) };
+        Ok(Some(match self.dictionaries.get(&stored.page).cloned().or_else(|| kept.get(&stored.page)) {
+            Some(dictionary) => dictionary,
+            None => kept.insert(stored.page, pick.open_dictionary(&self.opened.footer, read(stored)?)?),
+        }))
+    }
+
+    /// `None` if the reply gets too long.
+    fn values(&self, reply: &Reply, read: ReadPart<'_>) -> Result<Option<Values>, PickError> {
+        let reserve = |bytes: usize| reply.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes <= READ_BYTES_MAX;
         let mut columns = Vec::with_capacity(self.columns.len());
         for (picks, (_, ty)) in self.columns.iter().zip(&reply.columns) {
-            let mut values = vec![];
+            let mut column = PickedColumn::new(&self.opened.footer, &self.segment, *ty);
             for pick in picks.iter().flatten() {
-                let (strip, dictionary) = (read(&pick.read)?, pick.dictionary.as_ref().map(&mut *read).transpose()?);
-                let picked = pick.values(&self.opened.footer, &self.segment, *ty, strip, dictionary)?;
-                // Views keep all that was decoded with them, and may repeat a long value.
-                let bytes = bytes_of(&picked).max(picked.get_buffer_memory_size() / 4);
-                if reply.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > READ_BYTES_MAX {
+                let dictionary = self.dictionary(pick, &reply.dictionaries, read)?;
+                if !column.append(pick, read(&pick.read)?, dictionary.as_deref(), &reserve)? {
                     return Ok(None);
                 }
-                values.push(picked);
             }
-            columns.push(if values.is_empty() {
-                new_null_array(&ty.arrow(), self.rows)
-            } else {
-                concatenated(&values).map_err(SegmentError::from)?
-            });
+            let arrays = column.finish()?;
+            columns.push(if arrays.is_empty() { vec![new_null_array(&ty.arrow(), self.rows)] } else { arrays });
         }
         Ok(Some(columns))
     }
 }
+
+/// What is picked of one segment: the arrays of each column.
+type Values = Vec<Vec<ArrayRef>>;
 
 /// What the segments of one request share.
 struct Reply {
     columns: Vec<(ColumnId, SqlType)>,
     /// The size of the values so far.
     bytes: AtomicUsize,
+    is_short_work: bool,
+    dictionaries: Dictionaries,
 }
 
 impl Reply {
-    fn encode(&self, segments: &[Vec<ArrayRef>]) -> Result<Bytes, SegmentError> {
+    fn encode(&self, segments: &[Values]) -> Result<Bytes, SegmentError> {
         let schema = Arc::new(Schema::new(self.columns.iter().map(|(id, ty)| field(*id, *ty)).collect::<Vec<_>>()));
-        let column = |at: usize| concatenated(&segments.iter().map(|columns| columns[at].clone()).collect::<Vec<_>>());
+        let column = |at: usize| concatenated(&segments.iter().flat_map(|columns| &columns[at]).cloned().collect::<Vec<_>>());
         encode_rows(&RecordBatch::try_new(schema, (0..self.columns.len()).map(column).collect::<Result<_, _>>()?)?)
     }
 }
 
 impl Picker {
     pub(crate) fn new(store: Arc<PageStore>) -> Picker {
-        Picker { store, open: Semaphore::new(OPEN_MAX), decoders: Semaphore::new(OPEN_MAX), opened: Mutex::default() }
+        Picker {
+            store,
+            open: Semaphore::new(OPEN_MAX),
+            decoders: Semaphore::new(OPEN_MAX),
+            opened: MemoryCache::new(OPENED_BYTES_MAX, |opened: &Opened| opened.bytes),
+            dictionaries: Arc::new(MemoryCache::new(DICTIONARIES_BYTES_MAX, StripDictionary::bytes)),
+        }
     }
 
     /// The rows at ascending positions of segments, encoded like delta rows; `None` if that is too much work.
@@ -136,12 +156,13 @@ impl Picker {
         let plans: Vec<_> = rows.into_iter().map(|(segment, positions)| self.plan(segment, positions, &columns)).collect();
         let plans = try_join_all(plans).await?;
         let decoded: usize = plans.iter().flat_map(Plan::picks).map(Pick::decoded_rows).sum();
-        if decoded > DECODED_VALUES_MAX
-            || plans.iter().flat_map(Plan::reads).map(|read| read.length as usize).sum::<usize>() > READ_BYTES_MAX
-        {
+        let (strips, bytes) =
+            plans.iter().flat_map(Plan::reads).fold((0, 0), |(count, bytes), read| (count + 1, bytes + read.length as usize));
+        if decoded > DECODED_VALUES_MAX || bytes > READ_BYTES_MAX {
             return Ok(None);
         }
-        let reply = Arc::new(Reply { columns, bytes: AtomicUsize::new(0) });
+        let is_short_work = strips <= SHORT_WORK_STRIPS_MAX && decoded <= SHORT_WORK_VALUES_MAX && bytes <= SHORT_WORK_BYTES_MAX;
+        let reply = Arc::new(Reply { columns, bytes: AtomicUsize::new(0), is_short_work, dictionaries: self.dictionaries.clone() });
         let segments: Vec<_> = plans.into_iter().map(|plan| self.values(Arc::new(plan), reply.clone())).collect();
         let segments: Option<Vec<_>> = try_join_all(segments).await?.into_iter().collect();
         let Some(segments) = segments else { return Ok(None) };
@@ -151,28 +172,32 @@ impl Picker {
     }
 
     /// From a directory, each strip is decoded as soon as it is read, while the processor's cache has it.
-    async fn values(&self, plan: Arc<Plan>, reply: Arc<Reply>) -> Result<Option<Vec<ArrayRef>>, PickError> {
-        let (first, shared) = (plan.reads().next(), (plan.clone(), reply.clone()));
+    async fn values(&self, plan: Arc<Plan>, reply: Arc<Reply>) -> Result<Option<Values>, PickError> {
+        let (first, shared) = (plan.picks().next().map(|pick| pick.read), (plan.clone(), reply.clone()));
         if let Some(first) = first
-            && let Some(values) = self.store.read_directly(&first, move |read| shared.0.values(&shared.1, read).ok()).await
+            && let Some(values) =
+                self.store.read_directly(&first, reply.is_short_work, move |read| shared.0.values(&shared.1, read).ok()).await
         {
             return Ok(values);
         }
         let parts: Vec<_> = plan.reads().map(|read| self.store.read(read)).collect();
-        let mut parts = try_join_all(parts).await?.into_iter();
+        let parts = try_join_all(parts).await?;
+        let parts: HashMap<PageId, _> = plan.reads().map(|read| read.page).zip(parts).collect();
         let _turn = self.decoders.acquire().await.expect("the semaphore is never closed");
-        task::blocking(move || plan.values(&reply, &mut |_| Ok(parts.next().expect("each read has its bytes").0))).await
+        task::blocking(move || plan.values(&reply, &mut |read| Ok(parts[&read.page].0.clone()))).await
     }
 
     async fn plan(&self, segment: Arc<SegmentMeta>, positions: Vec<u32>, columns: &[(ColumnId, SqlType)]) -> Result<Plan, PickError> {
-        let known = self.opened.lock().segments.get(&segment.id).cloned();
-        let opened = match known {
+        let opened = match self.opened.get(&segment.id) {
             Some(opened) => opened,
             None => Box::pin(self.open(&segment)).await?,
         };
         let picks = |id: ColumnId| segment.column_ordinal(id).map(|_| Pick::plan(&segment, opened.directory.as_ref(), id, &positions));
         let columns = columns.iter().map(|(id, _)| picks(*id).transpose()).collect::<Result<_, _>>()?;
-        Ok(Plan { segment, opened, rows: positions.len(), columns })
+        let mut plan = Plan { segment, opened, rows: positions.len(), columns, dictionaries: HashMap::new() };
+        let known = |read: PageRead| Some((read.page, self.dictionaries.get(&read.page)?));
+        plan.dictionaries = plan.picks().filter_map(|pick| known(pick.dictionary?)).collect();
+        Ok(plan)
     }
 
     async fn open(&self, segment: &SegmentMeta) -> Result<Arc<Opened>, PickError> {
@@ -182,21 +207,6 @@ impl Picker {
             None => None,
         };
         let bytes = FOOTER_GROWTH * segment.footer.len() + directory.as_ref().map_or(0, Bytes::len);
-        let opened = Arc::new(Opened { footer, directory: directory.map(Directory::new).transpose()?, bytes });
-        self.opened.lock().insert(segment.id, opened.clone());
-        Ok(opened)
-    }
-}
-
-impl OpenedSegments {
-    /// Ids are random, so the neighbours that make room are a random choice.
-    fn insert(&mut self, id: SegmentId, opened: Arc<Opened>) {
-        self.bytes += opened.bytes;
-        while self.bytes > OPENED_BYTES_MAX
-            && let Some(next) = self.segments.range(id..).next().or(self.segments.first_key_value()).map(|(next, _)| *next)
-        {
-            self.bytes -= self.segments.remove(&next).map_or(0, |old| old.bytes);
-        }
-        self.bytes -= self.segments.insert(id, opened).map_or(0, |old| old.bytes);
+        Ok(self.opened.insert(segment.id, Opened { footer, directory: directory.map(Directory::new).transpose()?, bytes }))
     }
 }
