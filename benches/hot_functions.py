@@ -10,11 +10,14 @@ import harness
 import pgbench
 from cluster import Dev, running
 from contention.tpcc_tables import Size
+from oltp import large_table
+from oltp.common import connect
 from oltp.rates import output, prepare_tpcc
 
 LIST = pathlib.Path(__file__).parents[1] / "scripts/hot-functions.txt"
 HEADING = "# Written by `make hot-functions`. A size in bytes tells the instances of a generic function apart."
 SAMPLES_PER_SECOND = 8000
+LOOKUP_ROWS = 10_000_000
 # A function that is sampled less often than this hardly runs.
 SAMPLES_MIN = 3
 # A function with at most so many instances is listed without a size, so that its line outlives a change of its code.
@@ -34,6 +37,17 @@ def lines_by_symbol(args: argparse.Namespace) -> dict[str, str]:
     }
 
 
+def prepare_lookups(args: argparse.Namespace, url: str) -> pathlib.Path:
+    """Loads a table that is larger than the cache, and gives a script of lookups in it."""
+    file, script = args.work / "reading.csv", args.work / "lookups.sql"
+    large_table.generate(file, LOOKUP_ROWS)
+    with connect(url) as connection:
+        large_table.load(connection, file, large_table.INDEXED)
+    statements = "".join(f"{case.sql.replace('$1', ':n')};\n" for case in large_table.lookups(LOOKUP_ROWS))
+    script.write_text(f"\\set n random(0, {LOOKUP_ROWS // large_table.ROWS_PER_VALUE})\n{statements}")
+    return script
+
+
 def loads(args: argparse.Namespace, url: str) -> Iterator[list[object]]:
     """The shortest transactions come first, so that their functions lie closest together."""
     command = [pgbench.programs() / "pgbench", "-n", "-c", args.clients, "-T", args.duration]
@@ -43,6 +57,7 @@ def loads(args: argparse.Namespace, url: str) -> Iterator[list[object]]:
     yield prepare_tpcc(args, [url], Size(warehouses=2, items=20_000, customers=1000))
     yield [*command, "-M", "extended", "-b", "tpcb-like"]
     yield [*command, "-M", "simple", "-b", "tpcb-like"]
+    yield [*command, "-M", "extended", "-f", prepare_lookups(args, url)]
 
 
 def sampled(args: argparse.Namespace, server: Dev, load: list[object]) -> list[str]:
@@ -54,6 +69,7 @@ def sampled(args: argparse.Namespace, server: Dev, load: list[object]) -> list[s
 
 def write_list(args: argparse.Namespace) -> None:
     os.environ.setdefault("QUIRE_LOG", "error")
+    os.environ.setdefault("QUIRE_CACHE_MEMORY", "256MiB")
     lines, listed = lines_by_symbol(args), [HEADING]
     server = Dev(args.quire, args.work / "quire", args.logs / "dev.log")
     with running(server):

@@ -1,5 +1,6 @@
 """Connections, timing and figures, for all parts."""
 
+import os
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -7,8 +8,8 @@ from dataclasses import dataclass
 import psycopg
 from cluster import Unfit
 
-# The background work on indexes takes seconds for these tables.
-INDEXED_SECONDS_MAX = 300
+# The work that follows a load takes seconds for these tables, and up to minutes on a standby.
+SETTLED_SECONDS_MAX = 300
 
 
 @dataclass(frozen=True)
@@ -45,14 +46,20 @@ def timed(connection: psycopg.Connection, sql: str, parameters: Sequence[object]
     return ms, [result.command_status, *rows]
 
 
+def wait_for_no_rows(connection: psycopg.Connection, sql: str, complaint: str) -> None:
+    end = time.monotonic() + SETTLED_SECONDS_MAX
+    while rows := connection.execute(sql).fetchall():
+        if time.monotonic() > end:
+            raise Unfit(f"{rows} {complaint} after {SETTLED_SECONDS_MAX} s")
+        time.sleep(0.2)
+
+
 def settle(postgres: psycopg.Connection, quire: psycopg.Connection) -> None:
     """Lets both servers finish the work that follows a load."""
     postgres.execute("VACUUM ANALYZE")
     postgres.execute("CHECKPOINT")
+    wait_for_no_rows(postgres, "SELECT application_name FROM pg_stat_replication WHERE replay_lsn < pg_current_wal_lsn()", "still replay the log")
     unindexed = """SELECT relname FROM pg_class
         WHERE relkind = 'r' AND relnamespace = 'public'::regnamespace AND quire_unindexed_rows(oid) > 0"""
-    end = time.monotonic() + INDEXED_SECONDS_MAX
-    while tables := quire.execute(unindexed).fetchall():
-        if time.monotonic() > end:
-            raise Unfit(f"{tables} are not indexed after {INDEXED_SECONDS_MAX} s")
-        time.sleep(0.2)
+    wait_for_no_rows(quire, unindexed, "are not indexed")
+    os.sync()

@@ -49,9 +49,11 @@ def lookups(rows: int) -> list[Case]:
     def value(n: int) -> tuple[int]:
         return ((n + 1) * 611_953 % (rows // ROWS_PER_VALUE - 10),)
 
+    start = f"timestamp '2026-01-01' + $1::int * interval '{ROWS_PER_VALUE} s'"
     return [
         Case("lookup of 10 rows", "SELECT * FROM reading WHERE device = $1::int ORDER BY id", value),
         Case("range of 100 rows", "SELECT * FROM reading WHERE device BETWEEN $1::int AND $1::int + 9 ORDER BY id", value),
+        Case("range of 100 seconds", f"SELECT * FROM reading WHERE at BETWEEN {start} AND {start} + interval '99 s' ORDER BY id", value),
     ]
 
 
