@@ -1,7 +1,10 @@
 //! The disk tier: encoded pages in foyer's block engine.
 
+use std::collections::HashMap;
 use std::io::{Read, Write};
 use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use foyer::{
@@ -9,6 +12,7 @@ use foyer::{
     PsyncIoEngineConfig, RecoverMode,
 };
 use parking_lot::Mutex;
+use quire_kit::{clock, task};
 use quire_types::PageId;
 
 /// The page is as it is in the segment: a Parquet column chunk.
@@ -27,6 +31,11 @@ const WRITE_QUEUE_BYTES: usize = 256 << 20;
 /// Encoded pages that foyer keeps in memory in front of the disk. Few: the decoded tier is the real one, pages on their way to disk are found
 /// there, and each that is kept is memory that the next one cannot have and the kernel has to zero.
 const FRONT_BYTES: usize = 4 << 20;
+
+/// Pages up to this size wait for so long, and are then written together. A lookup that reads such pages has ended by then: their writes
+/// would take about as much of the processors as their reads.
+const SMALL_BYTES_MAX: usize = 32 << 10;
+const SMALL_DELAY: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct DiskKey(PageId);
@@ -101,9 +110,9 @@ fn remove_others(dir: &Path, blocks: usize, block_bytes: u64) -> std::io::Result
 /// Encoded pages on disk.
 pub(crate) struct DiskTier {
     cache: HybridCache<DiskKey, DiskPage>,
-    /// foyer numbers an entry and then queues it, in two steps; and when it opens a block again, it drops all that follows an entry that is
-    /// out of order. So one page is put at a time.
-    putting: Mutex<()>,
+    /// The small pages that wait. The lock also has one page put at a time: foyer numbers an entry and then queues it, in two steps; and when
+    /// it opens a block again, it drops all that follows an entry that is out of order.
+    waiting: Mutex<HashMap<PageId, Bytes>>,
     /// Held as long as the directory is ours.
     _lock: std::fs::File,
 }
@@ -141,11 +150,14 @@ impl DiskTier {
             .build()
             .await
             .map_err(|e| failed(&e))?;
-        Ok(DiskTier { cache, putting: Mutex::new(()), _lock: lock })
+        Ok(DiskTier { cache, waiting: Mutex::default(), _lock: lock })
     }
 
     /// The bytes, unverified. A read error is a miss: the source has the page.
     pub(crate) async fn get(&self, page: PageId) -> Option<Bytes> {
+        if let Some(bytes) = self.waiting.lock().get(&page) {
+            return Some(bytes.clone());
+        }
         match self.cache.get(&DiskKey(page)).await {
             Ok(entry) => entry.map(|e| e.value().0.clone()),
             Err(error) => {
@@ -157,19 +169,40 @@ impl DiskTier {
 
     /// Whether it is there, or was until a moment ago.
     pub(crate) fn has(&self, page: PageId) -> bool {
-        self.cache.contains(&DiskKey(page))
+        self.waiting.lock().contains_key(&page) || self.cache.contains(&DiskKey(page))
     }
 
-    pub(crate) fn put(&self, page: PageId, bytes: Bytes) {
-        let _turn = self.putting.lock();
-        self.cache.insert(DiskKey(page), DiskPage(bytes));
+    pub(crate) fn put(self: &Arc<Self>, page: PageId, bytes: Bytes) {
+        let mut waiting = self.waiting.lock();
+        if bytes.len() > SMALL_BYTES_MAX {
+            self.cache.insert(DiskKey(page), DiskPage(bytes));
+            return;
+        }
+        if waiting.is_empty() {
+            let tier = Arc::downgrade(self);
+            task::spawn("write small pages", async move {
+                clock::sleep(SMALL_DELAY).await;
+                if let Some(tier) = tier.upgrade() {
+                    tier.write_waiting();
+                }
+            });
+        }
+        waiting.insert(page, bytes);
+    }
+
+    fn write_waiting(&self) {
+        for (page, bytes) in self.waiting.lock().drain() {
+            self.cache.insert(DiskKey(page), DiskPage(bytes));
+        }
     }
 
     pub(crate) fn remove(&self, page: PageId) {
+        self.waiting.lock().remove(&page);
         self.cache.remove(&DiskKey(page));
     }
 
     pub(crate) async fn close(&self) {
+        self.write_waiting();
         if let Err(error) = self.cache.close().await {
             tracing::warn!(%error, "cannot close the page cache cleanly; pages will be fetched again");
         }

@@ -123,7 +123,7 @@ struct Inner {
     memory_bytes_max: u64,
     /// The pages that were put into `memory`, which cannot be listed; some are evicted by now.
     inserted: Mutex<HashMap<SegmentId, HashSet<PageId>>>,
-    disk: Option<DiskTier>,
+    disk: Option<Arc<DiskTier>>,
     source: Arc<dyn PageSource>,
     decoding: Flights<Result<(ArrayRef, Tier), CacheError>>,
     /// As many pages are decoded at once as there are processors. What a decoder needs beside the page is several times as large, and new to
@@ -143,7 +143,7 @@ impl PageCache {
     pub async fn open(options: CacheOptions, source: Arc<dyn PageSource>) -> Result<PageCache, CacheError> {
         let disk = match &options.dir {
             Some(dir) if options.disk_bytes > 0 => {
-                Some(DiskTier::open(dir, options.disk_bytes, options.name).await.map_err(CacheError::Open)?)
+                Some(Arc::new(DiskTier::open(dir, options.disk_bytes, options.name).await.map_err(CacheError::Open)?))
             }
             _ => None,
         };

@@ -166,14 +166,17 @@ async fn pages_that_came_at_the_same_moment_are_all_found_again() {
     const PAGES: u32 = 8000;
     let page = |row_group| PageId { segment: SegmentId(9), row_group, column: ColumnId(1) };
     let dir = tempfile::tempdir().unwrap();
-    let disk = DiskTier::open(dir.path(), 256 << 20, "test").await.unwrap();
+    let disk = Arc::new(DiskTier::open(dir.path(), 256 << 20, "test").await.unwrap());
+    // Large pages are written at once, and small ones later.
+    let bytes = |n: u32| Bytes::from(vec![7; if n.is_multiple_of(17) { 40_000 } else { 4 }]);
     let start = std::sync::Barrier::new(THREADS as usize);
     std::thread::scope(|scope| {
         for first in 0..THREADS {
-            let (disk, start) = (&disk, &start);
+            let (disk, start, runtime) = (&disk, &start, tokio::runtime::Handle::current());
             scope.spawn(move || {
+                let _runtime = runtime.enter();
                 start.wait();
-                (first..PAGES).step_by(THREADS as usize).for_each(|n| disk.put(page(n), Bytes::from_static(b"page")));
+                (first..PAGES).step_by(THREADS as usize).for_each(|n| disk.put(page(n), bytes(n)));
             });
         }
     });
@@ -233,4 +236,17 @@ async fn a_cache_of_another_size_leaves_no_files_and_no_errors() {
         assert_eq!(cache.encoded(read(n)).await.unwrap().0, bytes(n));
     }
     assert_eq!(cache.stats().corrupt, 0);
+}
+
+#[tokio::test]
+async fn a_small_page_is_found_and_removed_before_it_is_written() {
+    let page = |row_group| PageId { segment: SegmentId(9), row_group, column: ColumnId(1) };
+    let dir = tempfile::tempdir().unwrap();
+    let disk = Arc::new(DiskTier::open(dir.path(), 256 << 20, "test").await.unwrap());
+    disk.put(page(1), "kept".into());
+    disk.put(page(2), "removed".into());
+    disk.remove(page(2));
+    assert!(disk.has(page(1)));
+    assert_eq!((disk.get(page(1)).await, disk.get(page(2)).await), (Some("kept".into()), None));
+    disk.close().await;
 }
