@@ -106,3 +106,19 @@ async fn a_read_that_does_not_wait_gives_the_whole_range_or_nothing() {
     assert!(read("a", 1..4).is_none_or(|bytes| bytes == "irs"));
     assert_eq!([read("a", 1..6), read("b", 0..1), read("../deep/a", 0..1)], [None, None, None]);
 }
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn announced_ranges_are_read_from_the_disk() {
+    let (dir, objects) = open();
+    let bytes: Bytes = (0..100_000u32).map(|i| (i % 251) as u8).collect();
+    objects.put_if_absent("a", bytes.clone()).await.unwrap();
+    let file = std::fs::File::open(dir.path().join("store/deep/a")).unwrap();
+    rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed).unwrap();
+    let read = objects.read_with("a", |object| {
+        let ranges = [90_000..99_000, 10..20, 99_999..100_001];
+        object.announce(&ranges);
+        ranges.map(|range| object.read(range).ok())
+    });
+    assert_eq!(read.await.unwrap(), Some([Some(bytes.slice(90_000..99_000)), Some(bytes.slice(10..20)), None]));
+}

@@ -73,7 +73,7 @@ impl PageStore {
 
     /// Likewise a part that is not worth caching where the store is a directory.
     pub(crate) async fn read_part(&self, read: PageRead) -> Result<(Bytes, Tier), PageError> {
-        match self.read_directly(&read, read.length as usize <= SHORT_WORK_BYTES_MAX, move |part| part(&read).ok()).await {
+        match self.read_directly(&[read], read.length as usize <= SHORT_WORK_BYTES_MAX, move |part| part(&read).ok()).await {
             Some(bytes) => Ok((bytes, Tier::Remote)),
             None => self.read_cached(read).await,
         }
@@ -87,21 +87,23 @@ impl PageStore {
         }
     }
 
-    /// Runs work on small parts of the object that `first` is in, checksums verified. A directory gives them sooner than the cache could.
+    /// Runs work on these small parts of one object, checksums verified. A directory gives them sooner than the cache could.
     /// `None` for another store, and if something is wrong: [`PageStore::read`] then finds a good copy or the reason.
     pub(crate) async fn read_directly<T: Send + 'static>(
         &self,
-        first: &PageRead,
+        reads: &[PageRead],
         is_short: bool,
         work: impl Fn(ReadPart<'_>) -> Option<T> + Send + 'static,
     ) -> Option<T> {
+        let (key, ranges) = (key(reads.first()?), reads.iter().map(range).collect::<Vec<_>>());
         let work = move |object: &mut OpenObject| {
+            object.announce(&ranges);
             work(&mut |read| {
                 let bytes = object.read(range(read)).map_err(|error| unavailable(read, error.to_string()))?;
                 if is_intact(read, &bytes) { Ok(bytes) } else { Err(PageError::Corrupt { page: read.page, table: read.table }) }
             })
         };
-        let key = key(first);
+
         if is_short && let Some(result) = self.objects.read_cached(&key, &work) {
             return Some(result);
         }

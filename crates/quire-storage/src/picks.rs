@@ -173,16 +173,14 @@ impl Picker {
 
     /// From a directory, each strip is decoded as soon as it is read, while the processor's cache has it.
     async fn values(&self, plan: Arc<Plan>, reply: Arc<Reply>) -> Result<Option<Values>, PickError> {
-        let (first, shared) = (plan.picks().next().map(|pick| pick.read), (plan.clone(), reply.clone()));
-        if let Some(first) = first
-            && let Some(values) =
-                self.store.read_directly(&first, reply.is_short_work, move |read| shared.0.values(&shared.1, read).ok()).await
+        let (reads, shared) = (plan.reads().collect::<Vec<_>>(), (plan.clone(), reply.clone()));
+        if let Some(values) = self.store.read_directly(&reads, reply.is_short_work, move |read| shared.0.values(&shared.1, read).ok()).await
         {
             return Ok(values);
         }
-        let parts: Vec<_> = plan.reads().map(|read| self.store.read(read)).collect();
+        let parts: Vec<_> = reads.iter().map(|read| self.store.read(*read)).collect();
         let parts = try_join_all(parts).await?;
-        let parts: HashMap<PageId, _> = plan.reads().map(|read| read.page).zip(parts).collect();
+        let parts: HashMap<PageId, _> = reads.iter().map(|read| read.page).zip(parts).collect();
         let _turn = self.decoders.acquire().await.expect("the semaphore is never closed");
         task::blocking(move || plan.values(&reply, &mut |read| Ok(parts[&read.page].0.clone()))).await
     }
