@@ -92,10 +92,11 @@ def large_table(args: argparse.Namespace, urls: Sequence[str]) -> Iterator[Figur
     with running(cluster):
         cluster.start()
         with connect(urls[0]) as postgres, connect(cluster.url) as quire:
+            # These take minutes, and no bar depends on them. They come first, or they would push Quire's files out of the system's cache.
+            theirs = [load(postgres, file, indexed) for indexed in ([], INDEXED)]
+            settle(postgres, quire)
             rounds = [[load(quire, file, indexed) for indexed in ([], INDEXED)] for _ in range(args.rounds)]
             ours = [statistics.median(times) for times in zip(*rounds, strict=True)]
-            # These take minutes, and no bar depends on them.
-            theirs = [load(postgres, file, indexed) for indexed in ([], INDEXED)]
             yield Figure("load without indexes", "s", theirs[0], ours[0], None)
             yield Figure("load with three indexes", "s", theirs[1], ours[1], LOAD_TIMES_MAX * ours[0])
             settle(postgres, quire)
