@@ -26,7 +26,7 @@ impl Compiler<'_> {
     pub(super) fn row(&mut self, fields: &[(String, Expr)], expr: &Expr) -> Result<Node> {
         match (self.held(expr.ty)?, self.catalog.clone()) {
             (SqlType::Composite(id), catalog) if self.has_own_fields(fields, expr.ty) => {
-                Ok(Node::direct(self.field_nodes(fields)?, move |values, _| Ok(RowValue::composite(values, id, &catalog)?)))
+                Ok(Node::direct(self.field_nodes(fields)?, move |values, _| RowValue::composite(values, id, &catalog)))
             }
             // A whole row that an earlier release stored lacks the later columns, and a value of its type would show them.
             (_, catalog) if expr.ty.attributes(&catalog).is_some_and(|all| all.len() > fields.len()) => {
@@ -44,7 +44,7 @@ impl Compiler<'_> {
         }
         let (held, catalog) = (self.held(row.ty)?, self.catalog.clone());
         Ok(Node::direct(vec![self.node(row)?], move |values, _| match values[0].fields(held, &catalog)?.into_iter().nth(place) {
-            None if !values[0].is_null() => Err(SqlError::new("42804", "a row has too few fields").into()),
+            None if !values[0].is_null() => Err(SqlError::new("42804", "a row has too few fields")),
             field => Ok(field.unwrap_or_default()),
         }))
     }
