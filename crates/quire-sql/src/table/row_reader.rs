@@ -194,9 +194,9 @@ impl RowReader {
             if let Some(held) = window_at(&misses.values, (page, position)) {
                 return Some(held.clone());
             }
-            // The neighbour of a missed value is fetched sooner than the caches are searched for it.
+            // The neighbour of a missed value is fetched sooner than the caches are searched for it. Each stretch is searched once.
             if let Some(wanted) = misses.wanted_pages.get_mut(&page)
-                && wanted.values.last().is_some_and(|last| last.abs_diff(position) == 1)
+                && wanted.values.last().is_some_and(|last| last.abs_diff(position) == 1 && last / STRETCH_ROWS == position / STRETCH_ROWS)
             {
                 wanted.values.push(position);
                 return None;
