@@ -28,7 +28,7 @@ const BATCHES_MAX: usize = 8;
 /// For one page, the object store's retries included. Callers give up sooner and ask again.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// So many bytes are read, checked and decompressed in less than a millisecond, for which one of the runtime's threads may be held.
+/// One of the runtime's threads may be held for so many stored bytes: for less than a millisecond, or a few if they compress very well.
 pub(crate) const SHORT_WORK_BYTES_MAX: usize = 256 << 10;
 
 /// The pages this node can serve, and the way in for new segments. Cheap to share.

@@ -1,5 +1,6 @@
 //! Picks scattered rows out of segments. Each value needs a strip of some kilobytes, which thus never crosses the network.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -95,13 +96,25 @@ impl Plan {
 
     /// `None` if the reply gets too long.
     fn values(&self, reply: &Reply, read: ReadPart<'_>) -> Result<Option<Values>, PickError> {
-        let reserve = |bytes: usize| reply.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes <= READ_BYTES_MAX;
+        let reserved = Cell::new(0);
+        let values = self.gather(reply, read, &|bytes| {
+            reserved.set(reserved.get() + bytes);
+            reply.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes <= READ_BYTES_MAX
+        });
+        if values.is_err() {
+            // The next attempt reserves them again.
+            reply.bytes.fetch_sub(reserved.get(), Ordering::Relaxed);
+        }
+        values
+    }
+
+    fn gather(&self, reply: &Reply, read: ReadPart<'_>, reserve: &dyn Fn(usize) -> bool) -> Result<Option<Values>, PickError> {
         let mut columns = Vec::with_capacity(self.columns.len());
         for (picks, (_, ty)) in self.columns.iter().zip(&reply.columns) {
             let mut column = PickedColumn::new(&self.opened.footer, &self.segment, *ty);
             for pick in picks.iter().flatten() {
                 let dictionary = self.dictionary(pick, &reply.dictionaries, read)?;
-                if !column.append(pick, read(&pick.read)?, dictionary.as_deref(), &reserve)? {
+                if !column.append(pick, read(&pick.read)?, dictionary.as_deref(), reserve)? {
                     return Ok(None);
                 }
             }
