@@ -114,6 +114,12 @@ pub(super) const PARAMETERS: &[Parameter] = &[
     p("quire.row_programs", "on", Kind::Bool, "Statements that touch few rows run as programs over rows, without a plan."),
     p("quire.semi_join_pushdown", "on", Kind::Bool, "IN and EXISTS filter a relation before it is joined."),
     p("quire.shared_subplans", "on", Kind::Bool, "A part that occurs twice in a query is computed once."),
+    p(
+        "quire.strict_sql",
+        "off",
+        Kind::Bool,
+        "Refuses what PostgreSQL refuses and Quire otherwise answers, such as a uuid compared with a text.",
+    ),
     p("quire.tabulated_conditions", "on", Kind::Bool, "Scans remember the answers of joins' conditions."),
     p("quire.target_partitions", "0", Kind::Int(0, 1024, Unit::None), "Partitions of a query; 0 is the number of processors."),
     p("role", "none", Kind::Role, "Role whose rights the session has instead of its user's."),

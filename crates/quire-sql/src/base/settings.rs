@@ -109,6 +109,8 @@ pub(crate) struct Planning {
     pub(crate) hash_joins: bool,
     /// `quire.pushdown`.
     pub(crate) pushdown: Pushdown,
+    /// `quire.strict_sql`.
+    pub(crate) strict_sql: bool,
 }
 
 /// The values of `quire.distribute`.
@@ -230,6 +232,7 @@ impl Settings {
                     Ok("always") => Pushdown::Always,
                     _ => Pushdown::Auto,
                 },
+                strict_sql: self.get("quire.strict_sql").is_ok_and(|value| value == "on"),
             };
             Arc::new(InForce {
                 distribute: match self.get("quire.distribute").as_deref() {
