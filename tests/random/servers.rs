@@ -187,7 +187,7 @@ impl Servers {
 }
 
 async fn our_session(quire: &Quire, engine: Engine) -> Result<Session> {
-    let mut session = Session::open(quire.address()).await?;
+    let mut session = Session::open_with(quire.address(), "quire", &[("quire.strict_sql", "on")]).await?;
     run(
         &mut session,
         &format!("SET statement_timeout = '{STATEMENT_SECONDS_MAX}s'; {ZONE}; SET quire.row_programs = {}", engine == Engine::RowPrograms),

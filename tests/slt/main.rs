@@ -46,10 +46,13 @@ struct Pass {
     settings: &'static [(&'static str, &'static str)],
 }
 
+/// The answers are PostgreSQL's, and so are the refusals.
+const STRICT: (&str, &str) = ("quire.strict_sql", "on");
+
 const PASSES: [Pass; 3] = [
-    Pass { name: "simple", protocol: Protocol::Simple, settings: &[] },
-    Pass { name: "planned", protocol: Protocol::Simple, settings: &[("quire.row_programs", "off")] },
-    Pass { name: "extended", protocol: Protocol::Extended, settings: &[] },
+    Pass { name: "simple", protocol: Protocol::Simple, settings: &[STRICT] },
+    Pass { name: "planned", protocol: Protocol::Simple, settings: &[STRICT, ("quire.row_programs", "off")] },
+    Pass { name: "extended", protocol: Protocol::Extended, settings: &[STRICT] },
 ];
 
 /// A test for each file and pass. nextest gives each test a process of its own, so there a test is a group of files, which share a server.
