@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use quire_types::{FunctionBody, FunctionDef, FunctionKind, FunctionType};
+use quire_types::{FunctionBody, FunctionDef, FunctionKind, FunctionType, FunctionVolatility};
 use sqlparser::ast;
 
 use crate::tree::walk::{Node, NodeMut};
@@ -128,7 +128,13 @@ impl Binder<'_> {
         let body = statement.simple_expression()?;
         // Only the body's own binder knows the fields of anonymous rows.
         let has_record = body.any(&mut |expr| matches!(expr.ty.plain(), Type::RECORD | Type::RECORD_ARRAY));
-        (!has_record && !body.calls_user_function() && body.volatility(self.catalog) != Volatility::Volatile).then(|| body.clone())
+        // The body must keep the promise of its function: an index over an IMMUTABLE function would else match a stable expression.
+        let keeps_promise = match body.volatility(self.catalog) {
+            Volatility::Immutable => true,
+            Volatility::Stable => function.volatility != FunctionVolatility::Immutable,
+            Volatility::Volatile => false,
+        };
+        (!has_record && !body.calls_user_function() && keeps_promise).then(|| body.clone())
     }
 }
 
