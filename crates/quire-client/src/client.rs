@@ -29,7 +29,7 @@ pub(crate) struct Deadlines {
     pub(crate) snapshot: Duration,
     /// Long enough for a failover and the backlog after it.
     pub(crate) commit: Duration,
-    /// A segment is tens of megabytes; an object store that takes longer is as good as gone.
+    /// Beside the time that the bytes may take. An object store that takes longer is as good as gone.
     pub(crate) upload: Duration,
     /// As a snapshot.
     pub(crate) deltas: Duration,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quire_kit::{Backoff, clock};
 use quire_proto::v1;
-use quire_types::{SegmentId, TableId, Term, UPLOAD_BYTES_MAX};
+use quire_types::{SegmentId, TRANSFER_BYTES_PER_SECOND_MIN, TableId, Term, UPLOAD_BYTES_MAX};
 use tonic::Status;
 use xxhash_rust::xxh3::Xxh3Default;
 
@@ -15,7 +15,7 @@ use crate::node::Node;
 
 /// One message of an upload: large enough that framing disappears, small enough to interleave with others.
 const PART_BYTES: usize = 1 << 20;
-/// For one node.
+/// For one node, beside the time that the bytes may take to the object store.
 const ATTEMPT_MAX: Duration = Duration::from_secs(45);
 const BACKOFF_FIRST: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
@@ -30,7 +30,8 @@ impl StorageClient {
         if length > UPLOAD_BYTES_MAX {
             return Err(ClientError::TooLarge { what: "a file of new rows", bytes: length, bytes_max: UPLOAD_BYTES_MAX });
         }
-        let end = clock::now() + self.inner.deadlines.upload;
+        let transfer = Duration::from_secs(length / TRANSFER_BYTES_PER_SECOND_MIN);
+        let end = clock::now() + self.inner.deadlines.upload + transfer;
         let header = v1::UploadHeader { table: table.0, segment: segment.0, length, checksum: checksum(&file) };
         let nodes = self.nodes_for(segment.0, 0).into_iter().cycle();
         let mut backoff = Backoff::new(BACKOFF_FIRST, BACKOFF_MAX);
@@ -40,7 +41,7 @@ impl StorageClient {
             if left.is_zero() {
                 break;
             }
-            let status = match clock::timeout(left.min(ATTEMPT_MAX), send(&node, header, &file)).await {
+            let status = match clock::timeout(left.min(ATTEMPT_MAX + transfer), send(&node, header, &file)).await {
                 Ok(Ok(term)) => return Ok(term),
                 Ok(Err(status)) => status,
                 Err(_) => Status::deadline_exceeded("the upload was not acknowledged in time"),

@@ -24,7 +24,7 @@ const OTHER_CREDENTIALS: [&str; 5] = [
 ];
 
 /// Environment variables without the empty ones. A template leaves `AWS_ACCESS_KEY_ID=` empty, and that is no key.
-pub(crate) struct Environment(BTreeMap<String, String>);
+pub(crate) struct Environment(pub(crate) BTreeMap<String, String>);
 
 impl Environment {
     pub(crate) fn of_process() -> Environment {

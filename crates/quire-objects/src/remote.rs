@@ -19,12 +19,10 @@ use crate::credentials::{CredentialsFile, Environment};
 use crate::error::ObjectError;
 use crate::objects::{ObjectInfo, PutOutcome};
 use crate::s3_delete::S3Delete;
-use crate::timeouts::{Brought, Failure, Way, first_answer, first_answer_to_put};
+use crate::timeouts::{Brought, Failure, POOLED_REQUEST_TIMEOUT, Way, first_answer, first_answer_to_put};
 
 /// Ranges this near are one request: 256 KiB cost 2 ms of a 1 Gbit/s link, a request costs 10 to 50.
 pub(crate) const GAP_BYTES_MAX: u64 = 256 << 10;
-/// A whole request, a segment's upload at 2 MB/s included.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// After the first failure. Callers have retries and deadlines of their own.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(15);
@@ -36,7 +34,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug)]
 pub(crate) struct Remote {
     store: Arc<dyn ObjectStore>,
-    /// The same, with a new connection for each request.
+    /// The same bucket, with a new connection for each request and without the HTTP client's time-out.
     over_new_connections: Arc<dyn ObjectStore>,
     s3_delete: Option<Arc<S3Delete>>,
     prefix: Path,
@@ -54,16 +52,17 @@ impl Remote {
         }
         let prefix = Path::parse(prefix.trim_matches('/')).map_err(|e| bad(e.to_string()))?;
         let url = format!("{scheme}://{bucket}");
+        Remote::connect(scheme, url, prefix, &Environment::of_process(), POOLED_REQUEST_TIMEOUT).map_err(|error| bad(error.to_string()))
+    }
+
+    /// `timeout` limits each request over a pooled connection.
+    fn connect(scheme: &str, url: String, prefix: Path, environment: &Environment, timeout: Duration) -> Result<Remote, Box<dyn Error>> {
         let retry = RetryConfig {
             backoff: BackoffConfig { init_backoff: BACKOFF_FIRST, max_backoff: BACKOFF_MAX, base: 2. },
             max_retries: RETRIES_MAX,
             retry_timeout: RETRY_TIMEOUT,
         };
-        Remote::connect(scheme, url, retry, prefix, &Environment::of_process()).map_err(|error| bad(error.to_string()))
-    }
-
-    fn connect(scheme: &str, url: String, retry: RetryConfig, prefix: Path, environment: &Environment) -> Result<Remote, Box<dyn Error>> {
-        let unpooled = |options: &ClientOptions| options.clone().with_pool_max_idle_per_host(0);
+        let unpooled = |options: &ClientOptions| options.clone().with_pool_max_idle_per_host(0).with_timeout_disabled();
         match scheme {
             "s3" | "s3a" => {
                 let mut builder = environment.configure("AWS_", AmazonS3Builder::new(), AmazonS3Builder::with_config);
@@ -72,7 +71,7 @@ impl Remote {
                 }
                 let builder = builder.with_url(url).with_retry(retry).with_conditional_put(S3ConditionalPut::ETagMatch);
                 let build = |options| builder.clone().with_client_options(options).build().map(Arc::new);
-                let options = client_options(environment, "AWS_");
+                let options = client_options(environment, "AWS_", timeout);
                 let store = build(options.clone())?;
                 let s3_delete = Some(Arc::new(S3Delete::new(store.clone(), &options)?));
                 Ok(Remote { store, over_new_connections: build(unpooled(&options))?, s3_delete, prefix })
@@ -84,7 +83,7 @@ impl Remote {
                 }
                 let builder = environment.configure("GOOGLE_", builder, GoogleCloudStorageBuilder::with_config);
                 let build = |options| builder.clone().with_client_options(options).build().map(Arc::new);
-                let options = client_options(environment, "GOOGLE_");
+                let options = client_options(environment, "GOOGLE_", timeout);
                 Ok(Remote { over_new_connections: build(unpooled(&options))?, store: build(options)?, s3_delete: None, prefix })
             }
             _ => {
@@ -94,7 +93,7 @@ impl Remote {
                 }
                 let builder = builder.with_url(url).with_retry(retry);
                 let build = |options| builder.clone().with_client_options(options).build().map(Arc::new);
-                let options = client_options(environment, "AZURE_");
+                let options = client_options(environment, "AZURE_", timeout);
                 Ok(Remote { over_new_connections: build(unpooled(&options))?, store: build(options)?, s3_delete: None, prefix })
             }
         }
@@ -153,10 +152,10 @@ impl Remote {
             };
             put.boxed()
         };
-        match first_answer_to_put(bytes.len(), put).await {
+        match first_answer_to_put(bytes.len() as u64, put).await {
             Ok(answer) => Ok(answer),
             Err(Failure::Store(error)) => Ok(Err(error)),
-            Err(silence @ Failure::Silence) => Err(silence.of(key)),
+            Err(late @ Failure::TimedOut(_)) => Err(late.of(key)),
         }
     }
 
@@ -196,7 +195,7 @@ impl Remote {
             };
             read.boxed()
         };
-        first_answer(read).await
+        first_answer(range.end - range.start, read).await
     }
 
     pub(crate) async fn head(&self, key: &str) -> Result<ObjectInfo, ObjectError> {
@@ -204,7 +203,7 @@ impl Remote {
             let (store, path) = (self.store(way), self.path(key));
             async move { store.head(&path).await }.boxed()
         };
-        Ok(self.info(first_answer(head).await.map_err(|failure| failure.of(key))?))
+        Ok(self.info(first_answer(0, head).await.map_err(|failure| failure.of(key))?))
     }
 
     pub(crate) async fn delete(&self, key: &str) -> Result<(), ObjectError> {
@@ -270,11 +269,14 @@ fn is_conflict(error: &object_store::Error) -> bool {
 }
 
 /// Timeouts, and what the environment says of plain HTTP: given options replace those a builder read there.
-fn client_options(environment: &Environment, prefix: &str) -> ClientOptions {
+fn client_options(environment: &Environment, prefix: &str, timeout: Duration) -> ClientOptions {
     let allow_http = environment.get(&format!("{prefix}ALLOW_HTTP"));
     let allow_http = allow_http.is_some_and(|value| matches!(value.to_ascii_lowercase().as_str(), "1" | "true" | "yes" | "on"));
-    ClientOptions::new().with_allow_http(allow_http).with_connect_timeout(CONNECT_TIMEOUT).with_timeout(REQUEST_TIMEOUT)
+    ClientOptions::new().with_allow_http(allow_http).with_connect_timeout(CONNECT_TIMEOUT).with_timeout(timeout)
 }
+
+#[cfg(test)]
+mod slow_link_tests;
 
 #[cfg(test)]
 mod tests {

@@ -9,22 +9,26 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, select_all};
 use quire_kit::clock;
+use quire_types::TRANSFER_BYTES_PER_SECOND_MIN;
 
 use crate::error::ObjectError;
 
 /// Silence for so long is answered by a second request. Of an S3 that works, fewer than one answer in a thousand takes as long.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
-/// A put says nothing until all its bytes are there: its silence may last a second longer for each of so many.
-const PUT_BYTES_PER_SECOND: usize = 1 << 20;
 /// After this nothing more is asked.
 const PATIENCE: Duration = Duration::from_secs(60);
+/// The HTTP client ends a request over a pooled connection after this time, whatever its size.
+pub(crate) const POOLED_REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+/// A larger transfer gets a new connection, and so a time-out that depends on its size.
+const POOLED_BYTES_MAX: u64 = 32 << 20;
+const _: () = assert!(POOLED_BYTES_MAX / TRANSFER_BYTES_PER_SECOND_MIN < POOLED_REQUEST_TIMEOUT.as_secs(), "a slow transfer ends in time");
 
 /// Over which connections a request goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Way {
     /// Those that are open.
     Usual,
-    /// A new one.
+    /// A new connection. Only this module limits the time of such a request.
     New,
 }
 
@@ -43,15 +47,15 @@ impl Brought {
 pub(crate) enum Failure {
     /// What the store, or the way to it, said.
     Store(object_store::Error),
-    /// Nothing was said at all.
-    Silence,
+    /// The request was given up after this time.
+    TimedOut(Duration),
 }
 
 impl Failure {
     pub(crate) fn of(&self, key: &str) -> ObjectError {
         match self {
             Failure::Store(error) => ObjectError::of_store(key, error),
-            Failure::Silence => ObjectError::Unavailable { reason: format!("{key}: no answer in {} s", PATIENCE.as_secs()) },
+            Failure::TimedOut(waited) => ObjectError::Unavailable { reason: format!("{key}: no answer in {} s", waited.as_secs()) },
         }
     }
 }
@@ -77,25 +81,35 @@ impl<'a, T> Attempt<'a, T> {
 }
 
 /// The first answer to a request that may be made several times. A store that is slow is asked twice at once at most: the first request stays. One that
-/// hung is asked anew until it is back.
-pub(crate) async fn first_answer<'a, T>(ask: impl Fn(Way, Brought) -> BoxFuture<'a, Result<T, object_store::Error>>) -> Result<T, Failure> {
-    ask_again_after(SILENCE_MAX, ask).await
+/// hung is asked anew until it is back. `bytes` is the expected size of the answer.
+pub(crate) async fn first_answer<'a, T>(
+    bytes: u64,
+    ask: impl Fn(Way, Brought) -> BoxFuture<'a, Result<T, object_store::Error>>,
+) -> Result<T, Failure> {
+    ask_again_after(SILENCE_MAX, bytes, ask).await
 }
 
 /// Like [`first_answer`], for a put of so many bytes. One of its requests may find the object that another one has written.
 pub(crate) async fn first_answer_to_put<'a, T>(
-    bytes: usize,
+    bytes: u64,
     ask: impl Fn(Way) -> BoxFuture<'a, Result<T, object_store::Error>>,
 ) -> Result<T, Failure> {
-    ask_again_after(SILENCE_MAX + Duration::from_secs((bytes / PUT_BYTES_PER_SECOND) as u64), move |way, _| ask(way)).await
+    // The store says nothing until it has all bytes of a put.
+    ask_again_after(SILENCE_MAX + transfer_time(bytes), bytes, move |way, _| ask(way)).await
+}
+
+/// How long so many bytes take over the slowest link that is supported.
+fn transfer_time(bytes: u64) -> Duration {
+    Duration::from_secs(bytes / TRANSFER_BYTES_PER_SECOND_MIN)
 }
 
 async fn ask_again_after<'a, T>(
     silence_max: Duration,
+    bytes: u64,
     ask: impl Fn(Way, Brought) -> BoxFuture<'a, Result<T, object_store::Error>>,
 ) -> Result<T, Failure> {
-    let deadline = clock::now() + PATIENCE;
-    let mut attempts = vec![Attempt::begin(&ask, Way::Usual)];
+    let began = clock::now();
+    let mut attempts = vec![Attempt::begin(&ask, if bytes <= POOLED_BYTES_MAX { Way::Usual } else { Way::New })];
     loop {
         let silence = clock::sleep(silence_max);
         tokio::select! {
@@ -109,11 +123,13 @@ async fn ask_again_after<'a, T>(
             () = silence => {
                 // Each is asked: it notes how far it has come.
                 let moving = attempts.iter_mut().filter_map(|attempt| attempt.moves().then_some(())).count();
-                if moving > 0 {
+                let waited = clock::since(began);
+                // The last request may begin at the end of the patience, and then gets a whole time-out.
+                if moving > 0 && waited < PATIENCE + POOLED_REQUEST_TIMEOUT + transfer_time(bytes) {
                     continue;
                 }
-                if clock::now() >= deadline {
-                    return Err(Failure::Silence);
+                if waited >= PATIENCE {
+                    return Err(Failure::TimedOut(waited));
                 }
                 attempts.truncate(1);
                 attempts.push(Attempt::begin(&ask, Way::New));

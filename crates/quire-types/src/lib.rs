@@ -147,6 +147,8 @@ pub const PAGE_BYTES_MAX: usize = 8 << 20;
 const _: () = assert!(PAGE_BYTES_MAX <= READ_BYTES_MAX, "one page always fits in one reply");
 /// The largest segment that a compute node uploads: one of a million rows is well below it.
 pub const UPLOAD_BYTES_MAX: u64 = 512 << 20;
+/// The slowest transfer to or from the object store that is waited for: a time-out grows by a second for each of so many bytes.
+pub const TRANSFER_BYTES_PER_SECOND_MIN: u64 = 1 << 20;
 /// Rows that a storage node picks for one request, in some tens of milliseconds. More are read sooner by pages.
 pub const PICKED_ROWS_MAX: usize = 4096;
 /// Rows of a full row group: the unit of pruning and of work sharing.
