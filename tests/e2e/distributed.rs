@@ -317,6 +317,73 @@ async fn after_the_first_row_a_draining_node_ends_its_task_and_a_dead_one_is_an_
     cluster.stop().await
 }
 
+/// A library that adds the length of the file `JUMPS`, as seconds, to a process's monotonic clock.
+const JUMPING_CLOCK: &str = "#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <time.h>
+#include <unistd.h>
+int clock_gettime(clockid_t clock, struct timespec *time) {
+    struct stat jumps;
+    int result = syscall(SYS_clock_gettime, clock, time);
+    if (clock == CLOCK_MONOTONIC && stat(JUMPS, &jumps) == 0) time->tv_sec += jumps.st_size;
+    return result;
+}";
+
+#[tokio::test]
+async fn a_task_waits_longer_than_ten_minutes_for_the_call_for_its_rows() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let [source, library, jumps] = ["clock.c", "clock.so", "jumps"].map(|name| dir.path().join(name));
+    let jumps_so_far = std::fs::File::create(&jumps)?;
+    std::fs::write(&source, JUMPING_CLOCK.replace("JUMPS", &format!("{jumps:?}")))?;
+    ensure!(std::process::Command::new("cc").args(["-shared", "-fPIC", "-o"]).args([&library, &source]).status()?.success());
+    // Requests to storage that are under way at a jump time out.
+    let (mut cluster, _) = with_tables(named(3).allow_log("\"level\":\"WARN\"")).await?;
+    for node in 0..3 {
+        cluster.compute(node).stop().await?;
+        cluster.compute(node).set_env("LD_PRELOAD", &library.display().to_string());
+        cluster.compute(node).restart().await?;
+    }
+    let clients = [cluster.connect(0).await?, cluster.connect(1).await?, cluster.connect(2).await?];
+    let client = cluster.connect(0).await?;
+    until_lines(&client, "SELECT count(*) FROM quire_nodes", &["3"]).await?;
+    is_alike(&mut cluster, &client, "SELECT count(*) FROM t WHERE k > 0").await?;
+
+    // The tasks of a join's probe side wait for its build side, which grows until it outlasts twelve minutes of jumps.
+    let (mut slow_rows, mut seconds) = (8_u32, 0_u64);
+    loop {
+        let query = format!(
+            "SELECT count(*) FROM (SELECT x.k, min(md5(x.note || y.note)) FROM t x, t y WHERE x.id <= {slow_rows} GROUP BY x.k) slow
+            JOIN (SELECT note, min(id) AS id FROM t GROUP BY note) waiting ON waiting.id = slow.k WHERE slow.min > ''"
+        );
+        let tasks_before = metric(&mut cluster, 2, "quire_distributed_tasks_total").await?;
+        let run = async { anyhow::Ok((lines(&client, &query).await?, Instant::now())) };
+        let jump = async {
+            while metric(&mut cluster, 2, "quire_distributed_tasks_total").await? == tasks_before {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+            for step in [0, 240, 240, 240] {
+                seconds += step;
+                jumps_so_far.set_len(seconds)?;
+                // The timers that are overdue on a node fire before this one.
+                for client in &clients {
+                    client.batch_execute("SELECT pg_sleep(0.2)").await?;
+                }
+            }
+            anyhow::Ok(Instant::now())
+        };
+        let both = tokio::time::timeout(Duration::from_secs(300), async { tokio::try_join!(run, jump) });
+        let ((answer, answered_at), jumped_at) = both.await??;
+        ensure!(answer == [slow_rows.min(96).to_string()], "{answer:?}");
+        ensure!(metric(&mut cluster, 0, "quire_distributed_fallbacks_total").await? == 0);
+        if answered_at > jumped_at {
+            break;
+        }
+        ensure!(slow_rows < 9000, "no task has waited");
+        slow_rows *= 4;
+    }
+    cluster.kill9_all()
+}
+
 #[tokio::test]
 async fn storage_filters_pages_the_first_time_and_sends_them_the_second() -> Result<()> {
     let mut cluster = named(2).start().await?;

@@ -1,6 +1,7 @@
 //! Checks of the library's calls before the library sees them. It allocates by their numbers, and would run any plan, also one that reads
 //! or writes this node's files.
 
+use datafusion_distributed::TaskKey;
 use datafusion_proto::protobuf::partitioning::PartitionMethod;
 use datafusion_proto::protobuf::physical_plan_node::PhysicalPlanType;
 use datafusion_proto::protobuf::{Partitioning, PhysicalPlanNode};
@@ -11,6 +12,7 @@ use prost::Message;
 use prost::bytes::{Bytes, BytesMut};
 use tonic::Status;
 use tonic::body::Body;
+use uuid::Uuid;
 
 /// A task's plan, most of which is the deleted rows of its tables.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 256 << 20;
@@ -29,12 +31,24 @@ struct FromCoordinator {
 
 #[derive(Clone, PartialEq, Message)]
 struct Task {
+    #[prost(message, optional, tag = "1")]
+    key: Option<Key>,
     #[prost(uint64, tag = "2")]
     tasks: u64,
     #[prost(bytes = "bytes", tag = "3")]
     plan: Bytes,
     #[prost(bytes = "bytes", repeated, tag = "4")]
     feeds: Vec<Bytes>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Key {
+    #[prost(bytes = "bytes", tag = "1")]
+    query: Bytes,
+    #[prost(uint64, tag = "2")]
+    stage: u64,
+    #[prost(uint64, tag = "3")]
+    task: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -62,7 +76,8 @@ struct Shuffle {
 }
 
 /// The same request, if its first message is a task that [our codec](crate::codec) decodes, or a call for rows within the limits.
-pub(crate) async fn checked(request: Request<Body>, brings_task: bool) -> Result<Request<Body>, Status> {
+/// The key is that of the task which the request brings.
+pub(crate) async fn checked(request: Request<Body>, brings_task: bool) -> Result<(Request<Body>, Option<TaskKey>), Status> {
     let malformed = || Status::invalid_argument("a malformed call of a task");
     let (head, mut body) = request.into_parts();
     let mut read = BytesMut::new();
@@ -76,17 +91,20 @@ pub(crate) async fn checked(request: Request<Body>, brings_task: bool) -> Result
     };
     let read = read.freeze();
     let message = read.slice(HEAD_BYTES..end);
-    (if brings_task { check_task(message) } else { check_call_for_rows(message) }).ok_or_else(malformed)?;
+    let task = if brings_task { check_task(message).map(Some) } else { check_call_for_rows(message).map(|()| None) };
+    let task = task.ok_or_else(malformed)?;
     let first = BodyStream::new(Full::new(read)).map(|frame| frame.map_err(|never| match never {}));
     // The library reads a call for rows to its end.
     let rest = stream::iter(brings_task.then_some(body)).flat_map(BodyStream::new);
-    Ok(Request::from_parts(head, Body::new(StreamBody::new(first.chain(rest)))))
+    Ok((Request::from_parts(head, Body::new(StreamBody::new(first.chain(rest)))), task))
 }
 
-fn check_task(message: Bytes) -> Option<()> {
+fn check_task(message: Bytes) -> Option<TaskKey> {
     let task = FromCoordinator::decode(message).ok()?.task?;
     let PhysicalPlanType::Extension(plan) = PhysicalPlanNode::decode(task.plan).ok()?.physical_plan_type? else { return None };
-    (plan.inputs.is_empty() && task.feeds.is_empty() && (1..=NODES_MAX as u64).contains(&task.tasks)).then_some(())
+    let key = task.key?;
+    let key = TaskKey { query_id: Uuid::from_slice(&key.query).ok()?, stage_id: key.stage as usize, task_number: key.task as usize };
+    (plan.inputs.is_empty() && task.feeds.is_empty() && (1..=NODES_MAX as u64).contains(&task.tasks)).then_some(key)
 }
 
 fn check_call_for_rows(message: Bytes) -> Option<()> {

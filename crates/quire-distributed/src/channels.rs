@@ -20,12 +20,12 @@ use http::{HeaderMap, HeaderValue};
 use quire_client::Peer;
 use url::Url;
 
-use crate::Arc;
 use crate::coordinator::Progress;
 use crate::errors::Failure;
 use crate::settings::Settings;
 use crate::task::{Report, TaskExec};
 use crate::work::Work;
+use crate::{Arc, waiting_tasks};
 
 pub(crate) const TOKEN_HEADER: &str = "quire-token";
 pub(crate) const VERSION_HEADER: &str = "quire-version";
@@ -92,7 +92,10 @@ impl Channel {
         let messages = messages.filter(|message| std::future::ready(!matches!(message, CoordinatorToWorkerMsg::WorkUnitEos))).boxed();
         let work = self.work()?;
         if self.node == work.node.own.id {
-            return work.worker.coordinator_channel(HeaderMap::new(), request, messages.map(Ok).boxed()).await;
+            let task = request.task_key;
+            let answers = work.worker.coordinator_channel(HeaderMap::new(), request, messages.map(Ok).boxed()).await?;
+            waiting_tasks::keep(&work, task);
+            return Ok(answers);
         }
         if let MaybeEncoded::Decoded(plan) = &mut request.plan {
             *plan = TaskExec::over(plan.clone(), work.node.clone());

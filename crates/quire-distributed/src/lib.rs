@@ -41,6 +41,8 @@ mod work;
 
 mod task;
 
+mod waiting_tasks;
+
 mod port;
 pub use port::TaskPort;
 

@@ -17,7 +17,7 @@ use tower::{Service, ServiceExt};
 use crate::calls::{MESSAGE_BYTES_MAX, checked};
 use crate::channels::{QUERY_HEADER, TOKEN_HEADER, VERSION_HEADER};
 use crate::work::Work;
-use crate::{Arc, Node};
+use crate::{Arc, Node, waiting_tasks};
 
 /// The call that brings a task, and stays open while the query runs.
 const COORDINATOR_CALL: &str = "/worker.WorkerService/CoordinatorChannel";
@@ -63,12 +63,15 @@ impl TaskPort {
 /// The library answers on the threads that work. Its answer fails, and never just ends, once the query is over or the node stops.
 async fn answer(work: Arc<Work>, request: Request<Body>) -> Result<Response<Body>, Infallible> {
     let lease = (request.uri().path() == COORDINATOR_CALL).then(|| work.lease(true));
-    let request = match checked(request, lease.is_some()).await {
-        Ok(request) => request,
+    let (request, task) = match checked(request, lease.is_some()).await {
+        Ok(checked) => checked,
         Err(status) => return Ok(status.into_http()),
     };
     let server = work.worker.clone().into_worker_server().max_decoding_message_size(MESSAGE_BYTES_MAX);
     let response = work.cancel.within(|| threads::apart("task", server.oneshot(request))).await?;
+    if let Some(task) = task {
+        waiting_tasks::keep(&work, task);
+    }
     let (over, stopped) = (work.over.clone(), work.node.stopped.clone());
     let mut ended = Box::pin(async move {
         tokio::select! {

@@ -1,0 +1,42 @@
+//! Keeps a task known to its worker until the query ends.
+//!
+//! The library forgets a task that no call has named for ten minutes, and has no setting for that time. A task can wait longer for the
+//! first call for its rows: behind the other side of a join, an earlier part of a union, or a slow client.
+
+use std::time::Duration;
+
+use datafusion_distributed::{MaybeEncoded, SetPlanRequest, TaskKey, Worker};
+use futures::{StreamExt, stream};
+use http::HeaderMap;
+use quire_kit::{clock, threads};
+use url::Url;
+
+use crate::work::Work;
+
+/// A tenth of the library's time, which leaves room for a busy node.
+const RENEW_EVERY: Duration = Duration::from_secs(60);
+
+/// Renews a task, which the worker has just taken, until the query is over.
+pub(crate) fn keep(work: &Work, task: TaskKey) {
+    let (worker, over) = (work.worker.clone(), work.over.clone());
+    threads::serve("renew a task", async move {
+        while clock::timeout(RENEW_EVERY, over.triggered()).await.is_err() {
+            Box::pin(renew(&worker, task)).await;
+        }
+    });
+}
+
+/// Offers the worker a second plan for the task. The worker looks the task up, which restarts its ten minutes, and keeps the first plan.
+/// A call for rows would not do, because the first such call decides how the task's rows are partitioned.
+async fn renew(worker: &Worker, task: TaskKey) {
+    let request = SetPlanRequest {
+        task_key: task,
+        task_count: 1,
+        plan: MaybeEncoded::Encoded(vec![]),
+        work_unit_feed_declarations: vec![],
+        target_worker_url: Url::parse("quire:").expect("a scheme alone is a URL"),
+        query_start_time_ns: 0,
+    };
+    let answer = worker.coordinator_channel(HeaderMap::new(), request, stream::empty().boxed()).await;
+    assert!(answer.is_err(), "a worker refuses an empty plan");
+}
