@@ -80,6 +80,7 @@ mod transactions;
 mod undo;
 mod unique_indexes;
 mod upgrades;
+mod window_spills;
 mod wire;
 mod wrong_clock;
 mod wrong_store;

@@ -1,39 +1,50 @@
 //! Window functions over sorted rows, a column at a time.
 //!
 //! Rows are numbered as they come. A batch waits, uncopied, until the frames of its rows are complete (`frames`). Each function (`calls`)
-//! keeps only the batches of its argument that later frames can reach (`arguments`), and an aggregate carries its state from one batch
-//! to the next (`aggregates`).
+//! keeps only the batches of its arguments that later frames can reach, and an aggregate carries its state from one batch to the next
+//! (`aggregates`, `growing`). Waiting rows and arguments are in a `backlog`, which goes to files when memory is short (`spill`).
 
 mod aggregates;
-mod arguments;
+mod backlog;
 mod calls;
 mod frames;
+mod growing;
+mod partitions;
+mod rankings;
+mod spill;
 mod top;
+mod values;
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, RecordBatch, UInt64Array};
+use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
 use datafusion::common::{DataFusionError, Result};
 use datafusion::execution::TaskContext;
-use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
-use datafusion::physical_expr::expressions::Column;
+use datafusion::execution::memory_pool::{MemoryConsumer, MemoryLimit, MemoryReservation};
+use datafusion::physical_expr::window::WindowExpr;
 use datafusion::physical_expr::{PhysicalExpr, PhysicalSortExpr};
-use datafusion::physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet, RecordOutput};
+use datafusion::physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet, RecordOutput, SpillMetrics};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{ExecutionPlan, InputOrderMode, SendableRecordBatchStream};
 use futures::{TryStreamExt, stream};
-use quire_types::bytes_of_rows;
 
 use crate::sort::check_cancelled;
 use crate::sort::keys::is_flat;
 use aggregates::Accumulator;
-use arguments::Argument;
-use calls::{Call, Function, Ranking};
-use frames::{Boundaries, Place};
+use backlog::Backlog;
+use calls::{Call, Function};
+use frames::Boundaries;
+use growing::Growing;
+use partitions::ByPartition;
+use spill::Spill;
 pub use top::Top;
+
+/// A window keeps so many bytes of rows for as long as the memory pool grants them: a few batches, which is all that short frames need.
+const SHORT_BACKLOG_BYTES: usize = 16 << 20;
+/// In a small pool, a short backlog is at most one of so many bytes.
+const SHORT_BACKLOG_ONE_IN: usize = 8;
 
 /// What runs in place of a `WindowAggExec` or a `BoundedWindowAggExec`.
 #[derive(Clone, Debug)]
@@ -46,7 +57,8 @@ pub struct Window {
 }
 
 impl Window {
-    /// `None` unless the operator is a window over sorted rows, all of whose functions are supported.
+    /// `None` unless the operator is a window over sorted rows. A `BoundedWindowAggExec` with a call that is not supported also stays,
+    /// since that operator holds only the call's frame, and ours would hold a partition.
     /// `sum_overflow` makes the error of a sum that outgrows 128 bits.
     pub fn of(operator: &dyn ExecutionPlan, sum_overflow: fn() -> DataFusionError) -> Option<Window> {
         let (functions, input, sorted_by) = match operator.downcast_ref::<BoundedWindowAggExec>() {
@@ -64,7 +76,10 @@ impl Window {
         if !are_keys_supported {
             return None;
         }
-        let calls = functions.iter().map(|function| Call::of(function.as_ref(), &input)).collect::<Option<_>>()?;
+        let call = |function: &Arc<dyn WindowExpr>| {
+            Call::of(function.as_ref(), &input).or_else(|| operator.is::<WindowAggExec>().then(|| Call::by_partition(function, &input)))
+        };
+        let calls = functions.iter().map(call).collect::<Option<_>>()?;
         Some(Window { schema: operator.schema(), partition_by: partition_by.to_vec(), order_by: order_by.to_vec(), calls, sum_overflow })
     }
 
@@ -83,11 +98,12 @@ impl Window {
             input: Some(input),
             boundaries: Boundaries::new(self.partition_by.clone(), order_by),
             states: self.calls.iter().map(|_| State::default()).collect(),
-            waiting: VecDeque::new(),
-            waiting_bytes: 0,
+            waiting: Backlog::default(),
             emitted: 0,
-            batch_rows: context.session_config().batch_size(),
             reserved: MemoryConsumer::new(format!("Window[{partition}]")).register(context.memory_pool()),
+            spill: Spill::new(context.runtime_env().disk_manager.clone(), SpillMetrics::new(metrics, partition)),
+            has_spilled: false,
+            context,
             metrics: BaselineMetrics::new(metrics, partition),
         };
         Box::pin(RecordBatchStreamAdapter::new(self.schema.clone(), stream::try_unfold(running, Running::next_batch)))
@@ -97,8 +113,10 @@ impl Window {
 /// What a call carries from one batch to the next.
 #[derive(Default)]
 struct State {
-    argument: Argument,
+    arguments: Backlog,
     accumulator: Accumulator,
+    growing: Growing,
+    by_partition: ByPartition,
     rank: usize,
 }
 
@@ -108,12 +126,13 @@ struct Running {
     input: Option<SendableRecordBatchStream>,
     boundaries: Boundaries,
     states: Vec<State>,
-    /// The batches that are not emitted yet, each with the bytes that are counted for it.
-    waiting: VecDeque<(RecordBatch, usize)>,
-    waiting_bytes: usize,
+    /// The rows that are not emitted yet.
+    waiting: Backlog,
     emitted: usize,
-    batch_rows: usize,
     reserved: MemoryReservation,
+    spill: Spill,
+    has_spilled: bool,
+    context: Arc<TaskContext>,
     metrics: BaselineMetrics,
 }
 
@@ -121,18 +140,8 @@ impl Running {
     async fn next_batch(mut self) -> Result<Option<(RecordBatch, Running)>> {
         loop {
             check_cancelled()?;
-            let (mut states, mut columns) = (0, vec![0; self.window.schema.fields().len()]);
-            for (call, state) in self.window.calls.iter().zip(&self.states) {
-                states += state.accumulator.size();
-                match call.argument.as_ref().and_then(|argument| argument.downcast_ref::<Column>()) {
-                    // Calls over one column share its buffers.
-                    Some(column) => columns[column.index()] = state.argument.size().max(columns[column.index()]),
-                    None => states += state.argument.size(),
-                }
-            }
-            states += columns.iter().sum::<usize>();
-            self.reserved.try_resize(self.waiting_bytes + self.boundaries.size() + states)?;
-            if let Some(batch) = self.take_ready() {
+            self.reserve_or_spill()?;
+            if let Some(batch) = self.take_ready()? {
                 let batch = self.with_results(&batch)?;
                 return Ok(Some((batch, self)));
             }
@@ -145,35 +154,51 @@ impl Running {
         }
     }
 
+    /// A long backlog leaves half of the memory pool to other operators, some of which cannot spill. After a spill the backlog stays short.
+    fn reserve_or_spill(&mut self) -> Result<()> {
+        let states = self.states.iter().map(|state| state.accumulator.size() + state.growing.size() + state.by_partition.size());
+        let fixed = self.boundaries.size() + states.sum::<usize>();
+        let backlog = self.waiting.bytes_in_memory() + self.states.iter().map(|state| state.arguments.bytes_in_memory()).sum::<usize>();
+        let pool = self.context.memory_pool();
+        let limit = if let MemoryLimit::Finite(limit) = pool.memory_limit() { limit } else { usize::MAX };
+        let is_long = backlog > SHORT_BACKLOG_BYTES.min(limit / SHORT_BACKLOG_ONE_IN);
+        let is_too_long = is_long && self.input.is_some() && (self.has_spilled || pool.reserved() > limit / 2);
+        if !is_too_long && self.reserved.try_resize(fixed + backlog).is_ok() {
+            return Ok(());
+        }
+        let _timer = self.metrics.elapsed_compute().timer();
+        self.has_spilled = true;
+        self.waiting.spill(&mut self.spill)?;
+        for state in &mut self.states {
+            state.arguments.spill(&mut self.spill)?;
+        }
+        self.reserved.try_resize(fixed)
+    }
+
     fn push(&mut self, batch: RecordBatch) -> Result<()> {
         let _timer = self.metrics.elapsed_compute().timer();
         self.boundaries.push(&batch)?;
         for (call, state) in self.window.calls.iter().zip(&mut self.states) {
-            if let Some(argument) = &call.argument {
-                state.argument.push(argument.evaluate(&batch)?.into_array(batch.num_rows())?);
+            if let Some(arguments) = call.arguments(&batch)? {
+                state.arguments.push(arguments);
             }
         }
-        let bytes = bytes_of_rows(&batch);
-        self.waiting_bytes += bytes;
-        self.waiting.push_back((batch, bytes));
+        self.waiting.push(batch);
         Ok(())
     }
 
     /// The next rows whose frames are complete.
-    fn take_ready(&mut self) -> Option<RecordBatch> {
-        let ready = self.window.calls.iter().map(|call| self.boundaries.complete_rows(call.frame)).min()?.saturating_sub(self.emitted);
-        let (batch, bytes) = self.waiting.front_mut()?;
-        if self.input.is_none() || ready >= batch.num_rows() {
-            self.waiting_bytes -= *bytes;
-            return self.waiting.pop_front().map(|(batch, _)| batch);
-        }
+    fn take_ready(&mut self) -> Result<Option<RecordBatch>> {
+        let complete = self.window.calls.iter().map(|call| self.boundaries.complete_rows(call.frame)).min();
+        let Some((complete, batch_end)) = complete.zip(self.waiting.first_end()) else { return Ok(None) };
+        let end = if self.input.is_none() { batch_end } else { complete.min(batch_end) };
         // The first rows do not wait for the rest of their batch, since a LIMIT may want no more. Later batches stay whole.
-        if ready == 0 || self.emitted >= self.batch_rows {
-            return None;
+        if end < batch_end && (end <= self.emitted || self.emitted >= self.context.session_config().batch_size()) {
+            return Ok(None);
         }
-        let first = batch.slice(0, ready);
-        *batch = batch.slice(ready, batch.num_rows() - ready);
-        Some(first)
+        let batch = self.waiting.first_of(self.emitted..end)?;
+        self.waiting.release_before(end, None);
+        Ok(Some(batch))
     }
 
     fn with_results(&mut self, batch: &RecordBatch) -> Result<RecordBatch> {
@@ -181,32 +206,20 @@ impl Running {
         let places = self.boundaries.places(self.emitted..self.emitted + batch.num_rows());
         self.emitted += batch.num_rows();
         let mut columns = batch.columns().to_vec();
-        for (call, State { argument, accumulator, rank }) in self.window.calls.iter().zip(&mut self.states) {
+        for (call, State { arguments, accumulator, growing, by_partition, rank }) in self.window.calls.iter().zip(&mut self.states) {
             columns.push(match &call.function {
-                Function::Ranking(ranking) => ranks(*ranking, &places, rank),
-                Function::Value { is_first, default } => argument.pick(call.frame, &places, *is_first, default)?,
+                Function::Ranking(ranking) => rankings::ranks(*ranking, &places, rank),
+                Function::Share(share) => rankings::shares(*share, &places),
+                Function::Value { pick, default } => values::picked(*pick, default, call.frame, &places, arguments)?,
                 Function::Aggregate(aggregate, ty) => {
-                    accumulator.evaluate(*aggregate, ty, call.frame, &places, argument, self.window.sum_overflow)?
+                    accumulator.evaluate(*aggregate, ty, call.frame, &places, arguments, self.window.sum_overflow)?
                 }
+                Function::Growing(aggregate) => growing.evaluate(aggregate, call.frame, &places, arguments, &self.reserved)?,
+                Function::ByPartition(call) => by_partition.evaluate(call.as_ref(), &places, arguments, &self.reserved)?,
             });
         }
         Ok(RecordBatch::try_new(self.window.schema.clone(), columns)?.record_output(&self.metrics))
     }
-}
-
-/// `rank` is the result of the previous row.
-fn ranks(ranking: Ranking, places: &[Place], rank: &mut usize) -> ArrayRef {
-    let mut ranks = Vec::with_capacity(places.len());
-    for Place { row, partition, peers } in places {
-        *rank = match ranking {
-            Ranking::RowNumber => row - partition.start + 1,
-            Ranking::Rank => peers.start - partition.start + 1,
-            Ranking::DenseRank if *row == partition.start => 1,
-            Ranking::DenseRank => *rank + usize::from(*row == peers.start),
-        };
-        ranks.push(*rank as u64);
-    }
-    Arc::new(UInt64Array::from(ranks))
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use arrow::buffer::{Buffer, NullBuffer};
 use arrow::datatypes::DataType;
 use datafusion::common::{DataFusionError, Result};
 
-use super::arguments::Argument;
+use super::backlog::Backlog;
 use super::frames::{Bound, Frame, Place};
 use crate::sort::check_cancelled;
 
@@ -59,7 +59,7 @@ impl Accumulator {
         ty: &DataType,
         frame: Frame,
         places: &[Place],
-        argument: &mut Argument,
+        argument: &mut Backlog,
         sum_overflow: fn() -> DataFusionError,
     ) -> Result<ArrayRef> {
         let slides = frame.start != Bound::Partition;
@@ -129,7 +129,7 @@ impl Accumulator {
     }
 }
 
-/// Reads an argument forwards, and widens one chunk at a time.
+/// Reads an argument forwards, and widens one batch at a time.
 #[derive(Default)]
 struct Reader {
     rows: Range<usize>,
@@ -139,7 +139,7 @@ struct Reader {
 
 impl Reader {
     #[inline]
-    fn get(&mut self, row: usize, argument: &Argument) -> Result<Option<i128>> {
+    fn get(&mut self, row: usize, argument: &mut Backlog) -> Result<Option<i128>> {
         if row >= self.rows.end {
             self.load(row, argument)?;
         }
@@ -151,10 +151,10 @@ impl Reader {
     }
 
     #[cold]
-    fn load(&mut self, row: usize, argument: &Argument) -> Result<()> {
+    fn load(&mut self, row: usize, argument: &mut Backlog) -> Result<()> {
         check_cancelled()?;
-        let chunk = argument.chunk_of(row);
-        let (data, count) = (chunk.values.to_data(), chunk.rows.len());
+        let (rows, batch) = argument.batch_of(row)?;
+        let (data, count) = (batch.column(0).to_data(), rows.len());
         self.values = match integer_width(data.data_type()) {
             Some(2) => mapped(&data.buffer::<i16>(0)[..count], i128::from),
             Some(4) => mapped(&data.buffer::<i32>(0)[..count], i128::from),
@@ -163,7 +163,7 @@ impl Reader {
             // Only `count` takes other types.
             None => vec![0; count],
         };
-        (self.rows, self.nulls) = (chunk.rows.clone(), chunk.values.logical_nulls());
+        (self.rows, self.nulls) = (rows, batch.column(0).logical_nulls());
         Ok(())
     }
 }

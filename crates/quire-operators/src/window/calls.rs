@@ -5,60 +5,112 @@
 
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, new_null_array};
-use arrow::datatypes::{DataType, Schema};
-use datafusion::common::ScalarValue;
+use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, new_null_array};
+use arrow::datatypes::{DataType, Field, Schema};
+use datafusion::common::{Result, ScalarValue};
 use datafusion::physical_expr::PhysicalExpr;
-use datafusion::physical_expr::expressions::Literal;
+use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
+use datafusion::physical_expr::expressions::{Column, Literal, lit};
+use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_expr::window::{PlainAggregateWindowExpr, SlidingAggregateWindowExpr, StandardWindowExpr, WindowExpr};
 use datafusion::physical_plan::windows::WindowUDFExpr;
+use quire_types::rows_with_few_buffers;
 
 use super::aggregates::{Aggregate, integer_width};
 use super::frames::{Bound, Frame};
-
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Ranking {
-    RowNumber,
-    Rank,
-    DenseRank,
-}
+use super::rankings::{Ranking, Share};
+use super::values::Pick;
 
 #[derive(Clone, Debug)]
 pub(super) enum Function {
     Ranking(Ranking),
-    /// The first or last value of the frame, or the one value of `default` if the frame is empty. `lag` and `lead` have a frame of one row.
+    Share(Share),
+    /// A value of the frame, or the one value of `default` if the frame lacks it. `lag` and `lead` have a frame of one row.
     Value {
-        is_first: bool,
+        pick: Pick,
         default: ArrayRef,
     },
-    /// An aggregate, with the type of its result.
+    /// An aggregate of integers, with the type of its result.
     Aggregate(Aggregate, DataType),
+    /// Any other aggregate, over frames that begin with the partition.
+    Growing(Arc<AggregateFunctionExpr>),
+    /// A call that DataFusion evaluates for each partition.
+    ByPartition(Arc<dyn WindowExpr>),
 }
 
 #[derive(Clone, Debug)]
 pub(super) struct Call {
     pub(super) function: Function,
-    pub(super) argument: Option<Arc<dyn PhysicalExpr>>,
+    /// `None` if the function reads no values.
+    arguments: Option<Vec<Arc<dyn PhysicalExpr>>>,
     pub(super) frame: Frame,
 }
 
 impl Call {
+    /// `None` unless the call can be computed without having a partition in memory.
     pub(super) fn of(expr: &dyn WindowExpr, input: &Schema) -> Option<Call> {
         let Some(standard) = expr.as_any().downcast_ref::<StandardWindowExpr>() else { return aggregate(expr, input) };
         let call = standard.get_standard_func_expr().as_any().downcast_ref::<WindowUDFExpr>()?;
-        let ranking = match call.fun().name() {
-            "row_number" => Ranking::RowNumber,
-            "rank" => Ranking::Rank,
-            "dense_rank" => Ranking::DenseRank,
+        let ranking = |ranking| (Function::Ranking(ranking), Frame::of_one_row(0));
+        let share = |share| (Function::Share(share), Frame::PARTITION);
+        let (function, frame) = match call.fun().name() {
+            "row_number" => ranking(Ranking::RowNumber),
+            "rank" => ranking(Ranking::Rank),
+            "dense_rank" => ranking(Ranking::DenseRank),
+            "percent_rank" => share(Share::PercentRank),
+            "cume_dist" => share(Share::CumeDist),
+            "ntile" => share(Share::Tile(positive(call.args().first()?.downcast_ref::<Literal>()?.value())?)),
             _ => return value(expr, call, input),
         };
-        Some(Call { function: Function::Ranking(ranking), argument: None, frame: Frame::of_one_row(0) })
+        Some(Call { function, arguments: None, frame })
+    }
+
+    /// Any call. Its arguments are the columns of the input, with NULL in place of each column that the call does not read.
+    pub(super) fn by_partition(expr: &Arc<dyn WindowExpr>, input: &Schema) -> Call {
+        let (arguments, keys) = (expr.expressions(), expr.order_by().iter().map(|key| &key.expr));
+        let read: Vec<usize> = arguments.iter().chain(keys).flat_map(collect_columns).map(|column| column.index()).collect();
+        let may_read_any = !expr.as_any().is::<StandardWindowExpr>() && may_have_filter(expr.as_ref());
+        let column = |at: usize| -> Arc<dyn PhysicalExpr> {
+            if may_read_any || read.contains(&at) { Arc::new(Column::new(input.field(at).name(), at)) } else { lit(ScalarValue::Null) }
+        };
+        let arguments = Some((0..input.fields().len()).map(column).collect());
+        Call { function: Function::ByPartition(expr.clone()), arguments, frame: Frame::PARTITION }
     }
 
     pub(super) fn needs_peers(&self) -> bool {
-        matches!(self.function, Function::Ranking(Ranking::Rank | Ranking::DenseRank))
-            || [self.frame.start, self.frame.end].contains(&Bound::Peers)
+        matches!(
+            self.function,
+            Function::Ranking(Ranking::Rank | Ranking::DenseRank) | Function::Share(Share::PercentRank | Share::CumeDist)
+        ) || [self.frame.start, self.frame.end].contains(&Bound::Peers)
     }
+
+    /// The values of the arguments for a batch of the input. An argument that is a column keeps its field.
+    pub(super) fn arguments(&self, batch: &RecordBatch) -> Result<Option<RecordBatch>> {
+        let Some(arguments) = &self.arguments else { return Ok(None) };
+        let (mut fields, mut columns) = (vec![], vec![]);
+        for argument in arguments {
+            let values = argument.evaluate(batch)?.into_array(batch.num_rows())?;
+            fields.push(match argument.downcast_ref::<Column>() {
+                Some(column) => batch.schema_ref().fields()[column.index()].clone(),
+                None => Arc::new(Field::new("", values.data_type().clone(), true)),
+            });
+            columns.push(values);
+        }
+        let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
+        let values = RecordBatch::try_new_with_options(Arc::new(Schema::new(fields)), columns, &options)?;
+        // DataFusion's functions take values one by one, and each value lists all buffers of its batch.
+        let is_datafusions = matches!(self.function, Function::Growing(_) | Function::ByPartition(_));
+        Ok(Some(if is_datafusions { rows_with_few_buffers(&values)? } else { values }))
+    }
+}
+
+fn positive(count: &ScalarValue) -> Option<usize> {
+    let ScalarValue::Int64(Some(count)) = count.cast_to(&DataType::Int64).ok()? else { return None };
+    usize::try_from(count).ok().filter(|count| *count > 0)
+}
+
+fn may_have_filter(aggregate: &dyn WindowExpr) -> bool {
+    !format!("{aggregate:?}").ends_with(", filter: None }")
 }
 
 fn value(expr: &dyn WindowExpr, call: &WindowUDFExpr, input: &Schema) -> Option<Call> {
@@ -67,9 +119,11 @@ fn value(expr: &dyn WindowExpr, call: &WindowUDFExpr, input: &Schema) -> Option<
     let constants: Vec<&ScalarValue> =
         constants.iter().map(|constant| constant.downcast_ref::<Literal>().map(Literal::value)).collect::<Option<_>>()?;
     let is_reversed: bool = format!("{call:?}").strip_suffix(", ignore_nulls: false }")?.rsplit_once("is_reversed: ")?.1.parse().ok()?;
-    let frame = match name {
+    let (pick, frame) = match name {
         // DataFusion reverses each of these into the other.
-        "first_value" | "last_value" if constants.is_empty() => Frame::of(expr.get_window_frame())?,
+        "first_value" if constants.is_empty() => (Pick::After(0), Frame::of(expr.get_window_frame())?),
+        "last_value" if constants.is_empty() => (Pick::Last, Frame::of(expr.get_window_frame())?),
+        "nth_value" if !is_reversed => (Pick::After(positive(constants.first()?)? - 1), Frame::of(expr.get_window_frame())?),
         "lag" | "lead" => {
             let count = match constants.first() {
                 None => 1,
@@ -77,7 +131,7 @@ fn value(expr: &dyn WindowExpr, call: &WindowUDFExpr, input: &Schema) -> Option<
                 Some(ScalarValue::Int64(Some(count))) => *count as isize,
                 Some(_) => return None,
             };
-            Frame::of_one_row(if (name == "lag") == is_reversed { count } else { count.checked_neg()? })
+            (Pick::After(0), Frame::of_one_row(if (name == "lag") == is_reversed { count } else { count.checked_neg()? }))
         }
         _ => return None,
     };
@@ -85,7 +139,7 @@ fn value(expr: &dyn WindowExpr, call: &WindowUDFExpr, input: &Schema) -> Option<
         Some(default) if !default.is_null() => default.cast_to(&ty).ok()?.to_array().ok()?,
         _ => new_null_array(&ty, 1),
     };
-    Some(Call { function: Function::Value { is_first: name != "last_value", default }, argument: Some(argument.clone()), frame })
+    Some(Call { function: Function::Value { pick, default }, arguments: Some(vec![argument.clone()]), frame })
 }
 
 fn aggregate(expr: &dyn WindowExpr, input: &Schema) -> Option<Call> {
@@ -93,17 +147,24 @@ fn aggregate(expr: &dyn WindowExpr, input: &Schema) -> Option<Call> {
         Some(plain) => plain.get_aggregate_expr(),
         None => expr.as_any().downcast_ref::<SlidingAggregateWindowExpr>()?.get_aggregate_expr(),
     };
-    let [argument]: [Arc<dyn PhysicalExpr>; 1] = call.expressions().try_into().ok()?;
-    let (given, ty) = (argument.data_type(input).ok()?, call.field().data_type().clone());
-    let aggregate = match (call.fun().name(), &given, &ty) {
-        ("count", _, DataType::Int64) => Aggregate::Count,
-        // The last digits of a sum of floats depend on the order in which Arrow adds them up, so that sum stays DataFusion's.
-        ("sum", DataType::Int64, DataType::Int64) | ("sum", DataType::Decimal128(..), DataType::Decimal128(..)) => Aggregate::Sum,
-        ("min", ..) if integer_width(&given).is_some() => Aggregate::Min,
-        ("max", ..) if integer_width(&given).is_some() => Aggregate::Max,
-        _ => return None,
+    let frame = Frame::of(expr.get_window_frame()).filter(|_| !may_have_filter(expr))?;
+    let function = match of_integers(call, input) {
+        Some(aggregate) => Function::Aggregate(aggregate, call.field().data_type().clone()),
+        None if frame.start == Bound::Partition => Function::Growing(Arc::new(call.clone())),
+        None => return None,
     };
-    let frame = Frame::of(expr.get_window_frame())?;
-    let is_of_all_rows = !call.is_distinct() && format!("{expr:?}").ends_with(", filter: None }");
-    is_of_all_rows.then_some(Call { function: Function::Aggregate(aggregate, ty), argument: Some(argument), frame })
+    Some(Call { function, arguments: Some(call.expressions()), frame })
+}
+
+fn of_integers(call: &AggregateFunctionExpr, input: &Schema) -> Option<Aggregate> {
+    let [argument]: [Arc<dyn PhysicalExpr>; 1] = call.expressions().try_into().ok()?;
+    let given = argument.data_type(input).ok()?;
+    match (call.fun().name(), &given, call.field().data_type()) {
+        _ if call.is_distinct() => None,
+        ("count", _, DataType::Int64) => Some(Aggregate::Count),
+        ("sum", DataType::Int64, DataType::Int64) | ("sum", DataType::Decimal128(..), DataType::Decimal128(..)) => Some(Aggregate::Sum),
+        ("min", ..) if integer_width(&given).is_some() => Some(Aggregate::Min),
+        ("max", ..) if integer_width(&given).is_some() => Some(Aggregate::Max),
+        _ => None,
+    }
 }

@@ -27,6 +27,8 @@ pub(super) struct Frame {
 }
 
 impl Frame {
+    pub(super) const PARTITION: Frame = Frame { start: Bound::Partition, end: Bound::Partition };
+
     /// `None` for RANGE and GROUPS with a distance, and for a frame that ends before it begins.
     pub(super) fn of(frame: &WindowFrame) -> Option<Frame> {
         let rows = |distance: &ScalarValue| match (frame.units, distance) {

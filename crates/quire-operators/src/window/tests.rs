@@ -45,6 +45,20 @@ const CALLS: &[&str] = &[
     "min(d)",
     "max(i)",
     "max(id)",
+    "percent_rank()",
+    "cume_dist()",
+    "ntile(4)",
+    "nth_value(t, 3)",
+];
+/// Calls that need DataFusion's accumulators, or a whole partition.
+const OTHER_CALLS: &[&str] = &[
+    "max(t) OVER ({w} ROWS UNBOUNDED PRECEDING)",
+    "min(t) OVER ({w} ROWS BETWEEN UNBOUNDED PRECEDING AND 2 PRECEDING)",
+    "array_agg(t) OVER ({w})",
+    "count(DISTINCT t) OVER ({w} ROWS BETWEEN UNBOUNDED PRECEDING AND UNBOUNDED FOLLOWING)",
+    "max(t) OVER ({w} ROWS BETWEEN 1 FOLLOWING AND UNBOUNDED FOLLOWING)",
+    "sum(i) FILTER (WHERE g = 0) OVER ({w} ROWS BETWEEN UNBOUNDED PRECEDING AND UNBOUNDED FOLLOWING)",
+    "last_value(i) IGNORE NULLS OVER ({w} GROUPS BETWEEN 1 PRECEDING AND UNBOUNDED FOLLOWING)",
 ];
 
 fn overflow() -> DataFusionError {
@@ -67,12 +81,20 @@ async fn operator(batches: &[RecordBatch], list: &str) -> Arc<dyn ExecutionPlan>
     node
 }
 
-async fn ours(operator: &Arc<dyn ExecutionPlan>, batch_rows: usize, memory_bytes: usize) -> Result<RecordBatch> {
+/// The rows, and whether the window has spilled.
+async fn ours_and_spill(operator: &Arc<dyn ExecutionPlan>, batch_rows: usize, memory_bytes: usize) -> Result<(RecordBatch, bool)> {
     let rows = theirs(operator.children()[0]).await;
     let batch = |start: usize| rows.slice(start, batch_rows.min(rows.num_rows() - start));
     let input = stream_of((0..rows.num_rows()).step_by(batch_rows).map(batch).collect());
     let window = Window::of(operator.as_ref(), overflow).unwrap();
-    all(window.run(input, 0, context(batch_rows, memory_bytes), &ExecutionPlanMetricsSet::new())).await
+    let (context, metrics) = (context(batch_rows, memory_bytes), ExecutionPlanMetricsSet::new());
+    let rows = all(window.run(input, 0, context.clone(), &metrics)).await?;
+    assert_eq!((context.memory_pool().reserved(), context.runtime_env().disk_manager.used_disk_space()), (0, 0));
+    Ok((rows, metrics.clone_inner().spilled_rows().unwrap() > 0))
+}
+
+async fn ours(operator: &Arc<dyn ExecutionPlan>, batch_rows: usize, memory_bytes: usize) -> Result<RecordBatch> {
+    Ok(ours_and_spill(operator, batch_rows, memory_bytes).await?.0)
 }
 
 async fn theirs(operator: &Arc<dyn ExecutionPlan>) -> RecordBatch {
@@ -91,6 +113,16 @@ async fn results_are_datafusions() {
     }
 }
 
+#[tokio::test]
+async fn results_of_other_calls_are_datafusions() {
+    let strategy = (vec(any::<u64>(), 2..60), select(PARTITIONS), select(ORDERS), select(OTHER_CALLS), 1..12usize);
+    for (seeds, partition, order, call, batch_rows) in cases(60, strategy) {
+        let list = call.replace("{w}", &format!("{partition} ORDER BY {order}"));
+        let operator = operator(&table(&seeds, 60), &list).await;
+        assert_eq!(ours(&operator, batch_rows, 1 << 30).await.unwrap(), theirs(&operator).await, "{list} in batches of {batch_rows}");
+    }
+}
+
 /// DataFusion sorts once for both windows, and reverses the second.
 #[tokio::test]
 async fn results_of_reversed_windows_are_datafusions() {
@@ -102,14 +134,12 @@ async fn results_of_reversed_windows_are_datafusions() {
 }
 
 #[tokio::test]
-async fn other_calls_stay_datafusions() {
+async fn other_calls_over_short_frames_stay_datafusions() {
     for list in [
-        "sum(i) FILTER (WHERE g = 0) OVER ()",
         "count(i) FILTER (WHERE g = 0) OVER (ORDER BY id ROWS 1 PRECEDING)",
-        "count(DISTINCT i) OVER ()",
         "lag(i) IGNORE NULLS OVER (ORDER BY id)",
         "sum(i) OVER (ORDER BY id RANGE 1 PRECEDING)",
-        "sum(f) OVER ()",
+        "sum(f) OVER (ORDER BY id ROWS 1 PRECEDING)",
     ] {
         assert!(Window::of(operator(&table(&seeds(5), 5), list).await.as_ref(), overflow).is_none(), "{list}");
     }
@@ -128,10 +158,35 @@ async fn only_the_rows_that_frames_reach_take_memory() {
     for (call, fits) in [("row_number()", true), ("sum(d)", true), ("first_value(d)", true), ("lag(d, 70)", true), ("lag(d, 4000)", false)]
     {
         let operator = operator(&batches, &format!("{call} OVER (ORDER BY id)")).await;
-        match ours(&operator, 50, 32 << 10).await {
-            Ok(rows) => assert!(fits && rows.num_rows() == 5000, "{call}"),
-            Err(error) => assert!(!fits && matches!(error, DataFusionError::ResourcesExhausted(_)), "{call}: {error}"),
-        }
+        assert_eq!(ours_and_spill(&operator, 50, 32 << 10).await.unwrap(), (theirs(&operator).await, !fits), "{call}");
+    }
+}
+
+#[tokio::test]
+async fn rows_and_arguments_that_do_not_fit_are_spilled() {
+    let batches = table(&seeds(3000), 3000);
+    for list in [
+        "count(1) OVER ()",
+        "sum(d) OVER (ORDER BY g)",
+        "max(t) OVER (PARTITION BY g)",
+        "lead(t, 2000) OVER (ORDER BY id)",
+        "ntile(7) OVER (ORDER BY id)",
+        "cume_dist() OVER (ORDER BY t)",
+        "nth_value(t, 1500) OVER (ORDER BY g)",
+        "last_value(t) OVER (PARTITION BY g)",
+        "sum(i) OVER (ORDER BY id ROWS BETWEEN 900 PRECEDING AND 900 FOLLOWING)",
+        "max(g) OVER (ORDER BY i RANGE BETWEEN 1 PRECEDING AND UNBOUNDED FOLLOWING)",
+    ] {
+        let operator = operator(&batches, list).await;
+        assert_eq!(ours_and_spill(&operator, 50, 64 << 10).await.unwrap(), (theirs(&operator).await, true), "{list}");
+    }
+}
+
+#[tokio::test]
+async fn a_state_that_does_not_fit_is_refused() {
+    for list in ["count(DISTINCT id) OVER ()", "max(t) OVER (ORDER BY i RANGE BETWEEN 1 PRECEDING AND UNBOUNDED FOLLOWING)"] {
+        let error = ours(&operator(&table(&seeds(5000), 5000), list).await, 50, 32 << 10).await.unwrap_err();
+        assert!(matches!(error, DataFusionError::ResourcesExhausted(_)), "{list}: {error}");
     }
 }
 

@@ -19,7 +19,8 @@ use foldhash::HashMap;
 use futures::StreamExt;
 
 use super::Window;
-use super::calls::{Function, Ranking};
+use super::calls::Function;
+use super::rankings::Ranking;
 use crate::sort::keys::Encoder;
 use crate::sort::{check_cancelled, unshared};
 

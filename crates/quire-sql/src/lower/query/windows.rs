@@ -6,7 +6,7 @@ use arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::Column;
 use datafusion::logical_expr::expr::{AggregateFunction, NullTreatment, WindowFunction};
 use datafusion::logical_expr::utils::{compare_sort_expr, generate_sort_key};
-use datafusion::logical_expr::{Expr, LogicalPlan, SortExpr, WindowFrame, WindowUDF, cast};
+use datafusion::logical_expr::{Case, Expr, LogicalPlan, SortExpr, WindowFrame, WindowUDF, cast};
 use quire_binder::Type;
 use quire_binder::builtins::FunctionKind;
 use quire_binder::tree::{self, Function, Window};
@@ -20,6 +20,9 @@ use crate::SqlError;
 use crate::base::errors::datafusion_error;
 use crate::lower::keys::KeyKind;
 use crate::lower::{Lowering, Result, Value};
+
+/// Aggregates of one argument that ignore the rows in which the argument is NULL.
+const SKIP_NULLS: [&str; 7] = ["count", "sum", "avg", "min", "max", "bool_and", "bool_or"];
 
 /// A window whose keys and frame are lowered.
 struct Over<'t> {
@@ -111,7 +114,14 @@ impl Lowering<'_> {
     }
 }
 
-fn as_window_call(AggregateFunction { func, params }: AggregateFunction) -> WindowFunction {
+/// A FILTER becomes part of the argument where that gives the same result, since a window that spills cannot read DataFusion's FILTER.
+fn as_window_call(AggregateFunction { func, mut params }: AggregateFunction) -> WindowFunction {
+    if let [argument] = params.args.as_mut_slice()
+        && SKIP_NULLS.contains(&func.name())
+        && let Some(filter) = params.filter.take()
+    {
+        *argument = Expr::Case(Case::new(None, vec![(filter, Box::new(std::mem::take(argument)))], None));
+    }
     let mut call = WindowFunction::new(over_frames(func), params.args);
     (call.params.filter, call.params.distinct, call.params.null_treatment) = (params.filter, params.distinct, params.null_treatment);
     call

@@ -1,0 +1,100 @@
+//! The batches that a window still needs, by the numbers of their rows. Each batch is in memory or in a spill file.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+
+use arrow::array::RecordBatch;
+use datafusion::common::Result;
+use quire_types::bytes_of_rows;
+
+use super::spill::{Spill, SpilledBatch};
+
+#[derive(Default)]
+pub(super) struct Backlog {
+    /// The spilled chunks come before those in memory.
+    chunks: VecDeque<Chunk>,
+    received: usize,
+    bytes_in_memory: usize,
+    /// The spilled batch that was read last, with the number of its first row.
+    read_back: Option<(usize, RecordBatch)>,
+}
+
+struct Chunk {
+    rows: Range<usize>,
+    stored: Stored,
+}
+
+enum Stored {
+    Memory { batch: RecordBatch, bytes: usize },
+    File(SpilledBatch),
+}
+
+impl Backlog {
+    pub(super) fn push(&mut self, batch: RecordBatch) {
+        let (rows, bytes) = (self.received..self.received + batch.num_rows(), bytes_of_rows(&batch));
+        self.received = rows.end;
+        self.bytes_in_memory += bytes;
+        self.chunks.push_back(Chunk { rows, stored: Stored::Memory { batch, bytes } });
+    }
+
+    pub(super) fn bytes_in_memory(&self) -> usize {
+        self.bytes_in_memory
+    }
+
+    /// The row after the first batch, unless the backlog is empty.
+    pub(super) fn first_end(&self) -> Option<usize> {
+        self.chunks.front().map(|chunk| chunk.rows.end)
+    }
+
+    /// The batch that has `row`, and the numbers of that batch's rows.
+    pub(super) fn batch_of(&mut self, row: usize) -> Result<(Range<usize>, &RecordBatch)> {
+        let Chunk { rows, stored } = &self.chunks[self.chunks.partition_point(|chunk| chunk.rows.end <= row)];
+        assert!(rows.start <= row, "a frame reaches a row that was released");
+        let batch = match stored {
+            Stored::Memory { batch, .. } => batch,
+            Stored::File(spilled) => {
+                let batch = match self.read_back.take() {
+                    Some((first, batch)) if first == rows.start => batch,
+                    _ => spilled.read()?,
+                };
+                &self.read_back.insert((rows.start, batch)).1
+            }
+        };
+        Ok((rows.clone(), batch))
+    }
+
+    /// The first of the `wanted` rows, as far as one batch has them.
+    pub(super) fn first_of(&mut self, wanted: Range<usize>) -> Result<RecordBatch> {
+        let (rows, batch) = self.batch_of(wanted.start)?;
+        Ok(batch.slice(wanted.start - rows.start, wanted.end.min(rows.end) - wanted.start))
+    }
+
+    /// Drops the batches before `row`, except the one with the row `pinned`.
+    pub(super) fn release_before(&mut self, row: usize, pinned: Option<usize>) {
+        let mut at = 0;
+        while let Some(chunk) = self.chunks.get(at).filter(|chunk| chunk.rows.end <= row) {
+            if pinned.is_some_and(|pinned| chunk.rows.contains(&pinned)) {
+                at += 1;
+                continue;
+            }
+            match chunk.stored {
+                Stored::Memory { bytes, .. } => self.bytes_in_memory -= bytes,
+                Stored::File(_) => drop(self.read_back.take_if(|(first, _)| *first == chunk.rows.start)),
+            }
+            self.chunks.remove(at);
+        }
+    }
+
+    /// Moves all batches out of memory.
+    pub(super) fn spill(&mut self, spill: &mut Spill) -> Result<()> {
+        let spilled = self.chunks.partition_point(|chunk| matches!(chunk.stored, Stored::File(_)));
+        for chunk in self.chunks.range_mut(spilled..) {
+            if let Stored::Memory { batch, bytes } = &chunk.stored {
+                let spilled = spill.write(batch)?;
+                self.bytes_in_memory -= bytes;
+                chunk.stored = Stored::File(spilled);
+            }
+        }
+        Ok(())
+    }
+}
