@@ -308,3 +308,18 @@ async fn the_copies_of_a_long_constant_count() -> Result<()> {
     ensure!(lines(&client, "SELECT length(repeat('x', 10000000))").await? == ["10000000"]);
     quire.stop().await
 }
+
+/// Two calls with DISTINCT over different arguments need a set of values for each group.
+#[tokio::test]
+async fn distinct_arrays_of_a_group_count_only_their_own_bytes() -> Result<()> {
+    let mut quire = start("1GiB").await?;
+    let client = quire.connect().await?;
+    let fill = "CREATE TABLE m AS SELECT g % 30000 AS k, ARRAY[g % 400, g] AS r, g % 7 AS a FROM generate_series(1, 34000) g";
+    client.batch_execute(fill).await?;
+    for (other, total) in [("sum(a)", 101_998), ("count(DISTINCT a)", 34_000), ("count(DISTINCT ARRAY[a::text])", 34_000)] {
+        let groups = format!("SELECT k, count(DISTINCT r) AS c, {other} AS b FROM m GROUP BY k");
+        let answer = lines(&client, &format!("SELECT concat_ws(' ', count(*), sum(c), sum(b)) FROM ({groups}) x")).await?;
+        ensure!(answer == [format!("30000 34000 {total}")], "{other}: {answer:?}");
+    }
+    quire.stop().await
+}

@@ -27,7 +27,7 @@ use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::union::{InterleaveExec, UnionExec};
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use datafusion_distributed::BroadcastExec;
-use quire_functions::functions::{Functions, Typed, array_agg_once, array_agg_unordered, extreme_by_key, float_extreme};
+use quire_functions::functions::{Functions, Typed, array_agg_once, array_agg_unordered, distinct_count, extreme_by_key, float_extreme};
 use quire_optimizer::{Marker, ordered_bytes};
 use quire_types::SqlType;
 
@@ -54,7 +54,8 @@ impl Registry {
         }
         let extremes = [false, true].map(extreme_by_key);
         let ours = functions.aggregate().iter().cloned().map(Arc::new).chain(extremes);
-        let ours = ours.chain([float_extreme(min_udaf()), float_extreme(max_udaf()), array_agg_once(), array_agg_unordered()]);
+        let ours =
+            ours.chain([float_extreme(min_udaf()), float_extreme(max_udaf()), array_agg_once(), array_agg_unordered(), distinct_count()]);
         for function in ours.chain(SessionStateDefaults::default_aggregate_functions()) {
             registry.aggregate.entry(function.name().to_string()).or_default().push(function);
         }

@@ -3,6 +3,7 @@
 use datafusion::logical_expr::ScalarUDF;
 
 pub(crate) mod array_agg;
+mod distinct_count;
 pub(crate) mod distinct_rows;
 pub(crate) mod extremes_by_key;
 pub(crate) mod first_value;
@@ -20,6 +21,7 @@ pub(crate) mod selection;
 pub(crate) mod variance;
 
 pub use array_agg::{array_agg_once, array_agg_unordered};
+pub use distinct_count::distinct_count;
 pub use extremes_by_key::extreme_by_key;
 pub use first_value::first_value;
 pub use float_extremes::float_extreme;

@@ -161,7 +161,8 @@ impl Lowering<'_> {
             Some(value) => value,
             None => Value::scalar(1_i64.into(), Type::INT8),
         };
-        input.call(count_udaf(), vec![counted], input.aggregate.distinct, vec![])
+        let function = if input.aggregate.distinct { kernels::distinct_count() } else { count_udaf() };
+        input.call(function, vec![counted], input.aggregate.distinct, vec![])
     }
 
     fn sum_aggregate(&mut self, input: &mut Input) -> Result<Value> {
