@@ -125,6 +125,9 @@ impl Vector {
             let word = bytes.text()?;
             let places = (0..u16::from_be_bytes(bytes.take()?)).map(|_| {
                 let place = u16::from_be_bytes(bytes.take()?);
+                if place & PLACE_MAX == 0 {
+                    return Err(ValueError::new("22P03", "invalid tsvector: a position is 0"));
+                }
                 Ok(Place { at: place & PLACE_MAX, weight: (place >> 14) as u8 })
             });
             lexemes.push(Lexeme { places: places.collect::<Result<_, ValueError>>()?, word });
@@ -322,6 +325,9 @@ impl Bytes<'_> {
     pub(super) fn text(&mut self) -> Result<String, ValueError> {
         let end = self.0.iter().position(|byte| *byte == 0).ok_or_else(|| ValueError::new("08P01", "invalid string in message"))?;
         let text = std::str::from_utf8(&self.0[..end]).map_err(|error| invalid_utf8(&self.0[..end], error.valid_up_to()))?;
+        if text.is_empty() {
+            return Err(ValueError::new("22P03", "a lexeme may not be empty"));
+        }
         let word = checked_word(text.to_string())?;
         self.0 = &self.0[end + 1..];
         Ok(word)
@@ -351,6 +357,13 @@ mod tests {
         check("b a b:2 a:20000,1", "'a':1,16383 'b':2");
         check("a:3D,3A b:1* :5 c:1b2", "':5' 'a':3A 'b':1A 'c':1B");
         check("'a'b", "'a' 'b'");
+    }
+
+    #[test]
+    fn binary_vectors_that_have_no_text_are_refused() {
+        for bytes in [&b"\0\0\0\x01\0\0\0"[..], b"\0\0\0\x01a\0\0\x01\xc0\0"] {
+            assert_eq!(Vector::read_binary(bytes).map_err(|error| error.code), Err("22P03"), "{bytes:?}");
+        }
     }
 
     #[test]

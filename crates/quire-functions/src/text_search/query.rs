@@ -282,7 +282,10 @@ impl Item {
         let operator = OPERATORS.iter().position(|known| *known == first).filter(|_| kind == 2);
         match operator.map(|at| at as u8 + 1) {
             Some(NOT) => Ok(Item::Not),
-            Some(PHRASE) => Ok(Item::Between(PHRASE, u16::from_be_bytes(bytes.take()?))),
+            Some(PHRASE) => match u16::from_be_bytes(bytes.take()?) {
+                distance @ ..=DISTANCE_MAX => Ok(Item::Between(PHRASE, distance)),
+                _ => Err(ValueError::new("22P03", format!("invalid tsquery: the distance of a phrase is more than {DISTANCE_MAX}"))),
+            },
             Some(operator) => Ok(Item::Between(operator, 0)),
             None => Err(ValueError::new("22P03", format!("unrecognized tsquery node type: {kind}"))),
         }
@@ -468,6 +471,13 @@ mod tests {
         check("'it''s' & x:bA* & y:", "'it''s' & 'x':*AB & 'y'");
         check("a'b & c\\&d", "'a''b' & 'c&d'");
         check("", "");
+    }
+
+    #[test]
+    fn binary_queries_that_have_no_text_are_refused() {
+        for bytes in [&b"\0\0\0\x01\x01\0\0\0"[..], b"\0\0\0\x03\x02\x04\x5b\0\x01\0\0a\0\x01\0\0b\0"] {
+            assert_eq!(Query::read_binary(bytes).map_err(|error| error.code), Err("22P03"), "{bytes:?}");
+        }
     }
 
     #[test]

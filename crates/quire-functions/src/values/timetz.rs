@@ -54,9 +54,16 @@ impl ZonedTime {
         ZonedTime { time: (self.time + micros % DAY_MICROS).rem_euclid(DAY_MICROS), ..self }
     }
 
+    /// A POSIX zone such as `PST+106` can be further from UTC than a numeric offset may be. Such a zone is written in POSIX form, which
+    /// counts westwards, so that the text can be read again.
     pub(crate) fn write(self, out: &mut Vec<u8>) {
         write_time(self.time, out);
-        write_offset(-i64::from(self.west), out);
+        if WEST.contains(&self.west) {
+            write_offset(-i64::from(self.west), out);
+        } else {
+            out.extend_from_slice(b" UTC");
+            write_offset(i64::from(self.west), out);
+        }
     }
 }
 
