@@ -7,6 +7,7 @@ pub(crate) mod constants;
 pub(crate) mod errors;
 pub(crate) mod keepalive;
 pub(crate) mod locale;
+pub(crate) mod named_role;
 pub(crate) mod oids;
 pub(crate) mod options;
 pub(crate) mod parameter;

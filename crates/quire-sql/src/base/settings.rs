@@ -12,12 +12,13 @@ use quire_functions::values::{BytesForm, IntervalForm, Style, TimeContext};
 use quire_kit::clock;
 use quire_optimizer::OptimizerOptions;
 use quire_scan::Pushdown;
-use quire_types::{DatabaseDef, ICEBERG_SETTING, Isolation};
+use quire_types::{DatabaseDef, ICEBERG_SETTING, Isolation, RoleId};
 
 use crate::SqlError;
 use crate::base::as_of;
 use crate::base::keepalive::Keepalive;
 use crate::base::locale::Category;
+use crate::base::named_role::{NamedRole, add_id, split_value};
 use crate::base::options::SessionOptions;
 use crate::base::parameter::{Context, Kind, Parameter, Support, names_in};
 use crate::base::parameters::{PARAMETERS, all, parameter, unknown};
@@ -41,6 +42,12 @@ pub(crate) struct Settings {
     /// What the transaction is that the statement under way is in.
     modes: Option<Modes>,
     user: String,
+    /// The id of `user`.
+    login: Option<RoleId>,
+    /// The role that runs a security-restricted operation with these settings.
+    owner: Option<NamedRole>,
+    /// The present name of the current role, if that role has been renamed.
+    renamed: Option<NamedRole>,
     /// What the system has chosen for the client's socket.
     keepalive: Keepalive,
     /// Values that describe the session's node and database, and that no statement changes.
@@ -84,9 +91,13 @@ pub(crate) struct InForce {
     /// `session_replication_role` is `replica`.
     pub(crate) is_replica: bool,
     /// SET SESSION AUTHORIZATION, when it has changed the session's user.
-    pub(crate) session_authorization: Option<String>,
+    pub(crate) session_authorization: Option<NamedRole>,
     /// SET ROLE, when there is one.
-    pub(crate) role: Option<String>,
+    pub(crate) role: Option<NamedRole>,
+    /// The role that runs a security-restricted operation.
+    pub(crate) owner: Option<RoleId>,
+    /// The role that `"$user"` stands for.
+    pub(crate) user: NamedRole,
 }
 
 /// What plans depend on: one that was made for a session holds for others where this is the same.
@@ -128,7 +139,12 @@ pub(crate) struct SettingsState {
     values: BTreeMap<String, String>,
     begun: BTreeMap<String, String>,
     custom: BTreeMap<String, String>,
+    /// The ids of the roles that the parameters of [`IDENTITY`] name in `values`, and in `begun`.
+    role_ids: RoleIds,
+    begun_role_ids: RoleIds,
 }
+
+type RoleIds = [Option<RoleId>; IDENTITY.len()];
 
 /// The parameter that chooses a group of compute nodes.
 pub(crate) const GROUP: &str = "quire.group";
@@ -176,7 +192,32 @@ impl Settings {
         let locale = Category::ALL.map(|category| (category.name(), category.of(database).to_string()));
         let iceberg = (ICEBERG_SETTING, if database.is_published() { "on" } else { "off" }.to_string());
         let fixed = node.into_iter().chain([iceberg]).chain(options.local.iter().flat_map(address)).chain(locale).collect();
-        Settings { keepalive: options.keepalive, fixed: Some(fixed), in_force: OnceLock::new(), ..self }
+        let login = options.login.as_ref().and_then(|login| login.role.as_ref()).map(|role| role.id);
+        Settings { keepalive: options.keepalive, fixed: Some(fixed), login, in_force: OnceLock::new(), ..self }
+    }
+
+    /// A copy for a security-restricted operation, in which the current role is `owner` and cannot be changed.
+    pub(crate) fn restricted(&self, owner: NamedRole) -> Settings {
+        Settings { owner: Some(owner), notices: vec![], in_force: OnceLock::new(), ..self.clone() }
+    }
+
+    /// Gives an id to each role that the parameters of [`IDENTITY`] know only by its name.
+    pub(crate) fn bind_roles(&mut self, id_of: impl Fn(&str) -> Option<RoleId>) {
+        for name in IDENTITY {
+            for value in self.values.get_mut(name).into_iter().chain(self.begun.get_mut(name)) {
+                if let (role, None) = split_value(value)
+                    && let Some(id) = id_of(role)
+                {
+                    add_id(value, id);
+                    self.in_force = OnceLock::new();
+                }
+            }
+        }
+    }
+
+    /// The current role has been renamed.
+    pub(crate) fn note_rename(&mut self, role: NamedRole) {
+        (self.renamed, self.in_force) = (Some(role), OnceLock::new());
     }
 
     fn fixed(&self, name: &str) -> Option<String> {
@@ -189,7 +230,8 @@ impl Settings {
             return self.custom.get(&name.to_lowercase()).cloned().ok_or_else(|| unknown(name));
         };
         let value = match parameter.name {
-            "session_authorization" => Some(self.values.get(parameter.name).unwrap_or(&self.user).clone()),
+            "session_authorization" => Some(self.session_user().name),
+            "role" => self.role().map(|role| role.name),
             "transaction_isolation" | "transaction_read_only" | "transaction_deferrable" => Some(self.mode(parameter.name)),
             name => self.values.get(name).cloned().or_else(|| self.keepalive.value(name)).or_else(|| self.fixed(name)),
         };
@@ -258,14 +300,37 @@ impl Settings {
                 row_security: self.get("row_security").is_ok_and(|v| v == "on"),
                 is_replica: self.get("session_replication_role").is_ok_and(|value| value == "replica"),
                 ordered_sequences: self.get("quire.ordered_sequences").is_ok_and(|value| value == "on"),
-                session_authorization: self.values.get("session_authorization").filter(|user| **user != self.user).cloned(),
-                role: self.role().map(str::to_string),
+                session_authorization: Some(self.session_user())
+                    .filter(|user| if user.id.is_some() { user.id != self.login } else { user.name != self.user }),
+                role: self.role(),
+                owner: self.owner.as_ref().and_then(|owner| owner.id),
+                user: self.current_role(),
             })
         })
     }
 
-    fn role(&self) -> Option<&str> {
-        self.values.get("role").map(String::as_str).filter(|role| *role != "none")
+    fn role(&self) -> Option<NamedRole> {
+        self.values.get("role").map(|value| NamedRole::of_value(value)).filter(|role| role.name != "none")
+    }
+
+    fn session_user(&self) -> NamedRole {
+        let login = || NamedRole { name: self.user.clone(), id: self.login };
+        self.values.get("session_authorization").map_or_else(login, |value| NamedRole::of_value(value))
+    }
+
+    fn current_role(&self) -> NamedRole {
+        let role = self.owner.clone().or_else(|| self.role()).unwrap_or_else(|| self.session_user());
+        self.renamed.clone().filter(|renamed| renamed.id == role.id).unwrap_or(role)
+    }
+
+    /// 42501 for a change of the role within a security-restricted operation.
+    fn check_unrestricted(&self, parameter: &Parameter) -> Result<(), SqlError> {
+        match self.owner.is_some() && IDENTITY.contains(&parameter.name) {
+            true => {
+                Err(SqlError::new("42501", format!("cannot set parameter \"{}\" within security-restricted operation", parameter.name)))
+            }
+            false => Ok(()),
+        }
     }
 
     /// How values are read and written.
@@ -360,14 +425,24 @@ impl Settings {
     }
 
     pub(crate) fn state(&self) -> SettingsState {
-        let owned = |values: &BTreeMap<&str, String>| values.iter().map(|(name, value)| (name.to_string(), value.clone())).collect();
-        SettingsState { values: owned(&self.values), begun: owned(&self.begun), custom: self.custom.clone() }
+        let owned = |values: &BTreeMap<&str, String>| {
+            values.iter().map(|(name, value)| (name.to_string(), without_id(name, value).to_string())).collect()
+        };
+        SettingsState {
+            values: owned(&self.values),
+            begun: owned(&self.begun),
+            custom: self.custom.clone(),
+            role_ids: role_ids(&self.values),
+            begun_role_ids: role_ids(&self.begun),
+        }
     }
 
     /// Whether the parameters are still in this state.
     pub(crate) fn is_in(&self, state: &SettingsState) -> bool {
-        let values = self.values.iter().map(|(name, value)| (*name, value));
-        self.custom == state.custom && values.eq(state.values.iter().map(|(name, value)| (name.as_str(), value)))
+        let values = self.values.iter().map(|(name, value)| (*name, without_id(name, value)));
+        self.custom == state.custom
+            && values.eq(state.values.iter().map(|(name, value)| (name.as_str(), value.as_str())))
+            && role_ids(&self.values) == state.role_ids
     }
 
     /// Takes the parameters that the session had on another node, which has checked them. 42704 for one that this version lacks.
@@ -375,6 +450,13 @@ impl Settings {
         let known = |(name, value): (&String, &String)| Ok((parameter(name).ok_or_else(|| unknown(name))?.name, value.clone()));
         self.values = state.values.iter().map(known).collect::<Result<_, SqlError>>()?;
         self.begun = state.begun.iter().map(known).collect::<Result<_, SqlError>>()?;
+        for (values, ids) in [(&mut self.values, state.role_ids), (&mut self.begun, state.begun_role_ids)] {
+            for (name, id) in IDENTITY.into_iter().zip(ids) {
+                if let Some((value, id)) = values.get_mut(name).zip(id) {
+                    add_id(value, id);
+                }
+            }
+        }
         (self.custom, self.notices, self.in_force) = (state.custom.clone(), vec![], OnceLock::new());
         Ok(())
     }
@@ -399,6 +481,7 @@ impl Settings {
             return Ok(());
         };
         parameter.check_changeable()?;
+        self.check_unrestricted(parameter)?;
         self.assign(parameter, value)
     }
 
@@ -443,7 +526,8 @@ impl Settings {
 
     /// What RESET would make of it.
     pub(crate) fn reset_value(&self, parameter: &Parameter) -> String {
-        self.begun.get(parameter.name).cloned().or_else(|| self.fixed(parameter.name)).unwrap_or_else(|| parameter.default.to_string())
+        let begun = self.begun.get(parameter.name).map(|value| without_id(parameter.name, value).to_string());
+        begun.or_else(|| self.fixed(parameter.name)).unwrap_or_else(|| parameter.default.to_string())
     }
 
     /// RESET name, or everything for `None`: as it was when the session began.
@@ -462,6 +546,7 @@ impl Settings {
         match parameter(name) {
             Some(parameter) => {
                 parameter.check_changeable()?;
+                self.check_unrestricted(parameter)?;
                 self.local.remove(parameter.name);
                 let value = self.begun.get(parameter.name).cloned();
                 self.put(parameter, value);
@@ -520,7 +605,7 @@ impl Settings {
     /// `"$user"` stands for the role's name.
     fn schemas(&self) -> Vec<String> {
         let mut path = names_in(&self.get("search_path").unwrap_or_default()).unwrap_or_default();
-        let user = self.role().map_or_else(|| self.get("session_authorization").unwrap_or_default(), str::to_string);
+        let user = self.current_role().name;
         path.iter_mut().filter(|name| *name == "$user").for_each(|name| name.clone_from(&user));
         path.retain(|name| !name.is_empty());
         path
@@ -558,6 +643,15 @@ impl Settings {
         let milliseconds: u64 = self.get(name).ok()?.parse().ok()?;
         (milliseconds > 0).then(|| Duration::from_millis(milliseconds))
     }
+}
+
+/// A parameter's value as clients and other versions know it.
+fn without_id<'a>(name: &str, value: &'a str) -> &'a str {
+    if IDENTITY.contains(&name) { split_value(value).0 } else { value }
+}
+
+fn role_ids(values: &BTreeMap<&str, String>) -> RoleIds {
+    IDENTITY.map(|name| split_value(values.get(name)?).1)
 }
 
 pub(crate) fn isolation_of(name: &str) -> Isolation {

@@ -11,6 +11,7 @@ use quire_functions::functions::Functions;
 use quire_types::{Catalog, DatabaseDef};
 
 use crate::SqlError;
+use crate::base::settings::SharedSettings;
 use crate::execution::held_rows::HeldRows;
 use crate::planner::function_service::RunFunctions;
 use crate::planner::plan_cache::Plans;
@@ -53,10 +54,13 @@ pub struct Engine {
     /// Makes a planner for one session, which reads names from its scope.
     pub(crate) open_planner: OpenPlanner,
     pub(crate) open_callee: OpenCallee,
+    pub(crate) open_restricted: OpenRestricted,
 }
 
 /// Makes what runs the functions that a session's statements call.
 type OpenCallee = fn(&StatementContext) -> Result<Box<dyn RunFunctions>, SqlError>;
+/// Makes the context of a security-restricted operation within a statement.
+type OpenRestricted = fn(&StatementContext, SharedSettings) -> Result<Box<StatementContext>, SqlError>;
 type OpenPlanner = fn(&Engine, &Arc<ScopeCell>) -> datafusion::common::Result<SessionContext>;
 
 impl Engine {

@@ -39,6 +39,7 @@ pub(crate) mod query_run;
 pub(crate) mod query_size;
 pub(crate) mod refused_relation;
 pub(crate) mod repeated_keys;
+mod restricted;
 pub(crate) mod rights;
 pub(crate) mod row_parameters;
 mod runs_at_once;

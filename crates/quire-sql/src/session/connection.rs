@@ -96,6 +96,9 @@ impl Session {
         let mobility = options.proxy.is_some().then(Box::default);
         let mut session = Session::with(StatementContext::new(engine, options, settings)?, cancel, listed);
         session.mobility = mobility;
+        if let Some(view) = session.statement.engine.client.known_view() {
+            session.statement.cell.bind_roles(&view.catalog.access);
+        }
         session.advisory_locks.belong_to(&session.locker);
         Ok(session)
     }

@@ -72,10 +72,7 @@ impl Session {
             Statement::Rollback { savepoint: Some(name), .. } => self.rollback_to(name),
             Statement::Savepoint { name } => self.savepoint(name).await,
             Statement::ReleaseSavepoint { name } => self.release(name),
-            Statement::Set(set) => {
-                Box::pin(self.check_set(set)).await?;
-                self.set(set.clone())
-            }
+            Statement::Set(set) => Box::pin(self.run_set(set)).await,
             Statement::Reset(ResetStatement { reset }) => self.reset(reset),
             Statement::Discard { object_type } => self.discard(object_type),
             Statement::Prepare { name, data_types, statement } => {

@@ -117,6 +117,7 @@ impl Engine {
                 functions,
                 open_planner: Engine::planner,
                 open_callee: Session::callee,
+                open_restricted: Session::restricted_context,
             });
             super::warm_up::warm_up(&engine)?;
             super::run_builder::start(&engine);

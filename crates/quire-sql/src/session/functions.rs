@@ -16,7 +16,7 @@ use quire_types::{FIRST_ROLE, FunctionDef, FunctionType, Need, Rights, RightsTar
 use crate::SqlError;
 use crate::base::result::Notice;
 use crate::base::row_value::RowValue;
-use crate::base::settings::Settings;
+use crate::base::settings::{Settings, SharedSettings};
 use crate::dml::call_statement::Procedure;
 use crate::dml::response::Response;
 use crate::lower::domain_checks::DomainChecks;
@@ -63,6 +63,12 @@ impl Session {
     /// Runs the functions that a session's statements call.
     pub(crate) fn callee(caller: &StatementContext) -> Result<Box<dyn RunFunctions>, SqlError> {
         Ok(Box::new(Session::within(caller)?))
+    }
+
+    /// The context of a security-restricted operation, which has these settings.
+    pub(crate) fn restricted_context(caller: &StatementContext, settings: SharedSettings) -> Result<Box<StatementContext>, SqlError> {
+        let statement = StatementContext::called_from(caller.engine.clone(), caller.options.clone(), settings, &caller.cell)?;
+        Ok(Box::new(Session::below(statement, caller.depth + 1)?.statement))
     }
 
     /// Says who runs functions that change nothing: sessions like the first ones, as many as are needed at once.
@@ -192,6 +198,7 @@ impl Session {
             *self.statement.cell.acting.lock() = Some(owner);
         }
         if before.settings.is_some() {
+            self.statement.cell.bind_roles(&self.statement.cell.catalog().access);
             self.apply_settings();
         }
         (before, set)

@@ -116,6 +116,8 @@ impl Engine {
             let options = SessionOptions { login, user, database: database.name.clone(), began: Some(began), ..options };
             let mut session = Session::open(self.clone(), options)?;
             state.iter().try_for_each(|entry| session.restore(entry))?;
+            // An earlier version hands over only the names of roles.
+            session.statement.cell.bind_roles(&catalog.access);
             session.apply_settings();
             Ok(session)
         }

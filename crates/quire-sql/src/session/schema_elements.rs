@@ -11,6 +11,7 @@ use crate::session::prepared::{Job, KeptStatement};
 use crate::syntax::identifiers::split;
 use crate::syntax::parse::Parsed;
 use crate::syntax::pg_statement::{Command, FilledSchema, PgStatement};
+use crate::transaction::identity::ActingAs;
 use crate::transaction::state::Transaction;
 
 impl Session {
@@ -28,7 +29,9 @@ impl Session {
         };
         made.elements.iter().try_for_each(|element| check_schema(element, &schema.name))?;
         let before = self.statement.settings.lock().clone();
-        let filled = match self.enter(&schema.name, schema.id, matches!(schema_name, SchemaName::Simple(_)), transaction) {
+        let owner = transaction.catalog().owner_of(RightsTarget::Schema(schema.id));
+        let _as_owner = (!matches!(schema_name, SchemaName::Simple(_))).then(|| ActingAs::role(&self.statement.cell, owner));
+        let filled = match self.enter(&schema.name) {
             Ok(()) => Box::pin(self.fill(&made.elements, transaction)).await,
             Err(error) => Err(error),
         };
@@ -37,19 +40,11 @@ impl Session {
         filled.map(|()| response)
     }
 
-    /// The schema comes first on the search path, and its owner is who makes what it holds.
-    fn enter(&mut self, name: &str, id: SchemaId, is_own: bool, transaction: &Transaction) -> Result<(), SqlError> {
+    /// The schema comes first on the search path.
+    fn enter(&mut self, name: &str) -> Result<(), SqlError> {
         let path = self.statement.search_path();
         let path: Vec<String> = std::iter::once(name).chain(path.iter().map(String::as_str)).map(quoted).collect();
-        let owner = transaction.catalog().owner_of(RightsTarget::Schema(id));
-        let owner = transaction.catalog().access.roles.get(&owner).map(|role| role.name.clone());
-        {
-            let mut settings = self.statement.settings.lock();
-            settings.set("search_path", &path.join(", "))?;
-            if let Some(owner) = owner.filter(|_| !is_own) {
-                settings.set("role", &owner)?;
-            }
-        }
+        self.statement.settings.lock().set("search_path", &path.join(", "))?;
         self.apply_settings();
         Ok(())
     }

@@ -137,26 +137,38 @@ impl Session {
         }
     }
 
-    /// Refuses a SET that the session's role has no right to, or that names an object which does not exist.
-    pub(crate) async fn check_set(&self, set: &Set) -> Result<(), SqlError> {
+    /// SET, in all its forms but SET ROLE and SET SESSION AUTHORIZATION.
+    pub(crate) async fn run_set(&mut self, set: &Set) -> Result<Response, SqlError> {
+        let roles = self.check_set(set).await?;
+        let response = self.set(set.clone())?;
+        roles.iter().for_each(|roles| self.statement.cell.bind_roles(&roles.access));
+        Ok(response)
+    }
+
+    /// Refuses a SET that the session's role has no right to, or that names an object which does not exist. Gives the catalog in which
+    /// a right was checked.
+    async fn check_set(&self, set: &Set) -> Result<Option<Arc<Catalog>>, SqlError> {
         match set {
             Set::SingleAssignment { variable, values, .. } if is_restricted(&name_of(variable)) => {
                 let name = name_of(variable);
-                let Some(value) = show::setting_value(&name, values)? else { return Ok(()) };
+                let Some(value) = show::setting_value(&name, values)? else { return Ok(None) };
                 let roles = self.current_roles().await?;
-                self.statement.cell.check_setting(&name, &value, &roles.access)
+                self.statement.cell.check_setting(&name, &value, &roles.access)?;
+                Ok(Some(roles))
             }
             Set::SingleAssignment { variable, values, .. } if name_of(variable).eq_ignore_ascii_case(TEXT_SEARCH_CONFIG) => {
-                let Some(value) = show::setting_value(TEXT_SEARCH_CONFIG, values)? else { return Ok(()) };
+                let Some(value) = show::setting_value(TEXT_SEARCH_CONFIG, values)? else { return Ok(None) };
                 let (catalog, path) = (self.current_roles().await?, self.statement.search_path());
                 let found = object_name(&value)
                     .and_then(|name| TextNames { catalog: &catalog, path: &path }.oid(TextObjectKind::Configuration, &name));
                 found
-                    .map(drop)
+                    .map(|_| None)
                     .map_err(|_| SqlError::new("22023", format!("invalid value for parameter \"{TEXT_SEARCH_CONFIG}\": \"{value}\"")))
             }
-            Set::SetTransaction { snapshot: Some(name), .. } => self.check_import(&name.clone().into_string().unwrap_or_default()).await,
-            _ => Ok(()),
+            Set::SetTransaction { snapshot: Some(name), .. } => {
+                self.check_import(&name.clone().into_string().unwrap_or_default()).await.map(|()| None)
+            }
+            _ => Ok(None),
         }
     }
 
@@ -209,15 +221,16 @@ impl Session {
     /// SET ROLE, SET SESSION AUTHORIZATION, and their RESET: as what the session is from now on.
     pub(crate) async fn become_role(&mut self, what: Identity, local: bool, role: Option<&Ident>) -> Result<(), SqlError> {
         let name = role.map(fold);
-        if let Some(name) = &name {
-            let roles = self.current_roles().await?;
+        let roles = if name.is_some() { Some(self.current_roles().await?) } else { None };
+        if let Some((name, roles)) = name.as_ref().zip(roles.as_ref()) {
             self.statement.cell.check_setting(what.parameter(), name, &roles.access)?;
         }
+        self.assign(what.parameter(), name.as_deref(), local)?;
         if what == Identity::SessionAuthorization {
             // Another user begins as himself.
             self.assign("role", None, local)?;
         }
-        self.assign(what.parameter(), name.as_deref(), local)?;
+        roles.iter().for_each(|roles| self.statement.cell.bind_roles(&roles.access));
         self.apply_settings();
         Ok(())
     }

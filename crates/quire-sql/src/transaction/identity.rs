@@ -5,6 +5,7 @@ use std::sync::Arc;
 use quire_types::{Access, AccessChange, CatalogChange, FIRST_ROLE, Grant, Need, Rights, RightsTarget, RoleId, TableId};
 
 use crate::SqlError;
+use crate::base::named_role::NamedRole;
 use crate::base::settings::InForce;
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
@@ -19,14 +20,14 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    /// Looked up and checked by each statement: a name may come into the settings in many ways, and a membership may go at any time.
+    /// Checked by each statement, because a role or a membership may go at any time.
     pub(crate) fn of(access: &Access, login: Option<RoleId>, set: &InForce) -> Result<Identity, SqlError> {
         let login = login.unwrap_or(FIRST_ROLE.0);
         if !access.roles.contains_key(&login) {
             return Err(SqlError::new("42704", format!("role with OID {login} was concurrently dropped")));
         }
-        let named = |name: &str| {
-            let role = access.role_named(name).map(|role| role.id);
+        let named = |NamedRole { name, id }: &NamedRole| {
+            let role = id.map_or_else(|| access.role_named(name), |id| access.roles.get(&id)).map(|role| role.id);
             role.ok_or_else(|| SqlError::new("22023", format!("role \"{name}\" does not exist")))
         };
         let session = match &set.session_authorization {
@@ -35,6 +36,9 @@ impl Identity {
         };
         if session != login && !access.is_superuser(login) {
             return Err(SqlError::new("42501", "permission denied to set session authorization"));
+        }
+        if let Some(current) = set.owner {
+            return Ok(Identity { session, current });
         }
         let current = match &set.role {
             None => session,
@@ -51,18 +55,44 @@ impl ScopeCell {
     /// Who the session is, at the current scope.
     pub(crate) fn identity(&self) -> Result<Identity, SqlError> {
         let set = self.settings().lock().in_force().clone();
-        if let Some(current) = *self.acting.lock() {
-            let session = self.login().unwrap_or(FIRST_ROLE.0);
-            return Ok(Identity { session, current });
-        }
+        let (login, acting) = (self.login().unwrap_or(FIRST_ROLE.0), *self.acting.lock());
         // Most sessions are the first role's, which cannot go.
-        if self.login().is_none_or(|login| login == FIRST_ROLE.0) && set.role.is_none() && set.session_authorization.is_none() {
-            return Ok(Identity { session: FIRST_ROLE.0, current: FIRST_ROLE.0 });
-        }
-        Identity::of(&self.catalog().access, self.login(), &set)
+        let is_first = login == FIRST_ROLE.0 && set.role.is_none() && set.owner.is_none();
+        let own = match set.session_authorization.is_none() && (is_first || acting.is_some()) {
+            true => Identity { session: login, current: login },
+            false => Identity::of(&self.catalog().access, self.login(), &set)?,
+        };
+        Ok(Identity { current: acting.unwrap_or(own.current), ..own })
     }
 
-    /// The role that SET ROLE has left, also within a SECURITY DEFINER function.
+    /// Ties the names that `role` and `session_authorization` have just been given to the roles that have these names now.
+    pub(crate) fn bind_roles(&self, access: &Access) {
+        self.settings().lock().bind_roles(|name| Some(access.role_named(name)?.id));
+    }
+
+    /// Lets `"$user"` in the search path stand for the present name of the current role.
+    pub(super) fn follow_rename(&self, access: &Access) {
+        let mut settings = self.settings().lock();
+        let known = &settings.in_force().user;
+        if let Some(role) = known.id.and_then(|id| access.roles.get(&id)).filter(|role| role.name != known.name) {
+            settings.note_rename(NamedRole::new(role.id, role.name.clone()));
+        }
+    }
+
+    /// Whether the statement is a part of a security-restricted operation.
+    pub(crate) fn is_in_restricted_operation(&self) -> bool {
+        self.settings().lock().in_force().owner.is_some()
+    }
+
+    /// 42501 within a security-restricted operation, for an action whose effect would outlast the operation.
+    pub(crate) fn check_unrestricted(&self, action: &str) -> Result<(), SqlError> {
+        match self.is_in_restricted_operation() {
+            true => Err(SqlError::new("42501", format!("cannot {action} within security-restricted operation"))),
+            false => Ok(()),
+        }
+    }
+
+    /// The role that SET ROLE has left, also within a SECURITY DEFINER function. In a security-restricted operation it is the owner.
     pub(crate) fn session_role(&self, access: &Access) -> Result<RoleId, SqlError> {
         let set = self.settings().lock().in_force().clone();
         Ok(Identity::of(access, self.login(), &set)?.current)
@@ -73,6 +103,42 @@ impl ScopeCell {
         let role = self.identity()?.current;
         let (catalog, need) = (self.catalog(), Need { role, on, any_of });
         if role == FIRST_ROLE.0 || catalog.allows(&need) { Ok(()) } else { Err(SqlError::new("42501", catalog.denial(&need))) }
+    }
+}
+
+/// Makes another role the current one until it is dropped.
+pub(crate) struct ActingAs {
+    cell: Arc<ScopeCell>,
+    before: (Option<RoleId>, Option<Option<RoleId>>),
+}
+
+impl ActingAs {
+    pub(crate) fn role(cell: &Arc<ScopeCell>, role: RoleId) -> ActingAs {
+        ActingAs::begin(cell, Some(role))
+    }
+
+    /// For the action of a foreign key, which runs as the owner of the referencing table.
+    pub(crate) fn owner_in_action(cell: &Arc<ScopeCell>, owner: RoleId) -> ActingAs {
+        let acting = ActingAs::role(cell, owner);
+        cell.acting_before_action.lock().get_or_insert(acting.before.0);
+        acting
+    }
+
+    /// For AFTER triggers, which run as the role of the statement, also where an action has changed the rows.
+    pub(crate) fn outside_actions(cell: &Arc<ScopeCell>) -> Option<ActingAs> {
+        let acting = (*cell.acting_before_action.lock())?;
+        Some(ActingAs::begin(cell, acting))
+    }
+
+    fn begin(cell: &Arc<ScopeCell>, acting: Option<RoleId>) -> ActingAs {
+        let before = (std::mem::replace(&mut *cell.acting.lock(), acting), *cell.acting_before_action.lock());
+        ActingAs { cell: cell.clone(), before }
+    }
+}
+
+impl Drop for ActingAs {
+    fn drop(&mut self) {
+        (*self.cell.acting.lock(), *self.cell.acting_before_action.lock()) = self.before;
     }
 }
 

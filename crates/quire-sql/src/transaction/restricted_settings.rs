@@ -28,10 +28,10 @@ impl ScopeCell {
         match parameter.name {
             name @ (ROLE | SESSION_AUTHORIZATION) => {
                 let mut tried = self.settings().lock().clone();
+                tried.set(name, value)?;
                 if name == SESSION_AUTHORIZATION {
                     tried.reset(Some(ROLE))?;
                 }
-                tried.set(name, value)?;
                 Identity::of(access, self.login(), tried.in_force()).map(drop)
             }
             name if parameter.context == Context::Superuser => {

@@ -108,6 +108,8 @@ pub(crate) struct ScopeCell {
     own_sequences: Arc<Mutex<OwnSequences>>,
     /// Whose rights count, where it is not the session's role: within functions with their owners' rights.
     pub(crate) acting: Mutex<Option<RoleId>>,
+    /// While the action of a foreign key runs as a table's owner: what `acting` was for the statement that caused the action.
+    pub(super) acting_before_action: Mutex<Option<Option<RoleId>>>,
     /// The tables that the statement under way may open.
     pub(crate) permits: Permits,
     /// The last snapshot that the session has imported from an open transaction.
@@ -157,6 +159,7 @@ impl ScopeCell {
             sequences: None,
             own_sequences: Arc::default(),
             acting: Mutex::default(),
+            acting_before_action: Mutex::default(),
             permits: Permits::default(),
             imported: Arc::default(),
             trigger_depth: Arc::default(),
@@ -233,6 +236,7 @@ impl ScopeCell {
     pub(crate) fn set(&self, scope: Scope) {
         self.moments.begin_transaction(scope.began);
         self.types.set(scope.catalog.clone());
+        self.follow_rename(&scope.catalog.access);
         *self.scope.write() = scope;
     }
 
@@ -246,12 +250,14 @@ impl ScopeCell {
 
     /// With what statements of functions share with those that call them.
     pub(crate) fn called_from(self, caller: &ScopeCell) -> ScopeCell {
+        let begins_restricted = self.is_in_restricted_operation() && !caller.is_in_restricted_operation();
+        let cursors = if begins_restricted { Arc::default() } else { caller.listed.cursors.clone() };
         ScopeCell {
             moments: caller.moments.clone(),
             own_sequences: caller.own_sequences.clone(),
             advisory_locks: caller.advisory_locks.for_callee(),
             inbox: caller.inbox.clone(),
-            listed: Listed { cursors: caller.listed.cursors.clone(), ..Listed::default() },
+            listed: Listed { cursors, ..Listed::default() },
             imported: caller.imported.clone(),
             trigger_depth: caller.trigger_depth.clone(),
             ..self

@@ -20,8 +20,9 @@ pub(crate) fn setting(cell: &ScopeCell, name: Option<&str>, may_be_missing: bool
 /// `set_config(name, value, is_local)`.
 pub(crate) fn change_setting(cell: &ScopeCell, name: Option<&str>, value: Option<&str>, is_local: bool) -> Result<String, SqlError> {
     let Some(name) = name else { return Err(SqlError::new("22004", "SET requires parameter name")) };
+    let catalog = cell.catalog();
     if let Some(value) = value {
-        cell.check_setting(name, value, &cell.catalog().access)?;
+        cell.check_setting(name, value, &catalog.access)?;
     }
     let mut settings = cell.settings().lock();
     match value {
@@ -29,5 +30,6 @@ pub(crate) fn change_setting(cell: &ScopeCell, name: Option<&str>, value: Option
         Some(value) => settings.set(name, value)?,
         None => settings.reset(Some(name))?,
     }
+    settings.bind_roles(|role| Some(catalog.access.role_named(role)?.id));
     settings.shown(name)
 }

@@ -1,0 +1,49 @@
+//! Security-restricted operations: a statement runs an owner's definitions with the owner's rights, and they leave nothing in the session.
+//!
+//! An operation has a context of its own, with a copy of the session's settings and without its cursors. So nothing has to be restored
+//! afterwards, and a query that outlives a failed operation still runs as the owner. The functions that the operation calls share its
+//! settings, by which they know what to refuse: see `ScopeCell::check_unrestricted`.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use quire_types::{RightsTarget, TableId};
+
+use crate::SqlError;
+use crate::base::named_role::NamedRole;
+use crate::planner::statement_context::StatementContext;
+use crate::transaction::state::Transaction;
+
+impl StatementContext {
+    /// The context of a security-restricted operation of a table's owner, in the current scope.
+    pub(crate) fn as_owner_of(&self, table: TableId, transaction: &Transaction) -> Result<Box<StatementContext>, SqlError> {
+        let catalog = transaction.catalog();
+        let owner = catalog.owner_of(RightsTarget::Relation(table));
+        self.restricted_to(NamedRole::new(owner, catalog.access.name_of(owner)))
+    }
+
+    /// The context of a security-restricted operation of the current role, in the current scope.
+    pub(crate) fn restricted(&self) -> Result<Box<StatementContext>, SqlError> {
+        let role = self.cell.identity()?.current;
+        self.restricted_to(NamedRole::new(role, self.cell.catalog().access.name_of(role)))
+    }
+
+    fn restricted_to(&self, owner: NamedRole) -> Result<Box<StatementContext>, SqlError> {
+        let acting = if owner.id == Some(self.cell.identity()?.current) { *self.cell.acting.lock() } else { owner.id };
+        let settings = self.settings.lock().restricted(owner);
+        let mut operation = (self.engine.open_restricted)(self, Arc::new(Mutex::new(settings)))?;
+        (operation.parameters, operation.is_in_block) = (self.parameters.clone(), self.is_in_block);
+        *operation.cell.acting.lock() = acting;
+        operation.cell.set(self.cell.get());
+        operation.cell.set_newest_catalog(self.cell.newest_catalog());
+        Ok(operation)
+    }
+
+    /// Takes over the notices, notifications and costs of an operation that has ended, whether it has succeeded or not.
+    pub(crate) fn end_restricted(&mut self, operation: &mut StatementContext) {
+        self.notices.append(&mut operation.notices);
+        self.notices.extend(operation.settings.lock().take_notices());
+        self.cell.saying.lock().append(&mut operation.cell.saying.lock());
+        self.work.plan = operation.work.plan.take().or(self.work.plan.take());
+    }
+}
