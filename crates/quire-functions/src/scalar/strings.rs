@@ -16,7 +16,8 @@ use crate::functions::binary::uuids;
 use crate::functions::datetime::to_char;
 use crate::functions::text::basic::{cut, formatted, part, quoted_literal};
 use crate::functions::text::characters::{count, prefix_bytes};
-use crate::functions::text::strings::{lower_letter, upper_letter};
+use crate::functions::text::strings::upper_letter;
+use crate::values::without_case;
 
 /// A longer result is left to the kernel, which counts its memory.
 pub(super) const RESULT_BYTES_MAX: usize = 1 << 20;
@@ -91,10 +92,9 @@ fn is_like(text: &str, pattern: &str) -> Option<bool> {
     }
 }
 
-/// ILIKE for a pattern in ASCII. Only two other letters, the Kelvin sign and the long s, fold to letters of ASCII.
+/// ILIKE, which is LIKE over the lower case of both operands.
 fn is_like_in_any_case(text: &str, pattern: &str) -> Option<bool> {
-    let folds_as_ascii = pattern.is_ascii() && (text.is_ascii() || !text.contains(['\u{212a}', '\u{17f}']));
-    folds_as_ascii.then(|| is_like(&text.to_ascii_lowercase(), &pattern.to_ascii_lowercase()))?
+    (text.len().max(pattern.len()) <= RESULT_BYTES_MAX).then(|| is_like(&without_case(text), &without_case(pattern)))?
 }
 
 pub(super) fn function(name: &str, arguments: &[SqlType], home: Home<'_>) -> Option<ScalarForm> {
@@ -124,7 +124,7 @@ fn of_text(name: &str) -> Option<ScalarForm> {
         "length" | "char_length" | "character_length" => |own| length(count(own)),
         "octet_length" => |own| length(own.len()),
         "ascii" => |own| length(own.chars().next().map_or(0, |first| first as usize)),
-        "lower" => |own| text(&if own.is_ascii() { own.to_ascii_lowercase() } else { own.chars().map(lower_letter).collect() }),
+        "lower" => |own| text(&without_case(own)),
         "upper" => |own| text(&if own.is_ascii() { own.to_ascii_uppercase() } else { own.chars().map(upper_letter).collect() }),
         "btrim" => |own| text(own.trim_matches(' ')),
         "ltrim" => |own| text(own.trim_start_matches(' ')),

@@ -19,10 +19,11 @@ use super::ranges;
 use super::style::{BytesForm, Style};
 use super::timetz::ZonedTime;
 use super::{exact, money, tid};
+use crate::functions::text::strings::lower_letter;
 
-/// Each character's lower case, whatever stands beside it: what `citext` values are compared by.
+/// The text as `lower()` returns it. ILIKE, `citext` and trigrams compare texts in this form.
 pub(crate) fn without_case(text: &str) -> String {
-    text.chars().flat_map(char::to_lowercase).collect()
+    if text.is_ascii() { text.to_ascii_lowercase() } else { text.chars().map(lower_letter).collect() }
 }
 
 /// Appends a value (not NULL) as Postgres prints it without any SET: what is kept or read again. The array has the type's Arrow type; that

@@ -16,7 +16,7 @@ use crate::SqlError;
 use crate::base::errors::datafusion_error;
 
 /// Part of each computed run's fingerprint. Raise it when terms change, or the result of an immutable function: the runs are then made again.
-const COMPUTED_VERSION: u32 = 1;
+const COMPUTED_VERSION: u32 = 2;
 /// Rows that are evaluated at once, between two checks for cancellation.
 const BATCH_ROWS: usize = 8192;
 /// The SQLSTATEs, or their classes, of errors that a row's values are the reason of.

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int32Builder, ListBuilder, Scalar, make_comparator};
-use arrow::compute::{SortOptions, cast, filter, ilike, interleave, like, nilike, nlike};
+use arrow::compute::{SortOptions, cast, filter, interleave, like, nlike};
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::Result;
 use datafusion::error::DataFusionError;
@@ -20,6 +20,7 @@ use crate::functions::base::column_builders::{bools, int4s};
 use crate::functions::base::native::{Call, is_text, no_function_of, shown_type, sql_error};
 use crate::functions::base::overloads::{Function, Gives, Kind, form};
 use crate::functions::comparison::canonical::canonical_array;
+use crate::functions::comparison::citext::citext_keys;
 use crate::functions::comparison::constant_sets::{with_constant, with_one_array};
 use crate::functions::text::regexp;
 use crate::values::{Arrays, Dimension, Shape};
@@ -243,14 +244,15 @@ fn comparison(op: &str) -> Option<fn(Ordering) -> bool> {
 /// What LIKE, `~` or one of their kinds says of one text and each of some patterns.
 fn by_patterns(text: ArrayRef, patterns: &ArrayRef, op: &str, compiled: &mut regexp::Compiled) -> Result<BooleanArray> {
     let kernel = match op {
-        "~~" => like,
-        "~~*" => ilike,
-        "!~~" => nlike,
-        "!~~*" => nilike,
+        "~~" | "~~*" => like,
+        "!~~" | "!~~*" => nlike,
         "~" | "~*" | "!~" | "!~*" => return matched(&text, patterns, op, compiled),
         other => return Err(sql_error(SqlError::unsupported(format!("{other} with ANY or ALL of an array")))),
     };
-    Ok(kernel(&Scalar::new(text), patterns)?)
+    let compared = |texts: &ArrayRef| -> Result<ArrayRef> {
+        Ok(if op.ends_with('*') { citext_keys(cast(texts, &DataType::Utf8View)?.as_string_view()) } else { texts.clone() })
+    };
+    Ok(kernel(&Scalar::new(compared(&text)?), &compared(patterns)?)?)
 }
 
 /// What `~` or one of its kind says of one text and each of some patterns.

@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, StringViewArray, StringViewBuilder};
 use datafusion::logical_expr::ScalarUDF;
-use regex::{NoExpand, Regex, RegexBuilder};
+use regex::{NoExpand, Regex};
 
 use crate::SqlError;
 use crate::functions::base::overloads::{Function, Gives, Kind, each3, form};
+use crate::functions::text::strings::{lower_letter, upper_letter};
 use crate::values::without_case;
 
 /// The keys by which a column's values compare.
@@ -45,6 +46,8 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
     ]
 }
 
+/// Matches each character of the text in its lower and in its upper case, as `~*` does.
 fn anywhere(text: &str) -> std::result::Result<Regex, SqlError> {
-    RegexBuilder::new(&regex::escape(text)).case_insensitive(true).build().map_err(|error| SqlError::new("2201B", error.to_string()))
+    let cases = |letter| format!(r"[\x{{{:X}}}\x{{{:X}}}]", u32::from(lower_letter(letter)), u32::from(upper_letter(letter)));
+    Regex::new(&text.chars().map(cases).collect::<String>()).map_err(|error| SqlError::new("2201B", error.to_string()))
 }

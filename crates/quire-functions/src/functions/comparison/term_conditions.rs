@@ -154,10 +154,16 @@ impl Indexed<'_> {
         }
         let Some((operator, left, right)) = self.operation(condition) else { return Wanted::ANYTHING };
         let wanted = [(left, right, true), (right, left, false)].into_iter().find_map(|(indexed, other, is_left)| {
-            let operand = other.downcast_ref::<Literal>().filter(|_| (self.is_it)(indexed))?.value().to_array().ok()?;
+            let operand = other.downcast_ref::<Literal>().filter(|_| self.has_terms_of(indexed))?.value().to_array().ok()?;
             Some(self.scheme.wanted(operator, is_left, &operand))
         });
         wanted.unwrap_or(Wanted::ANYTHING)
+    }
+
+    /// Whether the index has the terms of an operand. Trigrams have no case, and ILIKE arrives as LIKE over `lower()`.
+    fn has_terms_of(&self, operand: &Operand) -> bool {
+        let lowered = operand.downcast_ref::<ScalarFunctionExpr>().filter(|call| self.scheme == Scheme::Trigrams && call.name() == "lower");
+        (self.is_it)(operand) || lowered.is_some_and(|call| self.has_terms_of(&call.args()[0]))
     }
 
     /// The operator of SQL that a condition is, and its operands.

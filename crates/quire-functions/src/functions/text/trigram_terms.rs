@@ -1,7 +1,7 @@
 //! The terms of a text in a trigram index, and the terms that a text must have to be similar to another one or to match a pattern.
 //!
-//! Similarity counts the trigrams of words in lower case. A pattern that ignores case also takes `ſ` for `s` and `ς` for `σ`, so patterns ask
-//! for the trigrams of the case-folded text. A text has both kinds, which are nearly always the same.
+//! Similarity counts the trigrams of words in lower case. A regular expression that ignores case also takes `S` for `ſ` and `Σ` for `ς`, so
+//! patterns ask for the trigrams of the case-folded text. A text has both kinds, which are nearly always the same.
 
 use regex_syntax::hir::{Hir, HirKind};
 

@@ -12,6 +12,7 @@ use crate::SqlError;
 use crate::functions::base::column_builders::{Row, bools, wanted};
 use crate::functions::base::native::{Call, plain, sql_error};
 use crate::functions::base::overloads::{Function, Gives, Kind, each1, each2, form};
+use crate::values::without_case;
 
 /// The operator `%`.
 const SIMILAR: &str = "quire_similar";
@@ -147,7 +148,7 @@ pub(super) struct Place {
 /// Of each word, in small letters, with two blanks before it and one after.
 pub(super) fn each_place(text: &str, mut take: impl FnMut(Place)) {
     for word in text.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty()) {
-        let lower = (!word.is_ascii()).then(|| word.to_lowercase());
+        let lower = (!word.is_ascii()).then(|| without_case(word));
         let mut three = [' '; 3];
         for letter in lower.as_deref().unwrap_or(word).chars().chain([' ']) {
             three = [three[1], three[2], letter.to_ascii_lowercase()];

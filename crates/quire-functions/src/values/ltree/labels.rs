@@ -3,6 +3,7 @@
 use std::fmt;
 
 use crate::SqlError;
+use crate::values::without_case;
 
 /// PostgreSQL's limits: labels in a path, and characters in a label.
 pub(crate) const LABELS_MAX: usize = 65_535;
@@ -122,8 +123,7 @@ impl Word<'_> {
 
     fn fits(&self, wanted: &str, found: &str) -> bool {
         let fits = |wanted: &str, found: &str| if self.is_prefix { found.starts_with(wanted) } else { found == wanted };
-        let folded = |text: &str| text.chars().flat_map(char::to_lowercase).collect::<String>();
-        fits(wanted, found) || self.ignores_case && fits(&folded(wanted), &folded(found))
+        fits(wanted, found) || self.ignores_case && fits(&without_case(wanted), &without_case(found))
     }
 }
 

@@ -47,11 +47,13 @@ impl Lowering<'_> {
 
         let ignores_blanks = written.ends_with('%') && !written.trim_end_matches('%').ends_with([' ', '_', '\\']);
         let text = if ignores_blanks { self.trimmed(text)? } else { self.padded(text)? };
-        let [text, pattern] = [text, pattern].map(|value| match value.sql_type() {
-            SqlType::Bytea => Box::new(operator_call(BYTES_AS_CHARACTERS, vec![value.expr])),
-            _ => Box::new(value.expr),
-        });
         let ignores_case = operator.name.ends_with('*') || operator.operands[0] == Type::CITEXT;
-        Ok(Expr::Like(Like::new(operator.name.starts_with('!'), text, pattern, None, ignores_case)))
+        let [text, pattern] = [text, pattern].map(|value| match value.sql_type() {
+            SqlType::Bytea => Ok(operator_call(BYTES_AS_CHARACTERS, vec![value.expr])),
+            // Arrow's ILIKE folds case otherwise than `lower()`: it takes `ſ` for `s`, and does not take `İ` for `i`.
+            _ if ignores_case => self.kernel("lower", vec![value], Type::TEXT).map(|lowered| lowered.expr),
+            _ => Ok(value.expr),
+        });
+        Ok(Expr::Like(Like::new(operator.name.starts_with('!'), Box::new(text?), Box::new(pattern?), None, false)))
     }
 }

@@ -10,6 +10,7 @@ use super::sets::{contains, is_word, ranges_of};
 use super::syntax::Translated;
 use super::{invalid, too_complex};
 use crate::SqlError;
+use crate::functions::text::strings::lower_letter;
 
 /// Steps of one search: a tenth of a second. A pattern may have more ways through a text than there is time for.
 const STEPS_MAX: usize = 10_000_000;
@@ -176,7 +177,7 @@ impl Program {
             return text[at..].starts_with(wanted).then_some(at + wanted.len());
         }
         let mut there = text[at..].chars();
-        let is_same = wanted.chars().all(|c| there.next().is_some_and(|other| c.to_lowercase().eq(other.to_lowercase())));
+        let is_same = wanted.chars().all(|c| there.next().is_some_and(|other| lower_letter(c) == lower_letter(other)));
         is_same.then(|| text.len() - there.as_str().len())
     }
 }
