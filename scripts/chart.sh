@@ -83,6 +83,21 @@ check_refusals() {
     refused "the chart sets hba-file itself" --set proxy.settings.hba-file=/dev/null
 }
 
+# metrics KINDS FLAG…: with these values, the autoscaler has these kinds of metrics.
+metrics() {
+    local kinds
+    kinds=$(render "${required[@]}" "${@:2}" | sed -En 's/^    - type: (Pods|Resource)$/\1/p' | xargs)
+    [ "$kinds" = "$1" ] || fail "${*:2} gives the metrics '$kinds', not '$1'"
+}
+
+check_autoscaler() {
+    local cpu=(--set compute.targets.cpuPercent=70) server=(--api-versions metrics.k8s.io/v1beta1)
+    metrics "Resource" "${cpu[@]}" "${server[@]}"
+    metrics "Pods Pods Resource" "${cpu[@]}" "${server[@]}" --api-versions custom.metrics.k8s.io/v1beta1
+    metrics "Pods Pods Resource" "${cpu[@]}"
+    metrics "Pods Pods" "${server[@]}"
+}
+
 check_manifests() {
     mkdir "$scratch/rendered"
     render "${required[@]}" >"$scratch/rendered/default.yaml"
@@ -109,6 +124,7 @@ check)
     install_validator
     helm lint --strict --quiet "$chart" "${required[@]}"
     check_refusals
+    check_autoscaler
     write "$scratch"
     { diff -ru deploy/kubernetes "$scratch/kubernetes" && diff -u deploy/restore-job.yaml "$scratch/restore-job.yaml"; } ||
         fail "the plain manifests are not current: make manifests"

@@ -93,7 +93,8 @@ compute:
   maxReplicas: 8
   # Whether the proxies scale the group to zero after proxy.sleepAfter, and wake it.
   sleeps: true
-  # The autoscaler keeps each average per pod at or below its target; 0 leaves one out. The first two need a metrics adapter.
+  # The autoscaler keeps each average per pod at or below its target; 0 leaves one out. The first two need a metrics adapter:
+  # in a cluster without one, the chart leaves them out when cpuPercent is set.
   targets:
     queuedQueries: 2
     # An empty queue alone would take away pods that are busy.

@@ -28,6 +28,12 @@ compute{{ if ne . "default" }}-{{ . }}{{ end }}
 {{- toYaml $groups }}
 {{- end }}
 
+{{/* Not empty if the cluster reports processor time and has no metrics adapter. Without a cluster, Helm knows of neither. */}}
+{{- define "quire.lacksMetricsAdapter" -}}
+{{- $apis := .Capabilities.APIVersions }}
+{{- if and ($apis.Has "metrics.k8s.io/v1beta1") (not ($apis.Has "custom.metrics.k8s.io/v1beta1")) (not ($apis.Has "custom.metrics.k8s.io/v1beta2")) }}true{{ end }}
+{{- end }}
+
 {{- define "quire.storageHost" -}}
 {{ (index . 0).Release.Name }}-storage-{{ index . 1 }}.{{ (index . 0).Release.Name }}-storage:7101
 {{- end }}

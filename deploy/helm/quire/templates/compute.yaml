@@ -73,8 +73,10 @@ spec:
   minReplicas: {{ $group.minReplicas }}
   maxReplicas: {{ $group.maxReplicas }}
   metrics:
+    {{- /* An autoscaler does not scale down while one of its metrics is missing. */}}
+    {{- $onlyCpu := and $targets.cpuPercent (include "quire.lacksMetricsAdapter" $) }}
     {{- range $metric, $target := dict "quire_sql_queries_queued" $targets.queuedQueries "quire_sql_queries_running" $targets.runningQueries }}
-    {{- if $target }}
+    {{- if and $target (not $onlyCpu) }}
     - type: Pods
       pods:
         metric:
