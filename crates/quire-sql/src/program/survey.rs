@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use foldhash::HashSet;
 use quire_binder::tree::walk::Node;
-use quire_binder::tree::{Body, ExprKind, Function, HiddenColumn, Id, Query, SetOperator, Source};
+use quire_binder::tree::{Body, ExprKind, Function, HiddenColumn, Id, Query, SetOperator, Source, Volatility};
 use quire_types::TableDef;
 
 use super::conditions::is_effect;
@@ -26,6 +26,8 @@ pub(super) struct Survey {
     pub(super) relations: usize,
     pub(super) has_effects: bool,
     pub(super) calls_users: bool,
+    /// Whether a call may change a setting while the query runs.
+    pub(super) changes_settings: bool,
     takes_locks: bool,
     has_windows: bool,
     queries: usize,
@@ -78,6 +80,10 @@ impl Survey {
 
     fn note_call(&mut self, function: &Function) -> bool {
         self.calls_users |= matches!(function, Function::User(_));
+        self.changes_settings |= match function {
+            Function::User(_) => function.volatility() == Volatility::Volatile,
+            _ => matches!(function.name(), "set_config" | "set_limit"),
+        };
         self.takes_locks |= LockFunction::named(function.name()).is_some();
         !blocks_thread(function.name())
     }

@@ -1,22 +1,25 @@
-//! Select lists in which one function tells what another has done: `SELECT nextval('s'), currval('s') FROM t`.
+//! Select lists and conditions in which one function tells what another has done: `SELECT nextval('s'), currval('s') FROM t`.
 //!
-//! DataFusion's `ProjectionExec` computes one column of a batch after the other, in several partitions at once. These are computed for one
-//! row after the other, and for one batch at a time.
+//! DataFusion's `ProjectionExec` and `FilterExec` evaluate one expression after the other for a whole batch, in several partitions at once.
+//! Here each row passes all such operators that follow each other before the next row does, and one batch is under way at a time.
 
 use std::fmt;
 use std::sync::Arc;
 
 use arrow::array::ArrayRef;
 use arrow::compute::concat_batches;
-use arrow::record_batch::RecordBatch;
+use arrow::datatypes::SchemaRef;
+use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{DataFusionError, Result};
 use datafusion::execution::TaskContext;
-use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
-use datafusion::physical_plan::projection::{ProjectionExec, ProjectionExpr};
+use datafusion::physical_expr::expressions::Column;
+use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr, split_conjunction};
+use datafusion::physical_plan::filter::{FilterExec, batch_filter};
+use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, SendableRecordBatchStream};
-use futures::TryStreamExt;
+use futures::{TryStreamExt, stream};
 use quire_kit::cancel;
 use quire_walk::Walk;
 use tokio::sync::Mutex;
@@ -28,43 +31,102 @@ const TELLING: [(&[&str], &[&str]); 3] = [
     (&["pg_sleep"], &["clock_timestamp", "timeofday"]),
 ];
 
-/// What runs for an operator that is such a list.
+/// An operator that handles each row by itself.
+#[derive(Debug)]
+enum Step {
+    List(Box<ProjectionExec>),
+    Condition(Box<FilterExec>),
+}
+
+/// What runs for an operator that calls one function of such a pair, if the operator itself or one directly below it calls the other.
 pub(super) fn of(operator: &dyn ExecutionPlan) -> Result<Option<Arc<dyn ExecutionPlan>>> {
-    let Some(list) = operator.downcast_ref::<ProjectionExec>() else { return Ok(None) };
     for (doing, telling) in TELLING {
-        if calls(list, telling)? && calls(list, doing)? {
-            return Ok(Some(Arc::new(RowByRowExec { input: list.input().clone(), list: Arc::new(list.clone()), turn: Arc::default() })));
+        let (mut steps, mut next) = (vec![], operator);
+        let (mut does, mut tells) = (false, false);
+        while next.is::<ProjectionExec>() || next.is::<FilterExec>() {
+            (does, tells) = (does || calls(next, doing, doing)?, tells || calls(next, telling, doing)?);
+            // Only the uppermost operator may have a limit.
+            if !does && !tells || !steps.is_empty() && next.fetch().is_some() {
+                break;
+            }
+            steps.extend(Step::of(next));
+            let input = next.children()[0];
+            if does && tells {
+                return Ok(Some(Arc::new(RowByRowExec { input: input.clone(), steps: steps.into(), turn: Arc::default() })));
+            }
+            next = input.as_ref();
         }
     }
     Ok(None)
 }
 
-fn calls(list: &ProjectionExec, names: &[&str]) -> Result<bool> {
-    for ProjectionExpr { expr, .. } in list.expr() {
-        if expr.exists(|expr| Ok(expr.downcast_ref::<ScalarFunctionExpr>().is_some_and(|call| names.contains(&call.name()))))? {
+/// Whether an operator calls one of these functions for each row. PostgreSQL evaluates a condition once if it reads no column and calls no
+/// function that is `doing` something.
+fn calls(operator: &dyn ExecutionPlan, names: &[&str], doing: &[&str]) -> Result<bool> {
+    let is_call = |expr: &Arc<dyn PhysicalExpr>, names: &[&str]| {
+        expr.downcast_ref::<ScalarFunctionExpr>().is_some_and(|call| names.contains(&call.name()))
+    };
+    for item in operator.downcast_ref::<ProjectionExec>().into_iter().flat_map(ProjectionExec::expr) {
+        if item.expr.exists(|expr| Ok(is_call(expr, names)))? {
+            return Ok(true);
+        }
+    }
+    for part in operator.downcast_ref::<FilterExec>().into_iter().flat_map(|filter| split_conjunction(filter.predicate())) {
+        if part.exists(|expr| Ok(is_call(expr, names)))? && part.exists(|expr| Ok(expr.is::<Column>() || is_call(expr, doing)))? {
             return Ok(true);
         }
     }
     Ok(false)
 }
 
+impl Step {
+    fn of(operator: &dyn ExecutionPlan) -> Option<Step> {
+        let list = operator.downcast_ref::<ProjectionExec>().map(|list| Step::List(Box::new(list.clone())));
+        list.or_else(|| operator.downcast_ref::<FilterExec>().map(|filter| Step::Condition(Box::new(filter.clone()))))
+    }
+
+    fn operator(&self) -> &dyn ExecutionPlan {
+        match self {
+            Step::List(list) => list.as_ref(),
+            Step::Condition(filter) => filter.as_ref(),
+        }
+    }
+
+    /// The row that the operator makes of a row; `None` if a condition rejects the row.
+    fn apply(&self, row: &RecordBatch) -> Result<Option<RecordBatch>> {
+        match self {
+            Step::List(list) => {
+                let values = list.expr().iter().map(|item| item.expr.evaluate(row)?.into_array(1)).collect::<Result<Vec<ArrayRef>>>()?;
+                Ok(Some(RecordBatch::try_new_with_options(list.schema(), values, &RecordBatchOptions::new().with_row_count(Some(1)))?))
+            }
+            Step::Condition(filter) if batch_filter(row, filter.predicate())?.num_rows() == 0 => Ok(None),
+            Step::Condition(filter) => Ok(Some(if let Some(columns) = filter.projection() { row.project(columns)? } else { row.clone() })),
+        }
+    }
+}
+
 #[derive(Debug)]
 struct RowByRowExec {
     input: Arc<dyn ExecutionPlan>,
-    list: Arc<ProjectionExec>,
+    /// The operators that this one replaces, the uppermost first.
+    steps: Arc<[Step]>,
     /// The partition that has it computes.
     turn: Arc<Mutex<()>>,
 }
 
 impl RowByRowExec {
     fn over(&self, input: Arc<dyn ExecutionPlan>) -> Result<RowByRowExec> {
-        Ok(RowByRowExec { input, list: self.list.clone(), turn: Arc::default() })
+        Ok(RowByRowExec { input, steps: self.steps.clone(), turn: Arc::default() })
+    }
+
+    fn top(&self) -> &dyn ExecutionPlan {
+        self.steps[0].operator()
     }
 }
 
 impl DisplayAs for RowByRowExec {
     fn fmt_as(&self, format: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.list.fmt_as(format, f)
+        self.top().fmt_as(format, f)
     }
 }
 
@@ -72,29 +134,39 @@ impl ExecutionPlan for RowByRowExec {
     quire_optimizer::has_one_input!("RowByRowExec");
 
     fn properties(&self) -> &Arc<PlanProperties> {
-        self.list.properties()
+        self.top().properties()
     }
 
     fn apply_expressions(&self, f: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion> {
-        self.list.apply_expressions(f)
+        self.top().apply_expressions(f)
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        let (list, turn) = (self.list.clone(), self.turn.clone());
-        let rows = self.input.execute(partition, context)?.and_then(move |batch| {
-            let (list, turn) = (list.clone(), turn.clone());
+        let (steps, turn, schema) = (self.steps.clone(), self.turn.clone(), self.schema());
+        let start = (self.input.execute(partition, context)?, self.top().fetch().unwrap_or(usize::MAX));
+        let rows = stream::try_unfold(start, move |(mut input, wanted)| {
+            let (steps, turn, schema) = (steps.clone(), turn.clone(), schema.clone());
             async move {
+                let batch = if wanted > 0 { input.try_next().await? } else { None };
                 let _turn = turn.lock().await;
-                let rows = (0..batch.num_rows()).map(|row| computed(&list, &batch.slice(row, 1))).collect::<Result<Vec<_>>>()?;
-                Ok(concat_batches(&list.schema(), &rows)?)
+                let rows = batch.map(|batch| computed(&steps, &batch, wanted, &schema)).transpose()?;
+                let left = wanted - rows.as_ref().map_or(0, RecordBatch::num_rows);
+                Ok::<_, DataFusionError>(rows.map(|rows| (rows, (input, left))))
             }
         });
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows)))
     }
 }
 
-fn computed(list: &ProjectionExec, row: &RecordBatch) -> Result<RecordBatch> {
-    cancel::check().map_err(|cancelled| DataFusionError::External(Box::new(cancelled)))?;
-    let values = list.expr().iter().map(|item| item.expr.evaluate(row)?.into_array(1)).collect::<Result<Vec<ArrayRef>>>()?;
-    Ok(RecordBatch::try_new(list.schema(), values)?)
+/// What the steps make of a batch's rows, until they have made so many.
+fn computed(steps: &[Step], batch: &RecordBatch, wanted: usize, schema: &SchemaRef) -> Result<RecordBatch> {
+    let mut made = vec![];
+    for at in 0..batch.num_rows() {
+        cancel::check().map_err(|cancelled| DataFusionError::External(Box::new(cancelled)))?;
+        made.extend(steps.iter().rev().try_fold(Some(batch.slice(at, 1)), |row, step| row.map_or(Ok(None), |row| step.apply(&row)))?);
+        if made.len() == wanted {
+            break;
+        }
+    }
+    Ok(concat_batches(schema, &made)?)
 }

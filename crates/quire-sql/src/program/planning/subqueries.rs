@@ -33,7 +33,13 @@ impl Planner<'_> {
     }
 
     /// Has stable calls that read no column evaluated once. Policies call such functions for every row.
+    ///
+    /// If the query may change a setting, each row sees the value of its moment. As in PostgreSQL, that does not hold for a condition that is
+    /// stable as a whole and reads no column.
     pub(super) fn plan_stable_calls(&mut self, condition: &mut Expr) {
+        if self.survey.changes_settings && (has_column(condition) || condition.is_volatile()) {
+            return;
+        }
         condition.walk_mut(&mut |node| {
             if let NodeMut::Expr(expr) = node
                 && let ExprKind::Call(call) = &expr.kind
