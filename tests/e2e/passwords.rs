@@ -139,7 +139,10 @@ async fn every_sslmode_comes_in_with_the_password_and_none_without() -> Result<(
 
 #[tokio::test]
 async fn logins_are_bound_to_certificates_of_every_kind_that_can_be() -> Result<()> {
-    for (kind, binding, is_bound) in [(P384, "on", true), (P384, "off", false), (ED25519, "on", false)] {
+    let pss = ["-sha1", "-sha224", "-sha256", "-sha384", "-sha512", "-sha512-256"]
+        .map(|hash| ["-newkey", "rsa:2048", "-sigopt", "rsa_padding_mode:pss", hash]);
+    let pss = pss.iter().map(|kind| (&kind[..], "on", true));
+    for (kind, binding, is_bound) in [(P384, "on", true), (P384, "off", false), (ED25519, "on", false)].into_iter().chain(pss) {
         let files = Files::new()?;
         files.certificate("server", kind, &[])?;
         let quire = Quire::builder()

@@ -4,7 +4,6 @@ use std::io;
 use std::sync::Arc;
 
 use quire_sql::Encryption;
-use ring::digest;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::crypto::CryptoProvider;
 use tokio_rustls::rustls::pki_types::pem::{self, PemObject};
@@ -15,7 +14,9 @@ use x509_certificate::X509Certificate;
 
 use crate::stream::Stream;
 
+mod channel_binding;
 mod client_verifier;
+mod der;
 use client_verifier::ClientVerifier;
 
 /// What a client of PostgreSQL's protocol says that it speaks; who begins with TLS unasked has to.
@@ -59,7 +60,8 @@ impl Tls {
             pem::Error::NoItemsFound => "the key: there is none in PEM, or it has a passphrase".to_string(),
             error => format!("the key: {error}"),
         })?;
-        let (hash, expires) = chain.first().map(about).unwrap_or_default();
+        let hash = chain.first().and_then(|own| channel_binding::certificate_hash(own));
+        let expires = chain.first().and_then(|own| Some(X509Certificate::from_der(own).ok()?.validity_not_after().timestamp()));
         let builder = ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions().map_err(|e| e.to_string())?;
         let builder = match client_authorities {
             None => builder.with_no_client_auth(),
@@ -111,53 +113,4 @@ fn provider() -> Arc<CryptoProvider> {
 fn read_certificates(text: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
     let certificates = CertificateDer::pem_slice_iter(text).collect::<Result<Vec<_>, _>>().map_err(|error| error.to_string())?;
     if certificates.is_empty() { Err("there is none in PEM".into()) } else { Ok(certificates) }
-}
-
-/// A certificate's hash for channel binding, and when it expires, in seconds since 1970.
-fn about(certificate: &CertificateDer<'_>) -> (Option<Vec<u8>>, Option<i64>) {
-    let Ok(parsed) = X509Certificate::from_der(certificate) else { return (None, None) };
-    let algorithm = hash_of_signature(&parsed.signature_signature_algorithm_oid().to_string());
-    let hash = algorithm.map(|algorithm| digest::digest(algorithm, certificate).as_ref().to_vec());
-    (hash, Some(parsed.validity_not_after().timestamp()))
-}
-
-/// RFC 5929, 4.1: the hash is that of the certificate's signature, and SHA-256 instead of MD5 and SHA-1.
-fn hash_of_signature(object_id: &str) -> Option<&'static digest::Algorithm> {
-    match object_id {
-        // RSA with MD5, SHA-1 and SHA-256; ECDSA with SHA-1 and SHA-256
-        "1.2.840.113549.1.1.4" | "1.2.840.113549.1.1.5" | "1.2.840.113549.1.1.11" | "1.2.840.10045.4.1" | "1.2.840.10045.4.3.2" => {
-            Some(&digest::SHA256)
-        }
-        // RSA and ECDSA with SHA-384
-        "1.2.840.113549.1.1.12" | "1.2.840.10045.4.3.3" => Some(&digest::SHA384),
-        // RSA and ECDSA with SHA-512
-        "1.2.840.113549.1.1.13" | "1.2.840.10045.4.3.4" => Some(&digest::SHA512),
-        // Ed25519 has none of its own; what others have is not in their name.
-        _ => None,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use ring::digest::SHA512_OUTPUT_LEN;
-    use x509_certificate::SignatureAlgorithm as Signature;
-    use x509_certificate::rfc5280::AlgorithmIdentifier;
-
-    use super::hash_of_signature;
-
-    #[test]
-    fn a_certificate_is_hashed_as_its_signature_is() {
-        for (signature, expected) in [
-            (Signature::RsaSha1, Some(32)),
-            (Signature::RsaSha256, Some(32)),
-            (Signature::RsaSha384, Some(48)),
-            (Signature::RsaSha512, Some(SHA512_OUTPUT_LEN)),
-            (Signature::EcdsaSha256, Some(32)),
-            (Signature::EcdsaSha384, Some(48)),
-            (Signature::Ed25519, None),
-        ] {
-            let name = AlgorithmIdentifier::from(signature).algorithm.to_string();
-            assert_eq!(hash_of_signature(&name).map(|hash| hash.output_len()), expected, "{name}");
-        }
-    }
 }

@@ -13,6 +13,8 @@ use tokio_rustls::rustls::server::danger::{ClientCertVerified, ClientCertVerifie
 use tokio_rustls::rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme};
 use x509_certificate::X509Certificate;
 
+use super::der::{Element, INTEGER, SEQUENCE, take, take_bits};
+
 #[derive(Debug)]
 pub(super) struct ClientVerifier {
     version_3: Arc<dyn ClientCertVerifier>,
@@ -138,41 +140,13 @@ impl<'a> Version1<'a> {
     }
 }
 
-/// Tags of DER.
-const INTEGER: u8 = 0x02;
-const BIT_STRING: u8 = 0x03;
-const SEQUENCE: u8 = 0x30;
-
-/// An element of DER, with and without its tag and length.
-struct Element<'a> {
-    whole: &'a [u8],
-    contents: &'a [u8],
-}
-
-/// Takes the first element off `der`, if it has this tag and less than 64 KiB.
-fn take<'a>(der: &mut &'a [u8], tag: u8) -> Option<Element<'a>> {
-    let (header, length) = match *der.strip_prefix(&[tag])? {
-        [length @ 0..=0x7f, ..] => (2, usize::from(length)),
-        [0x81, length, ..] => (3, usize::from(length)),
-        [0x82, high, low, ..] => (4, usize::from(u16::from_be_bytes([high, low]))),
-        _ => return None,
-    };
-    let (whole, rest) = der.split_at_checked(header + length)?;
-    *der = rest;
-    Some(Element { whole, contents: &whole[header..] })
-}
-
-/// Takes a bit string of whole bytes.
-fn take_bits<'a>(der: &mut &'a [u8]) -> Option<&'a [u8]> {
-    take(der, BIT_STRING)?.contents.strip_prefix(&[0])
-}
-
 #[cfg(test)]
 mod tests {
     use ring::signature::{Ed25519KeyPair, KeyPair};
     use tokio_rustls::rustls::pki_types::TrustAnchor;
 
     use super::*;
+    use crate::tls::der::BIT_STRING;
 
     fn element(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
         let contents = parts.concat();
