@@ -153,16 +153,8 @@ impl StatementContext {
                     return Err(check_violated(def, &constraint.name));
                 }
             }
-            ConstraintKind::Index { unique: true, form: Some(form), .. } => {
-                if let Some(key) = self.repeated_key(&self.as_scanned(def), form).await? {
-                    return Err(not_unique(def, &constraint.name, format!("{key} is duplicated.")));
-                }
-            }
-            ConstraintKind::PrimaryKey(columns) | ConstraintKind::Unique(columns) | ConstraintKind::Index { columns, unique: true, .. } => {
-                let form = IndexForm::over(columns);
-                if let Some(key) = self.repeated_key(&self.as_scanned(def), &form).await? {
-                    return Err(not_unique(def, &constraint.name, format!("{key} is duplicated.")));
-                }
+            ConstraintKind::PrimaryKey(_) | ConstraintKind::Unique(_) | ConstraintKind::Index { .. } => {
+                self.check_index(def, constraint, transaction).await?;
             }
             ConstraintKind::ForeignKey { columns, references, referenced, full, .. } => {
                 let own = || Arc::new(def.clone());
@@ -194,9 +186,32 @@ impl StatementContext {
                 }
                 return Ok(Some(parent));
             }
-            ConstraintKind::Index { unique: false, .. } => self.exclude_stored(def, constraint).await?,
         }
         Ok(None)
+    }
+
+    /// Checks the stored rows for a new index. Its expressions and its predicate run in a security-restricted operation of the table's owner.
+    async fn check_index(&mut self, def: &TableDef, index: &ConstraintDef, transaction: &Transaction) -> Result<(), SqlError> {
+        if index.kind.index_form().is_none_or(|form| form.has_columns_only()) {
+            return Box::pin(self.check_index_keys(def, index)).await;
+        }
+        let mut operation = self.as_owner_of(def.id, transaction)?;
+        let checked = Box::pin(operation.check_index_keys(def, index)).await;
+        self.end_restricted(&mut operation);
+        checked
+    }
+
+    /// 23505, 23P01.
+    async fn check_index_keys(&mut self, def: &TableDef, index: &ConstraintDef) -> Result<(), SqlError> {
+        let form = match &index.kind {
+            ConstraintKind::Index { unique: true, form: Some(form), .. } => IndexForm::clone(form),
+            ConstraintKind::PrimaryKey(columns) | ConstraintKind::Unique(columns) | ConstraintKind::Index { columns, unique: true, .. } => {
+                IndexForm::over(columns)
+            }
+            _ => return self.exclude_stored(def, index).await,
+        };
+        let repeated = self.repeated_key(&self.as_scanned(def), &form).await?;
+        repeated.map_or(Ok(()), |key| Err(not_unique(def, &index.name, format!("{key} is duplicated."))))
     }
 
     /// Writes every row again, under the new definition.
@@ -259,7 +274,7 @@ impl StatementContext {
         self.cell.set(transaction.scope());
         let converted: Vec<ColumnId> = conversions.iter().filter(|_| !keeps_equal).map(|(id, _)| *id).collect();
         for constraint in def.constraints.iter().filter(|constraint| constraint.kind.exclusion().is_some()) {
-            self.exclude_stored(&def, constraint).await?;
+            self.check_index(&def, constraint, transaction).await?;
         }
         self.check_foreign_keys(&def, &origins, &converted, transaction).await
     }

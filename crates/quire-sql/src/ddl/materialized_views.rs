@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{CreateView, ObjectName};
 use quire_binder::tree::Statement;
-use quire_types::{CatalogChange, ConstraintKind, Rights, RightsTarget, RoleId, TableId, ViewDef, ViewOptions};
+use quire_types::{CatalogChange, ConstraintKind, Rights, RightsTarget, TableDef, TableId, ViewDef, ViewOptions};
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
@@ -21,27 +21,9 @@ use crate::syntax::create_table_as;
 use crate::syntax::identifiers::{fold, split};
 use crate::syntax::pg_statement::Refresh;
 use crate::table::permits::Purpose;
-use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
 
-/// Makes another role the current one until it is dropped. The functions of a view's owner must not get the rights of whoever refreshes it.
-struct ActingAs {
-    cell: Arc<ScopeCell>,
-    before: Option<RoleId>,
-}
-
-impl ActingAs {
-    fn begin(cell: Arc<ScopeCell>, role: RoleId) -> ActingAs {
-        let before = cell.acting.lock().replace(role);
-        ActingAs { cell, before }
-    }
-}
-
-impl Drop for ActingAs {
-    fn drop(&mut self) {
-        *self.cell.acting.lock() = self.before;
-    }
-}
+const REFRESH: &str = "REFRESH MATERIALIZED VIEW";
 
 impl StatementContext {
     pub(crate) async fn create_materialized_view(
@@ -67,7 +49,12 @@ impl StatementContext {
             return Err(SqlError::new("0A000", "materialized views must not use temporary tables or views"));
         }
         let names: Vec<String> = create.columns.iter().map(|column| fold(&column.name)).collect();
-        let (table, rows) = self.table_of_query(&create.query, &names, schema, name, WHAT, transaction).await?;
+        let mut operation = self.restricted()?;
+        operation.allow(&[], transaction).await?;
+        let made = Box::pin(operation.table_of_query(&create.query, &names, schema, name, WHAT, transaction)).await;
+        self.end_restricted(&mut operation);
+        let (table, rows) = made?;
+        self.resume_after_query(transaction)?;
         let columns: Vec<_> = table.columns.iter().map(|column| (column.name.clone(), column.ty)).collect();
 
         let view = ViewDef { id: TableId(oids::new_oid()), schema, name: ViewDef::name_of_query(table.id), sql, columns, reads, options };
@@ -76,7 +63,6 @@ impl StatementContext {
     }
 
     pub(crate) async fn refresh(&mut self, asked: &Refresh, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        const WHAT: &str = "REFRESH MATERIALIZED VIEW";
         let path = self.search_path();
         let resolver = self.resolver(transaction, &path);
         let table = match resolver.find_relation(&asked.view)? {
@@ -94,25 +80,41 @@ impl StatementContext {
                 .with_hint("Create a unique index with no WHERE clause on one or more columns of the materialized view."));
         }
         self.require(RightsTarget::Relation(table.id), Rights::OWNERSHIP, transaction)?;
-        let owner = transaction.catalog().owner_of(RightsTarget::Relation(table.id));
-        let _as_owner = (owner != self.cell.identity()?.current).then(|| ActingAs::begin(self.cell.clone(), owner));
-        self.fetch_rights(transaction).await?;
+        let mut operation = self.as_owner_of(table.id, transaction)?;
+        let filled = Box::pin(operation.refill(&table, asked.has_data, transaction)).await;
+        self.end_restricted(&mut operation);
+        filled?;
+        self.resume_after_query(transaction)?;
+        if let Some(query) = query_of(transaction.catalog(), table.id).filter(|query| query.options.unpopulated == asked.has_data) {
+            let view = ViewDef { options: ViewOptions { unpopulated: !asked.has_data, ..query.options }, ..query.as_ref().clone() };
+            transaction.change(REFRESH, CatalogChange::CreateView { view, replace: true })?;
+        }
+        Ok(Response::Complete(REFRESH.into()))
+    }
+
+    /// The statement goes on in the transaction's present scope and as its own role, whatever the view's functions ran as.
+    fn resume_after_query(&self, transaction: &mut Transaction) -> Result<(), SqlError> {
+        self.cell.set(transaction.scope());
+        transaction.acts_as(self.cell.identity()?.current, []);
+        Ok(())
+    }
+
+    /// Replaces the rows of a materialized view, in a context of its owner.
+    async fn refill(&mut self, table: &Arc<TableDef>, has_data: bool, transaction: &mut Transaction) -> Result<(), SqlError> {
+        self.allow(&[], transaction).await?;
+        self.cell.permits.add_owned(table.id);
         let view =
             query_of(transaction.catalog(), table.id).cloned().ok_or_else(|| SqlError::internal("a materialized view has no query"))?;
         let bound = self.bind_with(&self.parameters, &mut |binder| Ok(Statement::Query(Box::new(binder.view_query(&view)?))))?;
         self.admit_also(&bound.findings, transaction).await?;
-        let permit = self.cell.permits.table(&table, Purpose::Write, transaction.catalog())?;
-        transaction.truncate(WHAT, permit)?;
-        if asked.has_data {
+        let permit = self.cell.permits.table(table, Purpose::Write, transaction.catalog())?;
+        transaction.truncate(REFRESH, permit)?;
+        if has_data {
             let query = query::plan(&self.context, &self.cell, bound.into_query()?).await?;
             let order = (0..table.columns.len()).collect();
-            self.insert_query(&table, order, query, WHAT, transaction).await?;
+            self.insert_query(table, order, query, REFRESH, transaction).await?;
         }
-        if let Some(query) = query_of(transaction.catalog(), table.id).filter(|query| query.options.unpopulated == asked.has_data) {
-            let view = ViewDef { options: ViewOptions { unpopulated: !asked.has_data, ..query.options }, ..query.as_ref().clone() };
-            transaction.change(WHAT, CatalogChange::CreateView { view, replace: true })?;
-        }
-        Ok(Response::Complete(WHAT.into()))
+        Ok(())
     }
 
     pub(crate) fn drop_materialized_views(

@@ -57,6 +57,7 @@ impl StatementContext {
             }
             other => resolver.target_schema(other)?,
         };
+        self.check_creates_in(schema.id)?;
         if create.on_commit.is_some() && schema.id != TEMP_SCHEMA {
             return Err(SqlError::new("42P16", "ON COMMIT can only be used on temporary tables"));
         }
@@ -102,6 +103,11 @@ impl StatementContext {
         }
         transaction.say_again("CREATE TABLE", new.comments)?;
         Ok(Response::Complete("CREATE TABLE".into()))
+    }
+
+    /// 42501 for a temporary relation within a security-restricted operation: the relation could hide one that the session uses later.
+    pub(super) fn check_creates_in(&self, schema: SchemaId) -> Result<(), SqlError> {
+        if schema == TEMP_SCHEMA { self.cell.check_unrestricted("create temporary table") } else { Ok(()) }
     }
 
     async fn create_table_as(
@@ -209,6 +215,7 @@ impl StatementContext {
             }
             other => self.resolver(transaction, &path).target_schema(other)?,
         };
+        self.check_creates_in(schema.id)?;
         let catalog = transaction.catalog();
         let existing = catalog.view_by_name(schema.id, &name).cloned();
         if catalog.name_taken(schema.id, &name) && !(create.or_replace && existing.is_some()) {

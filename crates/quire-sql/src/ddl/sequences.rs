@@ -33,6 +33,7 @@ impl StatementContext {
             }
             other => resolver.target_schema(other)?.id,
         };
+        self.check_creates_in(schema)?;
         if transaction.catalog().name_taken(schema, &name) {
             if statement.lenient {
                 self.notice("NOTICE", "42P07", format!("relation \"{name}\" already exists, skipping"));

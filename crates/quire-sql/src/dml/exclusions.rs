@@ -64,7 +64,8 @@ impl StatementContext {
             transaction.write(what, table.id, table.version)?.claim_hashes(keys, scope.view.lsn)?;
         }
         transaction.note_checked(table.id, &constraint.name, Waiting { added: vec![rows.clone()], ..Waiting::default() });
-        if transaction.deferred.is_deferred(table.id, constraint) {
+        // At the commit the expressions of a restricted operation's owner would run as the session's role.
+        if transaction.deferred.is_deferred(table.id, constraint) && !self.cell.is_in_restricted_operation() {
             transaction.deferred.added(table.id, &constraint.name, vec![rows]);
             return Ok(());
         }

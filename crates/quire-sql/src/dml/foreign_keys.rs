@@ -13,18 +13,20 @@ use arrow::datatypes::{Field, Schema};
 use arrow::record_batch::RecordBatch;
 use futures::future::BoxFuture;
 use quire_client::IfLocked;
-use quire_types::{ColumnDef, ColumnId, ConstraintKind, LockMode, Lsn, ReferentialAction, TableDef, TableId};
+use quire_types::{ColumnDef, ColumnId, ConstraintKind, LockMode, Lsn, ReferentialAction, RightsTarget, TableDef, TableId};
 
 use crate::dml::foreign_key_values::as_values_of;
 use crate::dml::key_effects::{Gone, Incoming, KeyEffects, Outgoing, distinct, foreign_key_violated, gone_keys};
 use crate::dml::own_queries::{id_and_columns, own_rows, select};
 use crate::dml::referencing_rows::KeyAction;
 use crate::dml::trigger_access::{TableAccess, table_access};
+use crate::dml::triggers::FIRE_DEFERRED;
 use crate::dml::update_delete::{row_ids, table_rows};
 use crate::names::inherited::holders;
 use crate::planner::statement_context::StatementContext;
 use crate::table::unique_key::{UniqueKey, arrow_error};
 use crate::transaction::deferred_checks::Waiting;
+use crate::transaction::identity::ActingAs;
 use crate::transaction::key_locks::{KEY_LOCKS_MAX, KeyValues};
 use crate::transaction::row_events::Operation;
 use crate::transaction::row_keys::has_same_rows;
@@ -82,6 +84,7 @@ impl StatementContext {
         let constraint = &table.constraints[outgoing.constraint];
         let ConstraintKind::ForeignKey { references, referenced, columns, .. } = &constraint.kind else { return Ok(()) };
         if transaction.deferred.is_deferred(table.id, constraint) {
+            self.cell.check_unrestricted(FIRE_DEFERRED)?;
             transaction.deferred.pointed(table.id, &constraint.name, outgoing.pointed);
             return Ok(());
         }
@@ -183,6 +186,7 @@ impl StatementContext {
         let checked_at = scope.newest_view([table.id])?.lsn;
         drop(scope);
         transaction.write(what, table.id, table.version)?.claim_keys(&key, &wanted, checked_at)?;
+        let mut is_deferred = false;
         let pointing: Vec<_> = pointing
             .into_iter()
             .filter_map(|(child, constraint)| match &constraint.kind {
@@ -191,6 +195,7 @@ impl StatementContext {
                     // Only what NO ACTION asks for can wait.
                     if action == ReferentialAction::NoAction && transaction.deferred.is_deferred(child.id, &constraint) {
                         transaction.deferred.gone(child.id, &constraint.name, gone.keys.clone());
+                        is_deferred = true;
                         return None;
                     }
                     transaction.note_checked(child.id, &constraint.name, Waiting { gone: vec![gone.keys.clone()], ..Waiting::default() });
@@ -200,6 +205,9 @@ impl StatementContext {
                 _ => None,
             })
             .collect();
+        if is_deferred {
+            self.cell.check_unrestricted(FIRE_DEFERRED)?;
+        }
         for (child, name, _, action) in &pointing {
             if action.kind == ReferentialAction::Restrict {
                 self.refuse_referenced((table, &incoming.columns), &gone.keys, (child, name), transaction).await?;
@@ -343,7 +351,7 @@ impl StatementContext {
         Ok(())
     }
 
-    /// CASCADE, SET NULL, SET DEFAULT: a statement of its own on the child.
+    /// CASCADE, SET NULL, SET DEFAULT: a statement of its own on the child, which runs as the child's owner.
     async fn follow(
         &mut self,
         child: &Arc<TableDef>,
@@ -355,6 +363,8 @@ impl StatementContext {
         self.cell.set(newest_scope(child, transaction)?);
         self.cell.permits.add_owned(child.id);
         let staged = self.stage_keys(child, columns, &gone.keys, gone.after.as_ref())?;
+        let owner = transaction.catalog().owner_of(RightsTarget::Relation(child.id));
+        let _as_owner = (owner != self.cell.identity()?.current).then(|| ActingAs::owner_in_action(&self.cell, owner));
         Box::pin(self.run_action(staged, action, transaction)).await
     }
 }

@@ -22,8 +22,12 @@ use crate::planner::function_service::FiredTrigger;
 use crate::planner::statement_context::StatementContext;
 use crate::postgres::builtin_functions::trigger_function_name;
 use crate::postgres::oids::schema_name;
+use crate::transaction::identity::ActingAs;
 use crate::transaction::row_events::{Operation, RowEvents, TransitionTable};
 use crate::transaction::state::Transaction;
+
+/// What a security-restricted operation refuses of a deferred trigger, and of a deferred foreign key, which is a trigger in PostgreSQL.
+pub(super) const FIRE_DEFERRED: &str = "fire deferred trigger";
 
 /// The triggers of a table that a statement may have to fire, and what those after it will be told.
 #[derive(Clone)]
@@ -287,6 +291,7 @@ impl StatementContext {
         operations: &[Operation],
         transaction: &mut Transaction,
     ) -> Result<(), SqlError> {
+        let _as_statement = ActingAs::outside_actions(&self.cell);
         let changed = in_batches(std::mem::take(&mut triggers.changed), &triggers.table)?;
         for events in &changed {
             let (mut now, mut later) = (vec![], vec![]);
@@ -298,6 +303,9 @@ impl StatementContext {
                 // Its condition is about what is there now.
                 let wanted = self.wanted(&trigger, &triggers.table, events)?;
                 let events = wanted.map_or_else(|| Ok(events.clone()), |wanted| events.chosen(&wanted))?;
+                if events.rows() > 0 {
+                    self.cell.check_unrestricted(FIRE_DEFERRED)?;
+                }
                 transaction.deferred.fires(&trigger, events);
             }
             let rows = if now.len() < 2 { 1 } else { events.rows() };

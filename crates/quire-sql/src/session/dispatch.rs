@@ -41,6 +41,9 @@ impl Session {
 
     /// Such a statement may take long, or have effects that a restart does not undo. So the locks that were postponed are taken first.
     async fn run_nested_utility(&mut self, job: Job<'_>) -> Result<Response, SqlError> {
+        if let Some(action) = job.sql().and_then(change_of_session) {
+            self.statement.cell.check_unrestricted(action)?;
+        }
         let can_be_undone = matches!(job.sql(), Some(Statement::NOTIFY { .. })) || call_in(&job.statement.parsed).is_some();
         if let Block::Open(transaction) = &self.block
             && !can_be_undone
@@ -263,4 +266,18 @@ impl Session {
         };
         copied_out(rows, options, progress, self.statement.statement_home()).map(Response::CopyOut)
     }
+}
+
+/// What a statement does to the state of the session, in the words of its refusal within a security-restricted operation.
+fn change_of_session(statement: &Statement) -> Option<&'static str> {
+    Some(match statement {
+        Statement::Prepare { .. } => "execute PREPARE",
+        Statement::Deallocate { .. } => "execute DEALLOCATE",
+        Statement::Discard { .. } => "execute DISCARD",
+        Statement::LISTEN { .. } => "execute LISTEN",
+        Statement::UNLISTEN { .. } => "execute UNLISTEN",
+        Statement::Close { .. } => "execute CLOSE",
+        Statement::Declare { stmts } if stmts.iter().any(|declare| declare.hold == Some(true)) => "create a cursor WITH HOLD",
+        _ => return None,
+    })
 }
