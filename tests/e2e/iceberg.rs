@@ -41,7 +41,7 @@ async fn the_catalog_lists_what_a_role_may_read() -> Result<()> {
     let fields = table["metadata"]["schemas"][0]["fields"].as_array().context("fields")?;
     assert_eq!(
         fields.iter().map(|field| json!([field["name"], field["type"]])).collect::<Value>(),
-        json!([["id", "int"], ["price", "string"]])
+        json!([["id", "int"], ["price", "decimal(38, 2)"]])
     );
     for (method, path, headers, status) in [
         ("GET", "namespaces/public/tables/secret", bearer.as_str(), 404),
@@ -74,4 +74,34 @@ async fn the_next_leader_publishes_the_next_commit() -> Result<()> {
     assert!(std::fs::read_to_string(location.trim_start_matches("file://"))?.contains("\"amount\""));
     client.batch_execute("ALTER DATABASE quire RESET quire.iceberg").await?;
     until_lines(&client, STATES, &[]).await
+}
+
+#[tokio::test]
+async fn the_live_values_of_a_plain_numeric_choose_its_type() -> Result<()> {
+    let quire = Quire::dev().await?;
+    let client = quire.connect().await?;
+    let table = "CREATE TABLE t AS SELECT g AS id, CASE g WHEN 7 THEN 'NaN' ELSE g * 1.5 END AS total FROM generate_series(1, 17000) g";
+    each(&client, &[table, PUBLISH]).await?;
+    let mut types = vec![];
+    for (change, expected) in [
+        ("SELECT", "string"),
+        ("DELETE FROM t WHERE id = 7", "decimal(38, 1)"),
+        ("INSERT INTO t VALUES (0, 0.125)", "decimal(38, 3)"),
+        ("INSERT INTO t VALUES (-1, 1e35)", "string"),
+    ] {
+        client.batch_execute(change).await?;
+        until_lines(&client, "SELECT state, lsn >= (SELECT max(lsn) FROM quire_history) FROM quire_iceberg", &["published|t"]).await?;
+        let location = lines(&client, "SELECT metadata_location FROM quire_iceberg").await?.concat();
+        let metadata: Value = serde_json::from_str(&std::fs::read_to_string(location.trim_start_matches("file://"))?)?;
+        let (schemas, snapshots) =
+            (metadata["schemas"].as_array().context("schemas")?, metadata["snapshots"].as_array().context("snapshots")?);
+        let schema_of = |snapshot: &Value| schemas.iter().find(|schema| schema["schema-id"] == snapshot["schema-id"]);
+        let mut found: Vec<_> = snapshots.iter().map(|snapshot| schema_of(snapshot)?["fields"][1]["type"].as_str()).collect();
+        found.dedup();
+        types.push(Some(expected));
+        assert_eq!(found, types, "each snapshot keeps its type after {change}");
+        let says_why = lines(&client, "SELECT count(*) FROM quire_iceberg WHERE left_out ~ 'decimal type of column \"total\"'").await?;
+        assert_eq!(says_why, [if expected == "string" { "1" } else { "0" }]);
+    }
+    Ok(())
 }

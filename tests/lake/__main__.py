@@ -4,9 +4,10 @@ import harness
 import parts
 
 from .files import files
+from .numerics import numerics
 from .tables import freshness, released, tpch, types
 
 if __name__ == "__main__":
     parser = parts.parser("lake", __doc__)
     harness.option(parser, "scale", 0.1, type=float, help="of TPC-H")
-    parts.run(parser, types, tpch, released, freshness, files)
+    parts.run(parser, types, numerics, tpch, released, freshness, files)

@@ -45,6 +45,13 @@ class Readers:
         yield "DuckDB over S3", self.duckdb.execute("FROM iceberg_scan(?)", [location]).to_arrow_table()
         yield "DuckDB by the catalog", self.duckdb.execute(f'FROM quire."{schema}"."{name}"').to_arrow_table()
 
+    def earlier(self, name: str, lsn: int) -> Iterator[tuple[str, pyarrow.Table]]:
+        """A table's snapshot at an earlier commit, by the newest metadata."""
+        table = self.catalog.load_table(("public", name))
+        yield "PyIceberg", table.scan(snapshot_id=lsn).to_arrow()
+        yield "Polars", polars.scan_iceberg(table, snapshot_id=lsn, storage_options=self.s3).collect().to_arrow()
+        yield "DuckDB", self.duckdb.execute(f"FROM quire.public.{name} AT (VERSION => {lsn})").to_arrow_table()
+
     def counts(self, name: str, condition: str) -> list[int]:
         """Of a table's rows that meet a condition, for which readers skip files by their bounds."""
         table = self.catalog.load_table(("public", name))

@@ -26,7 +26,7 @@ pub fn iceberg_type(column: &ColumnDef) -> Option<Value> {
     )
 }
 
-/// Whether readers get other bytes than a segment has: a numeric of any length is published as its text.
+/// Whether readers get other bytes than a segment has: a numeric of any length is published as a decimal or as its text.
 pub fn is_converted(ty: SqlType) -> bool {
     matches!(ty.element().unwrap_or(ty), SqlType::Exact(_))
 }

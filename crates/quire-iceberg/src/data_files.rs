@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, Int64Array, ListArray, RecordBatch, StringViewArray};
+use arrow::array::{Array, ArrayRef, AsArray, Decimal128Array, Int64Array, ListArray, RecordBatch, StringViewArray};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use bytes::Bytes;
 use parquet::arrow::arrow_writer::{ArrowWriter, ArrowWriterOptions};
@@ -11,7 +11,7 @@ use parquet::file::properties::WriterProperties;
 use quire_segment::field_ids::{self, with_field_id};
 use quire_types::{ColumnDef, Datum, PageMeta, SegmentMeta, SqlType};
 
-use crate::values::numeric_text;
+use crate::numerics::{numeric_decimal, numeric_text};
 use crate::{IcebergError, is_converted};
 
 /// The field ids that Iceberg reserves for position deletes.
@@ -83,7 +83,7 @@ pub struct DataWriter {
 }
 
 impl DataWriter {
-    /// A writer of these columns, each of which has an Iceberg type.
+    /// A writer of these columns, each of which has an Iceberg type and is [`crate::as_published`].
     pub fn new(columns: &[ColumnDef]) -> Result<DataWriter, IcebergError> {
         let field = |column: &ColumnDef| {
             let scalar = if is_converted(column.ty) { DataType::Utf8View } else { column.ty.element().unwrap_or(column.ty).arrow() };
@@ -124,6 +124,11 @@ fn published(values: &ArrayRef, field: &Field) -> Result<ArrayRef, IcebergError>
             published(lists.values(), element)?,
             lists.nulls().cloned(),
         )?),
+        // A value that does not fit becomes NULL. Only a deleted row has one, because the scale is chosen by all live rows.
+        (_, DataType::Decimal128(precision, scale), Some(numerics)) => {
+            let decimals: Decimal128Array = numerics.iter().map(|bytes| numeric_decimal(bytes?, *scale)).collect();
+            Arc::new(decimals.with_precision_and_scale(*precision, *scale)?)
+        }
         (.., Some(numerics)) => Arc::new(numerics.iter().map(|bytes| bytes.map(numeric_text)).collect::<StringViewArray>()),
         _ => values.clone(),
     })

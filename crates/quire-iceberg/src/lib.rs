@@ -1,12 +1,16 @@
 //! Iceberg's files, in format 2, for a table whose data files are Quire's segments. Pure: no IO and no clock.
 //!
-//! How data goes through it: `columns` says what of a table can be published and as which type, and `values` which rows a reader would
-//! misread. `data_files` describes segments, and writes what segments do not have: unsealed rows, converted copies and deleted positions.
+//! How data goes through it: `columns` says what of a table can be published and as which type, `numerics` which decimal holds a
+//! column's values, and `values` which rows a reader would misread.
+//! `data_files` describes segments, and writes what segments do not have: unsealed rows, converted copies and deleted positions.
 //! `manifests` lists those files, and `metadata` makes the file with which a reader begins.
 #![forbid(unsafe_code)]
 
 mod columns;
 pub use columns::{iceberg_type, is_converted, table_omission};
+
+mod numerics;
+pub use numerics::{NumericSize, Scales, as_published};
 
 mod values;
 pub use values::{may_be_misread, misread_rows};

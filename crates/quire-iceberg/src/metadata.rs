@@ -1,5 +1,8 @@
 //! A table's metadata file: its schema and its snapshots.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use quire_segment::field_ids;
 use quire_types::{ColumnDef, LogTime, Lsn, page_checksum};
 use serde_json::{Value, json};
@@ -16,12 +19,13 @@ pub struct Snapshot {
     pub at: LogTime,
     /// The URL of its manifest list.
     pub list: String,
+    schema: Arc<Value>,
     summary: Value,
 }
 
 impl Snapshot {
     /// The snapshot whose list has these manifests.
-    pub fn new(lsn: Lsn, at: LogTime, list: String, manifests: &[Manifest]) -> Snapshot {
+    pub fn new(lsn: Lsn, at: LogTime, list: String, schema: Arc<Value>, manifests: &[Manifest]) -> Snapshot {
         let files = |content| manifests.iter().filter(move |manifest| manifest.content == content).flat_map(|manifest| &manifest.files);
         let rows = |content| files(content).map(|file| file.rows).sum::<u64>().to_string();
         let summary = json!({
@@ -32,7 +36,7 @@ impl Snapshot {
             "total-delete-files": files(Content::Deletes).count().to_string(),
             "total-equality-deletes": "0",
         });
-        Snapshot { lsn, at, list, summary }
+        Snapshot { lsn, at, list, schema, summary }
     }
 }
 
@@ -43,17 +47,18 @@ pub fn schema<'a>(columns: impl Iterator<Item = &'a ColumnDef>) -> Value {
     json!({ "type": "struct", "schema-id": page_checksum(fields.to_string().as_bytes()) >> 33, "fields": fields })
 }
 
-/// The metadata of the table whose files are below `location`.
-pub fn table_metadata(location: &str, schema: &Value, earlier: &[Snapshot], current: &Snapshot) -> String {
-    let (snapshots, schema_id) = (|| earlier.iter().chain([current]), &schema["schema-id"]);
-    let snapshot = |Snapshot { lsn, at, list, summary }: &Snapshot| {
+/// The metadata of the table whose files are below `location`. Each snapshot names its own schema, by which its files are read.
+pub fn table_metadata(location: &str, earlier: &[Snapshot], current: &Snapshot) -> String {
+    let snapshots = || earlier.iter().chain([current]);
+    let schemas: BTreeMap<_, &Value> = snapshots().map(|snapshot| (snapshot.schema["schema-id"].as_u64(), &*snapshot.schema)).collect();
+    let snapshot = |Snapshot { lsn, at, list, schema, summary }: &Snapshot| {
         json!({
             "snapshot-id": lsn.0,
             "sequence-number": lsn.0,
             "timestamp-ms": at.0 / 1000,
             "manifest-list": list,
             "summary": summary,
-            "schema-id": schema_id,
+            "schema-id": schema["schema-id"],
         })
     };
     let logged = |snapshot: &Snapshot| json!({ "snapshot-id": snapshot.lsn.0, "timestamp-ms": snapshot.at.0 / 1000 });
@@ -65,8 +70,8 @@ pub fn table_metadata(location: &str, schema: &Value, earlier: &[Snapshot], curr
         "last-sequence-number": current.lsn.0,
         "last-updated-ms": current.at.0 / 1000,
         "last-column-id": field_ids::LAST,
-        "current-schema-id": schema_id,
-        "schemas": [schema],
+        "current-schema-id": current.schema["schema-id"],
+        "schemas": schemas.into_values().collect::<Vec<_>>(),
         "default-spec-id": 0,
         "partition-specs": [{ "spec-id": 0, "fields": [] }],
         "last-partition-id": 999,

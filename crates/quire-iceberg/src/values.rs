@@ -1,4 +1,4 @@
-//! Stored values that Iceberg has no form for, and the text of numerics. `docs/internals/formats.md` has their bytes.
+//! Stored values that Iceberg has no form for. `docs/internals/formats.md` has their bytes.
 
 use std::ops::Range;
 
@@ -49,26 +49,6 @@ pub fn misread_rows(values: &ArrayRef, ty: SqlType) -> Result<Vec<usize>, Iceber
     Ok(numbers.filter(|(_, number)| number.is_some_and(|number| !plain.contains(&number))).map(|(row, _)| row).collect())
 }
 
-/// A numeric of any length as PostgreSQL prints it.
-pub(crate) fn numeric_text(bytes: &[u8]) -> String {
-    let Some((key, scale)) = bytes.split_last_chunk() else { return "NaN".into() };
-    let turn = if key.first().is_some_and(|first| *first < 0x80) { 0xff } else { 0 };
-    let (weight, pairs) = match key {
-        [0x10] => return "-Infinity".into(),
-        [0xe0] => return "Infinity".into(),
-        [0x80] => (0, &[][..]),
-        [a, b, c, pairs @ .., _] => (i64::from(u32::from_be_bytes([0, a ^ turn, b ^ turn, c ^ turn])) - 0xa1_0000, pairs),
-        _ => return "NaN".into(),
-    };
-    let digit = |at: i64| {
-        let pair = usize::try_from(at).ok().and_then(|at| pairs.get(at / 2)).map_or(0, |pair| (pair ^ turn).wrapping_sub(1));
-        char::from(b'0' + if at % 2 == 0 { pair / 10 } else { pair % 10 })
-    };
-    let (point, scale) = (2 * weight, i64::from(u16::from_be_bytes(*scale)));
-    let whole = (0..point - 1).map(digit).skip_while(|digit| *digit == '0').chain([digit(point - 1)]);
-    (turn != 0).then_some('-').into_iter().chain(whole).chain((scale > 0).then_some('.')).chain((point..point + scale).map(digit)).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
@@ -77,19 +57,6 @@ mod tests {
     use arrow::datatypes::Date32Type;
 
     use super::*;
-
-    #[test]
-    fn numerics_keep_the_digits_that_they_show() {
-        let cases: [(&[u8], &str); 6] = [
-            (&[0xa1, 0, 1, 2, 0x33, 0, 0, 2], "1.50"),
-            (&[0x5e, 0xff, 0xfe, 0xfd, 0xcc, 0xff, 0, 1], "-1.5"),
-            (&[0xa0, 0xff, 0xff, 6, 0, 0, 4], "0.0005"),
-            (&[0xa1, 0, 3, 13, 0, 0, 0], "120000"),
-            (&[0x80, 0, 2], "0.00"),
-            (&[0xf0, 0, 0], "NaN"),
-        ];
-        cases.into_iter().for_each(|(bytes, text)| assert_eq!(numeric_text(bytes), text));
-    }
 
     #[test]
     fn infinities_and_shapes_of_arrays_are_found() {

@@ -1,7 +1,7 @@
 //! Iceberg: the leader describes the tables of published databases to other engines, all of a database at one LSN.
 //!
 //! Nothing of it is in the log, and a new leader begins anew. `table` makes a table's snapshot out of what `segment` makes of each segment,
-//! and `files` puts the objects and removes those that no recent snapshot names.
+//! `numerics` measures values for the choice of decimal types, and `files` puts the objects and removes those that no recent snapshot names.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use quire_kit::Shutdown;
 use quire_kit::clock::{self, Instant};
 use quire_objects::{ObjectError, Objects};
-use quire_types::{Catalog, DatabaseId, LogTime, Lsn, Publication, TableId, View};
+use quire_types::{Catalog, DatabaseId, LogTime, Lsn, Publication, SegmentMeta, TableId, View};
 
 use crate::KeepOptions;
 use crate::pages::PageStore;
@@ -21,6 +21,7 @@ use crate::replica::Replica;
 use crate::retired::RetiredSegments;
 
 mod files;
+mod numerics;
 mod segment;
 mod table;
 
@@ -33,6 +34,8 @@ const TICK: Duration = Duration::from_secs(1);
 const INTERVAL: Duration = Duration::from_secs(7);
 /// A round begins to read no large segment after so long. The segment's table is late, and the others are not.
 const READING_MAX: Duration = Duration::from_secs(3);
+/// A smaller segment is read however long the round has taken, so that a table's seals do not wait for another table's load.
+const LARGE_BYTES: u64 = 4 << 20;
 /// Tables whose objects are put at once.
 const TABLES_AT_ONCE: usize = 16;
 /// The files of a replaced snapshot stay for so long, if the history keeps its segments.
@@ -98,6 +101,17 @@ struct Round<'a> {
     began: Instant,
     /// Held while a segment or a delta is in memory.
     reading: tokio::sync::Mutex<()>,
+}
+
+impl Round<'_> {
+    /// Waits until no other segment or delta is in memory. Fails for a large segment once the round has taken too long.
+    async fn begin_reading(&self, segment: &SegmentMeta) -> Result<tokio::sync::MutexGuard<'_, ()>, PublishError> {
+        let reading = self.reading.lock().await;
+        if segment.bytes >= LARGE_BYTES && clock::since(self.began) > READING_MAX {
+            return Err(PublishError::Unprepared);
+        }
+        Ok(reading)
+    }
 }
 
 #[derive(Default)]

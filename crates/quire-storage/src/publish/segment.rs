@@ -6,21 +6,18 @@ use std::sync::Arc;
 use arrow::array::{ArrayRef, AsArray};
 use arrow::datatypes::Int64Type;
 use futures::future::try_join_all;
-use quire_iceberg::{DataFile, DataWriter, is_converted, may_be_misread, misread_rows, position_deletes};
-use quire_kit::{clock, task};
+use quire_iceberg::{DataFile, DataWriter, Scales, as_published, is_converted, may_be_misread, misread_rows, position_deletes};
+use quire_kit::task;
 use quire_objects::ObjectError;
 use quire_segment::{Footer, decode, missing_values};
 use quire_types::{ColumnDef, ColumnId, ROW_ID_COLUMN, RowId, RowIds, RowSet, SegmentMeta, SqlType, TableId, page_checksum};
 
-use super::{PublishError, READING_MAX, Round, unreadable};
-
-/// A smaller segment is read however long the round has taken, so that a table's seals do not wait for another table's load.
-const LARGE_BYTES: u64 = 4 << 20;
+use super::{PublishError, Round, unreadable};
 
 /// What is published of a segment.
 pub(super) struct Published {
-    /// The columns in which its rows have values.
-    columns: Vec<(ColumnId, SqlType)>,
+    /// The columns in which its rows have values, with their stored types and the scales of their decimals.
+    columns: Vec<(ColumnId, SqlType, Option<i8>)>,
     pub(super) data: Arc<DataFile>,
     pub(super) is_copy: bool,
     /// By column, the rows that a reader would misread.
@@ -30,20 +27,20 @@ pub(super) struct Published {
 }
 
 /// Reads a segment through the node's cache.
-struct Reader<'a> {
+pub(super) struct Reader<'a> {
     round: &'a Round<'a>,
     segment: &'a Arc<SegmentMeta>,
     footer: Arc<Footer>,
 }
 
 /// The columns that the segment has, and those that were added later with a default.
-fn with_values<'a>(segment: &'a SegmentMeta, columns: &'a [ColumnDef]) -> impl Iterator<Item = &'a ColumnDef> {
+pub(super) fn with_values<'a>(segment: &'a SegmentMeta, columns: &'a [ColumnDef]) -> impl Iterator<Item = &'a ColumnDef> {
     columns.iter().filter(|column| column.missing.is_some() || segment.column_ordinal(column.id).is_some())
 }
 
 impl Published {
-    pub(super) fn fits(&self, segment: &SegmentMeta, columns: &[ColumnDef]) -> bool {
-        with_values(segment, columns).all(|column| self.columns.contains(&(column.id, column.ty)))
+    pub(super) fn fits(&self, segment: &SegmentMeta, columns: &[ColumnDef], scales: &Scales) -> bool {
+        with_values(segment, columns).all(|column| self.columns.contains(&(column.id, column.ty, scales.get(&column.id).copied())))
     }
 
     /// Checks the values of a segment, and converts it if need be.
@@ -52,17 +49,15 @@ impl Published {
         table: TableId,
         segment: &Arc<SegmentMeta>,
         columns: &[ColumnDef],
+        scales: &Scales,
     ) -> Result<Published, PublishError> {
         let (reader, columns) = (Reader::new(round, segment)?, with_values(segment, columns).cloned().collect::<Vec<_>>());
         let suspects: Vec<ColumnDef> = columns.iter().filter(|column| may_be_misread(segment, column)).cloned().collect();
         let is_copy = !reader.footer.has_field_ids()
             || columns.iter().any(|column| is_converted(column.ty) || segment.column_ordinal(column.id).is_none());
-        let reading = if is_copy || !suspects.is_empty() { Some(round.reading.lock().await) } else { None };
-        if reading.is_some() && segment.bytes >= LARGE_BYTES && clock::since(round.began) > READING_MAX {
-            return Err(PublishError::Unprepared);
-        }
+        let _reading = if is_copy || !suspects.is_empty() { Some(round.begin_reading(segment).await?) } else { None };
         let data = match is_copy {
-            true => reader.copy(table, &columns).await?,
+            true => reader.copy(table, &columns, scales).await?,
             false => DataFile::new(
                 round.files.url(&SegmentMeta::object_key(segment.table, segment.id, segment.term)),
                 segment.rows,
@@ -71,7 +66,7 @@ impl Published {
         };
         let (data, misread) = (Arc::new(data.with_statistics(segment, &columns)), reader.misread(&suspects).await?);
         Ok(Published {
-            columns: columns.iter().map(|column| (column.id, column.ty)).collect(),
+            columns: columns.iter().map(|column| (column.id, column.ty, scales.get(&column.id).copied())).collect(),
             data,
             is_copy,
             misread,
@@ -108,20 +103,25 @@ impl Published {
 }
 
 impl<'a> Reader<'a> {
-    fn new(round: &'a Round<'a>, segment: &'a Arc<SegmentMeta>) -> Result<Reader<'a>, PublishError> {
+    pub(super) fn new(round: &'a Round<'a>, segment: &'a Arc<SegmentMeta>) -> Result<Reader<'a>, PublishError> {
         Ok(Reader { round, segment, footer: Arc::new(Footer::parse(segment).map_err(unreadable)?) })
     }
 
     /// The same rows in the same order. The name says what the copy has, so the next leader finds it.
-    async fn copy(&self, table: TableId, columns: &[ColumnDef]) -> Result<DataFile, PublishError> {
+    async fn copy(&self, table: TableId, columns: &[ColumnDef], scales: &Scales) -> Result<DataFile, PublishError> {
         // A Parquet file without columns has no rows.
         let nulls = [ColumnDef::new(ColumnId(quire_segment::field_ids::LAST), "_quire_nothing", SqlType::Bool)];
         let (files, columns) = (self.round.files, if columns.is_empty() { &nulls } else { columns });
-        let ids: Vec<u8> = columns.iter().flat_map(|column| column.id.0.to_be_bytes()).collect();
-        let url = format!("{}/data/{:016x}-{:016x}.parquet", files.location(table), self.segment.id.0, page_checksum(&ids));
+        let mut contents = vec![];
+        for column in columns {
+            contents.extend(column.id.0.to_be_bytes());
+            // No column's id begins with 0xff.
+            contents.extend(scales.get(&column.id).into_iter().flat_map(|scale| [0xff, *scale as u8]));
+        }
+        let url = format!("{}/data/{:016x}-{:016x}.parquet", files.location(table), self.segment.id.0, page_checksum(&contents));
         let bytes = match files.length(&url).await {
             Err(ObjectError::NotFound { .. }) => {
-                let mut writer = DataWriter::new(columns)?;
+                let mut writer = DataWriter::new(&columns.iter().map(|column| as_published(column, scales)).collect::<Vec<_>>())?;
                 for row_group in 0..self.segment.row_groups.len() {
                     let values = self.read(row_group, columns).await?;
                     writer = task::blocking(move || writer.write(&values).map(|()| writer)).await?;
@@ -150,7 +150,7 @@ impl<'a> Reader<'a> {
         Ok(misread)
     }
 
-    async fn row_ids(&self) -> Result<Vec<i64>, PublishError> {
+    pub(super) async fn row_ids(&self) -> Result<Vec<i64>, PublishError> {
         if let RowIds::Base(base) = self.segment.row_ids {
             return Ok((base.0 as i64..).take(self.segment.rows as usize).collect());
         }
@@ -161,7 +161,7 @@ impl<'a> Reader<'a> {
         Ok(ids)
     }
 
-    async fn read(&self, row_group: usize, columns: &[ColumnDef]) -> Result<Vec<ArrayRef>, PublishError> {
+    pub(super) async fn read(&self, row_group: usize, columns: &[ColumnDef]) -> Result<Vec<ArrayRef>, PublishError> {
         let reads: Vec<_> = columns
             .iter()
             .filter_map(|column| self.segment.page_read(row_group, column.id))

@@ -1,16 +1,18 @@
 //! One table's snapshots: its segments, their deleted positions, and its delta as one more data file.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use quire_iceberg::{
-    Content, DataFile, DataWriter, Manifest, Snapshot, iceberg_type, manifest, manifest_list, misread_rows, table_metadata, table_omission,
+    Content, DataFile, DataWriter, Manifest, NumericSize, Scales, Snapshot, as_published, iceberg_type, is_converted, manifest,
+    manifest_list, misread_rows, table_metadata, table_omission,
 };
 use quire_kit::task;
 use quire_types::{ColumnDef, ColumnId, Lsn, Publication, RowSet, SegmentId, TableDef, TableId, TableView};
 use serde_json::Value;
 
+use super::numerics::Measurement;
 use super::segment::Published;
 use super::{PublishError, Round, unreadable};
 use crate::seal;
@@ -32,6 +34,8 @@ pub(super) struct Table {
     snapshots: Vec<Snapshot>,
     /// What is ready of the next snapshot.
     segments: HashMap<SegmentId, Published>,
+    measurements: HashMap<SegmentId, Measurement>,
+    scales: Scales,
     /// The deleted rows of which `segments` know.
     deleted: RowSet,
 }
@@ -39,7 +43,9 @@ pub(super) struct Table {
 /// What the snapshots of an unchanged table have in common.
 #[derive(Default)]
 struct Contents {
-    schema: Value,
+    schema: Arc<Value>,
+    /// The schema before decimals were chosen for numerics.
+    stored_schema: Value,
     manifests: Vec<Manifest>,
     /// The URL of the manifest list; empty if the table is left out.
     list: String,
@@ -103,10 +109,11 @@ impl Table {
             .take_while(|next| u128::from(round.at.0.saturating_sub(next.at.0)) > files.keep.as_micros() / 2)
             .count();
         self.snapshots.drain(..are_gone.max(self.snapshots.len().saturating_sub(EARLIER_MAX)));
-        self.snapshots.retain(|_| contents.schema == self.contents.schema);
+        // A commit of rows may change the type of a decimal, and the earlier snapshots then stay with their own schemas.
+        self.snapshots.retain(|_| contents.stored_schema == self.contents.stored_schema);
         if !contents.list.is_empty() {
-            let snapshot = Snapshot::new(lsn, round.at, contents.list.clone(), &contents.manifests);
-            let metadata = table_metadata(&files.location(def.id), &contents.schema, &self.snapshots, &snapshot);
+            let snapshot = Snapshot::new(lsn, round.at, contents.list.clone(), contents.schema.clone(), &contents.manifests);
+            let metadata = table_metadata(&files.location(def.id), &self.snapshots, &snapshot);
             publication.location = files.new_url(def.id, lsn, ("metadata", "metadata.json"));
             files.put(&publication.location, metadata.clone().into()).await?;
             self.metadata = metadata.into();
@@ -124,8 +131,10 @@ impl Table {
             omissions.push("the table, because it has no other column".into());
             return Ok(Contents { omissions, ..Contents::default() });
         }
+        let sizes = self.measure_segments(round, rows, &columns).await?;
+        let Delta { file: delta, mut misread, scales } = delta(round, def, rows, sizes, self.scales.clone()).await?;
+        self.scales = scales;
         self.prepare_segments(round, rows, &columns).await?;
-        let (delta, mut misread) = delta(round, def, rows, &columns).await?;
         let segments: Vec<&Published> = rows.segments.iter().map(|segment| &self.segments[&segment.id]).collect();
         misread.extend(
             segments
@@ -140,7 +149,12 @@ impl Table {
         if columns.is_empty() {
             return Ok(Contents { omissions, ..Contents::default() });
         }
-        let (schema, mut manifests) = (quire_iceberg::schema(columns.into_iter()), vec![]);
+        let strings = columns.iter().filter(|column| is_converted(column.ty) && !self.scales.contains_key(&column.id));
+        let why = "a value is NaN or infinite, or the values need more than 38 digits: readers get strings";
+        omissions.extend(strings.map(|column| format!("the decimal type of column \"{}\", because {why}", column.name)));
+        let published: Vec<ColumnDef> = columns.iter().map(|column| as_published(column, &self.scales)).collect();
+        let (schema, stored_schema) = (Arc::new(quire_iceberg::schema(published.iter())), quire_iceberg::schema(columns.into_iter()));
+        let mut manifests = vec![];
         let data = segments.iter().map(|segment| segment.data.clone()).collect();
         let deletes = segments.iter().filter_map(|segment| segment.deletes.clone()).collect();
         for (content, files) in [(Content::Data, data), (Content::Data, Vec::from_iter(delta)), (Content::Deletes, deletes)] {
@@ -148,7 +162,24 @@ impl Table {
         }
         let list = round.files.new_url(def.id, round.view.lsn, ("metadata", "list.avro"));
         round.files.put(&list, manifest_list(&manifests)?).await?;
-        Ok(Contents { schema, manifests, list, omissions })
+        Ok(Contents { schema, stored_schema, manifests, list, omissions })
+    }
+
+    /// The size of each numeric column over the live rows of all segments. What is measured stays measured if this fails.
+    async fn measure_segments(&mut self, round: &Round<'_>, rows: &TableView, columns: &[ColumnDef]) -> Result<Sizes, PublishError> {
+        let mut sizes: Sizes =
+            columns.iter().filter(|column| is_converted(column.ty)).map(|column| (column.id, NumericSize::default())).collect();
+        let ids: HashSet<SegmentId> = rows.segments.iter().map(|segment| segment.id).collect();
+        self.measurements.retain(|id, _| ids.contains(id));
+        for segment in rows.segments.iter() {
+            if !self.measurements.get(&segment.id).is_some_and(|known| known.is_current(segment, columns, &rows.deleted)) {
+                self.measurements.insert(segment.id, Measurement::new(round, segment, columns, &rows.deleted).await?);
+            }
+            for (column, size) in &self.measurements[&segment.id].sizes {
+                sizes.entry(*column).and_modify(|total| *total = total.union(*size));
+            }
+        }
+        Ok(sizes)
     }
 
     /// Brings `segments` up to date. What is done stays done if this fails.
@@ -156,14 +187,14 @@ impl Table {
         let (table, mut newly_deleted) = (self.publication.table, rows.deleted.clone());
         newly_deleted.remove(&std::mem::replace(&mut self.deleted, rows.deleted.clone()));
         let metas: HashMap<SegmentId, _> = rows.segments.iter().map(|segment| (segment.id, segment)).collect();
-        self.segments.retain(|id, known| metas.get(id).is_some_and(|segment| known.fits(segment, columns)));
+        self.segments.retain(|id, known| metas.get(id).is_some_and(|segment| known.fits(segment, columns, &self.scales)));
         self.segments
             .iter_mut()
             .for_each(|(id, known)| known.may_have_new_deletes |= newly_deleted.any_in(metas[id].row_id_min..=metas[id].row_id_max));
         let known: HashSet<SegmentId> = self.segments.keys().copied().collect();
         for segment in rows.segments.iter() {
             if !known.contains(&segment.id) {
-                self.segments.insert(segment.id, Published::new(round, table, segment, columns).await?);
+                self.segments.insert(segment.id, Published::new(round, table, segment, columns, &self.scales).await?);
             }
         }
         let deletes: Vec<_> =
@@ -180,7 +211,7 @@ impl Table {
         schema: &Value,
     ) -> Result<Option<Manifest>, PublishError> {
         let is_same = |old: &&Manifest| {
-            *schema == self.contents.schema && old.files.iter().map(|file| &file.path).eq(files.iter().map(|file| &file.path))
+            *schema == *self.contents.schema && old.files.iter().map(|file| &file.path).eq(files.iter().map(|file| &file.path))
         };
         let old = self.contents.manifests.iter().find(is_same);
         if old.is_some() || files.is_empty() {
@@ -194,18 +225,34 @@ impl Table {
     }
 }
 
-/// The rows that are in no segment yet as a data file, and the columns in which a reader would misread one of them.
+type Sizes = BTreeMap<ColumnId, NumericSize>;
+
+/// What is published of the rows that are in no segment yet.
+struct Delta {
+    file: Option<Arc<DataFile>>,
+    /// The columns in which a reader would misread one of these rows.
+    misread: BTreeSet<ColumnId>,
+    /// The scales that hold these rows and those of the segments.
+    scales: Scales,
+}
+
+fn choose_scales(sizes: &Sizes, earlier: &Scales) -> Scales {
+    sizes.iter().filter_map(|(column, size)| Some((*column, size.scale(earlier.get(column).copied())?))).collect()
+}
+
+/// Writes the delta as a data file. `sizes` are those of the segments. The scales are chosen here, so that the delta is read only once.
 async fn delta(
     round: &Round<'_>,
     def: &Arc<TableDef>,
     rows: &Arc<TableView>,
-    columns: &[ColumnDef],
-) -> Result<(Option<Arc<DataFile>>, BTreeSet<ColumnId>), PublishError> {
+    mut sizes: Sizes,
+    earlier: Scales,
+) -> Result<Delta, PublishError> {
     if rows.delta.is_empty() {
-        return Ok((None, BTreeSet::new()));
+        return Ok(Delta { file: None, misread: BTreeSet::new(), scales: choose_scales(&sizes, &earlier) });
     }
     let url = round.files.new_url(def.id, round.view.lsn, ("data", "delta.parquet"));
-    let (replica, def, rows, mut writer) = (round.publisher.replica.clone(), def.clone(), rows.clone(), DataWriter::new(columns)?);
+    let (replica, def, rows) = (round.publisher.replica.clone(), def.clone(), rows.clone());
     let reading = round.reading.lock().await;
     let made = task::blocking(move || {
         let mut batches = vec![];
@@ -216,20 +263,24 @@ async fn delta(
             ));
         }
         let (live, _) = seal::rows::live(&def, &batches, &rows.deleted).map_err(unreadable)?;
-        let (mut published, mut misread) = (vec![], BTreeSet::new());
+        let (mut columns, mut published, mut misread) = (vec![], vec![], BTreeSet::new());
         for (column, values) in def.columns.iter().zip(live.columns()).filter(|(column, _)| iceberg_type(column).is_some()) {
             misread.extend(misread_rows(values, column.ty)?.first().map(|_| column.id));
+            sizes.entry(column.id).and_modify(|total| *total = NumericSize::of_rows(values).into_iter().fold(*total, NumericSize::union));
+            columns.push(column);
             published.push(values.clone());
         }
+        let scales = choose_scales(&sizes, &earlier);
+        let mut writer = DataWriter::new(&columns.into_iter().map(|column| as_published(column, &scales)).collect::<Vec<_>>())?;
         writer.write(&published)?;
-        Ok::<_, PublishError>((writer.finish()?, live.num_rows() as u64, misread))
+        Ok::<_, PublishError>((writer.finish()?, live.num_rows() as u64, misread, scales))
     });
-    let (bytes, count, misread) = made.await?;
+    let (bytes, count, misread, scales) = made.await?;
     drop(reading);
     if count == 0 {
-        return Ok((None, misread));
+        return Ok(Delta { file: None, misread, scales });
     }
     let file = DataFile::new(url, count, bytes.len() as u64);
     round.files.put(&file.path, bytes).await?;
-    Ok((Some(Arc::new(file)), misread))
+    Ok(Delta { file: Some(Arc::new(file)), misread, scales })
 }

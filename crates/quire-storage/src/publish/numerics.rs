@@ -1,0 +1,66 @@
+//! Measures the live values of numerics without a fixed scale, which decide the decimal type that readers see.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use quire_iceberg::{NumericSize, is_converted};
+use quire_kit::task;
+use quire_types::{ColumnDef, ColumnId, RowId, RowSet, SegmentMeta};
+
+use super::segment::{Reader, with_values};
+use super::{PublishError, Round};
+
+/// The sizes of the live numerics of one segment.
+#[derive(Default)]
+pub(super) struct Measurement {
+    pub(super) sizes: BTreeMap<ColumnId, NumericSize>,
+    /// The rows that raised a size. No size falls while they are all live.
+    widest: RowSet,
+}
+
+impl Measurement {
+    /// Reads the numeric columns of a segment, if it has any.
+    pub(super) async fn new(
+        round: &Round<'_>,
+        segment: &Arc<SegmentMeta>,
+        columns: &[ColumnDef],
+        deleted: &RowSet,
+    ) -> Result<Measurement, PublishError> {
+        let numerics: Vec<ColumnDef> = with_values(segment, columns).filter(|column| is_converted(column.ty)).cloned().collect();
+        let mut measurement = Measurement::default();
+        if numerics.is_empty() {
+            return Ok(measurement);
+        }
+        let (_reading, reader) = (round.begin_reading(segment).await?, Reader::new(round, segment)?);
+        let mut ids = reader.row_ids().await?.into_iter();
+        for (row_group, meta) in segment.row_groups.iter().enumerate() {
+            let ids: Vec<i64> = ids.by_ref().take(meta.rows as usize).collect();
+            let (values, numerics, deleted) = (reader.read(row_group, &numerics).await?, numerics.clone(), deleted.clone());
+            let measured = task::blocking(move || {
+                for (column, values) in numerics.iter().zip(&values) {
+                    measurement.add(column.id, NumericSize::of_rows(values), &ids, &deleted);
+                }
+                measurement
+            });
+            measurement = measured.await;
+        }
+        Ok(measurement)
+    }
+
+    fn add(&mut self, column: ColumnId, sizes: Vec<NumericSize>, ids: &[i64], deleted: &RowSet) {
+        let total = self.sizes.entry(column).or_default();
+        for (size, id) in sizes.into_iter().zip(ids) {
+            let (wider, id) = (total.union(size), RowId(*id as u64));
+            if wider != *total && !deleted.contains(id) {
+                *total = wider;
+                self.widest.insert(id);
+            }
+        }
+    }
+
+    /// Whether a new measurement would give the same sizes.
+    pub(super) fn is_current(&self, segment: &SegmentMeta, columns: &[ColumnDef], deleted: &RowSet) -> bool {
+        with_values(segment, columns).all(|column| !is_converted(column.ty) || self.sizes.contains_key(&column.id))
+            && !self.widest.iter().any(|row| deleted.contains(row))
+    }
+}
