@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use futures::{SinkExt, TryStreamExt};
-use quire_tests::{Cluster, connect, connect_with, lines, program, sqlstate, until_lines};
+use quire_tests::{Cluster, connect, connect_with, http, lines, program, sqlstate, until_lines};
 use tokio_postgres::{Client, NoTls};
 
 use crate::node_certificates::{certificates, cluster_with};
@@ -155,6 +155,80 @@ async fn a_view_says_why_a_session_cannot_move() -> Result<()> {
     cluster.compute(1 - node).kill9()?;
     ensure!(client.batch_execute("SELECT 1").await.is_err());
     ensure!(lines(&watcher, &format!("SELECT count(*) FROM pg_stat_activity WHERE pid = {pid}")).await? == ["0"]);
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn a_large_state_pins_its_session_and_stays_out_of_the_proxy() -> Result<()> {
+    let (mut cluster, client) = behind_a_proxy().await?;
+    let watcher = cluster.connect(0).await?;
+    let pin = format!("SELECT pinned_by FROM quire_sessions WHERE pid = {}", pid_of(&client).await?);
+    let before = cluster.proxy(0).most_resident_bytes()?;
+    client.batch_execute("SET app.tenant = 'kept'; SELECT length(set_config('a.b', repeat('x', 30000000), false))").await?;
+    until_lines(&watcher, &pin, &["large session state"]).await?;
+    client.batch_execute("RESET a.b").await?;
+    until_lines(&watcher, &pin, &["NULL"]).await?;
+
+    let comment = "x".repeat(500_000);
+    for number in 0..60 {
+        client.batch_execute(&format!("PREPARE s{number} AS SELECT /* {comment} */ {number}")).await?;
+    }
+    until_lines(&watcher, &pin, &["large session state"]).await?;
+    let grown = cluster.proxy(0).most_resident_bytes()?.saturating_sub(before);
+    ensure!(grown < 20 << 20, "the proxy has grown by {grown} bytes");
+    // The node sends what it has withheld as soon as that fits, and the session moves with all of it.
+    client.batch_execute(&(0..58).map(|number| format!("DEALLOCATE s{number};")).collect::<String>()).await?;
+    until_lines(&watcher, &pin, &["NULL"]).await?;
+    let node = node_of(&client).await?;
+    cluster.compute(node).kill9()?;
+    let watcher = cluster.connect(1 - node).await?;
+    until_lines(&watcher, "SELECT count(*) FROM quire_sessions WHERE proxy IS NOT NULL AND node LIKE 'c_'", &["1"]).await?;
+    ensure!(lines(&client, "EXECUTE s59; SHOW app.tenant; SELECT count(*) FROM pg_prepared_statements").await? == ["59", "kept", "2"]);
+
+    // It does not go on with a part of its state.
+    cluster.compute(node).restart().await?;
+    client.batch_execute("SELECT length(set_config('a.b', repeat('x', 5000000), false))").await?;
+    let node = node_of(&client).await?;
+    cluster.compute(node).kill9()?;
+    ensure!(client.batch_execute("SELECT 1").await.is_err());
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn a_parked_session_whose_state_grows_needs_a_node() -> Result<()> {
+    let mut cluster = named(1).proxies(1).proxy_flag("--wake-timeout", "1s").start().await?;
+    cluster.compute(0).stop().await?;
+    let client = connect(&cluster.proxy_address(0)).await?;
+    let (value, mut count) = ("x".repeat(900), 0);
+    while client.batch_execute(&format!("SET app.v{count} = '{value}'")).await.is_ok() {
+        count += 1;
+        ensure!(count < 400, "the proxy keeps every setting");
+    }
+    ensure!(count > 200 && sqlstate(&client, "SELECT 1").await? == "57P03", "{count}");
+    cluster.compute(0).restart().await?;
+    ensure!(lines(&client, &format!("SHOW app.v{}", count - 1)).await? == [value]);
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn the_console_of_a_proxy_leaves_long_rows_and_messages_unread() -> Result<()> {
+    let (mut cluster, _client) = behind_a_proxy().await?;
+    let (address, json) = (cluster.proxy(0).http(), "Content-Type: application/json\r\n");
+    let (_, login) = http::request(address, "POST /console/api/login", json, r#"{"user": "quire"}"#).await?;
+    let token = login.split_once(r#""token":""#).and_then(|(_, rest)| rest.split('"').next()).context(login.clone())?;
+    let headers = format!("{json}Authorization: Bearer {token}\r\n");
+    let before = cluster.proxy(0).most_resident_bytes()?;
+    for (sql, expected) in [
+        ("SELECT repeat(repeat('x', 1000), 20000); SELECT 'after'", [r#""is_cut":true"#, r#"[["after"]]"#]),
+        ("DO 'BEGIN RAISE NOTICE USING MESSAGE = repeat(chr(120), 200000); END'; SELECT 'after'", ["NOTICE: xxx", r#"[["after"]]"#]),
+        ("DO 'BEGIN RAISE USING MESSAGE = repeat(chr(120), 200000); END'", ["P0001", r#""message":"xxx"#]),
+    ] {
+        let (_, answer) = http::request(address, "POST /console/api/sql", &headers, &format!(r#"{{"sql": "{sql}"}}"#)).await?;
+        ensure!(answer.len() < 100_000, "{sql}: {} bytes", answer.len());
+        ensure!(expected.iter().all(|text| answer.contains(text)), "{sql}: {answer}");
+    }
+    let grown = cluster.proxy(0).most_resident_bytes()?.saturating_sub(before);
+    ensure!(grown < 16 << 20, "the proxy has grown by {grown} bytes");
     cluster.stop().await
 }
 

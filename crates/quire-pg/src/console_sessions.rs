@@ -11,13 +11,20 @@ use serde::Serialize;
 use crate::frame::HEADER_BYTES;
 use crate::hba::Caller;
 use crate::proxy::pipe::Pipe;
-use crate::proxy::upstream::{Refusal, State, Upstream, error_message, field};
+use crate::proxy::upstream::{Refusal, Upstream, error_message, field};
 use crate::relayed::Hello;
 use crate::serve::Server;
+use crate::session_state::State;
 
-/// Of the values of all results of a query string. Rows beyond it are left out.
-const BYTES_MAX: usize = 16 << 20;
-/// Of its results, and of its notices.
+/// Of the rows of all results of a query string, as [`text_bytes`] counts them. Rows beyond it are left out unread.
+const ROW_BYTES_MAX: usize = 16 << 20;
+/// Of the names of all its columns, and of all its notices.
+const LABEL_BYTES_MAX: usize = 2 << 20;
+/// Of an error or a notice. A longer text is cut.
+const REPORT_BYTES_MAX: usize = 64 << 10;
+/// What a text takes in memory beside its characters.
+const TEXT_OVERHEAD_BYTES: usize = 32;
+/// Of the results of a query string, and of its notices.
 const RESULTS_MAX: usize = 1000;
 
 /// A browser's connection.
@@ -171,7 +178,7 @@ impl Server {
             true => door.node.group.clone(),
             false => door.group_of(&options)?,
         };
-        let (hello, state) = (Hello::of(door, options), State::new());
+        let (hello, state) = (Hello::of(door, options), State::default());
         let Some(proxy) = door.proxy.as_ref().filter(|_| !is_monitor) else { return Ok(Upstream::here(door, &hello, &state).await?) };
         proxy.check_group(&hello.group)?;
         Ok(proxy.wake(door, &hello, &state).await??)
@@ -180,29 +187,49 @@ impl Server {
 
 /// Sends what waits, and reads up to ReadyForQuery.
 async fn read(pipe: &mut Pipe, rows_max: usize) -> std::io::Result<Outcome> {
-    let (mut outcome, mut result, mut bytes) = (Outcome::default(), ResultSet::default(), 0);
+    let (mut outcome, mut result) = (Outcome::default(), ResultSet::default());
+    let (mut row_room, mut label_room) = (ROW_BYTES_MAX, LABEL_BYTES_MAX);
     let invalid = || std::io::Error::from(std::io::ErrorKind::InvalidData);
     loop {
         pipe.drain().await?;
-        let message = match pipe.message().await {
+        let (kind, length) = match pipe.next_header().await {
             // The error was the node's last word.
             Err(_) if outcome.error.is_some() => return Ok(outcome),
-            message => message?,
+            header => header?,
         };
-        let body = &message[HEADER_BYTES..];
-        match message[0] {
-            b'T' => result.columns = names(body).ok_or_else(invalid)?,
-            b'D' if result.rows.len() < rows_max && bytes + body.len() <= BYTES_MAX && !result.is_cut => {
-                bytes += body.len();
-                result.rows.push(values(body).ok_or_else(invalid)?);
+        let bytes_max = match kind {
+            b'T' if length <= label_room => length,
+            b'D' if length <= row_room && result.rows.len() < rows_max && !result.is_cut => length,
+            b'T' | b'D' | b'd' => HEADER_BYTES,
+            _ => REPORT_BYTES_MAX,
+        };
+        let message = pipe.message(bytes_max).await?;
+        let (body, is_whole) = (&message[HEADER_BYTES..], message.len() == length);
+        match kind {
+            b'T' if is_whole => {
+                result.columns = names(body).ok_or_else(invalid)?;
+                label_room = label_room.saturating_sub(result.columns.iter().map(|name| text_bytes(name)).sum());
             }
-            b'D' | b'd' => result.is_cut = true,
+            b'D' if is_whole => {
+                let row = values(body).ok_or_else(invalid)?;
+                let bytes: usize = row.iter().map(|value| text_bytes(value.as_deref().unwrap_or_default())).sum();
+                match row_room.checked_sub(TEXT_OVERHEAD_BYTES + bytes) {
+                    Some(room) => {
+                        row_room = room;
+                        result.rows.push(row);
+                    }
+                    None => result.is_cut = true,
+                }
+            }
+            b'T' | b'D' | b'd' => result.is_cut = true,
             b'C' => {
                 let done = ResultSet { tag: String::from_utf8_lossy(body).trim_end_matches('\0').into(), ..std::mem::take(&mut result) };
                 outcome.results.extend((outcome.results.len() < RESULTS_MAX).then_some(done));
             }
-            b'N' if outcome.notices.len() < RESULTS_MAX => {
-                outcome.notices.push(b"SM".map(|kind| field(&message, kind).unwrap_or_default()).join(": "));
+            b'N' if outcome.notices.len() < RESULTS_MAX && message.len() <= label_room => {
+                let notice = b"SM".map(|kind| field(&message, kind).unwrap_or_default()).join(": ");
+                label_room = label_room.saturating_sub(text_bytes(&notice));
+                outcome.notices.push(notice);
             }
             b'E' => outcome.error = Some(Failure::of(&message)),
             b'G' => pipe.output.put_slice(b"f\0\0\0\x1ethe console sends no data\0"),
@@ -214,6 +241,11 @@ async fn read(pipe: &mut Pipe, rows_max: usize) -> std::io::Result<Outcome> {
             _ => {}
         }
     }
+}
+
+/// The memory that a text of an answer takes. JSON spells a control character with up to six bytes.
+fn text_bytes(text: &str) -> usize {
+    TEXT_OVERHEAD_BYTES + text.len() + 5 * text.bytes().filter(u8::is_ascii_control).count()
 }
 
 /// The names in a RowDescription.

@@ -35,6 +35,8 @@ mod connection;
 
 mod relayed;
 
+mod session_state;
+
 mod proxy;
 pub use proxy::{ProxyOptions, Scale, Scaling};
 

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::connection::Connection;
 use crate::serve::{Door, Place};
+use crate::session_state::{LARGE_STATE, StateAccount};
 use crate::startup::{Who, open_session, refuse, shutting_down, welcome};
 use crate::stream::Stream;
 use crate::wire::{Wire, WireError, protocol_violation};
@@ -35,7 +36,8 @@ pub(crate) const ENDED: u8 = b'E';
 
 /// A startup packet has at most 10,000 bytes, and JSON takes up to six for one.
 const HELLO_BYTES_MAX: usize = 128 << 10;
-const STATE_BYTES_MAX: usize = i32::MAX as usize;
+/// A proxy of an earlier version has no limit on a state.
+const ENTRY_BYTES_MAX: usize = i32::MAX as usize;
 
 /// Whether a client's message is answered by the next ReadyForQuery. What is left of a failed COPY, and a Flush, may come after that.
 pub(crate) fn is_counted(kind: u8) -> bool {
@@ -117,8 +119,9 @@ pub(crate) async fn greet(door: &Arc<Door>, connection: quire_link::Connection) 
     });
     let opened = clock::timeout(door.options.startup_timeout, Box::pin(open(door, &mut wire))).await;
     match opened.unwrap_or_else(|_| Err(protocol_violation("no startup packet in time"))) {
-        Ok((session, _place, who, is_resumed)) => {
-            let mut connection = Connection::new(door.clone(), wire, session, who).relayed(is_resumed);
+        Ok((session, _place, who, relayed)) => {
+            let mut connection = Connection::new(door.clone(), wire, session, who);
+            connection.relayed = Some(relayed);
             let ended = connection.run().await;
             connection.end(ended).await;
         }
@@ -131,14 +134,14 @@ async fn read(wire: &mut Wire, kind: u8, bytes_max: usize) -> Result<Bytes, Wire
     if body.first() == Some(&kind) { Ok(body.slice(1..)) } else { Err(protocol_violation("this port is for Quire's own nodes")) }
 }
 
-async fn open(door: &Arc<Door>, wire: &mut Wire) -> Result<(Session, Option<Place>, Who, bool), WireError> {
+async fn open(door: &Arc<Door>, wire: &mut Wire) -> Result<(Session, Option<Place>, Who, Relayed), WireError> {
     let hello = read(wire, HELLO, HELLO_BYTES_MAX).await?;
     let hello: Hello = serde_json::from_slice(&hello).map_err(|error| protocol_violation(format!("invalid startup packet: {error}")))?;
     check(door, &hello).map_err(WireError::Protocol)?;
     let mut state = vec![];
     for _ in 0..hello.entries {
         state
-            .push(state_entry(&read(wire, STATE, STATE_BYTES_MAX).await?).ok_or_else(|| protocol_violation("invalid state of a session"))?);
+            .push(state_entry(&read(wire, STATE, ENTRY_BYTES_MAX).await?).ok_or_else(|| protocol_violation("invalid state of a session"))?);
     }
     // A proxy has counted its parked sessions as its clients.
     let place = if door.proxy.is_some() { None } else { Some(door.place()?) };
@@ -173,7 +176,7 @@ async fn open(door: &Arc<Door>, wire: &mut Wire) -> Result<(Session, Option<Plac
         welcome(wire, &session, pid, secret);
     }
     hello.lost_block.into_iter().for_each(|is_untold| session.lose_block(is_untold));
-    Ok((session, place, who, !state.is_empty()))
+    Ok((session, place, who, Relayed { pin: None, state: StateAccount::new(&state), was_ready: !state.is_empty() }))
 }
 
 fn check(door: &Door, hello: &Hello) -> Result<(), SqlError> {
@@ -195,25 +198,27 @@ fn check(door: &Door, hello: &Hello) -> Result<(), SqlError> {
 /// What a connection has told its proxy.
 pub(crate) struct Relayed {
     pin: Option<&'static str>,
+    state: StateAccount,
     /// The client has had its ReadyForQuery from the session's last node.
     pub(crate) was_ready: bool,
 }
 
 impl Connection {
-    fn relayed(mut self, was_ready: bool) -> Connection {
-        self.relayed = Some(Relayed { pin: None, was_ready });
-        self
-    }
-
     /// Sends the proxy, if there is one, what has changed in the session's state.
     pub(crate) fn tell_proxy(&mut self) {
         let Some(relayed) = &mut self.relayed else { return };
-        for (key, value) in self.session.take_state_changes() {
+        let entries = relayed.state.entries_to_send(self.session.take_state_changes());
+        let pin = self.session.pin(relayed.state.withholds().then_some(LARGE_STATE));
+        let has_changed = std::mem::replace(&mut relayed.pin, pin) != pin;
+        // The node may be lost between two messages, and the proxy must not move a state that lacks an entry.
+        if let Some(pin) = pin.filter(|_| has_changed) {
+            put_control(&mut self.wire.output, PIN, &[pin.as_bytes()]);
+        }
+        for (key, value) in entries {
             put_state(&mut self.wire.output, &key, &value);
         }
-        let pin = self.session.pin();
-        if std::mem::replace(&mut relayed.pin, pin) != pin {
-            put_control(&mut self.wire.output, PIN, &[pin.unwrap_or_default().as_bytes()]);
+        if has_changed && pin.is_none() {
+            put_control(&mut self.wire.output, PIN, &[]);
         }
     }
 }

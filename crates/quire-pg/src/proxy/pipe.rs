@@ -64,15 +64,36 @@ impl Pipe {
         poll_fn(|context| self.poll_drain(context)).await
     }
 
-    /// The next message with its header, from a node.
-    pub(crate) async fn message(&mut self) -> io::Result<Bytes> {
+    /// The type and the whole length of a node's next message, which stays in the input.
+    pub(crate) async fn next_header(&mut self) -> io::Result<(u8, usize)> {
         loop {
             match header(&self.input) {
                 Some((_, 0)) => return Err(io::Error::new(io::ErrorKind::InvalidData, "invalid message length")),
-                Some((_, length)) if length <= self.input.len() => return Ok(self.input.split_to(length).freeze()),
-                _ => poll_fn(|context| self.poll_fill(context)).await?,
+                Some(header) => return Ok(header),
+                None => self.fill().await?,
             }
         }
+    }
+
+    /// Takes a node's next message, with its header. Of a message longer than `bytes_max`, the rest is dropped as it comes.
+    pub(crate) async fn message(&mut self, bytes_max: usize) -> io::Result<Bytes> {
+        let (_, length) = self.next_header().await?;
+        let kept = length.min(bytes_max);
+        while self.input.len() < kept {
+            self.fill().await?;
+        }
+        let message = self.input.split_to(kept).freeze();
+        self.rest = length - kept;
+        self.pass_rest(None);
+        while self.rest > 0 {
+            self.fill().await?;
+            self.pass_rest(None);
+        }
+        Ok(message)
+    }
+
+    async fn fill(&mut self) -> io::Result<()> {
+        poll_fn(|context| self.poll_fill(context)).await
     }
 
     /// Moves what has come of a long message to an output, or drops it.

@@ -18,14 +18,19 @@ use crate::proxy::Proxy;
 use crate::proxy::balancer::Advice;
 use crate::proxy::pipe::{Pipe, header};
 use crate::proxy::requests::{HEAD_BYTES, Next, Requests, is_one_request, next_request, unknown_outcome};
-use crate::proxy::upstream::{Refusal, State, Upstream, error_message};
+use crate::proxy::upstream::{Refusal, Upstream, error_message};
 use crate::relayed::{ANSWERED, CONTROL, ENDED, Hello, PIN, STATE, is_counted, state_entry};
 use crate::serve::{Door, FAREWELL};
+use crate::session_state::{LARGE_STATE, STATE_BYTES_MAX, State};
 use crate::startup::shutting_down;
 
 /// A side is not read while so much waits to be sent to the other, so a slow client holds its query back.
 const BUFFERED_MAX: usize = 64 << 10;
 const _: () = assert!(HEAD_BYTES <= BUFFERED_MAX, "the beginning of a message fits the buffer");
+/// A parked session costs the proxy many times the size of its state. When the state has grown by so much, the session needs a node.
+const PARKED_GROWTH_BYTES_MAX: usize = 256 << 10;
+/// With a larger state a parked session needs a node too, while the state can still move: one request adds less than the difference.
+const PARKED_STATE_BYTES_MAX: usize = STATE_BYTES_MAX - 32 * HEAD_BYTES;
 
 /// The status in ReadyForQuery.
 const IDLE: u8 = b'I';
@@ -57,6 +62,12 @@ struct Stay {
     /// What the node has said of its next ReadyForQuery.
     answered: u64,
     pin: Option<String>,
+    /// The node has sent more state than the proxy keeps, so the session cannot move any more.
+    has_lost_state: bool,
+    /// The size of the state when the session came to the node.
+    first_state_bytes: usize,
+    /// The rest of the node's current message is dropped, not passed to the client.
+    drops_rest: bool,
     /// The client has got a part of an answer.
     is_answering: bool,
     is_copying_in: bool,
@@ -105,7 +116,7 @@ pub(crate) async fn run(door: &Arc<Door>, proxy: &Proxy, client: Pipe, hello: He
     metrics::gauge!("quire_proxy_sessions").increment(1);
     let _counted = Counted;
     let listed = door.engine.relayed_session(hello.pid);
-    let (state, status, terminate) = (State::new(), None, listed.terminate.clone());
+    let (state, status, terminate) = (State::default(), None, listed.terminate.clone());
     let mut relay =
         Relay { door, proxy, hello, client, state, status, is_skipping: false, should_look: false, has_repeated: false, terminate };
     let Err(End(last)) = tokio::select! {
@@ -119,19 +130,32 @@ pub(crate) async fn run(door: &Arc<Door>, proxy: &Proxy, client: Pipe, hello: He
 }
 
 impl Stay {
-    fn new(upstream: Upstream) -> Stay {
+    fn new(upstream: Upstream, state: &State) -> Stay {
         let (requests, pin) = (Requests::default(), None);
         Stay {
             upstream,
             requests,
             answered: 0,
             pin,
+            has_lost_state: false,
+            first_state_bytes: state.bytes(),
+            drops_rest: false,
             is_answering: false,
             is_copying_in: false,
             takes_rest: false,
             is_ended: false,
             allowance: 0,
         }
+    }
+
+    /// What keeps the session on its node.
+    fn pin(&self) -> Option<&str> {
+        self.pin.as_deref().or(self.has_lost_state.then_some(LARGE_STATE))
+    }
+
+    /// Whether a parked session may add to its state.
+    fn has_room(&self, state: &State) -> bool {
+        self.pin().is_none() && state.bytes() <= PARKED_STATE_BYTES_MAX.min(self.first_state_bytes + PARKED_GROWTH_BYTES_MAX)
     }
 
     fn is_parked(&self) -> bool {
@@ -184,16 +208,18 @@ impl Relay<'_> {
 
     /// On a node of the group, or else parked.
     async fn open_anywhere(&mut self) -> Result<Stay, End> {
-        Ok(Stay::new(match self.proxy.open(self.door, &self.hello, &self.state).await? {
+        let upstream = match self.proxy.open(self.door, &self.hello, &self.state).await? {
             Some(upstream) => upstream,
             None => Upstream::here(self.door, &self.hello, &self.state).await?,
-        }))
+        };
+        Ok(Stay::new(upstream, &self.state))
     }
 
     /// Moves the session if its node stops or has too many. A session that cannot be opened elsewhere stays, and tries again later.
     async fn rebalance(&mut self, mut stay: Stay) -> Stay {
         self.should_look = false;
-        let Some(seat) = stay.upstream.seat.as_mut().filter(|_| stay.pin.is_none()) else { return stay };
+        let may_move = stay.pin().is_none();
+        let Some(seat) = stay.upstream.seat.as_mut().filter(|_| may_move) else { return stay };
         let moved = match seat.advice() {
             Advice::Stay => return stay,
             Advice::MoveTo(better) => Upstream::on(self.door, *better, &self.hello, &self.state).await,
@@ -204,7 +230,7 @@ impl Relay<'_> {
             return stay;
         };
         metrics::counter!("quire_proxy_moves_total").increment(1);
-        Stay::new(upstream)
+        Stay::new(upstream, &self.state)
     }
 
     /// Moves a parked session to a node, for which it waits. If none comes, the request that waits fails.
@@ -215,7 +241,7 @@ impl Relay<'_> {
             () = self.terminate.triggered() => return Err(terminated().into()),
         };
         let error = match woken {
-            Ok(upstream) => return Ok(Stay::new(upstream)),
+            Ok(upstream) => return Ok(Stay::new(upstream, &self.state)),
             Err(error) => error,
         };
         // The refused request might end a block, or begin the one that the requests behind it are meant for.
@@ -250,7 +276,7 @@ impl Relay<'_> {
             false => unknown_outcome().with_detail(reason),
         };
         let Some(status) = self.status else { return Err(ended("The session was just being opened.".into()).into()) };
-        if let Some(pin) = &lost.pin {
+        if let Some(pin) = lost.pin() {
             return Err(ended(format!("The session cannot move to another node because of its {pin}.")).into());
         }
         // Parsing may take long.
@@ -364,21 +390,23 @@ impl Relay<'_> {
                 return None;
             }
             if stay.is_parked() && stay.allowance == 0 {
-                let status = self.status.filter(|_| stay.requests.are_answered())?;
+                // The proxy may answer the request itself, so the client must have taken the earlier answers.
+                let status = self.status.filter(|_| stay.requests.are_answered() && self.client.output.len() < BUFFERED_MAX)?;
                 match next_request(&self.client.input, &self.state) {
                     Next::Incomplete => return None,
-                    Next::Chatter(bytes) if status == IDLE => stay.allowance = bytes,
+                    Next::Chatter(bytes) if status == IDLE && stay.has_room(&self.state) => stay.allowance = bytes,
                     Next::Chatter(_) | Next::Work => return Some(Event::NeedsCompute),
                 }
             }
             let head = length.min(HEAD_BYTES);
             stay.upstream.pipe.output.extend_from_slice(self.client.input.get(..head)?);
-            let head = self.client.input.split_to(head).freeze();
-            (self.client.rest, stay.allowance) = (length - head.len(), stay.allowance.saturating_sub(length));
-            stay.takes_rest = true;
             if is_counted(kind) {
-                stay.requests.note(head);
+                // A slice would keep the whole buffer alive until the answer.
+                stay.requests.note(Bytes::copy_from_slice(&self.client.input[..head]));
             }
+            self.client.input.advance(head);
+            (self.client.rest, stay.allowance) = (length - head, stay.allowance.saturating_sub(length));
+            stay.takes_rest = true;
         }
     }
 
@@ -386,18 +414,24 @@ impl Relay<'_> {
     fn pass_answers(&mut self, stay: &mut Stay) -> Option<()> {
         loop {
             let node = &mut stay.upstream.pipe;
-            node.pass_rest(Some(&mut self.client.output));
+            node.pass_rest((!stay.drops_rest).then_some(&mut self.client.output));
             let Some((kind, length)) = header(&node.input).filter(|_| node.rest == 0) else { return Some(()) };
             if length > BUFFERED_MAX && kind != CONTROL {
-                (node.rest, stay.is_answering) = (length, true);
+                (node.rest, stay.drops_rest, stay.is_answering) = (length, false, true);
                 continue;
+            }
+            if length > BUFFERED_MAX {
+                let Some(&control) = node.input.get(HEADER_BYTES) else { return Some(()) };
+                // Only entries of the state are so long. Another message would be of a later version, which does not depend on it.
+                if control != STATE || length > STATE_BYTES_MAX {
+                    (node.rest, stay.drops_rest) = (length, true);
+                    stay.has_lost_state |= control == STATE;
+                    continue;
+                }
             }
             let Some(message) = node.input.get(..length) else { return Some(()) };
             match (kind, message.get(HEADER_BYTES..)?) {
-                (CONTROL, [STATE, entry @ ..]) => match state_entry(entry)? {
-                    (key, value) if value.is_empty() => drop(self.state.remove(&key)),
-                    (key, value) => drop(self.state.insert(key, value)),
-                },
+                (CONTROL, [STATE, entry @ ..]) => stay.has_lost_state |= !self.state.set(state_entry(entry)?),
                 (CONTROL, [PIN, pin @ ..]) => stay.pin = (!pin.is_empty()).then(|| String::from_utf8_lossy(pin).into_owned()),
                 (CONTROL, [ANSWERED, count @ ..]) => stay.answered = u64::from_be_bytes(count.try_into().ok()?),
                 (CONTROL, [ENDED]) => stay.is_ended = true,
@@ -416,6 +450,10 @@ impl Relay<'_> {
                 }
             }
             node.input.advance(length);
+            if length > BUFFERED_MAX {
+                // The buffer has grown to the size of the entry.
+                node.input = BytesMut::from(&node.input[..]);
+            }
         }
     }
 }

@@ -7,7 +7,7 @@ use quire_sql::{STATEMENT_KEY, SqlError, StatementKind, is_short, lost_transacti
 
 use crate::frame::HEADER_BYTES;
 use crate::proxy::pipe::header;
-use crate::proxy::upstream::State;
+use crate::session_state::State;
 
 /// So much of each message is kept until it is answered, and so many messages. With more, nothing is known of a lost request.
 pub(super) const HEAD_BYTES: usize = 32 << 10;
@@ -130,8 +130,14 @@ pub(super) fn next_request(input: &[u8], state: &State) -> Next {
         }
         let Some(message) = input.get(end..end + length) else { break };
         end += length;
-        // To describe a statement is to plan it, so the text of a Parse counts too.
-        let kinds = if kind == b'P' { reader.parse(message) } else { reader.runs(message) };
+        // To parse, bind or describe a statement is to plan it, so its text counts as if it ran.
+        let kinds = match (kind, strings(message)) {
+            (b'P', _) => reader.parse(message),
+            (b'B', [_, Some(statement)]) | (b'D', [Some([b'S', statement @ ..]), _]) => {
+                reader.runs(message).and(reader.prepared(statement))
+            }
+            _ => reader.runs(message),
+        };
         if !kinds.is_some_and(|kinds| kinds.iter().all(|kind| *kind == StatementKind::Chatter)) {
             return Next::Work;
         }
@@ -178,7 +184,7 @@ impl<'a> Reader<'a> {
         if let Some(kinds) = self.statements.get(name) {
             return kinds.clone();
         }
-        let entry = self.state.get(&format!("{STATEMENT_KEY}{}", std::str::from_utf8(name).ok()?))?;
+        let entry = self.state.entries().get(&format!("{STATEMENT_KEY}{}", std::str::from_utf8(name).ok()?))?;
         statement_text(entry).map_or(Some(vec![StatementKind::Work]), |text| self.kinds(Some(text.as_bytes())))
     }
 
@@ -217,7 +223,7 @@ mod tests {
     fn lost(is_in_block: bool, messages: Vec<Vec<u8>>) -> Option<(Vec<(&'static str, bool)>, bool)> {
         let mut requests = Requests::default();
         messages.into_iter().for_each(|message| requests.note(message.into()));
-        let loss = requests.loss(is_in_block, &State::new())?;
+        let loss = requests.loss(is_in_block, &State::default())?;
         Some((loss.errors.iter().map(|(error, is_in_block)| (error.code, *is_in_block)).collect(), loss.is_harmless))
     }
 
@@ -237,7 +243,7 @@ mod tests {
 
     #[test]
     fn a_health_check_needs_no_compute_node() {
-        let next = |messages: &[Vec<u8>]| next_request(&messages.concat(), &State::new());
+        let next = |messages: &[Vec<u8>]| next_request(&messages.concat(), &State::default());
         for form in [query, extended] {
             assert_eq!(next(&[form("SELECT 1"), form("SELECT * FROM t")].concat()), Next::Chatter(form("SELECT 1").concat().len()));
             assert_eq!(next(&form("SELECT * FROM t")), Next::Work);
@@ -251,7 +257,7 @@ mod tests {
             let messages: Vec<Vec<u8>> = messages.iter().map(|(kind, body)| message(kind.as_bytes()[0], body)).collect();
             let bytes = messages.concat();
             let bytes = &bytes[..bytes.len().saturating_sub(cut)];
-            if let Next::Chatter(end) = next_request(bytes, &State::new()) {
+            if let Next::Chatter(end) = next_request(bytes, &State::default()) {
                 prop_assert!(end <= bytes.len());
             }
             prop_assert!(lost(false, messages.clone()).is_none_or(|(errors, _)| errors.len() <= messages.len()));

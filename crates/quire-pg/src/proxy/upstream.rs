@@ -1,6 +1,5 @@
 //! Opening a session on a compute node, or in the proxy's own engine.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -16,14 +15,14 @@ use crate::proxy::balancer::Seat;
 use crate::proxy::pipe::Pipe;
 use crate::relayed::{ACCEPTED, CONTROL, HELLO, Hello, put_control, put_state};
 use crate::serve::Door;
+use crate::session_state::State;
 
 /// A node on the same network answers in microseconds; one that takes so long is gone.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// While a statement waits for a node: how often the nodes that have refused it are tried again, and the wake is looked at.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-
-/// A session's state as its node has reported it.
-pub(crate) type State = BTreeMap<String, Vec<u8>>;
+/// A node's first message: an error may quote the startup packet, which has up to 10,000 bytes.
+const FIRST_MESSAGE_BYTES_MAX: usize = 64 << 10;
 
 /// A session on a node.
 pub(crate) struct Upstream {
@@ -89,12 +88,17 @@ async fn open(door: &Door, node: &Peer, hello: &Hello, state: &State) -> Result<
     let connected = clock::timeout(CONNECT_TIMEOUT, door.engine.peers().connect_session(&node.address)).await;
     let io = connected.map_err(|error| unreachable_node(node, error))?.map_err(|error| unreachable_node(node, error))?;
     let mut pipe = Pipe::new(io, BytesMut::new(), BytesMut::new());
-    let hello = Hello { token: node.token.clone(), entries: state.len(), ..hello.clone() };
+    let hello = Hello { token: node.token.clone(), entries: state.entries().len(), ..hello.clone() };
     put_control(&mut pipe.output, HELLO, &[&serde_json::to_vec(&hello).expect("a hello is plain data")]);
-    state.iter().for_each(|(key, value)| put_state(&mut pipe.output, key, value));
+    state.entries().iter().for_each(|(key, value)| put_state(&mut pipe.output, key, value));
     let answer = clock::timeout(door.options.startup_timeout, async {
         pipe.drain().await?;
-        pipe.message().await
+        // The buffer has grown to the size of the state.
+        pipe.output = BytesMut::new();
+        match pipe.next_header().await? {
+            (_, length) if length <= FIRST_MESSAGE_BYTES_MAX => pipe.message(length).await,
+            _ => Err(std::io::Error::other("its first message is too long")),
+        }
     });
     let message = answer.await.map_err(|error| unreachable_node(node, error))?.map_err(|error| unreachable_node(node, error))?;
     match (message[0], message.get(HEADER_BYTES)) {
@@ -121,7 +125,9 @@ impl Proxy {
             match Upstream::on(door, seat, hello, state).await {
                 Ok(upstream) => return Ok(Some(upstream)),
                 Err(refusal) if !refusal.is_of_node => return Err(refusal),
-                Err(refusal) if state.is_empty() && field(&refusal.message, b'C').as_deref() == Some("53300") => full = Some(refusal),
+                Err(refusal) if state.entries().is_empty() && field(&refusal.message, b'C').as_deref() == Some("53300") => {
+                    full = Some(refusal)
+                }
                 Err(_) => {}
             }
         }

@@ -162,15 +162,15 @@ impl Session {
         self.mobility.as_mut().is_some_and(|mobility| std::mem::take(&mut mobility.is_lost))
     }
 
-    /// What keeps the session on this node, beside a transaction.
-    pub fn pin(&self) -> Option<&'static str> {
+    /// What keeps the session on this node, beside a transaction. `of_connection` is a reason that the session itself does not know of.
+    pub fn pin(&self, of_connection: Option<&'static str>) -> Option<&'static str> {
         let pins = [
             (self.temp.schema.is_some(), "temporary objects"),
             (self.advisory_locks.outlast_transaction(), "advisory locks"),
             (self.statement.cell.inbox.listens(), "LISTEN"),
             (self.statement.cursors.lock().values().any(|cursor| cursor.is_kept), "held cursors"),
         ];
-        let pin = pins.into_iter().find_map(|(applies, pin)| applies.then_some(pin));
+        let pin = pins.into_iter().find_map(|(applies, pin)| applies.then_some(pin)).or(of_connection);
         self.listed.pin(pin);
         pin
     }

@@ -1,0 +1,102 @@
+//! The copy of a session's state that its proxy keeps, and the limit on its size.
+//!
+//! A node withholds the entries that would pass the limit, and pins the session until they fit. The proxy checks the limit too, because
+//! nodes of earlier versions send every entry.
+
+use std::collections::{BTreeMap, HashMap};
+
+use quire_sql::StateEntry;
+
+/// Room for 2,000 prepared statements of the size that an ORM writes. A proxy with 1 GiB holds 200 such sessions.
+pub(crate) const STATE_BYTES_MAX: usize = 4 << 20;
+/// What a map spends on an entry beside its key and value.
+const ENTRY_OVERHEAD_BYTES: usize = 128;
+/// The value of `quire_sessions.pinned_by` for a session whose state is over the limit.
+pub(crate) const LARGE_STATE: &str = "large session state";
+
+/// What an entry counts towards the limit. An empty value stands for no entry.
+fn entry_bytes(key: &str, value: &[u8]) -> usize {
+    if value.is_empty() { 0 } else { key.len() + value.len() + ENTRY_OVERHEAD_BYTES }
+}
+
+/// A session's state in the proxy, as its node has reported it.
+#[derive(Default)]
+pub(crate) struct State {
+    entries: BTreeMap<String, Vec<u8>>,
+    bytes: usize,
+}
+
+impl State {
+    pub(crate) fn entries(&self) -> &BTreeMap<String, Vec<u8>> {
+        &self.entries
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Replaces or removes an entry. False if the new value does not fit; the state then lacks the entry.
+    pub(crate) fn set(&mut self, (key, value): StateEntry) -> bool {
+        self.bytes -= self.entries.remove(&key).map_or(0, |old| entry_bytes(&key, &old));
+        let bytes = self.bytes + entry_bytes(&key, &value);
+        let fits = bytes <= STATE_BYTES_MAX;
+        if fits && !value.is_empty() {
+            self.bytes = bytes;
+            self.entries.insert(key, value);
+        }
+        fits
+    }
+}
+
+/// A node's account of the [`State`] in its session's proxy.
+#[derive(Default)]
+pub(crate) struct StateAccount {
+    /// The size of each entry that the proxy has, and the sum.
+    sent: HashMap<String, usize>,
+    sent_bytes: usize,
+    /// The entries that have not fitted, and the sum of their sizes.
+    withheld: HashMap<String, Vec<u8>>,
+    withheld_bytes: usize,
+}
+
+impl StateAccount {
+    /// For a session that has come with this state.
+    pub(crate) fn new(state: &[StateEntry]) -> StateAccount {
+        let sent: HashMap<_, _> = state.iter().map(|(key, value)| (key.clone(), entry_bytes(key, value))).collect();
+        StateAccount { sent_bytes: sent.values().sum(), sent, ..StateAccount::default() }
+    }
+
+    /// Whether the proxy lacks a part of the state.
+    pub(crate) fn withholds(&self) -> bool {
+        !self.withheld.is_empty()
+    }
+
+    /// Turns changes of the session's state into the entries to send. For a value that is withheld, the proxy drops the older value.
+    pub(crate) fn entries_to_send(&mut self, mut changes: Vec<StateEntry>) -> Vec<StateEntry> {
+        for (key, value) in &mut changes {
+            self.sent_bytes -= self.sent.remove(key.as_str()).unwrap_or(0);
+            self.withheld_bytes -= self.withheld.remove(key.as_str()).map_or(0, |old| entry_bytes(key, &old));
+            match entry_bytes(key, value) {
+                0 => {}
+                bytes if self.sent_bytes + bytes <= STATE_BYTES_MAX => self.note_sent(key, bytes),
+                bytes => {
+                    self.withheld_bytes += bytes;
+                    self.withheld.insert(key.clone(), std::mem::take(value));
+                }
+            }
+        }
+        if self.withholds() && self.sent_bytes + self.withheld_bytes <= STATE_BYTES_MAX {
+            self.withheld_bytes = 0;
+            for (key, value) in std::mem::take(&mut self.withheld) {
+                self.note_sent(&key, entry_bytes(&key, &value));
+                changes.push((key, value));
+            }
+        }
+        changes
+    }
+
+    fn note_sent(&mut self, key: &str, bytes: usize) {
+        self.sent.insert(key.to_string(), bytes);
+        self.sent_bytes += bytes;
+    }
+}
