@@ -129,10 +129,12 @@ struct Pruned {
 }
 
 impl Scan {
-    /// Lists the work. `pruning` are the same predicates as in the spec, over the table's whole schema.
+    /// Lists the work. `pruning` are the same predicates as in the spec, over the table's whole schema. `finders` search
+    /// computed indexes for them.
     pub fn new(
         mut spec: ScanSpec,
         pruning: Vec<Arc<dyn PhysicalExpr>>,
+        finders: Vec<Arc<dyn RowFinder>>,
         source: Arc<dyn ColumnSource>,
         counters: Arc<ScanCounters>,
     ) -> Result<Arc<Scan>, ScanError> {
@@ -154,7 +156,6 @@ impl Scan {
         ScanCounters::add(&counters.row_groups, morsels.iter().filter(|morsel| morsel.begins_row_group()).count());
         let mut deleted = spec.view.deleted.clone();
         deleted.add(&spec.own.deleted);
-        let finders = source.clone().finders(&pruning, &spec.table);
         let pruning = if pruning.is_empty() { None } else { Some(conjunction(pruning)) };
         Ok(Arc::new(Scan {
             output: spec.output_schema()?,

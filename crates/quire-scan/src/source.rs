@@ -179,11 +179,6 @@ pub trait ColumnSource: Send + Sync + 'static {
         Ok(None)
     }
 
-    /// What finds the rows that filters leave by something that is computed of them.
-    fn finders(self: Arc<Self>, _filters: &[Arc<dyn PhysicalExpr>], _table: &Arc<TableDef>) -> Vec<Arc<dyn RowFinder>> {
-        vec![]
-    }
-
     /// Whether [`ColumnSource::few_rows`] gives rows.
     fn has_strips(&self) -> bool {
         false

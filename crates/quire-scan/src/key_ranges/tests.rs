@@ -192,7 +192,7 @@ impl Segments {
             spec.ordered = Some(Arc::new(self.ranges(&spec).unwrap()));
         }
         let counters = Arc::new(ScanCounters::default());
-        let scan = Scan::new(spec, filters.to_vec(), Arc::new(self.clone()), counters.clone()).unwrap();
+        let scan = Scan::new(spec, filters.to_vec(), vec![], Arc::new(self.clone()), counters.clone()).unwrap();
         let mut open: Vec<_> = (0..streams).map(|_| Box::pin(scan.partition(crate::Output::Unpacked))).collect();
         let (mut given, mut ended) = (vec![vec![]; streams], vec![false; streams]);
         for stream in turns.iter().copied().chain(0..).map(|turn| turn % streams) {
@@ -422,7 +422,7 @@ proptest! {
             let share: HashSet<_> = portable.iter().copied().filter(|(segment, group)| (segment.0 as usize + group) % nodes == node).collect();
             let mut spec = known.spec(&[]);
             spec.ordered = Some(Arc::new(known.ranges(&spec).unwrap().share(&share)));
-            let scan = Scan::new(spec, vec![], Arc::new(known.clone()), Arc::default()).unwrap();
+            let scan = Scan::new(spec, vec![], vec![], Arc::new(known.clone()), Arc::default()).unwrap();
             let rows: Vec<Given> = block_on(scan.partition(crate::Output::Unpacked).map(|batch| rows_of(&batch.unwrap())).concat());
             prop_assert!(rows.is_sorted_by_key(|row| row.0), "{rows:?}");
             prop_assert!(rows.iter().all(|row| *node_of.entry(row.0).or_insert(node) == node), "{rows:?}");

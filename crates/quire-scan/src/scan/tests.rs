@@ -235,7 +235,7 @@ impl Rows {
             share: None,
         };
         let counters = Arc::new(ScanCounters::default());
-        let scan = Scan::new(spec, filters, Arc::new(source), counters.clone()).unwrap();
+        let scan = Scan::new(spec, filters, vec![], Arc::new(source), counters.clone()).unwrap();
         let batches: Vec<RecordBatch> = block_on(scan.partition(crate::Output::Unpacked).try_collect()).unwrap();
         (concat_batches(&schema, &batches).unwrap(), counters)
     }
@@ -436,7 +436,7 @@ async fn asked_for(filters: Vec<Arc<dyn PhysicalExpr>>, limit: Option<usize>, fa
         pushdown: crate::Pushdown::Off,
         share: None,
     };
-    let scan = Scan::new(spec, filters, source.clone(), Arc::default()).unwrap();
+    let scan = Scan::new(spec, filters, vec![], source.clone(), Arc::default()).unwrap();
     let mut stream = (!matches!(reading, Reading::Unread)).then(|| Box::pin(scan.partition(crate::Output::Unpacked)));
     scan.begin().unwrap();
     if matches!(reading, Reading::Dropped) {

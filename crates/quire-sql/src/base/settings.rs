@@ -597,6 +597,11 @@ impl Settings {
         std::mem::take(&mut self.notices)
     }
 
+    /// The parameters that users have made up, with their values.
+    pub(crate) fn custom(&self) -> &BTreeMap<String, String> {
+        &self.custom
+    }
+
     /// Every parameter, for SHOW ALL.
     pub(crate) fn all(&self) -> Vec<(String, String)> {
         all().iter().filter_map(|p| Some((p.shown_name().to_string(), self.shown(p.name).ok()?))).collect()

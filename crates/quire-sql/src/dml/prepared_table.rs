@@ -22,6 +22,7 @@ use crate::lower::domain_checks::DomainChecks;
 use crate::lower::environment::SessionEnvironment;
 use crate::planner::statement_context::StatementContext;
 use crate::program::expr::{Frame, RowExpr};
+use crate::table::index_settings::IndexSettings;
 use crate::table::unique_key::{UniqueKey, arrow_error};
 use crate::transaction::row_keys::IndexedKey;
 use crate::transaction::row_locks::row_key;
@@ -69,6 +70,9 @@ impl PreparedTable {
     fn new(cx: &StatementContext, def: &Arc<TableDef>) -> Result<PreparedTable, SqlError> {
         let (catalog, access) = (cx.cell.catalog(), cx.engine.source.access(def));
         let keys = cx.unique_keys(def)?.into_iter().map(|key| IndexedKey::new(&access, key)).collect::<Result<Vec<_>, _>>()?;
+        if keys.iter().filter_map(|key| key.key().form.as_ref()?.settings()).any(IndexSettings::has_explicit_reads) {
+            return Err(SqlError::unsupported("a prepared key that calls current_setting"));
+        }
         let effects = KeyEffects::of(def, cx.engine.references.to(def.id, &catalog), &cx.cell)?;
         let mut table = PreparedTable {
             def: def.clone(),

@@ -276,10 +276,9 @@ impl<'a> RowWriter<'a> {
         let events = RowEvents { operation, old, new };
         for key in &table.keys {
             if self.waiting.changes_computed_key && key.key().form.is_some() && !self.is_decided(key) {
-                let values = |rows: &Option<RecordBatch>| {
-                    rows.as_ref().map_or_else(|| Ok(vec![None; events.rows()]), |rows| key.computed_values(rows))
-                };
-                for (old, new) in values(&events.old)?.into_iter().zip(values(&events.new)?) {
+                let old = events.old.as_ref().map_or_else(|| Ok(vec![None; events.rows()]), |rows| key.stored_values(rows))?;
+                let new = events.new.as_ref().map_or_else(|| Ok(vec![None; events.rows()]), |rows| key.computed_values(rows))?;
+                for (old, new) in old.into_iter().zip(new) {
                     self.note_key(old, new, true, transaction)?;
                 }
             }

@@ -1,53 +1,83 @@
 //! Compiles the expressions and predicates of indexes. The results are cached beside the tables' pages, and all sessions share them.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 
-use datafusion::common::Result;
-use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::datasource::DefaultTableSource;
 use datafusion::execution::SessionState;
-use datafusion::logical_expr::LogicalPlan;
+use datafusion::physical_expr::PhysicalExpr;
 use quire_binder::collations::ordered_form;
-use quire_binder::tree::Expr;
 use quire_binder::tree::walk::Node;
+use quire_binder::tree::{Expr, ExprKind, Function};
 use quire_binder::{Clause, Type};
-use quire_types::{Catalog, FunctionBody, FunctionDef, IndexForm, KeyPart, SqlType, TableDef};
-use quire_walk::PlanWalk;
+use quire_functions::functions::InStyle;
+use quire_types::{Catalog, FunctionDef, IndexForm, KeyPart, SqlType, TableDef};
 
 use crate::SqlError;
-use crate::lower::definitions::{bind_over, if_meaningful};
+use crate::base::settings::Settings;
+use crate::lower::definitions::{BoundRow, bind_over, if_meaningful};
+use crate::lower::environment::SessionEnvironment;
+use crate::planner::index_values::{Purpose, SettingSource, own_search_path, path_setting};
+use crate::planner::settings_read::{function_texts, settings_read};
 use crate::planner::statement_context::StatementContext;
-use crate::table::key_form::{FormParts, KeyForm};
+use crate::table::computed_indexes::SearchedForms;
+use crate::table::index_settings::{IndexSettings, SettingValues};
+use crate::table::key_form::KeyForm;
 use crate::table::page_reader::PageColumns;
-use crate::table::partitions::part_type;
-use crate::table::provider::QuireTable;
 use crate::table::run_form::{IndexExpressions, RunForm, declared_indexes};
 use crate::table::run_forms::Forms;
 use crate::transaction::scope::ScopeCell;
 
-/// Gives the scope in which an index calls these functions of users. A form outlives the session that made it, so it cannot use that one's.
+/// Gives the scope in which an index calls users' functions, with these run-time parameters. A form outlives the session that made it,
+/// so it cannot use that session's scope.
 #[derive(Default)]
 pub(crate) struct IndexScopes(pub(crate) OnceLock<Box<OpenScope>>);
 
-type OpenScope = dyn Fn(Arc<Catalog>, &TableDef, &[Arc<FunctionDef>]) -> Result<ScopeCell, SqlError> + Send + Sync;
+type OpenScope = dyn Fn(Arc<Catalog>, &TableDef, SettingValues) -> Result<ScopeCell, SqlError> + Send + Sync;
 
 impl StatementContext {
-    /// The forms of all runs of a table.
+    /// The forms of the runs that a table's segments store.
     pub(crate) fn run_forms(&self, table: &TableDef) -> Result<Forms, SqlError> {
         run_forms(&self.context.state_ref().read(), &self.cell, &self.engine.source, table)
     }
+
+    /// The forms that the session's statements may search.
+    pub(crate) fn searched_forms(&self, table: &TableDef) -> Result<Vec<Arc<RunForm>>, SqlError> {
+        searched_forms(&self.context.state_ref().read(), &self.cell, table)
+    }
+}
+
+/// The forms of the runs that a table's segments store.
+pub(crate) fn run_forms(state: &SessionState, cell: &ScopeCell, source: &PageColumns, table: &TableDef) -> Result<Forms, SqlError> {
+    forms_for(state, source, &SettingSource::new(cell, table, Purpose::Storage))
+}
+
+/// Lets the scans of a session ask for the forms that they may search.
+pub(crate) fn forms_for_scans(cell: Weak<ScopeCell>) -> SearchedForms {
+    SearchedForms(Box::new(move |table| {
+        let gone = || SqlError::internal("the session is gone");
+        let cell = cell.upgrade().ok_or_else(gone)?;
+        let state = cell.state().ok_or_else(gone)?;
+        searched_forms(&state.read_recursive(), &cell, table)
+    }))
+}
+
+/// The forms whose keys are what the session's own statements compute.
+fn searched_forms(state: &SessionState, cell: &ScopeCell, table: &TableDef) -> Result<Vec<Arc<RunForm>>, SqlError> {
+    let given = SettingSource::new(cell, table, Purpose::Search);
+    let (forms, path) = (forms_for(state, cell.source(), &given)?, cell.settings().lock().search_path());
+    let is_searchable = |form: &&Arc<RunForm>| form.settings.as_ref().is_none_or(|read| read.is_searchable(&given.catalog, &path));
+    Ok(forms.iter().filter(is_searchable).cloned().collect())
 }
 
 /// The forms of all runs of a table. An index whose SQL no longer binds has none, so that the table can still be read.
-pub(crate) fn run_forms(state: &SessionState, cell: &ScopeCell, source: &PageColumns, table: &TableDef) -> Result<Forms, SqlError> {
-    let catalog = cell.catalog();
-    source.runs.get(table, &catalog, &|| {
+fn forms_for(state: &SessionState, source: &PageColumns, given: &SettingSource<'_>) -> Result<Forms, SqlError> {
+    let table = given.table;
+    source.runs.get(table, &given.catalog, &|read| given.agrees(read), &|| {
         let mut forms = vec![];
-        for (ordinal, index) in all_indexes(&catalog, table) {
+        for (ordinal, index) in all_indexes(&given.catalog, table) {
             if index.texts().next().is_none() {
                 forms.extend(RunForm::of_index(table, ordinal, &index, None));
-            } else if let Some(sql) = if_meaningful(expressions(state, cell, table, &index))? {
+            } else if let Some(sql) = if_meaningful(expressions(state, given, &index))? {
                 forms.extend(RunForm::of_index(table, ordinal, &index, Some(&sql)));
             }
         }
@@ -62,7 +92,7 @@ pub(crate) fn all_indexes(catalog: &Catalog, table: &TableDef) -> Vec<(u32, Inde
     declared_indexes(table).chain(collated).collect()
 }
 
-/// How the keys of a table's unique index are computed.
+/// How the session computes the keys of a table's unique index.
 pub(crate) fn key_form(
     state: &SessionState,
     cell: &ScopeCell,
@@ -70,18 +100,12 @@ pub(crate) fn key_form(
     table: &TableDef,
     index: &IndexForm,
 ) -> Result<Arc<KeyForm>, SqlError> {
-    source.forms.get(table, index, &run_forms(state, cell, source, table)?, || {
-        let IndexExpressions { reads, keys, predicate, definitions } = expressions(state, cell, table, index)?;
-        Ok(FormParts {
-            reads,
-            predicate,
-            definitions,
-            keys: keys.into_iter().zip(index.keys.iter().map(|key| part_type(table, &key.part))).collect(),
-        })
-    })
+    let (runs, given) = (run_forms(state, cell, source, table)?, SettingSource::new(cell, table, Purpose::Uniqueness));
+    source.forms.get(table, index, &runs, &|read| given.agrees(read), || expressions(state, &given, index))
 }
 
-fn expressions(state: &SessionState, cell: &ScopeCell, table: &TableDef, index: &IndexForm) -> Result<IndexExpressions, SqlError> {
+fn expressions(state: &SessionState, given: &SettingSource<'_>, index: &IndexForm) -> Result<IndexExpressions, SqlError> {
+    let (cell, table, catalog) = (given.cell, given.table, &given.catalog);
     let clauses = index.keys.iter().filter(|key| matches!(key.part, KeyPart::Expression { .. })).map(|_| Clause::IndexExpression);
     let mut row = bind_over(cell, table, &index.texts().zip(clauses.chain([Clause::IndexPredicate])).collect::<Vec<_>>())?;
     for (at, key) in index.keys.iter().enumerate() {
@@ -93,22 +117,96 @@ fn expressions(state: &SessionState, cell: &ScopeCell, table: &TableDef, index: 
     }
     let reads = row.reads();
     row.columns = reads.iter().map(|place| row.columns[*place].clone()).collect();
-    let functions = named_functions(&cell.catalog(), index);
-    let scopes = state.config().get_extension::<IndexScopes>().filter(|_| !functions.is_empty());
-    let own_cell = scopes.as_ref().and_then(|scopes| scopes.0.get()).map(|open| open(cell.catalog(), table, &functions)).transpose()?;
-    let mut keys = row.compile(state, own_cell.as_ref().unwrap_or(cell))?;
+    let checks = domain_checks(catalog, &row.exprs);
+    let texts: Vec<&str> = index.texts().chain(checks.iter().map(String::as_str)).collect();
+    let functions = named_functions(catalog, &texts);
+    let read = settings_read(&SessionEnvironment::new(cell), &row.exprs, &functions, &checks);
+    let read = read.map(|read| IndexSettings { search_path: own_search_path(catalog, table, &texts, &functions), ..read });
+    let settings = read.map(|read| given.with_values(read).map(Arc::new)).transpose()?;
+    let mut keys = match &settings {
+        Some(settings) => compile_apart(state, given, &row, settings)?,
+        None => row.compile(state, cell)?,
+    };
     let predicate = if index.predicate.is_some() { keys.pop() } else { None };
-    let reads = reads.into_iter().map(|place| table.columns[place].id).collect();
     // A function may use a text search configuration that the index does not name.
     let searches = !functions.is_empty()
         || row.exprs.iter().any(|expr| expr.any(&mut |part| part.ty.is(Type::REGCONFIG) || part.ty.is(Type::REGDICTIONARY)));
-    let rules = if searches { cell.catalog().text_search_rules() } else { String::new() };
+    let rules = if searches { catalog.text_search_rules() } else { String::new() };
     Ok(IndexExpressions {
-        reads,
+        reads: reads.into_iter().map(|place| table.columns[place].id).collect(),
         keys,
         predicate,
-        definitions: definitions(&functions) + &rules + &attributes(&cell.catalog(), &row.exprs),
+        definitions: definitions(&functions) + &rules + &attributes(catalog, &row.exprs) + &checks.join("\0"),
+        may_fail: row.exprs.iter().any(|expr| expr.any(&mut may_fail)),
+        settings,
     })
+}
+
+/// Compiles expressions so that they run as the table's owner and by the values of `read`, whichever session evaluates them.
+fn compile_apart(
+    state: &SessionState,
+    given: &SettingSource<'_>,
+    row: &BoundRow,
+    read: &IndexSettings,
+) -> Result<Vec<Arc<dyn PhysicalExpr>>, SqlError> {
+    let scopes = state.config().get_extension::<IndexScopes>();
+    let open = scopes.as_ref().and_then(|scopes| scopes.0.get()).ok_or_else(|| SqlError::internal("indexes cannot call functions yet"))?;
+    let parameters: SettingValues = std::iter::once(path_setting(&read.search_path)).chain(read.values.iter().cloned()).collect();
+    let planning = Settings::new("", &parameters)?.in_force().planning.clone();
+    let mut state = state.clone();
+    let options = state.config_mut().options_mut();
+    options.execution.time_zone = Some(planning.time_zone.to_string());
+    options.extensions.insert(InStyle(planning.style));
+    row.compile(&state, &open(given.catalog.clone(), given.table, parameters)?)
+}
+
+/// Whether the topmost operation of an expression may raise an error. Only common operations are known not to.
+fn may_fail(expr: &Expr) -> bool {
+    let is_text = |ty: Type| matches!(ty.plain(), Type::TEXT | Type::VARCHAR | Type::BPCHAR | Type::CITEXT);
+    let is_comparison = |name: &str| matches!(name, "=" | "<>" | "<" | "<=" | ">" | ">=");
+    match &expr.kind {
+        ExprKind::Constant(_) | ExprKind::Column(_) | ExprKind::Collate(..) | ExprKind::Case(_) | ExprKind::Choice(..) => false,
+        ExprKind::And(_) | ExprKind::Or(_) | ExprKind::Not(_) | ExprKind::Is(..) => false,
+        ExprKind::Distinct(operator, _) | ExprKind::NullIf(operator, _) | ExprKind::Quantified(operator, ..) => {
+            !is_comparison(operator.name)
+        }
+        ExprKind::Array(elements) => !elements.iter().all(|element| is_text(element.ty) || element.ty.is_integer()),
+        ExprKind::Operator(operator, operands) => match operator.name {
+            "->" | "->>" | "#>" | "#>>" | "?" | "@>" => !operands[0].ty.is(Type::JSONB),
+            "||" => !operands.iter().all(|operand| is_text(operand.ty)),
+            name => !is_comparison(name),
+        },
+        ExprKind::Cast(value, _) => match (value.ty.plain(), expr.ty) {
+            (Type::INT2, Type::INT4) | (Type::INT2 | Type::INT4, Type::INT8) => false,
+            (from, Type::TEXT) => !is_text(from) && !from.is_integer(),
+            _ => true,
+        },
+        ExprKind::Call(call) => {
+            let is_safe = |name: &str| {
+                matches!(name, "lower" | "upper" | "btrim" | "ltrim" | "rtrim" | "md5" | "left" | "right" | "quire_collation_key")
+            };
+            !matches!(call.function, Function::Builtin(signature) if is_safe(signature.name))
+        }
+        _ => true,
+    }
+}
+
+/// The texts of the CHECKs of the domains that expressions cast to.
+fn domain_checks(catalog: &Catalog, exprs: &[Expr]) -> Vec<String> {
+    let mut checks = vec![];
+    for expr in exprs {
+        expr.walk(&mut |node| {
+            if let Node::Expr(Expr { kind: ExprKind::Cast(..), ty, .. }) = node {
+                let mut next = ty.definition(catalog).or_else(|| ty.element(catalog)?.definition(catalog));
+                while let Some(domain) = next.and_then(|ty| ty.domain()) {
+                    checks.extend(domain.checks.iter().map(|(_, sql)| sql.clone()));
+                    next = domain.over.and_then(|over| catalog.types.get(over));
+                }
+            }
+            true
+        });
+    }
+    checks
 }
 
 /// The attributes of the composite values in expressions. After ALTER TYPE, the same name may mean another attribute.
@@ -129,9 +227,9 @@ fn attributes(catalog: &Catalog, exprs: &[Expr]) -> String {
 }
 
 /// The users' functions that an index may call, also through each other. A body in quotes is not bound before it runs, so this goes by names.
-fn named_functions(catalog: &Catalog, index: &IndexForm) -> Vec<Arc<FunctionDef>> {
+fn named_functions(catalog: &Catalog, texts: &[&str]) -> Vec<Arc<FunctionDef>> {
     let (mut found, mut others): (Vec<Arc<FunctionDef>>, Vec<_>) = (vec![], catalog.functions.0.values().collect());
-    let mut texts: Vec<&str> = index.texts().collect();
+    let mut texts: Vec<&str> = texts.to_vec();
     while let Some(text) = texts.pop().map(str::to_lowercase) {
         for function in others.extract_if(.., |function| calls(&text, &function.name.to_lowercase().replace('"', "\"\""))) {
             texts.extend(function_texts(function));
@@ -148,11 +246,6 @@ fn calls(text: &str, name: &str) -> bool {
     })
 }
 
-fn function_texts(function: &FunctionDef) -> impl Iterator<Item = &str> {
-    let (FunctionBody::Text(sql) | FunctionBody::Parsed { sql, .. }) = &function.body;
-    function.arguments.iter().filter_map(|argument| argument.default.as_deref()).chain([sql.as_str()])
-}
-
 /// The text has no ids, so that a branch goes on using the runs of the segments that it shares.
 fn definitions(functions: &[Arc<FunctionDef>]) -> String {
     let mut all = BTreeSet::from([quire_functions::collation::VERSION.to_string()]);
@@ -162,19 +255,4 @@ fn definitions(functions: &[Arc<FunctionDef>]) -> String {
         all.insert(format!("{} {} {}", function.name, function.is_strict, texts.join("\0")));
     }
     Vec::from_iter(all).join("\0")
-}
-
-/// Makes the forms by which the scans of a plan look for rows.
-pub(crate) fn make_searched(state: &SessionState, cell: &ScopeCell, plan: &LogicalPlan) -> Result<()> {
-    plan.apply_throughout(|node| {
-        if let LogicalPlan::TableScan(scan) = node
-            && let Some(source) = scan.source.downcast_ref::<DefaultTableSource>()
-            && let Some(table) = source.table_provider.downcast_ref::<QuireTable>()
-            && let Err(error) = run_forms(state, cell, &table.source, &table.def)
-        {
-            tracing::debug!(table = table.def.name, %error, "the scan does without computed indexes");
-        }
-        Ok(TreeNodeRecursion::Continue)
-    })?;
-    Ok(())
 }

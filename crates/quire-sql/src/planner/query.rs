@@ -23,7 +23,7 @@ use crate::lower::query::Lowered;
 use crate::lower::query::survey::Survey;
 use crate::planner::per_row_subqueries::{State, physical_plan};
 use crate::planner::query_run;
-use crate::planner::{index_forms, open_relations, passes};
+use crate::planner::{open_relations, passes};
 use crate::transaction::row_handles::HANDLE_COLUMN;
 use crate::transaction::scope::ScopeCell;
 
@@ -75,7 +75,6 @@ async fn lower(
     let relations = open_relations::open(state, cell, &survey).boxed().await?;
     let Lowered { plan, schema, features } = Lowering::new(state, cell).statement(&query, survey.read, relations, is_cursor)?;
     passes::check_types(&plan, state.config_options()).map_err(datafusion_error)?;
-    index_forms::make_searched(state, cell, &plan).map_err(datafusion_error)?;
     let mut plan = passes::before_optimizer(plan, features, session).map_err(datafusion_error)?;
     // A schema that DataFusion has computed may lack the metadata of SQL types.
     if plan.schema().fields().iter().zip(schema.fields()).any(|(own, typed)| own.metadata() != typed.metadata()) {

@@ -138,6 +138,14 @@ pub(super) struct ScanSource {
     pub(super) id_offset: u64,
 }
 
+impl ScanSource {
+    /// Whether the index may lack the keys of some rows, because computing them fails.
+    #[inline]
+    pub(super) fn may_lack_rows(&self) -> bool {
+        self.path.as_ref().is_some_and(|path| path.form.may_fail)
+    }
+}
+
 /// What a scan looks for in its index.
 #[derive(Default)]
 pub(super) struct Search {

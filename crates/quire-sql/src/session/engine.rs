@@ -215,6 +215,7 @@ impl Engine {
             .with_catalog_list(Arc::new(Databases(database.clone())));
         let applicant = Applicant { admission: self.admission.clone(), cell: Arc::downgrade(cell) };
         state.config().get_or_insert_default().set_extension(Arc::new(applicant));
+        state.config().get_or_insert_default().set_extension(Arc::new(crate::planner::index_forms::forms_for_scans(Arc::downgrade(cell))));
 
         let context = SessionContext::new_with_state(state.build());
         self.functions.register(&context);

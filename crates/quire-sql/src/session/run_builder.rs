@@ -2,7 +2,7 @@
 //!
 //! Each compute node looks at the views that its sessions fetch anyway. The leader lets one node at a time work on a segment.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -14,11 +14,13 @@ use quire_kit::clock::{self, Instant};
 use quire_kit::{Backoff, random, task, threads};
 use quire_scan::ColumnSource;
 use quire_segment::{PlainRun, RUN_ROWS_MIN};
-use quire_types::{Catalog, FunctionDef, Manifest, RightsTarget, SegmentId, SegmentMeta, TableDef, TableId};
+use quire_types::{Catalog, Manifest, RightsTarget, SegmentId, SegmentMeta, TableDef, TableId};
 
 use crate::base::errors::client_error;
+use crate::base::named_role::NamedRole;
 use crate::planner::index_forms::{IndexScopes, all_indexes};
 use crate::planner::statement_context::StatementContext;
+use crate::table::index_settings::SettingValues;
 use crate::table::run_form::RunForm;
 use crate::table::run_forms::{Forms, lacking};
 use crate::transaction::scope::{Scope, ScopeCell};
@@ -37,8 +39,8 @@ const BUILD_TIMEOUT: Duration = Duration::from_secs(1800);
 /// Starts the task, which ends with the engine.
 pub(super) fn start(engine: &Arc<Engine>) {
     let (for_scopes, for_task) = (Arc::downgrade(engine), Arc::downgrade(engine));
-    let open = move |catalog: Arc<Catalog>, table: &TableDef, functions: &[Arc<FunctionDef>]| {
-        index_scope(&for_scopes.upgrade().ok_or_else(SqlError::cancelled)?, catalog, table, functions)
+    let open = move |catalog: Arc<Catalog>, table: &TableDef, parameters: SettingValues| {
+        index_scope(&for_scopes.upgrade().ok_or_else(SqlError::cancelled)?, catalog, table, parameters)
     };
     engine.template.config().get_extension::<IndexScopes>().expect("the template has the extension").0.get_or_init(|| Box::new(open));
     task::spawn("build runs", run(for_task));
@@ -152,7 +154,7 @@ impl Job {
     fn forms(&self, view: &View, table: &TableDef) -> Result<Forms, SqlError> {
         let schema = view.catalog.schemas.get(&table.schema).ok_or_else(|| SqlError::internal("a table is in no schema"))?;
         let catalog = self.engine.databases.view(schema.database, view)?.catalog.clone();
-        owner_session(&self.engine, catalog, table, &[])?.statement.run_forms(table)
+        owner_session(&self.engine, catalog, table, vec![])?.statement.run_forms(table)
     }
 
     async fn build(&self, table: &TableDef, segment: &Arc<SegmentMeta>, form: &RunForm) -> Result<Bytes, SqlError> {
@@ -174,41 +176,29 @@ fn read_error(error: quire_scan::ScanError) -> SqlError {
     SqlError::internal(error.to_string())
 }
 
-/// A session of a table's owner that no client has. It finds names in the schemas of these functions and of the table, and in `public`.
-fn owner_session(
-    engine: &Arc<Engine>,
-    catalog: Arc<Catalog>,
-    table: &TableDef,
-    functions: &[Arc<FunctionDef>],
-) -> Result<Session, SqlError> {
+/// A security-restricted session of a table's owner that no client has.
+fn owner_session(engine: &Arc<Engine>, catalog: Arc<Catalog>, table: &TableDef, parameters: SettingValues) -> Result<Session, SqlError> {
     let gone = || SqlError::internal("a table has no owner or no database");
-    let user = catalog.access.roles.get(&catalog.owner_of(RightsTarget::Relation(table.id))).ok_or_else(gone)?.name.clone();
+    let owner = catalog.owner_of(RightsTarget::Relation(table.id));
+    let user = catalog.access.roles.get(&owner).ok_or_else(gone)?.name.clone();
     let database = catalog.databases.get(&catalog.database).ok_or_else(gone)?;
-    let schemas = functions.iter().map(|function| function.schema).chain([table.schema]).filter_map(|id| catalog.schemas.get(&id));
-    let mut seen = HashSet::new();
-    let names = schemas.map(|schema| schema.name.as_str()).chain(["public"]).filter(|name| seen.insert(*name));
-    let path: Vec<String> = names.map(|name| format!("\"{}\"", name.replace('"', "\"\""))).collect();
     let options = SessionOptions {
         login: Some(Login::new(&user, &catalog.access)),
-        user,
+        user: user.clone(),
         database: database.name.clone(),
-        parameters: vec![("search_path".into(), path.join(", "))],
+        parameters,
         ..SessionOptions::default()
     };
-    let settings = Session::first_settings(&options, Some(database))?.of_session(&options, database);
+    let settings =
+        Session::first_settings(&options, Some(database))?.of_session(&options, database).restricted(NamedRole::new(owner, user));
     let session = Session::of(StatementContext::new(engine.clone(), options, Arc::new(Mutex::new(settings)))?);
     session.statement.cell.set(Scope { catalog, ..session.statement.cell.get() });
     Ok(session)
 }
 
-/// A scope whose calls of users' functions run as the table's owner, read-only, on the newest rows that the node knows.
-fn index_scope(
-    engine: &Arc<Engine>,
-    catalog: Arc<Catalog>,
-    table: &TableDef,
-    functions: &[Arc<FunctionDef>],
-) -> Result<ScopeCell, SqlError> {
-    let owner = owner_session(engine, catalog.clone(), table, functions)?.statement.cell.clone();
+/// A scope whose calls of users' functions run as the table's owner with these parameters, read-only, on the newest rows that the node knows.
+fn index_scope(engine: &Arc<Engine>, catalog: Arc<Catalog>, table: &TableDef, parameters: SettingValues) -> Result<ScopeCell, SqlError> {
+    let owner = owner_session(engine, catalog.clone(), table, parameters)?.statement.cell.clone();
     let (cell, client) = (ScopeCell::new(engine.source.clone()).in_database(catalog.database), engine.client.clone());
     cell.set(owner.get());
     cell.calls.run_apart(Arc::new(move |call| {

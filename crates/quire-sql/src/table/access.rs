@@ -25,7 +25,7 @@ use crate::table::unique_key::UniqueKey;
 const DEFINITIONS_MAX: usize = 4;
 /// Tables that are kept, at a few kilobytes each; then all begin anew.
 const TABLES_MAX: usize = 10_000;
-/// Paths and indexes that are kept of one definition. They grow only when the functions of its indexes are replaced.
+/// Paths and indexes that are kept of one definition. They grow only with the functions and settings that its indexes depend on.
 const PATHS_MAX: usize = 256;
 
 /// The [`TableAccess`] of all tables.
@@ -137,7 +137,9 @@ impl TableAccess {
         let path = |form: &Arc<RunForm>| {
             let constraint = self.def.constraints.get(form.ordinal as usize)?;
             let known = self.known_path(|path| path.checked.is_none() && Arc::ptr_eq(&path.form, form));
-            let is_unique = constraint.kind.is_unique() && constraint.deferrable == Deferrable::Not;
+            // Writers with other settings may have added rows whose keys are equal in this form.
+            let may_differ = form.settings.as_ref().is_some_and(|settings| settings.may_differ());
+            let is_unique = constraint.kind.is_unique() && constraint.deferrable == Deferrable::Not && !may_differ;
             Some(known.unwrap_or_else(|| self.keep_path(AccessPath { is_unique, ..self.new_path(&constraint.name, form.clone()) })))
         };
         forms.iter().filter_map(path).collect()

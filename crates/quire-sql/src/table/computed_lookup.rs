@@ -54,7 +54,13 @@ impl RowFinder for ComputedLookup {
 
     async fn positions(&self, search: IndexSearch<'_>) -> Result<Option<Vec<u32>>, ScanError> {
         let Some(mut span) = SpanSearch::new(&self.access, self.index.clone(), search, false).map_err(external)? else { return Ok(None) };
-        span.find(&self.values).await.map_err(external)
+        let Some(mut found) = span.find(&self.values).await.map_err(external)? else { return Ok(None) };
+        // The filters decide whether a row whose key has failed is an error.
+        if self.index.form.as_ref().is_some_and(|form| form.may_fail) {
+            found.extend(span.failed().await.map_err(external)?);
+            found.sort_unstable();
+        }
+        Ok((found.len() <= search.most).then_some(found))
     }
 }
 
@@ -70,6 +76,8 @@ pub(super) fn index_for(access: &TableAccess, form: &Arc<RunForm>, filters: &[Ar
         keys: vec![key],
         predicate: None,
         definitions: form.id.0.to_string(),
+        may_fail: form.may_fail,
+        settings: form.settings.clone(),
     });
     Some(access.index(&Arc::new(RunForm::of_index(&access.def, UNDECLARED, &index, sql.as_ref()).pop()?)))
 }

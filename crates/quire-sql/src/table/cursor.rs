@@ -24,6 +24,7 @@ use crate::table::access::{AccessPath, OpenTable};
 use crate::table::batch_index::{BatchIndex, DeadRanks};
 pub(crate) use crate::table::key_range::KeyRange;
 use crate::table::row_reader::{RowReader, Window};
+use crate::table::run_form::FAILED_KEY;
 use crate::table::spans::SegmentIndex;
 pub(crate) use crate::table::usage::CursorCounts;
 use crate::table::walk::{Head, Lookup, Rows, Walk};
@@ -123,6 +124,15 @@ impl Cursor {
     pub(crate) fn seek_terms(&mut self, wanted: Wanted) {
         self.0.lookup.terms = Some(wanted);
         self.seek_all();
+    }
+
+    /// Begins with the rows for which an expression or the predicate of the index fails. No other seek finds them.
+    pub(crate) fn seek_failed(&mut self) {
+        if self.0.lookup.index.parts().is_empty() {
+            return self.seek_terms(Wanted::Term(FAILED_KEY.to_vec()));
+        }
+        self.0.lookup.probe.set_failed();
+        self.0.begin(Direction::Unordered, 1, false);
     }
 
     /// On the path of a key: begins with the rows that have one of its keys. A key with a NULL finds none.

@@ -19,14 +19,14 @@ use quire_types::{Collation, ColumnId, IndexForm, SqlType, TableDef, TableId};
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
+use crate::table::index_settings::IndexSettings;
 use crate::table::key_runs::{UNDECLARED, equality_form};
-use crate::table::run_form::{IndexExpressions, RunForm};
+use crate::table::partitions::part_type;
+use crate::table::run_form::{IndexExpressions, RunForm, is_error_of_row};
 use crate::table::run_forms::Forms;
 use crate::table::unique_key::arrow_error;
 use crate::values::{self, TimeContext};
 
-/// The class of errors that a value is the reason of.
-const DATA_EXCEPTION: &str = "22";
 /// Forms that are kept of one table; there are seldom more.
 const OF_TABLE_MAX: usize = 64;
 /// Tables that forms are kept of.
@@ -51,20 +51,9 @@ pub(crate) struct KeyForm {
     names: OnceLock<String>,
 }
 
-/// What a form is made of beside the definition: expressions over `reads` alone.
-pub(crate) struct FormParts {
-    pub(crate) reads: Vec<ColumnId>,
-    pub(crate) predicate: Option<Arc<dyn PhysicalExpr>>,
-    pub(crate) keys: Vec<(Arc<dyn PhysicalExpr>, SqlType)>,
-    /// See [`IndexExpressions`].
-    pub(crate) definitions: String,
-}
-
 impl KeyForm {
-    fn new(table: &TableDef, index: &IndexForm, parts: FormParts) -> Result<KeyForm, SqlError> {
-        let FormParts { reads, predicate, keys, definitions } = parts;
-        let (keys, shown_types) = keys.into_iter().unzip();
-        let mut sql = IndexExpressions { reads, keys, predicate, definitions };
+    fn new(table: &TableDef, index: &IndexForm, mut sql: IndexExpressions) -> Result<KeyForm, SqlError> {
+        let shown_types = index.keys.iter().map(|key| part_type(table, &key.part)).collect();
         let ordinal = (0..).zip(&table.constraints).find(|(_, constraint)| constraint.kind.index_form() == Some(index));
         let run = equality_form(table, ordinal.map_or(UNDECLARED, |(ordinal, _)| ordinal), index, &mut sql)?;
         let IndexExpressions { reads, keys, predicate, .. } = sql;
@@ -73,6 +62,11 @@ impl KeyForm {
         let made_of = (index.clone(), columns_of(table, &reads));
         let collations = index.keys.iter().map(|key| key.equality_collation(table).cloned()).collect();
         Ok(KeyForm { run, collations, shown_types, reads, made_of, predicate, keys, encoder, names: OnceLock::new() })
+    }
+
+    /// The run-time parameters that the keys depend on.
+    pub(crate) fn settings(&self) -> Option<&IndexSettings> {
+        self.run.settings.as_deref()
     }
 
     /// Has violations name the keys so.
@@ -127,7 +121,7 @@ impl KeyForm {
     /// (`a / b`): they have no key.
     pub(crate) fn of_stored(&self, columns: Vec<ArrayRef>, rows: usize) -> Result<ArrayRef, SqlError> {
         let error = match self.of_rows(columns.clone(), rows) {
-            Err(error) if error.code.starts_with(DATA_EXCEPTION) => error,
+            Err(error) if is_error_of_row(&error) => error,
             keys => return keys,
         };
         let half = rows / 2;
@@ -194,17 +188,20 @@ pub(crate) struct KeyForms(Mutex<HashMap<TableId, Vec<(Forms, Arc<KeyForm>)>>>);
 
 impl KeyForms {
     /// The form of a table's index; `make` gives what it takes when it is not there. `runs` are the table's current ones: they are made
-    /// again when its definition or a function changes, and the form with them.
+    /// again when its definition or a function changes, and the form with them. The form's settings pass `has_values`.
     pub(crate) fn get(
         &self,
         table: &TableDef,
         index: &IndexForm,
         runs: &Forms,
-        make: impl FnOnce() -> Result<FormParts, SqlError>,
+        has_values: &dyn Fn(&IndexSettings) -> bool,
+        make: impl FnOnce() -> Result<IndexExpressions, SqlError>,
     ) -> Result<Arc<KeyForm>, SqlError> {
         let is_it = |(of, form): &&(Forms, Arc<KeyForm>)| Arc::ptr_eq(of, runs) && form.made_of.0 == *index;
-        if let Some((_, form)) = self.0.lock().get(&table.id).and_then(|forms| forms.iter().find(is_it)) {
-            return Ok(form.clone());
+        let known: Vec<Arc<KeyForm>> =
+            self.0.lock().get(&table.id).into_iter().flatten().filter(is_it).map(|(_, form)| form.clone()).collect();
+        if let Some(form) = known.into_iter().find(|form| form.settings().is_none_or(has_values)) {
+            return Ok(form);
         }
         let form = Arc::new(KeyForm::new(table, index, make()?)?);
         let mut tables = self.0.lock();

@@ -9,9 +9,9 @@ use smallvec::SmallVec;
 
 use crate::SqlError;
 use crate::base::row_value::RowValue;
-use crate::table::run_form::RunPart;
+use crate::table::run_form::{FAILED_KEY, RunPart};
 
-/// Above every key.
+/// Above every key of values.
 pub(super) const BEYOND_ALL: &[u8] = &[u8::MAX];
 /// Room for four numbers, or a short text.
 const KEY_BYTES: usize = 48;
@@ -46,6 +46,8 @@ pub(super) struct Probe {
     pub(super) equal_ends: SmallVec<[usize; 4]>,
     /// The bounds as they were, if they are longer than the keys of runs and have been widened.
     pub(super) uncut: Option<Box<[Vec<u8>; 2]>>,
+    /// The probe is for the rows whose keys have failed, of which the bounds of pages say nothing.
+    pub(super) seeks_failed: bool,
 }
 
 /// Where a value lies, seen from the key that was written for it. No key is between the two.
@@ -68,6 +70,15 @@ impl Probe {
         self.high.clear();
         self.equal_ends.clear();
         self.uncut = None;
+        self.seeks_failed = false;
+    }
+
+    /// The rows for which an expression or the predicate of the index fails.
+    pub(super) fn set_failed(&mut self) {
+        self.clear();
+        self.low.extend_from_slice(FAILED_KEY);
+        self.seeks_failed = true;
+        self.end_prefix();
     }
 
     pub(super) fn set(&mut self, parts: &[RunPart], range: &KeyRange<'_>) -> Result<(), SqlError> {

@@ -38,7 +38,9 @@ impl UniqueKey {
             index.name == self.name && (self.form.is_some() || index.kind.unique_columns() == Some(columns.as_slice()))
         };
         let serves = |form: &&Arc<RunForm>| {
-            form.ordinal == self.ordinal && form.parts.iter().map(|part| part.is_collated).eq(collations.iter().map(Option::is_some))
+            form.ordinal == self.ordinal
+                && form.settings.is_none()
+                && form.parts.iter().map(|part| part.is_collated).eq(collations.iter().map(Option::is_some))
         };
         let stored = declared.iter().find(serves).filter(|_| table.constraints.get(self.ordinal as usize).is_some_and(is_its_own));
         if let Some(form) = stored.or(self.form.as_ref().map(|form| &form.run)) {
@@ -46,7 +48,7 @@ impl UniqueKey {
         }
         let column = |(at, position): (usize, &usize)| Arc::new(Column::new(&table.columns[*position].name, at)) as Arc<dyn PhysicalExpr>;
         let (index, keys) = (IndexForm::over(&columns), self.positions.iter().enumerate().map(column).collect());
-        let mut sql = IndexExpressions { reads: columns, keys, predicate: None, definitions: String::new() };
+        let mut sql = IndexExpressions { reads: columns, keys, ..IndexExpressions::default() };
         collated_form(table, UNDECLARED, (&index, collations), &mut sql)
     }
 
@@ -66,7 +68,7 @@ impl UniqueKey {
 /// The shortest of the declared forms that has all rows and begins with these columns, or else a new one.
 pub(super) fn form_over(table: &TableDef, columns: &[ColumnId], declared: &[Arc<RunForm>]) -> Result<Arc<RunForm>, SqlError> {
     let begins_so = |form: &RunForm| form.parts.iter().map_while(|part| part.column.as_ref()).take(columns.len()).eq(columns);
-    let serving = declared.iter().filter(|form| form.scheme.is_none() && form.predicate.is_none() && begins_so(form));
+    let serving = declared.iter().filter(|form| form.scheme.is_none() && form.predicate.is_none() && !form.may_fail && begins_so(form));
     match serving.min_by_key(|form| form.parts.len()) {
         Some(form) => Ok(form.clone()),
         None => only_form(table, UNDECLARED, &IndexForm::over(columns), None),

@@ -20,6 +20,7 @@ use quire_scan::{OwnRows, Pushdown, ScanSpec, row_id_field};
 use quire_types::{ColumnId, Lsn, RowId, TableDef, TableView};
 
 use crate::SqlError;
+use crate::table::computed_indexes::ComputedIndexes;
 use crate::table::page_reader::PageColumns;
 use crate::table::partition_pruning::Placed;
 use crate::table::read_set::ReadsOf;
@@ -213,7 +214,7 @@ impl QuireTable {
                 share: None,
             };
             let scan = ScanExec::try_new(spec, filters, self.source.clone(), state.config().target_partitions(), expected)?;
-            Ok(Arc::new(scan) as Arc<dyn ExecutionPlan>)
+            Ok(Arc::new(scan.searching(ComputedIndexes::of_session(state, &self.source, &self.def))) as Arc<dyn ExecutionPlan>)
         }
         .boxed()
     }

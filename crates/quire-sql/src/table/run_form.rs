@@ -3,8 +3,8 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions, new_null_array};
-use arrow::compute::{cast, concat, filter_record_batch};
+use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions};
+use arrow::compute::{cast, filter_record_batch};
 use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::physical_expr::PhysicalExpr;
 use quire_functions::functions::{canonical_array, compared_keys, has_equal_keys};
@@ -14,13 +14,16 @@ use quire_types::{ColumnDef, ColumnId, IndexForm, IndexKey, IndexMethod, KeyPart
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
+use crate::table::index_settings::IndexSettings;
 
 /// Part of each computed run's fingerprint. Raise it when terms change, or the result of an immutable function: the runs are then made again.
 const COMPUTED_VERSION: u32 = 2;
 /// Rows that are evaluated at once, between two checks for cancellation.
 const BATCH_ROWS: usize = 8192;
-/// The SQLSTATEs, or their classes, of errors that a row's values are the reason of.
-const VALUE_ERRORS: [&str; 6] = ["22", "23", "2F", "P0", "42601", "54000"];
+/// The classes of errors that say nothing about a row: connections, conflicts, resources, locks, cancellation, the system, old snapshots, bugs.
+const PASSING_ERRORS: [&str; 8] = ["08", "40", "53", "55", "57", "58", "72", "XX"];
+/// The only key or term of a row for which an expression or the predicate fails. It lies above all keys of values.
+pub(super) const FAILED_KEY: &[u8] = b"\xff\xfffailed";
 
 type Compiled = Arc<dyn PhysicalExpr>;
 
@@ -38,6 +41,9 @@ pub(crate) struct RunForm {
     pub(crate) predicate: Option<Compiled>,
     /// How a value becomes terms, if the index is inverted.
     pub(crate) scheme: Option<Scheme>,
+    /// Whether rows may have [`FAILED_KEY`]. No other search finds such a row, so each reader has to look for them.
+    pub(crate) may_fail: bool,
+    pub(crate) settings: Option<Arc<IndexSettings>>,
     plain: Option<PlainRun>,
     schema: SchemaRef,
 }
@@ -54,6 +60,7 @@ pub(crate) struct RunPart {
 }
 
 /// The compiled SQL of an index.
+#[derive(Default)]
 pub(crate) struct IndexExpressions {
     pub(crate) reads: Vec<ColumnId>,
     /// One for each key.
@@ -61,6 +68,10 @@ pub(crate) struct IndexExpressions {
     pub(crate) predicate: Option<Compiled>,
     /// The definitions that their values depend on, as text.
     pub(crate) definitions: String,
+    /// Whether a key or the predicate may raise an error for a row.
+    pub(crate) may_fail: bool,
+    /// `None` if they run no user's definition and read no run-time parameter.
+    pub(crate) settings: Option<Arc<IndexSettings>>,
 }
 
 impl RunPart {
@@ -135,6 +146,8 @@ impl RunForm {
             parts,
             predicate: sql.and_then(|sql| sql.predicate.clone()),
             scheme,
+            may_fail: sql.is_some_and(|sql| sql.may_fail),
+            settings: sql.and_then(|sql| sql.settings.clone()),
             plain,
         })
     }
@@ -144,7 +157,7 @@ impl RunForm {
         self.plain.as_ref().is_some_and(|plain| plain.is_clustered(footer.sorted_by()))
     }
 
-    /// The whole keys or the terms of rows, in the order of the rows. `columns` are those that the form reads, and may be packed.
+    /// The whole keys or the terms of rows. Equal keys are in the order of their rows. `columns` are those that the form reads, and may be packed.
     pub(crate) fn keys(&self, columns: &[ArrayRef], rows: usize) -> Result<Keys, SqlError> {
         let mut keys = Keys::default();
         // Each commit and each own row comes this way, mostly with one row.
@@ -154,10 +167,11 @@ impl RunForm {
         {
             return Keys::of_first_row(columns.iter().zip(self.parts.iter().map(|part| part.order))).map_err(run_error);
         }
-        self.each_batch(columns, 0..rows as u32, &mut |parts, positions| match self.scheme {
+        let failed = self.each_batch(columns, 0..rows as u32, &mut |parts, positions| match self.scheme {
             Some(scheme) => scheme.each_term(&parts[0].0, &mut |row, term| keys.push(term, positions[row])).map_err(datafusion_error),
             None => keys.push_rows(parts, positions, usize::MAX).map_err(run_error),
         })?;
+        failed.into_iter().for_each(|position| keys.push(FAILED_KEY, position));
         Ok(keys)
     }
 
@@ -168,28 +182,53 @@ impl RunForm {
 
     /// Adds the rows at these positions to a run. `columns` are as for [`RunForm::keys`].
     pub(crate) fn add(&self, run: &mut RunBuilder, columns: &[ArrayRef], positions: Range<u32>) -> Result<(), SqlError> {
-        self.each_batch(columns, positions, &mut |parts, positions| match self.scheme {
+        let failed = self.each_batch(columns, positions, &mut |parts, positions| match self.scheme {
             Some(scheme) => scheme.each_term(&parts[0].0, &mut |row, term| run.push(term, &[positions[row]])).map_err(datafusion_error),
             None => run.push_rows(parts, positions).map_err(run_error),
-        })
+        })?;
+        if !failed.is_empty() {
+            run.push(FAILED_KEY, &failed);
+        }
+        Ok(())
     }
 
-    fn each_batch(&self, columns: &[ArrayRef], all: Range<u32>, take: &mut TakeBatch<'_>) -> Result<(), SqlError> {
+    /// Gives the positions of the rows that have failed.
+    fn each_batch(&self, columns: &[ArrayRef], all: Range<u32>, take: &mut TakeBatch<'_>) -> Result<Vec<u32>, SqlError> {
+        let mut failed = vec![];
         for start in (0..all.len()).step_by(BATCH_ROWS) {
-            quire_kit::cancel::check().map_err(|_| SqlError::cancelled())?;
-            let mut positions: Vec<u32> = all.clone().skip(start).take(BATCH_ROWS).collect();
-            let mut rows = self.batch(columns, start, positions.len())?;
-            if let Some(predicate) = &self.predicate {
-                let inside = evaluated(predicate, SqlType::Bool, &rows)?;
-                positions =
-                    positions.into_iter().zip(inside.as_boolean()).filter_map(|(position, is_in)| is_in?.then_some(position)).collect();
-                rows = filter_record_batch(&rows, inside.as_boolean()).map_err(run_error)?;
-            }
-            if !positions.is_empty() {
-                take(&self.parts.iter().map(|part| self.values(part, &rows)).collect::<Result<Vec<_>, _>>()?, &positions)?;
+            let positions: Vec<u32> = all.clone().skip(start).take(BATCH_ROWS).collect();
+            self.take_rows(&self.batch(columns, start, positions.len())?, &positions, take, &mut failed)?;
+        }
+        Ok(failed)
+    }
+
+    /// Halves rows that fail until the failed ones are found.
+    fn take_rows(&self, rows: &RecordBatch, positions: &[u32], take: &mut TakeBatch<'_>, failed: &mut Vec<u32>) -> Result<(), SqlError> {
+        quire_kit::cancel::check().map_err(|_| SqlError::cancelled())?;
+        match self.entries(rows, positions) {
+            Ok((_, inside)) if inside.is_empty() => {}
+            Ok((parts, inside)) => take(&parts, &inside)?,
+            Err(error) if !self.may_fail || !is_error_of_row(&error) => return Err(error),
+            Err(_) if positions.len() == 1 => failed.push(positions[0]),
+            Err(_) => {
+                let (first, second) = positions.split_at(positions.len() / 2);
+                self.take_rows(&rows.slice(0, first.len()), first, take, failed)?;
+                self.take_rows(&rows.slice(first.len(), second.len()), second, take, failed)?;
             }
         }
         Ok(())
+    }
+
+    /// The values of each part for the rows that the predicate takes, and the positions of those rows.
+    fn entries(&self, rows: &RecordBatch, positions: &[u32]) -> Result<(Vec<(ArrayRef, KeyOrder)>, Vec<u32>), SqlError> {
+        let (mut rows, mut positions) = (rows.clone(), positions.to_vec());
+        if let Some(predicate) = &self.predicate {
+            let inside = evaluated(predicate, SqlType::Bool, &rows)?;
+            positions = positions.into_iter().zip(inside.as_boolean()).filter_map(|(position, is_in)| is_in?.then_some(position)).collect();
+            rows = filter_record_batch(&rows, inside.as_boolean()).map_err(run_error)?;
+        }
+        let parts = self.parts.iter().filter(|_| !positions.is_empty()).map(|part| self.values(part, &rows)).collect::<Result<_, _>>()?;
+        Ok((parts, positions))
     }
 
     fn batch(&self, columns: &[ArrayRef], start: usize, rows: usize) -> Result<RecordBatch, SqlError> {
@@ -218,18 +257,14 @@ pub(crate) fn declared_indexes(table: &TableDef) -> impl Iterator<Item = (u32, I
     })
 }
 
-/// A row for which the expression fails gets NULL. It may be deleted, and older than the index; if not, its other keys must still find it.
 fn evaluated(expr: &Compiled, ty: SqlType, rows: &RecordBatch) -> Result<ArrayRef, SqlError> {
-    let count = rows.num_rows();
-    match expr.evaluate(rows).and_then(|value| value.into_array(count)).map_err(datafusion_error) {
-        Ok(values) => cast(&values, &ty.arrow()).map_err(run_error),
-        Err(error) if !VALUE_ERRORS.iter().any(|class| error.code.starts_with(class)) => Err(error),
-        Err(_) if count <= 1 => Ok(new_null_array(&ty.arrow(), count)),
-        Err(_) => {
-            let half = |start: usize, end: usize| evaluated(expr, ty, &rows.slice(start, end - start));
-            concat(&[half(0, count / 2)?.as_ref(), half(count / 2, count)?.as_ref()]).map_err(run_error)
-        }
-    }
+    let values = expr.evaluate(rows).and_then(|value| value.into_array(rows.num_rows())).map_err(datafusion_error)?;
+    cast(&values, &ty.arrow()).map_err(run_error)
+}
+
+/// Whether an error may come from the values of a row. A user's function can raise any SQLSTATE.
+pub(super) fn is_error_of_row(error: &SqlError) -> bool {
+    !PASSING_ERRORS.iter().any(|class| error.code.starts_with(class))
 }
 
 fn computed_id(index: &IndexForm, keys: Range<usize>, reads: &[&ColumnDef], sql: Option<&IndexExpressions>) -> RunId {
@@ -246,6 +281,9 @@ fn computed_id(index: &IndexForm, keys: Range<usize>, reads: &[&ColumnDef], sql:
     if let Some(sql) = sql {
         meaning.extend(reads.iter().map(|column| column.name.clone()));
         meaning.extend([index.predicate.clone().unwrap_or_default(), sql.definitions.clone()]);
+        // Earlier versions gave a failed row the key NULL, so their runs of such an index must not be found.
+        meaning.extend(sql.may_fail.then(|| "failed rows".to_string()));
+        meaning.extend(sql.settings.iter().flat_map(|settings| &settings.values).map(|(name, value)| format!("{name}={value}")));
     }
     RunId::computed(&meaning.join("\0"))
 }

@@ -8,12 +8,14 @@ use quire_segment::{Footer, RUN_ROWS_MIN};
 use quire_types::{Catalog, SegmentMeta, TableDef, TableId, UserFunctions, UserTypes};
 
 use crate::SqlError;
+use crate::table::index_settings::IndexSettings;
 use crate::table::run_form::RunForm;
 
 /// Tables that forms are kept of.
 const TABLES_MAX: usize = 10_000;
-/// Definitions of one table that forms are kept of: older snapshots and open transactions may each see another.
-const OF_TABLE_MAX: usize = 4;
+/// Sets of forms that are kept of one table: older snapshots and open transactions may each see another definition, and sessions may
+/// have other settings.
+const OF_TABLE_MAX: usize = 32;
 
 /// The forms of one table.
 pub(crate) type Forms = Arc<[Arc<RunForm>]>;
@@ -38,14 +40,24 @@ impl Made {
 }
 
 impl RunForms {
-    /// The forms that were last used for a table's definition. Before any session has made them, those that need no session.
+    /// The forms that were last used for a table's definition, by a session with any settings. Before any session has made them, those that need no session.
     pub(crate) fn known(&self, table: &TableDef) -> Forms {
         self.find(table, |_| true).unwrap_or_else(|| RunForm::without_sql(table).into())
     }
 
-    /// The forms of a table in a catalog; `make` is called unless they are here.
-    pub(crate) fn get(&self, table: &TableDef, catalog: &Catalog, make: &dyn Fn() -> Result<Forms, SqlError>) -> Result<Forms, SqlError> {
-        let is_current = |made: &Made| Arc::ptr_eq(&made.functions, &catalog.functions) && Arc::ptr_eq(&made.types, &catalog.types);
+    /// The forms of a table in a catalog whose settings pass a test; `make` is called unless they are here.
+    pub(crate) fn get(
+        &self,
+        table: &TableDef,
+        catalog: &Catalog,
+        has_values: &dyn Fn(&IndexSettings) -> bool,
+        make: &dyn Fn() -> Result<Forms, SqlError>,
+    ) -> Result<Forms, SqlError> {
+        let is_current = |made: &Made| {
+            Arc::ptr_eq(&made.functions, &catalog.functions)
+                && Arc::ptr_eq(&made.types, &catalog.types)
+                && made.forms.iter().filter_map(|form| form.settings.as_deref()).all(has_values)
+        };
         if let Some(forms) = self.find(table, is_current) {
             return Ok(forms);
         }

@@ -32,13 +32,14 @@ use parking_lot::Mutex;
 use quire_functions::functions::members_contained;
 use quire_optimizer::{is_recursion, is_shared};
 use quire_scan::{
-    ColumnSource, FirstRows, KeyRanges, Output, OwnRows, Predicate, Pushdown, Scan, ScanCounters, ScanError, ScanSpec, indexes_for,
-    unpruned_share,
+    ColumnSource, FirstRows, KeyRanges, Output, OwnRows, Predicate, Pushdown, RowFinder, Scan, ScanCounters, ScanError, ScanSpec,
+    indexes_for, unpruned_share,
 };
 use quire_types::{ROW_GROUP_ROWS, RowId, TableId, TableView, TopRows};
 use quire_walk::Walk;
 
 use crate::execution::guarded_operators::Pauses;
+use crate::table::computed_indexes::ComputedIndexes;
 use crate::table::join_keys::JoinKey;
 use crate::table::provider::QuireTable;
 use crate::table::row_places::by_ids;
@@ -52,6 +53,7 @@ const PUSHED_SELECTIVITY_MAX: f64 = 0.25;
 pub(crate) struct ScanExec {
     spec: ScanSpec,
     source: Arc<dyn ColumnSource>,
+    computed: Option<Arc<ComputedIndexes>>,
     /// Pushed-down conjuncts, over the table's schema.
     filters: Vec<Arc<dyn PhysicalExpr>>,
     /// What joins know of their filters before rows are read.
@@ -95,6 +97,7 @@ impl ScanExec {
             expected,
             spec,
             source,
+            computed: None,
             filters,
             keys: vec![],
             properties: Arc::new(properties),
@@ -103,6 +106,15 @@ impl ScanExec {
             running: Mutex::default(),
             executed: Mutex::default(),
         })
+    }
+
+    /// The same scan, which may search these indexes.
+    pub(super) fn searching(self, computed: Option<Arc<ComputedIndexes>>) -> ScanExec {
+        ScanExec { computed, ..self }
+    }
+
+    fn finders(&self, filters: &[Arc<dyn PhysicalExpr>]) -> Vec<Arc<dyn RowFinder>> {
+        self.computed.as_ref().map_or_else(Vec::new, |computed| computed.finders(filters))
     }
 
     /// The same scan with more filters.
@@ -135,7 +147,7 @@ impl ScanExec {
 
     fn with(&self, spec: ScanSpec, filters: Vec<Arc<dyn PhysicalExpr>>) -> Result<ScanExec> {
         let partitions = self.properties.partitioning.partition_count();
-        ScanExec::try_new(spec, filters, self.source.clone(), partitions, self.expected.clone())
+        Ok(ScanExec::try_new(spec, filters, self.source.clone(), partitions, self.expected.clone())?.searching(self.computed.clone()))
     }
 
     /// Whether it has the dynamic filter with such an id.
@@ -194,6 +206,7 @@ impl ScanExec {
         ScanExec {
             spec: self.spec.clone(),
             source: self.source.clone(),
+            computed: self.computed.clone(),
             filters: self.filters.clone(),
             keys: self.keys.clone(),
             expected: self.expected.clone(),
@@ -232,7 +245,7 @@ impl ScanExec {
 
     /// The indexes by which it may find rows, in the order in which it tries them.
     pub(crate) fn indexes(&self) -> Vec<String> {
-        let finders = self.source.clone().finders(&self.filters, &self.spec.table);
+        let finders = self.finders(&self.filters);
         let mut indexes: Vec<String> = finders.iter().map(|finder| finder.index().to_string()).collect();
         indexes.extend(indexes_for(&self.filters, &self.spec.table));
         indexes.extend(self.spec.first.iter().map(|first| first.index.clone()));
@@ -351,7 +364,8 @@ impl ScanExec {
         }
         let filters = self.filters.iter().map(by_ids).collect::<Result<Vec<_>>>()?;
         spec.predicates = self.predicates(&filters)?;
-        let scan = Scan::new(spec, filters, self.source.clone(), self.counters.clone()).map_err(external)?;
+        let finders = self.finders(&filters);
+        let scan = Scan::new(spec, filters, finders, self.source.clone(), self.counters.clone()).map_err(external)?;
         *running = Some(scan.clone());
         Ok(scan)
     }

@@ -159,6 +159,16 @@ impl<'a> SpanSearch<'a> {
         Ok((found.len() <= self.search.most).then_some(found))
     }
 
+    /// The positions in the row group of the rows for which an expression or the predicate of the index fails.
+    pub(super) async fn failed(&mut self) -> Result<Vec<u32>, SqlError> {
+        self.lookup.probe.set_failed();
+        let (mut walk, mut found) = (self.open().await?, vec![]);
+        while let Some(position) = self.next(&mut walk, false).await? {
+            found.extend(self.in_row_group(position));
+        }
+        Ok(found)
+    }
+
     fn set_probe(&mut self, sought: &Sought, number: usize) -> Result<(), SqlError> {
         let Lookup { index, probe, .. } = &mut self.lookup;
         match sought {

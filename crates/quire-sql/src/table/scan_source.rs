@@ -11,14 +11,12 @@ use datafusion::common::DataFusionError;
 use datafusion::physical_expr::PhysicalExpr;
 use quire_client::ScanReply;
 use quire_functions::functions::{MemberOfDocument, member_of_document, part_of_document, path_by_members};
-use quire_scan::{ColumnSource, Filtered, IndexSearch, PageUse, RowFinder, ScanCounters, ScanError, Sought, TakenMember, Tier};
+use quire_scan::{ColumnSource, Filtered, IndexSearch, PageUse, ScanCounters, ScanError, Sought, TakenMember, Tier};
 use quire_segment::Member;
 use quire_types::{ColumnDef, ColumnId, PageId, ROW_ID_COLUMN, RowFilter, SegmentMeta, SqlType, TableDef};
 
-use crate::table::computed_lookup::ComputedLookup;
 use crate::table::page_reader::{PageColumns, decode_error, missing};
 use crate::table::scan_lookup::{self, external};
-use crate::table::term_lookup::TermLookup;
 
 /// From storage nodes' caches a page comes in 1 or 2 ms, from an object store in 10 to 50.
 const FAR: Duration = Duration::from_millis(5);
@@ -112,17 +110,6 @@ impl ColumnSource for PageColumns {
 
     fn keep(&self, segment: &SegmentMeta, row_group: usize, part: ColumnId, page: ArrayRef) {
         self.cache().keep(PageId { segment: segment.id, row_group: row_group as u32, column: part }, page);
-    }
-
-    fn finders(self: Arc<Self>, filters: &[Arc<dyn PhysicalExpr>], table: &Arc<TableDef>) -> Vec<Arc<dyn RowFinder>> {
-        if filters.is_empty() || table.constraints.iter().all(|constraint| constraint.kind.index_form().is_none()) {
-            return vec![];
-        }
-        let (access, forms) = (self.access(table), self.runs.known(table));
-        let computed = forms.iter().filter_map(|form| Some(Arc::new(ComputedLookup::of(&access, form, filters)?) as Arc<dyn RowFinder>));
-        computed
-            .chain(forms.iter().filter_map(|form| Some(Arc::new(TermLookup::of(&access, form, filters)?) as Arc<dyn RowFinder>)))
-            .collect()
     }
 
     fn has_strips(&self) -> bool {

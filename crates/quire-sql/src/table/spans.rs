@@ -53,6 +53,8 @@ pub(super) struct Span {
     pub(super) bounds: KeyBounds,
     pub(super) order: SpanOrder,
     pub(super) dead: DeadRanks,
+    /// The span's run has been seen to have no row whose keys have failed.
+    pub(super) has_no_failed_rows: AtomicBool,
 }
 
 pub(super) enum SpanOrder {
@@ -128,7 +130,8 @@ impl Index {
         };
         let rows = first_row(segment, row_groups.start)..first_row(segment, row_groups.end);
         let bounds = KeyBounds::of(self.parts(), segment, &segment.row_groups[row_groups.clone()]);
-        Ok(Span { segment: segment.clone(), dead: DeadRanks::new(rows.len()), row_groups, rows, bounds, order })
+        let (dead, has_no_failed_rows) = (DeadRanks::new(rows.len()), AtomicBool::new(false));
+        Ok(Span { segment: segment.clone(), dead, has_no_failed_rows, row_groups, rows, bounds, order })
     }
 
     /// What the page cache knows a span's run in memory by.
@@ -224,7 +227,7 @@ impl KeyBounds {
     /// Whether a key may be in the probe's range.
     #[inline]
     pub(super) fn admit(&self, probe: &Probe) -> bool {
-        probe.low < self.beyond && self.least < probe.high && (self.parts.len() < 2 || self.parts_admit(probe))
+        probe.low < self.beyond && self.least < probe.high && (self.parts.len() < 2 || self.parts_admit(probe)) || probe.seeks_failed
     }
 
     fn parts_admit(&self, probe: &Probe) -> bool {

@@ -14,7 +14,7 @@ use quire_types::SegmentId;
 use crate::SqlError;
 use crate::table::access::TableAccess;
 use crate::table::computed_lookup::{index_for, is_same};
-use crate::table::run_form::RunForm;
+use crate::table::run_form::{FAILED_KEY, RunForm};
 use crate::table::scan_lookup::{SpanSearch, external};
 use crate::table::spans::Index;
 
@@ -47,11 +47,13 @@ impl TermLookup {
             Ok(Some(conditions)) => !conditions.contains(filter),
             _ => false,
         };
+        let wanted = Wanted::All(wanted);
         Some(TermLookup {
             name: table.constraints[form.ordinal as usize].name.clone(),
             access: access.clone(),
             index: index_for(access, form, filters)?,
-            wanted: Wanted::All(wanted),
+            // The filters decide whether a row whose terms have failed is an error.
+            wanted: if form.may_fail { Wanted::Any(vec![wanted, Wanted::Term(FAILED_KEY.to_vec())]) } else { wanted },
             has_quick_filters: answered.iter().all(is_quick),
             last: Mutex::default(),
         })

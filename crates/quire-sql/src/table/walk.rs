@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use quire_functions::terms::Wanted;
 use quire_scan::MemoryRows;
@@ -258,6 +259,7 @@ fn in_span(lookup: &mut Lookup, span: &Arc<Span>, scratch: &mut Vec<u8>) -> Resu
     let all = 0..span.rows.len() as u32;
     let has_all = probe.low <= span.bounds.least && span.bounds.beyond <= probe.high && index.has_every_row();
     Ok(match span.order {
+        _ if probe.seeks_failed && span.has_no_failed_rows.load(Ordering::Relaxed) => listed(vec![]),
         SpanOrder::None | SpanOrder::Clustered(_) if has_all => Some((Entries::Span(vec![]), all)),
         _ if has_all => Some((Entries::Run(None), all)),
         SpanOrder::Clustered(_) => {
@@ -273,6 +275,9 @@ fn in_span(lookup: &mut Lookup, span: &Arc<Span>, scratch: &mut Vec<u8>) -> Resu
 fn in_run(reader: &mut RowReader, span: &Arc<Span>, run: &Run, probe: &Probe) -> Result<Found, SqlError> {
     let leaves = run.leaves(&probe.low, &probe.high);
     if leaves.is_empty() {
+        if probe.seeks_failed {
+            span.has_no_failed_rows.store(true, Ordering::Relaxed);
+        }
         return Ok(listed(vec![]));
     }
     let first = reader.leaf(span, run, leaves.start)?;

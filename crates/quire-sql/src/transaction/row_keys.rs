@@ -119,7 +119,15 @@ impl IndexedKey {
 
     /// The value of a computed key in each row; `None` for a row that is not in the index.
     pub(crate) fn computed_values(self: &Arc<Self>, rows: &RecordBatch) -> Result<Vec<Option<KeyValue>>, SqlError> {
-        let keys = self.key().of_new(rows)?;
+        self.values_of(self.key().of_new(rows)?)
+    }
+
+    /// Like [`IndexedKey::computed_values`], for rows that the table has. A row whose key fails under the present settings has none.
+    pub(crate) fn stored_values(self: &Arc<Self>, rows: &RecordBatch) -> Result<Vec<Option<KeyValue>>, SqlError> {
+        self.values_of(self.key().project(rows)?)
+    }
+
+    fn values_of(self: &Arc<Self>, keys: RecordBatch) -> Result<Vec<Option<KeyValue>>, SqlError> {
         if keys.column(0).null_count() == keys.num_rows() {
             return Ok(vec![None; keys.num_rows()]);
         }

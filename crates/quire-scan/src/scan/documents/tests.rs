@@ -121,7 +121,7 @@ fn numbers(source: &Arc<Documents>, above: i32, ids_below: i32) -> Result<Vec<i3
         share: None,
     };
     let (spec, exprs) = spec.giving_parts(&[number()], source.as_ref()).unwrap().unwrap();
-    let scan = Scan::new(spec, filters, source.clone(), Arc::new(ScanCounters::default()))?;
+    let scan = Scan::new(spec, filters, vec![], source.clone(), Arc::new(ScanCounters::default()))?;
     let batches: Vec<RecordBatch> = block_on(scan.partition(crate::Output::Unpacked).try_collect())?;
     let numbers = batches.iter().map(|batch| exprs[0].evaluate(batch).unwrap().into_array(batch.num_rows()).unwrap());
     Ok(numbers.flat_map(|numbers| numbers.as_primitive::<Int32Type>().values().to_vec()).collect())

@@ -122,7 +122,12 @@ impl<'a> Machine<'a> {
 
     /// The result; `None` if the run has given up, before any side effect.
     pub(super) async fn run(&mut self) -> Result<Option<ValueRows>> {
-        match self.run_from(0).await {
+        let may_lack_rows = self.program.scans.iter().any(|scan| scan.source.may_lack_rows());
+        let mut ended = if may_lack_rows { self.open_before_effects().boxed().await } else { Ok(()) };
+        if ended.is_ok() {
+            ended = self.run_from(0).await;
+        }
+        match ended {
             Err(_) if self.has_given_up => Ok(None),
             // A value that fails may be of a row that a later condition or a join leaves out. DataFusion's plans hold such errors back.
             Err(error) if self.may_give_up && error.code.starts_with("22") && !self.program.scans.is_empty() => Ok(None),

@@ -11,7 +11,7 @@ use quire_types::TableId;
 
 use super::{Flow, Machine, Result};
 use crate::base::row_value::RowValue;
-use crate::program::code::{Demand, Label, ScanCode, Slot};
+use crate::program::code::{Demand, Instruction, Label, ScanCode, Slot};
 use crate::program::plan::{SEEK_COST, ScanSource};
 use crate::table::access::OpenTable;
 use crate::table::cursor::{Cursor, KeyRange, Step};
@@ -47,7 +47,7 @@ impl Machine<'_> {
         if code.strict.iter().any(|slot| self.slots[*slot].is_null()) {
             return Ok(Flow::Jump(empty));
         }
-        if self.scans[number].is_none() {
+        if self.scans[number].is_none() && !code.source.may_lack_rows() {
             self.scans[number] = self.context.cell.with(|scope| -> Result<_> {
                 let ScanSource { access, .. } = &code.source;
                 let table =
@@ -62,13 +62,46 @@ impl Machine<'_> {
         let (code, scope) = (&self.program.scans[number], self.context.cell.get());
         let (access, permit) = (&code.source.access, self.permit(&scope, &code.source)?);
         if self.scans[number].is_none() {
-            let table = access.open(view_of(&scope, &code.source), permit, scope.own.get(&access.def.id)).await?;
-            self.scans[number] = Some(OpenScan::new(table, code, scope.reads.is_some()));
+            self.open(number, &scope, permit).await?;
         }
         if let Some(reads) = scope.reads_of(access.def.id).filter(|reads| !reads.is_whole()) {
             super::read_sets::note(&reads, code, &self.slots[code.equal.clone()], view_of(&scope, &code.source), permit).await?;
         }
         self.search(number)
+    }
+
+    /// Opens a table. The run gives up if the index lacks a row, because only the statement's own conditions can tell whether that row
+    /// is an error.
+    async fn open(&mut self, number: usize, scope: &Scope, permit: Permit<'_>) -> Result<()> {
+        let code = &self.program.scans[number];
+        let ScanSource { access, path, .. } = &code.source;
+        let table = access.open(view_of(scope, &code.source), permit, scope.own.get(&access.def.id)).await?;
+        if code.source.may_lack_rows() {
+            let mut failed = Cursor::new(table.clone(), path.clone(), Arc::default());
+            failed.seek_failed();
+            if failed.next().await? {
+                return Err(self.give_up());
+            }
+        }
+        self.scans[number] = Some(OpenScan::new(table, code, scope.reads.is_some()));
+        Ok(())
+    }
+
+    /// Opens the tables whose indexes may lack rows at once, if the run may be unable to give up when it reaches them.
+    pub(super) async fn open_before_effects(&mut self) -> Result<()> {
+        let program = self.program;
+        if !program.code.iter().any(|instruction| matches!(instruction, Instruction::Persist | Instruction::Lock(_))) {
+            return Ok(());
+        }
+        let scope = self.context.cell.get();
+        for number in 0..program.scans.len() {
+            let source = &program.scans[number].source;
+            if source.may_lack_rows() {
+                let permit = self.permit(&scope, source)?;
+                self.open(number, &scope, permit).await?;
+            }
+        }
+        Ok(())
     }
 
     fn permit<'t>(&self, scope: &Scope, source: &'t ScanSource) -> Result<Permit<'t>> {

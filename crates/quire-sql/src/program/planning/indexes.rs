@@ -77,7 +77,7 @@ impl Planner<'_> {
             relation.columns.iter().enumerate().map(|(place, column)| Some((position(place)?, column.id))).collect::<Option<_>>()?;
         let (access, rows) = (self.context.engine.source.access(def), table_rows(self.scope, def).max(1) as f64);
         let mut table = StoredTable { access, columns, indexes: vec![], rows, id_offset };
-        let paths = table.access.paths(&self.context.run_forms(def).ok()?);
+        let paths = table.access.paths(&self.context.searched_forms(def).ok()?);
         table.indexes = paths.iter().filter_map(|path| self.index(path.clone(), &table, relation)).collect();
         let locking = row_key(def);
         table.indexes.sort_by_key(|index| Some(index.path.ordinal) != locking);

@@ -17,6 +17,7 @@ use quire_types::{Lsn, TableView};
 use serde::{Deserialize, Serialize};
 
 use super::{Expected, ScanExec, external};
+use crate::table::computed_indexes::ComputedIndexes;
 use crate::table::page_reader::PageColumns;
 
 type Filter = Arc<dyn PhysicalExpr>;
@@ -141,6 +142,7 @@ impl ScanExec {
             spec.ordered = Some(Arc::new(ranges.share(&row_groups)));
         }
         spec.share = Some(row_groups);
-        ScanExec::try_new(spec, filters, source.clone(), encoded.partitions, expected)
+        let computed = ComputedIndexes::of_worker(source, &spec.table);
+        Ok(ScanExec::try_new(spec, filters, source.clone(), encoded.partitions, expected)?.searching(computed))
     }
 }
