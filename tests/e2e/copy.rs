@@ -509,3 +509,44 @@ async fn two_big_copies_of_the_same_keys_make_one_table() -> Result<()> {
     })
     .await
 }
+
+#[tokio::test]
+async fn defaults_checks_and_triggers_of_a_copy_may_write() -> Result<()> {
+    let quire = Quire::dev().await?;
+    in_time(async {
+        let client = quire.connect().await?;
+        let schema = "CREATE TABLE counter (n bigint); INSERT INTO counter VALUES (0); CREATE TABLE seen (who text);
+            CREATE FUNCTION next_number() RETURNS bigint LANGUAGE sql AS 'UPDATE counter SET n = n + 1 RETURNING n';
+            CREATE FUNCTION noted(who text) RETURNS bool LANGUAGE sql AS $$INSERT INTO seen VALUES ($1) RETURNING who <> 'bad'$$;
+            CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM noted(NEW.who); RETURN NEW; END';
+            CREATE DOMAIN noted_text AS text CHECK (noted(VALUE));
+            CREATE TABLE checked (no bigint DEFAULT next_number(), who text CHECK (noted(who)));
+            CREATE TABLE typed (no bigint DEFAULT next_number(), who noted_text);
+            CREATE TABLE parted (no bigint DEFAULT next_number(), who text CHECK (noted(who))) PARTITION BY LIST (who);
+            CREATE TABLE parted_a PARTITION OF parted FOR VALUES IN ('a'); CREATE TABLE parted_rest PARTITION OF parted DEFAULT;
+            CREATE TABLE watched (no bigint DEFAULT next_number(), who text CHECK (who <> 'bad'));
+            CREATE TRIGGER note BEFORE INSERT ON watched FOR EACH ROW EXECUTE FUNCTION note()";
+        client.batch_execute(schema).await?;
+        for table in ["checked", "typed", "parted", "watched"] {
+            client.batch_execute("UPDATE counter SET n = 0; DELETE FROM seen").await?;
+            let copy = format!("COPY {table} (who) FROM STDIN");
+            assert_eq!(copy_in(&client, &copy, "a\nb\n").await?, 2);
+            assert_eq!(fails(&client, &copy, "c\nbad\n").await?.code, "23514");
+            for (end, data) in [("ROLLBACK", "x\n"), ("COMMIT", "c\n")] {
+                client.batch_execute("BEGIN").await?;
+                copy_in(&client, &copy, data).await?;
+                client.batch_execute(end).await?;
+            }
+            let rows: String = client.query_one(&format!("SELECT string_agg(no || who, ' ' ORDER BY no) FROM {table}"), &[]).await?.get(0);
+            assert_eq!((rows.as_str(), count(&client, "seen").await?), ("1a 2b 3c", 3), "{table}");
+        }
+        // The COPY would overwrite what the function has written.
+        let own = "CREATE TABLE own (no bigint, who text);
+            CREATE FUNCTION add_own() RETURNS bigint LANGUAGE sql AS 'INSERT INTO own VALUES (0) RETURNING no';
+            ALTER TABLE own ALTER no SET DEFAULT add_own()";
+        client.batch_execute(own).await?;
+        assert_eq!(fails(&client, "COPY own (who) FROM STDIN", "a\n").await?.code, "0A000");
+        Ok(())
+    })
+    .await
+}

@@ -36,7 +36,7 @@ pub struct CopyIn {
     /// WHERE: only rows for which it is true are taken.
     pub(crate) wanted: Option<Arc<dyn PhysicalExpr>>,
     /// The transaction that the COPY is the whole of; `None` inside a block, whose transaction stays with the session.
-    pub(crate) own: Option<Transaction>,
+    pub(crate) own: Option<Box<Transaction>>,
     pub(crate) progress: Arc<Progress>,
 }
 
@@ -55,11 +55,16 @@ impl CopyIn {
     }
 
     pub(crate) fn owning(mut self, transaction: Transaction) -> CopyIn {
-        self.own = Some(transaction);
+        self.own = Some(Box::new(transaction));
         self
     }
 
-    pub(crate) async fn take(&mut self, session: &StatementContext, data: &[u8]) -> Result<(), SqlError> {
+    pub(crate) async fn take(
+        &mut self,
+        session: &mut StatementContext,
+        data: &[u8],
+        transaction: &mut Transaction,
+    ) -> Result<(), SqlError> {
         let before = self.decoder.buffered_rows();
         self.decoder.push(data).map_err(|e| self.error(e))?;
         // Whether WHERE takes a row is known later.
@@ -67,29 +72,33 @@ impl CopyIn {
         self.progress.add(Done { bytes: data.len() as u64, rows: rows as u64, rows_excluded: 0 });
         if self.decoder.buffered_rows() >= BATCH_ROWS || self.decoder.buffered_bytes() >= BATCH_BYTES {
             let batch = self.decoder.take_and_reserve();
-            self.write(session, batch).await?;
+            self.write(session, batch, transaction).await?;
         }
         Ok(())
     }
 
     /// The data has ended: writes the rows that are left.
-    pub(crate) async fn write_rest(&mut self, session: &StatementContext) -> Result<(), SqlError> {
+    pub(crate) async fn write_rest(&mut self, session: &mut StatementContext, transaction: &mut Transaction) -> Result<(), SqlError> {
         self.decoder.finish().map_err(|e| self.error(e))?;
         while let Some(batch) = self.decoder.next_of_file().map_err(|e| self.error(e))? {
             quire_kit::cancel::check()?;
             self.progress.add(Done { bytes: 0, rows: if self.wanted.is_none() { batch.num_rows() as u64 } else { 0 }, rows_excluded: 0 });
-            self.write(session, batch).await?;
+            self.write(session, batch, transaction).await?;
         }
         let batch = self.decoder.take();
-        self.write(session, batch).await
+        self.write(session, batch, transaction).await
     }
 
-    async fn write(&mut self, session: &StatementContext, batch: RecordBatch) -> Result<(), SqlError> {
+    async fn write(&mut self, session: &mut StatementContext, batch: RecordBatch, transaction: &mut Transaction) -> Result<(), SqlError> {
         if batch.num_rows() == 0 {
             return Ok(());
         }
         let straight = self.targets.len() == self.table.columns.len() && self.targets.iter().enumerate().all(|(i, t)| i == *t);
-        let rows = if straight { batch } else { session.complete(&self.table, &self.targets, &batch).await? };
+        let rows = match &self.taken {
+            _ if straight => batch,
+            TakenRows::Written(_) => session.complete_beside_writer(&self.table, &self.targets, &batch, transaction).await?,
+            TakenRows::Held(_) => session.complete_in(&self.table, &self.targets, &batch, transaction).await?,
+        };
         let rows = match &self.wanted {
             Some(condition) => {
                 let truth = condition.evaluate(&rows).and_then(|value| value.into_array(rows.num_rows())).map_err(datafusion_error)?;
@@ -104,7 +113,7 @@ impl CopyIn {
         }
         match &mut self.taken {
             TakenRows::Held(held) => session.engine.held_rows.push(held, rows)?,
-            TakenRows::Written(sink) => sink.push(session, rows).await?,
+            TakenRows::Written(sink) => sink.push(session, rows, transaction).await?,
         }
         Ok(())
     }

@@ -21,7 +21,7 @@ use crate::dml::returning::Written;
 use crate::dml::table_writer::{Check, Checks, Finished, TableWriter, WriteTarget};
 use crate::dml::triggers::has_triggers;
 use crate::dml::upserted_rows;
-use crate::lower::definitions::compile_stored;
+use crate::lower::definitions::bind_over;
 use crate::lower::domain_checks::DomainChecks;
 use crate::planner::query::{self, Query};
 use crate::planner::statement_context::StatementContext;
@@ -110,7 +110,7 @@ impl StatementContext {
             let batch = batch.map_err(datafusion_error)?;
             if batch.num_rows() > 0 {
                 let rows = self.complete(table, &targets, &batch).await?;
-                sink.push(self, rows).await?;
+                sink.push(self, rows, transaction).await?;
             }
         }
         self.finish_rows(sink, transaction).await
@@ -252,12 +252,15 @@ impl StatementContext {
                 domains.extend((!checks.is_empty()).then_some((position, checks)));
             }
         }
+        let mut are_volatile = domains.iter().any(|(_, checks): &(usize, DomainChecks)| checks.are_volatile());
         for constraint in &table.constraints {
             if let ConstraintKind::Check(sql) = &constraint.kind {
-                let expr = compile_stored(&state.read(), &self.cell, table, sql, Clause::Check)?;
+                let bound = bind_over(&self.cell, table, &[(sql, Clause::Check)])?;
+                are_volatile |= bound.exprs[0].calls_user_function() && bound.exprs[0].is_volatile();
+                let expr = bound.compile(&state.read(), &self.cell)?.remove(0);
                 constraints.push(Check { name: constraint.name.clone(), expr });
             }
         }
-        Ok(Checks { constraints, domains, places })
+        Ok(Checks { constraints, domains, places, are_volatile })
     }
 }

@@ -132,7 +132,7 @@ impl StatementContext {
         let project = |columns: Vec<usize>| rows.project(&columns).map_err(|e| SqlError::internal(e.to_string()));
         let (operation, of_target) = match step {
             Step::Insert(targets) => {
-                let new = self.complete(table, targets, &project(values.collect())?).await?;
+                let new = self.complete_beside_writer(table, targets, &project(values.collect())?, transaction).await?;
                 if table.is_partitioned() {
                     self.engine.held_rows.push(for_partitions, new)?;
                     return Ok(0);

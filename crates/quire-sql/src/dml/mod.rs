@@ -17,6 +17,7 @@ pub(crate) mod exclusions;
 mod foreign_key_values;
 pub(crate) mod foreign_keys;
 pub(crate) mod found_rows;
+mod functions_beside_writer;
 pub(crate) mod generated_columns;
 pub(crate) mod index_keys;
 pub(crate) mod insert;

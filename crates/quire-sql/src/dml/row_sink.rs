@@ -24,12 +24,16 @@ pub(crate) struct RowSink {
 
 impl RowSink {
     /// Takes rows in the table's schema. Waits while others are being written.
-    pub(crate) async fn push(&mut self, session: &StatementContext, rows: RecordBatch) -> Result<(), SqlError> {
+    pub(crate) async fn push(
+        &mut self,
+        session: &mut StatementContext,
+        rows: RecordBatch,
+        transaction: &mut Transaction,
+    ) -> Result<(), SqlError> {
         let Some(begun) = &mut self.begun else {
-            return match self.writers.first_mut() {
-                Some((_, writer)) => writer.push(rows).await,
-                None => Err(SqlError::internal("a table has no writer")),
-            };
+            let (_, writer) = self.writers.first_mut().ok_or_else(|| SqlError::internal("a table has no writer"))?;
+            session.check_beside_writer(writer, &rows, transaction).await?;
+            return writer.push(rows).await;
         };
         let catalog = begun.catalog().clone();
         for spread in session.spread(&self.table, &rows, &catalog)? {
@@ -42,7 +46,9 @@ impl RowSink {
                     self.writers.len() - 1
                 }
             };
-            self.writers[place].1.push(spread.rows).await?;
+            let writer = &mut self.writers[place].1;
+            session.check_beside_writer(writer, &spread.rows, transaction).await?;
+            writer.push(spread.rows).await?;
         }
         let waiting = |(_, writer): &(_, TableWriter)| writer.waiting_bytes();
         if self.writers.iter().map(waiting).sum::<usize>() > WAITING_BYTES_MAX

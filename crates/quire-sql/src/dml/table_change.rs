@@ -85,7 +85,7 @@ impl TableChange {
 
     /// 23502 or 23514 for a row that NOT NULL, a CHECK or a domain refuses.
     pub(crate) fn check(&self, rows: &RecordBatch) -> Result<(), SqlError> {
-        self.writer.check(rows)
+        self.target().check(rows)
     }
 
     /// Takes a row that the query found, to delete or replace it. False when the statement has done so already, in any of its parts;
@@ -154,6 +154,7 @@ impl TableChange {
             return Err(in_use("TRUNCATE", &table));
         }
         let mut writer = TableWriter::new(target.clone(), write);
+        writer.has_checked_next = new.is_some() && std::mem::take(&mut self.writer.has_checked_next);
         if let Some((id, before, operation)) = old {
             if transaction.own().has_deleted(table.id, id) {
                 return Err(modified_by_trigger(self.verb(operation)));
@@ -239,7 +240,7 @@ impl StatementContext {
 
     /// Writes rows that have passed [`StatementContext::before_insert`].
     pub(crate) async fn write_new(
-        &self,
+        &mut self,
         change: &mut TableChange,
         rows: &RecordBatch,
         transaction: &mut Transaction,
@@ -247,6 +248,7 @@ impl StatementContext {
         if rows.num_rows() == 0 {
             return Ok(());
         }
+        self.check_beside_writer(&mut change.writer, rows, transaction).await?;
         change.note(Operation::Insert, None, Some(rows))?;
         match change.mode.row_by_row.clone() {
             Some(row_by_row) => Box::pin(change.write_row(&row_by_row, None, Some(rows), transaction)).await,
@@ -306,6 +308,9 @@ impl StatementContext {
         }
         let operation = rows.operation();
         let ChangedRows { ids, before, after } = rows;
+        if let Some(after) = &after {
+            self.check_beside_writer(&mut change.writer, after, transaction).await?;
+        }
         change.note(operation, Some(&before), after.as_ref())?;
         match (change.mode.row_by_row.clone(), &after) {
             (Some(row_by_row), _) => {
@@ -333,6 +338,7 @@ impl StatementContext {
             let kept = chosen(after, &staying)?;
             change.note(Operation::Update, Some(&chosen(&rows.before, &staying)?), Some(&kept))?;
             change.note(Operation::Delete, Some(&chosen(&rows.before, moving)?), None)?;
+            self.check_beside_writer(&mut change.writer, &kept, transaction).await?;
             change.writer.push(kept).await?;
             self.astray.push((change.table.clone(), chosen(after, moving)?));
             return Ok(after.clone());

@@ -54,6 +54,8 @@ pub(crate) struct Checks {
     pub(crate) domains: Vec<(usize, DomainChecks)>,
     /// Of a partition: where its rows have to belong.
     pub(crate) places: Vec<Place>,
+    /// A constraint or a domain calls a volatile function of a user.
+    pub(crate) are_volatile: bool,
 }
 
 /// Where rows go and what they are checked against.
@@ -75,6 +77,14 @@ pub(crate) struct WriteTarget {
     pub(crate) reads: Option<ReadsOf>,
     /// The time zone and styles in which errors show values.
     pub(crate) home: TimeContext<'static>,
+}
+
+impl WriteTarget {
+    /// 23502 or 23514 for a row that NOT NULL, a CHECK or a domain refuses.
+    pub(super) fn check(&self, rows: &RecordBatch) -> Result<(), SqlError> {
+        check_not_null(self, rows)?;
+        check_constraints(self, rows)
+    }
 }
 
 /// Takes a statement's rows, batch by batch.
@@ -104,6 +114,8 @@ pub(crate) struct TableWriter {
     deferred: Option<Vec<(usize, RecordBatch, bool, usize)>>,
     /// By unique key: the new rows' keys, when it is checked at the end of the transaction.
     unchecked: Vec<Option<Vec<RecordBatch>>>,
+    /// The rows that come next have passed [`WriteTarget::check`] already.
+    pub(super) has_checked_next: bool,
 }
 
 /// What a statement has written.
@@ -137,6 +149,7 @@ impl TableWriter {
             in_flight: VecDeque::new(),
             encoded_keys: None,
             rows: 0,
+            has_checked_next: false,
         }
     }
 
@@ -192,7 +205,9 @@ impl TableWriter {
         if rows.num_rows() == 0 {
             return Ok(());
         }
-        self.check(&rows)?;
+        if !std::mem::take(&mut self.has_checked_next) {
+            self.target.check(&rows)?;
+        }
         check_places(&self.target.table, &self.target.checks.places, &rows, &|| self.target.home.clone())?;
         let rows = RecordBatch::try_new(self.schema.clone(), rows.columns().to_vec());
         let rows = rows.map_err(|e| SqlError::internal(e.to_string()))?;
@@ -209,12 +224,6 @@ impl TableWriter {
             self.write_segment().await?;
         }
         Ok(())
-    }
-
-    /// 23502 or 23514 for a row that NOT NULL, a CHECK or a domain refuses.
-    pub(crate) fn check(&self, rows: &RecordBatch) -> Result<(), SqlError> {
-        check_not_null(&self.target, rows)?;
-        check_constraints(&self.target, rows)
     }
 
     /// Where the rows go, and what they are checked against.

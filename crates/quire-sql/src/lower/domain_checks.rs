@@ -34,7 +34,7 @@ enum Rule {
     Elements(DomainChecks),
     Fields(TypeId, Vec<DomainChecks>, Arc<ConfigOptions>),
     NotNull { domain: String },
-    Check { domain: String, name: String, condition: Arc<dyn PhysicalExpr>, schema: Arc<Schema> },
+    Check { domain: String, name: String, condition: Arc<dyn PhysicalExpr>, schema: Arc<Schema>, is_volatile: bool },
 }
 
 impl DomainChecks {
@@ -44,6 +44,16 @@ impl DomainChecks {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    /// Whether a check calls a volatile function of a user.
+    pub(crate) fn are_volatile(&self) -> bool {
+        self.0.iter().any(|rule| match rule {
+            Rule::Elements(checks) => checks.are_volatile(),
+            Rule::Fields(_, fields, _) => fields.iter().any(DomainChecks::are_volatile),
+            Rule::NotNull { .. } => false,
+            Rule::Check { is_volatile, .. } => *is_volatile,
+        })
     }
 
     /// Checks values that are held as tables store them.
@@ -63,7 +73,7 @@ impl Rule {
             }
             Rule::NotNull { .. } if values.logical_null_count() == 0 => Ok(()),
             Rule::NotNull { domain } => Err(SqlError::new("23502", format!("domain \"{domain}\" does not allow null values"))),
-            Rule::Check { domain, name, condition, schema } => {
+            Rule::Check { domain, name, condition, schema, .. } => {
                 let rows = RecordBatch::try_new(schema.clone(), vec![values.clone()]).map_err(arrow_error)?;
                 let truths = condition.evaluate(&rows).and_then(|truths| truths.into_array(values.len())).map_err(datafusion_error)?;
                 if truths.as_boolean().false_count() == 0 {
@@ -112,7 +122,8 @@ impl Lowering<'_> {
                 let condition =
                     Nested::enter().and_then(|_nested| compile_for_reuse(self.state, self.cell, &bound.exprs[0], &bound.columns))?;
                 let schema = Arc::new(Schema::new(vec![domain.ty.field(&bound.columns[0].name, true)]));
-                rules.push(Rule::Check { domain: def.lasting_name(), name: name.clone(), condition, schema });
+                let is_volatile = bound.exprs[0].calls_user_function() && bound.exprs[0].is_volatile();
+                rules.push(Rule::Check { domain: def.lasting_name(), name: name.clone(), condition, schema, is_volatile });
             }
         }
         Ok(DomainChecks(rules))

@@ -9,6 +9,7 @@ use crate::SqlError;
 use crate::dml::copy_in::CopyIn;
 use crate::session::connection::Session;
 use crate::session::transaction_block::Block;
+use crate::transaction::state::Transaction;
 
 impl Session {
     /// Fails the transaction, and gives the error as the client may see it.
@@ -23,7 +24,7 @@ impl CopyIn {
     /// After an error the rest of the client's data is to be discarded and the error sent.
     pub fn push<'a>(&'a mut self, session: &'a mut Session, data: Bytes) -> BoxFuture<'a, Result<(), SqlError>> {
         async move {
-            let result = self.take(&session.statement, &data).await;
+            let result = self.take_in_transaction(session, &data).await;
             result.map_err(|error| session.failed_copy(error))
         }
         .boxed()
@@ -41,24 +42,36 @@ impl CopyIn {
         .boxed()
     }
 
+    /// Takes the transaction out of its place, and tells whether it is the COPY's own. A block counts as failed until it has it back.
+    fn transaction(&mut self, session: &mut Session) -> Result<(Box<Transaction>, bool), SqlError> {
+        if let Some(own) = self.own.take() {
+            return Ok((own, true));
+        }
+        match std::mem::replace(&mut session.block, Block::Failed) {
+            Block::Open(transaction) => Ok((transaction, false)),
+            Block::None | Block::Failed => Err(SqlError::aborted_block()),
+        }
+    }
+
+    async fn take_in_transaction(&mut self, session: &mut Session, data: &[u8]) -> Result<(), SqlError> {
+        let (mut transaction, is_own) = self.transaction(session)?;
+        self.take(&mut session.statement, data, &mut transaction).await?;
+        match is_own {
+            true => self.own = Some(transaction),
+            false => session.block = Block::Open(transaction),
+        }
+        Ok(())
+    }
+
     async fn end(mut self, session: &mut Session) -> Result<String, SqlError> {
-        self.write_rest(&session.statement).await?;
-        let CopyIn { table, taken, own, progress: _shown, .. } = self;
-        let rows = match own {
-            Some(mut transaction) => {
-                let rows = session.statement.end_copy(&table, taken, &mut transaction).await?;
-                session.commit(transaction).await?;
-                rows
-            }
-            None => match std::mem::replace(&mut session.block, Block::Failed) {
-                Block::Open(mut transaction) => {
-                    let rows = session.statement.end_copy(&table, taken, &mut transaction).await?;
-                    session.block = Block::Open(transaction);
-                    rows
-                }
-                Block::None | Block::Failed => return Err(SqlError::aborted_block()),
-            },
-        };
+        let (mut transaction, is_own) = self.transaction(session)?;
+        self.write_rest(&mut session.statement, &mut transaction).await?;
+        let CopyIn { table, taken, progress: _shown, .. } = self;
+        let rows = session.statement.end_copy(&table, taken, &mut transaction).await?;
+        match is_own {
+            true => session.commit(*transaction).await.map(drop)?,
+            false => session.block = Block::Open(transaction),
+        }
         Ok(format!("COPY {rows}"))
     }
 

@@ -195,8 +195,8 @@ fn expressions(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
                 one.insert(4, at(span, Token::RParen));
                 tokens.splice(i + 1..i + 1, one);
             }
-            // (c).*: all parts of a row, where the parser expects the name of one.
-            _ if matches!(tokens[i].token, Token::RParen | Token::RBracket)
+            // (c).* and $1.*: all parts of a row, where the parser expects the name of one.
+            _ if matches!(tokens[i].token, Token::RParen | Token::RBracket | Token::Placeholder(_))
                 && is(tokens.get(i + 1), &Token::Period)
                 && is(tokens.get(i + 2), &Token::Mul) =>
             {
