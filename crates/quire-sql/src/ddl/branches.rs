@@ -2,12 +2,15 @@
 //!
 //! An earlier point gets the rights of now. An object that has been dropped since has none now, and gets those that it had.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use quire_binder::stored::Site;
 use quire_client::View;
 use quire_types::{
-    AccessChange, Catalog, CatalogChange, CommentTarget, DEFAULT_SCHEMA, DatabaseId, DefaultsFor, FIRST_ROLE, FunctionDef, Grant, PUBLIC,
-    PolicyDef, RightsTarget, RoleId, RowSecurity, SchemaDef, SchemaId, SequenceDef, TableDef, TextObject, ViewDef, ViewOptions, ViewRead,
+    AccessChange, Catalog, CatalogChange, CommentTarget, DEFAULT_SCHEMA, DatabaseId, DefaultsFor, EventKind, FIRST_ROLE, FunctionDef,
+    Grant, Need, PUBLIC, PolicyDef, Rights, RightsTarget, RoleId, RowSecurity, SchemaDef, SchemaId, SequenceDef, TableDef, TextObject,
+    ViewDef, ViewOptions, ViewRead,
 };
 
 use crate::SqlError;
@@ -17,8 +20,9 @@ use crate::ddl::cloned_rows::check_partition_key;
 use crate::ddl::databases::PUBLIC_COMMENT;
 use crate::ddl::renumbering::Renumbering;
 use crate::ddl::text_objects;
+use crate::lower::environment::SessionEnvironment;
 use crate::planner::statement_context::StatementContext;
-use crate::transaction::earlier_rights::{check_function, check_relation, history_denied, reads_history};
+use crate::transaction::earlier_rights::{check_copied, history_denied, owns, querying_policy_denied, reads_history, redefined};
 use crate::transaction::state::Transaction;
 
 impl StatementContext {
@@ -58,10 +62,49 @@ impl StatementContext {
             return Err(SqlError::new("42501", format!("permission denied to copy database \"{name}\"")));
         }
         if as_of.is_some() {
-            check_others_objects(role, &catalog, &now.catalog)?;
+            let objects: Vec<_> = catalog.objects().chain([RightsTarget::Database(id)]).collect();
+            self.check_earlier_copy(&objects, &catalog, &now).await?;
             self.take_rights(&mut catalog, &then.catalog, &now.catalog);
+            self.check_copied_policies(role, &catalog)?;
         }
         Ok(Some(View { lsn: then.lsn, catalog: Arc::new(catalog), tables: then.tables.clone() }))
+    }
+
+    /// 42501 unless the current role may copy these objects of one database at an earlier point.
+    pub(super) async fn check_earlier_copy(&self, objects: &[RightsTarget], then: &Catalog, now: &View) -> Result<(), SqlError> {
+        let (role, access) = (self.cell.identity()?.current, &now.catalog.access);
+        objects.iter().try_for_each(|object| check_copied(role, *object, then, &now.catalog))?;
+        let gone: BTreeSet<RightsTarget> = objects.iter().copied().filter(|object| !now.catalog.has_target(*object)).collect();
+        if gone.is_empty() || access.is_superuser(role) {
+            return Ok(());
+        }
+        // A table or a database may have passed to another role between the point and its drop.
+        for event in self.engine.client.history(then.database, now.lsn, None).await.map_err(client_error)?.events {
+            let Some(dropped) = event.dropped.filter(|dropped| !access.has_rights_of(role, dropped.owner)) else { continue };
+            let is_database = event.kind == EventKind::DropDatabase;
+            let object = if is_database { RightsTarget::Database(dropped.database) } else { RightsTarget::Relation(event.table) };
+            if gone.contains(&object) {
+                return Err(redefined(object, then));
+            }
+        }
+        Ok(())
+    }
+
+    /// 42501 if a policy of another role's table would decide by the rows of an earlier point in a branch. The branch has the rights of now.
+    fn check_copied_policies(&self, role: RoleId, branch: &Catalog) -> Result<(), SqlError> {
+        let env = SessionEnvironment::new(&self.cell).with_catalog(Arc::new(branch.clone()));
+        let is_exempt = |table: &TableDef| {
+            branch.allows(&Need { role, on: RightsTarget::Relation(table.id), any_of: Rights::OWNERSHIP | Rights::ALL_ROWS })
+        };
+        for table in branch.tables.values().filter(|table| table.row_security.enabled && !is_exempt(table)) {
+            for condition in table.row_security.policies.iter().flat_map(PolicyDef::exprs) {
+                let bound = Site::Policy(table, &condition.reads).read(&env, &condition.sql)?.expr;
+                if bound.has_subquery() || bound.calls_user_function() {
+                    return Err(querying_policy_denied(&table.name));
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Fills a new database.
@@ -159,23 +202,6 @@ impl StatementContext {
             objects.views.insert(view.id, Arc::new(ViewDef { options, ..view.as_ref().clone() }));
         }
     }
-}
-
-/// Whether a role owns an object now, or owned it then if it is gone.
-pub(super) fn owns(role: RoleId, object: RightsTarget, then: &Catalog, now: &Catalog) -> bool {
-    now.access.has_rights_of(role, if now.has_target(object) { now } else { then }.owner_of(object))
-}
-
-/// 42501 if a branch would bring back what another role has dropped or redefined.
-fn check_others_objects(role: RoleId, then: &Catalog, now: &Catalog) -> Result<(), SqlError> {
-    then.objects().filter(|object| !owns(role, *object, then, now)).try_for_each(|object| match object {
-        RightsTarget::Relation(id) => {
-            let columns: Vec<_> = then.tables.get(&id).into_iter().flat_map(|table| &table.columns).map(|column| column.id).collect();
-            check_relation(id, &columns, then, now)
-        }
-        RightsTarget::Function(id) => then.functions.get(id).map_or(Ok(()), |function| check_function(function, then, now)),
-        _ => Ok(()),
-    })
 }
 
 /// Whether all that a policy of now names was there then.

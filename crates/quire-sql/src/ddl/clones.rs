@@ -12,7 +12,6 @@ use quire_types::{
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
-use crate::ddl::branches::owns;
 use crate::ddl::relations::check_row_type;
 use crate::ddl::renumbering::Renumbering;
 use crate::dml::response::Response;
@@ -20,6 +19,7 @@ use crate::names::resolver::Resolver;
 use crate::planner::statement_context::StatementContext;
 use crate::syntax::identifiers::{relation_exists, split};
 use crate::syntax::pg_statement::CloneTable;
+use crate::transaction::earlier_rights::owns;
 use crate::transaction::state::Transaction;
 
 impl StatementContext {
@@ -37,7 +37,7 @@ impl StatementContext {
             self.notice("NOTICE", "42P07", format!("relation \"{name}\" already exists, skipping"));
             return Ok(Response::Complete(WHAT.into()));
         }
-        let (_, all) = self.now_and_then(clone.as_of.as_deref()).await?;
+        let (newest, all) = self.now_and_then(clone.as_of.as_deref()).await?;
         let (then, now) = (all.catalog.of_database(self.cell.database()), transaction.catalog().clone());
         // The name means the table that has it now, unless that one is newer than the point.
         let source = match present.and_then(|table| then.tables.get(&table.id).cloned()) {
@@ -52,6 +52,9 @@ impl StatementContext {
         }
         let tables = if source.is_partitioned() { then.descendants(&source) } else { vec![source] };
         let objects = self.placed(&tables, (schema, &name), &then, &now)?;
+        if clone.as_of.is_some() {
+            self.check_earlier_copy(&objects.objects().collect::<Vec<_>>(), &then, &newest).await?;
+        }
         let ids = Renumbering::of(&objects);
         definitions(&objects, &ids, &then, &now)?.into_iter().try_for_each(|change| transaction.change(WHAT, change))?;
         self.clone_rows(&source_of(&all, objects), &ids, transaction).await?;

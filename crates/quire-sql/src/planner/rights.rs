@@ -64,12 +64,11 @@ impl ScopeCell {
         Ok(Checker { role, catalog, latest, is_earlier })
     }
 
-    /// At an earlier point a policy would see other tables as they were, and so admit a role that has been shut out since.
+    /// 42501 at an earlier point, if a policy of the statement has a subquery or calls a user's function.
     fn check_policies(&self, findings: &Findings) -> Result<(), SqlError> {
         match findings.querying_policies.first() {
             Some(table) if self.restricted_point()?.is_some_and(|point| !self.is_imported(point)) => {
-                Err(denied(format!("permission denied for table {table}"))
-                    .with_detail("A policy with a subquery or a user-defined function cannot be applied at an earlier point."))
+                Err(earlier_rights::querying_policy_denied(table))
             }
             _ => Ok(()),
         }

@@ -1,7 +1,8 @@
 //! Who may read an earlier point, and which of its definitions.
 //!
 //! Rights are those of now, and they were given on the definitions of now. So only a superuser may use a table, column, view or
-//! function that has been dropped or redefined since.
+//! function that has been dropped or redefined since. These rules hold for `quire.as_of`, and for a clone or a branch with AS OF. A copy
+//! may also bring back what its maker owned at the point and has not given away since.
 
 use quire_client::PastPoint;
 use quire_types::{Access, Catalog, ColumnId, FunctionDef, Need, PUBLIC, Rights, RightsTarget, RoleId, TableId};
@@ -44,6 +45,31 @@ impl ScopeCell {
     }
 }
 
+/// 42501 for a policy with a subquery or a user's function. At an earlier point such a policy would see other tables as they were, and
+/// so admit a role that has been shut out since.
+pub(crate) fn querying_policy_denied(table: &str) -> SqlError {
+    SqlError::new("42501", format!("permission denied for table {table}"))
+        .with_detail("A policy with a subquery or a user-defined function cannot be applied at an earlier point.")
+}
+
+/// Whether a role owns an object now, or owned it then if it is gone.
+pub(crate) fn owns(role: RoleId, object: RightsTarget, then: &Catalog, now: &Catalog) -> bool {
+    now.access.has_rights_of(role, if now.has_target(object) { now } else { then }.owner_of(object))
+}
+
+/// 42501 if a role's copy of an earlier point would bring back an object, or a column, that the role may not use at that point.
+pub(crate) fn check_copied(role: RoleId, object: RightsTarget, then: &Catalog, now: &Catalog) -> Result<(), SqlError> {
+    match object {
+        _ if owns(role, object, then, now) && now.access.has_rights_of(role, then.owner_of(object)) => Ok(()),
+        RightsTarget::Relation(id) => {
+            let columns: Vec<_> = then.tables.get(&id).into_iter().flat_map(|table| &table.columns).map(|column| column.id).collect();
+            check_relation(id, &columns, then, now)
+        }
+        RightsTarget::Function(id) => then.functions.get(id).map_or(Ok(()), |function| check_function(function, then, now)),
+        _ => Ok(()),
+    }
+}
+
 /// 42501 unless a relation, and these columns of it, are defined now as they were then.
 pub(crate) fn check_relation(id: TableId, columns: &[ColumnId], then: &Catalog, now: &Catalog) -> Result<(), SqlError> {
     let is_same = if let Some(table) = then.tables.get(&id) {
@@ -66,7 +92,7 @@ pub(crate) fn check_function(function: &FunctionDef, then: &Catalog, now: &Catal
     if is_same { Ok(()) } else { Err(redefined(on, then)) }
 }
 
-fn redefined(on: RightsTarget, then: &Catalog) -> SqlError {
+pub(crate) fn redefined(on: RightsTarget, then: &Catalog) -> SqlError {
     SqlError::new("42501", then.denial(&Need { role: PUBLIC, on, any_of: Rights::SELECT }))
-        .with_detail("Only superusers may use what has been dropped or redefined since the point that the transaction reads.")
+        .with_detail("Only superusers may use what has been dropped or redefined since the point that is read.")
 }
