@@ -46,6 +46,8 @@ pub struct Findings {
     pub system_catalogs: Vec<(Option<RoleId>, &'static str)>,
     /// The tables with an applied policy that has a subquery or calls a user's function.
     pub querying_policies: Vec<String>,
+    /// A policy or a barrier view hides rows from the role.
+    pub hides_rows: bool,
     /// The collations of the result's columns; empty if the statement has met none.
     pub collations: Vec<Option<quire_types::Collation>>,
 }

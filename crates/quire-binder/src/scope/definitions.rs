@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use quire_types::{PolicyCommand, PolicyDef, PolicyExpr, RoleId, ViewDef, ViewRead};
+use quire_types::{PolicyCommand, PolicyDef, PolicyExpr, RightsTarget, RoleId, ViewDef, ViewRead};
 use sqlparser::ast;
 
 use super::Text;
@@ -60,7 +60,10 @@ impl Binder<'_> {
         if self.scope.expanding.contains(&view.id) {
             return Err(SqlError::new("42P17", format!("infinite recursion detected in rules for relation \"{}\"", view.name)));
         }
-        let role = role_within(view, self.env.role()?, self.catalog);
+        let current = self.env.role()?;
+        let is_owner = || self.catalog.access.has_rights_of(current, self.catalog.owner_of(RightsTarget::Relation(view.id)));
+        self.findings.hides_rows |= view.options.security_barrier && !is_owner();
+        let role = role_within(view, current, self.catalog);
         self.scope.expanding.push(view.id);
         let query = self.within_definition(&view.reads, Some(role), |binder| {
             binder.scope.text.is_changed_view = is_changed;
@@ -118,6 +121,7 @@ impl Binder<'_> {
         let role = role.map_or_else(|| self.env.role(), Ok)?;
         let Some(mut policies) = self.env.policies(&table.def, role)? else { return Ok(vec![]) };
 
+        self.findings.hides_rows |= version == RowVersion::Existing && !self.catalog.access.is_superuser(self.env.role()?);
         policies.retain(|policy| [PolicyCommand::All, command].contains(&policy.command));
         // A policy may read its own table, if the policies for that reading have no subquery.
         let endless = || SqlError::new("42P17", format!("infinite recursion detected in policy for relation \"{}\"", table.def.name));

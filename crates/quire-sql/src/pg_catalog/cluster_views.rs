@@ -1,5 +1,6 @@
 //! The views of the whole cluster, whose rows come from the leader of the log and from the other nodes.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use datafusion::common::ScalarValue;
@@ -8,6 +9,7 @@ use quire_types::{Catalog, DatabaseId, RoleId, TableDef};
 
 use crate::SqlError;
 use crate::base::errors::client_error;
+use crate::pg_catalog::hidden_rows::databases_with_hidden_rows;
 use crate::pg_catalog::rows::{Row, figure, int, oid, text, truth};
 use crate::pg_catalog::server::{self, may_watch, moment, role, sees_all, sees_statements_of};
 use crate::pg_catalog::{access, connection, statements};
@@ -20,22 +22,29 @@ use crate::transaction::statement_totals::{Total, merged};
 /// The rows of a view; `None` for a name that is none of these views.
 pub(super) async fn rows(name: &str, client: &StorageClient, cell: &ScopeCell) -> Option<Result<Vec<Row>, SqlError>> {
     let catalog = cell.catalog();
+    let hiding = || databases_with_hidden_rows(cell, &client.known_view().map_or_else(|| catalog.clone(), |view| view.catalog.clone()));
     Some(Ok(match name {
         "pg_stat_activity" => server::activity(cell, cell.ask_all(Question::Sessions(None)).await.sessions),
         "pg_stat_ssl" => connection::encryption(cell, cell.ask_all(Question::Sessions(None)).await.sessions),
-        "pg_stat_statements" => statements::rows(cell, merged(cell.ask_all(Question::Totals).await.totals)),
+        "pg_stat_statements" => statements::rows(cell, totals(cell, hiding()).await),
         "quire_sessions" => {
             cell.ask_all(Question::Sessions(None)).await.sessions.into_iter().map(|seen| session(cell, &catalog, seen)).collect()
         }
-        "quire_statements" => {
-            merged(cell.ask_all(Question::Totals).await.totals).iter().filter_map(|of| total(cell, &catalog, of)).collect()
-        }
+        "quire_statements" => totals(cell, hiding()).await.iter().filter_map(|of| total(cell, &catalog, of)).collect(),
         "quire_profiles" => {
-            cell.ask_all(Question::Profiles).await.profiles.into_iter().filter_map(|of| profile(cell, &catalog, of)).collect()
+            let (profiles, hiding) = (cell.ask_all(Question::Profiles).await.profiles, hiding());
+            let visible = profiles.into_iter().map(|of| if hiding.contains(&of.database) { of.without_figures() } else { of });
+            visible.filter_map(|of| profile(cell, &catalog, of)).collect()
         }
-        "quire_nodes" => cell.open_sessions().peers.as_ref()?.all().await.iter().map(|peer| node(peer, sees_all(cell, &catalog))).collect(),
+        "quire_nodes" => {
+            let (peers, shows_reads) = (cell.open_sessions().peers.as_ref()?.all().await, hiding().is_empty());
+            peers.iter().map(|peer| node(peer, load(&peer.load, shows_reads), sees_all(cell, &catalog))).collect()
+        }
         "quire_load" => match cell.open_sessions().peers.as_ref()?.history().await {
-            Ok(samples) => samples.iter().map(sample).collect(),
+            Ok(samples) => {
+                let shows_reads = hiding().is_empty();
+                samples.iter().map(|of| sample(of, load(&of.load, shows_reads))).collect()
+            }
             Err(error) => return Some(Err(client_error(error))),
         },
         "quire_storage_nodes" => return Some(storage_nodes(client, sees_all(cell, &catalog)).await),
@@ -44,13 +53,22 @@ pub(super) async fn rows(name: &str, client: &StorageClient, cell: &ScopeCell) -
     }))
 }
 
+/// The totals of all nodes, without the pages that were read in the databases with hidden rows.
+async fn totals(cell: &ScopeCell, hiding: BTreeSet<DatabaseId>) -> Vec<Total> {
+    let mut totals = merged(cell.ask_all(Question::Totals).await.totals);
+    for total in totals.iter_mut().filter(|total| hiding.contains(&total.database)) {
+        (total.pages_memory, total.pages_read) = (0, 0);
+    }
+    totals
+}
+
 fn milliseconds(value: f64) -> ScalarValue {
     ScalarValue::Float64(Some(value))
 }
 
 fn session(cell: &ScopeCell, catalog: &Catalog, seen: SeenSession) -> Row {
-    let mut row = Row::from([("pid", int(seen.pid)), ("node", text(seen.node)), ("node_group", text(seen.group))]);
-    if may_watch(cell, catalog, &seen.user) {
+    let mut row = Row::from([("pid", int(seen.pid)), ("node", text(&seen.node)), ("node_group", text(&seen.group))]);
+    if may_watch(cell, catalog, seen.role(&catalog.access)) {
         row.extend(Row::from([("proxy", ScalarValue::Utf8(seen.proxy)), ("pinned_by", ScalarValue::Utf8(seen.pinned_by))]));
     }
     row
@@ -104,23 +122,23 @@ fn profile(cell: &ScopeCell, catalog: &Catalog, profile: Profile) -> Option<Row>
 }
 
 /// The columns of a node's load, and of a group's.
-fn load(load: &PeerLoad) -> Row {
+fn load(load: &PeerLoad, shows_reads: bool) -> Row {
+    let of_reads = |count: u64| figure(if shows_reads { count } else { 0 });
     Row::from([
         ("sessions", figure(load.sessions)),
         ("running", figure(load.running)),
         ("queued", figure(load.queued)),
-        ("memory_bytes", figure(load.memory_bytes)),
+        ("memory_bytes", of_reads(load.memory_bytes)),
         ("memory_limit_bytes", figure(load.memory_limit_bytes)),
         ("statements", figure(load.statements)),
         ("errors", figure(load.errors)),
         ("statement_ms", milliseconds(load.statement_us as f64 / 1e3)),
-        ("pages_hit", figure(load.pages_hit)),
-        ("pages_read", figure(load.pages_read)),
+        ("pages_hit", of_reads(load.pages_hit)),
+        ("pages_read", of_reads(load.pages_read)),
     ])
 }
 
-fn node(peer: &Peer, shows_address: bool) -> Row {
-    let mut row = load(&peer.load);
+fn node(peer: &Peer, mut row: Row, shows_address: bool) -> Row {
     row.extend(Row::from([
         ("name", text(&peer.name)),
         ("kind", text(if peer.group.is_empty() { "proxy" } else { "compute" })),
@@ -134,8 +152,7 @@ fn node(peer: &Peer, shows_address: bool) -> Row {
     row
 }
 
-fn sample(sample: &LoadSample) -> Row {
-    let mut row = load(&sample.load);
+fn sample(sample: &LoadSample, mut row: Row) -> Row {
     row.extend(Row::from([("at", moment(Some(sample.at_us))), ("node_group", text(&sample.group)), ("nodes", int(sample.nodes))]));
     row
 }

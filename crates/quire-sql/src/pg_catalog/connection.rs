@@ -50,7 +50,7 @@ pub(super) fn encryption(cell: &ScopeCell, sessions: Vec<SeenSession>) -> Vec<Ro
     let catalog = cell.catalog();
     let row = |session: SeenSession| {
         let mut row = Row::from([("pid", int(session.pid))]);
-        if !may_watch(cell, &catalog, &session.user) {
+        if !may_watch(cell, &catalog, session.role(&catalog.access)) {
             return row;
         }
         row.insert("ssl", truth(session.encryption.is_some()));

@@ -20,6 +20,7 @@ mod exploded;
 mod extensions;
 mod function_oids;
 mod functions;
+mod hidden_rows;
 mod holds;
 mod iceberg;
 pub(crate) mod indexes;

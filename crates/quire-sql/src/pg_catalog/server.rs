@@ -89,8 +89,8 @@ pub(super) fn sees_statements_of(cell: &ScopeCell, catalog: &Catalog, other: Rol
 }
 
 /// Whether the session's role may see what the sessions of a user do.
-pub(super) fn may_watch(cell: &ScopeCell, catalog: &Catalog, user: &str) -> bool {
-    catalog.access.role_named(user).map_or_else(|| sees_all(cell, catalog), |user| sees_statements_of(cell, catalog, user.id))
+pub(super) fn may_watch(cell: &ScopeCell, catalog: &Catalog, user: Option<RoleId>) -> bool {
+    user.map_or_else(|| sees_all(cell, catalog), |user| sees_statements_of(cell, catalog, user))
 }
 
 /// `pg_stat_progress_copy` or `pg_stat_progress_create_index`: such work of this node's sessions.
@@ -100,7 +100,7 @@ pub(super) fn progress(cell: &ScopeCell, of_copies: bool) -> Vec<Row> {
         let progress = session.progress().filter(|progress| matches!(progress.work, Work::CopyFrom | Work::CopyTo) == of_copies)?;
         let database = catalog.database_named(&session.database).map(|database| database_oid(database.id));
         let mut row = Row::from([("pid", int(session.pid)), ("datid", ScalarValue::Int64(database)), ("datname", text(&session.database))]);
-        if !may_watch(cell, &catalog, &session.user) {
+        if !may_watch(cell, &catalog, session.role) {
             return Some(row);
         }
         let done = progress.done();
@@ -130,15 +130,16 @@ pub(super) fn activity(cell: &ScopeCell, sessions: Vec<SeenSession>) -> Vec<Row>
     let catalog = cell.catalog();
     let access = &catalog.access;
     let row = |session: SeenSession| {
-        let user = access.role_named(&session.user).map(|role| role.id);
+        let user = session.role(access);
+        let name = ScalarValue::Utf8(user.and_then(|user| Some(access.roles.get(&user)?.name.clone())));
         let database = catalog.database_named(&session.database).map(|database| database_oid(database.id));
-        if !may_watch(cell, &catalog, &session.user) {
+        if !may_watch(cell, &catalog, user) {
             return Row::from([
                 ("datid", ScalarValue::Int64(database)),
                 ("datname", text(&session.database)),
                 ("pid", int(session.pid)),
                 ("usesysid", ScalarValue::Int64(user.map(|user| user.0.into()))),
-                ("usename", text(&session.user)),
+                ("usename", name),
                 ("query", text("<insufficient privilege>")),
             ]);
         }
@@ -149,7 +150,7 @@ pub(super) fn activity(cell: &ScopeCell, sessions: Vec<SeenSession>) -> Vec<Row>
             ("datname", text(&session.database)),
             ("pid", int(session.pid)),
             ("usesysid", ScalarValue::Int64(user.map(|user| user.0.into()))),
-            ("usename", text(&session.user)),
+            ("usename", name),
             ("application_name", text(session.application)),
             ("client_addr", ScalarValue::Utf8(address)),
             ("client_port", ScalarValue::Int64(port)),

@@ -89,13 +89,14 @@ fn signal(cell: &ScopeCell, session: &SeenSession, signal: Question) {
 fn may_signal(cell: &ScopeCell, session: &SeenSession, what: &str) -> Result<(), SqlError> {
     let (role, catalog) = (cell.identity()?.current, cell.catalog());
     let access = &catalog.access;
-    let user = access.role_named(&session.user);
+    let user = session.role(access);
     let denied = |who: &str| Err(SqlError::new("42501", format!("must be {who}")));
-    if user.is_some_and(|user| user.superuser) && !access.is_superuser(role) {
+    // A role that is not known may be a superuser.
+    if user.is_none_or(|user| access.is_superuser(user)) && !access.is_superuser(role) {
         return denied(&format!("a superuser to {what} of a superuser"));
     }
     let signals = access.role_named("pg_signal_backend").is_some_and(|signals| access.has_rights_of(role, signals.id));
-    if signals || user.is_some_and(|user| access.has_rights_of(role, user.id)) {
+    if signals || user.is_some_and(|user| access.has_rights_of(role, user)) {
         return Ok(());
     }
     denied(&format!(

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use arrow::array::Int64Array;
 use arrow::datatypes::DataType;
 use datafusion::prelude::SessionContext;
-use quire_types::{Catalog, TableDef};
+use quire_types::{Catalog, TableDef, TableId};
 
 use crate::SqlError;
+use crate::pg_catalog::hidden_rows::has_hidden_rows;
 use crate::pg_catalog::rows::{Row, count, figure, oid, text};
 use crate::pg_catalog::udf::{nothing, register_function};
 use crate::pg_catalog::visible_catalog::Seen;
@@ -48,6 +49,15 @@ fn named(catalog: &Catalog, table: &TableDef) -> Row {
     Row::from([("relid", oid(table.id.0)), ("schemaname", text(schema_name(catalog, table.schema))), ("relname", text(&table.name))])
 }
 
+/// The usage of tables, as far as the current role may know it.
+fn visible_usage(cell: &ScopeCell) -> impl Fn(TableId) -> TableUsage {
+    let hides_reads = has_hidden_rows(cell);
+    move |table| {
+        let usage = cell.source().usage.of(table);
+        if hides_reads { usage.without_reads() } else { usage }
+    }
+}
+
 /// Rows that indexes found.
 fn fetched(usage: &TableUsage) -> u64 {
     usage.by_index.iter().map(|(_, scans)| scans.rows).sum()
@@ -55,8 +65,9 @@ fn fetched(usage: &TableUsage) -> u64 {
 
 /// The columns of both `pg_stat_…_tables` and `pg_statio_…_tables`. Indexes have no pages, and nothing is ever vacuumed or analyzed.
 pub(super) fn tables(seen: &Seen<'_>, cell: &ScopeCell) -> Vec<Row> {
+    let usage_of = visible_usage(cell);
     let row = |table: &Arc<TableDef>| {
-        let (usage, rows) = (cell.source().usage.of(table.id), seen.view.tables.get(&table.id));
+        let (usage, rows) = (usage_of(table.id), seen.view.tables.get(&table.id));
         let mut row = named(seen.catalog, table);
         row.extend(Row::from([
             ("seq_scan", figure(usage.sequential.count)),
@@ -91,9 +102,9 @@ pub(super) fn tables(seen: &Seen<'_>, cell: &ScopeCell) -> Vec<Row> {
 
 /// Likewise of `pg_stat_…_indexes` and `pg_statio_…_indexes`.
 pub(super) fn indexes(catalog: &Catalog, cell: &ScopeCell) -> Vec<Row> {
-    let mut rows = vec![];
+    let (usage_of, mut rows) = (visible_usage(cell), vec![]);
     for table in catalog.tables.values() {
-        let usage = cell.source().usage.of(table.id);
+        let usage = usage_of(table.id);
         for (ordinal, name, _) in table.indexes() {
             let (scans, mut row) = (usage.of_index(name), named(catalog, table));
             row.extend(Row::from([
@@ -114,7 +125,7 @@ pub(super) fn indexes(catalog: &Catalog, cell: &ScopeCell) -> Vec<Row> {
 /// `pg_stat_database`: sessions of each database, and of the session's own the sums over its tables.
 pub(super) fn databases(catalog: &Catalog, cell: &ScopeCell) -> Vec<Row> {
     let sessions = cell.open_sessions().all();
-    let usages: Vec<TableUsage> = catalog.tables.keys().map(|table| cell.source().usage.of(*table)).collect();
+    let usages: Vec<TableUsage> = catalog.tables.keys().copied().map(visible_usage(cell)).collect();
     let sum = |of: fn(&TableUsage) -> u64| figure(usages.iter().map(of).sum());
     let mut rows = vec![];
     for database in catalog.databases.values() {

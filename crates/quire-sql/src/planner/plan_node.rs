@@ -89,6 +89,12 @@ impl PlanNode {
         self
     }
 
+    /// Removes all figures of a run, also from the nodes below.
+    pub(crate) fn clear_run(&mut self) {
+        (self.actual_rows, self.loops, self.time, self.counted, self.tasks) = Default::default();
+        self.below.iter_mut().for_each(PlanNode::clear_run);
+    }
+
     /// Up to its first row and up to its last, with the nodes below.
     pub(crate) fn costs(&self) -> (f64, f64) {
         self.summed(&|node| (node.rows + node.rows_passed) as f64 * ROW_COST)

@@ -89,7 +89,12 @@ pub(crate) async fn explain(session: &mut Session, statement: Statement, transac
     asked.analyze |= analyze;
     asked.verbose |= verbose;
     asked.operators = session.statement.settings.lock().get("quire.explain_operators")? == "on";
-    let parts = Box::pin(session.explained(*statement, &asked, transaction)).await?;
+    let (bound, _) = Box::pin(session.statement.bind_and_admit(&explainable(*statement, &asked)?, transaction)).await?;
+    asked.hides_rows = bound.findings.hides_rows;
+    let parts = match asked.analyze && asked.hides_rows {
+        true => Box::pin(session.analyzed_as_a_whole(bound.statement, &asked, transaction)).await?,
+        false => Box::pin(session.explained(bound.statement, &asked, transaction)).await?,
+    };
     let home = session.statement.statement_home();
     let lines: Vec<String> = asked.written(parts).iter().map(|line| with_moments_shown(line, &home)).collect();
     text_rows(columns, vec![lines.iter().map(String::as_str).collect()], "EXPLAIN")
@@ -110,9 +115,29 @@ fn explainable(statement: Statement, asked: &Asked) -> Result<Statement, SqlErro
 }
 
 impl Session {
-    async fn explained(&mut self, statement: Statement, asked: &Asked, transaction: &mut Transaction) -> Result<Vec<Part>, SqlError> {
-        let (bound, _) = self.statement.bind_and_admit(&explainable(statement, asked)?, transaction).await?;
-        match (changes_rows(&bound.statement), bound.statement) {
+    /// For a statement from which rows are hidden: the plan as it is before it runs, and the rows and the time of the whole. The counts
+    /// of a node, the bounds that a join hands to a scan, and a change of the plan under way would all tell of hidden rows.
+    async fn analyzed_as_a_whole(
+        &mut self,
+        statement: tree::Statement,
+        asked: &Asked,
+        transaction: &mut Transaction,
+    ) -> Result<Vec<Part>, SqlError> {
+        let (began, unrun) = (clock::now(), Asked { analyze: false, summary: false, ..*asked });
+        let mut parts = Box::pin(self.explained(statement.clone(), &unrun, transaction)).await?;
+        let planning = began.elapsed();
+        let ran = Box::pin(self.explained(statement, asked, transaction)).await?;
+        let rows = ran.iter().rev().find_map(Part::rows).ok_or_else(|| SqlError::internal("an analysis has no count of rows"))?;
+        let time = began.elapsed() - planning;
+        parts.push(Part::Total { rows, time });
+        if asked.summary {
+            parts.extend([Part::Note("Planning Time", Figure::Time(planning)), Part::Note("Execution Time", Figure::Time(time))]);
+        }
+        Ok(parts)
+    }
+
+    async fn explained(&mut self, statement: tree::Statement, asked: &Asked, transaction: &mut Transaction) -> Result<Vec<Part>, SqlError> {
+        match (changes_rows(&statement), statement) {
             (false, tree::Statement::Query(query)) => Box::pin(self.explained_query(*query, asked, transaction)).await,
             (_, statement) if !asked.analyze => Box::pin(self.explained_changes(statement, asked, transaction)).await,
             (_, tree::Statement::Change(change)) if !change.with.iter().any(|part| changes_rows(&part.statement)) => {

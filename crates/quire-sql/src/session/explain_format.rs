@@ -29,6 +29,20 @@ pub(crate) enum Part {
     Remark(&'static str),
     /// A figure of the whole.
     Note(&'static str, Figure),
+    /// The rows and the time of the whole, for a plan whose nodes must not tell their own.
+    Total { rows: u64, time: Duration },
+}
+
+impl Part {
+    /// The rows that a statement gave or changed, if this part of its analysis has them.
+    pub(super) fn rows(&self) -> Option<u64> {
+        match self {
+            Part::Change { rows, .. } => *rows,
+            Part::Program(node) => node.actual_rows.map(|rows| rows as u64),
+            Part::Note(_, Figure::Count(rows)) => Some(*rows),
+            _ => None,
+        }
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -67,6 +81,8 @@ pub(crate) struct Asked {
     pub(crate) buffers: bool,
     /// The engine's operators, in the place of PostgreSQL's nodes: `quire.explain_operators`.
     pub(crate) operators: bool,
+    /// A policy or a barrier view hides rows from the role.
+    pub(crate) hides_rows: bool,
     pub(crate) format: Format,
 }
 
@@ -77,8 +93,13 @@ impl Asked {
             return explain_operators::written(parts, self);
         }
         let mut notes = vec![];
+        let total = parts.iter().find_map(|part| if let Part::Total { rows, time } = part { Some((*rows, *time)) } else { None });
         let mut plans = gathered(parts, &mut notes);
-        let plan = if plans.len() == 1 { plans.remove(0) } else { PlanNode::new("Append", plans) };
+        let mut plan = if plans.len() == 1 { plans.remove(0) } else { PlanNode::new("Append", plans) };
+        if let Some((rows, time)) = total {
+            plan.clear_run();
+            (plan.actual_rows, plan.time) = (Some(rows as usize), time);
+        }
         if self.format != Format::Text {
             let notes = notes.into_iter().map(|(name, figure)| (name, figure.value()));
             return vec![self.format.written([("Plan", Value::Nodes(vec![self.tree(&plan)]))].into_iter().chain(notes).collect())];
@@ -208,7 +229,7 @@ fn gathered(parts: Vec<Part>, notes: &mut Vec<(&'static str, Figure)>) -> Vec<Pl
                 plans.extend(plan);
             }
             Part::Note(name, time @ Figure::Time(_)) => notes.push((name, time)),
-            Part::Logical(_) | Part::Note(_, Figure::Count(_)) => {}
+            Part::Logical(_) | Part::Note(_, Figure::Count(_)) | Part::Total { .. } => {}
         }
     }
     plans

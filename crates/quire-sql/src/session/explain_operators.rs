@@ -16,24 +16,26 @@ const ROW_PROGRAM: &str = "Row Program";
 /// The rows of the answer: a line each, or all in one.
 pub(super) fn written(parts: Vec<Part>, asked: &Asked) -> Vec<String> {
     match asked.format {
-        Format::Text => parts.iter().flat_map(|part| part.lines(asked.verbose, asked.costs)).collect(),
+        Format::Text => parts.iter().flat_map(|part| part.lines(asked)).collect(),
         format => vec![format.written(outline(parts, asked.costs))],
     }
 }
 
 impl Part {
-    fn lines(&self, verbose: bool, costs: bool) -> Vec<String> {
+    fn lines(&self, asked: &Asked) -> Vec<String> {
+        let Asked { verbose, costs, hides_rows, .. } = *asked;
         match self {
             Part::Change { operation, table, rows, below } => {
                 let rows = rows.map(|rows| format!(": rows={rows}")).unwrap_or_default();
-                let below = below.iter().flat_map(|part| part.lines(verbose, costs));
+                let below = below.iter().flat_map(|part| part.lines(asked));
                 std::iter::once(format!("{operation} on {table}{rows}")).chain(below.map(|line| format!("  {line}"))).collect()
             }
             Part::Plan { plan, ran: true } => {
                 with_estimates(plan, &DisplayableExecutionPlan::with_metrics(plan.as_ref()).indent(verbose).to_string(), costs)
             }
             Part::Plan { plan, ran: false } => {
-                let shown = DisplayableExecutionPlan::new(plan.as_ref()).set_show_statistics(verbose).indent(verbose);
+                // Statistics have the least and the greatest value of each column.
+                let shown = DisplayableExecutionPlan::new(plan.as_ref()).set_show_statistics(verbose && !hides_rows).indent(verbose);
                 with_estimates(plan, &shown.to_string(), costs)
             }
             Part::Logical(plan) => plan.lines().map(str::to_string).chain([String::new()]).collect(),
@@ -41,6 +43,7 @@ impl Part {
             Part::Program(_) => vec![ROW_PROGRAM.into()],
             Part::Remark(text) => vec![text.to_string()],
             Part::Note(name, figure) => vec![figure.line(name)],
+            Part::Total { rows, .. } => vec![Figure::Count(*rows).line("Rows")],
         }
     }
 }
@@ -94,6 +97,7 @@ fn gather(parts: Vec<Part>, costs: bool, plans: &mut Vec<Node>, notes: &mut Node
             Part::NotDistributed(reason) => notes.push((NOT_DISTRIBUTED, Value::Text(reason))),
             Part::Remark(text) => plans.push(vec![("Node Type", Value::Text("Result".into())), ("Details", Value::Text(text.into()))]),
             Part::Note(name, figure) => notes.push((name, figure.value())),
+            Part::Total { rows, .. } => notes.push(("Rows", count(rows))),
         }
     }
 }

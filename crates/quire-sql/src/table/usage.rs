@@ -50,6 +50,11 @@ impl TableUsage {
         self.by_index.iter().find(|(name, _)| name == index).map(|(_, scans)| *scans).unwrap_or_default()
     }
 
+    /// Only the rows that were written.
+    pub(crate) fn without_reads(self) -> TableUsage {
+        TableUsage { inserted: self.inserted, updated: self.updated, deleted: self.deleted, ..TableUsage::default() }
+    }
+
     fn add_scans(&mut self, index: Option<&str>, count: u64, rows: u64) {
         let scans = match index {
             None => &mut self.sequential,

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use quire_client::Peer;
 use quire_kit::Shutdown;
-use quire_types::{DatabaseId, RoleId};
+use quire_types::{Access, DatabaseId, RoleId};
 use serde::{Deserialize, Serialize};
 
 use crate::base::options::Encryption;
@@ -50,6 +50,9 @@ pub(crate) struct SeenSession {
     pub(crate) pid: i32,
     pub(crate) node: String,
     pub(crate) group: String,
+    /// Read it by [`SeenSession::role`].
+    role: Option<RoleId>,
+    /// The role's name at the login.
     pub(crate) user: String,
     pub(crate) database: String,
     pub(crate) application: String,
@@ -68,12 +71,18 @@ pub(crate) struct SeenSession {
 }
 
 impl SeenSession {
+    /// The role that has logged in. A node of an earlier version tells only its name: `None` if no role has that name now.
+    pub(crate) fn role(&self, access: &Access) -> Option<RoleId> {
+        self.role.or_else(|| Some(access.role_named(&self.user)?.id))
+    }
+
     fn of(session: &OpenSession, node: &str) -> SeenSession {
         let doing = session.doing();
         SeenSession {
             pid: session.pid,
             node: node.to_string(),
             group: session.group.clone(),
+            role: session.role,
             user: session.user.clone(),
             database: session.database.clone(),
             application: session.application(),

@@ -14,7 +14,7 @@ use datafusion::physical_plan::ExecutionPlan;
 use parking_lot::Mutex;
 use quire_client::{Peers, is_same_secret};
 use quire_kit::{Shutdown, clock};
-use quire_types::Lsn;
+use quire_types::{Lsn, RoleId};
 use tokio::sync::Notify;
 
 use crate::SqlError;
@@ -109,6 +109,8 @@ impl OpenSessions {
 /// One of them, as others see it.
 pub(crate) struct OpenSession {
     pub(crate) pid: i32,
+    /// The role that has logged in, and the name that it had then.
+    pub(crate) role: Option<RoleId>,
     pub(crate) user: String,
     pub(crate) database: String,
     pub(crate) client: Option<SocketAddr>,
@@ -239,6 +241,7 @@ impl OpenSession {
         let began = now();
         OpenSession {
             pid: options.backend_pid,
+            role: options.login.as_ref().and_then(|login| login.role.as_ref()).map(|role| role.id),
             user: options.user.clone(),
             database: options.database.clone(),
             client: options.peer.parse().ok(),

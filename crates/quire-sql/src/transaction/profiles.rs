@@ -47,16 +47,30 @@ pub(crate) struct Profile {
     pub(crate) plan: String,
 }
 
-#[derive(Serialize)]
+impl Profile {
+    /// The profile for a role from which rows are hidden: the operators' names and tables, and the figures that the client saw anyway.
+    pub(crate) fn without_figures(self) -> Profile {
+        // A plan that cannot be read is shown as an empty one.
+        let root: Operator = serde_json::from_str(&self.plan).unwrap_or_default();
+        let plan = serde_json::to_string(&root).expect("an operator is plain data");
+        Profile { plan, peak_bytes: None, spilled_bytes: 0, bytes_memory: 0, bytes_disk: 0, bytes_remote: 0, ..self }
+    }
+}
+
+/// It is read back only by [`Profile::without_figures`], and so without its figures.
+#[derive(Default, Serialize, Deserialize)]
 struct Operator {
     name: String,
     table: Option<String>,
+    #[serde(skip_deserializing)]
     rows: Option<usize>,
     /// Of all its partitions together, without the time of its inputs.
+    #[serde(skip_deserializing)]
     ms: f64,
+    #[serde(skip_deserializing)]
     spilled_bytes: usize,
     /// Of a stage of a distributed query: what each node did.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(skip_deserializing, skip_serializing_if = "Vec::is_empty")]
     nodes: Vec<TaskFigures>,
     inputs: Vec<Operator>,
 }
