@@ -36,6 +36,10 @@ pub trait Known {
     fn type_named(&self, name: &str) -> Result<Type, Error>;
     /// 42601 for what is no SQL, with its place in the text.
     fn check(&self, sql: &str, kind: Sql) -> Result<(), Error>;
+    /// The settings `plpgsql.variable_conflict` and `plpgsql.print_strict_params`, which the options of a body override.
+    fn options(&self) -> (Conflict, bool) {
+        (Conflict::Error, false)
+    }
 }
 
 /// Reads a function's body. Errors say at which byte of it they are.
@@ -207,7 +211,7 @@ impl<'a> Parser<'a> {
 impl Parser<'_> {
     /// `#variable_conflict use_column` and its kind.
     fn options(&mut self) -> Result<(Conflict, bool), Error> {
-        let (mut conflict, mut prints) = (Conflict::Error, false);
+        let (mut conflict, mut prints) = self.known.options();
         while self.sign("#") {
             if self.word("variable_conflict") {
                 conflict = match self.name()?.as_str() {

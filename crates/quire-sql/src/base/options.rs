@@ -145,3 +145,10 @@ pub struct SessionOptions {
     /// It reads the console's figures, and is not counted in them.
     pub is_monitor: bool,
 }
+
+impl SessionOptions {
+    /// Whether the role that logs in is a superuser. A session without a login is the first role's.
+    pub(crate) fn is_superuser(&self) -> bool {
+        self.login.as_ref().is_none_or(|login| login.role.as_ref().is_some_and(|role| role.superuser))
+    }
+}

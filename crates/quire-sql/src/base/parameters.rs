@@ -8,6 +8,7 @@ use crate::base::postgres_parameters;
 
 const ISOLATION_LEVELS: &[&str] = &["serializable", "repeatable read", "read committed", "read uncommitted"];
 const MESSAGE_LEVELS: &[&str] = &["debug5", "debug4", "debug3", "debug2", "debug1", "log", "notice", "warning", "error"];
+const SHARE: Kind = Kind::Real(0.0, 1.0, Unit::None);
 const TIMEOUT: Kind = Kind::Int(0, INT_MAX, Unit::Milliseconds);
 
 /// The parameters that Quire implements, or that differ from PostgreSQL's in their default, context or description. Sorted by name.
@@ -71,11 +72,27 @@ pub(super) const PARAMETERS: &[Parameter] = &[
     of_server("max_prepared_transactions", "0", Kind::Int(0, 262_143, Unit::None), "Always 0: PREPARE TRANSACTION is not supported."),
     inert("max_stack_depth", "2048", Kind::Int(100, INT_MAX, Unit::Kilobytes), "limits the nesting of expressions"),
     p("password_encryption", "scram-sha-256", Kind::OneOf(&["scram-sha-256"]), "How passwords are kept."),
+    p("pg_trgm.similarity_threshold", "0.3", SHARE, "Least similarity for which the operator `%` is true."),
+    p(
+        "pg_trgm.strict_word_similarity_threshold",
+        "0.5",
+        SHARE,
+        "Least similarity for which the operators of strict word similarity are true.",
+    ),
+    p("pg_trgm.word_similarity_threshold", "0.6", SHARE, "Least similarity for which the operators of word similarity are true."),
     p(
         "plan_cache_mode",
         "auto",
         Kind::OneOf(&["auto", "force_generic_plan", "force_custom_plan"]),
         "Whether plans are reused; force_custom_plan plans each statement anew.",
+    ),
+    p("plpgsql.check_asserts", "on", Kind::Bool, "Whether ASSERT checks its condition."),
+    p("plpgsql.print_strict_params", "off", Kind::Bool, "Errors of INTO STRICT show the parameters; read at a function's first call."),
+    for_superusers(
+        "plpgsql.variable_conflict",
+        "error",
+        Kind::OneOf(&["error", "use_variable", "use_column"]),
+        "What a name means that a variable and a column have; read at a function's first call.",
     ),
     of_server("port", "5433", Kind::Int(1, 65_535, Unit::None), "Port that the client has connected to (--listen)."),
     p("quire.as_of", "", Kind::Point, "Transactions read the database as it was then, and change nothing; empty is now."),
@@ -226,6 +243,11 @@ pub(crate) fn parameter(name: &str) -> Option<&'static Parameter> {
     let name = name.to_lowercase();
     let name = if name == "time zone" { "timezone" } else { &name };
     PARAMETERS.iter().find(|p| p.name == name).or_else(|| postgres_parameters::find(name))
+}
+
+/// The parameter of that name, if only superusers may set it.
+pub(crate) fn superusers_parameter(name: &str) -> Option<&'static Parameter> {
+    parameter(name).filter(|parameter| matches!(parameter.context, Context::Superuser | Context::SuperuserBackend))
 }
 
 /// 42704.

@@ -1,5 +1,7 @@
 //! A session's run-time parameters: SET, SHOW, RESET, and what of them is in force.
 
+pub(crate) mod start;
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
@@ -16,11 +18,12 @@ use quire_types::{DatabaseDef, ICEBERG_SETTING, Isolation, RoleId};
 
 use crate::SqlError;
 use crate::base::as_of;
+use crate::base::extension_parameters::{TrigramThresholds, is_of_extension};
 use crate::base::keepalive::Keepalive;
 use crate::base::locale::Category;
 use crate::base::named_role::{NamedRole, add_id, split_value};
 use crate::base::options::SessionOptions;
-use crate::base::parameter::{Context, Kind, Parameter, Support, names_in};
+use crate::base::parameter::{Kind, Parameter, Support, names_in};
 use crate::base::parameters::{PARAMETERS, all, parameter, unknown};
 use crate::base::result::Notice;
 use crate::base::time_zone;
@@ -122,6 +125,7 @@ pub(crate) struct Planning {
     pub(crate) pushdown: Pushdown,
     /// `quire.strict_sql`.
     pub(crate) strict_sql: bool,
+    pub(crate) trigram_thresholds: TrigramThresholds,
 }
 
 /// The values of `quire.distribute`.
@@ -142,6 +146,8 @@ pub(crate) struct SettingsState {
     /// The ids of the roles that the parameters of [`IDENTITY`] name in `values`, and in `begun`.
     role_ids: RoleIds,
     begun_role_ids: RoleIds,
+    /// Whether the node has checked the right to each parameter of superusers. Earlier versions have not.
+    is_checked: bool,
 }
 
 type RoleIds = [Option<RoleId>; IDENTITY.len()];
@@ -156,34 +162,6 @@ pub(crate) const IDENTITY: [&str; 2] = ["session_authorization", "role"];
 pub(crate) type SharedSettings = Arc<parking_lot::Mutex<Settings>>;
 
 impl Settings {
-    /// Defaults, with what the startup message said.
-    pub(crate) fn new(user: &str, startup: &[(String, String)]) -> Result<Settings, SqlError> {
-        let mut settings = Settings { user: user.to_string(), ..Settings::default() };
-        for (name, value) in startup {
-            match name.as_str() {
-                "options" => {
-                    for (name, value) in startup_options(value) {
-                        settings.set_at_start(&name, &value)?;
-                    }
-                }
-                "user" | "database" | "replication" => {}
-                name if name.starts_with("_pq_.") => {}
-                name => settings.set_at_start(name, value)?,
-            }
-        }
-        settings.changed.clear();
-        settings.begun = settings.values.clone();
-        Ok(settings)
-    }
-
-    /// Like [`Settings::set`], but also for the parameters that can be set only when a connection starts.
-    fn set_at_start(&mut self, name: &str, value: &str) -> Result<(), SqlError> {
-        match parameter(name).filter(|parameter| matches!(parameter.context, Context::Backend | Context::SuperuserBackend)) {
-            Some(parameter) => self.assign(parameter, value),
-            None => self.set(name, value),
-        }
-    }
-
     /// With the values that describe a session's socket, node and database.
     pub(crate) fn of_session(self, options: &SessionOptions, database: &DatabaseDef) -> Settings {
         let on = if options.offers_tls { "on" } else { "off" };
@@ -274,6 +252,9 @@ impl Settings {
                     Ok("always") => Pushdown::Always,
                     _ => Pushdown::Auto,
                 },
+                trigram_thresholds: TrigramThresholds::new(|name| {
+                    self.get(name).ok().and_then(|value| value.parse().ok()).unwrap_or_default()
+                }),
                 strict_sql: self.get("quire.strict_sql").is_ok_and(|value| value == "on"),
             };
             Arc::new(InForce {
@@ -434,6 +415,7 @@ impl Settings {
             custom: self.custom.clone(),
             role_ids: role_ids(&self.values),
             begun_role_ids: role_ids(&self.begun),
+            is_checked: true,
         }
     }
 
@@ -445,8 +427,9 @@ impl Settings {
             && role_ids(&self.values) == state.role_ids
     }
 
-    /// Takes the parameters that the session had on another node, which has checked them. 42704 for one that this version lacks.
-    pub(crate) fn adopt(&mut self, state: &SettingsState) -> Result<(), SqlError> {
+    /// Takes the parameters that the session had on another node. 42704 for one that this version lacks.
+    pub(crate) fn adopt(&mut self, state: &SettingsState, is_superuser: bool) -> Result<(), SqlError> {
+        let at_login = std::mem::take(&mut self.begun);
         let known = |(name, value): (&String, &String)| Ok((parameter(name).ok_or_else(|| unknown(name))?.name, value.clone()));
         self.values = state.values.iter().map(known).collect::<Result<_, SqlError>>()?;
         self.begun = state.begun.iter().map(known).collect::<Result<_, SqlError>>()?;
@@ -458,7 +441,7 @@ impl Settings {
             }
         }
         (self.custom, self.notices, self.in_force) = (state.custom.clone(), vec![], OnceLock::new());
-        Ok(())
+        if state.is_checked { Ok(()) } else { self.check_adopted(&at_login, is_superuser) }
     }
 
     /// ROLLBACK: everything as it was, with a ParameterStatus for what differs.
@@ -476,6 +459,9 @@ impl Settings {
     pub(crate) fn set(&mut self, name: &str, value: &str) -> Result<(), SqlError> {
         let Some(parameter) = parameter(name) else {
             let name = custom_name(name)?;
+            if is_of_extension(&name) {
+                self.warn_once("01000", format!("parameter \"{name}\" has no effect in Quire"));
+            }
             self.local.remove(&name);
             self.custom.insert(name, value.to_string());
             return Ok(());
@@ -511,10 +497,29 @@ impl Settings {
 
     fn tell_idle(&mut self, parameter: &Parameter) {
         let message = format!("parameter \"{}\" makes no difference in Quire", parameter.shown_name());
-        // A statement that runs again says it once.
-        if self.tells("NOTICE") && self.notices.iter().all(|notice| notice.message != message) {
-            self.notices.push(Notice { severity: "NOTICE", code: "00000", message, detail: None, hint: None });
+        self.tell_once(Notice { severity: "NOTICE", code: "00000", message, detail: None, hint: None });
+    }
+
+    fn warn_once(&mut self, code: &'static str, message: String) {
+        self.tell_once(Notice { severity: "WARNING", code, message, detail: None, hint: None });
+    }
+
+    /// Adds a notice, unless the statement has given it already: a statement may run again.
+    pub(crate) fn tell_once(&mut self, notice: Notice) {
+        if self.tells(notice.severity) && self.notices.iter().all(|told| told.message != notice.message) {
+            self.notices.push(notice);
         }
+    }
+
+    /// Answers a role that may not set a parameter: 42501. For a parameter of an extension the answer is a warning, as in PostgreSQL before
+    /// the extension is loaded, and the caller leaves the parameter as it is.
+    pub(crate) fn deny(&mut self, parameter: &Parameter) -> Result<(), SqlError> {
+        let message = format!("permission denied to set parameter \"{}\"", parameter.name);
+        if !is_of_extension(parameter.name) {
+            return Err(SqlError::new("42501", message));
+        }
+        self.warn_once("42501", message);
+        Ok(())
     }
 
     /// What a function has to say beside its result.
@@ -687,31 +692,6 @@ fn custom_name(name: &str) -> Result<String, SqlError> {
     }
     Err(SqlError::new("42602", format!("invalid configuration parameter name \"{name}\""))
         .with_detail("Custom parameter names must be two or more simple identifiers separated by dots."))
-}
-
-/// `-c name=value` and `--name=value` of the startup packet's `options`, in which a backslash stands before a blank that belongs to a value.
-fn startup_options(options: &str) -> Vec<(String, String)> {
-    let mut words = vec![String::new()];
-    let mut chars = options.chars();
-    while let Some(c) = chars.next() {
-        match c {
-            '\\' => words.last_mut().expect("there is always one").extend(chars.next()),
-            c if c.is_whitespace() => words.push(String::new()),
-            c => words.last_mut().expect("there is always one").push(c),
-        }
-    }
-    let mut words = words.into_iter().filter(|word| !word.is_empty());
-    let mut found = vec![];
-    while let Some(word) = words.next() {
-        let assignment = match word.as_str() {
-            "-c" => words.next(),
-            word => word.strip_prefix("-c").or_else(|| word.strip_prefix("--")).map(str::to_string),
-        };
-        if let Some((name, value)) = assignment.as_ref().and_then(|a| a.split_once('=')) {
-            found.push((name.replace('-', "_"), value.to_string()));
-        }
-    }
-    found
 }
 
 #[cfg(test)]

@@ -13,8 +13,8 @@ use crate::base::errors::client_error;
 use crate::base::locale::{self, Category};
 use crate::base::oids::new_oid;
 use crate::base::parameter::truth;
-use crate::base::settings::Settings;
 use crate::ddl::roles::change;
+use crate::ddl::stored_settings::Applied;
 use crate::ddl::text_objects;
 use crate::dml::response::Response;
 use crate::planner::statement_context::StatementContext;
@@ -242,13 +242,11 @@ impl StatementContext {
                     }
                 }
             }
-            DatabaseAction::Setting(RoleSetting::ResetAll) => now.settings.retain(|(name, _)| locale::is_stored_name(name)),
             DatabaseAction::Setting(RoleSetting::Reset(parameter) | RoleSetting::Set(parameter, _))
                 if locale::is_stored_name(parameter) =>
             {
                 return Err(SqlError::new("55P02", format!("parameter \"{parameter}\" cannot be changed")));
             }
-            DatabaseAction::Setting(RoleSetting::Reset(parameter)) => now.settings.retain(|(name, _)| name != parameter),
             DatabaseAction::Setting(RoleSetting::Set(parameter, value)) if parameter.eq_ignore_ascii_case(ICEBERG_SETTING) => {
                 // No right holds for those who read the bucket.
                 if !transaction.catalog().access.is_superuser(self.cell.identity()?.current) {
@@ -257,11 +255,10 @@ impl StatementContext {
                 now.settings.retain(|(name, _)| name != ICEBERG_SETTING);
                 now.settings.extend(boolean(parameter, value)?.then(|| (ICEBERG_SETTING.into(), "on".into())));
             }
-            DatabaseAction::Setting(RoleSetting::Set(parameter, value)) => {
-                // What a session could not begin with is told now.
-                Settings::new(&was.name, &[(parameter.clone(), value.clone())])?;
-                now.settings.retain(|(name, _)| name != parameter);
-                now.settings.push((parameter.clone(), value.clone()));
+            DatabaseAction::Setting(change) => {
+                let mut others: Vec<_> = now.settings.extract_if(.., |(name, _)| !locale::is_stored_name(name)).collect();
+                self.change_stored_settings(&mut others, change, Applied::AtLogin, &transaction.catalog().access)?;
+                now.settings.append(&mut others);
             }
         }
         transaction.change(WHAT, CatalogChange::Database(DatabaseChange { was: Some(was), now: Some(Arc::new(now)) }))?;

@@ -14,7 +14,7 @@ use quire_types::{
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::oids::new_oid;
-use crate::base::settings::Settings;
+use crate::ddl::stored_settings::Applied;
 use crate::dml::response::Response;
 use crate::lower::environment::SessionEnvironment;
 use crate::names::functions::{check_result, function_type, missing_routine, shown_type, signature, value_type};
@@ -217,10 +217,12 @@ impl StatementContext {
         let is_procedure = function.kind == FunctionKind::Procedure;
         match option {
             RoutineOption::SecurityDefiner(definer) => function.security_definer = *definer,
-            RoutineOption::Setting(setting) => change_settings(&mut function.settings, setting, &self.options.user)?,
+            RoutineOption::Setting(setting) => {
+                self.change_stored_settings(&mut function.settings, setting, Applied::AtCall, &self.cell.catalog().access)?
+            }
             RoutineOption::SettingOfNow(parameter) => {
                 let now = RoleSetting::Set(parameter.clone(), self.settings.lock().get(parameter)?);
-                change_settings(&mut function.settings, &now, &self.options.user)?;
+                self.change_stored_settings(&mut function.settings, &now, Applied::AtCall, &self.cell.catalog().access)?;
             }
             _ if is_procedure => return Err(invalid("invalid attribute in procedure definition")),
             RoutineOption::Volatility(volatility) => function.volatility = *volatility,
@@ -406,20 +408,6 @@ fn returns_of(create: &CreateRoutine, arguments: &[ArgumentDef], resolver: &Reso
         (None, Some(wanted)) => Ok(wanted),
         (None, None) => Err(invalid("function result type must be specified")),
     }
-}
-
-fn change_settings(settings: &mut Vec<(String, String)>, change: &RoleSetting, user: &str) -> Result<(), SqlError> {
-    match change {
-        RoleSetting::ResetAll => settings.clear(),
-        RoleSetting::Reset(parameter) => settings.retain(|(name, _)| name != parameter),
-        RoleSetting::Set(parameter, value) => {
-            // What no session could have is told now.
-            Settings::new(user, &[(parameter.clone(), value.clone())])?;
-            settings.retain(|(name, _)| name != parameter);
-            settings.push((parameter.clone(), value.clone()));
-        }
-    }
-    Ok(())
 }
 
 /// What CREATE OR REPLACE leaves as it is, since others rely on it.

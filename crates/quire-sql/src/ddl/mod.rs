@@ -48,6 +48,7 @@ mod renumbering;
 pub(crate) mod rewritten_definitions;
 pub(crate) mod roles;
 pub(crate) mod sequences;
+mod stored_settings;
 pub(crate) mod table_builder;
 pub(crate) mod text_object_options;
 pub(crate) mod text_objects;

@@ -11,7 +11,7 @@ use quire_types::{
 
 use crate::base::oids;
 use crate::base::password::Verifier;
-use crate::base::settings::Settings;
+use crate::ddl::stored_settings::Applied;
 use crate::dml::response::Response;
 use crate::planner::statement_context::StatementContext;
 use crate::syntax::access::{AccessStatement, MembershipStatement, RoleName, RoleOption, RoleSetting, Secret};
@@ -242,18 +242,7 @@ impl StatementContext {
     fn set_for_role(&mut self, name: &RoleName, setting: &RoleSetting, transaction: &mut Transaction) -> Result<(), SqlError> {
         let (role, _) = self.altered(name, transaction)?;
         let mut new = role.as_ref().clone();
-        match setting {
-            RoleSetting::ResetAll => new.settings.clear(),
-            RoleSetting::Reset(parameter) => new.settings.retain(|(name, _)| name != parameter),
-            RoleSetting::Set(parameter, value) => {
-                // What a session could not begin with is told now.
-                Settings::new(&role.name, &[(parameter.clone(), value.clone())])?;
-                match new.settings.iter_mut().find(|(name, _)| name == parameter) {
-                    Some((_, old)) => old.clone_from(value),
-                    None => new.settings.push((parameter.clone(), value.clone())),
-                }
-            }
-        }
+        self.change_stored_settings(&mut new.settings, setting, Applied::AtLogin, &transaction.catalog().access)?;
         change(transaction, "ALTER ROLE", AccessChange::Role { was: Some(role), now: Some(Arc::new(new)) })
     }
 

@@ -186,7 +186,7 @@ impl StatementContext {
         };
         let write: PendingWrite = transaction.write(what, table.id, table.version)?.clone();
         let mut effects = KeyEffects::of(table, self.engine.references.to(table.id, transaction.catalog()), &self.cell)?;
-        if !effects.is_empty() && self.replicates(transaction.catalog())? {
+        if !effects.is_empty() && self.replicates() {
             effects = KeyEffects { excluding: effects.excluding, ..KeyEffects::default() };
         }
         let writer = TableWriter::new(Arc::new(target), write).with_effects(effects);

@@ -56,7 +56,7 @@ impl RowChange {
     /// Runs the change in the context's scope. The caller has pinned the ids of the table's own rows.
     pub(super) async fn run(&self, cx: &mut StatementContext, transaction: &mut Transaction, inputs: Inputs<'_>) -> Result<Ran, SqlError> {
         let (scope, def, what) = (cx.cell.get(), &self.table.def, self.change.command());
-        if !self.may_run(cx, &scope)? {
+        if !self.may_run(cx, &scope) {
             return Ok(Ran::Left(Found::Nothing));
         }
         cx.cell.permits.table(def, Purpose::Write, &scope.catalog)?;
@@ -82,11 +82,11 @@ impl RowChange {
         run.finish().await
     }
 
-    fn may_run(&self, cx: &StatementContext, scope: &Scope) -> Result<bool, SqlError> {
+    fn may_run(&self, cx: &StatementContext, scope: &Scope) -> bool {
         // ON CONFLICT's lookups by key are not certified, and a replica's changes have other triggers and no foreign keys.
         let may_differ = !scope.catalog.triggers.is_empty() || !self.table.effects.is_empty() || self.table.def.is_partitioned();
-        let is_excluded = self.upsert.is_some() && scope.reads.is_some() || may_differ && cx.replicates(&scope.catalog)?;
-        Ok(!is_excluded && cx.applied.as_ref().is_none_or(|set| set.row_programs))
+        let is_excluded = self.upsert.is_some() && scope.reads.is_some() || may_differ && cx.replicates();
+        !is_excluded && cx.applied.as_ref().is_none_or(|set| set.row_programs)
     }
 
     async fn source_rows(

@@ -197,17 +197,9 @@ pub(crate) fn has_triggers(table: &Arc<TableDef>, catalog: &Catalog) -> bool {
 }
 
 impl StatementContext {
-    /// Whether the session writes what was checked elsewhere, without ordinary triggers and foreign keys. That is for a superuser to say: 42501.
-    pub(crate) fn replicates(&self, catalog: &Catalog) -> Result<bool, SqlError> {
-        const SETTING: &str = "session_replication_role";
-        if !self.settings.lock().in_force().is_replica {
-            return Ok(false);
-        }
-        let identity = self.cell.identity()?;
-        match [identity.session, identity.current].into_iter().any(|role| catalog.access.is_superuser(role)) {
-            true => Ok(true),
-            false => Err(SqlError::new("42501", format!("permission denied to set parameter \"{SETTING}\""))),
-        }
+    /// Whether the session writes what was checked elsewhere, without ordinary triggers and foreign keys.
+    pub(crate) fn replicates(&self) -> bool {
+        self.settings.lock().in_force().is_replica
     }
 
     /// The triggers that a change of a table's rows may fire; `set` are the columns that an UPDATE sets.
@@ -216,7 +208,7 @@ impl StatementContext {
         if catalog.triggers.is_empty() {
             return Ok(None);
         }
-        Ok(Triggers::on(table, set, catalog, self.replicates(catalog)?))
+        Ok(Triggers::on(table, set, catalog, self.replicates()))
     }
 
     /// Those FOR EACH STATEMENT before it.

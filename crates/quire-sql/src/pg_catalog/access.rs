@@ -14,7 +14,7 @@ use quire_types::{
 
 use crate::SqlError;
 use crate::base::builtin::{INFORMATION_SCHEMA, PG_CATALOG};
-use crate::base::locale;
+use crate::base::{locale, stored_settings};
 use crate::names::materialized_views::{plain_tables, plain_views};
 use crate::names::required_rights::secrets_refusal;
 use crate::pg_catalog::object_names;
@@ -83,7 +83,7 @@ fn moment(at: Option<i64>) -> ScalarValue {
 }
 
 fn config(settings: &[(String, String)]) -> Option<ScalarValue> {
-    (!settings.is_empty()).then(|| texts(settings.iter().map(|(name, value)| format!("{name}={value}"))))
+    (!settings.is_empty()).then(|| texts(stored_settings::shown(settings)))
 }
 
 /// `pg_roles`, and `pg_authid`, which has the verifiers of passwords.

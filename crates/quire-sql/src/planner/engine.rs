@@ -66,9 +66,13 @@ type OpenPlanner = fn(&Engine, &Arc<ScopeCell>) -> datafusion::common::Result<Se
 impl Engine {
     /// A database by its name, as of the newest snapshot here. 3D000 where there is none.
     pub(crate) fn database(&self, name: &str) -> Result<Arc<DatabaseDef>, SqlError> {
-        let catalog = self.client.known_view().map_or_else(|| Arc::new(Catalog::initial()), |view| view.catalog.clone());
-        let found = catalog.database_named(name).cloned();
+        let found = self.known_catalog().database_named(name).cloned();
         found.ok_or_else(|| SqlError::new("3D000", format!("database \"{name}\" does not exist")))
+    }
+
+    /// The newest catalog that the node knows.
+    pub(crate) fn known_catalog(&self) -> Arc<Catalog> {
+        self.client.known_view().map_or_else(|| Arc::new(Catalog::initial()), |view| view.catalog.clone())
     }
 
     /// What statements reserve memory from.

@@ -81,7 +81,7 @@ impl<'a> SettingSource<'a> {
         let of_database =
             self.catalog.databases.get(&self.catalog.database).into_iter().flat_map(|database| locale::other_settings(database));
         let of_role = self.catalog.access.roles.get(&self.owner()).into_iter().flat_map(|role| &role.settings);
-        Settings::new("", &of_database.chain(of_role).filter(|(name, _)| is_passed_on(name)).cloned().collect::<Vec<_>>())
+        Settings::of_stored(&of_database.chain(of_role).filter(|(name, _)| is_passed_on(name)).cloned().collect::<Vec<_>>())
     }
 }
 

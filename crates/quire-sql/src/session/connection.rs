@@ -9,11 +9,10 @@ use parking_lot::Mutex;
 use quire_binder::Type;
 use quire_client::View;
 use quire_kit::{clock, threads};
-use quire_types::{Catalog, DatabaseDef, ICEBERG_SETTING};
+use quire_types::Catalog;
 
 use crate::SqlError;
 use crate::base::cancel::{CancelHandle, Lifetime};
-use crate::base::locale;
 use crate::base::options::SessionOptions;
 use crate::base::result::{Notice, OutputColumn};
 use crate::base::row_printer::{RowPrinter, are_small};
@@ -88,7 +87,7 @@ pub struct Session {
 impl Session {
     pub(crate) fn open(engine: Arc<Engine>, options: SessionOptions) -> Result<Session, SqlError> {
         let database = engine.database(&options.database)?;
-        let settings = Session::first_settings(&options, Some(&database))?.of_session(&options, &database);
+        let settings = Settings::at_login(&options, Some(&database), &engine.known_catalog())?.of_session(&options, &database);
         let settings: SharedSettings = Arc::new(Mutex::new(settings));
         let cancel = CancelHandle::default();
         let listed = OpenSession::new(&options, settings.clone(), cancel.clone());
@@ -101,20 +100,6 @@ impl Session {
         }
         session.advisory_locks.belong_to(&session.locker);
         Ok(session)
-    }
-
-    /// What ALTER DATABASE … SET says, ALTER ROLE … SET may say otherwise, and the client after both.
-    pub(super) fn first_settings(options: &SessionOptions, database: Option<&DatabaseDef>) -> Result<Settings, SqlError> {
-        let of_role = options.login.iter().filter_map(|login| login.role.as_ref()).flat_map(|role| &role.settings);
-        let parameters: Vec<(String, String)> = database
-            .into_iter()
-            .flat_map(locale::other_settings)
-            .filter(|(name, _)| name != ICEBERG_SETTING)
-            .chain(of_role)
-            .chain(&options.parameters)
-            .cloned()
-            .collect();
-        Settings::new(&options.user, &parameters)
     }
 
     /// A part of another session, in which functions run that its statements call.

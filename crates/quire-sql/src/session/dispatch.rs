@@ -76,7 +76,7 @@ impl Session {
             Statement::Savepoint { name } => self.savepoint(name).await,
             Statement::ReleaseSavepoint { name } => self.release(name),
             Statement::Set(set) => Box::pin(self.run_set(set)).await,
-            Statement::Reset(ResetStatement { reset }) => self.reset(reset),
+            Statement::Reset(ResetStatement { reset }) => Box::pin(self.reset(reset)).await,
             Statement::Discard { object_type } => self.discard(object_type),
             Statement::Prepare { name, data_types, statement } => {
                 Box::pin(self.prepare_named(name, data_types, Statement::clone(statement))).await

@@ -29,7 +29,7 @@ use crate::SqlError;
 use crate::base::builtin::DATABASE;
 use crate::base::errors::{client_error, datafusion_error};
 use crate::base::options::{EngineOptions, Login, SessionOptions};
-use crate::base::settings::GROUP;
+use crate::base::settings::{GROUP, Settings};
 use crate::execution::cancellable_rules::{mark_tasks, physical_until_cancelled, until_cancelled};
 use crate::execution::guarded_operators::GuardOperators;
 use crate::execution::held_rows::HeldRows;
@@ -138,7 +138,7 @@ impl Engine {
     /// The group of compute nodes that a client chooses, by itself or by the settings of its role or database.
     pub fn chosen_group(&self, options: &SessionOptions) -> Result<Option<String>, SqlError> {
         let database = self.database(&options.database).ok();
-        let settings = Session::first_settings(options, database.as_deref())?;
+        let settings = Settings::at_login(options, database.as_deref(), &self.known_catalog())?;
         Ok(Some(settings.get(GROUP)?).filter(|group| !group.is_empty()))
     }
 

@@ -192,11 +192,11 @@ impl Session {
         let defined = self.statement.cell.point().map_or(Ok(()), |_| {
             self.statement.check_still_defined(self.statement.cell.catalog().functions.get(function.id).map_or(function, AsRef::as_ref))
         });
-        let set = defined.and_then(|()| function.settings.iter().try_for_each(|(name, value)| settings.lock().set(name, value)));
         if function.security_definer {
             let owner = self.statement.cell.catalog().owner_of(RightsTarget::Function(function.id));
             *self.statement.cell.acting.lock() = Some(owner);
         }
+        let set = defined.and_then(|()| self.statement.cell.set_for_function(&function.settings));
         if before.settings.is_some() {
             self.statement.cell.bind_roles(&self.statement.cell.catalog().access);
             self.apply_settings();

@@ -130,7 +130,10 @@ impl Session {
         let mobility = self.mobility.get_or_insert_default();
         match (entry.0.as_str(), entry.0.strip_prefix(STATEMENT_KEY)) {
             (IDENTITY, _) => mobility.has_told_identity = true,
-            (SETTINGS, _) => self.statement.settings.lock().adopt(mobility.settings.insert(decoded(entry)?))?,
+            (SETTINGS, _) => {
+                let state = mobility.settings.insert(decoded(entry)?);
+                self.statement.settings.lock().adopt(state, self.statement.options.is_superuser())?;
+            }
             (SEQUENCES, _) => {
                 mobility.sequences = decoded(entry)?;
                 self.statement.cell.own_sequences().lock().adopt(&mobility.sequences);

@@ -18,6 +18,7 @@ use quire_types::{Catalog, Manifest, RightsTarget, SegmentId, SegmentMeta, Table
 
 use crate::base::errors::client_error;
 use crate::base::named_role::NamedRole;
+use crate::base::settings::Settings;
 use crate::planner::index_forms::{IndexScopes, all_indexes};
 use crate::planner::statement_context::StatementContext;
 use crate::table::index_settings::SettingValues;
@@ -190,7 +191,7 @@ fn owner_session(engine: &Arc<Engine>, catalog: Arc<Catalog>, table: &TableDef, 
         ..SessionOptions::default()
     };
     let settings =
-        Session::first_settings(&options, Some(database))?.of_session(&options, database).restricted(NamedRole::new(owner, user));
+        Settings::at_login(&options, Some(database), &catalog)?.of_session(&options, database).restricted(NamedRole::new(owner, user));
     let session = Session::of(StatementContext::new(engine.clone(), options, Arc::new(Mutex::new(settings)))?);
     session.statement.cell.set(Scope { catalog, ..session.statement.cell.get() });
     Ok(session)

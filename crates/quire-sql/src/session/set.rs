@@ -30,7 +30,7 @@ use crate::syntax::ast::object_name;
 use crate::syntax::identifiers::fold;
 use crate::syntax::respelled::is_deferrable;
 use crate::transaction::open_sessions::State;
-use crate::transaction::restricted_settings::is_restricted;
+use crate::transaction::restricted_settings::{is_restricted, needs_superuser};
 use crate::transaction::temporary_tables::TempObjects;
 use crate::values::TimeContext;
 
@@ -139,10 +139,22 @@ impl Session {
 
     /// SET, in all its forms but SET ROLE and SET SESSION AUTHORIZATION.
     pub(crate) async fn run_set(&mut self, set: &Set) -> Result<Response, SqlError> {
+        if let Set::SingleAssignment { variable, .. } = set
+            && !self.may_set(variable).await?
+        {
+            return Ok(Response::Complete("SET".into()));
+        }
         let roles = self.check_set(set).await?;
         let response = self.set(set.clone())?;
         roles.iter().for_each(|roles| self.statement.cell.bind_roles(&roles.access));
         Ok(response)
+    }
+
+    /// Whether the current role may change a parameter. If not, the answer is 42501, or `false` with a warning.
+    async fn may_set(&self, name: &ObjectName) -> Result<bool, SqlError> {
+        let Some(parameter) = needs_superuser(&name_of(name)) else { return Ok(true) };
+        let roles = self.current_roles().await?;
+        self.statement.cell.may_set(parameter, &roles.access)
     }
 
     /// Refuses a SET that the session's role has no right to, or that names an object which does not exist. Gives the catalog in which
@@ -276,10 +288,14 @@ impl Session {
         Ok(())
     }
 
-    pub(crate) fn reset(&mut self, reset: &Reset) -> Result<Response, SqlError> {
+    pub(crate) async fn reset(&mut self, reset: &Reset) -> Result<Response, SqlError> {
         match reset {
             Reset::ALL => self.statement.settings.lock().reset(None)?,
-            Reset::ConfigurationParameter(name) => self.assign(&name_of(name), None, false)?,
+            Reset::ConfigurationParameter(name) => {
+                if self.may_set(name).await? {
+                    self.assign(&name_of(name), None, false)?;
+                }
+            }
         }
         self.apply_settings();
         Ok(Response::Complete("RESET".into()))

@@ -1,13 +1,16 @@
-//! Run-time parameters that not every role may set. SET and `set_config` refuse them at once.
+//! Run-time parameters that not every role may set.
 //!
-//! A parameter that has an effect on rights or triggers is checked again where it takes effect, because a value also comes from the startup message and from ALTER ROLE, and a right may
-//! be revoked.
+//! A parameter of superusers is checked where its value enters: here for SET, RESET, `set_config` and the call of a function, in
+//! `base/settings/start` for a login, and in `ddl/stored_settings` for what ALTER and CREATE store. Code that uses the value checks nothing.
+//! The role and the earlier point are checked again by each statement, because a membership may be revoked.
 
 use quire_types::Access;
 
 use crate::SqlError;
-use crate::base::parameter::Context;
-use crate::base::parameters::parameter;
+use crate::base::parameter::{Context, Parameter};
+use crate::base::parameters::{parameter, superusers_parameter};
+use crate::base::settings::start::has_effect;
+use crate::base::stored_settings::Entry;
 use crate::transaction::earlier_rights::{history_denied, reads_history};
 use crate::transaction::identity::Identity;
 use crate::transaction::scope::ScopeCell;
@@ -18,10 +21,35 @@ const AS_OF: &str = "quire.as_of";
 
 /// Whether [`ScopeCell::check_setting`] may refuse the parameter.
 pub(crate) fn is_restricted(name: &str) -> bool {
-    parameter(name).is_some_and(|p| p.context == Context::Superuser || [ROLE, SESSION_AUTHORIZATION, AS_OF].contains(&p.name))
+    parameter(name).is_some_and(|p| [ROLE, SESSION_AUTHORIZATION, AS_OF].contains(&p.name))
+}
+
+/// The parameter of that name, if a session can change it and only a superuser may.
+pub(crate) fn needs_superuser(name: &str) -> Option<&'static Parameter> {
+    superusers_parameter(name).filter(|parameter| parameter.context == Context::Superuser)
 }
 
 impl ScopeCell {
+    /// Whether the current role may set or reset a parameter of superusers. If not, the answer is 42501, or `false` with a warning.
+    pub(crate) fn may_set(&self, parameter: &Parameter, access: &Access) -> Result<bool, SqlError> {
+        let acting = *self.acting.lock();
+        if access.is_superuser(acting.map_or_else(|| self.session_role(access), Ok)?) {
+            return Ok(true);
+        }
+        self.settings().lock().deny(parameter).map(|()| false)
+    }
+
+    /// Applies the SET clauses of a function. As in PostgreSQL, the role that the function runs as needs the right to each of them.
+    pub(crate) fn set_for_function(&self, stored: &[Entry]) -> Result<(), SqlError> {
+        for (name, value) in stored {
+            let restricted = needs_superuser(name).filter(|parameter| has_effect(parameter));
+            if restricted.map_or(Ok(true), |parameter| self.may_set(parameter, &self.catalog().access))? {
+                self.settings().lock().set_stored(name, value)?;
+            }
+        }
+        Ok(())
+    }
+
     /// 42501 unless the session may give the parameter this value.
     pub(crate) fn check_setting(&self, name: &str, value: &str, access: &Access) -> Result<(), SqlError> {
         let Some(parameter) = parameter(name) else { return Ok(()) };
@@ -33,13 +61,6 @@ impl ScopeCell {
                     tried.reset(Some(ROLE))?;
                 }
                 Identity::of(access, self.login(), tried.in_force()).map(drop)
-            }
-            name if parameter.context == Context::Superuser => {
-                let acting = *self.acting.lock();
-                match access.is_superuser(acting.map_or_else(|| self.session_role(access), Ok)?) {
-                    true => Ok(()),
-                    false => Err(SqlError::new("42501", format!("permission denied to set parameter \"{name}\""))),
-                }
             }
             AS_OF if !value.trim().is_empty() && !reads_history(access, self.session_role(access)?) => Err(history_denied()),
             _ => Ok(()),

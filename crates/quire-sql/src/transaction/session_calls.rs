@@ -1,6 +1,7 @@
 //! The functions of settings and of the transaction that plans and row programs share.
 
 use crate::SqlError;
+use crate::transaction::restricted_settings::needs_superuser;
 use crate::transaction::scope::ScopeCell;
 
 /// `txid_current()`: the same within a transaction, higher in one that began later, and another one in each session.
@@ -21,6 +22,9 @@ pub(crate) fn setting(cell: &ScopeCell, name: Option<&str>, may_be_missing: bool
 pub(crate) fn change_setting(cell: &ScopeCell, name: Option<&str>, value: Option<&str>, is_local: bool) -> Result<String, SqlError> {
     let Some(name) = name else { return Err(SqlError::new("22004", "SET requires parameter name")) };
     let catalog = cell.catalog();
+    if !needs_superuser(name).map_or(Ok(true), |parameter| cell.may_set(parameter, &catalog.access))? {
+        return cell.settings().lock().shown(name);
+    }
     if let Some(value) = value {
         cell.check_setting(name, value, &catalog.access)?;
     }

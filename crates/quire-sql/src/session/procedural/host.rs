@@ -282,12 +282,7 @@ impl Host for SessionHost<'_> {
     }
 
     fn checks_asserts(&self) -> bool {
-        self.session
-            .statement
-            .settings
-            .lock()
-            .get("plpgsql.check_asserts")
-            .map_or(true, |value| !matches!(value.as_str(), "off" | "false" | "0"))
+        self.session.statement.settings.lock().get("plpgsql.check_asserts").is_ok_and(|value| value == "on")
     }
 
     fn holds(&mut self, bytes: usize) -> Result<(), Error> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use datafusion::sql::sqlparser::ast::{DataType, Expr, SelectItem, SetExpr, Statement};
 use quire_binder::Type as BoundType;
 use quire_binder::text_objects::TextNames;
-use quire_plpgsql::{Error, Known, Mention, RowType, Scalar, Sql, Type};
+use quire_plpgsql::{Conflict, Error, Known, Mention, RowType, Scalar, Sql, Type};
 use quire_types::{Catalog, Collation, SqlType, TypeId};
 
 use crate::SqlError;
@@ -99,6 +99,16 @@ pub(crate) struct KnownTo<'a> {
 }
 
 impl Known for KnownTo<'_> {
+    fn options(&self) -> (Conflict, bool) {
+        let settings = self.statement.settings.lock();
+        let conflict = match settings.get("plpgsql.variable_conflict").as_deref() {
+            Ok("use_variable") => Conflict::Variable,
+            Ok("use_column") => Conflict::Column,
+            _ => Conflict::Error,
+        };
+        (conflict, settings.get("plpgsql.print_strict_params").is_ok_and(|value| value == "on"))
+    }
+
     fn type_named(&self, name: &str) -> Result<Type, Error> {
         self.statement.type_named(name).map_err(|error| {
             let error = inner(error);

@@ -1,0 +1,48 @@
+//! The parameters of PostgreSQL's extensions and procedural languages. Their names have a dot, as those of a client's own parameters do.
+
+/// How the names begin: those of PostgreSQL 15 to 18. The parameters that Quire implements are in the table of [`super::parameters`].
+const PREFIXES: &[&str] = &[
+    "auth_delay.",
+    "auto_explain.",
+    "basebackup_to_shell.",
+    "basic_archive.",
+    "isn.weak",
+    "passwordcheck.",
+    "pg_prewarm.",
+    "pg_stat_statements.",
+    "pg_trgm.",
+    "pgcrypto.builtin_crypto_enabled",
+    "plperl.",
+    "plpgsql.",
+    "pltcl.",
+    "pltclu.",
+    "postgres_fdw.",
+    "sepgsql.",
+];
+
+/// Whether a name, in any case, belongs to an extension.
+pub(crate) fn is_of_extension(name: &str) -> bool {
+    PREFIXES.iter().any(|prefix| name.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix)))
+}
+
+/// The thresholds of pg_trgm: the parameter of each, and the operators that read it.
+const THRESHOLDS: [(&str, [&str; 2]); 3] = [
+    ("pg_trgm.similarity_threshold", ["%", "%"]),
+    ("pg_trgm.word_similarity_threshold", ["<%", "%>"]),
+    ("pg_trgm.strict_word_similarity_threshold", ["<<%", "%>>"]),
+];
+
+/// The values of pg_trgm's thresholds. They are kept as bits, because they are part of the key of a cached plan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct TrigramThresholds([u64; THRESHOLDS.len()]);
+
+impl TrigramThresholds {
+    pub(super) fn new(value_of: impl Fn(&str) -> f64) -> TrigramThresholds {
+        TrigramThresholds(THRESHOLDS.map(|(name, _)| value_of(name).to_bits()))
+    }
+
+    /// The least similarity for which an operator is true; `None` for an operator that has no threshold.
+    pub(crate) fn of_operator(self, operator: &str) -> Option<f64> {
+        THRESHOLDS.iter().position(|(_, operators)| operators.contains(&operator)).map(|at| f64::from_bits(self.0[at]))
+    }
+}

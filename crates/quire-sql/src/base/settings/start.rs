@@ -1,0 +1,215 @@
+//! The values that a session starts with: those that its database and its role have stored, and those of the startup message.
+
+use std::collections::BTreeMap;
+
+use quire_types::{Catalog, DatabaseDef, ICEBERG_SETTING, RightsTarget};
+
+use super::Settings;
+use crate::SqlError;
+use crate::base::extension_parameters::is_of_extension;
+use crate::base::locale;
+use crate::base::options::SessionOptions;
+use crate::base::parameter::{Context, Parameter, Support};
+use crate::base::parameters::{PARAMETERS, parameter, superusers_parameter};
+use crate::base::result::Notice;
+use crate::base::stored_settings::{Entry, entries};
+
+impl Settings {
+    /// The defaults with these entries of a startup message. The caller checks the right to set them.
+    pub(crate) fn new(user: &str, startup: &[Entry]) -> Result<Settings, SqlError> {
+        let mut settings = Settings { user: user.to_string(), ..Settings::default() };
+        for (name, value) in startup.iter().flat_map(assignments) {
+            settings.set_at_start(&name, &value, Settings::set)?;
+        }
+        Ok(settings.started())
+    }
+
+    /// The settings of ALTER DATABASE, then those of ALTER ROLE, then the client's. 42501 if the client sets a parameter without the right.
+    pub(crate) fn at_login(options: &SessionOptions, database: Option<&DatabaseDef>, catalog: &Catalog) -> Result<Settings, SqlError> {
+        let mut settings = Settings { user: options.user.clone(), ..Settings::default() };
+        let is_superuser = options.is_superuser();
+        if let Some(database) = database {
+            let is_superusers = catalog.access.is_superuser(catalog.owner_of(RightsTarget::Database(database.id)));
+            let stored: Vec<Entry> = locale::other_settings(database).filter(|(name, _)| name != ICEBERG_SETTING).cloned().collect();
+            settings.start_with_stored(&stored, is_superusers)?;
+        }
+        if let Some(role) = options.login.as_ref().and_then(|login| login.role.as_ref()) {
+            settings.start_with_stored(&role.settings, is_superuser)?;
+        }
+        for (name, value) in options.parameters.iter().flat_map(assignments) {
+            match superusers_parameter(&name).filter(|_| !is_superuser) {
+                // A session that has moved here has logged in before, and brings the values that it had.
+                Some(_) if options.began.is_some() => {}
+                Some(parameter) => settings.deny(parameter)?,
+                None => settings.set_at_start(&name, &value, Settings::set)?,
+            }
+        }
+        Ok(settings.started())
+    }
+
+    /// The defaults with entries that roles and databases have stored.
+    pub(crate) fn of_stored(stored: &[Entry]) -> Result<Settings, SqlError> {
+        let mut settings = Settings::default();
+        settings.start_with_stored(stored, false)?;
+        Ok(settings.started())
+    }
+
+    /// `is_superusers`: the role is a superuser, or the database belongs to one, so that no other role can have stored an entry.
+    fn start_with_stored(&mut self, stored: &[Entry], is_superusers: bool) -> Result<(), SqlError> {
+        for (entry, is_vouched) in entries(stored) {
+            for (name, value) in assignments(entry) {
+                match superusers_parameter(&name).filter(|parameter| has_effect(parameter) && !is_vouched && !is_superusers) {
+                    Some(parameter) => self.tell_once(unchecked(parameter)),
+                    None => self.set_at_start(&name, &value, Settings::set_stored)?,
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Like [`Settings::set`], for a value that a role, a database or a function has stored. Earlier versions stored any value for the
+    /// parameter of an extension: an invalid one gives a warning, so that the role still logs in and the function still runs.
+    pub(crate) fn set_stored(&mut self, name: &str, value: &str) -> Result<(), SqlError> {
+        let told = self.notices.len();
+        let outcome = self.set(name, value);
+        if !is_of_extension(name) {
+            return outcome;
+        }
+        // The statement that has stored the value has said if the parameter has no effect.
+        self.notices.truncate(told);
+        if let Err(error) = outcome {
+            self.warn_once(error.code, error.message.clone());
+        }
+        Ok(())
+    }
+
+    /// Sets a parameter by `set`, unless it is one that can be set only when a connection starts.
+    fn set_at_start(&mut self, name: &str, value: &str, set: Setter) -> Result<(), SqlError> {
+        match parameter(name).filter(|parameter| matches!(parameter.context, Context::Backend | Context::SuperuserBackend)) {
+            Some(parameter) => self.assign(parameter, value),
+            None => set(self, name, value),
+        }
+    }
+
+    /// The present values become those that RESET goes back to.
+    fn started(mut self) -> Settings {
+        self.changed.clear();
+        self.begun = self.values.clone();
+        self
+    }
+
+    /// Corrects the settings of a session that comes from a node of an earlier version. That node has kept the parameters of extensions among
+    /// the client's own, and has not checked all rights: a role that is no superuser gets the values of a login at this node.
+    pub(super) fn check_adopted(&mut self, at_login: &BTreeMap<&'static str, String>, is_superuser: bool) -> Result<(), SqlError> {
+        for parameter in PARAMETERS {
+            let is_denied = parameter.context == Context::Superuser && !is_superuser;
+            // RESET has left an empty text there.
+            let custom = self.custom.remove(parameter.name).filter(|value| !value.is_empty());
+            if is_denied || is_of_extension(parameter.name) {
+                let value = at_login.get(parameter.name);
+                self.begun.remove(parameter.name);
+                self.begun.extend(value.map(|value| (parameter.name, value.clone())));
+                self.put(parameter, value.cloned());
+            }
+            if let Some(value) = custom.filter(|_| !is_denied) {
+                self.set_stored(parameter.name, &value)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+type Setter = fn(&mut Settings, &str, &str) -> Result<(), SqlError>;
+
+/// Whether a value of the parameter changes what Quire does.
+pub(crate) fn has_effect(parameter: &Parameter) -> bool {
+    parameter.support == Support::Implemented
+}
+
+fn unchecked(parameter: &Parameter) -> Notice {
+    Notice {
+        severity: "WARNING",
+        code: "42501",
+        message: format!("the stored value of parameter \"{}\" is ignored", parameter.name),
+        detail: Some("An earlier version of Quire has stored it without checking the right to set it.".into()),
+        hint: Some("A superuser can store it again, or reset it, with ALTER ROLE or ALTER DATABASE.".into()),
+    }
+}
+
+/// The parameters that an entry of a startup message sets, with their values.
+pub(crate) fn assignments((name, value): &Entry) -> Vec<Entry> {
+    match name.as_str() {
+        "options" => startup_options(value),
+        "user" | "database" | "replication" => vec![],
+        name if name.starts_with("_pq_.") => vec![],
+        _ => vec![(name.clone(), value.clone())],
+    }
+}
+
+/// `-c name=value` and `--name=value` of the startup packet's `options`, in which a backslash stands before a blank that belongs to a value.
+fn startup_options(options: &str) -> Vec<(String, String)> {
+    let mut words = vec![String::new()];
+    let mut chars = options.chars();
+    while let Some(c) = chars.next() {
+        match c {
+            '\\' => words.last_mut().expect("there is always one").extend(chars.next()),
+            c if c.is_whitespace() => words.push(String::new()),
+            c => words.last_mut().expect("there is always one").push(c),
+        }
+    }
+    let mut words = words.into_iter().filter(|word| !word.is_empty());
+    let mut found = vec![];
+    while let Some(word) = words.next() {
+        let assignment = match word.as_str() {
+            "-c" => words.next(),
+            word => word.strip_prefix("-c").or_else(|| word.strip_prefix("--")).map(str::to_string),
+        };
+        if let Some((name, value)) = assignment.as_ref().and_then(|a| a.split_once('=')) {
+            found.push((name.replace('-', "_"), value.to_string()));
+        }
+    }
+    found
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::super::{Settings, SettingsState};
+    use super::Entry;
+
+    fn entry(name: &str, value: &str) -> Entry {
+        (name.to_string(), value.to_string())
+    }
+
+    /// Whether a session is a replica with these stored entries, and how many warnings it gets.
+    fn login(stored: &[Entry], is_superusers: bool) -> (bool, usize) {
+        let mut settings = Settings::default();
+        settings.start_with_stored(stored, is_superusers).unwrap();
+        (settings.in_force().is_replica, settings.take_notices().len())
+    }
+
+    #[test]
+    fn what_an_earlier_version_has_stored_without_a_check_is_ignored() {
+        let replica = || entry("Session_Replication_Role", "replica");
+        assert_eq!(login(&[replica()], false), (false, 1));
+        assert_eq!(login(&[entry("options", "-c session_replication_role=replica")], false), (false, 1));
+        assert_eq!(login(&[replica()], true), (true, 0));
+        assert_eq!(login(&[replica(), replica()], false), (true, 0));
+        assert_eq!(login(&[entry("pg_trgm.similarity_threshold", "7")], false), (false, 1));
+    }
+
+    #[test]
+    fn a_session_from_an_earlier_version_is_checked() {
+        let state = r#"{"values": {"session_replication_role": "replica"}, "begun": {"session_replication_role": "replica"},
+            "custom": {"pg_trgm.similarity_threshold": "0.9"}}"#;
+        let state: SettingsState = serde_json::from_str(state).unwrap();
+        for is_superuser in [false, true] {
+            let mut settings = Settings::default();
+            settings.adopt(&state, is_superuser).unwrap();
+            assert_eq!(settings.in_force().is_replica, is_superuser);
+            assert_eq!(settings.get("pg_trgm.similarity_threshold").unwrap(), "0.9");
+            settings.reset(None).unwrap();
+            assert_eq!(settings.in_force().is_replica, is_superuser);
+        }
+    }
+}

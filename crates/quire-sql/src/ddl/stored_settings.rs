@@ -1,0 +1,65 @@
+//! SET and RESET in ALTER ROLE, ALTER DATABASE and the definition of a function.
+
+use quire_types::Access;
+
+use crate::SqlError;
+use crate::base::parameters::superusers_parameter;
+use crate::base::settings::Settings;
+use crate::base::settings::start::assignments;
+use crate::base::stored_settings::{Entry, entries, put, remove};
+use crate::planner::statement_context::StatementContext;
+use crate::syntax::access::RoleSetting;
+
+/// When stored settings take effect.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Applied {
+    /// At each login, with the rights of the role that has stored them.
+    AtLogin,
+    /// At each call of a function, with the rights of the role that the function runs as.
+    AtCall,
+}
+
+impl StatementContext {
+    /// Changes the settings that a role, a database or a function stores. 42501 for a parameter that the current role may not set.
+    pub(super) fn change_stored_settings(
+        &self,
+        stored: &mut Vec<Entry>,
+        change: &RoleSetting,
+        applied: Applied,
+        access: &Access,
+    ) -> Result<(), SqlError> {
+        match change {
+            RoleSetting::ResetAll if access.is_superuser(self.cell.identity()?.current) => stored.clear(),
+            RoleSetting::ResetAll => {
+                let vouched = entries(stored).filter(|(_, is_vouched)| *is_vouched);
+                *stored = vouched.flat_map(|(entry, _)| [entry.clone(), entry.clone()]).collect();
+            }
+            RoleSetting::Reset(name) => {
+                if self.may_change_stored(stored, name, access)? {
+                    remove(stored, name);
+                }
+            }
+            RoleSetting::Set(name, value) => {
+                let entry = (name.clone(), value.clone());
+                let restricted = assignments(&entry).iter().find_map(|(name, _)| superusers_parameter(name));
+                let may_set = restricted.map_or(Ok(true), |parameter| self.cell.may_set(parameter, access))?;
+                if !may_set || !self.may_change_stored(stored, name, access)? {
+                    return Ok(());
+                }
+                // A value that no session could start with is refused now.
+                for notice in Settings::new(&self.options.user, std::slice::from_ref(&entry))?.take_notices() {
+                    self.settings.lock().tell_once(notice);
+                }
+                put(stored, entry, restricted.is_some() && applied == Applied::AtLogin);
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the current role may replace or remove the entry of a name. An entry `options` sets other parameters.
+    fn may_change_stored(&self, stored: &[Entry], name: &str, access: &Access) -> Result<bool, SqlError> {
+        let mut set = stored.iter().filter(|(other, _)| other.eq_ignore_ascii_case(name)).flat_map(assignments);
+        let restricted = superusers_parameter(name).or_else(|| set.find_map(|(name, _)| superusers_parameter(&name)));
+        restricted.map_or(Ok(true), |parameter| self.cell.may_set(parameter, access))
+    }
+}
