@@ -89,7 +89,7 @@ fn access_by_keywords(words: &[Word<'_>]) -> TableAccess {
     }
     let tells = has(&"raise") && ["debug", "log", "info", "notice", "warning"].iter().any(has);
     let locks = words.iter().any(|word| quire_optimizer::is_advisory(word.text));
-    if tells || locks || ["nextval", "setval", "notify", "pg_notify", "set_config"].iter().any(has) {
+    if tells || locks || ["nextval", "setval", "notify", "pg_notify", "set_config", "set_limit"].iter().any(has) {
         TableAccess::Ordered
     } else {
         TableAccess::None

@@ -164,6 +164,8 @@ pub(super) struct TermTest {
     pub(super) scheme: Scheme,
     pub(super) operator: &'static str,
     pub(super) is_key_left: bool,
+    /// The session's threshold, for an operator of pg_trgm.
+    pub(super) threshold: Option<f64>,
 }
 
 /// One relation of a locking clause.

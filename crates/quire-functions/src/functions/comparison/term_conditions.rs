@@ -5,7 +5,7 @@ use std::sync::Arc;
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::compute::{CastOptions, cast, cast_with_options};
 use arrow::datatypes::{DataType, Decimal128Type, Int64Type};
-use datafusion::common::Result;
+use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::Operator;
 use datafusion::physical_expr::expressions::{BinaryExpr, LikeExpr, Literal};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
@@ -52,17 +52,18 @@ impl Scheme {
         }
     }
 
-    /// The terms that an indexed value has if an operator is true of it and the first row of `operand`.
-    pub fn wanted(self, operator: &str, indexed_is_left: bool, operand: &ArrayRef) -> Wanted {
+    /// The terms that an indexed value has if an operator is true of it and the first row of `operand`. `threshold` is that of an
+    /// operator of pg_trgm.
+    pub fn wanted(self, operator: &str, indexed_is_left: bool, operand: &ArrayRef, threshold: Option<f64>) -> Wanted {
         match () {
             () if !self.answers(operator, indexed_is_left) => Wanted::ANYTHING,
             () if operand.logical_nulls().is_some_and(|nulls| nulls.is_null(0)) => Wanted::NOTHING,
             // The condition itself reports an operand that cannot be read.
-            () => self.try_wanted(operator, indexed_is_left, &operand.slice(0, 1)).unwrap_or(Wanted::ANYTHING),
+            () => self.try_wanted(operator, indexed_is_left, &operand.slice(0, 1), threshold).unwrap_or(Wanted::ANYTHING),
         }
     }
 
-    fn try_wanted(self, operator: &str, indexed_is_left: bool, operand: &ArrayRef) -> Option<Wanted> {
+    fn try_wanted(self, operator: &str, indexed_is_left: bool, operand: &ArrayRef, threshold: Option<f64>) -> Option<Wanted> {
         let texts = Some(operand).filter(|operand| operand.data_type().is_string()).and_then(|text| cast(text, &DataType::Utf8View).ok());
         let text = texts.as_ref().map(|texts| texts.as_string_view().value(0));
         let having = |key: &str| if self == Scheme::Document { terms::having(key) } else { Wanted::Term(key.into()) };
@@ -73,7 +74,7 @@ impl Scheme {
         Some(match (self, operator) {
             (Scheme::Items(item), _) => wanted_items(&item.arrow(), operator, indexed_is_left, operand)?,
             (Scheme::Lexemes, _) => Query::read(text?).ok()?.wanted(),
-            (Scheme::Trigrams, _) => trigram_terms::wanted(operator, text?),
+            (Scheme::Trigrams, _) => trigram_terms::wanted(operator, text?, threshold),
             (_, "?") => having(text?),
             (_, "?|") => Wanted::Any(keys()?),
             (_, "?&") => Wanted::All(keys()?),
@@ -155,7 +156,7 @@ impl Indexed<'_> {
         let Some((operator, left, right)) = self.operation(condition) else { return Wanted::ANYTHING };
         let wanted = [(left, right, true), (right, left, false)].into_iter().find_map(|(indexed, other, is_left)| {
             let operand = other.downcast_ref::<Literal>().filter(|_| self.has_terms_of(indexed))?.value().to_array().ok()?;
-            Some(self.scheme.wanted(operator, is_left, &operand))
+            Some(self.scheme.wanted(operator, is_left, &operand, threshold_of(condition)))
         });
         wanted.unwrap_or(Wanted::ANYTHING)
     }
@@ -180,8 +181,17 @@ impl Indexed<'_> {
                 (operator.downcast_ref::<Literal>()?.value().try_as_str()?? == "=").then_some(("= ANY", value, array))
             }
             (kernel, [left, right]) => Some((operator_of(self.scheme, kernel)?, left, right)),
+            (kernel, [left, right, _]) if threshold_of(condition).is_some() => Some((operator_of(self.scheme, kernel)?, left, right)),
             _ => None,
         }
+    }
+}
+
+/// The threshold that the kernel of an operator of pg_trgm has as its third argument.
+fn threshold_of(condition: &Operand) -> Option<f64> {
+    match condition.downcast_ref::<ScalarFunctionExpr>()?.args().get(2)?.downcast_ref::<Literal>()?.value() {
+        ScalarValue::Float64(threshold) => *threshold,
+        _ => None,
     }
 }
 

@@ -6,7 +6,7 @@
 use regex_syntax::hir::{Hir, HirKind};
 
 use super::regexp::structure;
-use super::trigrams::{STRICT_THRESHOLD, THRESHOLD, WORD_THRESHOLD, each_place, trigram, trigram_bytes, trigrams};
+use super::trigrams::{each_place, reaches, trigram, trigram_bytes, trigrams};
 use crate::terms::Wanted;
 
 /// Calls `take` with each term of a text, with some of them more than once.
@@ -17,12 +17,13 @@ pub(crate) fn each_term(text: &str, take: &mut dyn FnMut(&[u8])) {
     }
 }
 
-/// The terms that an operator asks of the indexed text, given its other operand.
-pub(crate) fn wanted(operator: &str, operand: &str) -> Wanted {
+/// The terms that an operator asks of the indexed text, given its other operand and, if it compares a similarity, its threshold.
+pub(crate) fn wanted(operator: &str, operand: &str, threshold: Option<f64>) -> Wanted {
     match operator {
-        "%" => similar(operand, THRESHOLD),
-        "<%" | "%>" => similar(operand, WORD_THRESHOLD),
-        "<<%" | "%>>" => similar(operand, STRICT_THRESHOLD),
+        // At a threshold of 0 the operator is true of texts that share no trigram.
+        "%" | "<%" | "%>" | "<<%" | "%>>" => {
+            threshold.filter(|least| *least > 0.0).map_or(Wanted::ANYTHING, |least| similar(operand, least))
+        }
         "=" => containing(&format!(" {operand} ")),
         "~~" | "~~*" => like(operand),
         "~" | "~*" => structure(operand).map_or(Wanted::ANYTHING, |pattern| matching(&pattern)),
@@ -37,9 +38,9 @@ fn folded(letter: char) -> char {
 }
 
 /// No kind of similarity is above the share of the operand's trigrams that the indexed text has.
-fn similar(text: &str, threshold: f32) -> Wanted {
+fn similar(text: &str, threshold: f64) -> Wanted {
     let terms: Vec<Vec<u8>> = trigrams(text).into_iter().map(|trigram| trigram_bytes(trigram).into()).collect();
-    let least = (1..=terms.len()).find(|shared| *shared as f32 / terms.len() as f32 >= threshold);
+    let least = (1..=terms.len()).find(|shared| reaches(*shared as f32 / terms.len() as f32, threshold));
     least.map_or(Wanted::NOTHING, |least| Wanted::AtLeast(least, terms))
 }
 
@@ -114,10 +115,10 @@ mod tests {
             let is_found = [matching, other].map(|text| {
                 let mut terms = vec![];
                 each_term(text, &mut |term| terms.push(term.to_vec()));
-                holds(&wanted(operator, operand), &terms)
+                holds(&wanted(operator, operand, Some(if operator == "%" { 0.3 } else { 0.6 })), &terms)
             });
             assert_eq!(is_found, [true, false], "{operator} {operand}");
         }
-        assert!(["foo|.", "(foo)?", "(?!foo)", "(foo"].iter().all(|pattern| !wanted("~", pattern).narrows()));
+        assert!(["foo|.", "(foo)?", "(?!foo)", "(foo"].iter().all(|pattern| !wanted("~", pattern, None).narrows()));
     }
 }

@@ -11,19 +11,13 @@ use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 use crate::SqlError;
 use crate::functions::base::column_builders::{Row, bools, wanted};
 use crate::functions::base::native::{Call, plain, sql_error};
-use crate::functions::base::overloads::{Function, Gives, Kind, each1, each2, form};
+use crate::functions::base::overloads::{Function, Gives, Kind, each1, each2, each3, form};
 use crate::values::without_case;
 
 /// The operator `%`.
 const SIMILAR: &str = "quire_similar";
 /// The operator `<->`.
 const DISTANCE: &str = "quire_text_distance";
-
-/// From here on `%` says that texts are alike: `pg_trgm.similarity_threshold`, as it is if nobody sets it.
-pub(super) const THRESHOLD: f32 = 0.3;
-/// Likewise `<%` and `<<%`: `pg_trgm.word_similarity_threshold` and `pg_trgm.strict_word_similarity_threshold`.
-pub(super) const WORD_THRESHOLD: f32 = 0.6;
-pub(super) const STRICT_THRESHOLD: f32 = 0.5;
 
 /// Three characters, or three bytes of the checksum of those that take more than a byte each. Each byte has its highest bit flipped:
 /// PostgreSQL sorts them as signed bytes.
@@ -45,11 +39,12 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
 }
 
 pub(crate) fn operators() -> Vec<ScalarUDF> {
-    let says = |name, run| Function::udf(name, vec![form(&[Kind::Text, Kind::Text], Gives::Is(Kind::Bool), run)]);
+    // The third argument is the session's threshold.
+    let says = |name, run| Function::udf(name, vec![form(&[Kind::Text, Kind::Text, Kind::Float8], Gives::Is(Kind::Bool), run)]);
     vec![
-        says(SIMILAR, |call| alike(call, |a, b| similarity(a, b) >= THRESHOLD)),
-        says("quire_word_similar", |call| alike(call, |word, text| word_similarity(word, text, false) >= WORD_THRESHOLD)),
-        says("quire_strict_word_similar", |call| alike(call, |word, text| word_similarity(word, text, true) >= STRICT_THRESHOLD)),
+        says(SIMILAR, |call| alike(call, similarity)),
+        says("quire_word_similar", |call| alike(call, |word, text| word_similarity(word, text, false))),
+        says("quire_strict_word_similar", |call| alike(call, |word, text| word_similarity(word, text, true))),
         real_udf(DISTANCE, |call| reals(call, |a, b| 1.0 - similarity(a, b))),
         real_udf("quire_word_distance", |call| reals(call, |word, text| 1.0 - word_similarity(word, text, false))),
         real_udf("quire_strict_word_distance", |call| reals(call, |word, text| 1.0 - word_similarity(word, text, true))),
@@ -60,8 +55,13 @@ fn real_udf(name: &'static str, run: fn(&Call) -> Result<ArrayRef>) -> ScalarUDF
     Function::udf(name, vec![form(&[Kind::Text, Kind::Text], Gives::By(real), run)])
 }
 
-fn alike(call: &Call, f: fn(&str, &str) -> bool) -> Result<ArrayRef> {
-    bools(each2(call.text(0), call.text(1), |a, b| Ok(Some(f(a, b)))))
+fn alike(call: &Call, f: fn(&str, &str) -> f32) -> Result<ArrayRef> {
+    bools(each3(call.text(0), call.text(1), call.float8(2), |a, b, threshold| Ok(Some(reaches(f(a, b), threshold)))))
+}
+
+/// PostgreSQL compares in double precision: the `real` 0.7 is below a threshold of 0.7.
+pub(super) fn reaches(similarity: f32, threshold: f64) -> bool {
+    f64::from(similarity) >= threshold
 }
 
 fn real(_: &ReturnFieldArgs) -> Result<arrow::datatypes::Field> {

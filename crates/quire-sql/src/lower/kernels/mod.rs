@@ -9,6 +9,7 @@ mod sets;
 mod special;
 mod table;
 mod text_search;
+mod trigrams;
 mod windows;
 
 pub(crate) use aggregates::IN_ORDER;

@@ -127,10 +127,9 @@ impl Machine<'_> {
         let (scan, slots) = (self.scans[number].as_mut().expect("the table is open"), &self.slots);
         (scan.is_unchecked, self.work) = (!code.is_single && code.demand == Demand::All, self.work + SEEK_COST);
         if !code.terms.is_empty() {
-            let terms = code
-                .terms
-                .iter()
-                .map(|(test, slot, ty)| Ok(test.scheme.wanted(test.operator, test.is_key_left, &slots[*slot].to_array(*ty)?)));
+            let terms = code.terms.iter().map(|(test, slot, ty)| {
+                Ok(test.scheme.wanted(test.operator, test.is_key_left, &slots[*slot].to_array(*ty)?, test.threshold))
+            });
             scan.cursor.seek_terms(Wanted::All(terms.collect::<Result<_>>()?));
         } else {
             let prefix = code.pattern.and_then(|slot| slots[slot].as_str()).map(prefix_range);

@@ -7,6 +7,7 @@ use super::indexes::{Index, StoredTable};
 use super::query::UNKNOWN_ROWS;
 use super::restrictions::{KeyTest, Restriction, is_key};
 use super::{DEFAULT_SELECTIVITY, Planner};
+use crate::base::extension_parameters::TrigramThresholds;
 use crate::program::conditions::{is_text, rejects_null};
 use crate::program::plan::{Search, TermTest};
 use crate::table::cursor::Direction;
@@ -85,7 +86,7 @@ impl Planner<'_> {
     pub(super) fn match_index<'i>(&mut self, table: &StoredTable, index: &'i Index, restrictions: &[Restriction<'_>]) -> IndexMatch<'i> {
         let mut found = IndexMatch::all_rows(Some(index), table.rows * if index.predicate.is_some() { SUBSET_SELECTIVITY } else { 1.0 });
         if index.scheme.is_some() {
-            match_terms(&mut found, index, restrictions);
+            match_terms(&mut found, index, restrictions, self.context.in_force().planning.trigram_thresholds);
         } else {
             self.match_equalities(&mut found, table, index, restrictions);
             match_range(&mut found, index, restrictions);
@@ -192,15 +193,17 @@ fn begins_with_wildcard(mut pattern: &Expr) -> bool {
     matches!(pattern.as_constant(), Some(Constant::Text(text)) if text.starts_with(['%', '_']))
 }
 
-fn match_terms(found: &mut IndexMatch<'_>, index: &Index, restrictions: &[Restriction<'_>]) {
+fn match_terms(found: &mut IndexMatch<'_>, index: &Index, restrictions: &[Restriction<'_>], thresholds: TrigramThresholds) {
     for restriction in restrictions.iter().filter(|restriction| is_key(restriction.key, &index.keys[0])) {
         let (operator, is_key_left, value) = match &restriction.test {
             KeyTest::Other { operator, is_key_left, value } => (*operator, *is_key_left, *value),
             KeyTest::Equal(value) => ("=", true, &**value),
             _ => continue,
         };
-        if let Some(scheme) = index.scheme.filter(|scheme| scheme.answers(operator, is_key_left)) {
-            found.search.terms.push((TermTest { scheme, operator, is_key_left }, value.clone()));
+        // At a threshold of 0 the index would find every row.
+        let threshold = thresholds.of_operator(operator);
+        if let Some(scheme) = index.scheme.filter(|scheme| scheme.answers(operator, is_key_left) && threshold != Some(0.0)) {
+            found.search.terms.push((TermTest { scheme, operator, is_key_left, threshold }, value.clone()));
             found.used.push((restriction.condition, false));
             // A B-tree is better for an equality, and worse for a pattern that may have no prefix.
             found.rows = if operator == "=" {
