@@ -98,6 +98,15 @@ check_autoscaler() {
     metrics "Pods Pods" "${server[@]}"
 }
 
+check_spill_limit() {
+    local sizes
+    for sizes in 50Gi=45000MiB 500M=450000KB 2Ti=1800GiB; do
+        render "${required[@]}" --set "compute.spillVolumeSize=${sizes%=*}" >"$scratch/spill.yaml"
+        grep -A1 QUIRE_SPILL_LIMIT "$scratch/spill.yaml" | grep -qF "\"${sizes#*=}\"" || fail "a volume of ${sizes%=*} has no limit of ${sizes#*=}"
+    done
+    refused "the chart sets spill-limit itself" --set compute.settings.spill-limit=1TiB
+}
+
 check_manifests() {
     mkdir "$scratch/rendered"
     render "${required[@]}" >"$scratch/rendered/default.yaml"
@@ -125,6 +134,7 @@ check)
     helm lint --strict --quiet "$chart" "${required[@]}"
     check_refusals
     check_autoscaler
+    check_spill_limit
     write "$scratch"
     { diff -ru deploy/kubernetes "$scratch/kubernetes" && diff -u deploy/restore-job.yaml "$scratch/restore-job.yaml"; } ||
         fail "the plain manifests are not current: make manifests"

@@ -143,6 +143,8 @@ spec:
               value: "$(POD_IP):7201"
             - name: QUIRE_PEER_LISTEN
               value: "0.0.0.0:7201"
+            - name: QUIRE_SPILL_LIMIT
+              value: "45000MiB"
             - name: QUIRE_STORAGE
               value: "quire-storage-0.quire-storage:7101,quire-storage-1.quire-storage:7101,quire-storage-2.quire-storage:7101"
           ports:

@@ -101,7 +101,7 @@ impl Channel {
             *plan = TaskExec::over(plan.clone(), work.node.clone());
         }
         let (mut client, mut headers) = self.remote(&work, request.task_key)?;
-        headers.insert(SETTINGS_HEADER, Settings::header(context.session_config().options())?);
+        headers.insert(SETTINGS_HEADER, Settings::header(context)?);
         client.coordinator_channel(headers, request, messages, ExecutionPlanMetricsSet::new(), context).await
     }
 }

@@ -3,6 +3,7 @@
 use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::common::{DataFusionError, Result};
 use datafusion::config::ConfigOptions;
+use datafusion::execution::runtime_env::RuntimeEnv;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::prelude::SessionConfig;
@@ -46,6 +47,9 @@ pub trait Host: Send + Sync + 'static {
 
     /// The configuration that a task of another node's query begins with.
     fn config(&self) -> SessionConfig;
+
+    /// The runtime for the tasks of another node's query, whose spill files may hold so many bytes together.
+    fn with_temp_file_limit(&self, runtime: &RuntimeEnv, bytes_max: u64) -> RuntimeEnv;
 
     /// Copies of a task's operators, after the rules that fit them for one run.
     fn finish(&self, plan: Plan, options: &ConfigOptions) -> Result<Plan>;

@@ -2,6 +2,7 @@
 
 use datafusion::common::{Result, internal_datafusion_err};
 use datafusion::config::{ConfigOptions, ExtensionOptions};
+use datafusion::execution::TaskContext;
 use http::HeaderValue;
 use quire_functions::functions::{InStyle, Moments};
 use quire_functions::values::Style;
@@ -22,10 +23,13 @@ pub(crate) struct Settings {
     batch_rows: usize,
     partitions: usize,
     rules_off: Vec<String>,
+    /// `temp_file_limit` in bytes.
+    temp_file_limit: Option<u64>,
 }
 
 impl Settings {
-    pub(crate) fn header(options: &ConfigOptions) -> Result<HeaderValue> {
+    pub(crate) fn header(context: &TaskContext) -> Result<HeaderValue> {
+        let options = context.session_config().options();
         let rules = options.extensions.get::<OptimizerOptions>().map(OptimizerOptions::entries).unwrap_or_default();
         let settings = Settings {
             time_zone: options.execution.time_zone.clone(),
@@ -34,14 +38,16 @@ impl Settings {
             batch_rows: options.execution.batch_size.get(),
             partitions: options.execution.target_partitions,
             rules_off: rules.into_iter().filter(|rule| rule.value.as_deref() == Some("false")).map(|rule| rule.key).collect(),
+            temp_file_limit: Some(context.runtime_env().disk_manager.max_temp_directory_size()).filter(|bytes| *bytes < u64::MAX),
         };
         let text = serde_json::to_vec(&settings).expect("settings are plain data");
         HeaderValue::from_bytes(&text).map_err(|error| internal_datafusion_err!("settings cannot be sent: {error}"))
     }
 
-    pub(crate) fn apply(header: Option<&HeaderValue>, options: &mut ConfigOptions) -> Result<()> {
+    /// Puts the settings into a task's options. Returns the limit of the query's spill files, if it has one.
+    pub(crate) fn apply(header: Option<&HeaderValue>, options: &mut ConfigOptions) -> Result<Option<u64>> {
         let settings = serde_json::from_slice(header.map_or(&[][..], HeaderValue::as_bytes));
-        let Settings { time_zone, style, began, batch_rows, partitions, rules_off } =
+        let Settings { time_zone, style, began, batch_rows, partitions, rules_off, temp_file_limit } =
             settings.map_err(|error| internal_datafusion_err!("a task's settings are malformed: {error}"))?;
         if batch_rows > BATCH_ROWS_MAX || !(1..=PARTITIONS_MAX).contains(&partitions) {
             return Err(internal_datafusion_err!("a task's settings are out of range"));
@@ -55,6 +61,6 @@ impl Settings {
         options.extensions.insert(InStyle(style));
         options.extensions.insert(moments);
         options.extensions.insert(rules);
-        Ok(())
+        Ok(temp_file_limit)
     }
 }

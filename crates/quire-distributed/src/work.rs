@@ -3,10 +3,11 @@
 //! Each query has a worker of the library to itself. A worker keeps ended tasks, with their hash tables, until later tasks push them out; this
 //! way they go with the query.
 
-use std::sync::Weak;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{OnceLock, Weak};
 
 use datafusion::common::Result;
+use datafusion::execution::runtime_env::RuntimeEnv;
 use datafusion::execution::{SessionState, SessionStateBuilder, TaskContext};
 use datafusion::physical_expr::Partitioning;
 use datafusion::physical_plan::repartition::RepartitionExec;
@@ -62,7 +63,8 @@ impl Work {
         let runtime = session.as_ref().map_or_else(|| node.runtime.clone(), |session| session.runtime_env());
         Arc::new_cyclic(|work| Work {
             node: node.clone(),
-            worker: Worker::from_session_builder(Sessions { node: node.clone(), work: work.clone(), session }).with_runtime_env(runtime),
+            worker: Worker::from_session_builder(Sessions { node: node.clone(), work: work.clone(), session, limited: OnceLock::new() })
+                .with_runtime_env(runtime),
             cancel: Cancel::new(),
             over: Shutdown::new(),
             coalesced,
@@ -117,6 +119,8 @@ struct Sessions {
     node: Arc<Node>,
     work: Weak<Work>,
     session: Option<Arc<TaskContext>>,
+    /// The runtime that the tasks of another node's query share, if its session has a `temp_file_limit`.
+    limited: OnceLock<Arc<RuntimeEnv>>,
 }
 
 #[async_trait::async_trait]
@@ -127,7 +131,9 @@ impl WorkerSessionBuilder for Sessions {
             Some(session) => session.session_config().clone(),
             None => {
                 let mut config = self.node.host.config();
-                Settings::apply(headers.get(SETTINGS_HEADER), config.options_mut())?;
+                if let Some(bytes_max) = Settings::apply(headers.get(SETTINGS_HEADER), config.options_mut())? {
+                    self.limited.get_or_init(|| Arc::new(self.node.host.with_temp_file_limit(&self.node.runtime, bytes_max)));
+                }
                 config
             }
         };
@@ -139,7 +145,7 @@ impl WorkerSessionBuilder for Sessions {
             .with_distributed_channel_resolver(Channels { work: self.work.clone(), coordinator: None })
             .with_distributed_user_codec(Codec(self.node.clone()))
             .with_distributed_worker_plan_rewrite_handler(Finish(self.node.clone()));
-        let runtime = builder.runtime_env().clone().unwrap_or_else(|| self.node.runtime.clone());
+        let runtime = self.limited.get().or(builder.runtime_env().as_ref()).cloned().unwrap_or_else(|| self.node.runtime.clone());
         Ok(SessionStateBuilder::new().with_config(config).with_runtime_env(runtime).build())
     }
 }

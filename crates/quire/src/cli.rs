@@ -331,6 +331,9 @@ pub(crate) struct ComputeMemory {
     /// Memory for decoded pages and all queries, which spill beyond it; by default two thirds of the container's limit, or else 8GiB
     #[arg(long, env = "QUIRE_MEMORY_LIMIT", value_name = "SIZE")]
     pub(crate) memory_limit: Option<ByteSize>,
+    /// Spill files of all queries in the temporary directory; a query that needs more gets 53400
+    #[arg(long, env = "QUIRE_SPILL_LIMIT", value_name = "SIZE", default_value = "100GiB")]
+    pub(crate) spill_limit: ByteSize,
     /// Memory allocated at start, at most a quarter of the limit
     #[arg(long, env = "QUIRE_TOUCH_MEMORY", value_name = "SIZE", default_value = "256MiB", value_parser = touched)]
     pub(crate) touch_memory: ByteSize,

@@ -26,6 +26,7 @@ pub(crate) fn run(args: Proxy) -> anyhow::Result<ExitCode> {
     let memory = ComputeMemory {
         cache_memory: None,
         memory_limit: Some(MEMORY),
+        spill_limit: MEMORY,
         touch_memory: ByteSize::b(0),
         max_connections: args.max_connections,
         max_large_queries: None,

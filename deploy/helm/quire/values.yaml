@@ -106,7 +106,7 @@ compute:
   drainSeconds: 45
   # Above cache-disk.
   cacheVolumeSize: 50Gi
-  # Where large sorts and joins spill.
+  # Where large sorts and joins spill. The chart sets spill-limit to about 90% of it.
   spillVolumeSize: 50Gi
   # memory-limit is two thirds of resources.limits.memory unless it is set here.
   settings:

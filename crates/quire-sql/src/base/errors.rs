@@ -1,5 +1,6 @@
 //! Errors of the layers below, in Postgres' terms.
 
+use arrow::error::ArrowError;
 use datafusion::error::DataFusionError;
 use datafusion::sql::sqlparser::parser::ParserError;
 use quire_client::ClientError;
@@ -169,7 +170,11 @@ fn shared_error(error: &DataFusionError) -> SqlError {
         DataFusionError::Collection(errors) if !errors.is_empty() => shared_error(&errors[0]),
         // The binder has resolved all names.
         DataFusionError::SchemaError(error, _) => SqlError::internal(error.to_string()),
-        DataFusionError::ArrowError(error, _) => arrow_message(&error.to_string()),
+        DataFusionError::IoError(error) if let Some(error) = within_io_error(error) => error,
+        DataFusionError::ArrowError(error, _) => match error.as_ref() {
+            ArrowError::IoError(_, error) if let Some(error) = within_io_error(error) => error,
+            error => arrow_message(&error.to_string()),
+        },
         DataFusionError::ResourcesExhausted(message) => {
             SqlError::new("53200", "out of memory").with_detail(message.clone()).with_hint("Raise --memory-limit, or ask for less at once.")
         }
@@ -192,6 +197,11 @@ fn shared_error(error: &DataFusionError) -> SqlError {
         },
         other => arrow_message(&strip(&other.to_string())),
     }
+}
+
+/// The error of a limit on spill files, which passes through the writers of those files.
+fn within_io_error(error: &std::io::Error) -> Option<SqlError> {
+    error.get_ref()?.downcast_ref::<SqlError>().cloned()
 }
 
 fn strip(message: &str) -> String {

@@ -32,6 +32,8 @@ pub struct EngineOptions {
     pub cache_disk_bytes: u64,
     /// Memory for decoded pages and all queries together, bytes; what needs more spills or fails with 53200.
     pub memory_limit_bytes: u64,
+    /// The spill files of all queries together, bytes; a query that needs more fails with 53400.
+    pub spill_limit_bytes: u64,
     /// Worker threads that one query spreads over; normally the number of cores.
     pub target_partitions: usize,
 }

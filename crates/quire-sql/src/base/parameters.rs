@@ -191,6 +191,12 @@ pub(super) const PARAMETERS: &[Parameter] = &[
         Kind::Int(0, INT_MAX, Unit::Bare(&Unit::Milliseconds)),
         "Time without acknowledgement that closes the connection; 0 is the system's default.",
     ),
+    for_superusers(
+        "temp_file_limit",
+        "-1",
+        Kind::Int(-1, INT_MAX, Unit::Kilobytes),
+        "Size of the session's spill files on one compute node, beyond which a query gets 53400; -1 is no limit.",
+    ),
     reported("timezone", "UTC", Kind::TimeZone, "Time zone in which times are read and written."),
     p("transaction_deferrable", "off", Kind::Bool, "Whether the current transaction is deferrable, which makes no difference here."),
     p("transaction_isolation", "read committed", Kind::OneOf(ISOLATION_LEVELS), "Isolation level of the current transaction."),

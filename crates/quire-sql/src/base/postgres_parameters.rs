@@ -51,7 +51,6 @@ const DEFAULT_ONLY: &[&str] = &[
     "restrict_nonsystem_relation_kind",
     "seed",
     "session_preload_libraries",
-    "temp_file_limit",
     "temp_tablespaces",
     "timezone_abbreviations",
     "track_activities",

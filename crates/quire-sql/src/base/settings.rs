@@ -4,6 +4,7 @@ pub(crate) mod start;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -55,6 +56,8 @@ pub(crate) struct Settings {
     keepalive: Keepalive,
     /// Values that describe the session's node and database, and that no statement changes.
     fixed: Option<Arc<[(&'static str, String)]>>,
+    /// The bytes in the session's spill files. All copies of the settings share the counter.
+    spilled: Arc<AtomicU64>,
     /// Worked out when it is first asked for, and again after a parameter has changed.
     in_force: OnceLock<Arc<InForce>>,
 }
@@ -69,6 +72,7 @@ pub(crate) struct InForce {
     /// `lock_timeout`, when set.
     pub(crate) lock_timeout: Option<Duration>,
     pub(crate) deadlock_timeout: Duration,
+    pub(crate) temp_file_limit: Arc<TempFileLimit>,
     /// `idle_session_timeout`, when set, and `idle_in_transaction_session_timeout`.
     pub(crate) idle_timeout: Option<Duration>,
     pub(crate) idle_in_transaction_timeout: Option<Duration>,
@@ -101,6 +105,13 @@ pub(crate) struct InForce {
     pub(crate) owner: Option<RoleId>,
     /// The role that `"$user"` stands for.
     pub(crate) user: NamedRole,
+}
+
+/// `temp_file_limit`, and the bytes that count against it.
+#[derive(Debug)]
+pub(crate) struct TempFileLimit {
+    pub(crate) bytes_max: Option<u64>,
+    pub(crate) used: Arc<AtomicU64>,
 }
 
 /// What plans depend on: one that was made for a session holds for others where this is the same.
@@ -267,6 +278,11 @@ impl Settings {
                 statement_timeout: self.duration("statement_timeout"),
                 lock_timeout: self.duration("lock_timeout"),
                 deadlock_timeout: self.duration("deadlock_timeout").unwrap_or_default(),
+                temp_file_limit: Arc::new(TempFileLimit {
+                    // -1 is no limit.
+                    bytes_max: self.get("temp_file_limit").ok().and_then(|kilobytes| Some(kilobytes.parse::<u64>().ok()? * 1024)),
+                    used: self.spilled.clone(),
+                }),
                 idle_timeout: self.duration("idle_session_timeout"),
                 idle_in_transaction_timeout: self.duration("idle_in_transaction_session_timeout"),
                 isolation: isolation_of(&self.get("default_transaction_isolation").unwrap_or_default()),

@@ -7,4 +7,5 @@ pub(crate) mod fresh_operators;
 pub(crate) mod guarded_operators;
 pub(crate) mod held_rows;
 mod searching_join;
+pub(crate) mod spill_limits;
 pub(crate) mod task_context;

@@ -8,9 +8,13 @@ use datafusion::execution::TaskContext;
 use datafusion::execution::config::SessionConfig;
 use datafusion::execution::runtime_env::RuntimeEnv;
 
-/// What operators run with: settings and the node's memory. Functions are in the plan by then.
+use crate::base::settings::TempFileLimit;
+use crate::execution::spill_limits;
+
+/// What operators run with: settings, the node's memory, and the session's room for spill files. Functions are in the plan by then.
 pub(crate) fn task_context(state: &dyn PlannerSession) -> Arc<TaskContext> {
-    of_parts(state.session_id().to_owned(), state.runtime_env().clone(), state.config().clone())
+    let runtime = spill_limits::of_session(state.runtime_env(), state.config().get_extension::<TempFileLimit>().as_deref());
+    of_parts(state.session_id().to_owned(), runtime, state.config().clone())
 }
 
 /// The same settings with other memory.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use arrow::datatypes::Schema;
 use datafusion::common::{DataFusionError, Result, extensions_options, internal_datafusion_err};
 use datafusion::config::{ConfigExtension, ConfigOptions};
+use datafusion::execution::runtime_env::RuntimeEnv;
 use datafusion::execution::{SendableRecordBatchStream, SessionState, TaskContext};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
@@ -19,6 +20,7 @@ use crate::SqlError;
 use crate::base::errors::datafusion_error;
 use crate::execution::fresh_operators;
 use crate::execution::guarded_operators::union_order;
+use crate::execution::spill_limits::with_session_limit;
 use crate::table::page_reader::PageColumns;
 use crate::table::scan_exec::{ScanExec, begin_scans};
 
@@ -112,6 +114,10 @@ impl Host for TaskHost {
 
     fn config(&self) -> SessionConfig {
         self.config.clone()
+    }
+
+    fn with_temp_file_limit(&self, runtime: &RuntimeEnv, bytes_max: u64) -> RuntimeEnv {
+        with_session_limit(runtime, bytes_max, Arc::default())
     }
 
     fn finish(&self, plan: Plan, options: &ConfigOptions) -> Result<Plan> {

@@ -33,6 +33,7 @@ use crate::base::settings::{GROUP, Settings};
 use crate::execution::cancellable_rules::{mark_tasks, physical_until_cancelled, until_cancelled};
 use crate::execution::guarded_operators::GuardOperators;
 use crate::execution::held_rows::HeldRows;
+use crate::execution::spill_limits::with_node_limit;
 
 use crate::planner::catalog_provider::{Database, Databases};
 
@@ -84,8 +85,10 @@ impl Engine {
             let runtime = RuntimeEnvBuilder::new()
                 .with_memory_pool(Arc::new(pool))
                 .with_max_spill_merge_fan_in(files_merged(&options))
-                .build_arc()
+                .with_max_temp_directory_size(u64::MAX)
+                .build()
                 .map_err(datafusion_error)?;
+            let runtime = Arc::new(with_node_limit(&runtime, options.spill_limit_bytes));
             mark_tasks();
             let functions = Functions::default();
             let template = template(&options, &runtime, &functions);

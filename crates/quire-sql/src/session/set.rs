@@ -69,6 +69,7 @@ impl Session {
         let state = self.statement.context.state_ref();
         let mut state = state.write();
         state.config_mut().set_extension(Arc::new(now.planning.pushdown));
+        state.config_mut().set_extension(now.temp_file_limit.clone());
         let options = state.config_mut().options_mut();
         options.execution.time_zone = Some(now.planning.time_zone.to_string());
         options.extensions.insert(InStyle(now.planning.style));

@@ -144,6 +144,12 @@ readinessProbe:
 {{- end }}
 {{- end }}
 
+{{/* About nine tenths of a volume's size, in the next smaller unit: Kubernetes evicts a pod that writes more than a volume's sizeLimit. */}}
+{{- define "quire.spillLimit" -}}
+{{- $smaller := get (dict "M" "K" "G" "M" "T" "G") (regexFind "[MGT]" .) -}}
+{{ mul (regexFind "^[0-9]+" . | atoi) 900 }}{{ $smaller }}{{ if hasSuffix "i" . }}i{{ end }}B
+{{- end }}
+
 {{/* What follows is for the pods that take sessions: compute nodes and proxies. Their common flags, as YAML. */}}
 {{- define "quire.sessionFlags" -}}
 {{- $storage := list }}

@@ -40,6 +40,7 @@ spec:
           args: [compute]
           env:
             {{- $flags := dict "group" $name "cache-dir" "/var/lib/quire/cache" "drain-timeout" (printf "%ds" (int $group.drainSeconds)) }}
+            {{- $_ := set $flags "spill-limit" (include "quire.spillLimit" $group.spillVolumeSize) }}
             {{- $flags = merge $flags (include "quire.sessionFlags" $ | fromYaml) }}
             {{- include "quire.settings" (list $flags $group.settings) | nindent 12 }}
           ports:
