@@ -78,6 +78,9 @@ pub use ordered_grouping::LeafInOrder;
 mod ordered_bytes;
 pub use ordered_bytes::ordered_bytes;
 
+mod ordered_sources;
+pub use ordered_sources::is_ordered_source;
+
 mod marker;
 pub use marker::Marker;
 

@@ -9,28 +9,24 @@ use std::sync::Arc;
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TransformedResult};
 use datafusion::config::ConfigOptions;
-use datafusion::datasource::source::DataSourceExec;
 use datafusion::physical_expr::Partitioning;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::async_func::AsyncFuncExec;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::limit::GlobalLimitExec;
-use datafusion::physical_plan::memory::LazyMemoryExec;
-use datafusion::physical_plan::placeholder_row::PlaceholderRowExec;
-use datafusion::physical_plan::recursive_query::RecursiveQueryExec;
 use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::scalar_subquery::ScalarSubqueryExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
-use datafusion::physical_plan::union::UnionExec;
 use datafusion::physical_plan::unnest::UnnestExec;
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
-use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties, replace_children_if_necessary};
+use datafusion::physical_plan::{ExecutionPlan, replace_children_if_necessary};
 use quire_walk::Walk;
 
 use super::known_order::is_less_known;
 use crate::barrier::with_order;
+use crate::ordered_sources::is_ordered_operator;
 use crate::security_barrier::GuardExec;
 use crate::volatile_expressions::OnceExec;
 
@@ -122,17 +118,9 @@ fn passes_rows_on(node: &Plan) -> bool {
         || is_less_known(node.as_ref())
 }
 
-/// Whether its rows have an order that a program may count on: sorted, given, a series, query by query of a union, or step by step of a recursion.
+/// Whether the rows of an operator come from an ordered source.
 fn has_order(plan: &Plan) -> bool {
-    if passes_rows_on(plan) || is_window(plan) {
-        return has_order(plan.children()[0]);
-    }
-    let is_in_order = is_sort(plan)
-        || plan.is::<LazyMemoryExec>()
-        || plan.is::<DataSourceExec>()
-        || plan.is::<PlaceholderRowExec>()
-        || plan.is::<RecursiveQueryExec>();
-    is_in_order && plan.output_partitioning().partition_count() == 1 || plan.is::<UnionExec>()
+    if passes_rows_on(plan) || is_window(plan) { has_order(plan.children()[0]) } else { is_ordered_operator(plan) }
 }
 
 fn is_sort(node: &Plan) -> bool {

@@ -1,7 +1,8 @@
 //! The order of rows in `array_agg`, `string_agg` and the like without an ORDER BY of their own.
 //!
-//! PostgreSQL takes the rows as they come: in the order of a subquery's ORDER BY, or of VALUES, `unnest` and `generate_series`. Here
-//! several partitions work on the rows, so that order is written into the aggregate: by the keys of the sort below it, or by a row number.
+//! PostgreSQL takes the rows as they come: in the order of a subquery's ORDER BY, or of another source in quire-optimizer's
+//! `ordered_sources`. Here several partitions work on the rows, so that order is written into the aggregate: by the keys of the sort below
+//! it, or by a row number.
 //! Rows of tables have no order.
 
 use std::sync::Arc;
@@ -12,12 +13,14 @@ use datafusion::functions_window::expr_fn::row_number;
 use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::expr::Sort as SortKey;
 use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan, LogicalPlanBuilder};
-use quire_optimizer::contains_node;
-use quire_walk::{PlanWalk, Walk};
+use quire_optimizer::{contains_node, has_expression, is_once, is_ordered_source};
+use quire_walk::PlanWalk;
 
 use crate::lower::kernels::IN_ORDER;
+use crate::lower::query::correlation::subquery_of;
+use crate::lower::query::lock_rows::locks_rows;
 use crate::planner::plan_cache::plan_tables::table_of;
-use crate::planner::sorted_rows::sorted;
+use crate::planner::sorted_rows::{Keyed, carried, passes_rows_on, sorted};
 
 /// The plan with such orders written out.
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
@@ -50,14 +53,13 @@ fn takes_any_order(expr: &Expr) -> bool {
 }
 
 fn in_order(aggregate: Aggregate) -> Result<Transformed<LogicalPlan>> {
-    let (input, keys) = match sorted(aggregate.input.as_ref(), &mut 0)? {
-        Some(sorted) => sorted,
+    let found = match sorted(&aggregate.input, &mut 0)? {
+        None if has_order(&aggregate.input) => carried(&aggregate.input, &mut 0, numbered_before_subqueries)?,
         // Another aggregate's order would be this one's, too.
-        None if has_tables(&aggregate.input)? && !aggregate.aggr_expr.iter().any(is_ordered) => {
-            return Ok(Transformed::no(LogicalPlan::Aggregate(aggregate)));
-        }
-        None => numbered(aggregate.input.as_ref())?,
+        None if aggregate.aggr_expr.iter().any(is_ordered) => Some(numbered(&aggregate.input)?),
+        found => found,
     };
+    let Some((input, keys)) = found else { return Ok(Transformed::no(LogicalPlan::Aggregate(aggregate))) };
     let aggr_expr = aggregate.aggr_expr.into_iter().map(|expr| {
         if !takes_any_order(&expr) {
             return Ok(expr);
@@ -76,9 +78,40 @@ fn is_ordered(expr: &Expr) -> bool {
     function(expr).is_some_and(|function| !function.params.order_by.is_empty())
 }
 
-/// Whether the plan reads a table or a catalog.
-fn has_tables(plan: &LogicalPlan) -> Result<bool> {
-    plan.exists(|node| Ok(matches!(node, LogicalPlan::TableScan(scan) if scan.table_name.schema().is_some() || table_of(scan).is_some())))
+/// Whether all rows of a plan come from ordered sources, through nodes that do not group them.
+#[recursive::recursive]
+fn has_order(plan: &LogicalPlan) -> bool {
+    match plan {
+        LogicalPlan::Subquery(lateral) => has_order(&lateral.subquery),
+        LogicalPlan::Unnest(_) | LogicalPlan::Window(_) | LogicalPlan::Join(_) => plan.inputs().into_iter().all(has_order),
+        _ if passes_rows_on(plan) || is_once(plan) || locks_rows(plan) => has_order(plan.inputs()[0]),
+        // Only the qualifier of a catalog has a schema.
+        LogicalPlan::TableScan(scan) if scan.table_name.schema().is_some() || table_of(scan).is_some() => false,
+        LogicalPlan::Union(union) if union.inputs.first().is_some_and(|first| scans_part_of_table(first)) => false,
+        _ => is_ordered_source(plan),
+    }
+}
+
+/// Whether a plan is one of the scans whose union is a table with partitions or children.
+fn scans_part_of_table(plan: &LogicalPlan) -> bool {
+    match plan {
+        LogicalPlan::Projection(projection) => scans_part_of_table(&projection.input),
+        LogicalPlan::TableScan(scan) => table_of(scan).is_some_and(|table| table.is_one_of_several),
+        _ => false,
+    }
+}
+
+/// Numbers the rows of a node, unless they have passed a subquery. A subquery becomes a join, which may change their order.
+fn numbered_before_subqueries(node: &LogicalPlan) -> Result<Keyed> {
+    let mut below = node;
+    // Below a limit, all rows of an endless recursion could be numbered.
+    while passes_rows_on(below) && !matches!(below, LogicalPlan::Limit(_)) {
+        if has_expression(below, |expr| subquery_of(expr).is_some())? {
+            return Ok(None);
+        }
+        below = below.inputs()[0];
+    }
+    numbered(node).map(Some)
 }
 
 /// The rows with their numbers, in the order in which they come.

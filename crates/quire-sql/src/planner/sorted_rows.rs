@@ -12,16 +12,29 @@ use quire_walk::Walk;
 /// What a key is called that a subquery sorts by and does not give.
 const KEY: &str = "quire:sorted_by_";
 
+/// A plan and the keys that give the order of its rows; `None` if there are no such keys.
+pub(super) type Keyed = Option<(LogicalPlan, Vec<SortKey>)>;
+
 /// A plan that passes on the rows of a sort, and the sort's keys in its own columns: one that it does not give is added to them.
-pub(super) fn sorted(plan: &LogicalPlan, added: &mut usize) -> Result<Option<(LogicalPlan, Vec<SortKey>)>> {
+pub(super) fn sorted(plan: &LogicalPlan, added: &mut usize) -> Result<Keyed> {
+    carried(plan, added, |node| match node {
+        LogicalPlan::Sort(sort) if !sort.expr.iter().any(|key| key.expr.is_volatile()) => Ok(Some((node.clone(), sort.expr.clone()))),
+        _ => Ok(None),
+    })
+}
+
+/// Carries keys up to the top of a plan, from the first node for which `keys_of` has some.
+pub(super) fn carried(plan: &LogicalPlan, added: &mut usize, keys_of: fn(&LogicalPlan) -> Result<Keyed>) -> Result<Keyed> {
+    if let Some(found) = keys_of(plan)? {
+        return Ok(Some(found));
+    }
     Ok(match plan {
-        LogicalPlan::Sort(sort) if !sort.expr.iter().any(|key| key.expr.is_volatile()) => Some((plan.clone(), sort.expr.clone())),
         _ if matches!(plan, LogicalPlan::Filter(_) | LogicalPlan::Limit(_)) || is_guard(plan) => {
-            let Some((input, keys)) = sorted(plan.inputs()[0], added)? else { return Ok(None) };
+            let Some((input, keys)) = carried(plan.inputs()[0], added, keys_of)? else { return Ok(None) };
             Some((plan.with_new_exprs(plan.expressions(), vec![input])?, keys))
         }
         LogicalPlan::SubqueryAlias(alias) => {
-            let Some((input, keys)) = sorted(&alias.input, added)? else { return Ok(None) };
+            let Some((input, keys)) = carried(&alias.input, added, keys_of)? else { return Ok(None) };
             let inner = input.schema().columns();
             let plan = LogicalPlan::SubqueryAlias(SubqueryAlias::try_new(Arc::new(input), alias.alias.clone())?);
             let outer = plan.schema().columns();
@@ -36,7 +49,7 @@ pub(super) fn sorted(plan: &LogicalPlan, added: &mut usize) -> Result<Option<(Lo
             Some((plan, keys.collect::<Result<_>>()?))
         }
         LogicalPlan::Projection(projection) => {
-            let Some((input, keys)) = sorted(&projection.input, added)? else { return Ok(None) };
+            let Some((input, keys)) = carried(&projection.input, added, keys_of)? else { return Ok(None) };
             let mut given = projection.expr.clone();
             let mut places = vec![];
             for key in &keys {
@@ -53,7 +66,7 @@ pub(super) fn sorted(plan: &LogicalPlan, added: &mut usize) -> Result<Option<(Lo
             Some((plan, keys))
         }
         LogicalPlan::Join(join) if follows_left(join) => {
-            let Some((left, keys)) = sorted(&join.left, added)? else { return Ok(None) };
+            let Some((left, keys)) = carried(&join.left, added, keys_of)? else { return Ok(None) };
             Some((LogicalPlan::Join(Join { left: Arc::new(left), ..join.clone() }).recompute_schema()?, keys))
         }
         _ => None,

@@ -41,14 +41,16 @@ pub(crate) struct QuireTable {
     statistics: OnceLock<Arc<Statistics>>,
     /// Where it stands among the partitions of those above it, for whom it is read.
     placed: Vec<Placed>,
+    /// The query reads a table with partitions or children, as a union of this scan and others.
+    pub(crate) is_one_of_several: bool,
     /// The statement has no permit: the table has no rows here, and a scan fails with this error.
     refusal: Option<SqlError>,
 }
 
 impl QuireTable {
     /// The same rows, read as a part of those that tables above show.
-    pub(crate) fn placed(self, placed: Vec<Placed>) -> QuireTable {
-        QuireTable { placed, ..self }
+    pub(crate) fn placed(self, placed: Vec<Placed>, parts: usize) -> QuireTable {
+        QuireTable { placed, is_one_of_several: parts > 1, ..self }
     }
 
     /// The same rows with their ids as one more column, for statements that delete or lock some of them.
@@ -84,6 +86,7 @@ impl QuireTable {
             reads: None,
             statistics: OnceLock::new(),
             placed: vec![],
+            is_one_of_several: false,
             refusal: None,
         }
     }
