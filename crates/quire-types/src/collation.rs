@@ -131,13 +131,14 @@ impl IndexKey {
 }
 
 impl TableDef {
-    /// The collations of the table's index keys.
+    /// The collations of the table's index keys and of its partition key.
     pub fn key_collations(&self) -> impl Iterator<Item = &Collation> {
         let forms = self.constraints.iter().filter_map(|constraint| constraint.kind.index_form());
-        forms.flat_map(|form| &form.keys).filter_map(|key| key.collation.as_ref())
+        let parts = self.inheritance.key.iter().flat_map(|key| &key.parts);
+        forms.flat_map(|form| &form.keys).chain(parts).filter_map(|key| key.collation.as_ref())
     }
 
-    /// The collations of the table's columns and index keys.
+    /// The collations of the table's columns and keys.
     pub fn collations(&self) -> impl Iterator<Item = &Collation> {
         self.columns.iter().filter_map(|column| column.collation.as_ref()).chain(self.key_collations())
     }

@@ -26,7 +26,8 @@ pub struct Inheritance {
 pub struct PartitionKey {
     /// How bounds are compared with it.
     pub strategy: PartitionStrategy,
-    /// Columns and expressions: at least one, and one for a list.
+    /// Columns and expressions: at least one, and one for a list. A part's own collation compares the bounds. A part that has none compares
+    /// bytes, whatever the collation of its column is.
     pub parts: Vec<IndexKey>,
 }
 

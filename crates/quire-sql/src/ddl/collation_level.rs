@@ -1,6 +1,6 @@
 //! COLLATE and LOCALE during a rolling upgrade. While the log has no place for them, they are accepted and dropped.
 
-use quire_types::{COLLATION_SETTING, Collation, ColumnDef, DatabaseDef, ICU_LOCALE_SETTING};
+use quire_types::{COLLATION_SETTING, Collation, ColumnDef, DatabaseDef, ICU_LOCALE_SETTING, PartitionKey};
 
 use crate::SqlError;
 use crate::base::errors::client_error;
@@ -31,7 +31,16 @@ impl StatementContext {
         Ok(())
     }
 
-    /// Likewise a language's locale of libc. An ICU locale stays, for the log to refuse.
+    /// Drops the collations of a partition key that the log cannot store. Bytes then compare the bounds.
+    pub(super) async fn fit_partition_key_to_level(&mut self, key: Option<&mut PartitionKey>) -> Result<(), SqlError> {
+        let Some(key) = key.filter(|key| key.parts.iter().any(|part| part.collation.is_some())) else { return Ok(()) };
+        if !self.log_keeps_collations().await? {
+            key.parts.iter_mut().for_each(|part| part.collation = None);
+        }
+        Ok(())
+    }
+
+    /// Drops, with a notice, a language's locale of libc. An ICU locale stays, for the log to refuse.
     pub(super) async fn fit_locale_to_level(&mut self, database: &mut DatabaseDef) -> Result<(), SqlError> {
         let language = database.settings.iter().find(|(name, value)| name != COLLATION_SETTING && names_language(name, value));
         let Some((_, language)) = language.cloned() else { return Ok(()) };

@@ -7,8 +7,8 @@ use quire_binder::tree::CastContext;
 use quire_binder::{Binder, Clause, Options, Type};
 use quire_segment::missing_datum;
 use quire_types::{
-    Catalog, ColumnDef, ColumnId, ConstraintKind, Datum, IndexKey, KeyPart, PartitionBound, PartitionKey, PartitionStrategy, RangeEnd,
-    TableDef, TableId,
+    Catalog, Collation, ColumnDef, ColumnId, ConstraintKind, Datum, IndexKey, KeyPart, PartitionBound, PartitionKey, PartitionStrategy,
+    RangeEnd, SqlType, TableDef, TableId,
 };
 
 use crate::SqlError;
@@ -44,7 +44,7 @@ impl TableBuilder<'_> {
             let FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) = argument else {
                 return Err(SqlError::syntax(format!("syntax error at or near \"{argument}\"")));
             };
-            parts.push(IndexKey::new(self.key_part(expr)?));
+            parts.push(self.collated_part(expr, strategy)?);
         }
         if parts.is_empty() {
             return Err(SqlError::syntax("syntax error at or near \")\""));
@@ -55,26 +55,33 @@ impl TableBuilder<'_> {
         if strategy == PartitionStrategy::List && parts.len() > 1 {
             return Err(SqlError::new("42P17", "cannot use \"list\" partition strategy with more than one column"));
         }
-        parts.iter().try_for_each(|key| self.check_key_collation(&key.part, strategy))?;
         self.def.inheritance.key = Some(PartitionKey { strategy, parts });
         Ok(())
     }
 
-    /// Rows are sent to their partitions by the bytes of their keys.
-    fn check_key_collation(&mut self, part: &KeyPart, strategy: PartitionStrategy) -> Result<(), SqlError> {
-        let collation = collation_of(&self.cell, &self.def, part)?;
-        let Some(rules) = self.resolver.catalog.linguistic(collation.as_ref()).filter(|_| part_type(&self.def, part).is_collatable())
-        else {
-            return Ok(());
-        };
-        if !rules.is_deterministic {
-            return Err(SqlError::new("0A000", "nondeterministic collations are not supported for partition keys"));
+    /// A part of the key, with the collation that compares its bounds: see [`PartitionKey::parts`].
+    fn collated_part(&self, mut expr: &Expr, strategy: PartitionStrategy) -> Result<IndexKey, SqlError> {
+        let mut written = None;
+        while let Expr::Nested(inner) | Expr::Collate { expr: inner, .. } = expr {
+            if let Expr::Collate { collation, .. } = expr {
+                written.get_or_insert(collation);
+            }
+            expr = inner;
         }
-        self.notices.extend(
-            (strategy == PartitionStrategy::Range)
-                .then(|| "the bounds of partitions are compared by their bytes, not by the key's collation".into()),
-        );
-        Ok(())
+        let part = self.key_part(expr)?;
+        let ty = part_type(&self.def, &part);
+        let own = match written {
+            Some(name) => self.resolver.collation(name, ty)?.or_else(|| Collation::builtin("default").cloned()),
+            None => collation_of(&self.cell, &self.def, &part)?,
+        };
+        let has_rules = ty.is_collatable() && (ty != SqlType::Name || own.is_some());
+        let rules = self.resolver.catalog.linguistic(own.as_ref()).filter(|_| has_rules);
+        let is_hashed = strategy == PartitionStrategy::Hash;
+        if is_hashed && rules.as_ref().is_some_and(|rules| !rules.is_deterministic) {
+            return Err(SqlError::new("0A000", "nondeterministic collations are not supported for hash partition keys"));
+        }
+        let collation = rules.filter(|_| !is_hashed).or(own.filter(|_| written.is_some()));
+        Ok(IndexKey { collation, ..IndexKey::new(part) })
     }
 
     fn key_part(&self, expr: &Expr) -> Result<KeyPart, SqlError> {
@@ -85,7 +92,6 @@ impl TableBuilder<'_> {
                 let missing = || SqlError::new("42703", format!("column \"{name}\" named in partition key does not exist"));
                 Ok(KeyPart::Column(found.ok_or_else(missing)?.id))
             }
-            Expr::Nested(inner) => self.key_part(inner),
             expr => key_part(&self.cell, &self.def, Clause::PartitionKey, expr),
         }
     }
@@ -105,7 +111,7 @@ pub(crate) fn check_keys(table: &TableDef) -> Result<(), SqlError> {
         let columns = constraint.kind.index_columns().unwrap_or_default();
         for part in &key.parts {
             match &part.part {
-                KeyPart::Column(id) if columns.contains(id) => {}
+                KeyPart::Column(id) if columns.contains(id) && keeps_equal_together(table, *id, part) => {}
                 KeyPart::Column(id) => {
                     let (name, column) = (&table.name, table.column(*id).map_or("", |column| &column.name));
                     let message = "unique constraint on partitioned table must include all partitioning columns";
@@ -122,6 +128,11 @@ pub(crate) fn check_keys(table: &TableDef) -> Result<(), SqlError> {
         }
     }
     Ok(())
+}
+
+/// Whether the texts that are equal in a column go to one partition.
+fn keeps_equal_together(table: &TableDef, column: ColumnId, part: &IndexKey) -> bool {
+    table.column(column).and_then(ColumnDef::equality_collation).is_none_or(|own| part.collation.as_ref() == Some(own))
 }
 
 impl StatementContext {

@@ -75,6 +75,7 @@ impl StatementContext {
         let resolver = self.resolver(transaction, &path);
         let mut new = table_builder::create_table(&create, schema.id, name, &resolver, &self.cell)?;
         self.fit_collations_to_level(&mut new.def.columns).await?;
+        self.fit_partition_key_to_level(new.def.inheritance.key.as_mut()).await?;
         if let (Some(bound), Some(parent)) = (&create.for_values, new.def.inheritance.parents.first()) {
             let parent = transaction.catalog().tables.get(parent).ok_or_else(|| SqlError::internal("a new partition has no table"))?;
             new.def.inheritance.bound = Some(self.bound_of(parent, &new.def.name, bound, transaction.catalog())?);

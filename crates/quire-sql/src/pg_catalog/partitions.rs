@@ -6,9 +6,11 @@ use arrow::array::{ArrayRef, AsArray, BooleanBuilder, Int32Builder, Int64Array, 
 use arrow::datatypes::{DataType, Int64Type};
 use datafusion::common::ScalarValue;
 use quire_types::{
-    Catalog, Datum, IndexForm, KeyPart, PartitionBound, PartitionKey, PartitionStrategy, RangeEnd, SqlType, TableDef, TableId,
+    Catalog, Collation, Datum, IndexForm, IndexKey, KeyPart, PartitionBound, PartitionKey, PartitionStrategy, RangeEnd, SqlType, TableDef,
+    TableId, TextObjectKind,
 };
 
+use crate::lower::definitions::collation_of;
 use crate::names::inherited::constraints_below;
 use crate::pg_catalog::constraints::attribute_number;
 use crate::pg_catalog::definitions::Node;
@@ -93,7 +95,22 @@ pub(super) fn key_definition(seen: &Seen<'_>, oid: i64) -> Option<String> {
         PartitionStrategy::List => "LIST",
         PartitionStrategy::Hash => "HASH",
     };
-    Some(format!("{strategy} ({})", key_texts(seen.cell, table, key).join(", ")))
+    let parts = key_texts(seen.cell, table, key).into_iter().zip(&key.parts).map(|(shown, part)| {
+        match other_collation(seen, table, key.strategy, part) {
+            Some(oid) => format!("{shown} COLLATE {}", seen.text_names().shown(TextObjectKind::Collation, oid)),
+            None => shown,
+        }
+    });
+    Some(format!("{strategy} ({})", parts.collect::<Vec<_>>().join(", ")))
+}
+
+/// The oid of the collation that compares the bounds of a part, unless the part derives that collation by itself.
+fn other_collation(seen: &Seen<'_>, table: &TableDef, strategy: PartitionStrategy, part: &IndexKey) -> Option<u32> {
+    let (ty, derived) = (part_type(table, &part.part), collation_of(seen.cell, table, &part.part).ok()?);
+    // Earlier releases stored no collation, and have routed the rows of such a table by bytes. A dump must say so to load again.
+    let has_rules = ty.is_collatable() && ty != SqlType::Name && seen.catalog.linguistic(derived.as_ref()).is_some();
+    let own = part.collation.as_ref().or_else(|| Collation::builtin("C").filter(|_| has_rules && strategy == PartitionStrategy::Range))?;
+    Some(own.oid).filter(|oid| *oid != derived.map_or(Collation::DEFAULT_OID, |derived| derived.oid))
 }
 
 /// A value as `pg_get_expr` writes it in a bound: numbers stand as they are, where they are read back as what they were.

@@ -5,9 +5,11 @@ use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef};
 use arrow::compute::cast;
+use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::InList;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
+use quire_binder::collations::KEY_FUNCTION;
 use quire_types::TableId;
 
 use crate::SqlError;
@@ -20,6 +22,14 @@ pub(crate) struct Placed {
     pub(crate) child: TableId,
     /// The names that the key's columns have in the partition.
     pub(crate) key: Vec<String>,
+}
+
+/// A part of the key as a condition reads it.
+#[derive(Clone, Copy)]
+struct Part {
+    place: usize,
+    /// The condition compares sort keys of the part's collation.
+    is_sort_key: bool,
 }
 
 impl Placed {
@@ -47,9 +57,9 @@ impl Placed {
                 !self.is_excluded(std::slice::from_ref(left.as_ref()))? || !self.is_excluded(std::slice::from_ref(right.as_ref()))?
             }
             Expr::InList(InList { expr, list, negated: false }) => match self.part(expr) {
-                Some(0) => {
+                Some(part @ Part { place: 0, .. }) => {
                     for item in list {
-                        let Some(value) = self.constant(0, item) else { return Ok(true) };
+                        let Some(value) = self.constant(part, item) else { return Ok(true) };
                         if self.may_equal(&value)? {
                             return Ok(true);
                         }
@@ -59,14 +69,16 @@ impl Placed {
                 _ => true,
             },
             Expr::BinaryExpr(BinaryExpr { left, op, right }) => {
-                let (comparison, value) = match (self.part(left), self.part(right)) {
-                    (Some(0), None) => (comparison(*op), self.constant(0, right)),
-                    (None, Some(0)) => (op.swap().and_then(comparison), self.constant(0, left)),
+                let (part, comparison, constant) = match (self.part(left), self.part(right)) {
+                    (Some(part @ Part { place: 0, .. }), None) => (part, comparison(*op), right),
+                    (None, Some(part @ Part { place: 0, .. })) => (part, op.swap().and_then(comparison), left),
                     _ => return Ok(true),
                 };
-                match (comparison, value) {
+                // The order of bytes tells nothing about bounds that a collation orders.
+                let has_same_order = part.is_sort_key == self.partitions.rules(0).is_some();
+                match (comparison, self.constant(part, constant)) {
                     (Some(Comparison::Equal), Some(value)) => self.may_equal(&value)?,
-                    (Some(comparison), Some(value)) => self.partitions.may_have(self.child, comparison, &value)?,
+                    (Some(comparison), Some(value)) if has_same_order => self.partitions.may_have(self.child, comparison, &value)?,
                     _ => true,
                 }
             }
@@ -82,18 +94,26 @@ impl Placed {
     }
 
     /// Which part of the key an expression is.
-    fn part(&self, expr: &Expr) -> Option<usize> {
+    fn part(&self, expr: &Expr) -> Option<Part> {
         match expr {
-            Expr::Column(column) => self.key.iter().position(|name| *name == column.name),
+            Expr::Column(column) => Some(Part { place: self.key.iter().position(|name| *name == column.name)?, is_sort_key: false }),
             Expr::Alias(alias) => self.part(&alias.expr),
+            Expr::ScalarFunction(call) if call.name() == KEY_FUNCTION => {
+                let [text, Expr::Literal(locale, _), Expr::Literal(is_deterministic, _)] = &call.args[..] else { return None };
+                let place = self.part(text)?.place;
+                let rules = self.partitions.rules(place)?;
+                let is_same =
+                    locale.try_as_str()? == Some(&*rules.locale) && *is_deterministic == ScalarValue::from(rules.is_deterministic);
+                is_same.then_some(Part { place, is_sort_key: true })
+            }
             _ => None,
         }
     }
 
     /// A constant as a value of a part of the key. NULL is none.
-    fn constant(&self, part: usize, expr: &Expr) -> Option<ArrayRef> {
+    fn constant(&self, part: Part, expr: &Expr) -> Option<ArrayRef> {
         let Expr::Literal(value, _) = expr else { return None };
-        let wanted = self.partitions.types()[part].arrow();
+        let wanted = if part.is_sort_key { DataType::BinaryView } else { self.partitions.types()[part.place].arrow() };
         let array = value.to_array().ok().filter(|_| !value.is_null())?;
         let made = if *array.data_type() == wanted { array } else { cast(&array, &wanted).ok()? };
         // A value that the type has not as it is could lie anywhere.
@@ -113,7 +133,7 @@ impl Placed {
                     if let Some(part) = self.part(column)
                         && let Some(value) = self.constant(part, constant)
                     {
-                        equal.insert(part, value);
+                        equal.insert(part.place, value);
                     }
                 }
             }

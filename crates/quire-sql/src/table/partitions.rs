@@ -4,13 +4,15 @@ use std::cmp::Ordering;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, new_null_array};
+use arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray, new_null_array};
 use arrow::datatypes::{DataType, Date32Type, Int16Type, Int32Type, Int64Type, TimestampMicrosecondType};
 use arrow::row::{OwnedRow, Row, RowConverter, Rows, SortField};
 use parking_lot::Mutex;
+use quire_functions::collation::Collator;
 use quire_functions::functions::{canonical_array, hash_bytes};
 use quire_types::{
-    Catalog, ColumnDef, ColumnId, Datum, KeyPart, PartitionBound, PartitionKey, PartitionStrategy, RangeEnd, SqlType, TableDef, TableId,
+    Catalog, Collation, ColumnDef, ColumnId, Datum, IndexKey, KeyPart, PartitionBound, PartitionKey, PartitionStrategy, RangeEnd, SqlType,
+    TableDef, TableId,
 };
 
 use crate::SqlError;
@@ -88,7 +90,9 @@ impl Partitions {
             return Err(SqlError::internal(format!("table \"{}\" has no partitions", table.name)));
         };
         let types: Vec<SqlType> = key.parts.iter().map(|part| part_type(table, &part.part)).collect();
-        let converters = types.iter().map(|ty| RowConverter::new(vec![SortField::new(ty.arrow())])).collect::<Result<_, _>>();
+        let compared = |(part, ty): (&IndexKey, &SqlType)| if rules_of(part).is_some() { DataType::BinaryView } else { ty.arrow() };
+        let converters = key.parts.iter().zip(&types).map(|pair| RowConverter::new(vec![SortField::new(compared(pair))]));
+        let converters = converters.collect::<Result<_, _>>();
         let bounds = match key.strategy {
             PartitionStrategy::Range => Bounds::Ranges(vec![]),
             PartitionStrategy::List => Bounds::Values(HashMap::new()),
@@ -118,6 +122,24 @@ impl Partitions {
         self.key.parts.iter().map(|part| column(&part.part)).collect()
     }
 
+    /// The language's rules by which a part of the key is compared; `None` if bytes decide.
+    pub(crate) fn rules(&self, part: usize) -> Option<&Collation> {
+        rules_of(&self.key.parts[part]).filter(|_| self.key.strategy != PartitionStrategy::Hash)
+    }
+
+    /// Values of a part of the key as they are compared. For a collated part, the values are texts or their sort keys.
+    fn compared(&self, part: usize, values: &ArrayRef) -> Result<Rows, SqlError> {
+        let values: ArrayRef = match self.rules(part).zip(values.as_string_view_opt()) {
+            Some((rules, texts)) => {
+                let (collator, has_blanks) = (Collator::of(rules)?, matches!(self.types[part], SqlType::Char(_)));
+                let key = |text: &str| collator.key(if has_blanks { text.trim_end_matches(' ') } else { text });
+                Arc::new(texts.iter().map(|text| text.map(key)).collect::<BinaryViewArray>())
+            }
+            None => canonical_array(values),
+        };
+        self.converters[part].convert_columns(&[values]).map_err(arrow_error)
+    }
+
     fn add(&mut self, bound: &PartitionBound, child: TableId) -> Result<(), SqlError> {
         match (bound, &mut self.bounds) {
             (PartitionBound::Default, _) => self.default = Some(child),
@@ -141,8 +163,7 @@ impl Partitions {
     }
 
     fn value(&self, part: usize, datum: Option<&Datum>) -> Result<OwnedRow, SqlError> {
-        let array = array_of(self.types[part], datum)?;
-        Ok(self.converters[part].convert_columns(&[canonical_array(&array)]).map_err(arrow_error)?.row(0).owned())
+        Ok(self.compared(part, &array_of(self.types[part], datum)?)?.row(0).owned())
     }
 
     fn ends(&self, ends: &[RangeEnd]) -> Result<Vec<End>, SqlError> {
@@ -167,8 +188,7 @@ impl Partitions {
         if let Bounds::Hashes(all) = &self.bounds {
             return (0..rows).map(|row| Ok(by_hash(all, hash_of(keys, &self.types, row)?).or(self.default))).collect();
         }
-        let parts = self.converters.iter().zip(keys).map(|(converter, part)| converter.convert_columns(&[canonical_array(part)]));
-        let parts: Vec<Rows> = parts.collect::<Result<_, _>>().map_err(arrow_error)?;
+        let parts: Vec<Rows> = keys.iter().enumerate().map(|(part, values)| self.compared(part, values)).collect::<Result<_, _>>()?;
         let find = |row: usize| match &self.bounds {
             Bounds::Ranges(_) if keys.iter().any(|part| part.is_null(row)) => None,
             Bounds::Ranges(ranges) => {
@@ -253,11 +273,10 @@ impl Partitions {
 
     /// Whether a partition may have rows whose first part of the key compares so with a value; also where nobody can tell.
     pub(crate) fn may_have(&self, child: TableId, comparison: Comparison, value: &ArrayRef) -> Result<bool, SqlError> {
-        if self.default == Some(child) || *value.data_type() != self.types[0].arrow() {
+        if self.default == Some(child) || self.key.strategy == PartitionStrategy::Hash {
             return Ok(true);
         }
-        let value = self.converters[0].convert_columns(&[canonical_array(value)]).map_err(arrow_error)?;
-        let value = value.row(0).owned();
+        let value = self.compared(0, value)?.row(0).owned();
         Ok(match &self.bounds {
             Bounds::Ranges(ranges) => ranges.iter().filter(|range| range.child == child).any(|range| {
                 let (Some(first), Some(last)) = (range.from.first(), range.to.first()) else { return true };
@@ -285,6 +304,10 @@ impl Partitions {
             Bounds::Hashes(_) => true,
         })
     }
+}
+
+fn rules_of(part: &IndexKey) -> Option<&Collation> {
+    part.collation.as_ref().filter(|collation| collation.is_linguistic())
 }
 
 /// The type of a part of the key.
