@@ -4,9 +4,13 @@
 //! waiting has to look. Whoever runs a statement marks its threads by [`Cancel::within`] or [`Cancel::during`], and each loop whose length
 //! a client decides (rows of a batch times the length of a value, steps of a series, a pattern against a text) calls [`check`] every
 //! thousand steps or so, and returns its error.
+//!
+//! A pure computation that has no error to return, such as a kernel over one large value, calls [`checkpoint`] in its loops instead. Its
+//! caller runs it in [`interruptible`].
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::future::Future;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -15,6 +19,8 @@ use crate::thread_value;
 thread_local! {
     /// Of the statement that this thread works for at the moment.
     static RUNNING: RefCell<Option<Cancel>> = const { RefCell::new(None) };
+    /// Whether this thread is within [`interruptible`].
+    static IS_INTERRUPTIBLE: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Nobody waits for the statement any more. The client is told why by whoever cancelled it, not by this.
@@ -27,6 +33,32 @@ pub fn check() -> Result<(), Cancelled> {
     RUNNING.with_borrow(|running| match running {
         Some(cancel) if cancel.is_cancelled() => Err(Cancelled),
         _ => Ok(()),
+    })
+}
+
+/// Runs a computation that a [`checkpoint`] may abandon by unwinding. The computation must change nothing that outlives it.
+pub fn interruptible<T>(work: impl FnOnce() -> T) -> Result<T, Cancelled> {
+    let before = IS_INTERRUPTIBLE.replace(true);
+    let outcome = catch_unwind(AssertUnwindSafe(work));
+    IS_INTERRUPTIBLE.set(before);
+    outcome.map_err(|payload| if payload.is::<Cancelled>() { Cancelled } else { resume_unwind(payload) })
+}
+
+/// Leaves the enclosing [`interruptible`] once the statement is cancelled. Does nothing outside of one. Takes a few nanoseconds.
+pub fn checkpoint() {
+    if IS_INTERRUPTIBLE.get() && check().is_err() {
+        resume_unwind(Box::new(Cancelled));
+    }
+}
+
+/// The items of a long iteration of cheap steps, with a [`checkpoint`] after each few thousand.
+pub fn with_checkpoints<I: Iterator>(items: I) -> impl Iterator<Item = I::Item> {
+    let mut steps = 0u32;
+    items.inspect(move |_| {
+        steps = steps.wrapping_add(1);
+        if steps.is_multiple_of(4096) {
+            checkpoint();
+        }
     })
 }
 
@@ -80,7 +112,19 @@ impl Cancel {
 
 #[cfg(test)]
 mod tests {
-    use super::{Cancel, Cancelled, check, current};
+    use super::{Cancel, Cancelled, check, checkpoint, current, interruptible};
+
+    #[test]
+    fn a_checkpoint_leaves_only_an_interruptible_computation() {
+        let cancel = Cancel::new();
+        cancel.within(|| {
+            assert_eq!(interruptible(checkpoint), Ok(()));
+            cancel.cancel();
+            assert_eq!(interruptible(checkpoint), Err(Cancelled));
+            checkpoint();
+            assert!(std::panic::catch_unwind(|| interruptible::<()>(|| panic!("in a kernel"))).is_err(), "a panic stays one");
+        });
+    }
 
     #[test]
     fn only_what_works_for_the_statement_ends() {

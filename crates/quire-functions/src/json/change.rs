@@ -124,6 +124,7 @@ struct Setting<'a> {
 
 impl Setting<'_> {
     fn at(&self, value: &str, level: usize) -> Changed {
+        quire_kit::cancel::checkpoint();
         let Some(step) = &self.path[level] else {
             return Err(SqlError::new("22004", format!("path element at position {} is null", level + 1)));
         };
@@ -247,6 +248,7 @@ fn whole(step: &str) -> Option<i32> {
 
 /// The value without members that are null, at any depth.
 pub(crate) fn without_nulls(value: &str) -> String {
+    quire_kit::cancel::checkpoint();
     match kind(value) {
         Kind::Array => {
             let kept: Vec<String> = items(value).map(without_nulls).collect();

@@ -25,6 +25,7 @@ pub(crate) fn first_key_of(kind: u8) -> Vec<u8> {
 }
 
 fn write(value: &str, out: &mut Vec<u8>) {
+    quire_kit::cancel::checkpoint();
     let kind = kind(value);
     if kind == Kind::Array {
         return write_items(value, None, out);
@@ -97,6 +98,7 @@ fn write_number(number: &str, out: &mut Vec<u8>) {
 
 /// The value without the zeros that end the fractions of its numbers: equal values have the same text then.
 pub(crate) fn with_fewest_digits(value: &str) -> String {
+    quire_kit::cancel::checkpoint();
     let joined = |parts: Vec<String>| parts.join(", ");
     match kind(value) {
         _ if !value.contains('.') => value.to_string(),
@@ -136,6 +138,7 @@ pub(crate) fn contains(value: &str, part: &str) -> bool {
 }
 
 fn nested(value: &str, part: &str) -> bool {
+    quire_kit::cancel::checkpoint();
     match (kind(value), kind(part)) {
         (Kind::Object, Kind::Object) => {
             // Both are in the order of their keys.

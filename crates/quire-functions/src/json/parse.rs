@@ -7,6 +7,9 @@ use super::write::ordered_members;
 use crate::SqlError;
 use quire_types::json::{plain, write_quoted};
 
+/// Only a longer document takes long enough to ask whether its statement is cancelled.
+const UNCHECKED_BYTES_MAX: usize = 1 << 16;
+
 /// How deep a value may be nested. Postgres takes what its stack has room for, which is several thousand levels.
 pub(crate) const DEPTH_MAX: usize = 1000;
 /// Bytes of a string in a `jsonb`: what is left of 32 bits for its length.
@@ -244,6 +247,9 @@ impl<'a> Parser<'a> {
     fn advance(&mut self) -> Parsed {
         let bytes = self.text.as_bytes();
         let mut at = self.end;
+        if at > UNCHECKED_BYTES_MAX {
+            quire_kit::cancel::checkpoint();
+        }
         while bytes.get(at).is_some_and(|b| matches!(b, b' ' | b'\t' | b'\n' | b'\r')) {
             at += 1;
         }

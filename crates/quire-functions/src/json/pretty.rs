@@ -10,6 +10,7 @@ pub(crate) fn pretty(value: &str) -> String {
 }
 
 fn write(value: &str, level: usize, out: &mut String) {
+    quire_kit::cancel::checkpoint();
     let line = |level: usize, out: &mut String| {
         out.push('\n');
         out.extend(std::iter::repeat_n("    ", level));

@@ -1,7 +1,7 @@
 //! Configurations: which words of a text are looked for, and in which form.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::{Arc, LazyLock};
 
 use quire_types::Catalog;
@@ -85,15 +85,21 @@ impl Config {
     /// The words of several texts, one behind the other, none of which continues the one before it.
     pub(crate) fn vector<'a>(&self, texts: impl IntoIterator<Item = &'a str>) -> Result<Vector, ValueError> {
         let (mut lexemes, mut last) = (vec![], 0);
+        // All later words share the last place, so each of them is kept once, however long the text is.
+        let mut at_last_place: HashSet<String> = HashSet::new();
         for text in texts {
-            let before = lexemes.len();
+            let mut has_word = false;
             self.words(text, &mut last, &mut |word, at| {
-                let at = at.min(usize::from(PLACE_MAX)) as u16;
-                lexemes.push(Lexeme { word, places: vec![Place { at, weight: 0 }] });
+                has_word = true;
+                match u16::try_from(at) {
+                    Ok(at) if at < PLACE_MAX => lexemes.push(Lexeme { word, places: vec![Place { at, weight: 0 }] }),
+                    _ => at_last_place.extend([word]),
+                }
             });
             // A text without words leaves no gap.
-            last += usize::from(lexemes.len() > before);
+            last += usize::from(has_word);
         }
+        lexemes.extend(at_last_place.into_iter().map(|word| Lexeme { word, places: vec![Place { at: PLACE_MAX, weight: 0 }] }));
         Vector::of(lexemes)
     }
 
@@ -139,6 +145,7 @@ impl Config {
         let mut rest = text;
         let mut is_first = true;
         loop {
+            quire_kit::cancel::checkpoint();
             if !is_first && let Some(behind) = after_or(rest) {
                 any = either(any, all.take(), Node::or);
                 rest = behind;

@@ -66,7 +66,8 @@ fn spots<'a>(vector: &'a Vector, query: &Query) -> Vec<Spot<'a>> {
     query.0.iter().for_each(|node| node.words(&mut words));
     let is_it = |lexeme: &Lexeme, word: &Word| if word.is_prefix { lexeme.word.starts_with(&word.text) } else { lexeme.word == word.text };
     let mut found: Vec<(Place, &str)> = vec![];
-    for lexeme in vector.0.iter().filter(|lexeme| words.iter().any(|word| is_it(lexeme, word))) {
+    for lexeme in vector.0.iter().inspect(|_| quire_kit::cancel::checkpoint()).filter(|lexeme| words.iter().any(|word| is_it(lexeme, word)))
+    {
         found.extend(lexeme.places.iter().map(|place| (*place, lexeme.word.as_str())));
     }
     found.sort_by_key(|(place, _)| (place.at, place.weight));

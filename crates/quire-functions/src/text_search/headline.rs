@@ -201,6 +201,7 @@ fn parts<'a>(config: &Config, text: &'a str, query: &Query) -> Vec<Part<'a>> {
     let begin_of = |token: &Token<'_>| token.text.as_ptr() as usize - text.as_ptr() as usize;
     let (mut parts, mut behind, mut place) = (vec![], 0, 0_usize);
     for (i, token) in found.iter().enumerate() {
+        quire_kit::cancel::checkpoint();
         let begin = begin_of(token);
         between(&text[behind.min(begin)..begin], &mut parts);
         // Its own parts follow it.
@@ -238,6 +239,7 @@ fn between<'a>(mut text: &'a str, parts: &mut Vec<Part<'a>>) {
     let part = |text, kind| Part { text, kind, wanted: None, at: 0, is_shown: false };
     let mut from = 0;
     while let Some(open) = text[from..].find('<').map(|at| from + at) {
+        quire_kit::cancel::checkpoint();
         let Some(length) = tag(&text[open..]) else {
             from = open + 1;
             continue;
@@ -365,6 +367,7 @@ impl Text<'_> {
         }
         let mut is_any = false;
         for _ in 0..self.options.fragments_max {
+            quire_kit::cancel::checkpoint();
             // Of several the first.
             let best = fragments.iter().copied().filter(|fragment| fragment.wanted > 0).reduce(|best, other| {
                 let is_better = (other.wanted, std::cmp::Reverse(other.words)) > (best.wanted, std::cmp::Reverse(best.words));

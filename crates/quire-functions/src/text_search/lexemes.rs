@@ -34,7 +34,10 @@ impl Vector {
     /// Of words in any order, which may repeat.
     pub(crate) fn of(mut lexemes: Vec<Lexeme>) -> Result<Vector, ValueError> {
         // The sort keeps the order of equal ones.
-        lexemes.sort_by(|one, other| one.word.cmp(&other.word));
+        lexemes.sort_by(|one, other| {
+            quire_kit::cancel::checkpoint();
+            one.word.cmp(&other.word)
+        });
         let mut out: Vec<Lexeme> = Vec::with_capacity(lexemes.len());
         for lexeme in lexemes {
             match out.last_mut().filter(|last| last.word == lexeme.word) {
@@ -65,7 +68,7 @@ impl Vector {
     pub(super) fn read_some(kept: &str, is_wanted: impl Fn(&str) -> bool) -> Result<Vector, ValueError> {
         let Some(entries) = plain_entries(kept) else { return Vector::read(kept) };
         let mut lexemes = vec![];
-        for (word, rest) in entries.filter(|(word, _)| is_wanted(word)) {
+        for (word, rest) in entries.inspect(|_| quire_kit::cancel::checkpoint()).filter(|(word, _)| is_wanted(word)) {
             lexemes.push(Lexeme { word: word.to_string(), places: Words { text: kept, rest, in_query: false }.places()? });
         }
         Ok(Vector(lexemes))
@@ -219,6 +222,7 @@ impl Words<'_> {
 
     /// The next word; `None` at the end.
     pub(super) fn next(&mut self) -> Result<Option<String>, ValueError> {
+        quire_kit::cancel::checkpoint();
         self.rest = self.rest.trim_start_matches(is_space);
         let mut word = String::new();
         match self.take() {

@@ -9,6 +9,7 @@ use crate::values::ValueError;
 
 /// Whether a vector has what a query asks for.
 pub(crate) fn matches(vector: &Vector, query: &Query) -> bool {
+    quire_kit::cancel::checkpoint();
     query.0.as_ref().is_some_and(|node| node.is_true(vector))
 }
 
@@ -61,6 +62,7 @@ impl Node {
 
 impl Word {
     fn lexemes<'a>(&'a self, vector: &'a Vector) -> Box<dyn Iterator<Item = &'a Lexeme> + 'a> {
+        quire_kit::cancel::checkpoint();
         match self.is_prefix {
             true => Box::new(vector.beginning_with(&self.text)),
             false => Box::new(vector.find(&self.text).into_iter()),

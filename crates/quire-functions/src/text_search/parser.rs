@@ -46,6 +46,7 @@ patterns! {
 pub(crate) fn tokens<'a>(text: &'a str, found: &mut dyn FnMut(Token<'a>)) {
     let mut parser = Parser { text, at: 0, is_hidden: false };
     while parser.at < text.len() {
+        quire_kit::cancel::checkpoint();
         let before = parser.at;
         parser.next(&mut |token| found(token));
         assert!(parser.at > before, "each part takes some of the text");

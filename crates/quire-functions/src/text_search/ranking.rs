@@ -46,6 +46,7 @@ fn by_length(mut rank: f32, vector: &Vector, method: i32) -> f32 {
 }
 
 fn found<'a>(vector: &'a Vector, word: &'a Word) -> Vec<&'a Lexeme> {
+    quire_kit::cancel::checkpoint();
     if word.is_prefix { vector.beginning_with(&word.text).collect() } else { vector.find(&word.text).into_iter().collect() }
 }
 
@@ -78,6 +79,7 @@ fn of_near(worth: &[f32; 4], vector: &Vector, words: &[&Word]) -> f32 {
         let lexemes = found(vector, word);
         for here in lexemes.iter().map(|lexeme| places(lexeme)) {
             for there in &before {
+                quire_kit::cancel::checkpoint();
                 for (one, other) in here.iter().flat_map(|one| there.iter().map(move |other| (one, other))) {
                     let is_anywhere = [here, *there].iter().any(|places| std::ptr::eq(*places, &NOWHERE));
                     let distance = match one.at.abs_diff(other.at) {

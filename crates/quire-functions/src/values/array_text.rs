@@ -134,6 +134,7 @@ impl Reader<'_> {
         levels.depth = 1;
         let mut last = Last::Open;
         while levels.depth > 0 {
+            quire_kit::cancel::checkpoint();
             self.rest = self.rest.trim_start_matches(is_blank);
             let next = self.rest.chars().next().ok_or_else(|| self.ended())?;
             last = match (next, last) {

@@ -61,6 +61,7 @@ fn read(text: &str) -> Result<Vec<Pair>, ValueError> {
     let mut reader = Reader { text, at: 0 };
     let mut pairs = vec![];
     while let Some((key, _)) = reader.word(false)? {
+        quire_kit::cancel::checkpoint();
         reader.arrow()?;
         let (value, is_quoted) = reader.word(true)?.ok_or_else(ended)?;
         let is_null = !is_quoted && value.eq_ignore_ascii_case("null");

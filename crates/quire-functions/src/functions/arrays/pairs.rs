@@ -100,6 +100,9 @@ impl<'a> Pairs<'a> {
     /// For each that a row looks for, whether it is among the row's items. NULLs are equal to nothing.
     pub(crate) fn found(&self, row: usize) -> impl Iterator<Item = bool> {
         let items = self.items.of_row(row);
-        self.sought.of_row(row).map(move |one| !self.sought.is_null(one) && items.clone().any(|item| (self.compare)(one, item).is_eq()))
+        self.sought
+            .of_row(row)
+            .inspect(|_| quire_kit::cancel::checkpoint())
+            .map(move |one| !self.sought.is_null(one) && items.clone().any(|item| (self.compare)(one, item).is_eq()))
     }
 }

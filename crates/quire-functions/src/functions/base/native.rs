@@ -129,7 +129,7 @@ pub(crate) fn invoke(
             constant => repeated(constant, rows),
         };
         let arrays = args.args.iter().map(argument).collect::<Result<Vec<_>>>()?;
-        Ok(own(&run(Call { arrays, fields, returns, rows, zone: home.zone(), home: &home, room: &room })?)?)
+        Ok(own(&until_cancelled(|| run(Call { arrays, fields, returns, rows, zone: home.zone(), home: &home, room: &room }))?)?)
     };
     let at_once = rows_at_once(&args.args);
     if constant {
@@ -144,6 +144,11 @@ pub(crate) fn invoke(
     }
     let parts = (0..rows).step_by(at_once).map(|from| part(from, at_once.min(rows - from))).collect::<Result<Vec<_>>>()?;
     Ok(ColumnarValue::Array(concatenated(&parts)?))
+}
+
+/// Runs a kernel, which its [checkpoints](quire_kit::cancel::checkpoint) end with 57014 once the statement is cancelled.
+pub(crate) fn until_cancelled(kernel: impl FnOnce() -> Result<ArrayRef>) -> Result<ArrayRef> {
+    quire_kit::cancel::interruptible(kernel).unwrap_or_else(|_| Err(sql_error(SqlError::cancelled())))
 }
 
 fn rows_at_once(args: &[ColumnarValue]) -> usize {

@@ -61,6 +61,7 @@ fn new_salt(name: &str, cost: i32) -> Result<String, SqlError> {
 }
 
 fn hashed(password: &str, salt: &str) -> Result<String, SqlError> {
+    quire_kit::cancel::checkpoint();
     let invalid = || SqlError::new("22023", "invalid salt");
     let Some((cost, rest)) = salt.strip_prefix(PREFIX).and_then(|rest| rest.split_once('$')) else {
         return Err(if salt.is_empty() { invalid() } else { not_supported("of this salt") });

@@ -9,7 +9,7 @@ use datafusion::logical_expr::{ColumnarValue, Expr, ReturnFieldArgs, ScalarFunct
 use quire_types::{ColumnDef, ColumnId, SqlType};
 
 use crate::functions::base::call_name::call_name;
-use crate::functions::base::native::sql_error;
+use crate::functions::base::native::{sql_error, until_cancelled};
 use crate::functions::base::session::home_of;
 use crate::values::{self, TimeContext};
 
@@ -67,9 +67,11 @@ impl ScalarUDFImpl for Conversion {
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
         let [value, ColumnarValue::Scalar(name)] = args.args.as_slice() else { return internal_err!("a cast's type is a constant") };
         let (from, to, home) = (&args.arg_fields[0], target_of(Some(name))?, home_of(&args.config_options));
-        let convert = |array: ArrayRef| match self.name {
-            CAST => values::cast_to(&array, from, to, &home).map_err(sql_error),
-            _ => values::coerce(array, from, &ColumnDef::new(ColumnId(0), "", to), "", &home).map_err(sql_error),
+        let convert = |array: ArrayRef| {
+            until_cancelled(|| match self.name {
+                CAST => values::cast_to(&array, from, to, &home).map_err(sql_error),
+                _ => values::coerce(array, from, &ColumnDef::new(ColumnId(0), "", to), "", &home).map_err(sql_error),
+            })
         };
         Ok(match value {
             ColumnarValue::Array(array) => ColumnarValue::Array(convert(array.clone())?),

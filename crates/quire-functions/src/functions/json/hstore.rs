@@ -193,19 +193,19 @@ fn tests() -> Vec<ScalarUDF> {
 
 fn has_each(call: &Call, any: bool) -> Result<ArrayRef> {
     bools(each_path(call, 1, |_, value, keys| {
-        let mut keys = keys.iter().flatten();
+        let mut keys = keys.iter().flatten().inspect(|_| quire_kit::cancel::checkpoint());
         Ok(Some(if any { keys.any(|key| has(value, key)) } else { keys.all(|key| has(value, key)) }))
     })?)
 }
 
 fn contains(value: &str, part: &str) -> bool {
     let pairs = pairs(value);
-    self::pairs(part).iter().all(|pair| pairs.contains(pair))
+    self::pairs(part).iter().inspect(|_| quire_kit::cancel::checkpoint()).all(|pair| pairs.contains(pair))
 }
 
 /// The pairs that pass a test.
 fn kept(value: &str, test: impl Fn(&str, &Option<String>) -> bool) -> Vec<Pair> {
-    pairs(value).into_iter().filter(|(key, value)| test(key, value)).collect()
+    pairs(value).into_iter().inspect(|_| quire_kit::cancel::checkpoint()).filter(|(key, value)| test(key, value)).collect()
 }
 
 /// Of a key that both have the other's value.

@@ -132,7 +132,7 @@ fn has(value: &str, key: &str) -> bool {
 
 fn has_each(call: &Call, any: bool) -> Result<ArrayRef> {
     bools(each_path(call, 1, |_, value, keys| {
-        let mut keys = keys.iter().flatten();
+        let mut keys = keys.iter().flatten().inspect(|_| quire_kit::cancel::checkpoint());
         Ok(Some(if any { keys.any(|key| has(value, key)) } else { keys.all(|key| has(value, key)) }))
     })?)
 }

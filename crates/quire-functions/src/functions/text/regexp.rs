@@ -24,6 +24,7 @@ use Kind::{Int4, Text};
 
 mod backtracking;
 mod expression;
+mod long_search;
 mod operator;
 mod sets;
 mod syntax;

@@ -200,6 +200,10 @@ fn translate(call: &Call) -> Result<ArrayRef> {
             let bytes = text.chars().map(|c| known.2.get(&c).map_or(c.len_utf8(), |other| other.map_or(0, char::len_utf8)));
             requested(Some(bytes.sum()))?;
         }
-        Ok(Some(text.chars().filter_map(|c| known.2.get(&c).copied().unwrap_or(Some(c))).collect::<String>()))
+        Ok(Some(
+            quire_kit::cancel::with_checkpoints(text.chars())
+                .filter_map(|c| known.2.get(&c).copied().unwrap_or(Some(c)))
+                .collect::<String>(),
+        ))
     }))
 }

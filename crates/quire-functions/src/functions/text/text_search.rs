@@ -1,5 +1,6 @@
 //! Functions and operators of `tsvector` and `tsquery`.
 
+use std::collections::HashSet;
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::sync::Arc;
 
@@ -118,6 +119,7 @@ fn makers() -> Vec<ScalarUDF> {
 
 /// The strings of a document that are no keys.
 fn strings_of<'a>(value: &'a str, found: &mut Vec<std::borrow::Cow<'a, str>>) {
+    quire_kit::cancel::checkpoint();
     match json::kind(value) {
         json::Kind::String => found.push(json::plain(value)),
         json::Kind::Array => json::items(value).for_each(|item| strings_of(item, found)),
@@ -257,7 +259,8 @@ fn weigh(call: &Call) -> Result<ArrayRef> {
 fn weigh_some(call: &Call) -> Result<ArrayRef> {
     let letters = call.text(1);
     call.texts(each_path(call, 2, |row, vector, words| {
-        weighted(vector, letters.value(row), |known| words.iter().flatten().any(|word| word == known))
+        let words: HashSet<&str> = words.iter().flatten().map(String::as_str).collect();
+        weighted(vector, letters.value(row), |known| words.contains(known))
     })?)
 }
 
@@ -267,7 +270,8 @@ fn without_one(call: &Call) -> Result<ArrayRef> {
 
 fn without(call: &Call) -> Result<ArrayRef> {
     call.texts(each_path(call, 1, |_, vector, words| {
-        changed(vector, |lexemes| lexemes.retain(|lexeme| !words.iter().flatten().any(|word| *word == lexeme.word)))
+        let words: HashSet<&str> = words.iter().flatten().map(String::as_str).collect();
+        changed(vector, |lexemes| lexemes.retain(|lexeme| !words.contains(lexeme.word.as_str())))
     })?)
 }
 

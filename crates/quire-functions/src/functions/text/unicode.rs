@@ -1,6 +1,7 @@
 //! Unicode: normal forms, and letters without their accents.
 
 use datafusion::logical_expr::ScalarUDF;
+use quire_kit::cancel::with_checkpoints;
 use unicode_normalization::UnicodeNormalization;
 use unicode_normalization::char::is_combining_mark;
 
@@ -33,10 +34,10 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
 
 fn normalized(text: &str, form: &str) -> Result<String, SqlError> {
     Ok(match form.to_ascii_uppercase().as_str() {
-        "NFC" => text.nfc().collect(),
-        "NFD" => text.nfd().collect(),
-        "NFKC" => text.nfkc().collect(),
-        "NFKD" => text.nfkd().collect(),
+        "NFC" => with_checkpoints(text.nfc()).collect(),
+        "NFD" => with_checkpoints(text.nfd()).collect(),
+        "NFKC" => with_checkpoints(text.nfkc()).collect(),
+        "NFKD" => with_checkpoints(text.nfkd()).collect(),
         _ => return Err(SqlError::new("22023", format!("invalid normalization form: {form}"))),
     })
 }
@@ -50,7 +51,7 @@ const RESPELLED: &str = "¡! ©(C) «<< ®(R) ±+/- »>> ¿? ÆAE ÐD ×* ØO Þ
 /// As the extension `unaccent` does with its own rules: Latin and Greek letters, and few of the Cyrillic ones.
 pub(crate) fn without_accents(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
-    for c in text.chars() {
+    for c in with_checkpoints(text.chars()) {
         if c.is_ascii() {
             out.push(c);
             continue;

@@ -9,7 +9,7 @@
 //! Patterns with look-around or back references, and those whose automaton would be too large, are for [`super::backtracking`].
 
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use regex::{CaptureLocations, Regex, RegexBuilder};
@@ -21,12 +21,15 @@ use regex_syntax::ast::parse::Parser;
 use regex_syntax::ast::{Ast, RepetitionKind, RepetitionRange};
 
 use super::backtracking::Program;
+use super::long_search::{LongSearch, Undecided};
 use super::syntax::{ANY, Translated};
 use super::too_complex;
 use crate::SqlError;
 
 /// Bytes that a compiled expression may take: a hostile one must not take the process.
 const COMPILED_BYTES_MAX: usize = 8 << 20;
+/// The product of a text's bytes and a pattern's atoms up to which a search is not interrupted: at worst about half a second.
+const UNINTERRUPTED_STEPS_MAX: usize = 1 << 25;
 
 #[derive(Clone)]
 pub(super) struct Expression {
@@ -47,6 +50,10 @@ struct Automaton {
     regex: Arc<Regex>,
     slots: CaptureLocations,
     end: End,
+    /// The length of the longest text that is searched without interruption.
+    short_bytes_max: usize,
+    /// Is built for the first text that is longer.
+    long: Arc<OnceLock<Option<LongSearch>>>,
 }
 
 /// Where PostgreSQL's match ends.
@@ -126,13 +133,17 @@ impl Expression {
     #[inline]
     pub(super) fn is_match(&self, text: &str) -> Result<bool, SqlError> {
         match &self.engine {
-            Engine::Automaton(automaton) => Ok(automaton.regex.is_match(text)),
-            Engine::Backtracking(program) => Ok(program.find(text, 0)?.is_some()),
+            Engine::Automaton(automaton) => Ok(automaton.is_match(text)),
+            Engine::Backtracking(program) => {
+                quire_kit::cancel::checkpoint();
+                Ok(program.find(text, 0)?.is_some())
+            }
         }
     }
 
     /// The first match from a byte on; what is before it counts as its surroundings.
     pub(super) fn find_at(&self, text: &str, at: usize) -> Result<Option<Range<usize>>, SqlError> {
+        quire_kit::cancel::checkpoint();
         match &self.engine {
             Engine::Automaton(automaton) => Ok(automaton.find_at(text, at)),
             Engine::Backtracking(program) => Ok(program.find(text, at)?.and_then(|groups| groups.into_iter().next().flatten())),
@@ -141,6 +152,7 @@ impl Expression {
 
     /// Likewise, with its groups.
     pub(super) fn captures_at<'t>(&mut self, text: &'t str, at: usize) -> Result<Option<Found<'_, 't>>, SqlError> {
+        quire_kit::cancel::checkpoint();
         match &mut self.engine {
             Engine::Automaton(automaton) => automaton.captures_at(text, at, &mut self.groups),
             Engine::Backtracking(program) => self.groups = program.find(text, at)?.unwrap_or_default(),
@@ -167,11 +179,38 @@ impl Automaton {
             (None, Some(prefers)) if varies(&ast) > 1 => End::Searched(Arc::new(Ends::new(pattern, prefers)?)),
             _ => End::AsFound,
         };
-        Ok(Some(Automaton { slots: regex.capture_locations(), regex: Arc::new(regex), end }))
+        let short_bytes_max = UNINTERRUPTED_STEPS_MAX / atoms(&ast).max(1);
+        Ok(Some(Automaton { slots: regex.capture_locations(), regex: Arc::new(regex), end, short_bytes_max, long: Arc::default() }))
+    }
+
+    /// The search that can be cancelled, if so many bytes need it.
+    #[inline]
+    fn long_search(&self, bytes: usize) -> Option<&LongSearch> {
+        if bytes <= self.short_bytes_max {
+            return None;
+        }
+        quire_kit::cancel::checkpoint();
+        self.long.get_or_init(|| LongSearch::new(self.regex.as_str(), COMPILED_BYTES_MAX)).as_ref()
+    }
+
+    #[inline]
+    fn is_match(&self, text: &str) -> bool {
+        match self.long_search(text.len()).map(|search| search.is_match(text)) {
+            Some(Ok(is_found)) => is_found,
+            Some(Err(Undecided)) | None => self.regex.is_match(text),
+        }
+    }
+
+    /// A place from `at` on that is not behind the start of the first match; `None` if there is known to be no match.
+    fn before_match(&self, text: &str, at: usize) -> Option<usize> {
+        match self.long_search(text.len().saturating_sub(at)).map(|search| search.start(text, at)) {
+            Some(Ok(start)) => start,
+            Some(Err(Undecided)) | None => Some(at),
+        }
     }
 
     fn find_at(&self, text: &str, at: usize) -> Option<Range<usize>> {
-        let first = self.regex.find_at(text, at)?.range();
+        let first = self.regex.find_at(text, self.before_match(text, at)?)?.range();
         let end = match &self.end {
             End::AsFound => first.end,
             End::OfText { .. } => text.len(),
@@ -183,6 +222,7 @@ impl Automaton {
     /// Replaces `groups` by those of the first match. None are left if nothing matches.
     fn captures_at(&mut self, text: &str, at: usize, groups: &mut Vec<Option<Range<usize>>>) {
         groups.clear();
+        let Some(at) = self.before_match(text, at) else { return };
         let Some(first) = self.regex.captures_read_at(&mut self.slots, text, at) else { return };
         for group in 0..self.slots.len() {
             groups.push(self.slots.get(group).map(|(start, end)| start..end));
@@ -278,6 +318,22 @@ fn preference(ast: &Ast) -> Option<Prefers> {
             _ => Some(if repeated.greedy { Prefers::Longest } else { Prefers::Shortest }),
         },
         _ => None,
+    }
+}
+
+/// The characters and classes of a pattern, with its counted repetitions written out.
+fn atoms(ast: &Ast) -> usize {
+    match ast {
+        Ast::Alternation(branches) => branches.asts.iter().map(atoms).fold(0, usize::saturating_add),
+        Ast::Concat(parts) => parts.asts.iter().map(atoms).fold(0, usize::saturating_add),
+        Ast::Group(group) => atoms(&group.ast),
+        Ast::Repetition(repeated) => match repeated.op.kind {
+            RepetitionKind::Range(
+                RepetitionRange::Exactly(times) | RepetitionRange::AtLeast(times) | RepetitionRange::Bounded(_, times),
+            ) => atoms(&repeated.ast).saturating_mul(times.max(1) as usize),
+            _ => atoms(&repeated.ast),
+        },
+        _ => 1,
     }
 }
 
