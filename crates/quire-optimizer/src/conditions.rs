@@ -16,6 +16,7 @@ use datafusion::logical_expr::utils::{conjunction, split_conjunction, split_conj
 use datafusion::logical_expr::{BinaryExpr, Expr, Filter, Join, LogicalPlan, Operator, lit};
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 
+use crate::inlining::fence_below;
 use crate::security_barrier::{is_guard, is_harmless};
 use crate::volatile_expressions::{is_copy, varies};
 
@@ -46,7 +47,11 @@ impl OptimizerRule for PushedConditions {
             return plan_err!("{} has lost columns on the way to a join", named.alias);
         }
         let once = without_repeated(&filter.predicate);
-        let is_changed = is_merged || once.is_some();
+        let fence = fence_below(&filter);
+        let is_changed = is_merged || once.is_some() || fence.is_some();
+        if let Some(fence) = fence {
+            filter.input = Arc::new(fence);
+        }
         if let Some(once) = once {
             filter.predicate = once;
         }

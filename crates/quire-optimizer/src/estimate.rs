@@ -20,7 +20,7 @@ use datafusion::logical_expr::{Aggregate, Distinct, Expr, FetchType, Limit, Logi
 use crate::TableStatistics;
 use crate::open_constant::constant;
 use crate::security_barrier::is_guard;
-use crate::volatile_expressions::is_once;
+use crate::volatile_expressions::{is_fence, is_once};
 pub(crate) use join::{contained, different_keys, not_contained, rows_of_smaller};
 
 /// Rows of a table of which nothing is known.
@@ -175,7 +175,7 @@ impl Estimator {
                 None => input(),
             },
             LogicalPlan::Window(_) | LogicalPlan::SubqueryAlias(_) | LogicalPlan::Subquery(_) | LogicalPlan::Repartition(_) => input(),
-            other if is_once(other) || is_guard(other) => input(),
+            other if is_once(other) || is_fence(other) || is_guard(other) => input(),
             LogicalPlan::Values(values) => Estimate::unknown(values.values.len() as f64, plan.schema().fields().len()),
             LogicalPlan::EmptyRelation(empty) => Estimate::unknown(if empty.produce_one_row { 1.0 } else { 0.0 }, 0),
             _ => Estimate::unknown(rows_most, 0),

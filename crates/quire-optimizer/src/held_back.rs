@@ -93,7 +93,16 @@ pub(crate) fn choices_kept(node: LogicalPlan) -> Result<Transformed<LogicalPlan>
     with_names(node, |expr| with_choices_kept(expr, &schema))
 }
 
-fn with_names(node: LogicalPlan, change: impl Fn(Expr) -> Result<Transformed<Expr>>) -> Result<Transformed<LogicalPlan>> {
+/// The columns that a node's own expressions may read.
+pub(crate) fn schema_of_expressions(node: &LogicalPlan) -> Result<DFSchema> {
+    match node {
+        LogicalPlan::TableScan(scan) => DFSchema::try_from_qualified_schema(scan.table_name.clone(), &scan.source.schema()),
+        other => Ok(merge_schema(&other.inputs())),
+    }
+}
+
+/// Changes the expressions of a node, and keeps the names of its columns.
+pub(crate) fn with_names(node: LogicalPlan, change: impl Fn(Expr) -> Result<Transformed<Expr>>) -> Result<Transformed<LogicalPlan>> {
     let names = NamePreserver::new(&node);
     let named = |expr: Expr| {
         let name = names.save(&expr);
@@ -105,7 +114,7 @@ fn with_names(node: LogicalPlan, change: impl Fn(Expr) -> Result<Transformed<Exp
 }
 
 /// An optimized plan whose AND and OR compute what may fail only for the rows that are undecided.
-pub fn in_turn(plan: LogicalPlan) -> Result<LogicalPlan> {
+pub(crate) fn chains_in_turn(plan: LogicalPlan) -> Result<LogicalPlan> {
     let has_one = |node: &LogicalPlan| {
         let mut is_found = false;
         node.apply_own_expressions(|expr| {
@@ -124,13 +133,13 @@ pub fn in_turn(plan: LogicalPlan) -> Result<LogicalPlan> {
             join.filter = join.filter.map(|filter| condition(filter, 0)).transpose()?;
             Ok(Transformed::yes(LogicalPlan::Join(join)))
         }
-        other => with_names(other, |expr| value_in_turn(expr).map(Transformed::yes)),
+        other => with_names(other, |expr| chain_in_turn(expr).map(Transformed::yes)),
     })?;
     Ok(changed.data)
 }
 
 /// Likewise an expression by itself.
-pub fn value_in_turn(expr: Expr) -> Result<Expr> {
+pub(crate) fn chain_in_turn(expr: Expr) -> Result<Expr> {
     if has_chain(&expr)? { value(expr, 0) } else { Ok(expr) }
 }
 

@@ -40,10 +40,22 @@ pub use contains::{contains_expression, contains_node, has_expression};
 mod every_row;
 
 mod held_back;
-pub use held_back::{checked_operands, in_turn, may_fail, value_in_turn};
+pub use held_back::{checked_operands, may_fail};
+
+mod nested_choices;
+pub use nested_choices::{in_turn, is_deep_choice, sealed, value_in_turn, with_sealed_choices};
+
+mod enclosed;
+pub use enclosed::{enclosed_operands, is_enclosed, is_or_encloses};
+
+mod inlining;
+pub use inlining::{Rules, with_fences};
+
+mod sizes;
+pub use sizes::{expression_size, plan_size};
 
 mod volatile_expressions;
-pub use volatile_expressions::{OncePlanner, USER_FUNCTION, copy_of, is_advisory, is_once, is_varying_call, once, varies};
+pub use volatile_expressions::{OncePlanner, USER_FUNCTION, copy_of, is_advisory, is_fence, is_once, is_varying_call, once, varies};
 
 mod security_barrier;
 pub use security_barrier::{GuardPlanner, guarded, is_guard};

@@ -14,16 +14,19 @@ use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::logical_expr::expr::InList;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::utils::{merge_schema, split_binary, split_binary_owned};
-use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator, lit};
+use datafusion::logical_expr::utils::{split_binary, split_binary_owned};
+use datafusion::logical_expr::{BinaryExpr, Case, Expr, ExprSchemable, LogicalPlan, Operator, lit};
 use datafusion::optimizer::simplify_expressions::{ExprSimplifier, SimplifyContext};
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 use quire_walk::{PlanWalk, Walk};
 
-use crate::held_back::{choices_kept, joined, with_choices_kept};
+use crate::held_back::{choices_kept, joined, schema_of_expressions, with_choices_kept};
+use crate::sizes::expression_size;
 
 /// Of more values comparisons would take long.
 const COMPARED_MAX: usize = 100;
+/// The size of a value that is written once for each of those comparisons.
+const SUBJECT_SIZE_MAX: usize = 16;
 
 /// The rule that simplifies expressions.
 #[derive(Debug)]
@@ -53,11 +56,7 @@ impl WithUnknown {
         if !is_misread {
             return self.0.rewrite(plan, config);
         }
-        let schema = match &plan {
-            LogicalPlan::TableScan(scan) => DFSchema::try_from_qualified_schema(scan.table_name.clone(), &scan.source.schema())?,
-            other => merge_schema(&other.inputs()),
-        };
-        let schema = Arc::new(schema);
+        let schema = Arc::new(schema_of_expressions(&plan)?);
         let context = SimplifyContext::builder()
             .with_schema(schema.clone())
             .with_config_options(config.options())
@@ -191,6 +190,9 @@ fn with_unknown(expr: Expr, schema: &DFSchema) -> Result<Expr> {
             }
             Expr::InList(InList { expr, list, negated: true }) if list.len() <= COMPARED_MAX && !expr.is_volatile() => {
                 let subject = with_unknown(*expr, schema)?;
+                if list.len() > 1 && expression_size(&subject) > SUBJECT_SIZE_MAX {
+                    return Ok(Transformed::new(opposite(subject.in_list(list, false)), true, TreeNodeRecursion::Jump));
+                }
                 let parts =
                     list.into_iter().map(|value| Ok(subject.clone().not_eq(with_unknown(value, schema)?))).collect::<Result<_>>()?;
                 Transformed::new(joined(parts, Operator::And), true, TreeNodeRecursion::Jump)
@@ -199,6 +201,12 @@ fn with_unknown(expr: Expr, schema: &DFSchema) -> Result<Expr> {
         })
     })?;
     Ok(changed.data)
+}
+
+/// `NOT condition`, in a form that the simplifier does not look through.
+fn opposite(condition: Expr) -> Expr {
+    let branches = [true, false].map(|truth| (Box::new(lit(truth)), Box::new(lit(!truth))));
+    Expr::Case(Case::new(Some(Box::new(condition)), branches.into(), None))
 }
 
 fn unknown() -> Expr {

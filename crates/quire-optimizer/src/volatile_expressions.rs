@@ -7,6 +7,8 @@
 //!
 //! A WITH query with such values gives the same rows wherever it is named. The planner makes a copy for each place. The copies have one number,
 //! by which [`SharedSubplans`](crate::SharedSubplans) runs one of them for all.
+//!
+//! The same node is the fence above a column whose expression is too large to be copied: see [`with_fences`](crate::with_fences).
 
 use std::cmp::Ordering;
 use std::collections::HashSet;
@@ -79,17 +81,27 @@ pub fn is_varying_call(expr: &Expr) -> bool {
 
 /// The plan with its values computed once for each row. `varying` are the columns that may differ from call to call.
 pub fn once(input: LogicalPlan, varying: Vec<Column>) -> LogicalPlan {
-    extension(Once { input, varying, copy_of: None })
+    extension(Once { input, varying, copy_of: None, is_fence: false })
 }
 
 /// One of several copies that give the same rows: those of one number.
 pub fn copy_of(number: u64, input: LogicalPlan) -> LogicalPlan {
-    extension(Once { input, varying: vec![], copy_of: Some(number) })
+    extension(Once { input, varying: vec![], copy_of: Some(number), is_fence: false })
 }
 
-/// Whether the node is one of these.
+/// The plan with a node that keeps rules from replacing these columns by their expressions. A column that nothing reads is still left out.
+pub(crate) fn fence(input: LogicalPlan, columns: Vec<Column>) -> LogicalPlan {
+    extension(Once { input, varying: columns, copy_of: None, is_fence: true })
+}
+
+/// Whether the node holds volatile values.
 pub fn is_once(plan: &LogicalPlan) -> bool {
-    of_plan(plan).is_some()
+    of_plan(plan).is_some_and(|once| !once.is_fence)
+}
+
+/// Whether the node is the fence above large expressions.
+pub fn is_fence(plan: &LogicalPlan) -> bool {
+    of_plan(plan).is_some_and(|once| once.is_fence)
 }
 
 /// Whether it is one of several copies.
@@ -117,6 +129,7 @@ struct Once {
     input: LogicalPlan,
     varying: Vec<Column>,
     copy_of: Option<u64>,
+    is_fence: bool,
 }
 
 impl PartialOrd for Once {
@@ -162,6 +175,9 @@ impl UserDefinedLogicalNodeCore for Once {
     fn necessary_children_exprs(&self, read: &[usize]) -> Option<Vec<Vec<usize>>> {
         if self.copy_of.is_some() {
             return None;
+        }
+        if self.is_fence {
+            return Some(vec![read.to_vec()]);
         }
         let varying = self.varying.iter().filter_map(|column| self.input.schema().maybe_index_of_column(column));
         let mut needed: Vec<usize> = read.iter().copied().chain(varying).collect();

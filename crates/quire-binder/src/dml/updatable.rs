@@ -16,6 +16,9 @@ use crate::{Binder, Result, SqlError};
 
 const NOT_ONE: &str = "Views that do not select from a single table or view are not automatically updatable.";
 
+/// The nodes that one view's expressions may add to a change. Each view of a chain may double them.
+const ADDED_NODES_MAX: usize = 100_000;
+
 /// The one relation of a view's query, and the place there of each column that the view does not compute. The error is PostgreSQL's
 /// reason why the view is not updatable.
 pub fn base_relation(query: &Query) -> std::result::Result<(&Relation, Vec<Option<usize>>), &'static str> {
@@ -158,7 +161,16 @@ impl Binder<'_> {
             values.extend(update.excluded.replaced_by(select.targets.iter().map(|target| target.with_columns(&of_new_row)).collect()));
             update.excluded = excluded;
         }
-        change.walk_mut(&mut replacing(|expr| values.get(&expr.as_column()?).cloned()));
+        let mut added = 0;
+        change.walk_mut(&mut replacing(|expr| {
+            let value = values.get(&expr.as_column()?).filter(|_| added <= ADDED_NODES_MAX)?;
+            added += value.size() - 1;
+            Some(value.clone())
+        }));
+        if added > ADDED_NODES_MAX {
+            let message = format!("statement is too complex: it repeats the expressions of view \"{}\" too often", view.name);
+            return Err(SqlError::new("54001", message));
+        }
         change.target = base.clone();
         if let Source::Table(table) = &mut change.target.source {
             // The change takes its own locks, whatever the view's locking clause says.

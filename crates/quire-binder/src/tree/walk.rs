@@ -187,6 +187,16 @@ define_walk!(Node, Visit, walk);
 define_walk!(NodeMut, VisitMut, walk_mut, mut);
 
 impl Expr {
+    /// The number of the expression's nodes, with those of its subqueries.
+    pub fn size(&self) -> usize {
+        let mut nodes = 0;
+        self.walk(&mut |_| {
+            nodes += 1;
+            true
+        });
+        nodes
+    }
+
     /// Whether this expression, or one within it, passes the test.
     pub fn any(&self, test: &mut dyn FnMut(&Expr) -> bool) -> bool {
         let mut found = false;

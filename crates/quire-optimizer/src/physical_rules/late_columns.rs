@@ -23,7 +23,7 @@ use datafusion::physical_plan::{ExecutionPlan, StatisticsArgs, StatisticsContext
 use quire_walk::Walk;
 
 use crate::held_back::{CAST, refuses_values};
-use crate::{OptimizerOptions, USER_FUNCTION};
+use crate::{OptimizerOptions, USER_FUNCTION, is_enclosed};
 
 type Plan = Arc<dyn ExecutionPlan>;
 
@@ -103,7 +103,7 @@ fn must_stay(expr: &Arc<dyn PhysicalExpr>) -> bool {
         refuses_values(name) || matches!(name, CAST | "quire_add" | "quire_subtract" | "quire_multiply") || name.starts_with(USER_FUNCTION)
     };
     expr.is_volatile_node()
-        || expr.downcast_ref::<ScalarFunctionExpr>().is_some_and(|call| refuses(call.name()))
+        || expr.downcast_ref::<ScalarFunctionExpr>().is_some_and(|call| refuses(call.name()) || is_enclosed(call))
         || expr.downcast_ref::<BinaryExpr>().is_some_and(|binary| matches!(binary.op(), Operator::Divide | Operator::Modulo))
 }
 

@@ -27,6 +27,7 @@ use quire_functions::functions::home_of;
 use quire_types::Catalog;
 pub(crate) use value::Value;
 
+use crate::SqlError;
 use crate::transaction::scope::ScopeCell;
 use crate::values::TimeContext;
 
@@ -37,10 +38,19 @@ pub(crate) struct Lowering<'a> {
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) home: TimeContext<'a>,
     context: query::Context,
+    /// The nodes of bound expressions that have been lowered.
+    bound_nodes: usize,
 }
 
 impl<'a> Lowering<'a> {
     pub(crate) fn new(state: &'a SessionState, cell: &'a ScopeCell) -> Lowering<'a> {
-        Lowering { state, cell, catalog: cell.catalog(), home: home_of(state.config_options()), context: query::Context::default() }
+        let home = home_of(state.config_options());
+        Lowering { state, cell, catalog: cell.catalog(), home, context: query::Context::default(), bound_nodes: 0 }
     }
+}
+
+/// 54001 for a statement whose plan would have too many copies of one of its parts.
+fn too_many_copies(part: &str) -> SqlError {
+    SqlError::new("54001", format!("statement is too complex: its plan repeats {part} too often"))
+        .with_hint("Store intermediate results in a temporary table.")
 }

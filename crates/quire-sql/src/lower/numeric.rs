@@ -136,7 +136,7 @@ fn scale_of(decimal: &Value, own: Option<Expr>) -> Expr {
 pub(super) struct Scaled {
     pub(super) decimals: Vec<Expr>,
     pub(super) scales: Vec<Expr>,
-    data_type: DataType,
+    pub(super) data_type: DataType,
 }
 
 impl Scaled {

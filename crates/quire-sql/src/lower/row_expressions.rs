@@ -60,7 +60,7 @@ fn lowered(state: &SessionState, cell: &ScopeCell, expr: &tree::Expr, columns: &
 
 pub(super) fn physical(state: &SessionState, expr: Expr, schema: Schema) -> datafusion::common::Result<Arc<dyn PhysicalExpr>> {
     let schema = Arc::new(DFSchema::try_from(schema)?);
-    // The simplifier computes constants, and makes `coalesce` evaluate only what it needs.
+    // The simplifier computes constants.
     let context = SimplifyContext::builder()
         .with_schema(schema.clone())
         .with_config_options(state.config_options().clone())
@@ -77,7 +77,7 @@ pub(super) fn unsimplified(state: &SessionState, expr: Expr, schema: Schema) -> 
 fn planned(state: &SessionState, expr: Expr, schema: &DFSchema) -> datafusion::common::Result<Arc<dyn PhysicalExpr>> {
     let mut properties = state.execution_props().clone();
     properties.config_options = Some(state.config_options().clone());
-    create_physical_expr(&value_in_turn(expr)?, schema, &properties, &PhysicalPlanningContext::default())
+    create_physical_expr(&value_in_turn(expr, schema)?, schema, &properties, &PhysicalPlanningContext::default())
 }
 
 impl Lowering<'_> {

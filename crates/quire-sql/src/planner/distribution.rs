@@ -13,7 +13,7 @@ use quire_client::Peer;
 use quire_distributed::{Cut, Node};
 use quire_kit::threads;
 use quire_operators::aggregate_of;
-use quire_optimizer::{contains_expression, is_guard, is_once, is_shared};
+use quire_optimizer::{contains_expression, is_fence, is_guard, is_once, is_shared};
 use quire_types::ROW_GROUP_ROWS;
 use quire_walk::PlanWalk;
 
@@ -120,7 +120,7 @@ fn obstacle(plan: &LogicalPlan) -> Result<Option<&'static str>> {
         found = match node {
             LogicalPlan::RecursiveQuery(_) => Some("it is recursive"),
             LogicalPlan::Extension(_) if is_once(node) => Some(VOLATILE),
-            LogicalPlan::Extension(_) if !is_guard(node) => Some("it locks rows"),
+            LogicalPlan::Extension(_) if !is_guard(node) && !is_fence(node) => Some("it locks rows"),
             LogicalPlan::TableScan(scan) if table_of(scan).is_some_and(|table| table.reads.is_some()) => Some("it is SERIALIZABLE"),
             _ => None,
         };

@@ -10,7 +10,8 @@ use datafusion::config::ConfigOptions;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::optimizer::AnalyzerRule;
 use datafusion::optimizer::analyzer::type_coercion::TypeCoercion;
-use quire_optimizer::contains_node;
+use quire_functions::functions::registered;
+use quire_optimizer::{Rules, contains_node, with_fences, with_sealed_choices};
 
 use crate::lower::query::Features;
 use crate::planner::per_row_subqueries::State;
@@ -32,6 +33,8 @@ pub(super) fn before_optimizer(mut plan: LogicalPlan, has: Features, session: &S
     if has.sorts {
         plan = unneeded_sorts::apply(plan)?;
     }
+    // The passes for subqueries already run some of the optimizer's rules.
+    plan = with_fences(with_sealed_choices(plan, &registered("coalesce"))?, Rules::Logical)?;
     if has.subqueries {
         plan = subqueries(plan, session)?;
     }
@@ -66,6 +69,7 @@ pub(crate) fn after_optimizer(plan: LogicalPlan, config: &ConfigOptions) -> Resu
         .and_then(window_keys::apply)
         .and_then(long_literals::apply)
         .and_then(quire_optimizer::in_turn)
+        .and_then(|plan| with_fences(plan, Rules::Physical))
 }
 
 /// If the environment has `QUIRE_CHECK_PLANS`, as in tests: fails where DataFusion's type coercion would change a plan.

@@ -85,6 +85,9 @@ impl Explained {
     }
 }
 
+/// A computed column is shown as its expression, unless the expressions of the columns that it reads add more nodes than this.
+const SPELLED_NODES_MAX: usize = 1000;
+
 fn named(id: Id, name: &str, ty: Type) -> Column {
     Column { id, name: name.into(), ty, origin: None }
 }
@@ -222,7 +225,9 @@ impl Writer<'_> {
 
     fn define(&mut self, values: &[(Id, Expr)]) {
         for (id, value) in values.iter().filter(|(id, _)| !self.of.columns.contains_key(id)) {
-            self.computed.insert(*id, self.spelled_out(value));
+            let spelled = self.spelled_out(value);
+            let is_short = spelled.size() <= value.size() + SPELLED_NODES_MAX;
+            self.computed.insert(*id, if is_short { spelled } else { Expr::column(*id, value.ty) });
         }
     }
 

@@ -12,6 +12,7 @@ use quire_binder::collations::KEY_FUNCTION;
 use quire_functions::functions::{
     ARRAY, ASSIGN, CANONICAL, CAST, CEILING_BOUND, ELEMENT_KEYS, EXACT_BOUND, FLOOR_BOUND, KEY, REPRESENT, WITH_SCALE,
 };
+use quire_optimizer::enclosed_operands;
 use quire_types::SqlType;
 use regex::{Captures, Regex};
 
@@ -48,7 +49,11 @@ pub(super) fn written(expr: &Arc<dyn PhysicalExpr>) -> String {
     } else if let Some(binary) = expr.downcast_ref::<BinaryExpr>() {
         format!("({} {} {})", written(binary.left()), binary.op().to_string().replace("!=", "<>"), written(binary.right()))
     } else if let Some(call) = expr.downcast_ref::<ScalarFunctionExpr>() {
-        called(call.name(), call.args())
+        match enclosed_operands(call).ok().flatten().as_deref() {
+            Some([only]) => written(only),
+            Some(operands) => called("coalesce", operands),
+            None => called(call.name(), call.args()),
+        }
     } else if let Some(cast) = expr.downcast_ref::<CastExpr>() {
         // Texts are kept in several ways, and are one type.
         let ty = SqlType::of_arrow(cast.cast_type()).filter(|ty| *ty != SqlType::Text);

@@ -20,17 +20,29 @@ use crate::functions::casts::representations::PINNED;
 
 pub(crate) fn udfs() -> [ScalarUDF; 4] {
     [
-        ScalarUDF::from(Coalesce { signature: Signature::variadic_any(Volatility::Immutable) }),
+        Coalesce::udf(false),
         Function::udf("quire_greatest", vec![variadic(&[Kind::Any], PINNED, |call| extreme(call, Ordering::is_ge))]),
         Function::udf("quire_least", vec![variadic(&[Kind::Any], PINNED, |call| extreme(call, Ordering::is_le))]),
         Function::udf("quire_nullif", vec![form(&[Kind::Any, Kind::Any], PINNED, unless_equal)]),
     ]
 }
 
-/// DataFusion's `coalesce` always becomes a CASE, which evaluates a volatile argument twice.
+/// A `coalesce` that the optimizer turns into a CASE, which its rules understand. The CASE has each argument but the last twice.
+pub fn coalesce_as_case(arguments: Vec<Expr>) -> Expr {
+    Coalesce::udf(true).call(arguments)
+}
+
+/// The registered function stays a call. Where later arguments compute something, the planner makes that call lazy after optimization.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Coalesce {
     signature: Signature,
+    becomes_case: bool,
+}
+
+impl Coalesce {
+    fn udf(becomes_case: bool) -> ScalarUDF {
+        ScalarUDF::from(Coalesce { signature: Signature::variadic_any(Volatility::Immutable), becomes_case })
+    }
 }
 
 impl ScalarUDFImpl for Coalesce {
@@ -56,8 +68,7 @@ impl ScalarUDFImpl for Coalesce {
     }
 
     fn simplify(&self, args: Vec<Expr>, info: &SimplifyContext) -> Result<ExprSimplifyResult> {
-        let needs_no_guard = args[1..].iter().all(|arg| matches!(arg, Expr::Column(_) | Expr::Literal(..)));
-        if needs_no_guard && args[0].is_volatile() { Ok(ExprSimplifyResult::Original(args)) } else { coalesce().simplify(args, info) }
+        if self.becomes_case { coalesce().simplify(args, info) } else { Ok(ExprSimplifyResult::Original(args)) }
     }
 
     fn conditional_arguments<'a>(&self, args: &'a [Expr]) -> Option<(Vec<&'a Expr>, Vec<&'a Expr>)> {

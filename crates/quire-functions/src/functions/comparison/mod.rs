@@ -15,7 +15,7 @@ pub(crate) mod term_conditions;
 
 pub use bounds::{CEILING_BOUND, DAYS_OFF, EXACT_BOUND, FLOOR_BOUND};
 pub use canonical::{CANONICAL, as_compared, canonical_array, has_twin_items, has_twins};
-
+pub use coalesce::coalesce_as_case;
 pub use compared_keys::{compared_keys, has_equal_keys, is_spelled_once, key_type, one_spelling};
 pub use constant_sets::with_in_lists;
 

@@ -21,6 +21,7 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, SendableRecordBatchStream};
 use futures::{TryStreamExt, stream};
 use quire_kit::cancel;
+use quire_optimizer::is_or_encloses;
 use quire_walk::Walk;
 use tokio::sync::Mutex;
 
@@ -64,7 +65,7 @@ pub(super) fn of(operator: &dyn ExecutionPlan) -> Result<Option<Arc<dyn Executio
 /// function that is `doing` something.
 fn calls(operator: &dyn ExecutionPlan, names: &[&str], doing: &[&str]) -> Result<bool> {
     let is_call = |expr: &Arc<dyn PhysicalExpr>, names: &[&str]| {
-        expr.downcast_ref::<ScalarFunctionExpr>().is_some_and(|call| names.contains(&call.name()))
+        expr.downcast_ref::<ScalarFunctionExpr>().is_some_and(|call| is_or_encloses(call.fun(), names))
     };
     for item in operator.downcast_ref::<ProjectionExec>().into_iter().flat_map(ProjectionExec::expr) {
         if item.expr.exists(|expr| Ok(is_call(expr, names)))? {

@@ -5,19 +5,27 @@ use datafusion::functions::core::{greatest, least};
 use datafusion::logical_expr::{BinaryExpr, Case, Expr, Operator};
 use quire_binder::tree::{self, Choice};
 use quire_binder::{Result, Type, builtins};
-use quire_functions::functions::operator_call;
+use quire_functions::functions::{coalesce_as_case, operator_call};
+use quire_optimizer::{expression_size, is_deep_choice, sealed};
 
 use super::comparisons::comparison_of;
+use crate::base::errors::datafusion_error;
 use crate::lower::Lowering;
 use crate::lower::keys::KeyKind;
 use crate::lower::numeric::Scaled;
 use crate::lower::value::{Value, is_repeatable, pinned};
 
+/// The size up to which an operand of `coalesce` is written twice, in a CASE.
+const DOUBLED_SIZE_MAX: usize = 32;
+/// The size up to which the conditions or the operands of a choice among numerics are repeated to choose the scale.
+const SCALED_SIZE_MAX: usize = 1000;
+
 impl Lowering<'_> {
     pub(super) fn case(&mut self, case: &tree::Case, ty: Type) -> Result<Value> {
         let mut has_operand = false;
         if let Some((id, operand)) = &case.operand {
-            let operand = self.reusable(operand)?;
+            let operand = self.expr(operand)?;
+            let operand = self.shared(operand, case.branches.len())?;
             // DataFusion's lookup of constants panics on bytes of a fixed length.
             has_operand = !operand.data_type().is_nested() && !matches!(operand.data_type(), DataType::FixedSizeBinary(_));
             self.define(*id, operand);
@@ -36,35 +44,35 @@ impl Lowering<'_> {
 
     /// There is one result more than there are conditions.
     fn chosen(&self, operand: Option<Expr>, conditions: Vec<Expr>, results: Vec<Value>, ty: Type) -> Result<Value> {
-        if let Some(scaled) = Scaled::of(&results, ty).filter(|_| operand.iter().chain(&conditions).all(is_repeatable)) {
-            let scale = case_of(operand.clone(), conditions.clone(), scaled.scales.clone());
-            return Ok(scaled.chosen(case_of(operand, conditions, scaled.decimals.clone()), scale));
+        if let Some(scaled) = Scaled::of(&results, ty).filter(|_| can_choose_scale(operand.iter().chain(&conditions))) {
+            let scale = case_of(operand.clone(), conditions.clone(), scaled.scales.clone(), &DataType::Int32)?;
+            return Ok(scaled.chosen(case_of(operand, conditions, scaled.decimals.clone(), &scaled.data_type)?, scale));
         }
         let results = self.unify(results, ty)?;
         let field = results[0].field.clone();
-        Ok(Value::new(case_of(operand, conditions, results.into_iter().map(|result| result.expr).collect()), ty, field))
+        let results = results.into_iter().map(|result| result.expr).collect();
+        Ok(Value::new(case_of(operand, conditions, results, field.data_type())?, ty, field))
     }
 
     pub(super) fn choice(&mut self, choice: Choice, arguments: &[tree::Expr], ty: Type) -> Result<Value> {
         let mut values = vec![];
         for (at, argument) in arguments.iter().enumerate() {
-            values.push(if choice == Choice::Coalesce && at + 1 < arguments.len() {
-                self.reusable(argument)?
-            } else {
-                self.expr(argument)?
-            });
+            let value = self.expr(argument)?;
+            // A value that is hoisted out of a later operand is guarded by this one.
+            values.push(if choice == Choice::Coalesce && at + 1 < arguments.len() { self.shared(value, 1)? } else { value });
         }
         let call = |arguments: Vec<Expr>| match choice {
-            Choice::Coalesce => operator_call("coalesce", arguments),
+            Choice::Coalesce => coalesce_of(arguments),
             Choice::Greatest => greatest().call(arguments),
             Choice::Least => least().call(arguments),
         };
-        if let Some(scaled) = Scaled::of(&values, ty).filter(|scaled| values.len() > 1 && scaled.decimals.iter().all(is_repeatable)) {
+        if let Some(scaled) = Scaled::of(&values, ty).filter(|scaled| values.len() > 1 && can_choose_scale(&scaled.decimals)) {
             let (decimal, before_last) = (call(scaled.decimals.clone()), scaled.decimals[..values.len() - 1].to_vec());
-            let scale = match choice {
-                Choice::Coalesce => case_of(None, before_last.into_iter().map(Expr::is_not_null).collect(), scaled.scales.clone()),
-                _ => case_of(Some(decimal.clone()), before_last, scaled.scales.clone()),
+            let (operand, conditions) = match choice {
+                Choice::Coalesce => (None, before_last.into_iter().map(Expr::is_not_null).collect()),
+                _ => (Some(decimal.clone()), before_last),
             };
+            let scale = case_of(operand, conditions, scaled.scales.clone(), &DataType::Int32)?;
             return Ok(scaled.chosen(decimal, scale));
         }
         let values = self.unify(values, ty)?;
@@ -100,8 +108,29 @@ fn with_one_operand(conditions: &[Expr]) -> Option<(Expr, Vec<Expr>)> {
     Some((operand.as_ref().clone(), conditions.iter().map(value).collect::<Option<_>>()?))
 }
 
-fn case_of(operand: Option<Expr>, conditions: Vec<Expr>, mut results: Vec<Expr>) -> Expr {
+fn can_choose_scale<'e>(repeated: impl IntoIterator<Item = &'e Expr>) -> bool {
+    let sizes = repeated.into_iter().map(|expr| is_repeatable(expr).then(|| expression_size(expr)));
+    sizes.sum::<Option<usize>>().is_some_and(|size| size <= SCALED_SIZE_MAX)
+}
+
+/// `coalesce`: a CASE for the optimizer where the copies are cheap, and otherwise a call that evaluates each operand at most once.
+pub(super) fn coalesce_of(operands: Vec<Expr>) -> Expr {
+    let is_cheap = |operand: &Expr| is_repeatable(operand) && expression_size(operand) <= DOUBLED_SIZE_MAX;
+    let may_copy = operands.iter().rev().skip(1).all(is_cheap);
+    let call = operator_call("coalesce", operands);
+    match (may_copy && !is_deep_choice(&call), call) {
+        (true, Expr::ScalarFunction(call)) => coalesce_as_case(call.args),
+        (_, call) => call,
+    }
+}
+
+/// `data_type` is that of the results.
+fn case_of(operand: Option<Expr>, conditions: Vec<Expr>, mut results: Vec<Expr>, data_type: &DataType) -> Result<Expr> {
     let otherwise = results.pop().filter(|otherwise| !otherwise.as_literal().is_some_and(|literal| literal.is_null()));
     let branches = conditions.into_iter().map(Box::new).zip(results.into_iter().map(Box::new)).collect();
-    Expr::Case(Case::new(operand.map(Box::new), branches, otherwise.map(Box::new)))
+    let case = Expr::Case(Case::new(operand.map(Box::new), branches, otherwise.map(Box::new)));
+    match (is_deep_choice(&case), case) {
+        (true, Expr::Case(case)) => sealed(case, data_type).map_err(datafusion_error),
+        (_, case) => Ok(case),
+    }
 }

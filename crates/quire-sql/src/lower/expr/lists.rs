@@ -33,11 +33,15 @@ impl Lowering<'_> {
         quantifier: Quantifier,
         [value, array]: &[tree::Expr; 2],
     ) -> Result<Expr> {
-        let (value, comparison) = (self.reusable(value)?, comparison_of(operator));
+        let written = array.without_implicit_casts();
+        // Constants become one list. Each other item is compared with a copy of the value.
+        let is_computed = |item: &&tree::Expr| item.without_implicit_casts().as_constant().is_none();
+        let copies = if let ExprKind::Array(items) = &written.kind { items.iter().filter(is_computed).count() } else { 0 };
+        let value = self.expr(value)?;
+        let (value, comparison) = (self.shared(value, 2 + copies.min(LISTED_MAX))?, comparison_of(operator));
         let is_pattern =
             matches!(operator.name.trim_matches(['!', '*']), "~" | "~~") && operator.operands[0].category(&self.catalog) == b'S';
         let has_kernel = comparison.is_some() || is_pattern;
-        let written = array.without_implicit_casts();
         if let ExprKind::Array(items) = &written.kind
             && let Some(element) = array.ty.element(&self.catalog)
             && items.iter().all(|item| !item.ty.is(written.ty))

@@ -12,17 +12,37 @@ mod representations;
 use datafusion::logical_expr::{Expr, Operator, binary_expr, lit};
 use quire_binder::tree::{self, ExprKind, Test};
 use quire_binder::{Result, SqlError, Type};
+use quire_walk::Walk;
 
-use crate::lower::Lowering;
 use crate::lower::numeric::without_scale;
 use crate::lower::value::{Value, pinned};
+use crate::lower::{Lowering, too_many_copies};
 
 /// A longer chain of AND or OR becomes a balanced tree: DataFusion takes time with the square of an expression's depth.
 const CHAIN_TERMS_MAX: usize = 16;
+/// A lowered expression may have so many nodes for each bound node, and [`SPARE_NODES`] more. Beyond that, some rewrite copies copies.
+const NODES_PER_BOUND_NODE: usize = 16;
+/// These nodes take about 30 MB.
+const SPARE_NODES: usize = 200_000;
 
 impl Lowering<'_> {
+    /// Lowers an expression. Fails with 54001 if the result is out of all proportion to what was written.
     #[recursive::recursive]
     pub(crate) fn expr(&mut self, expr: &tree::Expr) -> Result<Value> {
+        let before = self.bound_nodes;
+        self.bound_nodes += 1;
+        let value = self.by_kind(expr)?;
+        // These kinds add few nodes, and long chains of them would be counted again at each link.
+        if !matches!(expr.kind, ExprKind::Constant(_) | ExprKind::Column(_) | ExprKind::Operator(..) | ExprKind::And(_) | ExprKind::Or(_)) {
+            let mut allowed = 0..NODES_PER_BOUND_NODE * (self.bound_nodes - before) + SPARE_NODES;
+            if value.expr.exists(|_| Ok(allowed.next().is_none())).unwrap_or(true) {
+                return Err(too_many_copies("an expression"));
+            }
+        }
+        Ok(value)
+    }
+
+    fn by_kind(&mut self, expr: &tree::Expr) -> Result<Value> {
         let ty = expr.ty;
         match &expr.kind {
             ExprKind::Constant(constant) => self.constant(constant, ty),

@@ -9,10 +9,11 @@ use datafusion::common::ScalarValue;
 use datafusion::logical_expr::lit;
 use quire_binder::tree::{self, Step};
 use quire_binder::{Result, SqlError, Type};
-use quire_functions::functions::{ARRAY, ATTRIBUTE, RECORD, SET_ATTRIBUTE, STACKED, element_field, operator_call};
+use quire_functions::functions::{ARRAY, ATTRIBUTE, RECORD, SET_ATTRIBUTE, STACKED, element_field};
 use quire_functions::values::Arrays;
 use quire_types::{FIELD_CATALOG_TYPE, FIELD_SQL_TYPE, SqlType, is_catalog_vector};
 
+use super::choices::coalesce_of;
 use super::representations::{UNTYPED_NULL, list_field};
 use crate::base::errors::datafusion_error;
 use crate::lower::Lowering;
@@ -122,7 +123,7 @@ impl Lowering<'_> {
     /// The whole value, with `new` in the place that the steps lead to.
     pub(super) fn with_part(&mut self, whole: Value, steps: &[Step], mut new: Value) -> Result<Value> {
         let [step, rest @ ..] = steps else { return Ok(new) };
-        let (ty, whole) = (whole.ty, self.widest(whole)?);
+        let (ty, mut whole) = (whole.ty, self.widest(whole)?);
         let mut subscripts = self.subscripts(&whole, step)?;
         let part_type = match step {
             Step::Field(place, _) => ty.attributes(&self.catalog).and_then(|attributes| Some(attributes.get(*place)?.1)),
@@ -131,14 +132,14 @@ impl Lowering<'_> {
         };
         let part_type = part_type.unwrap_or(new.ty);
         if !rest.is_empty() {
+            whole = self.once(whole)?;
             subscripts = subscripts.into_iter().map(|subscript| self.once(subscript)).collect::<Result<_>>()?;
             let part = self.part_at(whole.clone(), step, subscripts.clone(), part_type)?;
             new = self.with_part(part, rest, new)?;
             new = self.within_domains(new)?;
         }
         let (new, field) = (self.widest(self.convert(new, part_type)?)?, whole.field.clone());
-        let or_else =
-            |whole: Value, empty: &str| Value::new(operator_call("coalesce", vec![whole.expr, Value::text(empty).expr]), ty, whole.field);
+        let or_else = |whole: Value, empty: &str| Value::new(coalesce_of(vec![whole.expr, Value::text(empty).expr]), ty, whole.field);
         let (name, first, last) = match (step, whole.sql_type()) {
             (Step::Field(place, _), _) => (SET_ATTRIBUTE, [whole, new], vec![Value::int4(*place as i32)]),
             (Step::Slices(_), SqlType::Array(_)) => ("quire_set_slice", [whole, new], subscripts),

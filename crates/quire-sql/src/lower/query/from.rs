@@ -159,7 +159,7 @@ impl Lowering<'_> {
             Source::Sequence(_) | Source::System(..) | Source::Ephemeral(_) => return self.provided_rows(relation),
             Source::Subquery(query) | Source::View(_, Some(query)) => self.query(query, Handles::Inherited)?,
             Source::View(_, None) => return Err(missing()),
-            Source::Cte(id) => self.context.with_queries.get(id).cloned().ok_or_else(missing)?,
+            Source::Cte(id) => self.with_query_rows(*id)?.ok_or_else(missing)?,
             Source::Functions { functions, with_ordinality } => {
                 self.function_rows(nodes::one_row(), functions, *with_ordinality, &relation.columns)?
             }

@@ -1,5 +1,5 @@
-//! Computes a value in a projection below the node that uses it: a volatile value that is used twice, or a subquery where DataFusion
-//! allows none.
+//! Computes a value in a projection below the node that uses it: a volatile or large value that is used twice, or a subquery where
+//! DataFusion allows none.
 //!
 //! CASE, `coalesce`, AND, OR and FILTER still guard such a value. It is NULL in the rows that would not have computed it.
 
@@ -9,17 +9,25 @@ use datafusion::common::Column;
 use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::{BinaryExpr, Case, Expr, LogicalPlan, Operator, lit};
 use quire_binder::tree;
-use quire_optimizer::varies;
+use quire_optimizer::{expression_size, varies};
 use quire_walk::Walk;
 
 use super::correlation::{expr_has_subquery, plan_varies, subquery_of};
 use super::nodes::List;
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
-use crate::lower::{Lowering, Result, Value};
+use crate::lower::{Lowering, Result, Value, too_many_copies};
 
 /// [`Lowering::once`] hoists so many values for one node. Each repeats the conditions before it, and may need a projection of its own.
 const HOISTED_MAX: usize = 64;
+/// A value of this size is copied for any number of uses.
+const SMALL_SIZE_MAX: usize = 32;
+/// A larger value than this is hoisted if it is used twice, so that nested copies do not multiply.
+const COPIED_SIZE_MAX: usize = 500;
+/// The size of all copies of one value, beyond which the value is hoisted.
+const COPIES_SIZE_MAX: usize = 20_000;
+/// The size of all copies of one value that cannot be hoisted, beyond which the statement is refused.
+const UNHOISTED_SIZE_MAX: usize = 200_000;
 
 pub(super) struct Hoisted {
     column: Column,
@@ -29,11 +37,21 @@ pub(super) struct Hoisted {
 }
 
 impl Lowering<'_> {
-    /// A value that may be used several times. If it is volatile it is computed once, where the place allows that.
+    /// A value that may be used several times. If it is volatile or large it is computed once, where the place allows that.
     pub(crate) fn once(&mut self, value: Value) -> Result<Value> {
+        self.shared(value, 2)
+    }
+
+    /// [`Lowering::once`] for a value that the caller may write so many times.
+    pub(crate) fn shared(&mut self, value: Value, uses: usize) -> Result<Value> {
         let has_room = self.context.hoisted.as_ref().is_some_and(|hoisted| hoisted.len() < HOISTED_MAX);
         let is_volatile = || varies(&value.expr) || expr_has_subquery(&value.expr, &|query| plan_varies(&query.subquery).unwrap_or(true));
-        if has_room && is_volatile() { self.hoist(value) } else { Ok(value) }
+        let size = if uses > 1 { expression_size(&value.expr) } else { 0 };
+        let copies_size = if size > SMALL_SIZE_MAX { size * uses } else { 0 };
+        if has_room && (size > COPIED_SIZE_MAX || copies_size > COPIES_SIZE_MAX || is_volatile()) {
+            return self.hoist(value);
+        }
+        if copies_size > UNHOISTED_SIZE_MAX { Err(too_many_copies("an expression")) } else { Ok(value) }
     }
 
     fn hoist(&mut self, value: Value) -> Result<Value> {

@@ -90,6 +90,9 @@ pub(super) struct Context {
     read: HashSet<Id>,
     relations: HashMap<Id, OpenRelation>,
     with_queries: HashMap<Id, Rows>,
+    /// The WITH queries that have been read, and the size of the copies of their plans that further references got.
+    referenced: HashSet<Id>,
+    copied_size: usize,
     /// Uncorrelated scalar subqueries, with their values.
     constant_subqueries: Vec<(tree::Expr, Value)>,
     /// For a key of grouping sets: the column that is 1 in the sets without the key.

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use datafusion::catalog::cte_worktable::CteWorkTable;
 use datafusion::common::{Column, TableReference};
 use datafusion::logical_expr::{LogicalPlan, RecursiveQuery};
-use quire_binder::tree::{Body, Cte, Query, Statement};
+use quire_binder::tree::{Body, Cte, Id, Query, Statement};
 use quire_functions::functions::TERM;
-use quire_optimizer::copy_of;
+use quire_optimizer::{copy_of, plan_size};
 
 use super::correlation::plan_varies;
 use super::limits::{fenced, is_fence};
@@ -18,7 +18,11 @@ use super::{Handles, Rows};
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
 use crate::lower::value::pinned;
-use crate::lower::{Lowering, Result, Value};
+use crate::lower::{Lowering, Result, Value, too_many_copies};
+
+/// The size of all copies that second and later references get. A chain of queries that each read the one before twice doubles at each
+/// link, and a plan of this size takes the optimizer several seconds.
+const COPIED_SIZE_MAX: usize = 200_000;
 
 impl Lowering<'_> {
     pub(super) fn with_queries(&mut self, queries: &[Cte]) -> Result<()> {
@@ -39,6 +43,15 @@ impl Lowering<'_> {
             self.context.with_queries.insert(cte.id, Rows { plan, values });
         }
         Ok(())
+    }
+
+    /// The rows for one reference to a WITH query.
+    pub(super) fn with_query_rows(&mut self, id: Id) -> Result<Option<Rows>> {
+        let Some(rows) = self.context.with_queries.get(&id) else { return Ok(None) };
+        if !self.context.referenced.insert(id) {
+            self.context.copied_size += plan_size(&rows.plan);
+        }
+        if self.context.copied_size > COPIED_SIZE_MAX { Err(too_many_copies("a WITH query")) } else { Ok(Some(rows.clone())) }
     }
 
     fn recursion(&mut self, cte: &Cte, query: &Query) -> Result<Rows> {

@@ -116,6 +116,9 @@ fn number_of(expr: &Arc<dyn PhysicalExpr>) -> Option<usize> {
 
 /// Whether a function may read a moment from text, such as `'yesterday'`.
 fn reads_moments(call: &ScalarFunctionExpr, schema: &Schema) -> Result<bool> {
+    if quire_optimizer::is_enclosed(call) {
+        return Ok(true);
+    }
     let is_plain = |data_type: &DataType| data_type.is_primitive() || *data_type == DataType::Boolean;
     if matches!(call.return_type(), DataType::Utf8 | DataType::Utf8View | DataType::Binary | DataType::BinaryView | DataType::Boolean)
         || call.return_type().is_numeric()

@@ -9,6 +9,9 @@ use super::{Goal, Planner};
 use crate::program::conditions::is_leakproof;
 use crate::program::plan::{Operator, Plan};
 
+/// A condition stays above a query whose expressions would add more nodes to it than this. Each query of a chain may double it.
+const PUSHED_NODES_MAX: usize = 2000;
+
 impl Planner<'_> {
     pub(super) fn relation_rows(&mut self, relation: &Relation, item: &Item, mut conditions: Vec<Expr>, goal: Goal<'_>) -> Option<Plan> {
         let ids: Vec<Id> = relation.columns.iter().map(|column| column.id).collect();
@@ -83,6 +86,7 @@ impl Planner<'_> {
     fn over_input(&self, select: &Select, columns: &[Column], condition: &Expr) -> Option<Expr> {
         let merges_rows = select.distinct.is_some() || select.grouping.is_some() || !select.windows.is_empty();
         let mut is_possible = !merges_rows || is_leakproof(condition, self.catalog);
+        let mut added = 0;
         let mut condition = condition.clone();
         let is_repeatable = |value: &Expr| !value.is_volatile() && !value.has_subquery() && value.set_call().is_none();
         condition.walk_mut(&mut replacing(|expr| {
@@ -92,10 +96,16 @@ impl Planner<'_> {
             is_possible &= !matches!(&select.distinct, Some(Distinct::On(places)) if !places.contains(&place));
             // A window's partitions stay or go whole.
             is_possible &= select.windows.iter().all(|window| window.partition.contains(target));
-            let Some(grouping) = &select.grouping else { return Some(target.clone()) };
-            let key = grouping.keys.iter().chain(&grouping.determined).find(|(id, _)| Some(*id) == target.as_column());
-            is_possible &= key.is_some_and(|(_, key)| is_repeatable(key));
-            key.map(|(_, key)| key.clone())
+            let value = match &select.grouping {
+                None => Some(target),
+                Some(grouping) => {
+                    let mut keys = grouping.keys.iter().chain(&grouping.determined);
+                    keys.find(|(id, _)| Some(*id) == target.as_column()).map(|(_, key)| key).filter(|key| is_repeatable(key))
+                }
+            };
+            added += value.map_or(0, |value| value.size() - 1);
+            is_possible &= value.is_some() && added <= PUSHED_NODES_MAX;
+            value.filter(|_| is_possible).cloned()
         }));
         is_possible.then_some(condition)
     }
