@@ -15,6 +15,9 @@ pub trait Environment {
 
     fn search_path(&self) -> &[String];
 
+    /// `quire.strict_sql`: whether the binder refuses what only released versions of Quire, and not PostgreSQL, would answer.
+    fn is_strict(&self) -> bool;
+
     /// The current role.
     fn role(&self) -> Result<RoleId>;
 

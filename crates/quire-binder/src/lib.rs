@@ -3,7 +3,7 @@
 //!
 //! A [`Binder`] takes sqlparser's tree and yields a bound [`tree`], with the types of the parameters, the required privileges and the
 //! dependencies. Only `scope` looks up names of columns and relations. Only `coerce` and `calls` choose types, by chapter 10 of
-//! PostgreSQL's manual. [`deparse`] prints a bound tree as SQL.
+//! PostgreSQL's manual. `leniency` lists what is accepted beyond these rules. [`deparse`] prints a bound tree as SQL.
 #![forbid(unsafe_code)]
 
 mod binder;
@@ -16,6 +16,7 @@ mod dml;
 mod environment;
 mod expr;
 mod inlining;
+mod leniency;
 pub mod marks;
 pub mod names;
 mod query;

@@ -106,7 +106,15 @@ impl Binder<'_> {
         if kind == FunctionKind::OrderedSet && clauses.within_group.is_empty() && is_of_engine(&call) {
             (call.function, kind) = (Function::Foreign(name.name.clone(), call.function.volatility()), FunctionKind::Aggregate);
         }
+        if kind == FunctionKind::Window && clauses.over.is_none() && self.use_engine_aggregate(&mut call) {
+            kind = FunctionKind::Aggregate;
+        }
         clauses.check(name, kind, !call.args.is_empty())?;
+        if matches!(call.function, Function::Builtin(signature) if matches!(signature.name, "min" | "max"))
+            && ty.element(self.catalog) == Some(Type::JSON)
+        {
+            self.require_comparison("<", ty)?;
+        }
         let keys = match kind {
             FunctionKind::Scalar => return self.scalar_call(call, ty, name.at),
             _ if !call.form.named.is_empty() && clauses.over.is_none() => {

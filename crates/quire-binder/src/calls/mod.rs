@@ -6,6 +6,7 @@
 mod aggregates;
 mod arguments;
 mod candidates;
+mod lenient;
 mod name;
 mod operators;
 mod selection;
@@ -75,6 +76,9 @@ impl Binder<'_> {
         if self.meaning(&name, &args).is_err() {
             self.add_out_arguments(&name, &mut args);
         }
+        if matches!(self.meaning(&name, &args), Err(Mismatch::None)) {
+            self.fit_arguments(&name, &mut args)?;
+        }
         match self.meaning(&name, &args) {
             Ok(Meaning::Function(candidate)) if candidate.function.is_procedure() => {
                 let (mut call, _) = self.apply(candidate, args)?;
@@ -111,7 +115,7 @@ impl Binder<'_> {
 
     fn resolve_call(&mut self, name: &QualifiedName, mut args: Arguments) -> Result<Resolved> {
         name.check_schema(self.catalog)?;
-        let mut meaning = self.meaning(name, &args);
+        let (mut meaning, mut has_fitted_float) = (self.meaning(name, &args), false);
         // Earlier releases stored calls of users' functions without the word VARIADIC, and with a `text` for a `uuid`.
         if meaning.is_err()
             && let Some(def) = name.function_id().and_then(|id| self.catalog.functions.get(id))
@@ -126,6 +130,12 @@ impl Binder<'_> {
         {
             args.values = values;
             meaning = self.meaning(name, &args);
+        } else if matches!(meaning, Err(Mismatch::None)) {
+            let has_float = args.values.iter().any(|value| self.is_float(value));
+            if self.fit_arguments(name, &mut args)? {
+                has_fitted_float = has_float && !args.values.iter().any(|value| self.is_float(value));
+                meaning = self.meaning(name, &args);
+            }
         }
         match meaning {
             Ok(Meaning::Function(candidate)) if candidate.function.is_procedure() => {
@@ -139,6 +149,10 @@ impl Binder<'_> {
                     _ => FunctionKind::Scalar,
                 };
                 let (call, ty) = self.apply(candidate, args)?;
+                if has_fitted_float && kind == FunctionKind::Scalar && ty == Type::NUMERIC {
+                    let value = self.scalar_call(call, ty, name.at)?;
+                    return self.cast(value, Type::FLOAT8).map(Resolved::Value);
+                }
                 Ok(Resolved::Call(call, ty, kind))
             }
             Ok(Meaning::Cast(ty)) => {

@@ -9,9 +9,16 @@ use crate::{Binder, Result, SqlError, Type};
 impl Binder<'_> {
     /// Applies a prefix operator to one operand, or an infix operator to two. `at` is the position of the symbol.
     pub fn operator(&mut self, name: &str, mut operands: Vec<Expr>, at: Position) -> Result<Expr> {
+        let (lookup, has_float) = (self.uuid_lookup(name, &operands)?, operands.iter().any(|operand| self.is_float(operand)));
         let (operator, ty) = self.resolve_operator(name, &mut operands, at)?;
         let at = if let [left, _] = &operands[..] { left.at } else { at };
-        Ok(Expr { kind: ExprKind::Operator(operator, operands), ty, at })
+        let value = Expr { kind: ExprKind::Operator(operator, operands), ty, at };
+        match lookup {
+            Some(lookup) => Ok(Expr::and(vec![value, lookup])),
+            // No operator of PostgreSQL makes a `numeric` of a float, so the float was converted.
+            None if has_float && ty == Type::NUMERIC && !self.options.is_stored => self.cast(value, Type::FLOAT8),
+            None => Ok(value),
+        }
     }
 
     /// Chooses an operator and converts the operands. Also returns the type of the result.
@@ -20,7 +27,7 @@ impl Binder<'_> {
             self.align_containers(name, left, right)?;
         }
         let given: Vec<Type> = operands.iter().map(|operand| operand.ty).collect();
-        let operator = self.find_operator(name, &given, at).or_else(|error| self.stored_operator(name, operands, at).ok_or(error))?;
+        let operator = self.find_operator(name, &given, at).or_else(|error| self.other_operator(name, operands, at, error))?;
         let substitution = self.convert_arguments(operands, &operator.operands)?;
         if let ([left, right], Type::ANYARRAY | Type::RECORD) = (&*operands, operator.operands[0]) {
             self.require_similar_rows(left.ty, right.ty)?;
@@ -38,7 +45,7 @@ impl Binder<'_> {
         };
         let mut pair = [value, Expr::null(element)];
         let found = self.find_operator(name, &[pair[0].ty, element], at);
-        let operator = found.or_else(|error| self.stored_operator(name, &mut pair, at).ok_or(error))?;
+        let operator = found.or_else(|error| self.other_operator(name, &mut pair, at, error))?;
         let (given, [value, _]) = ([pair[0].ty, pair[1].ty], pair);
         let actual = |declared| self.actual_type(declared, &given, &operator.operands);
         let (left, right) = (actual(operator.operands[0])?, actual(operator.operands[1])?);
@@ -46,8 +53,18 @@ impl Binder<'_> {
             return Err(refusal("operator to yield boolean"));
         }
         let right = self.array_type(right).map_err(|error| at.locate(error))?;
+        let array = if self.can_coerce(array.ty, right, Implicit) { array } else { self.cast(array, right)? };
         let pair = [self.convert(value, left, Implicit)?, self.convert(array, right, Implicit)?];
         Ok(Expr { at: pair[0].at, ty: Type::BOOL, kind: ExprKind::Quantified(operator, quantifier, Box::new(pair)) })
+    }
+
+    /// The operator for operands that PostgreSQL refuses with this error. The operands are converted for it.
+    fn other_operator(&mut self, name: &str, operands: &mut [Expr], at: Position, error: SqlError) -> Result<&'static Operator> {
+        match self.stored_operator(name, operands, at) {
+            Some(operator) => Ok(operator),
+            None if error.code == "42883" => self.fit_operands(name, operands, at)?.ok_or(error),
+            None => Err(error),
+        }
     }
 
     /// The operator that a stored definition means although none takes its operands, which are converted for it.
@@ -57,7 +74,7 @@ impl Binder<'_> {
         Some(operator)
     }
 
-    fn find_operator(&mut self, name: &str, given: &[Type], at: Position) -> Result<&'static Operator> {
+    pub(super) fn find_operator(&mut self, name: &str, given: &[Type], at: Position) -> Result<&'static Operator> {
         let exact = match *given {
             [Type::UNKNOWN, known] | [known, Type::UNKNOWN] => builtins::operator(name, &[known.base(self.catalog); 2]),
             _ => builtins::operator(name, given),

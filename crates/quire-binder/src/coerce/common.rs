@@ -18,7 +18,8 @@ impl Binder<'_> {
     /// The common type, which has a modifier if all values have the same.
     pub fn common_type(&self, values: &[&Expr], construct: &str) -> Result<Type> {
         let types: Vec<Type> = values.iter().map(|value| value.ty).collect();
-        let ty = self.leading_type(&types).or_else(|clash| self.lenient_common_type(&types).ok_or(clash)).map_err(|(leading, place)| {
+        let lenient = || self.lenient_common_type(&types).or_else(|| self.lenient_choice(values));
+        let ty = self.leading_type(&types).or_else(|clash| lenient().ok_or(clash)).map_err(|(leading, place)| {
             let (leading, other) = (self.shown(leading), self.shown(types[place].base(self.catalog)));
             values[place].at.error("42804", format!("{construct} types {leading} and {other} cannot be matched"))
         })?;
@@ -33,7 +34,7 @@ impl Binder<'_> {
         if self.can_coerce(value.ty, to, Implicit) {
             return self.convert(value, to, Implicit);
         }
-        if self.options.is_stored {
+        if self.options.is_stored || self.is_chosen_as(&value, to) {
             return self.cast(value, to);
         }
         let construct = if construct == "CASE" { "CASE/WHEN" } else { construct };

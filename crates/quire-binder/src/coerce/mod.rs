@@ -93,7 +93,14 @@ impl Binder<'_> {
     /// `target` begins the message of the error.
     pub(crate) fn assign_to(&mut self, value: Expr, to: Type, target: &dyn Fn() -> String) -> Result<Expr> {
         let (from, at) = (value.ty, value.at);
-        self.coerce(value, to, CastContext::Assignment)?.ok_or_else(|| {
+        // A column that is declared as an array of a domain over arrays has the domain's base type.
+        let value = match from.element(self.catalog).filter(|ty| ty.is_domain(self.catalog) && ty.element(self.catalog).is_some()) {
+            Some(domain) if !self.can_coerce(from, to, CastContext::Assignment) => {
+                cast_node(value, domain.base(self.catalog), CastContext::Implicit)
+            }
+            _ => value,
+        };
+        self.coerce_assigned(value, to)?.ok_or_else(|| {
             at.error("42804", format!("{} {} but expression is of type {}", target(), self.shown(to), self.shown(from)))
                 .with_hint("You will need to rewrite or cast the expression.")
         })
@@ -102,7 +109,8 @@ impl Binder<'_> {
     /// Converts the one value that a construct such as LIMIT takes.
     pub fn argument_of(&mut self, value: Expr, to: Type, construct: &str) -> Result<Expr> {
         let (from, at) = (value.ty, value.at);
-        let value = self.coerce(value, to, CastContext::Assignment)?.ok_or_else(|| {
+        let is_parsed = self.is_text_parameter(&value) && !self.can_coerce(from, to, CastContext::Assignment);
+        let value = self.coerce(value, to, if is_parsed { CastContext::Explicit } else { CastContext::Assignment })?.ok_or_else(|| {
             at.error("42804", format!("argument of {construct} must be type {}, not type {}", self.shown(to), self.shown(from)))
         })?;
         match self.set_call_in(&value) {
@@ -175,6 +183,8 @@ impl Binder<'_> {
             }
             ExprKind::Constant(Constant::Text(text)) => self.read_literal(&text, base).map_err(|error| at.locate(error))?,
             ExprKind::Parameter(place) => self.infer_parameter(place, to.plain(), at)?,
+            // A string that is read like a literal.
+            ExprKind::Cast(string, _) => self.cast(*string, base.plain())?,
             ExprKind::Collate(inner, collation) => {
                 let inner = self.convert(*inner, to, context)?;
                 Expr { at, ty: inner.ty, kind: ExprKind::Collate(Box::new(inner), collation) }

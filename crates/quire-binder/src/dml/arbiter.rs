@@ -3,8 +3,9 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use quire_types::{IndexForm, KeyPart, Rights, RoleId, SqlType, TableDef};
+use quire_types::{IndexForm, KeyPart, Rights, RoleId, SqlType, TableDef, TableId};
 
+use crate::leniency::Leniency;
 use crate::tree::walk::NodeMut;
 use crate::tree::{Action, CallForm, CastContext, Change, Column, ConflictTarget, Constant, Expr, ExprKind, Quantifier, Relation, Test};
 use crate::{Binder, Clause, Result, SqlError, Type};
@@ -22,7 +23,14 @@ impl Binder<'_> {
         let Action::Insert(_, Some(conflict)) = &mut change.action else { return Ok(false) };
         conflict.arbiter = Some(match &conflict.target {
             ConflictTarget::Any => return Ok(false),
-            ConflictTarget::Index { keys, predicate } => self.infer_index(&table, &change.target, keys, predicate.as_ref())?,
+            ConflictTarget::Index { keys, predicate } => match self.infer_index(&table, &change.target, keys, predicate.as_ref()) {
+                Err(error) if error.code == "42P10" && table.is_partitioned() && self.allows(Leniency::PartitionArbiter) => {
+                    let found = self.partition_arbiters(&table, &change.target, keys, predicate.as_ref())?;
+                    conflict.partition_arbiters = Some(found).filter(|found| !found.is_empty()).ok_or(error)?;
+                    return Ok(true);
+                }
+                inferred => inferred?,
+            },
             ConflictTarget::Constraint(name) => {
                 let Some(ordinal) = table.constraints.iter().position(|def| def.name == *name && def.is_constraint()) else {
                     return Err(SqlError::new("42704", format!("constraint \"{name}\" for table \"{}\" does not exist", table.name)));
@@ -39,6 +47,25 @@ impl Binder<'_> {
             }
         });
         Ok(true)
+    }
+
+    /// [`Self::infer_index`] for each partition. A partition without such an index is left out.
+    fn partition_arbiters(
+        &mut self,
+        table: &Arc<TableDef>,
+        target: &Relation,
+        keys: &[Expr],
+        predicate: Option<&Expr>,
+    ) -> Result<Vec<(TableId, usize)>> {
+        let mut found = vec![];
+        for part in self.catalog.with_rows(table) {
+            let columns = part.columns.iter().filter_map(|own| Some(target.columns[table.column_index(&own.name)?].clone())).collect();
+            match self.infer_index(&part, &Relation { columns, ..target.clone() }, keys, predicate) {
+                Err(error) if error.code == "42P10" => {}
+                inferred => found.push((part.id, inferred?)),
+            }
+        }
+        Ok(found)
     }
 
     /// The first unique index that has just these keys, and all the rows of which the predicate is true.

@@ -150,7 +150,7 @@ impl Binder<'_> {
             Some(ast::ConflictTarget::Columns(names)) => self.conflict_index(names)?,
         };
         let ast::OnConflictAction::DoUpdate(update) = &conflict.action else {
-            return Ok(OnConflict { target, arbiter: None, update: None });
+            return Ok(OnConflict { target, arbiter: None, partition_arbiters: vec![], update: None });
         };
         if target == ConflictTarget::Any {
             return Err(SqlError::syntax("ON CONFLICT DO UPDATE requires inference specification or constraint name")
@@ -164,7 +164,7 @@ impl Binder<'_> {
         if let Some(name) = hidden_column_in(values, &excluded, &HiddenColumn::ALL[2..]).and_then(HiddenColumn::name) {
             return Err(SqlError::new("42703", format!("column excluded.{name} does not exist")));
         }
-        Ok(OnConflict { target, arbiter: None, update: Some(ConflictUpdate { excluded, set, filter }) })
+        Ok(OnConflict { target, arbiter: None, partition_arbiters: vec![], update: Some(ConflictUpdate { excluded, set, filter }) })
     }
 
     fn conflict_index(&mut self, names: &[ast::Ident]) -> Result<ConflictTarget> {

@@ -35,6 +35,10 @@ pub(crate) struct State {
     copied_nodes: usize,
     /// How many defaults of functions are being bound within each other.
     pub(crate) default_depth: usize,
+    /// A reading of a stored text is being tried, which PostgreSQL's rules alone must accept.
+    pub(crate) is_trying_reading: bool,
+    /// How often a recursive term was bound for wider types.
+    pub(crate) widenings: usize,
 }
 
 pub(crate) fn words(name: &ast::ObjectName) -> Vec<ast::Ident> {
@@ -141,7 +145,7 @@ impl Binder<'_> {
     }
 
     /// Is called before so many further copies of an expression are made.
-    fn allow_copies(&mut self, value: &Expr, copies: usize) -> Result<()> {
+    pub(crate) fn allow_copies(&mut self, value: &Expr, copies: usize) -> Result<()> {
         let mut nodes: usize = 0;
         value.walk(&mut |_| {
             nodes += 1;

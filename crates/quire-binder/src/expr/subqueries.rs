@@ -4,7 +4,8 @@ use sqlparser::ast;
 
 use super::positions::{of_operator, of_subquery};
 use super::rows::{constructed_fields, is_row_constructor};
-use crate::tree::{Column, Expr, ExprKind, Position, Quantifier, Query, SubqueryKind};
+use crate::tree::walk::replacing;
+use crate::tree::{CastContext, Column, Expr, ExprKind, Position, Quantifier, Query, SubqueryKind};
 use crate::{Binder, Result, Type};
 
 fn only_type(query: &Query, at: Position) -> Result<Type> {
@@ -42,7 +43,7 @@ impl Binder<'_> {
         left: &ast::Expr,
         right: &ast::Query,
     ) -> Result<Expr> {
-        let (query, at) = self.query_in_expression(right)?;
+        let (mut query, at) = self.query_in_expression(right)?;
         let (value, at) = (self.expr(left)?, of_operator(left, "IN", at));
         let start = value.at;
         let values = if is_row_constructor(left) { constructed_fields(value) } else { vec![value] };
@@ -51,7 +52,18 @@ impl Binder<'_> {
                 at.error("42601", format!("subquery has too {} columns", if values.len() < query.columns.len() { "many" } else { "few" }))
             );
         }
-        let comparison = self.compare_rows(symbol, [values, query.columns.iter().map(Column::expr).collect()], at)?;
+        let mut comparison = self.compare_rows(symbol, [values, query.columns.iter().map(Column::expr).collect()], at)?;
+        // SQL has no place for an explicit cast of the subquery's column except within the subquery.
+        let mut casts = vec![];
+        comparison.walk_mut(&mut replacing(|part| {
+            let ExprKind::Cast(value, CastContext::Explicit) = &part.kind else { return None };
+            let place = query.columns.iter().position(|column| value.as_column() == Some(column.id))?;
+            casts.push((place, part.ty));
+            Some(Expr::column(query.columns[place].id, part.ty))
+        }));
+        for (place, ty) in casts {
+            self.cast_column(&mut query, place, ty)?;
+        }
         Ok(Expr::new(ExprKind::Subquery(query, SubqueryKind::Compared(quantifier, Box::new(comparison))), Type::BOOL).at(start))
     }
 }

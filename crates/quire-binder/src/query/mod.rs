@@ -8,15 +8,18 @@ mod grouping;
 mod joins;
 mod locks;
 mod recursion;
+mod results;
 mod select;
 mod set_operations;
 mod windows;
 mod with;
 
 pub(crate) use from::rename_columns;
+pub(crate) use results::NamedResult;
 use sqlparser::ast::{self, SetExpr};
 pub(crate) use with::WithQueries;
 
+use crate::leniency::Leniency;
 use crate::names::{is_named, syntax_error};
 use crate::scope::{Item, ValueKind};
 use crate::tree::{Body, Column, Constant, Expr, FromItem, Position, Query, Relation, Select, Source, Statement};
@@ -66,8 +69,8 @@ impl<'q> Clauses<'q> {
         Ok(Clauses { with: query.with.as_ref(), body: &query.body, order, offset, limit, locks: query.locks.iter().collect() })
     }
 
-    /// Takes in the clauses of a body in parentheses. A stored text may have a clause twice: its body then stays a query of its own.
-    fn merged(mut self, is_stored: bool) -> Result<Clauses<'q>> {
+    /// Takes in the clauses of a body in parentheses. Where a clause may stand twice, the body then stays a query of its own.
+    fn merged(mut self, may_repeat: bool) -> Result<Clauses<'q>> {
         while let SetExpr::Query(query) = self.body {
             let inner = Clauses::of(query)?;
             let repeated = [
@@ -77,7 +80,7 @@ impl<'q> Clauses<'q> {
                 (self.with.and(inner.with).is_some(), "WITH"),
             ];
             if let Some(clause) = first_present(&repeated) {
-                return if is_stored { Ok(self) } else { Err(SqlError::syntax(format!("multiple {clause} clauses not allowed"))) };
+                return if may_repeat { Ok(self) } else { Err(SqlError::syntax(format!("multiple {clause} clauses not allowed"))) };
             }
             self = Clauses {
                 with: self.with.or(inner.with),
@@ -150,7 +153,7 @@ impl Binder<'_> {
 
     #[recursive::recursive]
     fn query_in_level(&mut self, clauses: Clauses<'_>) -> Result<Query> {
-        let clauses = clauses.merged(self.options.is_stored)?;
+        let clauses = clauses.merged(self.allows(Leniency::RepeatedClause))?;
         let with = self.with_clause(clauses.with)?;
         let mut query = match clauses.body {
             SetExpr::Select(select) => self.select_body(select, clauses.order)?,
@@ -192,7 +195,7 @@ impl Binder<'_> {
         let mut targets = self.target_list(named_values(&rows.columns));
         let order = self.order_by(order, &mut targets)?;
         let Some(computed) = targets.values.get(targets.columns.len()) else { return Ok(Query { order, ..query }) };
-        if matches!(body, SetExpr::SetOperation { .. }) && !self.options.is_stored {
+        if matches!(body, SetExpr::SetOperation { .. }) && !self.allows(Leniency::SortedResult) {
             return Err(computed
                 .at
                 .error("0A000", "invalid UNION/INTERSECT/EXCEPT ORDER BY clause")

@@ -2,7 +2,9 @@
 
 use sqlparser::ast::{self, SelectItem, SelectItemQualifiedWildcardKind as Qualifier};
 
+use super::results::unselected_key;
 use crate::expr::start;
+use crate::leniency::Leniency;
 use crate::names::{fold, idents, syntax_error, without_parentheses};
 use crate::tree::{Body, Column, Distinct, Expr, ExprKind, Position, Query, Select, SortKey};
 use crate::{Binder, Clause, Result, SqlError};
@@ -27,16 +29,25 @@ impl Binder<'_> {
             let results = targets.columns.iter().zip(&targets.values).filter(|(_, value)| !value.has_subquery());
             self.scope.level_mut().results = results.map(|(column, value)| (column.name.clone(), value.clone())).collect();
         }
+        self.name_results(written, order, &targets);
         let having = written.having.as_ref().map(|having| self.condition(having, Clause::Having, "HAVING")).transpose()?;
         let sort_keys = self.order_by(order, &mut targets)?;
         let (grouping, grouped_targets) = self.group_by(&written.group_by, &mut targets)?;
+        let (width, mut later_keys) = (targets.columns.len(), vec![]);
         let distinct = match &written.distinct {
             None | Some(ast::Distinct::All) => None,
-            Some(ast::Distinct::Distinct) => Some(self.distinct_rows(&mut targets)?),
+            Some(ast::Distinct::Distinct) => {
+                if !self.options.is_stored && self.allows(Leniency::SortedResult) {
+                    later_keys = targets.values.split_off(width);
+                }
+                Some(self.distinct_rows(&mut targets)?)
+            }
             Some(ast::Distinct::On(keys)) => Some(self.distinct_on(keys, &sort_keys, &mut targets)?),
         };
         let TargetList { mut values, columns } = targets;
-        for (place, key) in grouped_targets {
+        self.scope.level_mut().named_results.clear();
+        let (results, kept) = (if later_keys.is_empty() { vec![] } else { values.clone() }, values.len());
+        for (place, key) in grouped_targets.into_iter().filter(|(place, _)| *place < kept) {
             values[place] = Expr::column(key, values[place].ty).at(values[place].at);
         }
         let select = Select { from, filter, grouping, having, windows: vec![], targets: values, distinct };
@@ -44,7 +55,9 @@ impl Binder<'_> {
             Some(condition) => self.qualified_select(select, condition)?,
             None => self.finish_select(select)?,
         };
-        Ok(Query { order: sort_keys, ..Query::new(body, columns) })
+        let query = Query::new(body, columns);
+        let query = if later_keys.is_empty() { query } else { self.with_sort_keys(query, &results, later_keys)? };
+        Ok(Query { order: sort_keys, ..query })
     }
 
     /// Gives a SELECT the windows and the aggregates that its expressions have left in the level.
@@ -182,7 +195,7 @@ impl Binder<'_> {
 
     fn distinct_rows(&mut self, targets: &mut TargetList) -> Result<Distinct> {
         if let Some(unselected) = targets.values.get(targets.columns.len()).filter(|_| !self.options.is_stored) {
-            return Err(unselected.at.error("42P10", "for SELECT DISTINCT, ORDER BY expressions must appear in select list"));
+            return Err(unselected_key(unselected.at));
         }
         if targets.columns.is_empty() {
             return Err(SqlError::syntax("SELECT DISTINCT must have at least one column"));

@@ -3,7 +3,7 @@
 use sqlparser::ast::{self, SetExpr, SetQuantifier};
 
 use super::Clauses;
-use crate::tree::{Body, Column, Expr, Query, SetOperation, SetOperator};
+use crate::tree::{Body, CastContext, Column, Expr, Query, SetOperation, SetOperator};
 use crate::{Binder, Result, SqlError, Type};
 
 impl Binder<'_> {
@@ -23,7 +23,10 @@ impl Binder<'_> {
             };
             let all = matches!(quantifier, SetQuantifier::All | SetQuantifier::AllByName);
             let may_recurse = steps.is_empty() && operator == SetOperator::Union && self.begin_recursive_term(&left)?;
-            let mut right = self.set_operand(right)?;
+            let (written, mut right) = (right, self.set_operand(right)?);
+            while may_recurse && self.widen_first_term(&mut left, &right)? {
+                right = self.set_operand(written)?;
+            }
             if matches!(quantifier, SetQuantifier::ByName | SetQuantifier::AllByName | SetQuantifier::DistinctByName) {
                 [left, right] = self.align_by_name([left, right])?;
             }
@@ -60,8 +63,11 @@ impl Binder<'_> {
             let ty = self.common_type(&[&result_value(left, place), &result_value(right, place)], what)?;
             for side in [&mut *left, &mut *right] {
                 self.resolve_column(side, place, ty)?;
-                // Lowering converts the values. This only checks that it can.
+                // Lowering applies implicit casts. This only checks that there is a cast.
                 self.coerce_to_common(result_value(side, place), ty, what)?;
+                if !self.options.is_stored && !self.can_coerce(side.columns[place].ty, ty, CastContext::Implicit) {
+                    self.cast_column(side, place, ty)?;
+                }
             }
             columns.push(Column { id: self.new_id(), name: left.columns[place].name.clone(), ty, origin: None });
         }

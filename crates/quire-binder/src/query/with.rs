@@ -6,11 +6,16 @@ use sqlparser::ast::{self, SetExpr};
 
 use super::from::rename_columns_of;
 use super::recursion::{Traversal, check_recursion, is_traversal};
+use super::set_operations::result_value;
 use super::{Clauses, change_in, named_values};
+use crate::leniency::Leniency;
 use crate::names::fold;
 use crate::scope::Item;
-use crate::tree::{Column, Cte, Id, Position, Query, Relation, Source, Statement};
+use crate::tree::{CastContext, Column, Cte, Id, Position, Query, Relation, Source, Statement};
 use crate::{Binder, Result, SqlError, Type};
+
+/// How often the recursive terms of a statement may be bound for wider types. Nested recursions would double the work at each level.
+const WIDENINGS_MAX: usize = 64;
 
 /// The WITH clause of one query level.
 #[derive(Default)]
@@ -49,6 +54,7 @@ enum State {
 }
 
 struct RecursiveTerm {
+    written: Written,
     /// The columns of the non-recursive term.
     columns: Vec<Column>,
     /// The columns that SEARCH and CYCLE add.
@@ -126,8 +132,38 @@ impl Binder<'_> {
         let added = self.traversal_values(&traversals, &named_values(&columns), &[])?;
         let added = self.target_list(added).columns;
         self.scope.levels[depth].with.entries[place].state =
-            State::RecursiveTerm(RecursiveTerm { columns, added, traversals, reference: None });
+            State::RecursiveTerm(RecursiveTerm { written, columns, added, traversals, reference: None });
         Ok(true)
+    }
+
+    /// Casts the columns of a first term for which the recursive term computes wider types. Returns whether there are any: the recursive
+    /// term has then read the wrong types, and must be bound with the new ones.
+    pub(super) fn widen_first_term(&mut self, first: &mut Query, recursive: &Query) -> Result<bool> {
+        let depth = self.scope.depth() - 1;
+        let with = &self.scope.levels[depth].with;
+        let Some((entry, State::RecursiveTerm(term))) = with.current.map(|place| (place, &with.entries[place].state)) else {
+            return Ok(false);
+        };
+        let may_widen = self.allows(Leniency::WidenedRecursion) && self.exprs.widenings < WIDENINGS_MAX;
+        if !may_widen || term.reference.is_none() || first.columns.len() != recursive.columns.len() {
+            return Ok(false);
+        }
+        let wider = |place: usize| {
+            let own = first.columns[place].ty;
+            let overall = self.common_type(&[&result_value(first, place), &result_value(recursive, place)], "UNION").ok()?;
+            let is_open = matches!(own.plain(), Type::UNKNOWN | Type::RECORD | Type::RECORD_ARRAY);
+            (overall != own && !is_open && self.can_coerce(own, overall, CastContext::Explicit)).then_some((place, overall))
+        };
+        let (casts, written) = ((0..first.columns.len()).filter_map(wider).collect::<Vec<_>>(), term.written.clone());
+        if casts.is_empty() {
+            return Ok(false);
+        }
+        for (place, ty) in casts {
+            self.cast_column(first, place, ty)?;
+        }
+        self.exprs.widenings += 1;
+        self.scope.levels[depth].with.entries[entry].state = State::Begun(written);
+        self.begin_recursive_term(first)
     }
 
     /// The relation of the WITH query that a name means.

@@ -37,10 +37,11 @@ impl Binder<'_> {
     /// The value of `a`, `t.a` or `s.t.a`.
     pub fn column(&mut self, idents: &[Ident]) -> Result<Expr> {
         let (name, at) = folded(idents)?;
-        match self.or_variable(&name, at, &mut |binder| binder.find_column(&name, at))? {
-            Some(value) => Ok(value.at(at)),
-            None => Err(self.missing_column(&name, at)),
-        }
+        let found = match (self.or_variable(&name, at, &mut |binder| binder.find_column(&name, at))?, name.as_slice()) {
+            (None, [word]) => self.result_named(word, at)?,
+            (found, _) => found,
+        };
+        found.map(|value| value.at(at)).ok_or_else(|| self.missing_column(&name, at))
     }
 
     /// The value of `t.*`.

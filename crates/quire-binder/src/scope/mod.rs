@@ -11,7 +11,7 @@ use std::sync::Arc;
 pub use definitions::RowVersion;
 use quire_types::{ColumnId, RoleId, TableDef, TableId, ViewRead};
 
-use crate::query::WithQueries;
+use crate::query::{NamedResult, WithQueries};
 use crate::tree::{Aggregate, Column, Expr, ExprKind, HiddenColumn, Id, Relation, Source, Window};
 use crate::{Binder, Clause, Dependency, Result, SqlError, Type};
 
@@ -60,6 +60,8 @@ pub(crate) struct Level {
     pub(crate) windows: Vec<Window>,
     /// The result's columns, where a name that is no column of FROM may mean one: in QUALIFY and in stored text.
     pub(crate) results: Vec<(String, Expr)>,
+    /// The result's columns, where a name that means nothing else may mean one: in HAVING and in keys.
+    pub(crate) named_results: Vec<NamedResult>,
 }
 
 /// Which items of a level are in sight.

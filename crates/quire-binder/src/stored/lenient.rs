@@ -1,5 +1,5 @@
 //! Operands and arguments that releases without a binder accepted and PostgreSQL refuses. In a stored text they get the explicit casts
-//! that give them their former meaning.
+//! that give them their former meaning, even one that [`crate::leniency`] refuses in a statement.
 
 use quire_types::SqlType;
 
@@ -68,6 +68,7 @@ impl Binder<'_> {
         if !std::mem::take(&mut self.options.is_stored) {
             return None;
         }
+        self.exprs.is_trying_reading = true;
         let found = READINGS.into_iter().find_map(|reading| {
             let read: Vec<Option<Expr>> = values.iter().map(|value| self.read_as(value, reading)).collect();
             let single = (0..values.len()).rev().filter(|at| read[*at].is_some()).map(Some);
@@ -76,7 +77,7 @@ impl Binder<'_> {
                 accept(self, (0..values.len()).map(chosen).collect())
             })
         });
-        self.options.is_stored = true;
+        (self.options.is_stored, self.exprs.is_trying_reading) = (true, false);
         found
     }
 

@@ -3,7 +3,7 @@
 //! A binder that expands definitions replaces an updatable view by the relation below it, so all expressions and column positions
 //! refer to the relation whose rows change. Other binders leave the statement as it was written.
 
-use quire_types::ViewDef;
+use quire_types::{TableId, ViewDef};
 
 use super::walk::{Visit, VisitMut, each};
 use super::{Column, Cte, Defined, Expr, FromItem, Id, Query, Relation};
@@ -76,6 +76,8 @@ pub struct OnConflict {
     pub target: ConflictTarget,
     /// The place among the table's constraints of the one that `target` means; `None` for all of them. Expansion finds it.
     pub arbiter: Option<usize>,
+    /// The arbiter of each partition that has one, if the partitioned table has no index that `target` means.
+    pub partition_arbiters: Vec<(TableId, usize)>,
     /// `None` for DO NOTHING.
     pub update: Option<ConflictUpdate>,
 }

@@ -1,6 +1,7 @@
 //! Which types can be grouped and sorted.
 
 use crate::builtins::{operator, type_info};
+use crate::leniency::Leniency;
 use crate::tree::Expr;
 use crate::{Binder, Result, Type};
 
@@ -42,6 +43,7 @@ impl Binder<'_> {
         let is_comparable = match type_info(ty.oid)?.category {
             // The operators of geometric types compare areas or lengths.
             b'G' | b'P' => false,
+            b'U' if ty == Type::JSON => self.allows(Leniency::JsonAsText),
             b'U' => ty == Type::HSTORE || operator(comparison, &[ty, ty]).is_some(),
             _ => true,
         };

@@ -111,6 +111,10 @@ impl Environment for Database {
         &self.path
     }
 
+    fn is_strict(&self) -> bool {
+        true
+    }
+
     fn role(&self) -> Result<RoleId> {
         Ok(FIRST_ROLE.0)
     }

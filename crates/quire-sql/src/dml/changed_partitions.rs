@@ -276,10 +276,14 @@ fn of_part(whole: &Change, part: &Arc<TableDef>, catalog: &Catalog) -> Result<Ar
         *position = part.column_index(&table.columns[*position].name).ok_or_else(lacks)?;
     }
     if let Action::Insert(_, Some(conflict)) = &mut change.action
-        && let Some(arbiter) = &mut conflict.arbiter
+        && (conflict.arbiter.is_some() || !conflict.partition_arbiters.is_empty())
     {
+        let own = match conflict.arbiter {
+            Some(arbiter) => constraint_below(catalog, &table, arbiter, part),
+            None => conflict.partition_arbiters.iter().find(|(id, _)| *id == part.id).map(|(_, arbiter)| *arbiter),
+        };
         let message = "there is no unique or exclusion constraint matching the ON CONFLICT specification";
-        *arbiter = constraint_below(catalog, &table, *arbiter, part).ok_or_else(|| SqlError::new("42P10", message))?;
+        conflict.arbiter = Some(own.ok_or_else(|| SqlError::new("42P10", message))?);
     }
     Ok(Arc::new(change))
 }

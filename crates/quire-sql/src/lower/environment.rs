@@ -34,6 +34,7 @@ pub(crate) struct SessionEnvironment<'a> {
     cell: &'a ScopeCell,
     pub(crate) catalog: Arc<Catalog>,
     search_path: Arc<[String]>,
+    is_strict: bool,
     literals: LiteralContext,
     home: OnceCell<TimeContext<'static>>,
 
@@ -50,6 +51,7 @@ impl<'a> SessionEnvironment<'a> {
             cell,
             catalog: cell.catalog(),
             search_path: planning.search_path.clone(),
+            is_strict: planning.strict_sql,
             literals: LiteralContext { planning, now: cell.moments.transaction() },
             home: OnceCell::new(),
 
@@ -93,6 +95,10 @@ impl Environment for SessionEnvironment<'_> {
 
     fn search_path(&self) -> &[String] {
         &self.search_path
+    }
+
+    fn is_strict(&self) -> bool {
+        self.is_strict
     }
 
     fn role(&self) -> Result<RoleId, SqlError> {

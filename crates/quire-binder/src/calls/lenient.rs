@@ -1,0 +1,68 @@
+//! Calls that PostgreSQL refuses and [`crate::leniency`] accepts.
+
+use super::candidates::{Among, Candidate};
+use super::{Arguments, Meaning, QualifiedName};
+use crate::builtins::{self, Operator};
+use crate::leniency::{Leniency, Overload, Usage};
+use crate::tree::{Call, Constant, Expr, Function, Position, Volatility};
+use crate::{Binder, Result, Type};
+
+/// Where the query engine's `date_bin` begins its bins. A `timestamp` ignores the offset.
+const BIN_ORIGIN: &str = "1970-01-01 00:00:00+00";
+
+impl Binder<'_> {
+    /// Converts arguments that no overload takes, if an overload takes them afterwards. Returns whether it has done so.
+    pub(super) fn fit_arguments(&mut self, name: &QualifiedName, args: &mut Arguments) -> Result<bool> {
+        let means_function = |binder: &Self, types: &[Type]| {
+            let values = types.iter().map(|ty| Expr::null(*ty)).collect();
+            let trial = Arguments { values, names: args.names.clone(), is_variadic: args.is_variadic, is_call: args.is_call };
+            matches!(binder.meaning(name, &trial), Ok(Meaning::Function(_)))
+        };
+        if name.name == "date_bin"
+            && args.names.is_empty()
+            && self.allows(Leniency::EngineCall)
+            && means_function(self, &[args.types(), vec![Type::UNKNOWN]].concat())
+        {
+            args.values.push(Expr::text(BIN_ORIGIN, Type::UNKNOWN));
+            return Ok(true);
+        }
+        let usage = |candidate: &Candidate| match &candidate.function {
+            Function::Builtin(signature) if matches!(signature.name, "min" | "max") => Usage::Order,
+            Function::Builtin(_) => Usage::BuiltinFunction,
+            _ => Usage::UserFunction,
+        };
+        let candidates = self.candidates(name, args, Among::All);
+        let overloads: Vec<Overload<'_>> = candidates.iter().map(|one| Overload { taken: &one.taken, usage: usage(one) }).collect();
+        let Some(types) = self.lenient_types(&args.values, &overloads).filter(|types| means_function(self, types)) else {
+            return Ok(false);
+        };
+        self.convert_leniently(&mut args.values, &types).map(|()| true)
+    }
+
+    /// Converts operands that no operator takes, and returns the operator that takes them afterwards.
+    pub(super) fn fit_operands(&mut self, name: &str, operands: &mut [Expr], at: Position) -> Result<Option<&'static Operator>> {
+        let (given, usage) = (operands.iter().map(|operand| operand.ty).collect::<Vec<Type>>(), Usage::of_operator(name));
+        let may_apply = |operator: &&Operator| operator.operands.len() == given.len() && !self.lacks_types(operator.function, &given);
+        let candidates = builtins::operators_named(name).iter().filter(may_apply);
+        let overloads: Vec<Overload<'_>> = candidates.map(|operator| Overload { taken: &operator.operands, usage }).collect();
+        let Some(types) = self.lenient_types(operands, &overloads) else { return Ok(None) };
+        let Ok(operator) = self.find_operator(name, &types, at) else { return Ok(None) };
+        self.convert_leniently(operands, &types).map(|()| Some(operator))
+    }
+
+    /// Makes the query engine's aggregate of a window function that is called without OVER. Returns whether there is such an aggregate.
+    pub(super) fn use_engine_aggregate(&self, call: &mut Call) -> bool {
+        let name = call.function.name().to_string();
+        match (name.as_str(), call.args.as_mut_slice()) {
+            _ if !self.allows(Leniency::EngineCall) => return false,
+            ("first_value" | "last_value", _) => {}
+            ("nth_value", [_, place]) => match place.as_constant().cloned() {
+                Some(Constant::Integer(number)) if number != 0 => *place = Expr::integer(number, Type::INT8),
+                _ => return false,
+            },
+            _ => return false,
+        }
+        call.function = Function::Foreign(name, Volatility::Immutable);
+        true
+    }
+}

@@ -1,0 +1,145 @@
+//! The rows of the table that convert arguments and operands which no overload takes.
+
+use super::Leniency;
+use crate::tree::{CastContext, Expr, ExprKind};
+use crate::{Binder, Result, Type};
+
+/// The conversions, the cheapest first. The overload that needs the cheapest conversions wins.
+const CONVERSIONS: [Leniency; 5] = {
+    use Leniency::*;
+    [TextParameter, NarrowedInteger, FloatAsNumeric, ValueAsText, ParsedText]
+};
+
+/// What an overload does with its arguments, as far as that decides which conversions keep their meaning.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Usage {
+    Equality,
+    Order,
+    Pattern,
+    OtherOperator,
+    BuiltinFunction,
+    UserFunction,
+}
+
+impl Usage {
+    pub(crate) fn of_operator(symbol: &str) -> Usage {
+        match symbol {
+            "=" | "<>" => Usage::Equality,
+            "<" | "<=" | ">" | ">=" => Usage::Order,
+            "~~" | "!~~" | "~~*" | "!~~*" | "~" | "!~" | "~*" | "!~*" | "^@" => Usage::Pattern,
+            _ => Usage::OtherOperator,
+        }
+    }
+}
+
+/// A function or an operator that takes as many arguments as a call gives.
+pub(crate) struct Overload<'t> {
+    pub(crate) taken: &'t [Type],
+    pub(crate) usage: Usage,
+}
+
+/// A call that PostgreSQL's rules refuse, and one of the overloads of its name.
+struct Attempt<'c> {
+    values: &'c [Expr],
+    overload: &'c Overload<'c>,
+    overloads: &'c [Overload<'c>],
+}
+
+impl Binder<'_> {
+    /// The types to which the table converts the arguments, so that PostgreSQL's rules can choose an overload. A string that is to be read
+    /// like a literal becomes `unknown`.
+    pub(crate) fn lenient_types(&self, values: &[Expr], overloads: &[Overload<'_>]) -> Option<Vec<Type>> {
+        let fit = |overload: &Overload<'_>| Some((self.fitted_types(&Attempt { values, overload, overloads })?, overload.usage));
+        let fitting: Vec<((usize, Vec<Type>), Usage)> = overloads.iter().filter_map(fit).collect();
+        let ((least, best), usage) = fitting.iter().min_by_key(|((cost, _), _)| *cost)?;
+        // The overloads of a built-in name compute the same. Those of a user's function may not.
+        let is_ambiguous = *usage == Usage::UserFunction && fitting.iter().any(|((cost, types), _)| cost == least && types != best);
+        (!is_ambiguous).then(|| best.clone())
+    }
+
+    /// Converts arguments to the result of [`Self::lenient_types`].
+    pub(crate) fn convert_leniently(&mut self, values: &mut [Expr], types: &[Type]) -> Result<()> {
+        for (value, ty) in values.iter_mut().zip(types).filter(|(value, ty)| value.ty != **ty) {
+            *value = match *ty {
+                Type::UNKNOWN => {
+                    Expr { at: value.at, ty: Type::UNKNOWN, kind: ExprKind::Cast(Box::new(value.take()), CastContext::Explicit) }
+                }
+                other => self.cast(value.take(), other)?,
+            };
+        }
+        Ok(())
+    }
+
+    /// The cost of the conversions that one overload needs, and the types after them.
+    fn fitted_types(&self, attempt: &Attempt<'_>) -> Option<(usize, Vec<Type>)> {
+        let (taken, priced) = (attempt.overload.taken, || CONVERSIONS.into_iter().zip(1_usize..));
+        let (mut cost, mut types) = (0, attempt.values.iter().map(|value| value.ty).collect::<Vec<Type>>());
+        for (place, wanted) in taken.iter().enumerate() {
+            if wanted.is_polymorphic() || self.can_coerce(types[place], *wanted, CastContext::Implicit) {
+                continue;
+            }
+            let fits =
+                |ty: &Type| if *ty == Type::UNKNOWN { wanted.category(self.catalog) != b'P' } else { ty.is(wanted.base(self.catalog)) };
+            let (price, ty) = priced().find_map(|(row, price)| Some((price, self.converted_type(row, attempt, place).filter(fits)?)))?;
+            cost += price;
+            types[place] = ty;
+        }
+        if self.substitution(&types, taken).is_some() {
+            return Some((cost, types));
+        }
+        // Polymorphic arguments must agree with each other, so one conversion is applied to all of them.
+        priced().find_map(|(row, price)| {
+            let converted = |place: usize| self.converted_type(row, attempt, place).filter(|_| taken[place].is_polymorphic());
+            let agreeing: Vec<Type> = types.iter().enumerate().map(|(place, ty)| converted(place).unwrap_or(*ty)).collect();
+            self.substitution(&agreeing, taken).map(|_| (cost + price, agreeing))
+        })
+    }
+
+    /// The type that a row of the table makes of one argument.
+    fn converted_type(&self, row: Leniency, attempt: &Attempt<'_>, place: usize) -> Option<Type> {
+        let (value, wanted, usage) = (&attempt.values[place], attempt.overload.taken[place].base(self.catalog), attempt.overload.usage);
+        let scalar = self.scalar_type(value.ty);
+        let is_parsed = || match usage {
+            Usage::Equality | Usage::Order => wanted == Type::ANYENUM || matches!(wanted.category(self.catalog), b'D' | b'T'),
+            Usage::UserFunction => wanted == Type::UUID,
+            _ => false,
+        };
+        let converted = match row {
+            _ if !self.allows(row) => return None,
+            Leniency::TextParameter if self.is_text_parameter(value) => return Some(Type::UNKNOWN),
+            Leniency::ParsedText if value.ty.category(self.catalog) == b'S' && is_parsed() => return Some(Type::UNKNOWN),
+            Leniency::NarrowedInteger if scalar == Type::INT8 => Type::INT4,
+            Leniency::FloatAsNumeric if self.is_float(value) && usage != Usage::UserFunction => Type::NUMERIC,
+            Leniency::ValueAsText if self.stands_for_text(attempt, place) => Type::TEXT,
+            _ => return None,
+        };
+        if value.ty.element(self.catalog).is_some() { converted.array(self.catalog) } else { Some(converted) }
+    }
+
+    /// Whether an argument's text is the only thing that the call can mean. `a_date = 1` must not compare two texts.
+    fn stands_for_text(&self, attempt: &Attempt<'_>, place: usize) -> bool {
+        let given = attempt.values[place].ty;
+        let (scalar, category) = (self.scalar_type(given), given.category(self.catalog));
+        let is_beside_text = match attempt.values {
+            [left, right] => {
+                let other = self.scalar_type(if place == 0 { right.ty } else { left.ty });
+                other == Type::UNKNOWN || other.category(self.catalog) == b'S' || [other, scalar] == [Type::JSON; 2]
+            }
+            _ => false,
+        };
+        // In `substring(s, 2.5)` the number is no pattern.
+        let has_no_rival = || attempt.overloads.iter().all(|overload| overload.taken[place].category(self.catalog) != category);
+        match attempt.overload.usage {
+            Usage::Equality => is_beside_text && (self.is_label(scalar) || scalar == Type::JSON),
+            Usage::Order => is_beside_text && matches!(scalar, Type::UUID | Type::JSON),
+            Usage::OtherOperator => self.is_label(scalar),
+            Usage::Pattern | Usage::BuiltinFunction => {
+                let is_document = matches!(scalar, Type::JSON | Type::JSONB);
+                let has_text = is_document || matches!(category, b'B' | b'D' | b'I' | b'N' | b'T') && has_no_rival();
+                // `nvl(an_integer, a_text)` could as well mean a number.
+                self.is_label(scalar) || has_text && !attempt.overload.taken[place].is_polymorphic()
+            }
+            Usage::UserFunction => false,
+        }
+    }
+}

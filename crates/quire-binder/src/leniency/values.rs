@@ -1,0 +1,86 @@
+//! The rows of the table that convert values outside of calls: in assignments, and among the values of which one is chosen.
+
+use super::Leniency;
+use crate::scope::ValueKind;
+use crate::tree::{Case, CastContext, Expr, ExprKind};
+use crate::{Binder, Clause, Result, Type};
+
+/// The texts that a `uuid` can have.
+const UUID_TEXT: &str = "^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$";
+
+impl Binder<'_> {
+    /// Whether [`Self::coerce_assigned`] converts between two types.
+    pub fn can_assign(&self, from: Type, to: Type) -> bool {
+        self.can_coerce(from, to, CastContext::Assignment) || self.assigns_text(from, to)
+    }
+
+    /// Converts as an assignment does, a string also to a type that needs an explicit cast; `None` if there is no such conversion.
+    pub fn coerce_assigned(&mut self, value: Expr, to: Type) -> Result<Option<Expr>> {
+        // The modifier is left to the assignment, since an explicit cast would cut a value that is too long.
+        let value = if self.assigns_text(value.ty, to) { self.cast(value, to.base(self.catalog).plain())? } else { value };
+        self.coerce(value, to, CastContext::Assignment)
+    }
+
+    fn assigns_text(&self, from: Type, to: Type) -> bool {
+        !self.can_coerce(from, to, CastContext::Assignment)
+            && self.allows(Leniency::AssignedText)
+            && self.scalar_type(from).category(self.catalog) == b'S'
+            && to.category(self.catalog) != b'P'
+            && self.can_coerce(from, to, CastContext::Explicit)
+    }
+
+    /// The common type of values for which PostgreSQL finds none.
+    pub(crate) fn lenient_choice(&self, values: &[&Expr]) -> Option<Type> {
+        let types: Vec<Type> = values.iter().map(|value| if self.is_text_parameter(value) { Type::UNKNOWN } else { value.ty }).collect();
+        let is_string = |value: &&Expr| value.ty.category(self.catalog) == b'S';
+        let has_text = |value: &&Expr| value.ty == Type::UNKNOWN || is_string(value) || self.is_label(value.ty);
+        let are_texts = self.allows(Leniency::ValueAsText) && values.iter().any(is_string) && values.iter().all(has_text);
+        self.find_common_type(&types).or(are_texts.then_some(Type::TEXT))
+    }
+
+    /// Whether a value gets an explicit cast to the result of [`Self::lenient_choice`].
+    pub(crate) fn is_chosen_as(&self, value: &Expr, common: Type) -> bool {
+        self.is_text_parameter(value) || common == Type::TEXT && self.is_label(value.ty) && self.allows(Leniency::ValueAsText)
+    }
+
+    /// Whether [`Leniency::TextParameter`] applies to a value. The variables of functions are no parameters of a client.
+    pub(crate) fn is_text_parameter(&self, value: &Expr) -> bool {
+        is_string_parameter(value) && self.options.variables.is_none() && self.allows(Leniency::TextParameter)
+    }
+
+    /// For `a_uuid = a_variable`, which compares texts: a further condition that is true for the same rows, and that an index can serve.
+    pub(crate) fn uuid_lookup(&mut self, symbol: &str, operands: &[Expr]) -> Result<Option<Expr>> {
+        let ("=", [left, right]) = (symbol, operands) else { return Ok(None) };
+        let (column, text) = if left.ty == Type::UUID { (left, right) } else { (right, left) };
+        let is_lookup = column.ty == Type::UUID
+            && is_string_parameter(text)
+            && matches!(self.scope.value_of(column), Some((ValueKind::Column, _)))
+            && matches!(self.clause(), Clause::Where | Clause::JoinOn);
+        if !is_lookup || !self.options.expands || self.options.variables.is_none() || !self.allows(Leniency::ValueAsText) {
+            return Ok(None);
+        }
+        let is_uuid = self.operator("~", vec![text.clone(), Expr::text(UUID_TEXT, Type::TEXT)], text.at)?;
+        let case =
+            Case { operand: None, branches: vec![[is_uuid, self.cast(text.clone(), Type::UUID)?]], otherwise: Expr::null(Type::UUID) };
+        self.operator("=", vec![column.clone(), Expr::new(ExprKind::Case(Box::new(case)), Type::UUID)], text.at).map(Some)
+    }
+
+    /// Whether a type is `uuid` or an enum. Released versions took the values of both for texts.
+    pub(super) fn is_label(&self, ty: Type) -> bool {
+        let base = ty.base(self.catalog);
+        base == Type::UUID || base.is_enum(self.catalog)
+    }
+
+    pub(crate) fn is_float(&self, value: &Expr) -> bool {
+        matches!(value.ty.base(self.catalog), Type::FLOAT4 | Type::FLOAT8)
+    }
+
+    /// The base type of a value or of an array's elements, without its modifier.
+    pub(super) fn scalar_type(&self, ty: Type) -> Type {
+        ty.element(self.catalog).unwrap_or(ty).base(self.catalog).plain()
+    }
+}
+
+fn is_string_parameter(value: &Expr) -> bool {
+    matches!(value.kind, ExprKind::Parameter(_)) && matches!(value.ty.plain(), Type::TEXT | Type::VARCHAR)
+}

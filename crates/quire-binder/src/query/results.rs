@@ -1,0 +1,123 @@
+//! Uses of a query's result columns that PostgreSQL refuses and [`crate::leniency`] accepts.
+
+use sqlparser::ast::{self, SelectItem};
+
+use super::select::TargetList;
+use crate::leniency::Leniency;
+use crate::names::fold;
+use crate::scope::ValueKind;
+use crate::tree::walk::replacing;
+use crate::tree::{Body, Expr, ExprKind, Function, Position, Query, Volatility};
+use crate::{Binder, Result, SqlError, Type};
+
+/// A result column that a name in HAVING or in a key may mean.
+#[derive(Clone)]
+pub(crate) struct NamedResult {
+    name: String,
+    value: Expr,
+    /// The text of a value with a subquery. Each copy of a subquery needs ids of its own, so the text is bound for each use.
+    written: Option<ast::Expr>,
+}
+
+impl Binder<'_> {
+    /// Lets the clauses behind WHERE name the results, if one of these clauses has an expression.
+    pub(super) fn name_results(&mut self, select: &ast::Select, order: &[ast::OrderByExpr], targets: &TargetList) {
+        let grouped = if let ast::GroupByExpr::Expressions(keys, _) = &select.group_by { keys.as_slice() } else { &[] };
+        let distinct = if let Some(ast::Distinct::On(keys)) = &select.distinct { keys.as_slice() } else { &[] };
+        let is_plain = |key: &ast::Expr| matches!(key, ast::Expr::Identifier(_) | ast::Expr::CompoundIdentifier(_) | ast::Expr::Value(_));
+        let are_plain = select.having.is_none() && order.iter().map(|key| &key.expr).chain(grouped).chain(distinct).all(is_plain);
+        if are_plain || !self.allows(Leniency::ResultName) {
+            return;
+        }
+        let written = |name: &str| {
+            select.projection.iter().find_map(|item| match item {
+                SelectItem::ExprWithAlias { expr, alias } if fold(alias) == name => Some(expr.clone()),
+                _ => None,
+            })
+        };
+        let named = targets.columns.iter().zip(&targets.values).filter_map(|(column, value)| {
+            let written = if value.has_subquery() { Some(written(&column.name)?) } else { None };
+            Some(NamedResult { name: column.name.clone(), value: value.clone(), written })
+        });
+        self.scope.level_mut().named_results = named.collect();
+    }
+
+    /// A copy of the result's expression, for a name that means no column and no variable.
+    pub(crate) fn result_named(&mut self, name: &str, at: Position) -> Result<Option<Expr>> {
+        let mut found = self.scope.level().named_results.iter().filter(|result| result.name == name);
+        let Some(NamedResult { value, written, .. }) = found.next().cloned() else { return Ok(None) };
+        if found.any(|other| !other.value.is_same(&value)) {
+            return Err(at.error("42702", format!("column reference \"{name}\" is ambiguous")));
+        }
+        // A copy of `random()` would not have the value that the result shows.
+        let is_drawn = |function: &Function| !matches!(function, Function::User(_)) && function.volatility() == Volatility::Volatile;
+        if value.any(&mut |part| matches!(&part.kind, ExprKind::Call(call) if is_drawn(&call.function))) {
+            return Ok(None);
+        }
+        self.allow_copies(&value, 1)?;
+        if let Some(written) = written {
+            let results = std::mem::take(&mut self.scope.level_mut().named_results);
+            let copy = self.expr(&written);
+            self.scope.level_mut().named_results = results;
+            return copy.map(Some);
+        }
+        let has = |kind: ValueKind| self.find_value(&value, kind, self.scope.depth()).is_some();
+        if has(ValueKind::Aggregate) {
+            self.clause().check_aggregate("aggregate functions", at)?;
+        }
+        if has(ValueKind::WindowCall) {
+            self.clause().check_window(at)?;
+        }
+        if self.set_call_in(&value).is_some() {
+            self.note_set_call(at)?;
+        }
+        Ok(Some(value))
+    }
+
+    /// Puts a SELECT around a SELECT DISTINCT. Its further targets are the sort keys, which may read only the `results`.
+    pub(super) fn with_sort_keys(&mut self, distinct: Query, results: &[Expr], mut keys: Vec<Expr>) -> Result<Query> {
+        let rows = self.subquery_relation(distinct);
+        for key in &mut keys {
+            let at = key.at;
+            key.walk_mut(&mut replacing(|part| {
+                let place = results.iter().position(|result| result.as_constant().is_none() && result.is_same(part))?;
+                Some(rows.columns[place].expr())
+            }));
+            let mut is_unselected = |part: &Expr| {
+                let is_of_level = self.scope.value_of(part).is_some_and(|(_, level)| level == self.scope.depth());
+                is_of_level && rows.columns.iter().all(|column| part.as_column() != Some(column.id))
+            };
+            if key.any(&mut is_unselected) || self.set_call_in(key).is_some() {
+                return Err(unselected_key(at));
+            }
+        }
+        let mut outer = self.select_all(rows);
+        if let Body::Select(select) = &mut outer.body {
+            select.targets.extend(keys);
+        }
+        Ok(outer)
+    }
+
+    /// Casts a result column. The query's columns keep their ids.
+    pub(crate) fn cast_column(&mut self, query: &mut Query, place: usize, ty: Type) -> Result<()> {
+        let is_plain = matches!(&query.body, Body::Select(select) if select.distinct.is_none());
+        if !is_plain || query.order.iter().any(|key| key.key == place) {
+            let mut inner = std::mem::replace(query, Query::new(Body::Values(vec![]), vec![]));
+            let ids: Vec<_> = inner.columns.iter_mut().map(|column| std::mem::replace(&mut column.id, self.new_id())).collect();
+            *query = self.in_level(|binder| {
+                let rows = binder.resolve_columns(inner).map(|inner| binder.subquery_relation(inner))?;
+                Ok(binder.select_all(rows))
+            })?;
+            query.columns.iter_mut().zip(ids).for_each(|(column, id)| column.id = id);
+        }
+        if let Body::Select(select) = &mut query.body {
+            select.targets[place] = self.cast(select.targets[place].take(), ty)?;
+            (query.columns[place].ty, query.columns[place].origin) = (select.targets[place].ty, None);
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn unselected_key(at: Position) -> SqlError {
+    at.error("42P10", "for SELECT DISTINCT, ORDER BY expressions must appear in select list")
+}
