@@ -62,6 +62,7 @@ mod raw;
 mod read_leases;
 mod released;
 mod restore_steps;
+mod restricted_settings;
 mod rights;
 mod row_programs;
 mod row_security;
