@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes};
 use quire_client::is_same_secret;
 use quire_kit::clock;
-use quire_sql::{Encryption, Session, SessionOptions, SqlError, StateEntry};
+use quire_sql::{Encryption, Login, Session, SessionOptions, SqlError, StateEntry};
 use serde::{Deserialize, Serialize};
 
 use crate::connection::Connection;
@@ -70,6 +70,8 @@ pub(crate) struct Hello {
     /// Whether the proxy has a password file, and a file of rules.
     pub(crate) checks: (bool, bool),
     pub(crate) user: String,
+    /// The id of the role that the proxy has let in. A proxy of an earlier version does not tell it.
+    pub(crate) role: Option<u32>,
     pub(crate) database: String,
     pub(crate) parameters: Vec<(String, String)>,
     pub(crate) group: String,
@@ -89,6 +91,7 @@ pub(crate) struct Hello {
 impl Hello {
     /// For the session of a client that this node has let in.
     pub(crate) fn of(door: &Door, options: SessionOptions) -> Hello {
+        let role = options.login.as_ref().and_then(Login::role_id);
         let SessionOptions { user, database, parameters, group, local, encryption, offers_tls, is_monitor, .. } = options;
         let (client, pid, secret) = (options.peer.parse().ok(), options.backend_pid, options.cancel_secret);
         let (proxy, checks) = (door.node.name.clone(), door.access.checks());
@@ -96,6 +99,7 @@ impl Hello {
             proxy,
             checks,
             user,
+            role,
             database,
             parameters,
             group,
@@ -166,7 +170,11 @@ async fn open(door: &Arc<Door>, wire: &mut Wire) -> Result<(Session, Option<Plac
         ..SessionOptions::default()
     };
     let mut session = if state.is_empty() {
-        options.login = Some(door.engine.login(&options.user).await.map_err(WireError::Protocol)?);
+        let login = door.engine.login(&options.user).await.map_err(WireError::Protocol)?;
+        if hello.role.is_some_and(|role| Some(role) != login.role_id()) {
+            return Err(WireError::Protocol(SqlError::new("28000", "the role has changed since the login")));
+        }
+        options.login = Some(login);
         open_session(door, options)?
     } else {
         door.engine.resume(options, &state).await.map_err(WireError::Protocol)?

@@ -163,7 +163,7 @@ impl Engine {
             return refuse("28000", format!("role \"{}\" is not permitted to log in", role.name));
         }
         let database = self.database(&options.database)?;
-        let is_full = |limit| self.open_sessions.all().iter().filter(|session| session.user == role.name).count() >= limit as usize;
+        let is_full = |limit| self.open_sessions.all().iter().filter(|session| session.role == Some(role.id)).count() >= limit as usize;
         if !role.superuser && role.connection_limit.is_some_and(is_full) {
             return refuse("53300", format!("too many connections for role \"{}\"", role.name));
         }
