@@ -49,6 +49,13 @@ const SETTINGS: &str = "\
 `SET name = value` holds for the session, `SET LOCAL` for the transaction; `RESET` takes it back. `SHOW ALL` and `pg_settings` list all. Clients
 can also give them when they connect: `options='-c statement_timeout=5s'`. Times and sizes take a unit: `5s`, `64MB`. Other names with a dot,
 such as `my.name`, are kept and mean nothing to Quire.
+
+Only a superuser sets or resets `deadlock_timeout`, `plpgsql.variable_conflict`, `session_replication_role` and `temp_file_limit`: by SET, when
+connecting, by ALTER ROLE or ALTER DATABASE, or in a function's SET clause. A function with such a clause runs only as a superuser, so
+others need it to be SECURITY DEFINER. Other roles get 42501; for `plpgsql.variable_conflict` they get a warning, and the value stays.
+
+Of the parameters of PostgreSQL's extensions, those in the table below have their effect. SET accepts the others, such as `auto_explain.*`,
+`pg_stat_statements.*` and `plpgsql.extra_errors`, with a warning that they have none.
 ";
 
 const OTHER_SETTINGS: &str = "

@@ -1,6 +1,6 @@
 //! Derives the collations of expressions, and applies them to comparisons and to calls.
 
-use quire_types::TextObjectKind;
+use quire_types::{Collation, TextObjectKind};
 
 use super::derivation::{Derivation, needs_deterministic};
 use super::keys::{KEY_FUNCTION, Purpose, arguments, call, cast, is_repeatable};
@@ -122,7 +122,10 @@ impl Binder<'_> {
             "<" | "<=" | ">" | ">=" => Purpose::Order,
             "=" | "<>" | "@>" | "<@" | "&&" => Purpose::Equality,
             "~~" => return self.require_deterministic(derivation, "LIKE"),
-            "~~*" => return self.require_deterministic(derivation, "ILIKE"),
+            "~~*" => {
+                self.lower_dotted_letters(operator, operands, derivation);
+                return self.require_deterministic(derivation, "ILIKE");
+            }
             "~" | "~*" => return self.require_deterministic(derivation, "regular expressions"),
             "^@" => return self.require_deterministic(derivation, "substring searches"),
             _ => return Ok(()),
@@ -133,6 +136,19 @@ impl Binder<'_> {
             *operator = builtins::operator(operator.name, &[Type::BYTEA; 2]).expect("bytea has each comparison of texts");
         }
         Ok(())
+    }
+
+    /// ILIKE compares texts as `lower` returns them, and Turkish and Azerbaijani have `ı` as the lower case of `I`.
+    fn lower_dotted_letters(&self, operator: &Operator, operands: &mut [Expr], derivation: &Derivation) {
+        let is_turkic = |rules: &Collation| matches!(rules.locale.split('-').next(), Some("tr" | "az"));
+        let rules = self.catalog.linguistic(derivation.collation().as_ref()).filter(is_turkic);
+        let Some(rules) = rules.filter(|_| operator.operands[0] == Type::TEXT) else { return };
+        for operand in operands {
+            // The patterns of ANY and ALL pass through the text of their array.
+            let ty = if operand.ty.element(self.catalog).is_some() { Type::TEXT_ARRAY } else { Type::TEXT };
+            let args = vec![cast(operand.take(), Type::TEXT), Expr::text(&rules.locale, Type::TEXT)];
+            *operand = cast(call("quire_collated_lower", args), ty);
+        }
     }
 
     fn collate_call(&self, expr: &mut Expr, derivation: &Derivation) -> Result<()> {
