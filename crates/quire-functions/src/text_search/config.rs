@@ -1,15 +1,16 @@
 //! Configurations: which words of a text are looked for, and in which form.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
+use foldhash::HashSet;
 use quire_types::Catalog;
 use quire_types::text_search::{TokenType, builtin_configurations};
 
 use super::dictionary::{Dictionary, Verdict};
-use super::lexemes::{Lexeme, PLACE_MAX, Place, Vector, WORD_BYTES_MAX};
-use super::parser::{Token, tokens};
+use super::lexemes::{Lexeme, PLACE_MAX, Place, VECTOR_BYTES_MAX, Vector, WORD_BYTES_MAX};
+use super::parser::{Token, tokens, tokens_while};
 use super::query::{Node, Part, Query, Word};
 use crate::SqlError;
 use crate::values::ValueError;
@@ -68,15 +69,20 @@ impl Config {
         if let Verdict::Lexeme(lexeme) = self.look_up(token) { Some(lexeme) } else { None }
     }
 
-    /// Gives each word of a text with its place, counted on from `last`. A stop word has a place, too.
+    /// A token's lexeme. `last` moves on to the token's place: a stop word has a place, too.
+    fn word(&self, token: Token, last: &mut usize) -> Option<String> {
+        if token.text.len() > WORD_BYTES_MAX {
+            return None;
+        }
+        let verdict = self.look_up(token);
+        *last += usize::from(!matches!(verdict, Verdict::Unknown));
+        if let Verdict::Lexeme(word) = verdict { Some(word) } else { None }
+    }
+
+    /// Gives each word of a text with its place, counted on from `last`.
     fn words(&self, text: &str, last: &mut usize, found: &mut dyn FnMut(String, usize)) {
         tokens(text, &mut |token| {
-            if token.text.len() > WORD_BYTES_MAX {
-                return;
-            }
-            let verdict = self.look_up(token);
-            *last += usize::from(!matches!(verdict, Verdict::Unknown));
-            if let Verdict::Lexeme(word) = verdict {
+            if let Some(word) = self.word(token, last) {
                 found(word, *last);
             }
         });
@@ -85,21 +91,29 @@ impl Config {
     /// The words of several texts, one behind the other, none of which continues the one before it.
     pub(crate) fn vector<'a>(&self, texts: impl IntoIterator<Item = &'a str>) -> Result<Vector, ValueError> {
         let (mut lexemes, mut last) = (vec![], 0);
-        // All later words share the last place, so each of them is kept once, however long the text is.
-        let mut at_last_place: HashSet<String> = HashSet::new();
+        // All words behind the last place share that place. So each of their tokens is looked up once, and each lexeme is kept once.
+        let (mut late_tokens, mut late_words, mut late_bytes) = (HashSet::default(), HashSet::default(), 0);
         for text in texts {
-            let mut has_word = false;
-            self.words(text, &mut last, &mut |word, at| {
-                has_word = true;
-                match u16::try_from(at) {
-                    Ok(at) if at < PLACE_MAX => lexemes.push(Lexeme { word, places: vec![Place { at, weight: 0 }] }),
-                    _ => at_last_place.extend([word]),
+            let before = lexemes.len();
+            tokens_while(text, &mut |token| {
+                let is_late = last >= usize::from(PLACE_MAX);
+                if is_late && !late_tokens.insert((token.text, token.kind as usize)) {
+                    return true;
                 }
+                let Some(word) = self.word(token, &mut last) else { return true };
+                if is_late {
+                    if !late_words.insert(word.clone()) {
+                        return true;
+                    }
+                    late_bytes += word.len();
+                }
+                lexemes.push(Lexeme { word, places: vec![Place { at: last.min(usize::from(PLACE_MAX)) as u16, weight: 0 }] });
+                // The rest of the text cannot keep the vector from being refused.
+                late_bytes <= VECTOR_BYTES_MAX
             });
             // A text without words leaves no gap.
-            last += usize::from(has_word);
+            last += usize::from(lexemes.len() > before);
         }
-        lexemes.extend(at_last_place.into_iter().map(|word| Lexeme { word, places: vec![Place { at: PLACE_MAX, weight: 0 }] }));
         Vector::of(lexemes)
     }
 

@@ -9,7 +9,7 @@ pub(crate) const PLACE_MAX: u16 = 16_383;
 /// Places of one word.
 const PLACES_MAX: usize = 255;
 /// Bytes of all words of a vector.
-const VECTOR_BYTES_MAX: usize = (1 << 20) - 1;
+pub(super) const VECTOR_BYTES_MAX: usize = (1 << 20) - 1;
 
 /// Where a word stands in a document, and how much that says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

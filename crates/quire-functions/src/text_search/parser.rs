@@ -44,11 +44,19 @@ patterns! {
 
 /// Gives each part to `found`, from the left.
 pub(crate) fn tokens<'a>(text: &'a str, found: &mut dyn FnMut(Token<'a>)) {
-    let mut parser = Parser { text, at: 0, is_hidden: false };
-    while parser.at < text.len() {
+    tokens_while(text, &mut |token| {
+        found(token);
+        true
+    });
+}
+
+/// Gives parts to `found`, from the left, until it returns false.
+pub(super) fn tokens_while<'a>(text: &'a str, found: &mut dyn FnMut(Token<'a>) -> bool) {
+    let (mut parser, mut goes_on) = (Parser { text, at: 0, is_hidden: false }, true);
+    while goes_on && parser.at < text.len() {
         quire_kit::cancel::checkpoint();
         let before = parser.at;
-        parser.next(&mut |token| found(token));
+        parser.next(&mut |token| goes_on = goes_on && found(token));
         assert!(parser.at > before, "each part takes some of the text");
     }
 }

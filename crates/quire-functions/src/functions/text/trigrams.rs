@@ -23,6 +23,8 @@ const DISTANCE: &str = "quire_text_distance";
 /// PostgreSQL sorts them as signed bytes.
 type Trigram = u32;
 const SIGN_BITS: Trigram = 0x80_80_80;
+/// The trigrams of a long text are sorted after each so many, because one sort cannot be cancelled.
+const SORTED_AT_ONCE: usize = 1 << 20;
 
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
     vec![
@@ -95,7 +97,7 @@ fn word_similarity(text: &str, among: &str, whole: bool) -> f32 {
     let mut last: HashMap<Trigram, usize, foldhash::fast::RandomState> = HashMap::default();
     let mut run: Option<Run> = whole.then(Run::default);
     let mut best = 0.0_f32;
-    for (end, place) in places.iter().enumerate() {
+    for (end, place) in quire_kit::cancel::with_checkpoints(places.iter().enumerate()) {
         let is_wanted = wanted.binary_search(&place.trigram).is_ok();
         if run.is_none() && is_wanted {
             run = Some(Run { begin: end, ..Run::default() });
@@ -108,6 +110,7 @@ fn word_similarity(text: &str, among: &str, whole: bool) -> f32 {
         if if whole { !place.ends_word } else { !is_wanted } {
             continue;
         }
+        quire_kit::cancel::checkpoint();
         let first = run.begin;
         let mut shorter = *run;
         for (begin, place) in places.iter().enumerate().take(end + 1).skip(first) {
@@ -148,6 +151,7 @@ pub(super) struct Place {
 /// Of each word, in small letters, with two blanks before it and one after.
 pub(super) fn each_place(text: &str, mut take: impl FnMut(Place)) {
     for word in text.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty()) {
+        quire_kit::cancel::checkpoint();
         let lower = (!word.is_ascii()).then(|| without_case(word));
         let mut three = [' '; 3];
         for letter in lower.as_deref().unwrap_or(word).chars().chain([' ']) {
@@ -159,8 +163,17 @@ pub(super) fn each_place(text: &str, mut take: impl FnMut(Place)) {
 
 /// Ascending, each once.
 pub(super) fn trigrams(text: &str) -> Vec<Trigram> {
-    let mut found = Vec::with_capacity(text.len() + 1);
-    each_place(text, |place| found.push(place.trigram));
+    let mut found = Vec::with_capacity(text.len().min(SORTED_AT_ONCE) + 1);
+    let mut unsorted_max = SORTED_AT_ONCE;
+    each_place(text, |place| {
+        found.push(place.trigram);
+        if found.len() >= unsorted_max {
+            quire_kit::cancel::checkpoint();
+            found.sort_unstable();
+            found.dedup();
+            unsorted_max = 2 * found.len() + SORTED_AT_ONCE;
+        }
+    });
     found.sort_unstable();
     found.dedup();
     found
