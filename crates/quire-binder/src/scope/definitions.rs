@@ -13,6 +13,12 @@ use crate::tree::walk::replacing;
 use crate::tree::{Body, Expr, HiddenColumn, Id, Query, Relation, Source, Statement};
 use crate::{Binder, Clause, Options, Result, SqlError, Type};
 
+/// How much a statement may have bound when it expands a definition within another: bytes of stored texts, and [`ID_BYTES`] for each
+/// column. That takes about 60 MB. A chain of views that each read the one before twice doubles it at each link.
+const EXPANDED_BYTES_MAX: usize = 2 << 20;
+/// A column takes as much memory as this many bytes of text do when they are bound.
+const ID_BYTES: usize = 8;
+
 /// Which rows a policy judges.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RowVersion {
@@ -64,6 +70,7 @@ impl Binder<'_> {
         let is_owner = || self.catalog.access.has_rights_of(current, self.catalog.owner_of(RightsTarget::Relation(view.id)));
         self.findings.hides_rows |= view.options.security_barrier && !is_owner();
         let role = role_within(view, current, self.catalog);
+        self.allow_expansion(&view.sql, !self.scope.expanding.is_empty())?;
         self.scope.expanding.push(view.id);
         let query = self.within_definition(&view.reads, Some(role), |binder| {
             binder.scope.text.is_changed_view = is_changed;
@@ -75,6 +82,15 @@ impl Binder<'_> {
         });
         self.scope.expanding.pop();
         query
+    }
+
+    /// Is called before the text of a view or a policy is bound.
+    fn allow_expansion(&mut self, sql: &str, is_nested: bool) -> Result<()> {
+        self.scope.expanded_bytes += sql.len();
+        if is_nested && self.scope.expanded_bytes + ID_BYTES * self.scope.ids.len() > EXPANDED_BYTES_MAX {
+            return Err(SqlError::new("54001", "statement is too complex: it repeats views or policies too often"));
+        }
+        Ok(())
     }
 
     /// Casts the columns for which an earlier release has stored another type.
@@ -146,6 +162,7 @@ impl Binder<'_> {
         let (mut permissive, mut checks) = (vec![], vec![]);
         for policy in policies {
             let Some(text) = policy.check.as_ref().filter(|_| version == RowVersion::New).or(policy.using.as_ref()) else { continue };
+            self.allow_expansion(&text.sql, self.scope.expanding.len() > 1)?;
             let condition = self.policy_condition(relation, text, Some(role))?;
             if policy.restrictive { checks.push((Some(policy.name.clone()), condition)) } else { permissive.push(condition) }
         }

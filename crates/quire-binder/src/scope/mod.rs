@@ -29,6 +29,8 @@ pub(crate) struct Scope {
     dependencies: HashSet<Dependency>,
     /// The views, and the tables of the policies, that are being expanded.
     expanding: Vec<TableId>,
+    /// The length of the views' and policies' texts that have been bound.
+    expanded_bytes: usize,
 }
 
 /// The text that is being bound: the statement's own, or a stored definition.
@@ -136,7 +138,15 @@ enum StoredPart {
 impl Default for Scope {
     fn default() -> Scope {
         let (levels, ids) = (vec![Level::default()], vec![IdInfo::default()]);
-        Scope { levels, text: Text::default(), ids, selected: HashMap::new(), dependencies: HashSet::new(), expanding: vec![] }
+        Scope {
+            levels,
+            text: Text::default(),
+            ids,
+            selected: HashMap::new(),
+            dependencies: HashSet::new(),
+            expanding: vec![],
+            expanded_bytes: 0,
+        }
     }
 }
 
