@@ -529,3 +529,25 @@ async fn a_reader_that_does_not_read_holds_up_only_itself() -> Result<()> {
     })
     .await
 }
+
+#[tokio::test]
+async fn a_client_is_told_whether_its_role_is_a_superuser() -> Result<()> {
+    let quire = Quire::dev().await?;
+    quire.connect().await?.batch_execute("CREATE ROLE plain LOGIN; CREATE ROLE boss SUPERUSER ROLE plain").await?;
+    let mut raw = Raw::dial(&quire).await?;
+    for (sent, expected) in [
+        (startup(3 << 16, &["user", "plain", "database", "quire"]), Some("off")),
+        (query("BEGIN; SET ROLE boss"), Some("on")),
+        (query("SET ROLE boss"), None),
+        (query("ROLLBACK"), Some("off")),
+        (query("SELECT set_config('role', 'boss', false)"), Some("on")),
+        (query("DISCARD ALL"), Some("off")),
+    ] {
+        raw.write(&sent).await?;
+        let messages = raw.until(b'Z').await?;
+        let told = messages.iter().find_map(|(kind, body)| body.strip_prefix(b"is_superuser\0").filter(|_| *kind == b'S'));
+        let told = told.map(|value| String::from_utf8_lossy(value).replace('\0', ""));
+        ensure!(told.as_deref() == expected, "{}: {told:?}", String::from_utf8_lossy(&sent));
+    }
+    Ok(())
+}

@@ -54,7 +54,7 @@ pub(super) const PARAMETERS: &[Parameter] = &[
         Kind::OneOf(&["postgres", "postgres_verbose", "sql_standard", "iso_8601"]),
         "How intervals are written.",
     ),
-    reported("is_superuser", "on", Kind::ReadOnly, "Whether the session's user is a superuser."),
+    reported("is_superuser", "on", Kind::ReadOnly, "Whether the role of SET ROLE, or else the session's user, is a superuser."),
     inert("jit", "off", Kind::Bool, "compiles queries"),
     p("lc_collate", "C.UTF-8", Kind::ReadOnly, "The LC_COLLATE of CREATE DATABASE."),
     p("lc_ctype", "C.UTF-8", Kind::ReadOnly, "C if CREATE DATABASE said so; letters and their case are always those of Unicode."),

@@ -2,7 +2,7 @@
 
 pub(crate) mod start;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
@@ -15,7 +15,7 @@ use quire_functions::values::{BytesForm, IntervalForm, Style, TimeContext};
 use quire_kit::clock;
 use quire_optimizer::OptimizerOptions;
 use quire_scan::Pushdown;
-use quire_types::{DatabaseDef, ICEBERG_SETTING, Isolation, RoleId};
+use quire_types::{Access, DatabaseDef, FIRST_ROLE, ICEBERG_SETTING, Isolation, RoleId};
 
 use crate::SqlError;
 use crate::base::as_of;
@@ -52,6 +52,8 @@ pub(crate) struct Settings {
     owner: Option<NamedRole>,
     /// The present name of the current role, if that role has been renamed.
     renamed: Option<NamedRole>,
+    /// The roles that were superusers when the session took them. Only `is_superuser` goes by this set; no right does.
+    superusers: BTreeSet<RoleId>,
     /// What the system has chosen for the client's socket.
     keepalive: Keepalive,
     /// Values that describe the session's node and database, and that no statement changes.
@@ -166,6 +168,9 @@ type RoleIds = [Option<RoleId>; IDENTITY.len()];
 /// The parameter that chooses a group of compute nodes.
 pub(crate) const GROUP: &str = "quire.group";
 
+/// The parameter that follows those of [`IDENTITY`].
+pub(crate) const IS_SUPERUSER: &str = "is_superuser";
+
 /// Parameters that say who the session is.
 pub(crate) const IDENTITY: [&str; 2] = ["session_authorization", "role"];
 
@@ -190,18 +195,32 @@ impl Settings {
         Settings { owner: Some(owner), notices: vec![], in_force: OnceLock::new(), ..self.clone() }
     }
 
-    /// Gives an id to each role that the parameters of [`IDENTITY`] know only by its name.
-    pub(crate) fn bind_roles(&mut self, id_of: impl Fn(&str) -> Option<RoleId>) {
+    /// Gives an id to each role that the parameters of [`IDENTITY`] know only by its name, and notes which roles are superusers.
+    pub(crate) fn bind_roles(&mut self, access: &Access) {
         for name in IDENTITY {
             for value in self.values.get_mut(name).into_iter().chain(self.begun.get_mut(name)) {
                 if let (role, None) = split_value(value)
-                    && let Some(id) = id_of(role)
+                    && let Some(role) = access.role_named(role)
                 {
-                    add_id(value, id);
+                    add_id(value, role.id);
                     self.in_force = OnceLock::new();
                 }
             }
         }
+        for role in role_ids(&self.values).into_iter().chain(role_ids(&self.begun)).chain([self.login]).flatten() {
+            if access.is_superuser(role) {
+                self.superusers.insert(role);
+            } else {
+                self.superusers.remove(&role);
+            }
+        }
+    }
+
+    /// `is_superuser`. As in PostgreSQL, it describes the role of SET ROLE or else the session's user, also within a SECURITY DEFINER function.
+    pub(crate) fn is_superuser(&self) -> bool {
+        let InForce { role, session_authorization, .. } = self.in_force().as_ref();
+        let id = role.as_ref().or(session_authorization.as_ref()).map_or(Some(self.login.unwrap_or(FIRST_ROLE.0)), |role| role.id);
+        id.is_some_and(|id| id == FIRST_ROLE.0 || self.superusers.contains(&id))
     }
 
     /// The current role has been renamed.
@@ -220,6 +239,7 @@ impl Settings {
         };
         let value = match parameter.name {
             "session_authorization" => Some(self.session_user().name),
+            IS_SUPERUSER => Some(if self.is_superuser() { "on" } else { "off" }.to_string()),
             "role" => self.role().map(|role| role.name),
             "transaction_isolation" | "transaction_read_only" | "transaction_deferrable" => Some(self.mode(parameter.name)),
             name => self.values.get(name).cloned().or_else(|| self.keepalive.value(name)).or_else(|| self.fixed(name)),

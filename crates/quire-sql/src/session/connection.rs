@@ -16,7 +16,7 @@ use crate::base::cancel::{CancelHandle, Lifetime};
 use crate::base::options::SessionOptions;
 use crate::base::result::{Notice, OutputColumn};
 use crate::base::row_printer::{RowPrinter, are_small};
-use crate::base::settings::{Settings, SharedSettings};
+use crate::base::settings::{IS_SUPERUSER, Settings, SharedSettings};
 use crate::base::transaction_modes::Modes;
 use crate::dml::response::Response;
 use crate::names::user_types;
@@ -71,6 +71,8 @@ pub struct Session {
     pub(super) sql_bodies: SqlBodies,
     /// The statement under way is no reason to keep compute nodes running.
     pub(super) is_chatter: bool,
+    /// The value of `is_superuser` that the client knows.
+    pub(super) told_superuser: bool,
     /// Of a session that a proxy relays.
     pub(super) mobility: Option<Box<Mobility>>,
     /// How long the last text took to parse, until its first statement begins.
@@ -98,6 +100,7 @@ impl Session {
         if let Some(view) = session.statement.engine.client.known_view() {
             session.statement.cell.bind_roles(&view.catalog.access);
         }
+        session.told_superuser = session.statement.settings.lock().is_superuser();
         session.advisory_locks.belong_to(&session.locker);
         Ok(session)
     }
@@ -130,6 +133,7 @@ impl Session {
             parse_snapshot: None,
             sql_bodies: SqlBodies::default(),
             is_chatter: false,
+            told_superuser: false,
             mobility: None,
             parsed_in: Duration::ZERO,
             cancel,
@@ -169,7 +173,12 @@ impl Session {
 
     /// ParameterStatus messages that have become due since the last call.
     pub fn take_parameter_changes(&mut self) -> Vec<(String, String)> {
-        self.statement.settings.lock().take_changes()
+        let mut settings = self.statement.settings.lock();
+        let (mut changes, is_superuser) = (settings.take_changes(), settings.is_superuser());
+        if std::mem::replace(&mut self.told_superuser, is_superuser) != is_superuser {
+            changes.push((IS_SUPERUSER.into(), if is_superuser { "on" } else { "off" }.into()));
+        }
+        changes
     }
 
     /// Notices that have become due since the last call; send them before the statement's CommandComplete.

@@ -118,6 +118,7 @@ impl Engine {
             state.iter().try_for_each(|entry| session.restore(entry))?;
             // An earlier version hands over only the names of roles.
             session.statement.cell.bind_roles(&catalog.access);
+            session.told_superuser = session.statement.settings.lock().is_superuser();
             session.apply_settings();
             Ok(session)
         }

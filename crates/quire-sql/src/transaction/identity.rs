@@ -67,7 +67,7 @@ impl ScopeCell {
 
     /// Ties the names that `role` and `session_authorization` have just been given to the roles that have these names now.
     pub(crate) fn bind_roles(&self, access: &Access) {
-        self.settings().lock().bind_roles(|name| Some(access.role_named(name)?.id));
+        self.settings().lock().bind_roles(access);
     }
 
     /// Lets `"$user"` in the search path stand for the present name of the current role.

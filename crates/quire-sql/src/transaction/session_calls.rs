@@ -34,6 +34,6 @@ pub(crate) fn change_setting(cell: &ScopeCell, name: Option<&str>, value: Option
         Some(value) => settings.set(name, value)?,
         None => settings.reset(Some(name))?,
     }
-    settings.bind_roles(|role| Some(catalog.access.role_named(role)?.id));
+    settings.bind_roles(&catalog.access);
     settings.shown(name)
 }
