@@ -6,7 +6,7 @@ use datafusion::sql::sqlparser::ast;
 use futures::StreamExt;
 use quire_binder::tree::{CastContext, Expr, ExprKind, Position, Query, Relation, Test};
 use quire_binder::{Binder, Clause, Options, Type};
-use quire_types::{ColumnDef, ColumnId, ConstraintDef, ConstraintKind, IndexForm, TableDef};
+use quire_types::{ColumnDef, ColumnId, ConstraintDef, ConstraintKind, IndexForm, RightsTarget, TableDef};
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
@@ -248,9 +248,15 @@ impl StatementContext {
         let fresh = PendingWrite::emptied(def.version);
         let mut checked = def.as_ref().clone();
         checked.constraints.retain(|constraint| !constraint.not_valid);
+        // The statement's role computes only what the statement gives: USING, and the defaults of new columns.
+        let is_own = transaction.catalog().owner_of(RightsTarget::Relation(def.id)) == self.cell.identity()?.current;
+        let operation = (!is_own).then(|| self.as_owner_of(def.id, transaction)).transpose()?;
+        let as_owner = operation.as_deref().unwrap_or(self);
+        let (generated, mut given) = (as_owner.stored_columns(&def)?, def.as_ref().clone());
+        given.columns.iter_mut().filter(|column| is_stored(column)).for_each(|column| column.generated = None);
         let target = WriteTarget {
             table: def.clone(),
-            checks: self.compile_checks(&checked)?,
+            checks: as_owner.compile_checks(&checked)?,
             keys: Arc::new(self.unique_keys(&def)?),
             forms: self.run_forms(&def)?,
             committed: Arc::default(),
@@ -265,7 +271,7 @@ impl StatementContext {
         while let Some(batch) = rows.next().await {
             let batch = batch.map_err(datafusion_error)?;
             if batch.num_rows() > 0 {
-                let rows = self.complete(&def, &targets, &batch).await?;
+                let rows = generated.fill(self.complete(&given, &targets, &batch).await?)?;
                 writer.push(rows).await.map_err(|e| as_alteration(e, &def))?;
             }
         }

@@ -95,7 +95,7 @@ impl StatementContext {
     /// 0A000 for a CHECK that Quire cannot compute.
     fn check_domain(&mut self, ty: &TypeDef, transaction: &Transaction) -> Result<(), SqlError> {
         self.cell.set(transaction.scope());
-        DomainChecks::of(&self.context.state(), &self.cell, Type::new(ty.id.0)).map(|_| ())
+        DomainChecks::of(&self.context.state(), &self.scope_without_calls(), Type::new(ty.id.0)).map(|_| ())
     }
 
     pub(crate) async fn alter_domain(

@@ -194,13 +194,13 @@ impl StatementContext {
     /// 0A000 for an expression that Quire cannot compute. An error of a value is raised when a row needs that value.
     pub(super) fn check_computable(&self, table: &TableDef) -> Result<(), SqlError> {
         let state = self.context.state_ref();
-        let (state, mut copy) = (state.read(), table.clone());
+        let (cell, state, mut copy) = (self.scope_without_calls(), state.read(), table.clone());
         for (site, sql) in texts(&mut copy, table, &self.cell.catalog()) {
             let column = |name: &str| table.columns.iter().find(|column| column.name == name).expect("the site is a column of the table");
             let compiled = match site {
-                Site::Default(name, _) => compile_default(&state, &self.cell, column(name)).err(),
-                Site::Generated(_, name, _) => compile_generated(&state, &self.cell, table, column(name), sql).err(),
-                _ => compile_stored(&state, &self.cell, table, sql, Clause::IndexExpression).err(),
+                Site::Default(name, _) => compile_default(&state, &cell, column(name)).err(),
+                Site::Generated(_, name, _) => compile_generated(&state, &cell, table, column(name), sql).err(),
+                _ => compile_stored(&state, &cell, table, sql, Clause::IndexExpression).err(),
             };
             compiled.filter(|error| error.code == "0A000").map_or(Ok(()), Err)?;
         }

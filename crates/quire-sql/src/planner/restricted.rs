@@ -4,14 +4,17 @@
 //! afterwards, and a query that outlives a failed operation still runs as the owner. The functions that the operation calls share its
 //! settings, by which they know what to refuse: see `ScopeCell::check_unrestricted`.
 
+use std::future::ready;
 use std::sync::Arc;
 
+use futures::FutureExt;
 use parking_lot::Mutex;
 use quire_types::{RightsTarget, TableId};
 
 use crate::SqlError;
 use crate::base::named_role::NamedRole;
 use crate::planner::statement_context::StatementContext;
+use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
 
 impl StatementContext {
@@ -37,6 +40,17 @@ impl StatementContext {
         operation.cell.set(self.cell.get());
         operation.cell.set_newest_catalog(self.cell.newest_catalog());
         Ok(operation)
+    }
+
+    /// The current scope, for expressions that are compiled only to see whether they can be. The compiler computes what is constant,
+    /// and in this scope that runs no user's function, which might be another role's.
+    pub(crate) fn scope_without_calls(&self) -> ScopeCell {
+        let cell = ScopeCell::new(self.engine.source.clone()).of_session(self.settings.clone(), &self.options);
+        let cell = cell.in_database(self.cell.database());
+        cell.set(self.cell.get());
+        cell.set_state(self.context.state_weak_ref());
+        cell.calls.run_apart(Arc::new(|_| ready(Err(SqlError::internal("a definition that is only compiled calls no function"))).boxed()));
+        cell
     }
 
     /// Takes over the notices, notifications and costs of an operation that has ended, whether it has succeeded or not.
