@@ -12,8 +12,8 @@ use quire_types::Collation;
 use crate::SqlError;
 use crate::values::map_elements;
 
-/// Changes whenever a sort key may change, so that no stored key is compared with one of other rules.
-pub const VERSION: &str = "icu4x 2.4";
+mod fingerprint;
+pub use fingerprint::fingerprint;
 
 /// Locales whose rules a thread keeps loaded. An application uses a few.
 const LOADED_MAX: usize = 16;
