@@ -32,6 +32,8 @@ impl RowValue {
             SqlType::Composite(_) => self.row_key(ty, catalog)?,
             _ if trims => self.without_blanks(),
             _ if RowValue::is_own_key(ty) => self.clone(),
+            // The binder decides whether `json` may be compared.
+            SqlType::Json => self.clone(),
             SqlType::Enum(id) => {
                 let label = self.as_str().unwrap_or_default();
                 let place = catalog.types.get(id).and_then(|def| def.labels().iter().position(|known| known == label));

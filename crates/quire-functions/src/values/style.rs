@@ -51,6 +51,8 @@ pub struct Style {
     pub extra_float_digits: i32,
     /// `bytea_output`
     pub bytes: BytesForm,
+    /// `quire.strict_sql`: only PostgreSQL's syntax of regular expressions is read, and `json` within other values is not compared.
+    pub strict_sql: bool,
 }
 
 impl Default for Style {
@@ -61,6 +63,7 @@ impl Default for Style {
             intervals: IntervalForm::Postgres,
             extra_float_digits: 1,
             bytes: BytesForm::Hex,
+            strict_sql: false,
         }
     }
 }

@@ -136,8 +136,6 @@ pub(crate) struct Planning {
     pub(crate) hash_joins: bool,
     /// `quire.pushdown`.
     pub(crate) pushdown: Pushdown,
-    /// `quire.strict_sql`.
-    pub(crate) strict_sql: bool,
     pub(crate) trigram_thresholds: TrigramThresholds,
 }
 
@@ -286,7 +284,6 @@ impl Settings {
                 trigram_thresholds: TrigramThresholds::new(|name| {
                     self.get(name).ok().and_then(|value| value.parse().ok()).unwrap_or_default()
                 }),
-                strict_sql: self.get("quire.strict_sql").is_ok_and(|value| value == "on"),
             };
             Arc::new(InForce {
                 distribute: match self.get("quire.distribute").as_deref() {
@@ -363,6 +360,7 @@ impl Settings {
             },
             extra_float_digits: value("extra_float_digits").parse().unwrap_or(style.extra_float_digits),
             bytes: if value("bytea_output") == "escape" { BytesForm::Escape } else { BytesForm::Hex },
+            strict_sql: value("quire.strict_sql") == "on",
             ..style.with_dates(&value("datestyle")).unwrap_or(style)
         }
     }

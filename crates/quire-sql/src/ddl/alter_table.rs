@@ -13,7 +13,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 use quire_binder::stored::Site;
 use quire_types::{
-    CatalogChange, ColumnId, ConstraintKind, Generated, Rights, RightsTarget, SchemaId, SqlType, TableDef, TableId, TriggerChange,
+    CatalogChange, ColumnId, ConstraintKind, Generated, KeyPart, Rights, RightsTarget, SchemaId, SqlType, TableDef, TableId, TriggerChange,
     TriggerDef, TriggerEnabled, ViewDef,
 };
 
@@ -195,12 +195,11 @@ impl StatementContext {
             AlterTableOperation::DropConstraint { if_exists, name, drop_behavior } => {
                 self.drop_constraint(alteration, &name, if_exists, is_cascade(drop_behavior), transaction)?;
             }
-            // Every table has this identity.
-            AlterTableOperation::ReplicaIdentity { identity: ReplicaIdentity::Default } => {}
-            AlterTableOperation::ReplicaIdentity { identity } => {
-                return Err(SqlError::unsupported(format!("REPLICA IDENTITY {identity}"))
-                    .with_hint("Only logical replication reads the identity, and Quire has none yet. Leave the statement out."));
+            // Only logical replication reads the identity, and Quire has none.
+            AlterTableOperation::ReplicaIdentity { identity: ReplicaIdentity::Index(index) } => {
+                check_replica_identity(alteration.def(), &fold(&index))?;
             }
+            AlterTableOperation::ReplicaIdentity { identity: _ } => {}
             AlterTableOperation::DisableTrigger { name } => {
                 self.switch_foreign_keys(&mut alteration.builder.def, &name, true, transaction)?;
                 self.enable_triggers(alteration.old.id, &name, TriggerEnabled::Disabled, transaction)?;
@@ -579,4 +578,29 @@ pub(crate) fn take_out(table: TableId, name: &str, transaction: &mut Transaction
     def.constraints.retain(|c| c.name != name);
     def.version += 1;
     transaction.redefine("ALTER TABLE", def, &ordinals)
+}
+
+/// Checks the index of REPLICA IDENTITY USING INDEX as PostgreSQL does.
+fn check_replica_identity(table: &TableDef, index: &str) -> Result<(), SqlError> {
+    let found = table.constraints.iter().find(|def| def.name == index && def.kind.index_columns().is_some());
+    let Some(kind) = found.map(|def| &def.kind) else {
+        return Err(SqlError::new("42704", format!("index \"{index}\" for table \"{}\" does not exist", table.name)));
+    };
+    if !kind.is_unique() {
+        return Err(SqlError::new("42809", format!("cannot use non-unique index \"{index}\" as replica identity")));
+    }
+    if let Some(form) = kind.unique_form() {
+        let has_expression = form.keys.iter().any(|key| matches!(key.part, KeyPart::Expression { .. }));
+        if has_expression || form.predicate.is_some() {
+            let what = if has_expression { "expression" } else { "partial" };
+            return Err(SqlError::new("0A000", format!("cannot use {what} index \"{index}\" as replica identity")));
+        }
+    }
+    match kind.index_columns().unwrap_or_default().iter().filter_map(|id| table.column(*id)).find(|column| column.nullable) {
+        Some(column) => {
+            let message = format!("index \"{index}\" cannot be used as replica identity because column \"{}\" is nullable", column.name);
+            Err(SqlError::new("42809", message))
+        }
+        None => Ok(()),
+    }
 }

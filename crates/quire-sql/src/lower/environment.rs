@@ -51,7 +51,7 @@ impl<'a> SessionEnvironment<'a> {
             cell,
             catalog: cell.catalog(),
             search_path: planning.search_path.clone(),
-            is_strict: planning.strict_sql,
+            is_strict: planning.style.strict_sql,
             literals: LiteralContext { planning, now: cell.moments.transaction() },
             home: OnceCell::new(),
 

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast;
-use quire_binder::tree::CastContext;
 use quire_binder::{Binder, FunctionArguments, Options, Type};
 use quire_types::{FunctionBody, FunctionDef, FunctionKind, FunctionType};
 
@@ -63,7 +62,7 @@ pub(crate) const NO_FINAL_ROWS: &str = "Function's final statement must be SELEC
 
 /// Why columns of these types cannot be the function's result.
 fn mismatch(binder: &Binder<'_>, function: &FunctionDef, returned: &[Type]) -> Option<String> {
-    let (ty, fits) = (Type::of_function(function.returns), |from, to| binder.can_coerce(from, to, CastContext::Assignment));
+    let (ty, fits) = (Type::of_function(function.returns), |from, to| binder.can_assign(from, to));
     let wanted: Vec<Type> = match (binder.fields(ty), returned) {
         (_, [only]) if fits(*only, ty) => return None,
         _ if ty == Type::RECORD => function.results().map(|result| Type::of_function(result.ty)).collect(),

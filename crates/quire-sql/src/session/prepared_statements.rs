@@ -170,7 +170,7 @@ fn bind_arguments(binder: &mut Binder<'_>, prepared: &Prepared, given: &[Expr]) 
         let mut value = binder.expr_in(expr, Clause::ExecuteParameter)?;
         binder.apply_collations(&mut value)?;
         let (ty, at) = (value.ty, value.at);
-        let Some(value) = binder.coerce(value, parameter.bound, CastContext::Assignment)? else {
+        let Some(value) = binder.coerce_assigned(value, parameter.bound)? else {
             let (number, ty, expected) = (values.len() + 1, binder.shown(ty), binder.shown(parameter.bound));
             let error = at.error("42804", format!("parameter ${number} of type {ty} cannot be coerced to the expected type {expected}"));
             return Err(error.with_hint("You will need to rewrite or cast the expression."));

@@ -200,7 +200,7 @@ fn quantified(call: &Call, any: bool) -> Result<ArrayRef> {
 
     let order = Order::of(call);
     let pairs = Pairs::new(order.values(&value)?, order.items(&lists)?)?;
-    let (mut out, mut compiled) = (vec![], regexp::Compiled::default());
+    let (mut out, mut compiled) = (vec![], regexp::Compiled::new(call));
     for row in call.each_row() {
         let row = row?;
         if lists.is_null(row) {

@@ -53,6 +53,7 @@ pub(crate) fn keys(array: &ArrayRef, field: &Field, home: Option<&TimeContext<'_
         (Some(SqlType::Composite(id)), Some(session)) => keys(&values::parts(array, id, session).map_err(sql_error)?, field, home),
         (Some(SqlType::Enum(id)), Some(session)) => places_of(array, id, session),
         (Some(ty), _) if ty.has_keys() => Ok(compared_keys(array, ty)),
+        (Some(SqlType::Json), Some(session)) if !session.style().strict_sql => as_compared(array),
         (Some(ty @ (SqlType::Json | SqlType::Jsonpath | SqlType::Lquery | SqlType::Ltxtquery | SqlType::Figure(_))), Some(_)) => {
             Err(sql_error(SqlError::new("42883", format!("could not identify a comparison function for type {}", ty.name()))))
         }

@@ -26,6 +26,7 @@ mod backtracking;
 mod expression;
 mod long_search;
 mod operator;
+mod released_syntax;
 mod sets;
 mod syntax;
 
@@ -117,6 +118,8 @@ struct Options {
     lines: bool,
     expanded: bool,
     dialect: Dialect,
+    /// A pattern that PostgreSQL refuses may be in the [`released_syntax`].
+    is_lenient: bool,
 }
 
 impl Options {
@@ -156,7 +159,13 @@ impl Options {
 }
 
 fn compile(pattern: &str, options: Options) -> std::result::Result<Expression, SqlError> {
-    Expression::new(&syntax::translate(pattern, options)?)
+    let translated = syntax::translate(pattern, options).or_else(|error| {
+        // The regex crate would take a misspelled `[[:alpah:]]` for a set of letters.
+        let has_wrong_name = ["invalid character class", "invalid collating element"].into_iter().any(|end| error.message.ends_with(end));
+        let may_retry = options.is_lenient && options.dialect == Dialect::Advanced && error.code == "2201B" && !has_wrong_name;
+        if may_retry { released_syntax::translate(pattern, options).ok_or(error) } else { Err(error) }
+    });
+    Expression::new(&translated?)
 }
 
 /// The parts of a pattern; `None` if it is invalid, or has look-around or back references.
@@ -168,6 +177,7 @@ pub(super) fn structure(pattern: &str) -> Option<regex_syntax::hir::Hir> {
 /// A compiled pattern, cached for the next call: a scan makes a call for each batch, and a trigger for each row.
 fn for_call(call: &Call, pattern: &str, options: Options) -> std::result::Result<Expression, SqlError> {
     static RECENT: LazyLock<Mutex<HashMap<(String, Options), Expression>>> = LazyLock::new(Mutex::default);
+    let options = Options { is_lenient: !call.home.style().strict_sql, ..options };
     if pattern.len() > RECENT_BYTES_MAX {
         return compile(pattern, options);
     }
@@ -186,34 +196,40 @@ fn for_call(call: &Call, pattern: &str, options: Options) -> std::result::Result
 }
 
 /// The patterns of `text ~ ANY (…)`, compiled once for the rows of a call.
-#[derive(Default)]
-pub(crate) struct Compiled(HashMap<(String, bool), Expression>);
+pub(crate) struct Compiled {
+    known: HashMap<(String, bool), Expression>,
+    is_lenient: bool,
+}
 
 impl Compiled {
     /// Each may take megabytes.
     const KEPT_MAX: usize = 64;
 
+    pub(crate) fn new(call: &Call) -> Compiled {
+        Compiled { known: HashMap::new(), is_lenient: !call.home.style().strict_sql }
+    }
+
     pub(crate) fn is_match(&mut self, text: &str, pattern: &str, insensitive: bool) -> std::result::Result<bool, SqlError> {
         let key = (pattern.to_string(), insensitive);
-        if let Some(known) = self.0.get(&key) {
+        if let Some(known) = self.known.get(&key) {
             return known.is_match(text);
         }
-        let regex = compile(pattern, Options { insensitive, ..Options::default() })?;
-        if self.0.len() < Self::KEPT_MAX {
-            self.0.insert(key, regex.clone());
+        let regex = compile(pattern, Options { insensitive, is_lenient: self.is_lenient, ..Options::default() })?;
+        if self.known.len() < Self::KEPT_MAX {
+            self.known.insert(key, regex.clone());
         }
         regex.is_match(text)
     }
 }
 
 /// The pattern of a path's `like_regex`, whose flags are those of XQuery.
-pub(crate) fn path_pattern(pattern: &str, flags: &str) -> std::result::Result<Regex, SqlError> {
+pub(crate) fn path_pattern(pattern: &str, flags: &str, is_lenient: bool) -> std::result::Result<Regex, SqlError> {
     let has = |flag| flags.contains(flag);
     if has('x') && !has('q') {
         return Err(SqlError::new("0A000", "XQuery \"x\" flag (expanded regular expressions) is not implemented"));
     }
     let dialect = if has('q') { Dialect::Literal } else { Dialect::Advanced };
-    let options = Options { insensitive: has('i'), dot_stops: !has('s'), lines: has('m'), dialect, ..Options::default() };
+    let options = Options { insensitive: has('i'), dot_stops: !has('s'), lines: has('m'), dialect, is_lenient, ..Options::default() };
     compile(pattern, options).and_then(Expression::into_regex)
 }
 

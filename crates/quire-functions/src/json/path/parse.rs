@@ -160,7 +160,8 @@ impl Parser<'_> {
             return Err(SqlError::new("42601", "invalid input syntax for type jsonpath").with_detail(detail));
         }
         let flags: String = "ismxq".chars().filter(|flag| given.contains(*flag)).collect();
-        crate::functions::path_pattern(&pattern, &flags)?;
+        // A stored path must be readable in every session, so `quire.strict_sql` counts only when the path runs.
+        crate::functions::path_pattern(&pattern, &flags, true)?;
         Ok(plain(Head::LikeRegex(Box::new(left), pattern, flags)))
     }
 

@@ -140,7 +140,8 @@ impl Lowering<'_> {
         if let Some(by) = order.first().filter(|_| function.supports_within_group_clause()) {
             args.insert(0, self.aggregated_value(input, &by.key)?);
         }
-        if matches!(call.function, Function::Foreign(..)) {
+        // The aggregates that pick a value keep a numeric's digits.
+        if matches!(call.function, Function::Foreign(..)) && !IN_ORDER.contains(&function.name()) {
             args = self.foreign_arguments(args)?;
         }
         // DataFusion turns a DISTINCT of equal arguments into groups, and then expects a single argument.

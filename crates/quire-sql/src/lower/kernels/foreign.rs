@@ -151,8 +151,10 @@ impl Lowering<'_> {
         for arg in args {
             let lowered = match (call_of_text(arg), arg.as_constant()) {
                 (Some((name, args)), _) => vec![self.foreign_value(name, args, arg.ty)?],
-                // This function takes no string view as its key.
-                (_, Some(Constant::Text(key))) if name == "arrow_metadata" && !values.is_empty() => {
+                // These functions take no string view as their second argument.
+                (_, Some(Constant::Text(key)))
+                    if matches!(name, "arrow_metadata" | "arrow_cast" | "arrow_try_cast") && !values.is_empty() =>
+                {
                     vec![Value::scalar(ScalarValue::Utf8(Some(key.to_string())), Type::TEXT)]
                 }
                 _ => self.expr(arg).and_then(|value| self.foreign_arguments(vec![value]))?,

@@ -288,13 +288,13 @@ fn alter_action(action: &AlterTableOperation) -> Result<(), SqlError> {
         | Action::DisableRowLevelSecurity
         | Action::ForceRowLevelSecurity
         | Action::NoForceRowLevelSecurity
+        | Action::ReplicaIdentity { identity: _ }
         | Action::EnableTrigger { name: _ }
         | Action::EnableAlwaysTrigger { name: _ }
         | Action::EnableReplicaTrigger { name: _ }
         | Action::DisableTrigger { name: _ } => Ok(()),
-        // `ddl/alter_table` refuses these with 0A000, except for REPLICA IDENTITY DEFAULT.
-        Action::ReplicaIdentity { identity: _ }
-        | Action::EnableRule { name: _ }
+        // `ddl/alter_table` refuses these with 0A000.
+        Action::EnableRule { name: _ }
         | Action::EnableAlwaysRule { name: _ }
         | Action::EnableReplicaRule { name: _ }
         | Action::DisableRule { name: _ } => Ok(()),

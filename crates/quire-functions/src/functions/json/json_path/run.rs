@@ -445,7 +445,7 @@ impl<'a> Run<'a> {
         if let Some(compiled) = self.patterns.borrow().get(&key) {
             return Ok(compiled.clone());
         }
-        let compiled = path_pattern(pattern, flags).map_err(fatal)?;
+        let compiled = path_pattern(pattern, flags, !self.home.style().strict_sql).map_err(fatal)?;
         self.patterns.borrow_mut().insert(key, compiled.clone());
         Ok(compiled)
     }

@@ -17,7 +17,7 @@ const ALPHA: &str = r"[\p{Alphabetic}\p{Nd}--0-9]";
 const WORD: &str = r"[\p{Alphabetic}\p{Nd}_]";
 /// Spaces that forbid a line break are no white space.
 const SPACE: &str = r"[\p{White_Space}--[\x{85}\x{A0}\x{2007}\x{202F}]]";
-const NOTHING: &str = r"[^\x{0}-\x{10FFFF}]";
+pub(super) const NOTHING: &str = r"[^\x{0}-\x{10FFFF}]";
 
 /// Names for `[[.name.]]`, in runs of consecutive characters: the first character of a run, and the names of each character.
 const CHARACTER_NAMES: [(char, &str); 3] = [
@@ -125,7 +125,7 @@ impl Item {
     }
 }
 
-fn escaped(c: char) -> String {
+pub(super) fn escaped(c: char) -> String {
     if c.is_ascii_alphanumeric() { c.to_string() } else { format!(r"\x{{{:X}}}", u32::from(c)) }
 }
 
