@@ -121,7 +121,7 @@ pub(super) fn attributes_of(catalog: &Catalog, id: TypeId) -> Vec<(Arc<TypeDef>,
 }
 
 /// Whether an attribute is of that type.
-pub(super) fn is_attribute_of(attribute: &AttributeDef, id: TypeId) -> bool {
+fn is_attribute_of(attribute: &AttributeDef, id: TypeId) -> bool {
     !attribute.is_dropped && (attribute.ty.of_user() == Some(id) || attribute.domain == Some(id))
 }
 

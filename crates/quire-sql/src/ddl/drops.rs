@@ -42,7 +42,7 @@ impl StatementContext {
             ObjectType::Sequence => self.drop_sequences(names, if_exists, cascade, transaction),
             other => Err(SqlError::unsupported(format!("DROP {other}"))),
         }?;
-        self.drop_functions_of_rows(&before, cascade, transaction).await?;
+        self.drop_users_of_rows(&before, cascade, transaction).await?;
         Ok(done)
     }
 
@@ -83,9 +83,20 @@ impl StatementContext {
     ) -> Result<Response, SqlError> {
         let of_kind = |relation| if let Relation::Table(table) = relation { Ok(table) } else { Err(relation) };
         let tables = self.dropped("table", names, if_exists, of_kind, transaction)?;
+        self.drop_found_tables(&tables, cascade, transaction)?;
+        Ok(Response::Complete("DROP TABLE".into()))
+    }
+
+    /// Drops tables with their partitions.
+    pub(super) fn drop_found_tables(
+        &mut self,
+        tables: &[Arc<TableDef>],
+        cascade: bool,
+        transaction: &mut Transaction,
+    ) -> Result<(), SqlError> {
         let path = self.search_path();
         let what = dependencies::described_all(transaction.catalog(), &path, tables.iter().map(|table| table.id));
-        let mut tables = with_partitions(&tables, transaction);
+        let mut tables = with_partitions(tables, transaction);
         let heirs = heirs(&tables, transaction);
         let described = |id: TableId| dependencies::described(transaction.catalog(), &path, id);
         if !heirs.is_empty() && !cascade {
@@ -109,7 +120,7 @@ impl StatementContext {
             transaction.change("DROP TABLE", CatalogChange::DropTable { id: table.id, version })?;
         }
         self.notice_cascade(&dropped);
-        Ok(Response::Complete("DROP TABLE".into()))
+        Ok(())
     }
 
     pub(crate) fn drop_views(

@@ -5,6 +5,7 @@ use quire_types::{Catalog, CatalogChange, Rights, RightsTarget, TriggerChange, T
 
 use crate::base::builtin::{EXTENSIONS, Extension, MODDATETIME, PLPGSQL, extension};
 use crate::ddl::alter_table::depended_on;
+use crate::ddl::used_objects::Used;
 use crate::dml::response::Response;
 use crate::names::dependencies::described;
 use crate::names::extension_types;
@@ -103,28 +104,26 @@ impl StatementContext {
         Ok(Response::Complete("DROP EXTENSION".into()))
     }
 
-    /// What is made with the types or the trigger function that an extension brings; 2BP01 without CASCADE. Gives what went, described.
+    /// Drops what uses the types, functions and other objects of an extension; 2BP01 without CASCADE. Gives what went, described.
     pub(super) async fn drop_users_of_extension(
         &mut self,
         name: &str,
         cascade: bool,
         transaction: &mut Transaction,
     ) -> Result<Vec<String>, SqlError> {
-        if name == "unaccent" {
-            return Box::pin(self.drop_users_of_unaccent(cascade, transaction)).await;
-        }
         if name == MODDATETIME {
             return self.drop_moddatetime_triggers(cascade, transaction);
         }
-        let mut all = vec![];
+        let mut all = if name == "unaccent" { Box::pin(self.drop_users_of_unaccent(cascade, transaction)).await? } else { vec![] };
         for ty in extension_types::of_extension(name) {
             let shown = format!("type {}", ty.name());
-            let dropped = self.drop_users_of_type(TypeId(values::oid_of(ty)), &shown, cascade, transaction).await;
+            let dropped = self.drop_users_of(Used::Type(TypeId(values::oid_of(ty))), &shown, cascade, transaction).await;
             all.extend(dropped.map_err(|mut error| {
                 error.message = error.message.replacen(&format!("cannot drop {shown}"), &format!("cannot drop extension {name}"), 1);
                 error
             })?);
         }
+        all.extend(self.drop_users_of(Used::Extension(name), &format!("extension {name}"), cascade, transaction).await?);
         Ok(all)
     }
 

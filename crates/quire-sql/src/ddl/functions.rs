@@ -342,7 +342,9 @@ impl StatementContext {
             // With CASCADE one may have gone with another.
             let Some(function) = transaction.catalog().functions.get(*id).cloned() else { continue };
             dropped.extend(Box::pin(self.drop_users_of_function(&function, going, cascade, transaction)).await?);
-            transaction.change("DROP FUNCTION", CatalogChange::Function(FunctionChange { was: Some(function), now: None }))?;
+            if transaction.catalog().functions.get(*id).is_some() {
+                transaction.change("DROP FUNCTION", CatalogChange::Function(FunctionChange { was: Some(function), now: None }))?;
+            }
         }
         self.notice_cascade(&dropped);
         Ok(())

@@ -13,8 +13,8 @@ use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::oids::new_oid;
 use crate::ddl::alter_table::depended_on;
-use crate::ddl::function_dependents::Used;
 use crate::ddl::text_object_options::{change_mappings, change_options, definition};
+use crate::ddl::used_objects::Used;
 use crate::dml::response::Response;
 use crate::planner::statement_context::StatementContext;
 use crate::syntax::identifiers::{fold, split};
@@ -159,12 +159,7 @@ impl StatementContext {
         }
         for object in objects {
             let (used, what) = (Used::TextObject(object.oid), described(&catalog, &path, &object));
-            let types = transaction.catalog().types.0.values();
-            let domains: Vec<_> =
-                types.filter(|ty| cascade && ty.domain().is_some_and(|domain| used.is(domain.collation.as_ref()))).cloned().collect();
-            dropped.extend(domains.iter().map(|domain| format!("type {}", domain.name)));
-            Box::pin(self.drop_together(domains, true, transaction)).await?;
-            dropped.extend(Box::pin(self.drop_users_of(used, what, &Default::default(), cascade, transaction)).await?);
+            dropped.extend(self.drop_users_of(used, &what, cascade, transaction).await?);
             transaction.change("DROP", change(Some(object), None))?;
         }
         Ok(dropped)

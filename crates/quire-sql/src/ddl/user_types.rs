@@ -11,7 +11,7 @@ use crate::SqlError;
 use crate::base::builtin::{TEMP_ALIAS, TEMP_SCHEMA};
 use crate::base::oids::new_oid;
 use crate::ddl::composite_types;
-use crate::ddl::type_dependents::users_first;
+use crate::ddl::used_objects::{Used, users_first};
 use crate::dml::response::Response;
 use crate::names::user_types::{missing_type, shown};
 use crate::planner::statement_context::StatementContext;
@@ -211,13 +211,15 @@ impl StatementContext {
             return Err(SqlError::new("2BP01", format!("cannot drop {what} because {range} requires it"))
                 .with_hint(format!("You can drop {range} instead.")));
         }
-        let mut dropped = self.drop_users_of_type(ty.id, &what, cascade, transaction).await?;
+        let mut dropped = self.drop_users_of(Used::Type(ty.id), &what, cascade, transaction).await?;
         if let TypeKind::Range(_) = ty.kind {
-            dropped.extend(self.drop_users_of_type(ty.id.multirange(), &what, cascade, transaction).await?);
+            dropped.extend(self.drop_users_of(Used::Type(ty.id.multirange()), &what, cascade, transaction).await?);
             self.drop_parts_of_range(ty, transaction)?;
         }
         self.notice_cascade(&dropped);
-        transaction.change("DROP TYPE", CatalogChange::Type(TypeChange { was: Some(ty.clone()), now: None }))
+        // A domain may have lost a CHECK that called a function over the domain.
+        let was = transaction.catalog().types.get(ty.id).cloned();
+        was.map_or(Ok(()), |was| transaction.change("DROP TYPE", CatalogChange::Type(TypeChange { was: Some(was), now: None })))
     }
 }
 
