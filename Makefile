@@ -154,7 +154,7 @@ sim: checkout rocksdb ## the storage group in worlds that seeds decide: SEEDS=7 
 upgrade: setup build ## a rolling upgrade under load, from the program FROM=PATH to this one
 	@QUIRE_BEFORE=$(abspath $(FROM)) cargo test $(BUILD) --test e2e upgrades -- --nocapture
 
-random-queries: setup-tests release ## random statements on PostgreSQL and on Quire, SECONDS=100 or COUNT= of each FAMILY (queries, changes, expressions, stacks, awkward_values, row_programs; every_type, type_matrix); SEED= repeats, GAPS=1 with known defects
+random-queries: setup-tests release ## random statements on PostgreSQL and on Quire, SECONDS=100 or COUNT= of each FAMILY (queries, changes, expressions, stacks, awkward_values, row_programs, other_settings, function_indexes, create_index, aggregate_order; every_type, type_matrix); SEED= repeats, GAPS=1 with known defects
 	@QUIRE_SEED=$(SEED) QUIRE_RANDOM_COUNT=$(COUNT) QUIRE_RANDOM_SECONDS=$(or $(SECONDS),$(if $(COUNT),,100)) QUIRE_RANDOM_GAPS=$(GAPS) \
 		cargo test $(BUILD) --test random $(FAMILY) -- --nocapture --test-threads=1
 

@@ -8,13 +8,15 @@
 //! Without them, a short run of fixed seeds. There are three tests: queries over many rows, sequences that change rows, and expressions
 //! over the ends of what types hold, whose errors count too. Three more stand by themselves: `stacks` puts sorts, limits and windows above each
 //! other, `every_type` has fixed statements for all types, and `awkward_values` sorts, groups and joins what is hard to compare.
-//! `row_programs` needs no PostgreSQL: it compares row programs with DataFusion over indexed tables.
+//! `row_programs` needs no PostgreSQL: it compares row programs with DataFusion over indexed tables. `other_settings`, `function_indexes`,
+//! `create_index` and `aggregate_order` draw their statements from `templates`.
 //!
 //! A round has its own seed, its own `tables` and some tens of cases over them. `queries`, `changes` and `expressions` make a syntax tree
 //! (`tree`), which knows its types, so that PostgreSQL accepts nearly all of it. `case` puts it to both servers, `compare` says how the
 //! answers differ, `known` and `unevaluated` which differences are no news. `reduce` makes the tree and the tables smaller for as long as they
 //! differ in the same way, and `findings` tells what is left as SQL that can be run by hand.
 
+mod aggregate_order;
 mod awkward_values;
 mod case;
 mod changes;
@@ -24,8 +26,10 @@ mod every_type;
 mod expressions;
 mod findings;
 mod forms;
+mod indexed_functions;
 mod known;
 mod mend;
+mod other_settings;
 mod postgres;
 mod queries;
 mod reduce;
@@ -37,6 +41,7 @@ mod sources;
 mod stacks;
 mod statements;
 mod tables;
+mod templates;
 mod text;
 mod tree;
 mod type_matrix;
@@ -117,6 +122,26 @@ async fn awkward_values() -> Result<()> {
 #[tokio::test]
 async fn row_programs() -> Result<()> {
     row_programs::run(Length::of(600)?).await
+}
+
+#[tokio::test]
+async fn other_settings() -> Result<()> {
+    with_each_engine(async |engine| other_settings::run(Length::of(360)?, engine).await).await
+}
+
+#[tokio::test]
+async fn function_indexes() -> Result<()> {
+    with_each_engine(async |engine| indexed_functions::against_postgres(Length::of(150)?, engine).await).await
+}
+
+#[tokio::test]
+async fn create_index() -> Result<()> {
+    indexed_functions::before_and_after(Length::of(300)?).await
+}
+
+#[tokio::test]
+async fn aggregate_order() -> Result<()> {
+    aggregate_order::run(Length::of(100)?).await
 }
 
 /// Nearly all tables here are small enough for row programs, so each family runs once without them.
