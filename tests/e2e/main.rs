@@ -67,6 +67,7 @@ mod released;
 mod renamed_roles;
 mod restore_steps;
 mod restricted_settings;
+mod rewind;
 mod rights;
 mod row_programs;
 mod row_security;

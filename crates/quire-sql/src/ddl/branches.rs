@@ -49,7 +49,7 @@ impl StatementContext {
             let when = if as_of.is_some() { format!("did not exist at LSN {}", then.lsn) } else { "does not exist".into() };
             return Err(SqlError::new("3D000", format!("template database \"{name}\" {when}")));
         };
-        let mut catalog = then.catalog.of_database(id);
+        let catalog = then.catalog.of_database(id);
         let is_owner = owns(role, RightsTarget::Database(id), &catalog, &now.catalog);
         let may_copy = is_owner || as_of.is_none() && present.is_some_and(|database| database.is_template);
         let has_extensions = catalog.extensions.keys().any(|(database, _)| *database == id);
@@ -62,12 +62,19 @@ impl StatementContext {
             return Err(SqlError::new("42501", format!("permission denied to copy database \"{name}\"")));
         }
         if as_of.is_some() {
-            let objects: Vec<_> = catalog.objects().chain([RightsTarget::Database(id)]).collect();
-            self.check_earlier_copy(&objects, &catalog, &now).await?;
-            self.take_rights(&mut catalog, &then.catalog, &now.catalog);
-            self.check_copied_policies(role, &catalog)?;
+            return self.earlier_source(id, role, &then, &now).await.map(Some);
         }
         Ok(Some(View { lsn: then.lsn, catalog: Arc::new(catalog), tables: then.tables.clone() }))
+    }
+
+    /// A database at an earlier point, with the rights of now. 42501 unless its owner `role` may copy all its objects.
+    pub(super) async fn earlier_source(&mut self, id: DatabaseId, role: RoleId, then: &View, now: &View) -> Result<View, SqlError> {
+        let mut catalog = then.catalog.of_database(id);
+        let objects: Vec<_> = catalog.objects().chain([RightsTarget::Database(id)]).collect();
+        self.check_earlier_copy(&objects, &catalog, now).await?;
+        self.take_rights(&mut catalog, &then.catalog, &now.catalog);
+        self.check_copied_policies(role, &catalog)?;
+        Ok(View { lsn: then.lsn, catalog: Arc::new(catalog), tables: then.tables.clone() })
     }
 
     /// 42501 unless the current role may copy these objects of one database at an earlier point.
@@ -107,7 +114,7 @@ impl StatementContext {
         Ok(())
     }
 
-    /// Fills a new database.
+    /// Fills an empty database.
     pub(super) async fn branch(&mut self, source: &View, database: DatabaseId, transaction: &mut Transaction) -> Result<(), SqlError> {
         let mut objects = source.catalog.as_ref().clone();
         settle_public(&mut objects, transaction.catalog().owner_of(RightsTarget::Database(database)));
@@ -136,7 +143,10 @@ impl StatementContext {
         changes.extend(ids.rights(&objects));
         for (old, grants) in objects.own_defaults().filter(|(of, _)| of.schema.is_some() || of.database.is_some()) {
             let of = DefaultsFor { schema: old.schema.map(schema), database: old.database.map(|_| database), ..*old };
-            changes.push(CatalogChange::Access(AccessChange::Defaults { of, was: None, now: Some(grants.clone()) }));
+            // A database that is rewound still has its own.
+            if of != *old {
+                changes.push(CatalogChange::Access(AccessChange::Defaults { of, was: None, now: Some(grants.clone()) }));
+            }
         }
         transaction.copy("CREATE DATABASE", changes)?;
         self.clone_rows(source, &ids, transaction).await
@@ -166,6 +176,11 @@ impl StatementContext {
             access.owners.extend(then.access.owners.of(gone));
             for (on, grants) in then.access.grants.of(gone) {
                 access.grants.insert(*on, grants.iter().filter(|grant| is_role(grant.to) && is_role(grant.by)).copied().collect());
+            }
+        }
+        for (of, grants) in objects.own_defaults().filter(|(of, _)| is_role(of.owner)) {
+            if of.schema.map(RightsTarget::Schema).or(of.database.map(RightsTarget::Database)).is_some_and(|place| !now.has_target(place)) {
+                access.defaults.insert(*of, grants.iter().filter(|grant| is_role(grant.to)).copied().collect());
             }
         }
         objects.access = access;

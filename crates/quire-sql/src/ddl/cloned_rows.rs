@@ -57,6 +57,7 @@ impl StatementContext {
         }
         // Last of all, so that compaction has little time to take a named segment from its table.
         let now = self.engine.client.snapshot().await.map_err(client_error)?;
+        let dropped = transaction.dropped_tables();
         for (old, new, rows) in shared {
             let mut deleted = rows.deleted.clone();
             let in_delta = rows
@@ -64,7 +65,7 @@ impl StatementContext {
                 .iter()
                 .flat_map(|batch| rows.deleted.iter_from(batch.first).take_while(|row| row.0 < batch.first.0 + batch.rows));
             deleted.remove(&in_delta.collect());
-            let segments = self.shared_segments(old, source, &now).await?;
+            let segments = self.shared_segments(old, source, Some(now.as_ref()).filter(|_| !dropped.contains(&old.id))).await?;
             transaction.share(
                 WHAT,
                 &new,
@@ -75,10 +76,10 @@ impl StatementContext {
         Ok(())
     }
 
-    /// A table's segments by name, as far as the table still has them.
-    async fn shared_segments(&self, table: &TableDef, source: &View, now: &View) -> Result<Vec<SharedSegment>, SqlError> {
+    /// A table's segments by name, as far as the table still has them `now`. That is `None` if the same commit drops the table.
+    async fn shared_segments(&self, table: &TableDef, source: &View, now: Option<&View>) -> Result<Vec<SharedSegment>, SqlError> {
         let ids = |view: &View| view.tables.get(&table.id).into_iter().flat_map(|rows| rows.segments.ids()).collect::<Vec<_>>();
-        let (wanted, kept) = (ids(source), HashSet::<_>::from_iter(ids(now)));
+        let (wanted, kept) = (ids(source), now.into_iter().flat_map(ids).collect::<HashSet<_>>());
         if wanted.iter().all(|id| kept.contains(id)) {
             return Ok(wanted.into_iter().map(SharedSegment::Named).collect());
         }

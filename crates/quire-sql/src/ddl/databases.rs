@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::Ident;
 use quire_types::{
-    AccessChange, Catalog, CatalogChange, CommentTarget, DatabaseChange, DatabaseDef, DatabaseId, FunctionChange, Grant, ICEBERG_SETTING,
-    ICU_LOCALE_SETTING, ObjectKind, PUBLIC, Rights, RightsTarget, RoleId, SchemaDef, SchemaId, TEMPLATE_DATABASE, TypeChange,
+    Access, AccessChange, Catalog, CatalogChange, CommentTarget, DatabaseChange, DatabaseDef, DatabaseId, FunctionChange, Grant,
+    ICEBERG_SETTING, ICU_LOCALE_SETTING, ObjectKind, PUBLIC, Rights, RightsTarget, RoleId, SchemaDef, SchemaId, TEMPLATE_DATABASE,
+    TypeChange,
 };
 
 use crate::SqlError;
@@ -23,7 +24,7 @@ use crate::syntax::identifiers::fold;
 use crate::syntax::pg_statement::{CreateDatabase, DatabaseAction, DropDatabase, OptionValue};
 use crate::transaction::state::Transaction;
 
-fn missing(name: &str) -> SqlError {
+pub(super) fn missing(name: &str) -> SqlError {
     SqlError::new("3D000", format!("database \"{name}\" does not exist"))
 }
 
@@ -31,6 +32,14 @@ fn missing(name: &str) -> SqlError {
 pub(crate) fn named(name: &Ident, catalog: &Catalog) -> Result<Arc<DatabaseDef>, SqlError> {
     let name = fold(name);
     catalog.database_named(&name).cloned().ok_or_else(|| missing(&name))
+}
+
+/// 42501 unless the role has CREATEDB.
+pub(super) fn check_creates_databases(role: RoleId, access: &Access, verb: &str) -> Result<(), SqlError> {
+    match access.is_superuser(role) || access.roles.get(&role).is_some_and(|role| role.creates_databases) {
+        true => Ok(()),
+        false => Err(SqlError::new("42501", format!("permission denied to {verb} database"))),
+    }
 }
 
 /// The number that CONNECTION LIMIT gives; -1 is none.
@@ -81,10 +90,7 @@ impl StatementContext {
         const WHAT: &str = "CREATE DATABASE";
         transaction.roles_only = false;
         let role = self.cell.identity()?.current;
-        let access = &transaction.catalog().access;
-        if !access.is_superuser(role) && !access.roles.get(&role).is_some_and(|role| role.creates_databases) {
-            return Err(SqlError::new("42501", "permission denied to create database"));
-        }
+        check_creates_databases(role, &transaction.catalog().access, "create")?;
         let name = fold(&create.name);
         if transaction.catalog().database_named(&name).is_some() {
             return Err(SqlError::new("42P04", format!("database \"{name}\" already exists")));
@@ -175,21 +181,30 @@ impl StatementContext {
             return Ok(done);
         };
         self.require(RightsTarget::Database(database.id), Rights::OWNERSHIP, transaction)?;
-        if database.id == transaction.catalog().database {
-            return Err(SqlError::new("55006", "cannot drop the currently open database"));
-        }
-        if database.is_template || database.id == TEMPLATE_DATABASE.0 {
-            return Err(SqlError::new("42809", "cannot drop a template database"));
-        }
-
-        self.leave_database(&name, drop.force)?;
-        // Its definitions are not among those of this session's database.
-        let view = self.engine.client.snapshot().await.map_err(client_error)?;
-        for change in contents(&view.catalog.of_database(database.id)) {
-            transaction.change(WHAT, change)?;
-        }
+        self.drop_contents(WHAT, &database, drop.force, transaction).await?;
         transaction.change(WHAT, CatalogChange::Database(DatabaseChange { was: Some(database), now: None }))?;
         Ok(done)
+    }
+
+    /// Drops all that is in a database, for the statement `what`. With `force` the database's sessions on this node end.
+    pub(super) async fn drop_contents(
+        &mut self,
+        what: &str,
+        database: &DatabaseDef,
+        force: bool,
+        transaction: &mut Transaction,
+    ) -> Result<(), SqlError> {
+        let verb = what.trim_end_matches(" DATABASE").to_lowercase();
+        if database.id == transaction.catalog().database {
+            return Err(SqlError::new("55006", format!("cannot {verb} the currently open database")));
+        }
+        if database.is_template || database.id == TEMPLATE_DATABASE.0 {
+            return Err(SqlError::new("42809", format!("cannot {verb} a template database")));
+        }
+        self.leave_database(&database.name, force)?;
+        // Its definitions are not among those of this session's database.
+        let view = self.engine.client.snapshot().await.map_err(client_error)?;
+        contents(&view.catalog.of_database(database.id)).into_iter().try_for_each(|change| transaction.change(what, change))
     }
 
     /// 55006 while others are in a database, unless they are to go. Those of other compute nodes find it gone with their next statement.
@@ -283,7 +298,7 @@ fn create_public(database: DatabaseId, owner: RoleId, transaction: &mut Transact
     set_owner(on, owner, transaction)
 }
 
-fn set_owner(of: RightsTarget, now: RoleId, transaction: &mut Transaction) -> Result<(), SqlError> {
+pub(super) fn set_owner(of: RightsTarget, now: RoleId, transaction: &mut Transaction) -> Result<(), SqlError> {
     let was = transaction.catalog().owner_of(of);
     if was == now { Ok(()) } else { change(transaction, "CREATE DATABASE", AccessChange::Owner { of, was, now }) }
 }

@@ -45,6 +45,7 @@ pub(crate) mod policies;
 pub(crate) mod range_types;
 pub(crate) mod relations;
 mod renumbering;
+mod rewind;
 pub(crate) mod rewritten_definitions;
 pub(crate) mod roles;
 pub(crate) mod sequences;

@@ -23,6 +23,7 @@ impl StatementContext {
             PgStatement::Copy(copy) if copy.is_from => Box::pin(self.copy_from(copy, transaction)).await,
             PgStatement::DropAbsent(drop) => self.drop_absent(drop, transaction),
             PgStatement::CreateDatabase(create) => Box::pin(self.create_database(create, transaction)).await,
+            PgStatement::RewindDatabase { name, point } => Box::pin(self.rewind_database(name, point, transaction)).await,
             PgStatement::Clone(clone) => Box::pin(self.clone_table(clone, transaction)).await,
             PgStatement::Undrop(name) => Box::pin(self.undrop_table(name, transaction)).await,
             PgStatement::RenameSchema { name, to } => self.rename_schema(name, to, transaction),

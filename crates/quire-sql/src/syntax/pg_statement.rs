@@ -60,6 +60,10 @@ pub(crate) enum PgStatement {
         text: Option<String>,
     },
     CreateDatabase(CreateDatabase),
+    RewindDatabase {
+        name: Ident,
+        point: String,
+    },
     Clone(CloneTable),
     Undrop(ObjectName),
     /// CREATE SCHEMA with what it is to hold.
@@ -134,6 +138,7 @@ impl PgStatement {
         match self {
             PgStatement::CreateDatabase(_) => Some("CREATE DATABASE"),
             PgStatement::DropDatabase(_) => Some("DROP DATABASE"),
+            PgStatement::RewindDatabase { .. } => Some("REWIND DATABASE"),
             PgStatement::Clone(_) => Some("CREATE TABLE ... CLONE"),
             PgStatement::Undrop(_) => Some("UNDROP TABLE"),
             PgStatement::Cluster(Cluster { table: None, .. }) => Some("CLUSTER"),
@@ -340,6 +345,10 @@ pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<Option<PgStatement>, Sql
         let name = reader.ident()?;
         reader.word("WITH");
         PgStatement::CreateDatabase(CreateDatabase { name, options: database_options(&mut reader)? })
+    } else if begins(["REWIND", "DATABASE"]) {
+        let name = reader.ident()?;
+        reader.expect(&["TO"])?;
+        PgStatement::RewindDatabase { name, point: reader.string()? }
     } else if begins(["UNDROP", "TABLE"]) {
         PgStatement::Undrop(reader.name()?)
     } else if begins(["CREATE", "TABLE"])

@@ -502,6 +502,11 @@ impl Transaction {
         Ok(())
     }
 
+    /// The tables that the transaction drops.
+    pub(crate) fn dropped_tables(&self) -> HashSet<TableId> {
+        self.changes.iter().filter(|change| matches!(change, CatalogChange::DropTable { .. })).filter_map(CatalogChange::relation).collect()
+    }
+
     /// Gives a new table the segments of a table in `source`. Only the statement under way sees their rows, so it must be the last one.
     pub(crate) fn share(&mut self, what: &str, table: &TableDef, share: Share, source: &View) -> Result<(), SqlError> {
         let segments = source.tables.get(&share.from).map(|rows| rows.segments.clone()).unwrap_or_default();

@@ -49,11 +49,11 @@ const HISTORY = [
  * @param {Row} row
  */
 function undo({ lsn, event, datname, schemaname, tablename }) {
-  const before = `AS OF 'lsn ${Number(lsn) - 1}'`
+  const before = `'lsn ${Number(lsn) - 1}'`
   const source = `${quoted(schemaname)}.${quoted(tablename)}`
-  if (event === 'drop database') return `CREATE DATABASE ${quoted(datname)} TEMPLATE ${quoted(datname)} ${before}`
+  if (event === 'drop database') return `REWIND DATABASE ${quoted(datname)} TO ${before}`
   if (event === 'drop') return `UNDROP TABLE ${source}`
-  return `CREATE TABLE ${quoted(schemaname)}.${quoted(`${tablename}_before`)} CLONE ${source} ${before}`
+  return `CREATE TABLE ${quoted(schemaname)}.${quoted(`${tablename}_before`)} CLONE ${source} AS OF ${before}`
 }
 
 /** @param {string | null} name */

@@ -1,0 +1,126 @@
+//! REWIND DATABASE changes what a database holds, and nothing else of it.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use quire_tests::{Quire, connect_with, lines, sqlstate, until_lines};
+use tokio_postgres::Client;
+
+use crate::branches::{ORDERS, SUM, WHOLE};
+use crate::undo::{each, point};
+
+const GUIDE: &str = include_str!("../../docs/guide/branches.md");
+const PROPERTIES: &str = "SELECT datdba::regrole, datacl, datconnlimit, shobj_description(oid, 'pg_database') FROM pg_database
+    WHERE datname = 'shop'";
+const KEPT: [&str; 1] = ["dev|{=T/dev,dev=CTc/dev}|50|the shop"];
+
+/// The guide's statements for a wrong migration, with the point of a clause AS OF in the place of its ten minutes.
+fn recipe(as_of: &str) -> Result<String> {
+    let (_, section) = GUIDE.split_once("**A wrong migration.**").context("the guide has the recipe")?;
+    let block = section.split("```").nth(1).and_then(|block| block.strip_prefix("sql")).context("the recipe is SQL")?;
+    Ok(block.replace("'-10 min'", as_of.trim_start_matches("AS OF ")))
+}
+
+/// Makes the database `shop` of the role `dev`, and gives a superuser's session in `postgres`, and the point at which `shop` is whole.
+async fn shop(quire: &Quire) -> Result<(Client, String)> {
+    let admin = quire.connect_in(0, "postgres").await?;
+    let properties = "REVOKE CONNECT ON DATABASE shop FROM PUBLIC; COMMENT ON DATABASE shop IS 'the shop';
+        ALTER DATABASE shop SET timezone = 'Europe/Berlin'; ALTER DATABASE shop SET quire.iceberg = on";
+    let roles = "CREATE ROLE dev LOGIN CREATEDB; CREATE ROLE other LOGIN CREATEDB; CREATE ROLE quire_read_history ROLE other";
+    each(&admin, &[roles, "CREATE DATABASE shop OWNER dev CONNECTION LIMIT 50", properties]).await?;
+    let dev = connect_with(quire.address(), "user=dev dbname=shop").await?;
+    dev.batch_execute("ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO other").await?;
+    each(&dev, ORDERS).await?;
+    let before = point(&dev).await?;
+    dev.batch_execute("REVOKE SELECT ON orders FROM other; UPDATE orders SET n = 0; CREATE TABLE wrong (n int)").await?;
+    drop(dev);
+    left(&admin).await?;
+    Ok((admin, before))
+}
+
+async fn left(admin: &Client) -> Result<()> {
+    until_lines(admin, "SELECT count(*) FROM pg_stat_activity WHERE datname = 'shop'", &["0"]).await
+}
+
+/// The database has its rows of before, and is what it was in every other way.
+async fn is_mended(quire: &Quire) -> Result<()> {
+    assert!(connect_with(quire.address(), "user=other dbname=shop").await.is_err());
+    let dev = connect_with(quire.address(), "user=dev dbname=shop").await?;
+    assert_eq!(lines(&dev, PROPERTIES).await?, KEPT);
+    assert_eq!(lines(&dev, SUM).await?, WHOLE);
+    assert_eq!(lines(&dev, "SHOW timezone").await?, ["Europe/Berlin"]);
+    let new = "BEGIN; CREATE SCHEMA new; CREATE TABLE wrong (n int); SELECT has_table_privilege('other', 'wrong', 'SELECT'); ROLLBACK";
+    assert_eq!(lines(&dev, new).await?, ["t"]);
+    until_lines(&dev, "SELECT tablename, state FROM quire_iceberg", &["orders|published"]).await
+}
+
+#[tokio::test]
+async fn the_guide_s_undo_of_a_migration_keeps_all_of_the_database_itself() -> Result<()> {
+    let mut quire = Quire::builder().compute_nodes(2).seal_age(Duration::from_secs(3600)).start().await?;
+    let (admin, before) = shop(&quire).await?;
+    let elsewhere = quire.connect_in(1, "shop").await?;
+    let broken = point(&elsewhere).await?;
+    assert_eq!(lines(&elsewhere, SUM).await?, ["49998|0"]);
+    admin.batch_execute(&recipe(&before)?).await?;
+    assert_eq!(lines(&elsewhere, SUM).await?, WHOLE);
+    assert_eq!(lines(&elsewhere, "SELECT has_table_privilege('other', 'orders', 'SELECT')").await?, ["f"]);
+    is_mended(&quire).await?;
+    quire.kill9()?;
+    quire.restart().await?;
+    is_mended(&quire).await?;
+
+    let admin = quire.connect_in(0, "postgres").await?;
+    left(&admin).await?;
+    admin.batch_execute(&recipe(&broken)?).await?;
+    assert_eq!(lines(&quire.connect_in(0, "shop").await?, SUM).await?, ["49998|0"]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_dropped_database_comes_back_as_it_was() -> Result<()> {
+    let quire = Quire::dev().await?;
+    let (admin, before) = shop(&quire).await?;
+    let rewind = recipe(&before)?;
+    each(&admin, &["DROP DATABASE shop", "GRANT quire_read_history TO dev"]).await?;
+    assert_eq!(sqlstate(&connect_with(quire.address(), "user=other dbname=postgres").await?, &rewind).await?, "42501");
+    // Only a superuser publishes a database.
+    connect_with(quire.address(), "user=dev dbname=postgres").await?.batch_execute(&rewind).await?;
+    assert_eq!(lines(&quire.connect_in(0, "shop").await?, "SHOW quire.iceberg").await?, ["off"]);
+    left(&admin).await?;
+    each(&admin, &["DROP DATABASE shop", &rewind]).await?;
+    is_mended(&quire).await
+}
+
+#[tokio::test]
+async fn a_rewind_needs_the_rights_of_a_branch_of_an_earlier_point() -> Result<()> {
+    let quire = Quire::dev().await?;
+    let (admin, before) = shop(&quire).await?;
+    let (dev, rewind) = (connect_with(quire.address(), "user=dev dbname=postgres").await?, recipe(&before)?);
+    assert_eq!(sqlstate(&connect_with(quire.address(), "user=other dbname=postgres").await?, &rewind).await?, "42501");
+    assert_eq!(sqlstate(&dev, &rewind).await?, "42501");
+    admin.batch_execute("GRANT quire_read_history TO dev; ALTER ROLE dev NOCREATEDB").await?;
+    assert_eq!(sqlstate(&dev, &rewind).await?, "42501");
+    admin.batch_execute("ALTER ROLE dev CREATEDB").await?;
+
+    // The owner of a database does not bring back what another role has dropped.
+    let inside = quire.connect_in(0, "shop").await?;
+    inside.batch_execute("CREATE TABLE secret AS SELECT 1 AS n").await?;
+    let with_secret = recipe(&point(&inside).await?)?;
+    inside.batch_execute("DROP TABLE secret").await?;
+    for (client, sql, code) in [
+        (&dev, with_secret.as_str(), "42501"),
+        (&inside, &rewind, "55006"),
+        (&admin, &rewind, "55006"),
+        (&admin, "REWIND DATABASE shop TO 'lsn 1'", "3D000"),
+        (&admin, &rewind.replace("shop", "nowhere"), "3D000"),
+        (&admin, "REWIND DATABASE shop TO 'soon'", "22023"),
+        (&admin, "REWIND DATABASE shop", "42601"),
+        (&inside, &format!("BEGIN; {rewind}"), "25001"),
+    ] {
+        assert_eq!(sqlstate(client, sql).await?, code, "{sql}");
+    }
+    drop(inside);
+    left(&admin).await?;
+    dev.batch_execute(&rewind).await?;
+    is_mended(&quire).await
+}
