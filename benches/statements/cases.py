@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from functools import reduce
 from hashlib import md5
 
 
@@ -27,6 +28,11 @@ def listed(count: int, item: Callable[[int], str], between: str = ",") -> str:
 
 def one(text: Callable[[int], str]) -> Callable[[int], list[str]]:
     return lambda size: [text(size)]
+
+
+def nested(levels: int, around: Callable[[str, int], str]) -> str:
+    """The column `grp` within so many levels of an expression."""
+    return reduce(around, range(levels), "grp")
 
 
 def text(number: int) -> str:
@@ -83,6 +89,16 @@ CASES = [
     Case("recursion, steps", 1000, one(
         lambda n: f"WITH RECURSIVE r AS (SELECT 1 AS i UNION ALL SELECT i + 1 FROM r WHERE i < {n}) SELECT count(*) FROM r"
     )),
+    Case("to_tsvector, megabytes", 24, one(
+        lambda n: f"SELECT length(to_tsvector('english', repeat('quick brown foxes jumps ', {n * 1_000_000 // 24})))"
+    ), grows=False),
+    # --- nested expressions
+    Case("coalesce, nested", 25, one(
+        lambda n: f"SELECT count({nested(n, lambda x, i: f'coalesce({x}, id + {i})')}) FROM numbers WHERE id <= 100000"
+    ), grows=False),
+    Case("CASE in a condition, nested", 25, one(
+        lambda n: f"SELECT sum({nested(n, lambda x, _: f'CASE WHEN {x} > 1 THEN grp ELSE id END')}) FROM numbers WHERE id <= 100000"
+    ), grows=False),
     # --- long texts
     Case("select list of 1,500 columns", 1500, one(lambda n: f"SELECT {listed(n, lambda i: f'id + {i}')} FROM numbers WHERE id = 7"), grows=False),
     Case("select list of 40,000 columns", 40_000, one(lambda n: f"SELECT {listed(n, str)}"), code="54011"),

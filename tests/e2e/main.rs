@@ -10,6 +10,7 @@ mod archive;
 mod arrivals;
 mod as_of;
 mod binary_values;
+mod bounded_work;
 mod branches;
 mod catalog_tokens;
 mod cluster;
