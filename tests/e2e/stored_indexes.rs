@@ -94,6 +94,70 @@ async fn an_index_over_a_function_outlives_its_session_and_follows_the_definitio
 }
 
 #[tokio::test]
+async fn a_session_in_another_zone_stores_the_usual_runs_and_searches_its_own() -> Result<()> {
+    let quire = Quire::dev().await?;
+    let (client, in_utc) = (quire.connect().await?, quire.connect().await?);
+    client
+        .batch_execute(
+            "SET TimeZone = 'Asia/Tokyo';
+            CREATE FUNCTION day(timestamptz) RETURNS date IMMUTABLE LANGUAGE sql AS 'SELECT $1::date';
+            CREATE TABLE t (id int, z timestamptz); CREATE INDEX by_day ON t (day(z));
+            INSERT INTO t SELECT g, '2025-01-01 20:00+00'::timestamptz + g * interval '24 hours' FROM generate_series(1, 17000) g",
+        )
+        .await?;
+    for (session, id) in [(&client, "8"), (&in_utc, "9")] {
+        ensure!(lines(session, UNINDEXED).await? == ["0"]);
+        finds(session, "day(z) = '2025-01-10'", &[id]).await?;
+        for programs in ["off", "on"] {
+            session.batch_execute(&format!("SET quire.row_programs = {programs}")).await?;
+            let plan = lines(session, "EXPLAIN SELECT id FROM t WHERE day(z) = '2025-01-10'").await?.concat();
+            ensure!(plan.contains("by_day"), "{plan}");
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_row_whose_key_fails_is_found_in_stored_runs_also_after_compaction() -> Result<()> {
+    let quire = Quire::dev().await?;
+    let client = quire.connect().await?;
+    client
+        .batch_execute(
+            "CREATE TABLE t (id int, v text);
+            INSERT INTO t SELECT g, CASE g WHEN 77 THEN 'none' ELSE g::text END FROM generate_series(1, 17000) g;
+            CREATE INDEX ON t ((v::int)); CREATE INDEX ON t USING gin ((ARRAY[v::int]))",
+        )
+        .await?;
+    until_lines(&client, UNINDEXED, &["0"]).await?;
+    let bytes = lines(&client, "SELECT pg_table_size('t')").await?.concat();
+    client.batch_execute("DELETE FROM t WHERE id % 2 = 0").await?;
+    until_lines(&client, &format!("SELECT (pg_table_size('t') < {bytes})::int"), &["1"]).await?;
+    for condition in ["v::int = 5", "v::int IS NULL", "ARRAY[v::int] @> ARRAY[5]"] {
+        ensure!(sqlstate(&client, &format!("DELETE FROM t WHERE {condition}")).await? == "22P02", "{condition}");
+    }
+    client.batch_execute("DELETE FROM t WHERE id = 77").await?;
+    finds(&client, "v::int = 5", &["5"]).await
+}
+
+#[tokio::test]
+async fn no_other_role_chooses_the_functions_that_an_index_calls() -> Result<()> {
+    let quire = Quire::dev().await?;
+    let client = quire.connect().await?;
+    client
+        .batch_execute(
+            "CREATE FUNCTION folded(v varchar) RETURNS text IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN lower(v); END';
+            CREATE TABLE t (id int, name varchar); CREATE UNIQUE INDEX ON t (folded(name));
+            CREATE ROLE guest; GRANT INSERT ON t TO guest; CREATE SCHEMA own AUTHORIZATION guest;
+            SET ROLE guest; SET search_path = own, public;
+            CREATE FUNCTION own.lower(varchar) RETURNS text IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RAISE ''runs as %'', current_user; END'",
+        )
+        .await?;
+    client.batch_execute("INSERT INTO t VALUES (1, 'Ann')").await?;
+    ensure!(sqlstate(&client, "INSERT INTO t VALUES (2, 'ANN')").await? == "23505");
+    Ok(())
+}
+
+#[tokio::test]
 async fn an_index_over_an_attribute_does_not_take_the_run_of_an_earlier_one_of_that_name() -> Result<()> {
     let quire = Quire::dev().await?;
     let client = quire.connect().await?;
