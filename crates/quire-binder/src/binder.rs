@@ -48,8 +48,6 @@ pub struct Findings {
     pub querying_policies: Vec<String>,
     /// A policy or a barrier view hides rows from the role.
     pub hides_rows: bool,
-    /// The collations of the result's columns; empty if the statement has met none.
-    pub collations: Vec<Option<quire_types::Collation>>,
 }
 
 /// A table or a view that a locking clause applies to.

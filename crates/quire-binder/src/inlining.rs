@@ -63,6 +63,19 @@ impl Expr {
     pub fn calls_user_function(&self) -> bool {
         self.any(&mut |expr| matches!(&expr.kind, ExprKind::Call(call) if matches!(call.function, Function::User(_))))
     }
+
+    /// A function's body with the arguments of a call in the places of its parameters.
+    pub(crate) fn with_arguments(mut self, args: &[Expr]) -> Expr {
+        self.walk_mut(&mut |node| {
+            let NodeMut::Expr(expr) = node else { return true };
+            expr.at = Position::default();
+            let ExprKind::Parameter(place) = expr.kind else { return true };
+            let argument = args[place].clone();
+            expr.kind = if argument.ty == expr.ty { argument.kind } else { ExprKind::Cast(Box::new(argument), CastContext::Implicit) };
+            false
+        });
+        self
+    }
 }
 
 impl Binder<'_> {
@@ -88,35 +101,38 @@ impl Binder<'_> {
     }
 
     /// The body of a SQL function in the place of its call, if the body is one expression and means the same there.
-    pub(crate) fn inline(&mut self, call: &Call, ty: Type) -> Result<Option<Expr>> {
+    /// A function that takes or returns a text keeps its call for now: the body depends on the collation of the call.
+    pub(crate) fn inline(&mut self, call: &mut Call, ty: Type) -> Result<Option<Expr>> {
         let Function::User(function) = &call.function else { return Ok(None) };
         if !self.options.expands || !is_plain(function) || !self.env.may_inline(&function.0) {
             return Ok(None);
         }
-        let Some(body) = self.simple_body(function).filter(|body| fits_call(body, &call.args, function.is_strict)) else { return Ok(None) };
-        let Some(mut body) = self.coerce(body, ty, CastContext::Assignment)? else { return Ok(None) };
+        let has_collation = call.args.iter().map(|arg| arg.ty).chain([ty]).any(|ty| ty.is_collatable(self.catalog));
+        let body = self.simple_body(function).filter(|body| has_collation || fits_call(body, &call.args, function.is_strict));
+        let Some(mut body) = body.map_or(Ok(None), |body| self.coerce(body, ty, CastContext::Assignment))? else { return Ok(None) };
+        self.collations.is_met |= has_collation || body.any(&mut |expr| matches!(expr.kind, ExprKind::Collate(..)));
+        if has_collation {
+            call.body = Some(Box::new(body));
+            return Ok(None);
+        }
+        self.renumber_operands(&mut body);
+        Ok(Some(body.with_arguments(&call.args)))
+    }
+
+    /// Gives new ids to the operands of CASE in a body, which another binder has numbered.
+    pub(crate) fn renumber_operands(&mut self, body: &mut Expr) {
         let mut operands = HashMap::new();
         body.walk_mut(&mut |node| {
             let NodeMut::Expr(expr) = node else { return true };
-            expr.at = Position::default();
             match &mut expr.kind {
-                ExprKind::Parameter(place) => {
-                    let argument = call.args[*place].clone();
-                    expr.kind =
-                        if argument.ty == expr.ty { argument.kind } else { ExprKind::Cast(Box::new(argument), CastContext::Implicit) };
-                    return false;
-                }
-                // Another binder has numbered the operands of CASE.
                 ExprKind::Case(case) => {
                     case.operand.iter_mut().for_each(|(id, _)| *id = *operands.entry(*id).or_insert_with(|| self.new_id()))
                 }
                 ExprKind::Column(id) => *id = operands[&*id],
-                ExprKind::Collate(..) => self.collations.is_met = true,
                 _ => {}
             }
             true
         });
-        Ok(Some(body))
     }
 
     /// A body that is one expression over the arguments and built-in functions. If a body is wrong, the call says so when it runs.
@@ -153,7 +169,7 @@ fn is_plain(function: &FunctionDef) -> bool {
 }
 
 /// Whether the body computes each argument exactly once, and is NULL where a strict function would be.
-fn fits_call(body: &Expr, args: &[Expr], is_strict: bool) -> bool {
+pub(crate) fn fits_call(body: &Expr, args: &[Expr], is_strict: bool) -> bool {
     let mut uses = vec![0; args.len()];
     body.walk(&mut |node| {
         if let Node::Expr(Expr { kind: ExprKind::Parameter(place), .. }) = node {

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 
 use quire_functions::scalar::RowValue;
-use quire_types::{SqlType, TypeId};
+use quire_types::{Collation, SqlType, TypeId};
 
 use crate::error::{Error, Sqlstate};
 use crate::parser::Sql;
 use crate::query::Query;
 use crate::tree::Conflict;
-use crate::value::Value;
+use crate::value::{CollationSource, Value};
 
 /// How far a message reaches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,8 +47,19 @@ impl Notice {
     }
 }
 
-/// The names and types of a result's columns.
-pub type Columns = Arc<[(Arc<str>, SqlType)]>;
+/// The columns of a result.
+pub type Columns = Arc<[Column]>;
+
+/// One column of a result.
+#[derive(Debug)]
+pub struct Column {
+    /// Its name.
+    pub name: Arc<str>,
+    /// Its type.
+    pub ty: SqlType,
+    /// Its collation, unless that is the database's.
+    pub collation: Option<Collation>,
+}
 
 /// The first row of a statement, and what the statement did.
 #[derive(Clone, Debug, Default)]
@@ -79,10 +90,8 @@ pub struct Mention {
     pub name: Vec<String>,
     /// See [`crate::Scalar::declared`].
     pub declared: Option<(u32, i32)>,
-    /// The name of the variable's collation, as it is written.
-    pub collation: Option<String>,
-    /// For a field: the declared type of its row, if there is one.
-    pub row: Option<TypeId>,
+    /// Where the variable, or the field, gets its collation from.
+    pub collation: CollationSource,
 }
 
 /// Where FETCH and MOVE go.

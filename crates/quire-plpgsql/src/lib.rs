@@ -11,7 +11,7 @@ mod error;
 pub use error::{Error, Sqlstate};
 
 mod value;
-pub use value::{Datum, Row, RowType, Scalar, Type, Value};
+pub use value::{CollationSource, Datum, Row, RowType, Scalar, Type, Value};
 
 mod conditions;
 mod keywords;
@@ -29,7 +29,7 @@ mod query;
 pub use query::{Query, Variables};
 
 mod host;
-pub use host::{Columns, Computed, Direction, Host, Mention, Notice, Outcome, Part, RowSource, Severity};
+pub use host::{Column, Columns, Computed, Direction, Host, Mention, Notice, Outcome, Part, RowSource, Severity};
 
 mod run;
 pub use run::{Call, Returned, TriggerCall, run};

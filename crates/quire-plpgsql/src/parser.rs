@@ -16,7 +16,7 @@ use crate::keywords::is_reserved;
 use crate::scanner::{Kind, Token, tokens};
 use crate::scope::{Means, Scope, VariableId};
 use crate::tree::{Block, Case, Condition, Conflict, Function, Handler, Handlers, Signature, Statement, Step, Variable};
-use crate::value::Type;
+use crate::value::{CollationSource, Scalar, Type};
 
 /// Blocks and statements within each other: each takes some of the stack when it runs.
 const DEPTH_MAX: usize = 100;
@@ -34,6 +34,10 @@ pub enum Sql {
 pub trait Known {
     /// The type of that name: `integer`, `t.a%TYPE`, `t%ROWTYPE`, `record`. 42704, 42P01 and so on if there is none.
     fn type_named(&self, name: &str) -> Result<Type, Error>;
+    /// The collation of a variable that is declared without one.
+    fn call_collation(&self) -> CollationSource {
+        CollationSource::Type
+    }
     /// 42601 for what is no SQL, with its place in the text.
     fn check(&self, sql: &str, kind: Sql) -> Result<(), Error>;
     /// The settings `plpgsql.variable_conflict` and `plpgsql.print_strict_params`, which the options of a body override.
@@ -438,7 +442,7 @@ impl Parser<'_> {
                 self.at -= 1;
                 // Its type is that of the value.
                 let name = format!("__Case__Variable_{}__", self.variables.len());
-                let scalar = crate::value::Scalar::of(quire_types::SqlType::Int4);
+                let scalar = Scalar { collation: self.known.call_collation(), ..Scalar::of(quire_types::SqlType::Int4) };
                 Some((self.declare(&name, Type::Scalar(scalar), line), name, value))
             }
         };

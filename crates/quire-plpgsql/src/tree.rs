@@ -151,8 +151,6 @@ pub(crate) struct Variable {
     pub(crate) is_constant: bool,
     pub(crate) is_not_null: bool,
     pub(crate) default: Option<Expression>,
-    /// The name behind COLLATE, as it is written.
-    pub(crate) collation: Option<String>,
     /// Of a bound cursor.
     pub(crate) cursor: Option<Cursor>,
     pub(crate) line: usize,

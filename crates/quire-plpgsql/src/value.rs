@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use quire_functions::scalar::RowValue;
-use quire_types::{SqlType, TypeId};
+use quire_types::{Collation, SqlType, TypeId};
+
+use crate::host::Columns;
 
 /// What a variable, an argument or a function's result is declared as.
 #[derive(Clone, Debug, PartialEq)]
@@ -36,12 +38,28 @@ pub struct Scalar {
     pub has_own_cast: bool,
     /// The oid and the modifier of the declared type, if `ty` does not tell them.
     pub declared: Option<(u32, i32)>,
+    /// What the declaration says of the collation.
+    pub collation: CollationSource,
+}
+
+/// Where a variable gets its collation from. The host finds the collation.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum CollationSource {
+    /// The declared type.
+    #[default]
+    Type,
+    /// COLLATE with this name, as it is written.
+    Written(Arc<str>),
+    /// The field with this name in the rows of a type: %TYPE and %ROWTYPE.
+    Field(TypeId, Arc<str>),
+    /// The call of the function, or the query that has filled a record.
+    Known(Collation),
 }
 
 impl Scalar {
     /// A type that is no domain.
     pub fn of(ty: SqlType) -> Scalar {
-        Scalar { ty, name: ty.name().into(), has_own_cast: false, declared: None }
+        Scalar { ty, name: ty.name().into(), has_own_cast: false, declared: None, collation: CollationSource::Type }
     }
 
     /// `refcursor`
@@ -113,6 +131,8 @@ pub struct Row {
     pub ty: Option<Arc<RowType>>,
     /// Names and values, in order.
     pub fields: Vec<(Arc<str>, Value)>,
+    /// The columns of the query that the row comes from, if it has no declared type.
+    pub(crate) columns: Option<Columns>,
 }
 
 impl Value {
@@ -152,13 +172,22 @@ impl Value {
 
     /// A row without a declared type.
     pub fn record(fields: Vec<(Arc<str>, Value)>) -> Value {
-        Value { ty: SqlType::Composite(TypeId::RECORD), datum: Datum::Row(Arc::new(Row { ty: None, fields })) }
+        Value { ty: SqlType::Composite(TypeId::RECORD), datum: Datum::Row(Arc::new(Row { ty: None, fields, columns: None })) }
+    }
+
+    /// A row of a query, without a declared type.
+    pub(crate) fn record_of(columns: &Columns, values: Vec<Value>) -> Value {
+        let fields = columns.iter().map(|column| column.name.clone()).zip(values).collect();
+        Value {
+            ty: SqlType::Composite(TypeId::RECORD),
+            datum: Datum::Row(Arc::new(Row { ty: None, fields, columns: Some(columns.clone()) })),
+        }
     }
 
     /// A row of a declared type.
     pub fn row(ty: &Arc<RowType>, values: impl IntoIterator<Item = Value>) -> Value {
         let fields = ty.fields.iter().map(|(name, _)| name.clone()).zip(values).collect();
-        Value { ty: SqlType::Composite(ty.id), datum: Datum::Row(Arc::new(Row { ty: Some(ty.clone()), fields })) }
+        Value { ty: SqlType::Composite(ty.id), datum: Datum::Row(Arc::new(Row { ty: Some(ty.clone()), fields, columns: None })) }
     }
 
     /// Whether it is NULL.

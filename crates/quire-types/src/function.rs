@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::{Catalog, FunctionId, GroupedMap, RightsTarget, SchemaId, SqlType, TableId, TypeId, ViewRead};
+use crate::{Catalog, Collation, FunctionId, GroupedMap, RightsTarget, SchemaId, SqlType, TableId, TypeId, ViewRead};
 
 /// A function, procedure or aggregate that users define.
 #[derive(Clone, Debug, PartialEq)]
@@ -41,6 +41,8 @@ pub struct FunctionDef {
     pub rows: Option<f32>,
     /// SET: what parameters are while it runs.
     pub settings: Vec<(String, String)>,
+    /// In the copy for one call: the collation of the arguments, unless that is the database's. The catalog stores none.
+    pub call_collation: Option<Collation>,
 }
 
 /// What something is that users call.
@@ -284,6 +286,7 @@ impl FunctionDef {
             cost: None,
             rows: None,
             settings: vec![],
+            call_collation: None,
         }
     }
 

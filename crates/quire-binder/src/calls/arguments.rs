@@ -121,7 +121,7 @@ impl Binder<'_> {
             _ => {}
         }
         let (ty, columns) = self.result_of(&function, &substitution)?;
-        Ok((Call { function, args: values, columns, form }, ty))
+        Ok((Call { columns, form, ..Call::new(function, values) }, ty))
     }
 
     fn default_argument(&mut self, function: &Function, place: usize, ty: Type) -> Result<Expr> {

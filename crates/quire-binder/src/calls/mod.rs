@@ -82,7 +82,7 @@ impl Binder<'_> {
         match self.meaning(&name, &args) {
             Ok(Meaning::Function(candidate)) if candidate.function.is_procedure() => {
                 let (mut call, _) = self.apply(candidate, args)?;
-                call.args.iter_mut().try_for_each(|arg| self.apply_collations(arg).map(drop))?;
+                self.apply_collations_to_call(&mut call)?;
                 Ok(call)
             }
             Ok(_) => {
@@ -238,7 +238,7 @@ impl Binder<'_> {
         } else if self.options.expands
             && matches!(call.function, Function::User(_))
             && self.clause() != Clause::FromFunction
-            && let Some(body) = self.inline(&call, ty)?
+            && let Some(body) = self.inline(&mut call, ty)?
         {
             return Ok(body.at(at));
         }

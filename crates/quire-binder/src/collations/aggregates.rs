@@ -2,22 +2,29 @@
 
 use super::derivation::{Derivation, needs_deterministic};
 use super::keys::{KEY_FUNCTION, Purpose, arguments, is_repeatable};
+use super::nested::NONDETERMINISTIC;
 use crate::builtins::{self, FunctionKind};
 use crate::tree::walk::NodeMut;
-use crate::tree::{Aggregate, Call, Case, Expr, ExprKind, Function, Id, Select, SortKey, Test, Volatility, Window};
+use crate::tree::{Aggregate, Call, Case, Constant, Expr, ExprKind, Function, Id, Select, SortKey, Test, Volatility, Window};
 use crate::{Binder, Result, Type};
 
 impl Aggregate {
     /// The sort key by which a `min` or `max` of texts chooses under a collation; `None` for any other aggregate.
     pub fn collated_key(&self) -> Option<Expr> {
         let ("quire_min_by" | "quire_max_by", [value, rules @ ..]) = (self.call.function.name(), &self.call.args[..]) else { return None };
-        let is_of_texts = value.ty == Type::TEXT && matches!(self.call.function, Function::Builtin(_));
+        let is_of_texts = value.ty == Type::TEXT && rules.len() == 2 && matches!(self.call.function, Function::Builtin(_));
         is_of_texts.then(|| super::keys::call(KEY_FUNCTION, [value].into_iter().chain(rules).cloned().collect()))
     }
 
     /// Whether DISTINCT goes by the keys of ORDER BY alone, because different arguments may be equal under their collation.
     pub fn is_distinct_by_order(&self) -> bool {
-        let is_nondeterministic = |key: &Expr| matches!(&key.kind, ExprKind::Call(call) if call.function.name() == KEY_FUNCTION && call.args.last() == Some(&Expr::boolean(false)));
+        let is_nondeterministic = |key: &Expr| match &key.kind {
+            ExprKind::Call(call) if call.function.name() == KEY_FUNCTION => match call.args.last().and_then(Expr::as_constant) {
+                Some(Constant::Text(list)) => list.contains(NONDETERMINISTIC),
+                last => last == Some(&Constant::Boolean(false)),
+            },
+            _ => false,
+        };
         self.distinct && self.order.iter().any(|order| is_nondeterministic(&order.key))
     }
 }
@@ -115,6 +122,7 @@ impl Binder<'_> {
                 self.collate_all(&mut call.args.iter_mut())?
             }
         };
+        let is_of_user = matches!(call.function, Function::User(_));
         match (name, &mut call.args[..]) {
             ("count", [value]) if *distinct => {
                 *value = self.compared_key(value, &derivation, Purpose::Equality)?.unwrap_or_else(|| value.take())
@@ -123,12 +131,16 @@ impl Binder<'_> {
                 if ty.is_collatable(self.catalog)
                     && let Some(rules) = self.rules_for(&derivation, "string comparison")? =>
             {
-                call.function = Function::Builtin(&builtins::functions_named(&format!("quire_{name}_by"))[0]);
-                call.args.extend(arguments(&rules));
+                choose_by(call, name, arguments(&rules).into());
             }
+            ("min" | "max", _) if let Some(list) = self.listed_collations(*ty, &derivation, Purpose::Order) => {
+                choose_by(call, name, vec![list]);
+            }
+            _ if is_of_user => call.collation = self.collation_for_function(call, &derivation),
             _ => {}
         }
-        self.collations.columns.insert(id, derivation);
+        let is_of_other_row = is_of_user && matches!(derivation, Derivation::Fields(_));
+        self.collations.columns.insert(id, if is_of_other_row { Derivation::Default } else { derivation });
         Ok(())
     }
 
@@ -142,4 +154,11 @@ impl Binder<'_> {
         }
         Ok(())
     }
+}
+
+/// Makes a `min` or `max` choose under the collations that these further arguments name.
+fn choose_by(call: &mut Call, name: &str, rules: Vec<Expr>) {
+    call.args.extend(rules);
+    let signature = builtins::functions_named(&format!("quire_{name}_by")).iter().find(|own| own.arguments.len() == call.args.len());
+    call.function = Function::Builtin(signature.expect("there is a signature for one collation, and one for a list"));
 }

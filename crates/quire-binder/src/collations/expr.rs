@@ -4,6 +4,7 @@ use quire_types::{Collation, TextObjectKind};
 
 use super::derivation::{Derivation, needs_deterministic};
 use super::keys::{KEY_FUNCTION, Purpose, arguments, call, cast, is_repeatable};
+use super::nested::{nested_choice, nested_key};
 use crate::builtins::{self, Operator};
 use crate::tree::walk::{NodeMut, VisitMut};
 use crate::tree::{Case, Choice, Expr, ExprKind, Function, Step, SubqueryKind};
@@ -42,12 +43,12 @@ impl Binder<'_> {
                 self.collate_expr(value).map(|_| self.derivation_of_type(ty))?
             }
             ExprKind::Part(row, Step::Field(place, _)) => {
-                self.collate_expr(row)?;
-                let column = self.table_of_rows(row.ty).and_then(|table| table.columns.get(*place));
-                column.map_or_else(|| self.derivation_of_type(ty), |column| Derivation::implicit(column.collation.as_ref()))
+                let of_row = self.collate_expr(row)?;
+                self.derivation_of_field((row.ty, &of_row), *place, ty)
             }
             ExprKind::Row(fields) => {
-                fields.iter_mut().try_for_each(|(_, field)| self.collate_expr(field).map(drop)).map(|()| Derivation::Default)?
+                let fields = fields.iter_mut().map(|(_, field)| self.collate_expr(field)).collect::<Result<Vec<_>>>()?;
+                if ty.is(Type::RECORD) { Derivation::of_fields(&fields) } else { Derivation::Default }
             }
             ExprKind::RowComparison(pairs) => {
                 for (operator, pair) in pairs {
@@ -69,7 +70,12 @@ impl Binder<'_> {
             }
             _ => self.collate_operation(expr)?,
         };
-        Ok(if ty.is_collatable(self.catalog) { derivation } else { Derivation::Default })
+        let fits_type = match derivation {
+            // The whole row of a view has a type with a name, which does not know the collations.
+            Derivation::Fields(_) => matches!(ty.plain(), Type::RECORD | Type::RECORD_ARRAY) || expr.as_column().is_some(),
+            _ => ty.is_collatable(self.catalog),
+        };
+        Ok(if fits_type { derivation } else { Derivation::Default })
     }
 
     /// The common derivation of several expressions.
@@ -92,10 +98,10 @@ impl Binder<'_> {
             ExprKind::Distinct(operator, pair) | ExprKind::Quantified(operator, _, pair) => {
                 self.collate_operator(operator, &mut pair[..], &derivation)?
             }
-            ExprKind::NullIf(equals, pair) if derivation.collation().is_some_and(|own| !own.is_deterministic) => {
-                if !is_repeatable(&pair[0]) {
-                    return Err(needs_deterministic("such an argument of NULLIF").with_hint("Select the argument in a subquery."));
-                }
+            ExprKind::NullIf(_, pair) if derivation.forbids_bytes() && !is_repeatable(&pair[0]) => {
+                return Err(needs_deterministic("such an argument of NULLIF").with_hint("Select the argument in a subquery."));
+            }
+            ExprKind::NullIf(equals, pair) if self.has_equal_spellings(ty, &derivation) && is_repeatable(&pair[0]) => {
                 let (mut equals, mut operands) = (*equals, pair.to_vec());
                 self.collate_operator(&mut equals, &mut operands, &derivation)?;
                 let branches = vec![[Expr::new(ExprKind::Operator(equals, operands), Type::BOOL), Expr::null(ty)]];
@@ -109,6 +115,18 @@ impl Binder<'_> {
                     *expr = cast(call("quire_collated_choice", args.collect()), ty);
                 }
             }
+            ExprKind::Choice(choice @ (Choice::Greatest | Choice::Least), values) => {
+                if let Some(list) = self.listed_collations(ty, &derivation, Purpose::Order) {
+                    *expr = nested_choice(*choice, std::mem::take(values), list, ty);
+                }
+            }
+            ExprKind::Call(call) if matches!(call.function, Function::User(_)) => {
+                self.collate_user_call(expr, &derivation)?;
+                // The fields of the result have nothing to do with those of an argument.
+                if matches!(derivation, Derivation::Fields(_)) {
+                    return Ok(self.derivation_of_type(ty));
+                }
+            }
             _ => self.collate_call(expr, &derivation)?,
         }
         Ok(if matches!(derivation, Derivation::Default) { self.derivation_of_type(ty) } else { derivation })
@@ -116,6 +134,7 @@ impl Binder<'_> {
 
     pub(super) fn collate_operator(&self, operator: &mut &'static Operator, operands: &mut [Expr], derivation: &Derivation) -> Result<()> {
         if !operands.iter().all(|operand| operand.ty.is_collatable(self.catalog)) {
+            self.collate_nested_operator(operator, operands, derivation);
             return Ok(());
         }
         let purpose = match operator.name.trim_start_matches('!') {
@@ -158,7 +177,7 @@ impl Binder<'_> {
             return Ok(());
         }
         match signature.name {
-            KEY_FUNCTION => args[0] = self.bare_text(args[0].take()),
+            KEY_FUNCTION if args.len() > 2 => args[0] = self.bare_text(args[0].take()),
             name @ ("lower" | "upper") => {
                 // Among the locales of libc, only those with a dotless i have letters of their own.
                 let rules = self.rules_for(derivation, &format!("{name}() function"))?;
@@ -189,7 +208,12 @@ impl Binder<'_> {
     }
 
     fn require_deterministic(&self, derivation: &Derivation, operation: &str) -> Result<()> {
-        if derivation.collation().is_some_and(|own| !own.is_deterministic) { Err(needs_deterministic(operation)) } else { Ok(()) }
+        if derivation.forbids_bytes() { Err(needs_deterministic(operation)) } else { Ok(()) }
+    }
+
+    /// Whether values with different bytes may be equal under a collation, their own or one within them.
+    pub(super) fn has_equal_spellings(&self, ty: Type, derivation: &Derivation) -> bool {
+        self.listed_collations(ty, derivation, Purpose::Equality).is_some()
     }
 
     /// What a sort or a group compares in the place of a value whose collations are applied; `None` if that is the value itself.
@@ -197,11 +221,16 @@ impl Binder<'_> {
     pub(super) fn compared_key(&mut self, value: &Expr, derivation: &Derivation, purpose: Purpose) -> Result<Option<Expr>> {
         if let ExprKind::Row(fields) = &value.kind {
             let mut keys = fields.clone();
-            keys.iter_mut().try_for_each(|(_, field)| self.collate_key(field, purpose))?;
+            for (place, (_, field)) in keys.iter_mut().enumerate() {
+                let own = self.derivation_of_field((value.ty, derivation), place, field.ty);
+                *field = self.compared_key(field, &own, purpose)?.unwrap_or_else(|| field.take());
+            }
             return Ok((keys != *fields).then(|| self.row(keys)));
         }
-        let rules =
-            self.rules_for_key(derivation, value.at)?.filter(|rules| purpose.needs_key(rules) && value.ty.is_collatable(self.catalog));
+        if !value.ty.is_collatable(self.catalog) {
+            return Ok(self.listed_collations(value.ty, derivation, purpose).map(|list| nested_key(value.clone(), &list)));
+        }
+        let rules = self.rules_for_key(derivation, value.at)?.filter(|rules| purpose.needs_key(rules));
         Ok(rules.map(|rules| self.collation_key(value.clone(), &rules)))
     }
 

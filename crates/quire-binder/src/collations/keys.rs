@@ -2,6 +2,7 @@
 
 use quire_types::{Catalog, Collation, ConstraintKind, IndexForm, IndexKey, IndexMethod, KeyPart, SqlType, TableDef};
 
+use super::nested::entry;
 use crate::tree::{Call, CastContext, Expr, ExprKind, Function};
 use crate::{Binder, Type, builtins, stored};
 
@@ -38,11 +39,16 @@ fn index_key(catalog: &Catalog, table: &TableDef, key: &IndexKey, purpose: Purpo
         KeyPart::Column(id) => table.column(*id).map(|column| (format!("\"{}\"", column.name.replace('"', "\"\"")), column.ty))?,
         KeyPart::Expression { sql, ty } => (stored::current(sql).unwrap_or_else(|| sql.clone()), *ty),
     };
-    if !ty.is_collatable() || ty.element().is_some() || key.class.as_ref().is_some_and(|class| class.ends_with("pattern_ops")) {
+    if !(ty.is_collatable() || ty == SqlType::Jsonb)
+        || ty.element().is_some()
+        || key.class.as_ref().is_some_and(|class| class.ends_with("pattern_ops"))
+    {
         return None;
     }
     let value = if ty == SqlType::Citext { format!("pg_catalog.quire_collated_lower({value}, 'und')") } else { value };
-    let sql = format!("pg_catalog.{KEY_FUNCTION}({value}, '{}', {})", rules.locale, rules.is_deterministic);
+    let rules =
+        if ty == SqlType::Jsonb { format!("'{}'", entry("", &rules)) } else { format!("'{}', {}", rules.locale, rules.is_deterministic) };
+    let sql = format!("pg_catalog.{KEY_FUNCTION}({value}, {rules})");
     Some(IndexKey { part: KeyPart::Expression { sql, ty: SqlType::Bytea }, class: None, collation: None, ..key.clone() })
 }
 

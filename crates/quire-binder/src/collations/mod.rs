@@ -6,7 +6,9 @@
 mod aggregates;
 mod derivation;
 mod expr;
+mod functions;
 mod keys;
+mod nested;
 mod query;
 
 use std::collections::HashMap;
@@ -36,10 +38,15 @@ impl<'a> Binder<'a> {
         if self.has_collations() { Ok(self.collate_expr(expr)?.collation()) } else { Ok(None) }
     }
 
-    /// Makes a statement ready to run, and notes the collations of its result among the findings.
+    /// Makes a statement ready to run, and gives the columns of its result their collations.
     pub fn apply_collations_to(&mut self, statement: &mut Statement) -> Result<()> {
         if self.has_collations() {
-            self.findings.collations = self.collate_statement(statement)?.iter().map(Derivation::collation).collect();
+            let derivations = self.collate_statement(statement)?;
+            let columns = match statement {
+                Statement::Query(query) => &mut query.columns[..],
+                Statement::Change(change) => change.returning.as_mut().map_or(&mut [][..], |returning| &mut returning.columns[..]),
+            };
+            columns.iter_mut().zip(derivations).for_each(|(column, own)| column.collation = own.collation());
         }
         Ok(())
     }
@@ -69,7 +76,8 @@ impl<'a> Binder<'a> {
     /// Gives a parameter the collation of the variable that it stands for.
     pub fn note_parameter_collation(&mut self, place: usize, collation: &Collation) {
         self.collations.is_met = true;
-        self.collations.parameters.insert(place, Derivation::implicit(Some(collation)));
+        let derivation = self.derivation_of_variable(collation);
+        self.collations.parameters.insert(place, derivation);
     }
 
     /// Notes that the statement has a value of a type.
@@ -77,10 +85,17 @@ impl<'a> Binder<'a> {
         self.collations.is_met |= self.brings_collation(ty);
     }
 
+    /// Whether a type, or an element or a field of it, has a collation other than the database's.
+    #[recursive::recursive]
     fn brings_collation(&self, ty: Type) -> bool {
-        !ty.is_builtin()
-            && (ty.domain_collation(self.catalog).is_some()
-                || self.table_of_rows(ty).is_some_and(|table| table.collations().next().is_some()))
+        if ty.is_builtin() {
+            return false;
+        }
+        let has_collated_column = |row: Type| self.table_of_rows(row).is_some_and(|table| table.collations().next().is_some());
+        let inner = ty.element(self.catalog).unwrap_or(ty).base(self.catalog);
+        ty.domain_collation(self.catalog).is_some()
+            || has_collated_column(inner)
+            || inner.attributes(self.catalog).is_some_and(|fields| fields.iter().any(|(_, field)| self.brings_collation(*field)))
     }
 
     fn table_of_rows(&self, ty: Type) -> Option<&'a TableDef> {

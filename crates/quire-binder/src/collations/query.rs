@@ -3,8 +3,8 @@
 use super::derivation::{Derivation, needs_deterministic};
 use super::keys::{Purpose, cast, is_repeatable};
 use crate::tree::{
-    Body, Change, Column, Cte, Distinct, Expr, ExprKind, FromItem, Position, Query, Relation, Select, SetOperation, SetOperator, Source,
-    Statement, SubqueryKind,
+    Body, Change, Column, Cte, Distinct, Expr, ExprKind, FromItem, HiddenColumn, Position, Query, Relation, Select, SetOperation,
+    SetOperator, Source, Statement, SubqueryKind,
 };
 use crate::{Binder, Result, Type};
 
@@ -36,7 +36,7 @@ impl Binder<'_> {
         {
             query.with.iter_mut().try_for_each(|cte| self.collate_cte(cte))?;
             let first = self.collate_query(&mut union.queries[0])?;
-            if !union.all && has_nondeterministic(&first) {
+            if !union.all && first.iter().any(Derivation::forbids_bytes) {
                 return Err(needs_deterministic("a recursive UNION").with_hint("Use UNION ALL, or COLLATE \"C\"."));
             }
             self.collations.results.insert(cte.id, first);
@@ -55,9 +55,12 @@ impl Binder<'_> {
                 let mut all = vec![];
                 for function in functions {
                     let own = self.collate_expr(&mut function.expr)?;
-                    match self.table_of_rows(function.expr.ty).filter(|_| function.fields.is_some()) {
-                        Some(table) => all.extend(table.columns.iter().map(|column| Derivation::implicit(column.collation.as_ref()))),
-                        None => all.extend(vec![own; function.fields.unwrap_or(1)]),
+                    let Some(count) = function.fields else {
+                        all.push(own);
+                        continue;
+                    };
+                    for (place, column) in relation.columns.iter().skip(all.len()).take(count).enumerate() {
+                        all.push(self.derivation_of_field((function.expr.ty, &own), place, column.ty));
                     }
                 }
                 all
@@ -70,6 +73,7 @@ impl Binder<'_> {
             }
         };
         self.export(&relation.columns, &derivations);
+        self.collations.columns.insert(HiddenColumn::WholeRow.id(relation.id), Derivation::of_fields(&derivations));
         Ok(())
     }
 
@@ -94,7 +98,11 @@ impl Binder<'_> {
             }
             Body::SetOperation(operation) => {
                 let derivations = self.collate_operands(operation, query.columns.len())?;
-                if compares_rows(operation) && has_nondeterministic(&derivations) {
+                let needs_keys = match operation.all {
+                    true => derivations.iter().any(Derivation::forbids_bytes),
+                    false => query.columns.iter().zip(&derivations).any(|(column, own)| self.has_equal_spellings(column.ty, own)),
+                };
+                if compares_rows(operation) && needs_keys {
                     query.body = Body::Select(Box::new(self.set_operation_by_keys(operation, &query.columns, &derivations)?));
                 }
                 derivations
@@ -156,9 +164,10 @@ impl Binder<'_> {
 
     /// Adds the keys that ORDER BY and DISTINCT compare to a query's targets.
     fn collate_order(&mut self, query: &mut Query, derivations: &[Derivation]) -> Result<()> {
-        let (compared, mut keys) = (compared_places(query), vec![]);
+        let (compared, mut keys, mut is_nondeterministic) = (compared_places(query), vec![], false);
         for &(place, purpose) in &compared {
             let target = if let Body::Select(select) = &query.body { select.targets[place].clone() } else { query.columns[place].expr() };
+            is_nondeterministic |= self.has_equal_spellings(target.ty, &derivations[place]);
             keys.extend(self.compared_key(&target, &derivations[place], purpose)?.map(|key| (place, key)));
         }
         let width = query.columns.len();
@@ -170,7 +179,6 @@ impl Binder<'_> {
                 return self.collate_order(query, derivations);
             }
         };
-        let is_nondeterministic = has_nondeterministic(derivations) || keys.iter().any(|(_, key)| key.ty.is(Type::RECORD));
         if select.distinct == Some(Distinct::Rows) && is_nondeterministic {
             select.distinct = Some(Distinct::On(compared.iter().map(|(place, _)| *place).collect()));
         }
@@ -204,7 +212,13 @@ impl Binder<'_> {
     }
 
     fn query_of_body(&mut self, body: Body, types: &[Type]) -> Query {
-        let column = |(number, ty): (usize, &Type)| Column { id: self.new_id(), name: format!("column{number}"), ty: *ty, origin: None };
+        let column = |(number, ty): (usize, &Type)| Column {
+            id: self.new_id(),
+            name: format!("column{number}"),
+            ty: *ty,
+            origin: None,
+            collation: None,
+        };
         Query::new(body, (1..).zip(types).map(column).collect())
     }
 
@@ -229,10 +243,6 @@ fn compared_places(query: &Query) -> Vec<(usize, Purpose)> {
 
 fn compares_rows(operation: &SetOperation) -> bool {
     operation.operator != SetOperator::Union || !operation.all
-}
-
-fn has_nondeterministic(derivations: &[Derivation]) -> bool {
-    derivations.iter().filter_map(Derivation::collation).any(|collation| !collation.is_deterministic)
 }
 
 fn not(condition: Expr) -> Expr {

@@ -40,6 +40,8 @@ pub(crate) enum Leniency {
     PartitionArbiter,
     /// The query engine's form of one of PostgreSQL's functions: `date_bin` without an origin, `first_value(a ORDER BY b)`.
     EngineCall,
+    /// The collation of a function's argument or variable yields: to another column's collation, and to bytes in LIKE and its kind.
+    VariableCollation,
 }
 
 impl Binder<'_> {

@@ -233,7 +233,13 @@ impl Binder<'_> {
     }
 
     fn result_column(&mut self, name: String, value: &Expr) -> Column {
-        Column { id: self.new_id(), name, ty: value.ty, origin: value.as_column().and_then(|id| self.scope.info(id).origin) }
+        Column {
+            id: self.new_id(),
+            name,
+            ty: value.ty,
+            origin: value.as_column().and_then(|id| self.scope.info(id).origin),
+            collation: None,
+        }
     }
 
     /// A query as a relation that no name means.

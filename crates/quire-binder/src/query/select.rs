@@ -245,7 +245,7 @@ impl Binder<'_> {
         for place in 0..width {
             let (values, ty) = self.unify(rows.iter_mut().map(|row| row[place].take()).collect(), "VALUES")?;
             rows.iter_mut().zip(values).for_each(|(row, value)| row[place] = value);
-            columns.push(Column { id: self.new_id(), name: format!("column{}", place + 1), ty, origin: None });
+            columns.push(Column { id: self.new_id(), name: format!("column{}", place + 1), ty, origin: None, collation: None });
         }
         Ok(Query::new(Body::Values(rows), columns))
     }

@@ -69,7 +69,7 @@ impl Binder<'_> {
                     self.cast_column(side, place, ty)?;
                 }
             }
-            columns.push(Column { id: self.new_id(), name: left.columns[place].name.clone(), ty, origin: None });
+            columns.push(Column { id: self.new_id(), name: left.columns[place].name.clone(), ty, origin: None, collation: None });
         }
         Ok(columns)
     }

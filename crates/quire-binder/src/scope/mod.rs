@@ -268,7 +268,8 @@ impl Binder<'_> {
         let id = self.new_id();
         let info = IdInfo { value: Some((ValueKind::Column, self.scope.depth())), relation: Some(id), ..IdInfo::default() };
         self.scope.ids.extend(HiddenColumn::ALL.map(|_| info));
-        let columns = columns.into_iter().map(|(name, ty)| Column { id: self.scope.add_id(info), name, ty, origin: None }).collect();
+        let columns =
+            columns.into_iter().map(|(name, ty)| Column { id: self.scope.add_id(info), name, ty, origin: None, collation: None }).collect();
         Relation { id, name: name.to_string(), columns, row_type, is_lateral: false, source }
     }
 

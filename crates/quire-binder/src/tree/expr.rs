@@ -152,6 +152,10 @@ pub struct Call {
     /// The fields of the `record` that the call returns, by OUT arguments or by a column definition list.
     pub columns: Vec<(String, Type)>,
     pub form: CallForm,
+    /// The collation that a user's function gives its arguments and variables, unless that is the database's.
+    pub collation: Option<quire_types::Collation>,
+    /// The body of a SQL function over texts, until [`crate::collations`] inlines it. Walks do not enter it.
+    pub body: Option<Box<Expr>>,
 }
 
 /// How a call was written.
@@ -228,7 +232,7 @@ impl Function {
 
 impl Call {
     pub fn new(function: Function, args: Vec<Expr>) -> Call {
-        Call { function, args, columns: vec![], form: CallForm::default() }
+        Call { function, args, columns: vec![], form: CallForm::default(), collation: None, body: None }
     }
 }
 

@@ -48,6 +48,8 @@ pub struct Column {
     pub ty: Type,
     /// The oid of the table or view that has the column, and the column's number there, from 1. Clients are told both.
     pub origin: Option<(u32, i16)>,
+    /// Of a statement's result, once collations are applied: the column's collation, unless that is the database's.
+    pub collation: Option<quire_types::Collation>,
 }
 
 impl Column {

@@ -17,7 +17,7 @@ mod write;
 pub(crate) use write::{array, object};
 
 mod order;
-pub(crate) use order::{contains, first_key_of, sort_key, with_fewest_digits};
+pub(crate) use order::{collated_sort_key, contains, first_key_of, sort_key, with_fewest_digits};
 
 mod change;
 pub(crate) use change::{Change, at_path, concatenated, delete_at, delete_keys, delete_path, set, without_nulls};

@@ -1,6 +1,7 @@
 //! How `jsonb` values compare.
 
 use super::write::key_order;
+use crate::collation::Collator;
 use quire_types::json::{Kind, items, kind, members, plain};
 
 /// Bytes that compare as the values do in Postgres: equal for equal values, `1` and `1.0` among them.
@@ -8,13 +9,18 @@ use quire_types::json::{Kind, items, kind, members, plain};
 /// Objects are greater than arrays, and both than truths, numbers, strings and null, in this order. What has more items or members is greater.
 /// A value by itself is to Postgres an array of one that is less than all others of one: so an empty array is less than it.
 pub(crate) fn sort_key(value: &str, out: &mut Vec<u8>) {
+    collated_sort_key(value, None, out);
+}
+
+/// [`sort_key`] in a database whose collation orders the strings and the names of members.
+pub(crate) fn collated_sort_key(value: &str, collator: Option<&Collator>, out: &mut Vec<u8>) {
     match kind(value) {
-        Kind::Object => write(value, out),
-        Kind::Array => write_items(value, Some(1), out),
+        Kind::Object => write(value, collator, out),
+        Kind::Array => write_items(value, Some(1), collator, out),
         _ => {
             out.push(Kind::Array as u8);
             out.extend_from_slice(&[0, 0, 0, 1, 0]);
-            write(value, out);
+            write(value, collator, out);
         }
     }
 }
@@ -24,16 +30,16 @@ pub(crate) fn first_key_of(kind: u8) -> Vec<u8> {
     vec![Kind::Array as u8, 0, 0, 0, 1, 0, kind]
 }
 
-fn write(value: &str, out: &mut Vec<u8>) {
+fn write(value: &str, collator: Option<&Collator>, out: &mut Vec<u8>) {
     quire_kit::cancel::checkpoint();
     let kind = kind(value);
     if kind == Kind::Array {
-        return write_items(value, None, out);
+        return write_items(value, None, collator, out);
     }
     out.push(kind as u8);
     match kind {
         Kind::Null | Kind::Array => {}
-        Kind::String => write_text(value, out),
+        Kind::String => write_text(value, collator, out),
         Kind::Number => write_number(value, out),
         Kind::Bool => out.push(u8::from(value == "true")),
         Kind::Object => {
@@ -41,8 +47,8 @@ fn write(value: &str, out: &mut Vec<u8>) {
             out.extend_from_slice(&[0; 4]);
             let mut count = 0;
             for (key, value) in members(value) {
-                write_text(key, out);
-                write(value, out);
+                write_text(key, collator, out);
+                write(value, collator, out);
                 count += 1;
             }
             out[length..length + 4].copy_from_slice(&u32::to_be_bytes(count));
@@ -50,22 +56,25 @@ fn write(value: &str, out: &mut Vec<u8>) {
     }
 }
 
-fn write_items(array: &str, mark: Option<u8>, out: &mut Vec<u8>) {
+fn write_items(array: &str, mark: Option<u8>, collator: Option<&Collator>, out: &mut Vec<u8>) {
     out.push(Kind::Array as u8);
     let length = out.len();
     out.extend_from_slice(&[0; 4]);
     out.extend(mark);
     let mut count = 0;
     for item in items(array) {
-        write(item, out);
+        write(item, collator, out);
         count += 1;
     }
     out[length..length + 4].copy_from_slice(&u32::to_be_bytes(count));
 }
 
 /// No text has a zero byte, which so ends it.
-fn write_text(string: &str, out: &mut Vec<u8>) {
-    out.extend_from_slice(plain(string).as_bytes());
+fn write_text(string: &str, collator: Option<&Collator>, out: &mut Vec<u8>) {
+    match collator {
+        Some(collator) => collator.write_key(&plain(string), out),
+        None => out.extend_from_slice(plain(string).as_bytes()),
+    }
     out.push(0);
 }
 

@@ -10,7 +10,7 @@ use crate::keywords::is_reserved;
 use crate::scanner::Kind as TokenKind;
 use crate::scope::{Means, VariableId};
 use crate::tree::{Cursor, Expression, Kind, Special, Variable};
-use crate::value::{Scalar, Type};
+use crate::value::{CollationSource, Scalar, Type};
 
 impl Parser<'_> {
     /// A new variable of the innermost block.
@@ -18,16 +18,7 @@ impl Parser<'_> {
         let id = VariableId(self.variables.len());
         self.name_variable(name, id, ty.is_row());
         let name = Arc::from(name);
-        self.variables.push(Variable {
-            name,
-            ty,
-            is_constant: false,
-            is_not_null: false,
-            default: None,
-            collation: None,
-            cursor: None,
-            line,
-        });
+        self.variables.push(Variable { name, ty, is_constant: false, is_not_null: false, default: None, cursor: None, line });
         id
     }
 
@@ -139,8 +130,10 @@ impl Parser<'_> {
             return Err(self.unexpected());
         }
         let is_constant = self.word("constant");
-        let ty = self.data_type()?;
-        let collation = self.word("collate").then(|| self.collation()).transpose()?;
+        let mut ty = self.data_type()?;
+        if let (Some(name), Type::Scalar(scalar)) = (self.word("collate").then(|| self.collation()).transpose()?, &mut ty) {
+            scalar.collation = CollationSource::Written(name.into());
+        }
         let not_null_at = self.start();
         let is_not_null = self.word("not");
         if is_not_null {
@@ -160,7 +153,6 @@ impl Parser<'_> {
         let id = self.declare(&name, ty, line);
         let variable = &mut self.variables[id.0];
         (variable.is_constant, variable.is_not_null, variable.default) = (is_constant, is_not_null, default);
-        variable.collation = collation;
         Ok(())
     }
 

@@ -4,6 +4,7 @@ use quire_types::SqlType;
 
 use super::{Flow, Frame};
 use crate::error::{Error, Sqlstate};
+use crate::host::Columns;
 use crate::query::Query;
 use crate::tree::{Block, Case, Condition, Expression, ForInteger, Handler, Source, Statement, Target};
 use crate::value::{Datum, Type, Value};
@@ -286,7 +287,7 @@ impl<'f> Frame<'f, '_> {
                         return Err(Error::new("42804", "cannot assign non-composite value to a row variable"));
                     };
                     let values = row.fields.iter().map(|(_, value)| value.clone()).collect();
-                    self.store_row(target, &[], Some(values))?;
+                    self.store_row(target, &Columns::default(), Some(values))?;
                 }
             }
             if let Turn::Leave(flow) = turn(self.body(body).await?, label) {

@@ -12,7 +12,7 @@ use crate::parser::Sql;
 use crate::query::{Query, Variables};
 use crate::scope::{Reference, VariableId};
 use crate::tree::{Expression, Prepared};
-use crate::value::{Type, Value};
+use crate::value::{CollationSource, Datum, Type, Value};
 
 impl<'f> Frame<'f, '_> {
     #[inline]
@@ -99,13 +99,25 @@ impl<'f> Frame<'f, '_> {
 
     fn mention(&self, name: Vec<String>, reference: &Reference) -> Mention {
         let variable = &self.function.variables[reference.variable.0];
-        let declared = match (&variable.ty, &reference.field) {
-            (Type::Scalar(scalar), None) => scalar.declared,
-            (Type::Row(row), Some(field)) => row.fields.iter().find(|(name, _)| name == field).and_then(|(_, scalar)| scalar.declared),
-            _ => None,
+        let (declared, collation) = match (&variable.ty, &reference.field) {
+            (Type::Scalar(scalar), None) => (scalar.declared, scalar.collation.clone()),
+            (_, None) => (None, CollationSource::Type),
+            (ty, Some(field)) => {
+                let own = if let Type::Row(row) = ty { row.fields.iter().find(|(name, _)| name == field) } else { None };
+                (own.and_then(|(_, scalar)| scalar.declared), self.collation_of_field(reference.variable, field).unwrap_or_default())
+            }
         };
-        let row = reference.field.as_ref().and(self.variables().row_type(reference.variable)).map(|row| row.id);
-        Mention { name, declared, row, collation: variable.collation.clone() }
+        Mention { name, declared, collation }
+    }
+
+    /// As in PostgreSQL, the field of a record keeps the collation that it has when the SQL runs for the first time.
+    fn collation_of_field(&self, id: VariableId, field: &str) -> Option<CollationSource> {
+        let row = if let Datum::Row(row) = &self.values[id.0].datum { Some(row) } else { None };
+        if let Some(ty) = self.variables().row_type(id).or_else(|| row?.ty.as_ref()) {
+            return Some(CollationSource::Field(ty.id, field.into()));
+        }
+        let column = row?.columns.as_ref()?.iter().find(|column| *column.name == *field)?;
+        column.collation.clone().map(CollationSource::Known)
     }
 
     /// Runs SQL of the function, for at most so many rows.
@@ -119,7 +131,7 @@ impl<'f> Frame<'f, '_> {
 fn only_value(outcome: Outcome) -> Result<Value, Error> {
     match outcome.columns.as_deref().unwrap_or_default() {
         [_] if outcome.count > 1 => Err(Error::new("21000", "query returned more than one row")),
-        [(_, ty)] => Ok(outcome.row.and_then(|mut row| row.pop()).unwrap_or(Value::null(*ty))),
+        [column] => Ok(outcome.row.and_then(|mut row| row.pop()).unwrap_or(Value::null(column.ty))),
         columns => Err(Error::syntax(format!("query returned {} columns", columns.len()))),
     }
 }

@@ -195,7 +195,7 @@ impl<'f> Frame<'f, '_> {
                 let value = match (&self.function.returns, row.len()) {
                     (Type::Scalar(_), 1) => row.into_iter().next().unwrap_or(Value::null(SqlType::Text)),
                     (Type::Row(ty), _) => self.shaped(ty, row)?,
-                    _ => Value::record(columns.iter().map(|(name, _)| name.clone()).zip(row).collect()),
+                    _ => Value::record_of(&columns, row),
                 };
                 self.add(value)?;
             }

@@ -8,7 +8,7 @@ use quire_types::{SqlType, TypeId};
 use super::evaluate::shown_in;
 use super::{Flow, Frame};
 use crate::error::Error;
-use crate::host::{Computed, Part};
+use crate::host::{Columns, Computed, Part};
 use crate::scanner::{Kind, tokens};
 use crate::scope::VariableId;
 use crate::tree::{Expression, Place, Subscript, Target};
@@ -156,8 +156,8 @@ impl<'f> Frame<'f, '_> {
     }
 
     /// Assigns a row of a query; without one, NULLs.
-    pub(super) fn store_row(&mut self, target: &Target, columns: &[(Arc<str>, SqlType)], row: Option<Vec<Value>>) -> Result<(), Error> {
-        let row = row.unwrap_or_else(|| columns.iter().map(|(_, ty)| Value::null(*ty)).collect());
+    pub(super) fn store_row(&mut self, target: &Target, columns: &Columns, row: Option<Vec<Value>>) -> Result<(), Error> {
+        let row = row.unwrap_or_else(|| columns.iter().map(|column| Value::null(column.ty)).collect());
         match target {
             Target::List(places) => {
                 let mut values = row.into_iter();
@@ -166,7 +166,7 @@ impl<'f> Frame<'f, '_> {
             Target::Row(id) => {
                 let value = match &self.function.variables[id.0].ty {
                     Type::Row(ty) => self.shaped(ty, row)?,
-                    _ => Value::record(columns.iter().map(|(name, _)| name.clone()).zip(row).collect()),
+                    _ => Value::record_of(columns, row),
                 };
                 self.keep(*id, value)
             }

@@ -149,6 +149,7 @@ impl TryFrom<p::FunctionDef> for t::FunctionDef {
             cost: function.cost,
             rows: function.rows,
             settings: function.settings.into_iter().map(|setting| (setting.name, setting.value)).collect(),
+            call_collation: None,
         })
     }
 }

@@ -236,6 +236,7 @@ fn functions() -> Vec<CatalogChange> {
         cost: Some(10.0),
         rows: None,
         settings: vec![("search_path".into(), "a, b".into())],
+        call_collation: None,
     };
     let read =
         ViewRead { id: TableId(20_000), schema: "public".into(), name: "orders".into(), columns: vec![(ColumnId(4), "cost".into())] };

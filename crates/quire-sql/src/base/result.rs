@@ -45,13 +45,16 @@ pub struct OutputColumn {
     pub table_oid: u32,
     /// Its number in that table from 1, or 0.
     pub column_number: i16,
+    /// Its collation, unless that is the database's.
+    pub collation: Option<quire_types::Collation>,
 }
 
 /// What clients are told of a result's columns. As in PostgreSQL, a domain appears as its base type.
 pub(crate) fn output_columns(columns: &[Column], catalog: &Catalog) -> Arc<Vec<OutputColumn>> {
     let output = |column: &Column| {
         let (table_oid, column_number) = column.origin.unwrap_or_default();
-        OutputColumn { name: column.name.clone(), ty: WireType::new(column.ty.base(catalog), catalog), table_oid, column_number }
+        let ty = WireType::new(column.ty.base(catalog), catalog);
+        OutputColumn { name: column.name.clone(), ty, table_oid, column_number, collation: column.collation.clone() }
     };
     Arc::new(columns.iter().map(output).collect())
 }

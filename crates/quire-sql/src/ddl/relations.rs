@@ -143,7 +143,6 @@ impl StatementContext {
             return Err(SqlError::unsupported(format!("{what} with a WITH query that changes rows")));
         }
         self.admit_also(&bound.findings, transaction).await?;
-        let collations = bound.findings.collations.clone();
         let query = bound.into_query()?;
         if names.len() > query.columns.len() {
             return Err(SqlError::syntax("too many column names were specified"));
@@ -155,8 +154,8 @@ impl StatementContext {
             let default = declared.domain.and_then(|id| domain_default(&transaction.catalog().types, id));
             let mut def = ColumnDef { default, ..ColumnDef::new(ColumnId(i as u32 + 1), name, declared.ty) };
             declared.give_to(&mut def);
-            if let Some(derived) = collations.get(i).filter(|_| def.ty != SqlType::Name) {
-                def.collation.clone_from(derived);
+            if def.ty != SqlType::Name {
+                def.collation.clone_from(&column.collation);
             }
             columns.push(def);
         }

@@ -57,9 +57,10 @@ impl Procedure {
         }
         let (args, returned): (Vec<Type>, Vec<Type>) =
             (given.iter().map(|arg| arg.ty).collect(), results.iter().map(|(_, ty)| *ty).collect());
-        let function = instantiated(&def.0, &args, (Type::RECORD, &returned), catalog);
+        let function = instantiated(&def.0, (&args, call.collation.as_ref()), (Type::RECORD, &returned), catalog);
         let result = Arc::new(result_field(Type::RECORD, &results, catalog));
-        let columns: Vec<Column> = results.into_iter().map(|(name, ty)| Column { id: Id(0), name, ty, origin: None }).collect();
+        let columns: Vec<Column> =
+            results.into_iter().map(|(name, ty)| Column { id: Id(0), name, ty, origin: None, collation: None }).collect();
         let columns = (!columns.is_empty()).then(|| output_columns(&columns, catalog));
         Ok((Procedure { function, columns, result, targets }, select_values(binder, given)))
     }

@@ -256,7 +256,7 @@ fn of_part(whole: &Change, part: &Arc<TableDef>, catalog: &Catalog) -> Result<Ar
             Some(position) => relation.columns[position].clone(),
             None => {
                 next_id.0 += 1;
-                Column { id: next_id, name: own.name.clone(), ty: Type::of_column(own, catalog), origin: None }
+                Column { id: next_id, name: own.name.clone(), ty: Type::of_column(own, catalog), origin: None, collation: None }
             }
         };
         relation.columns = part.columns.iter().map(column).collect();

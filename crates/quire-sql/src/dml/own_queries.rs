@@ -137,7 +137,7 @@ pub(super) fn redirecting(from: &Source, to: &Source) -> impl FnMut(NodeMut<'_>)
 }
 
 pub(super) fn unnamed_column(id: Id, ty: Type) -> Column {
-    Column { id, name: "value".into(), ty, origin: None }
+    Column { id, name: "value".into(), ty, origin: None, collation: None }
 }
 
 pub(super) fn new_columns(binder: &mut Binder<'_>, types: impl Iterator<Item = Type>) -> Vec<Column> {

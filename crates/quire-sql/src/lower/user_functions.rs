@@ -39,28 +39,26 @@ impl UserCall {
     pub(crate) fn of(call: &Call, ty: Type, catalog: &Catalog) -> Option<UserCall> {
         let Function::User(def) = &call.function else { return None };
         let args: Vec<Type> = call.args.iter().map(|arg| arg.ty).collect();
-        let (function, gives) = with_types(&def.0, &args, (ty, &call.columns), catalog);
+        let (function, gives) = with_types(&def.0, call, &args, ty, catalog);
         (def.language != "internal").then(|| UserCall { function, gives: Arc::new(gives) })
     }
 }
 
 /// A function for these arguments and this result, and the field of the result.
-fn with_types(
-    def: &Arc<FunctionDef>,
-    args: &[Type],
-    (ty, columns): (Type, &[(String, Type)]),
-    catalog: &Catalog,
-) -> (Arc<FunctionDef>, Field) {
-    let results: Vec<Type> = columns.iter().map(|(_, ty)| *ty).collect();
-    let row = result_field(ty, columns, catalog);
-    (instantiated(def, args, (ty, &results), catalog), if def.returns_set { Field::new_list("rows", row, true) } else { row })
+fn with_types(def: &Arc<FunctionDef>, call: &Call, args: &[Type], ty: Type, catalog: &Catalog) -> (Arc<FunctionDef>, Field) {
+    let results: Vec<Type> = call.columns.iter().map(|(_, ty)| *ty).collect();
+    let row = result_field(ty, &call.columns, catalog);
+    (
+        instantiated(def, (args, call.collation.as_ref()), (ty, &results), catalog),
+        if def.returns_set { Field::new_list("rows", row, true) } else { row },
+    )
 }
 
 impl Lowering<'_> {
     /// A call of a user's function. A set is a list of its rows.
     pub(crate) fn user_call(&mut self, call: &Call, args: Vec<Value>, ty: Type) -> Result<Value, SqlError> {
         let Function::User(def) = &call.function else { return Err(SqlError::internal("a built-in function is called as a user's")) };
-        let (function, field) = with_types(&def.0, &args.iter().map(|arg| arg.ty).collect::<Vec<_>>(), (ty, &call.columns), &self.catalog);
+        let (function, field) = with_types(&def.0, call, &args.iter().map(|arg| arg.ty).collect::<Vec<_>>(), ty, &self.catalog);
         let mut exprs = vec![];
         for arg in args {
             // Within a function a `char(n)` has no length, and so needs its blanks.
@@ -86,7 +84,7 @@ impl Lowering<'_> {
         let lists =
             self.aggregate(&Aggregate { call: Call::new(Function::Builtin(array_agg), vec![item]), ty, ..aggregate.clone() }, emit)?;
         let types: Vec<Type> = call.args.iter().map(|arg| arg.ty).collect();
-        let fold = Fold::of(def, &types, aggregate.ty, gathers_rows, &SessionEnvironment::new(self.cell));
+        let fold = Fold::of(def, (&types, call.collation.as_ref()), aggregate.ty, gathers_rows, &SessionEnvironment::new(self.cell));
         let fold = fold.ok_or_else(|| SqlError::unsupported(format!("aggregate \"{}\" with these functions and types", def.name)))?;
         Ok(self.served_call(def.0.clone(), Some(fold), vec![lists.expr], (aggregate.ty, result_field(aggregate.ty, &[], &catalog))))
     }
@@ -147,7 +145,8 @@ impl fmt::Debug for UserFunction {
 
 impl PartialEq for UserFunction {
     fn eq(&self, other: &Self) -> bool {
-        self.function == other.function && self.result == other.result
+        let transitions = [self, other].map(|own| own.fold.as_ref().map(|fold| &fold.transition));
+        self.function == other.function && self.result == other.result && transitions[0] == transitions[1]
     }
 }
 

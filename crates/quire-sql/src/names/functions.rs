@@ -117,15 +117,16 @@ pub(crate) fn check_result(function: &FunctionDef) -> Result<(), SqlError> {
 /// returns a record.
 pub(crate) fn instantiated(
     function: &Arc<FunctionDef>,
-    args: &[Type],
+    (args, collation): (&[Type], Option<&quire_types::Collation>),
     (result, columns): (Type, &[Type]),
     catalog: &Catalog,
 ) -> Arc<FunctionDef> {
     let is_open = |ty: FunctionType| is_polymorphic(ty) || ty == FunctionType::RECORD;
+    let copy = || FunctionDef { call_collation: collation.cloned(), ..FunctionDef::clone(function) };
     if !function.given().any(|argument| is_open(argument.ty)) {
-        return function.clone();
+        return if collation.is_some() { Arc::new(copy()) } else { function.clone() };
     }
-    let (mut instance, mut args, mut columns) = (FunctionDef::clone(function), args.iter(), columns.iter());
+    let (mut instance, mut args, mut columns) = (copy(), args.iter(), columns.iter());
     let actual = |declared, ty: &Type| if is_open(declared) { declared_as(*ty, catalog) } else { declared };
     for argument in &mut instance.arguments {
         let given = if argument.mode.is_given() { args.next() } else { None };

@@ -6,7 +6,7 @@ use arrow::array::{Array, ArrayRef, AsArray, UInt32Array, new_null_array};
 use arrow::compute::{cast, interleave, take};
 use arrow::datatypes::FieldRef;
 use quire_binder::{Binder, Environment, Options, Type};
-use quire_types::{FunctionDef, FunctionKind, SqlType};
+use quire_types::{Collation, FunctionBody, FunctionDef, FunctionKind, SqlType};
 
 use crate::SqlError;
 use crate::base::wire_values::as_stored;
@@ -29,12 +29,22 @@ fn picked(array: &dyn Array, rows: impl Iterator<Item = usize>) -> Result<ArrayR
 }
 
 impl Fold {
-    pub(crate) fn of(function: &FunctionDef, args: &[Type], result: Type, gathers_rows: bool, env: &dyn Environment) -> Option<Fold> {
+    pub(crate) fn of(
+        function: &FunctionDef,
+        (args, collation): (&[Type], Option<&Collation>),
+        result: Type,
+        gathers_rows: bool,
+        env: &dyn Environment,
+    ) -> Option<Fold> {
         let FunctionKind::Aggregate(aggregate) = &function.kind else { return None };
         let declared: Vec<Type> = function.given().map(|argument| Type::of_function(argument.ty)).collect();
         let (binder, catalog) = (Binder::new(env, Options::default(), vec![]), env.catalog());
         let state = binder.actual_type(Type::of_function(aggregate.state), args, &declared).ok()?.plain();
-        let instance = |id, args: &[Type], result| Some(instantiated(catalog.functions.get(id)?, args, (result, &[]), catalog));
+        let instance = |id, args: &[Type], result| {
+            let function = catalog.functions.get(id)?;
+            let collation = collation.filter(|_| matches!(function.body, FunctionBody::Text(_)));
+            Some(instantiated(function, (args, collation), (result, &[]), catalog))
+        };
         Some(Fold {
             transition: instance(aggregate.transition, &[&[state], args].concat(), state)?,
             finish: aggregate.finish.and_then(|finish| instance(finish, &[state], result)),

@@ -125,7 +125,10 @@ pub(super) fn view(seen: &Seen<'_>, view: &ViewDef, pretty: bool, wrap: Option<i
 /// The columns of a view. The catalog stores neither their domains nor their digits of a second, which the query tells.
 pub(super) fn view_columns(seen: &Seen<'_>, view: &ViewDef) -> Vec<ColumnDef> {
     let mut columns = quire_binder::updatable::as_table(view).columns;
-    columns.iter_mut().zip(view_collations(seen, view).unwrap_or_default()).for_each(|(column, collation)| column.collation = collation);
+    columns
+        .iter_mut()
+        .zip(view_collations(seen.cell, seen.catalog, view).unwrap_or_default())
+        .for_each(|(column, collation)| column.collation = collation);
     let may_say_more = |column: &ColumnDef| {
         matches!(
             column.ty.element().unwrap_or(column.ty),
@@ -149,22 +152,23 @@ pub(super) fn view_columns(seen: &Seen<'_>, view: &ViewDef) -> Vec<ColumnDef> {
 }
 
 /// The collations of a view's columns; `None` if the view has no source of one, or does not bind.
-fn view_collations(seen: &Seen<'_>, view: &ViewDef) -> Option<Vec<Option<quire_types::Collation>>> {
+pub(crate) fn view_collations(
+    cell: &ScopeCell,
+    catalog: &quire_types::Catalog,
+    view: &ViewDef,
+) -> Option<Vec<Option<quire_types::Collation>>> {
     let (mut views, mut visited, mut has_source) = (vec![view], std::collections::BTreeSet::new(), false);
     while let Some(view) = views.pop() {
-        let mut tables = view.reads.iter().filter_map(|read| seen.catalog.tables.get(&read.id));
+        let mut tables = view.reads.iter().filter_map(|read| catalog.tables.get(&read.id));
         has_source |= view.sql.contains(" COLLATE ") || tables.any(|table| table.collations().next().is_some());
         views.extend(
-            view.reads
-                .iter()
-                .filter(|read| visited.insert(read.id))
-                .filter_map(|read| seen.catalog.views.get(&read.id))
-                .map(|view| &**view),
+            view.reads.iter().filter(|read| visited.insert(read.id)).filter_map(|read| catalog.views.get(&read.id)).map(|view| &**view),
         );
     }
-    let env = has_source.then(|| SessionEnvironment::new(seen.cell))?;
+    let env = has_source.then(|| SessionEnvironment::new(cell))?;
     let mut binder = Binder::new(&env, Options { expands: true, ..Options::default() }, vec![]);
-    let query = binder.view_query(seen.catalog.views.get(&view.id)?).ok()?;
-    binder.apply_collations_to(&mut Statement::Query(Box::new(query))).ok()?;
-    Some(binder.finish().collations)
+    let query = binder.view_query(catalog.views.get(&view.id)?).ok()?;
+    let mut statement = Statement::Query(Box::new(query));
+    binder.apply_collations_to(&mut statement).ok()?;
+    Some(statement.columns()?.iter().map(|column| column.collation.clone()).collect())
 }

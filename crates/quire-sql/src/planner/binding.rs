@@ -31,7 +31,10 @@ pub(crate) type Bind<'a> = &'a mut dyn FnMut(&mut Binder<'_>) -> Result<Statemen
 
 /// `SELECT values`
 pub(crate) fn select_values(binder: &mut Binder<'_>, targets: Vec<Expr>) -> Statement {
-    let columns = targets.iter().map(|value| Column { id: binder.new_id(), name: "?column?".into(), ty: value.ty, origin: None }).collect();
+    let columns = targets
+        .iter()
+        .map(|value| Column { id: binder.new_id(), name: "?column?".into(), ty: value.ty, origin: None, collation: None })
+        .collect();
     Statement::Query(Box::new(Query::new(Body::Select(Box::new(Select { targets, ..Select::default() })), columns)))
 }
 

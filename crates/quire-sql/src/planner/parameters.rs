@@ -29,7 +29,7 @@ pub(crate) struct Parameters {
     pub(crate) missing: Vec<(usize, SqlError)>,
     /// Rows of PL/pgSQL whose fields are parameters of their own.
     pub(crate) rows: Vec<RowParameter>,
-    /// The collations of variables of PL/pgSQL.
+    /// The collations of the arguments of a SQL function, or of the variables of PL/pgSQL.
     pub(crate) collations: Vec<(usize, Collation)>,
 }
 

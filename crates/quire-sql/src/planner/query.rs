@@ -81,7 +81,8 @@ async fn lower(
         plan = LogicalPlan::Projection(Projection::new_from_schema(Arc::new(plan), schema));
     }
     let mut columns = output_columns(&query.columns, &cell.catalog());
-    let handle = || OutputColumn { name: HANDLE_COLUMN.into(), ty: WireType::of(SqlType::Bytea), table_oid: 0, column_number: 0 };
+    let handle =
+        || OutputColumn { name: HANDLE_COLUMN.into(), ty: WireType::of(SqlType::Bytea), table_oid: 0, column_number: 0, collation: None };
     Arc::make_mut(&mut columns).resize_with(plan.schema().fields().len(), handle);
     Ok(Query { plan, is_optimized: false, columns })
 }

@@ -89,7 +89,7 @@ impl Explained {
 const SPELLED_NODES_MAX: usize = 1000;
 
 fn named(id: Id, name: &str, ty: Type) -> Column {
-    Column { id, name: name.into(), ty, origin: None }
+    Column { id, name: name.into(), ty, origin: None, collation: None }
 }
 
 struct Writer<'a> {

@@ -151,7 +151,7 @@ impl Session {
             async move {
                 let (call, procedure) = session.evaluated_in_block(&call, &parameters).await?;
                 session.check_execute(&call.function)?;
-                session.statement.check_still_defined(&call.function)?;
+                session.check_still_defined(&call.function)?;
                 let given = session.run_plpgsql(&call.function, &arguments_of(&call, 0), &call.gives).await?;
                 session.statement.called(procedure, &session.results(&call.function, &[given], &call.gives)?)
             }
@@ -188,10 +188,7 @@ impl Session {
     fn assume(&mut self, function: &FunctionDef) -> (Before, Result<(), SqlError>) {
         let (settings, acting) = (&self.statement.settings, *self.statement.cell.acting.lock());
         let before = Before { acting, settings: (!function.settings.is_empty()).then(|| Box::new(settings.lock().clone())) };
-        // `function` may have the types of a call in the places of polymorphic ones.
-        let defined = self.statement.cell.point().map_or(Ok(()), |_| {
-            self.statement.check_still_defined(self.statement.cell.catalog().functions.get(function.id).map_or(function, AsRef::as_ref))
-        });
+        let defined = self.statement.cell.point().map_or(Ok(()), |_| self.check_still_defined(function));
         if function.security_definer {
             let owner = self.statement.cell.catalog().owner_of(RightsTarget::Function(function.id));
             *self.statement.cell.acting.lock() = Some(owner);
@@ -235,6 +232,11 @@ impl Session {
             }
             Block::None | Block::Failed => Err(ran.err().unwrap_or_else(|| SqlError::internal("a function lost its transaction"))),
         }
+    }
+
+    /// Checks the catalog's definition: `function` may be a copy with the types and the collation of one call.
+    fn check_still_defined(&self, function: &FunctionDef) -> Result<(), SqlError> {
+        self.statement.check_still_defined(self.statement.cell.catalog().functions.get(function.id).map_or(function, AsRef::as_ref))
     }
 
     /// 42501 unless the session's role may call it.

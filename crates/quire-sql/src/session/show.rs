@@ -63,7 +63,7 @@ fn setting_name(variable: &[Ident]) -> String {
 }
 
 pub(crate) fn text_column(name: &str) -> OutputColumn {
-    OutputColumn { name: name.to_string(), ty: WireType::of(SqlType::Text), table_oid: 0, column_number: 0 }
+    OutputColumn { name: name.to_string(), ty: WireType::of(SqlType::Text), table_oid: 0, column_number: 0, collation: None }
 }
 
 /// The columns of SHOW.

@@ -16,7 +16,7 @@ use crate::transaction::scope::ScopeCell;
 
 /// More than an application calls. Only a session that keeps defining functions gets here, and then begins anew.
 const FUNCTIONS_MAX: usize = 1024;
-/// Of one function: for the types of its polymorphic arguments, and from before it was replaced.
+/// Of one function: for the types and collations of its arguments, and from before it was replaced.
 const BODIES_MAX: usize = 8;
 
 #[derive(Default)]
@@ -39,7 +39,8 @@ impl SqlBodies {
         if let Some(known) = self.0.get(&function.id).and_then(|bodies| bodies.iter().find(is_same)) {
             return Ok(known.statements.clone());
         }
-        let parameters = Parameters::new(FunctionArguments(function).types(), vec![], Sender::Function(function.clone()));
+        let mut parameters = Parameters::new(FunctionArguments(function).types(), vec![], Sender::Function(function.clone()));
+        parameters.collations = (0..parameters.types.len()).filter_map(|place| Some((place, function.call_collation.clone()?))).collect();
         // The next call's anonymous rows may have other fields.
         if parameters.types.iter().any(|ty| is_anonymous(*ty)) {
             return read(function, &parameters.with_values(arguments, &cell.catalog())?);

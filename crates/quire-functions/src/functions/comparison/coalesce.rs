@@ -98,14 +98,22 @@ fn unless_equal(call: &Call) -> Result<ArrayRef> {
     Ok(nullif(&call.arrays[0], &are_equal)?)
 }
 
-/// Of equal values the first one is the result.
 fn extreme(call: &Call, stays: fn(Ordering) -> bool) -> Result<ArrayRef> {
-    let (mut best, mut best_key) = (call.arrays[0].clone(), keys_of(call, 0)?);
-    for (argument, value) in call.arrays.iter().enumerate().skip(1) {
-        let key = keys_of(call, argument)?;
+    extreme_by(&call.arrays, &|argument| keys_of(call, argument), stays)
+}
+
+/// The greatest or least of some values, by the keys of each. Of equal values the first one is the result.
+pub(crate) fn extreme_by(
+    values: &[ArrayRef],
+    keys_of: &dyn Fn(usize) -> Result<ArrayRef>,
+    stays: fn(Ordering) -> bool,
+) -> Result<ArrayRef> {
+    let (mut best, mut best_key) = (values[0].clone(), keys_of(0)?);
+    for (argument, value) in values.iter().enumerate().skip(1) {
+        let key = keys_of(argument)?;
         let compare = make_comparator(&best_key, &key, SortOptions::default())?;
         let stays = |row: usize| value.is_null(row) || best.is_valid(row) && stays(compare(row, row));
-        let stays: BooleanArray = (0..call.rows).map(|row| Some(stays(row))).collect();
+        let stays: BooleanArray = (0..value.len()).map(|row| Some(stays(row))).collect();
         (best, best_key) = (zip(&stays, &best, value)?, zip(&stays, &best_key, &key)?);
     }
     Ok(best)

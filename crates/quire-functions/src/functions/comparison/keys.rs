@@ -67,7 +67,7 @@ fn element_keys(array: &ArrayRef, field: &Field, home: Option<&TimeContext<'_>>)
 }
 
 /// Arrays of equal elements are ordered by their number of dimensions, then by the lengths, and then by the lower bounds.
-fn shapes(arrays: &Arrays) -> ArrayRef {
+pub(crate) fn shapes(arrays: &Arrays) -> ArrayRef {
     let numbers = |row: usize| {
         let shape = arrays.shape(row);
         let count = shape.dimensions().len();
@@ -78,7 +78,7 @@ fn shapes(arrays: &Arrays) -> ArrayRef {
 }
 
 /// Bytes that sort as the columns do, with NULL last. They are NULL where `values` are.
-fn as_bytes(columns: &[ArrayRef], values: &ArrayRef) -> Result<ArrayRef> {
+pub(crate) fn as_bytes(columns: &[ArrayRef], values: &ArrayRef) -> Result<ArrayRef> {
     let last = SortOptions { descending: false, nulls_first: false };
     let fields = columns.iter().map(|column| SortField::new_with_options(column.data_type().clone(), last)).collect();
     let rows = if columns.is_empty() { None } else { Some(RowConverter::new(fields)?.convert_columns(columns)?) };

@@ -1,4 +1,6 @@
-//! The calls that the binder puts where a collation decides. The second argument of each is the collation's language tag.
+//! The calls that the binder puts where a collation decides. A call over texts names the collation by its language tag.
+
+use std::cmp::Ordering;
 
 use arrow::array::{Array, ArrayRef, new_null_array};
 use datafusion::common::Result;
@@ -7,23 +9,32 @@ use icu_casemap::CaseMapper;
 use icu_locale_core::LanguageIdentifier;
 use quire_types::concatenated;
 
+use super::nested_collations::{self, extreme};
 use crate::collation::{Collator, parsed};
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::Kind::{self, Bool, Bytea, Text};
-use crate::functions::base::overloads::{Function, Gives, costly, form};
+use crate::functions::base::overloads::{Function, Gives, costly, form, variadic};
+use crate::functions::casts::representations::PINNED;
 use crate::functions::json::json_parts::Paths;
 
-pub(super) fn udfs() -> [ScalarUDF; 4] {
+pub(super) fn udfs() -> [ScalarUDF; 7] {
     let lower = |call: &Call| recased(call, |text, language| CaseMapper::new().lowercase_to_string(text, language).into_owned());
     let upper = |call: &Call| recased(call, |text, language| CaseMapper::new().uppercase_to_string(text, language).into_owned());
     [
         Function::udf(
             "quire_collation_key",
-            vec![costly(&[Text, Text, Bool], Gives::Is(Bytea), keys), form(&[Kind::Array, Text, Bool], Gives::List(Bytea), element_keys)],
+            vec![
+                costly(&[Text, Text, Bool], Gives::Is(Bytea), keys),
+                form(&[Kind::Array, Text, Bool], Gives::List(Bytea), element_keys),
+                form(&[Kind::Any, Text], Gives::Is(Bytea), nested_collations::value_keys),
+            ],
         ),
         Function::udf("quire_collated_lower", vec![form(&[Text, Text], Gives::Is(Text), lower)]),
         Function::udf("quire_collated_upper", vec![form(&[Text, Text], Gives::Is(Text), upper)]),
         Function::udf("quire_collated_choice", vec![form(&[Kind::Array, Text, Bool, Bool], Gives::Is(Text), chosen)]),
+        Function::udf("quire_collation_keys", vec![form(&[Kind::Array, Text], Gives::List(Bytea), nested_collations::element_keys)]),
+        Function::udf("quire_collated_greatest", vec![variadic(&[Text, Kind::Any], PINNED, |call| extreme(call, Ordering::is_ge))]),
+        Function::udf("quire_collated_least", vec![variadic(&[Text, Kind::Any], PINNED, |call| extreme(call, Ordering::is_le))]),
     ]
 }
 

@@ -6,6 +6,7 @@ pub(crate) mod basic;
 pub(crate) mod characters;
 mod collations;
 mod dictionaries;
+mod nested_collations;
 pub(crate) mod parse_ident;
 pub(crate) mod patterns;
 pub(crate) mod regexp;

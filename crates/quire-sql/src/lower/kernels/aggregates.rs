@@ -212,7 +212,10 @@ impl Lowering<'_> {
         let value = self.once(args.remove(0))?;
         let [text, bytes] =
             [SqlType::Text, SqlType::Bytea].map(|held| Type::of(if value.data_type().is_nested() { held.array() } else { held }));
-        args.insert(0, self.convert(value.clone(), text)?);
+        // A list of collations is for the texts within rows or `jsonb`, and gives the whole value one key.
+        let is_nested = args.len() == 1;
+        args.insert(0, if is_nested { value.clone() } else { self.convert(value.clone(), text)? });
+        let bytes = if is_nested { Type::BYTEA } else { bytes };
         let (key, function) = (self.kernel(KEY_FUNCTION, args, bytes)?, kernels::extreme_by_key(call.function.name() == "quire_max_by"));
         let key = self.key(&key, KeyKind::Order)?.unwrap_or(key.expr);
         let found = input.emit(function, vec![value.expr.clone(), key], false, vec![], value.field.clone())?;

@@ -102,6 +102,14 @@ pub(super) fn collation_for(this: &mut Lowering<'_>, _: &str, args: Vec<Value>, 
     }
 }
 
+/// `greatest` or `least` behind a list of collations. The values need one representation.
+pub(super) fn collated_choice(this: &mut Lowering<'_>, name: &str, mut args: Vec<Value>, ty: Type) -> Result<Value> {
+    let values = this.unify(args.split_off(1), ty)?;
+    let field = values[0].field.clone();
+    args.extend(values);
+    Ok(pinned(name, args, ty, field))
+}
+
 /// Old and new elements need one representation.
 pub(super) fn changed_array(this: &mut Lowering<'_>, name: &str, args: Vec<Value>, ty: Type) -> Result<Value> {
     this.kernel(name, args.into_iter().map(|arg| this.plainest(arg)).collect::<Result<_>>()?, ty)

@@ -122,6 +122,7 @@ const KERNELS: &[(&str, Kernel)] = &[
     ("*regexne", Sql("NOT ($1 ~ $2)")),
     ("unaccent(regdictionary,text)", Named("quire_unaccent_by")),
     ("pg_collation_for", Rust(special::collation_for)),
+    ("quire_collated_greatest quire_collated_least", Rust(special::collated_choice)),
     ("quire_min_by quire_max_by", Aggregate(A::Extreme)),
     // ltree, fuzzystrmatch and tablefunc
     ("text2ltree ltree2text", Cast),

@@ -186,7 +186,8 @@ impl Compiler<'_> {
     fn mark_subplans(&self, walk: &mut dyn FnMut(&mut VisitMut<'_>)) {
         walk(&mut replacing(|expr| {
             let id = expr.as_column().filter(|id| self.query.subplans.contains_key(id))?;
-            let placeholder = Query::new(Body::Values(vec![]), vec![Column { id, name: String::new(), ty: expr.ty, origin: None }]);
+            let placeholder =
+                Query::new(Body::Values(vec![]), vec![Column { id, name: String::new(), ty: expr.ty, origin: None, collation: None }]);
             Some(Expr::new(ExprKind::Subquery(Box::new(placeholder), SubqueryKind::Scalar), expr.ty))
         }));
     }

@@ -97,6 +97,7 @@ impl Planner<'_> {
             name: String::new(),
             ty: Type::of_column(&def.columns[position], self.catalog),
             origin: None,
+            collation: None,
         };
         let columns = (0..def.columns.len()).map(|position| column_at(position).cloned().unwrap_or_else(|| unseen(position))).collect();
         let rows = Relation { columns, name: String::new(), source: relation.source.clone(), ..*relation };

@@ -156,7 +156,7 @@ impl Planner<'_> {
             if self.reads_any(operands.get(inner ^ 1)?, &|id| !is_outer(id)) {
                 return None;
             }
-            let column = Column { id: self.new_id(), name: String::new(), ty: operands[inner].ty, origin: None };
+            let column = Column { id: self.new_id(), name: String::new(), ty: operands[inner].ty, origin: None, collation: None };
             select.targets.push(std::mem::replace(&mut operands[inner], column.expr()));
             query.columns.push(column);
         }

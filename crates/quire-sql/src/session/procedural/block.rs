@@ -37,7 +37,7 @@ impl Session {
             }
             self.enter_scope().await?;
             let checks = self.statement.settings.lock().get("check_function_bodies")? == "on";
-            let known = KnownTo { statement: &self.statement, checks };
+            let known = KnownTo { statement: &self.statement, checks, collation: None };
             let function = quire_plpgsql::parse(&block.body, &Signature::inline(), &known);
             let function = Arc::new(function.map_err(|error| self.in_body(error, block))?);
             let work: Work<'_> = Box::new(move |session| {

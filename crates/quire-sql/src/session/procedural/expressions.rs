@@ -5,7 +5,7 @@ use std::sync::Arc;
 use parking_lot::{MappedMutexGuard, MutexGuard};
 use quire_binder::tree::{Expr, ExprKind, Function, Volatility};
 use quire_binder::{Options, Type};
-use quire_plpgsql::{Columns, Computed, Outcome, Query, Value};
+use quire_plpgsql::{Column, Columns, Computed, Outcome, Query, Value};
 use quire_types::{Catalog, SqlType};
 
 use crate::SqlError;
@@ -57,12 +57,16 @@ impl Compiled {
             }
             _ => None,
         };
-        Ok(Compiled { expr: RowExpr::over(cell, expr, &[])?, columns: Arc::new([("?column?".into(), held(expr))]), appended })
+        Ok(Compiled {
+            expr: RowExpr::over(cell, expr, &[])?,
+            columns: Arc::new([Column { name: "?column?".into(), ty: held(expr), collation: None }]),
+            appended,
+        })
     }
 
     #[inline]
     pub(super) fn value(&self, cell: &ScopeCell, parameters: &[RowValue]) -> Result<Value, SqlError> {
-        Ok(Value::of(self.columns[0].1, self.expr.evaluate(&Frame::new(cell, &[], parameters))?))
+        Ok(Value::of(self.columns[0].ty, self.expr.evaluate(&Frame::new(cell, &[], parameters))?))
     }
 }
 
@@ -179,7 +183,7 @@ impl SessionHost<'_> {
         let value = compiled.expr.evaluate_with(statement, &mut transaction, &[], &self.values).await?;
         self.session.block = Block::Open(transaction);
         self.values.clear();
-        let row = Some(vec![Value::of(compiled.columns[0].1, value)]);
+        let row = Some(vec![Value::of(compiled.columns[0].ty, value)]);
         Ok(Outcome { columns: Some(compiled.columns.clone()), row, count: 1, is_select: true })
     }
 }

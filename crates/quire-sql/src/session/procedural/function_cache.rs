@@ -19,7 +19,7 @@ use crate::syntax::parse::TextSource;
 
 /// More than an application calls. A session that gets here begins anew.
 const FUNCTIONS_MAX: usize = 1024;
-/// Of one function: for the types of its polymorphic arguments, and from before it was replaced.
+/// Of one function: for the types and collations of its arguments, and from before it was replaced.
 const INSTANCES_MAX: usize = 16;
 
 /// What a session keeps of its functions.

@@ -14,13 +14,13 @@ use crate::planner::statement_context::StatementContext;
 use crate::session::connection::Session;
 use crate::session::procedural::errors::outer;
 use crate::session::procedural::host::SessionHost;
-use crate::session::procedural::types::{KnownTo, described};
+use crate::session::procedural::types::{KnownTo, described, in_call};
 use crate::session::procedural::values::{RECORD, type_of};
 
 /// Reads the body of a function in PL/pgSQL, with the checks that CREATE FUNCTION does.
 pub(crate) fn read(statement: &StatementContext, function: &FunctionDef, checks: bool) -> Result<quire_plpgsql::Function, SqlError> {
     let FunctionBody::Text(body) = &function.body else { return Err(SqlError::internal("a function in PL/pgSQL has no text")) };
-    let (catalog, path) = (statement.cell.catalog(), statement.search_path());
+    let (catalog, path, collation) = (statement.cell.catalog(), statement.search_path(), function.call_collation.as_ref());
     let ty = |declared: FunctionType| match Type::of_function(declared) {
         Type::ANY => Err(SqlError::unsupported(format!("type {} in PL/pgSQL", shown_type(&catalog, &path, declared)))),
         // CREATE FUNCTION knows no call yet, and checks the body with `text` for the polymorphic types.
@@ -35,7 +35,7 @@ pub(crate) fn read(statement: &StatementContext, function: &FunctionDef, checks:
             ArgumentMode::Variadic => Mode::Variadic,
             ArgumentMode::Table => Mode::Table,
         };
-        Ok(Argument { name: argument.name.clone(), mode, ty: ty(argument.ty)? })
+        Ok(Argument { name: argument.name.clone(), mode, ty: in_call(ty(argument.ty)?, collation) })
     };
     let kind = match function.kind {
         FunctionKind::Procedure => Kind::Procedure,
@@ -52,7 +52,7 @@ pub(crate) fn read(statement: &StatementContext, function: &FunctionDef, checks:
         returns: ty(function.returns)?,
         kind,
     };
-    quire_plpgsql::parse(body, &signature, &KnownTo { statement, checks }).map_err(outer)
+    quire_plpgsql::parse(body, &signature, &KnownTo { statement, checks, collation }).map_err(outer)
 }
 
 impl Session {

@@ -7,8 +7,8 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, StreamExt};
 use quire_kit::threads;
-use quire_plpgsql::{Columns, Direction, Error, Outcome, RowSource, Value};
-use quire_types::{Catalog, SqlType};
+use quire_plpgsql::{Column, Columns, Direction, Error, Outcome, RowSource, Value};
+use quire_types::Catalog;
 
 use crate::SqlError;
 use crate::base::result::{OutputColumn, Rows, ValueResult};
@@ -23,16 +23,19 @@ use crate::transaction::cursor_rows::{CursorRows, Wanted, wanted_rows};
 const TYPED_ROWS_MAX: usize = 256;
 
 pub(super) fn columns_of(columns: &[OutputColumn]) -> Columns {
-    columns.iter().map(|column| (column.name.as_str().into(), column.ty.stored())).collect()
+    columns
+        .iter()
+        .map(|column| Column { name: column.name.as_str().into(), ty: column.ty.stored(), collation: column.collation.clone() })
+        .collect()
 }
 
 /// A variable may outlive the page that its value is read from.
-fn typed(row: &[RowValue], columns: &[(Arc<str>, SqlType)]) -> Vec<Value> {
-    row.iter().zip(columns).map(|(value, (_, ty))| Value::of(*ty, value.clone().into_owned())).collect()
+fn typed(row: &[RowValue], columns: &[Column]) -> Vec<Value> {
+    row.iter().zip(columns).map(|(value, column)| Value::of(column.ty, value.clone().into_owned())).collect()
 }
 
-fn converted(batch: &RecordBatch, row: usize, columns: &[(Arc<str>, SqlType)], catalog: &Arc<Catalog>) -> Result<Vec<Value>, Error> {
-    batch.columns().iter().zip(columns).map(|(array, (_, ty))| from_result(array, row, *ty, catalog).map_err(inner)).collect()
+fn converted(batch: &RecordBatch, row: usize, columns: &[Column], catalog: &Arc<Catalog>) -> Result<Vec<Value>, Error> {
+    batch.columns().iter().zip(columns).map(|(array, column)| from_result(array, row, column.ty, catalog).map_err(inner)).collect()
 }
 
 /// The rows of a statement, made where statements run.

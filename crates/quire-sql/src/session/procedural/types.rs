@@ -5,34 +5,44 @@ use std::sync::Arc;
 use datafusion::sql::sqlparser::ast::{DataType, Expr, SelectItem, SetExpr, Statement};
 use quire_binder::Type as BoundType;
 use quire_binder::text_objects::TextNames;
-use quire_plpgsql::{Conflict, Error, Known, Mention, RowType, Scalar, Sql, Type};
+use quire_plpgsql::{CollationSource, Conflict, Error, Known, Mention, RowType, Scalar, Sql, Type};
 use quire_types::{Catalog, Collation, SqlType, TypeId};
 
 use crate::SqlError;
 use crate::names::functions::{type_of_column, type_of_rows};
 use crate::names::resolver::Resolver;
+use crate::pg_catalog::definitions::view_collations;
 use crate::planner::statement_context::StatementContext;
 use crate::session::procedural::errors::inner;
 use crate::session::procedural::sql_text::Text;
 use crate::syntax::ast::object_name;
+use crate::syntax::identifiers::fold;
 use crate::syntax::parse;
 
 impl StatementContext {
-    /// A variable's collation: its own, that of its domain, or that of the column which it is a field for.
+    /// A variable's collation, unless that is the database's.
     pub(super) fn collation_of(&self, mention: &Mention) -> Result<Option<Collation>, SqlError> {
         let catalog = self.cell.catalog();
-        if let Some(name) = &mention.collation {
-            return TextNames { catalog: &catalog, path: &self.search_path() }
-                .collation(&object_name(name)?)
-                .map(Some)
-                .map_err(SqlError::without_place);
-        }
-        Ok(match mention.row.and_then(|row| catalog.tables.get(&row.relation()?)) {
-            Some(table) => {
-                table.columns.iter().find(|column| Some(&column.name) == mention.name.last()).and_then(|column| column.collation.clone())
+        Ok(match &mention.collation {
+            CollationSource::Type => mention.declared.and_then(|(oid, _)| BoundType::new(oid).domain_collation(&catalog).cloned()),
+            CollationSource::Written(name) => {
+                let names = TextNames { catalog: &catalog, path: &self.search_path() };
+                Some(names.collation(&object_name(name)?).map_err(SqlError::without_place)?)
             }
-            None => mention.declared.and_then(|(oid, _)| BoundType::new(oid).domain_collation(&catalog).cloned()),
+            CollationSource::Field(row, name) => self.collation_of_field(*row, name, &catalog),
+            CollationSource::Known(collation) => Some(collation.clone()),
         })
+    }
+
+    /// The collation of a column of a table or a view, or of an attribute of a composite type.
+    fn collation_of_field(&self, row: TypeId, name: &str, catalog: &Catalog) -> Option<Collation> {
+        let fields = BoundType::new(row.0).attributes(catalog)?;
+        let place = fields.iter().position(|(own, _)| own == name).filter(|place| fields[*place].1.is_collatable(catalog))?;
+        match row.relation() {
+            Some(id) if let Some(table) = catalog.tables.get(&id) => table.columns[place].collation.clone(),
+            Some(id) => view_collations(&self.cell, catalog, catalog.views.get(&id)?)?.get(place)?.clone(),
+            None => fields[place].1.domain_collation(catalog).cloned(),
+        }
     }
 
     /// The type of that name: `integer`, `t.a%TYPE`, `t%ROWTYPE`, `record`, `void`. 42704 and so on.
@@ -45,7 +55,11 @@ impl StatementContext {
         let name = object_name(name.trim())?;
         match kind.trim().to_lowercase().as_str() {
             "type" if name.0.len() < 2 => Err(SqlError::new("42704", format!("type \"{name}%TYPE\" does not exist"))),
-            "type" => Ok(described(type_of_column(&name, &resolver)?, &catalog, &path)),
+            "type" => {
+                let (ty, mut relation) = (described(type_of_column(&name, &resolver)?, &catalog, &path), name);
+                let column = relation.0.pop().and_then(|part| part.as_ident().map(fold)).unwrap_or_default();
+                Ok(with_collation(ty, CollationSource::Field(TypeId(type_of_rows(&relation, &resolver)?.oid), column.into())))
+            }
             "rowtype" => {
                 let row = row_type(TypeId(type_of_rows(&name, &resolver)?.oid), &catalog, &path);
                 row.map(Type::Row).ok_or_else(|| SqlError::new("42809", format!("type {name} is not composite")))
@@ -58,7 +72,10 @@ impl StatementContext {
 /// The fields of a composite type or of a relation's rows.
 pub(crate) fn row_type(id: TypeId, catalog: &Catalog, path: &[String]) -> Option<Arc<RowType>> {
     let ty = BoundType::new(id.0);
-    let fields = ty.attributes(catalog)?.into_iter().map(|(name, ty)| (Arc::from(name), scalar(ty.base(catalog), catalog, path)));
+    let fields = ty.attributes(catalog)?.into_iter().map(|(name, ty)| {
+        let name = Arc::<str>::from(name);
+        (name.clone(), Scalar { collation: CollationSource::Field(id, name), ..scalar(ty.base(catalog), catalog, path) })
+    });
     Some(Arc::new(RowType { name: ty.visible_name(catalog, path).into(), id, fields: fields.collect() }))
 }
 
@@ -76,7 +93,21 @@ fn scalar(ty: BoundType, catalog: &Catalog, path: &[String]) -> Scalar {
     let held = ty.sql_type(catalog).unwrap_or(SqlType::Text);
     let plain = BoundType::of(held);
     let has_own_cast = ty.modifier != plain.modifier || !ty.is_builtin() && !ty.is(plain);
-    Scalar { ty: held, name: ty.full_name(catalog, path).into(), has_own_cast, declared: (ty != plain).then_some((ty.oid, ty.modifier)) }
+    let declared = (ty != plain).then_some((ty.oid, ty.modifier));
+    Scalar { ty: held, name: ty.full_name(catalog, path).into(), has_own_cast, declared, collation: CollationSource::Type }
+}
+
+/// A type whose values get their collation from a source, unless the type has a source already or takes no collation.
+fn with_collation(ty: Type, collation: CollationSource) -> Type {
+    match ty {
+        Type::Scalar(own) if own.collation == CollationSource::Type && own.ty.is_collatable() => Type::Scalar(Scalar { collation, ..own }),
+        other => other,
+    }
+}
+
+/// The type of an argument or a variable in a call with this collation.
+pub(super) fn in_call(ty: Type, collation: Option<&Collation>) -> Type {
+    with_collation(ty, collation.cloned().map_or(CollationSource::Type, CollationSource::Known))
 }
 
 /// A type as SQL writes it.
@@ -96,6 +127,8 @@ pub(crate) struct KnownTo<'a> {
     pub(crate) statement: &'a StatementContext,
     /// `check_function_bodies`
     pub(crate) checks: bool,
+    /// The collation of the call, unless that is the database's.
+    pub(crate) collation: Option<&'a Collation>,
 }
 
 impl Known for KnownTo<'_> {
@@ -110,10 +143,14 @@ impl Known for KnownTo<'_> {
     }
 
     fn type_named(&self, name: &str) -> Result<Type, Error> {
-        self.statement.type_named(name).map_err(|error| {
+        self.statement.type_named(name).map(|ty| in_call(ty, self.collation)).map_err(|error| {
             let error = inner(error);
             Error { inner: None, ..error }
         })
+    }
+
+    fn call_collation(&self) -> CollationSource {
+        self.collation.cloned().map_or(CollationSource::Type, CollationSource::Known)
     }
 
     fn check(&self, sql: &str, kind: Sql) -> Result<(), Error> {
