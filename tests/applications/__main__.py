@@ -88,6 +88,7 @@ def problems(application: Application, scenario: Scenario, args: argparse.Namesp
     found = []
     with harness.folder("applications") as work, database(args, work, server_logs) as urls:
         psql(urls[0], f"CREATE DATABASE {DATABASE} {application.database_options}")
+        psql(urls[0], f"ALTER DATABASE {DATABASE} SET quire.strict_sql = on")
         nodes = [urllib.parse.urlsplit(url) for url in urls]
         relay = Relay([node.port for node in nodes if node.port])
         try:

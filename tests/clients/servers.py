@@ -199,6 +199,8 @@ def running(kind: Kind, count: int, logs: pathlib.Path, is_guarded: bool, has_se
             process = kind.start(work, port, log, guard)
             stack.callback(stop, process)
             server = started(Server(kind.name, port, guard), process)
+            # PostgreSQL keeps the parameter as a user's own, so both servers show the same role.
+            server.run(f"ALTER ROLE {NAME} SET quire.strict_sql = on")
             second_log = logs / f"{kind.name}-{number}-second.log"
             if has_second_node and (second := kind.join(port, second_log)):
                 stack.callback(stop, second)

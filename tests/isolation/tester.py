@@ -21,6 +21,7 @@ DATABASE_SETTINGS = {
     "lc_time": "C",
     "bytea_output": "hex",
     "timezone_abbreviations": "Default",
+    "quire.strict_sql": "on",
 }
 
 
