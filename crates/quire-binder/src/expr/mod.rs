@@ -37,8 +37,8 @@ pub(crate) struct State {
     pub(crate) default_depth: usize,
     /// A reading of a stored text is being tried, which PostgreSQL's rules alone must accept.
     pub(crate) is_trying_reading: bool,
-    /// How often a recursive term was bound for wider types.
-    pub(crate) widenings: usize,
+    /// How often [`crate::leniency`] had a clause bound again.
+    pub(crate) rebindings: usize,
 }
 
 pub(crate) fn words(name: &ast::ObjectName) -> Vec<ast::Ident> {

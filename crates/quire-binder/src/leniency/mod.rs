@@ -11,6 +11,9 @@ pub(crate) use arguments::{Overload, Usage};
 
 use crate::Binder;
 
+/// How often a statement may have a recursive term or a HAVING bound again. Nested ones would double the work at each level.
+const REBINDINGS_MAX: usize = 64;
+
 /// A row of the table.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Leniency {
@@ -53,5 +56,11 @@ impl Binder<'_> {
             true => row != Leniency::WidenedRecursion,
             false => !self.env.is_strict(),
         }
+    }
+
+    /// Counts a clause that is to be bound again because a name in it gets another type; false if the statement has had too many.
+    pub(crate) fn may_rebind(&mut self) -> bool {
+        self.exprs.rebindings += 1;
+        self.exprs.rebindings <= REBINDINGS_MAX
     }
 }

@@ -95,6 +95,14 @@ impl Binder<'_> {
         Ok(())
     }
 
+    /// Whether [`Self::check_grouping`] would accept an expression.
+    pub(super) fn is_grouped(&mut self, expr: &Expr, grouping: Option<&Grouping>) -> bool {
+        let (mut copy, mut grouping) = (expr.clone(), grouping.cloned().unwrap_or_default());
+        let mut check = GroupCheck { binder: self, grouping: &mut grouping, argument_keys: vec![], subqueries: 0, error: None };
+        copy.walk_mut(&mut |node| check.visit(node));
+        check.error.is_none()
+    }
+
     /// Makes the clauses behind GROUP BY read the group keys. 42803 for any other column of FROM.
     pub(super) fn check_grouping(&mut self, select: &mut Select) -> Result<()> {
         let level = self.scope.level_mut();

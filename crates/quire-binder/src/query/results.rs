@@ -7,8 +7,8 @@ use crate::leniency::Leniency;
 use crate::names::fold;
 use crate::scope::ValueKind;
 use crate::tree::walk::replacing;
-use crate::tree::{Body, Expr, ExprKind, Function, Position, Query, Volatility};
-use crate::{Binder, Result, SqlError, Type};
+use crate::tree::{Body, Expr, ExprKind, Function, Grouping, Position, Query, Volatility};
+use crate::{Binder, Clause, Result, SqlError, Type};
 
 /// A result column that a name in HAVING or in a key may mean.
 #[derive(Clone)]
@@ -72,6 +72,20 @@ impl Binder<'_> {
             self.note_set_call(at)?;
         }
         Ok(Some(value))
+    }
+
+    /// In `SELECT sum(v) AS v … HAVING v > 0` PostgreSQL means the column of FROM, and refuses it unless it is grouped. Such a HAVING is
+    /// bound with the results in front.
+    pub(super) fn grouped_having(&mut self, written: &ast::Expr, bound: Expr, grouping: Option<&Grouping>) -> Result<Expr> {
+        let level = self.scope.level();
+        let is_hidden = |result: &NamedResult| level.items_with(&result.name).next().is_some();
+        if !level.named_results.iter().any(is_hidden) || self.is_grouped(&bound, grouping) || !self.may_rebind() {
+            return Ok(bound);
+        }
+        self.scope.level_mut().prefers_results = true;
+        let condition = self.condition(written, Clause::Having, "HAVING");
+        self.scope.level_mut().prefers_results = false;
+        condition
     }
 
     /// Puts a SELECT around a SELECT DISTINCT. Its further targets are the sort keys, which may read only the `results`.

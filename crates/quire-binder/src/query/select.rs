@@ -33,6 +33,8 @@ impl Binder<'_> {
         let having = written.having.as_ref().map(|having| self.condition(having, Clause::Having, "HAVING")).transpose()?;
         let sort_keys = self.order_by(order, &mut targets)?;
         let (grouping, grouped_targets) = self.group_by(&written.group_by, &mut targets)?;
+        let having =
+            written.having.as_ref().zip(having).map(|(text, bound)| self.grouped_having(text, bound, grouping.as_ref())).transpose()?;
         let (width, mut later_keys) = (targets.columns.len(), vec![]);
         let distinct = match &written.distinct {
             None | Some(ast::Distinct::All) => None,

@@ -14,9 +14,6 @@ use crate::scope::Item;
 use crate::tree::{CastContext, Column, Cte, Id, Position, Query, Relation, Source, Statement};
 use crate::{Binder, Result, SqlError, Type};
 
-/// How often the recursive terms of a statement may be bound for wider types. Nested recursions would double the work at each level.
-const WIDENINGS_MAX: usize = 64;
-
 /// The WITH clause of one query level.
 #[derive(Default)]
 pub(crate) struct WithQueries {
@@ -144,8 +141,7 @@ impl Binder<'_> {
         let Some((entry, State::RecursiveTerm(term))) = with.current.map(|place| (place, &with.entries[place].state)) else {
             return Ok(false);
         };
-        let may_widen = self.allows(Leniency::WidenedRecursion) && self.exprs.widenings < WIDENINGS_MAX;
-        if !may_widen || term.reference.is_none() || first.columns.len() != recursive.columns.len() {
+        if !self.allows(Leniency::WidenedRecursion) || term.reference.is_none() || first.columns.len() != recursive.columns.len() {
             return Ok(false);
         }
         let wider = |place: usize| {
@@ -155,13 +151,12 @@ impl Binder<'_> {
             (overall != own && !is_open && self.can_coerce(own, overall, CastContext::Explicit)).then_some((place, overall))
         };
         let (casts, written) = ((0..first.columns.len()).filter_map(wider).collect::<Vec<_>>(), term.written.clone());
-        if casts.is_empty() {
+        if casts.is_empty() || !self.may_rebind() {
             return Ok(false);
         }
         for (place, ty) in casts {
             self.cast_column(first, place, ty)?;
         }
-        self.exprs.widenings += 1;
         self.scope.levels[depth].with.entries[entry].state = State::Begun(written);
         self.begin_recursive_term(first)
     }

@@ -37,6 +37,11 @@ impl Binder<'_> {
     /// The value of `a`, `t.a` or `s.t.a`.
     pub fn column(&mut self, idents: &[Ident]) -> Result<Expr> {
         let (name, at) = folded(idents)?;
+        if let ([word], true) = (name.as_slice(), self.scope.level().prefers_results)
+            && let Some(result) = self.result_named(word, at)?
+        {
+            return Ok(result.at(at));
+        }
         let found = match (self.or_variable(&name, at, &mut |binder| binder.find_column(&name, at))?, name.as_slice()) {
             (None, [word]) => self.result_named(word, at)?,
             (found, _) => found,

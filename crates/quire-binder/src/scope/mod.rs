@@ -64,6 +64,8 @@ pub(crate) struct Level {
     pub(crate) results: Vec<(String, Expr)>,
     /// The result's columns, where a name that means nothing else may mean one: in HAVING and in keys.
     pub(crate) named_results: Vec<NamedResult>,
+    /// These results come before the columns of FROM: in a HAVING that would else read a column that is not grouped.
+    pub(crate) prefers_results: bool,
 }
 
 /// Which items of a level are in sight.
