@@ -151,3 +151,39 @@ async fn collations_and_configurations_outlast_a_branch_and_a_restart() -> Resul
     }
     Ok(())
 }
+
+/// The answers are PostgreSQL's.
+#[tokio::test]
+async fn a_databases_collation_orders_partitions_documents_and_rows() -> Result<()> {
+    const SCHEMA: &str = r#"CREATE TYPE pair AS (t text, n int);
+        CREATE TABLE t (w text, j jsonb, p pair) PARTITION BY RANGE (w);
+        CREATE TABLE t_a PARTITION OF t FOR VALUES FROM ('a') TO ('N'); CREATE TABLE t_n PARTITION OF t DEFAULT;
+        CREATE INDEX ON t (j);
+        INSERT INTO t SELECT w, jsonb_build_object('k', w), ROW(w, 1)::pair FROM unnest('{Z,b,A,a}'::text[]) w;
+        CREATE FUNCTION is_early(t text) RETURNS bool LANGUAGE plpgsql AS $$BEGIN RETURN t < 'b'; END$$"#;
+    const ANSWERS: [(&str, &str); 12] = [
+        ("SELECT string_agg(w, '' ORDER BY w) FROM t_a", "aAb"),
+        ("SELECT pg_get_partkeydef('t'::regclass)", "RANGE (w)"),
+        ("SELECT string_agg(w, '') FROM (SELECT w FROM t ORDER BY j -> 'k') s", "aAbZ"),
+        ("SELECT string_agg(w, '') FROM (SELECT w FROM t ORDER BY j LIMIT 3) s", "aAb"),
+        ("SELECT string_agg(w, '' ORDER BY jsonb_build_object(w, 1)) FROM t", "aAbZ"),
+        ("SELECT string_agg(w, '' ORDER BY p DESC) FROM t", "ZbAa"),
+        ("SELECT string_agg(w, '' ORDER BY ARRAY[p]) FROM t", "aAbZ"),
+        (r#"SELECT string_agg(w, '' ORDER BY t) FROM t WHERE j > '{"k": "A"}'"#, "bZ"),
+        ("SELECT string_agg(w, '' ORDER BY w) FROM t WHERE p < '(B,0)'::pair AND w >= 'A'", "Ab"),
+        ("SELECT jsonb_agg(DISTINCT j -> 'k')::text || max(ARRAY[p])::text FROM t", r#"["a", "A", "b", "Z"]{"(Z,1)"}"#),
+        (r#"SELECT greatest('"b"', '"Z"'::jsonb)::text || least('{b}', '{Z}'::text[])::text"#, r#""Z"{b}"#),
+        (r#"SELECT concat(is_early('Z'), is_early('Z' COLLATE "C"), is_early('Z'::name::text))"#, "ftt"),
+    ];
+    let quire = Quire::builder().start().await?;
+    quire.connect().await?.batch_execute("CREATE DATABASE german LOCALE_PROVIDER icu ICU_LOCALE 'de-DE' TEMPLATE template0").await?;
+    let client = quire.connect_in(0, "german").await?;
+    client.batch_execute(SCHEMA).await?;
+    for programs in ["on", "off"] {
+        client.batch_execute(&format!("SET quire.row_programs = {programs}")).await?;
+        for (query, answer) in ANSWERS {
+            assert_eq!(one(&client, query).await?, answer, "{query}");
+        }
+    }
+    Ok(())
+}
