@@ -14,7 +14,7 @@ use parquet::arrow::ProjectionMask;
 use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReaderBuilder};
 use parquet::basic::{ConvertedType, Type as Physical};
 use parquet::errors::ParquetError;
-use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData, ParquetMetaDataReader};
+use parquet::file::metadata::{ColumnChunkMetaData, FileMetaData, ParquetMetaData, ParquetMetaDataReader};
 use parquet::file::reader::ChunkReader;
 use parquet::schema::types::{ColumnDescPtr, SchemaDescriptor, Type, TypePtr};
 use quire_types::compact;
@@ -47,18 +47,39 @@ fn send(names: &[String]) -> Result<(), ParquetError> {
     let mask = ProjectionMask::roots(metadata.parquet_schema(), roots);
     let row_bytes =
         metadata.metadata().row_groups().iter().map(|group| group.total_byte_size() / group.num_rows().max(1)).fold(1, i64::max);
+    let (counted, mut read) = (counted_rows(metadata.metadata()), 0);
     let builder = ParquetRecordBatchReaderBuilder::new_with_metadata(file, metadata).with_projection(mask);
     let reader = builder.with_batch_size((BATCH_BYTES / row_bytes).clamp(1, BATCH_ROWS) as usize).build()?;
     let mut writer = StreamWriter::try_new_buffered(File::from(stdout().as_fd().try_clone_to_owned()?), &reader.schema())?;
     for batch in reader {
         let batch = batch?;
+        read += batch.num_rows() as i64;
+        if read > counted {
+            break;
+        }
         for rows in parts(&batch) {
             // Views would bring whole pages of the file.
             writer.write(&compact(&batch.slice(rows.start, rows.len()))?)?;
         }
     }
+    if read != counted {
+        let more = if read > counted { "more" } else { "fewer" };
+        return Err(ParquetError::General(format!("its row groups count {counted} rows, but its pages have {more}")));
+    }
     writer.finish()?;
     Ok(writer.flush()?)
+}
+
+fn counted_rows(footer: &ParquetMetaData) -> i64 {
+    footer.row_groups().iter().fold(0, |sum: i64, group| sum.saturating_add(group.num_rows()))
+}
+
+/// The footer with the number of rows that its row groups have. The library makes no batch longer than that number, which some writers
+/// leave at zero. The number is at least one, so that rows are noticed which no row group counts.
+fn recounted(footer: &ParquetMetaData) -> Arc<ParquetMetaData> {
+    let (file, rows) = (footer.file_metadata(), counted_rows(footer).max(1));
+    let file = FileMetaData::new(file.version(), rows, None, file.key_value_metadata().cloned(), file.schema_descr_ptr(), None);
+    Arc::new(ParquetMetaData::new(file, footer.row_groups().to_vec()))
 }
 
 /// The rows that may be sent at once. The node copies a text for each code, and a small file must not fill its memory that way.
@@ -104,7 +125,7 @@ fn metadata(file: &File) -> Result<ArrowReaderMetadata, ParquetError> {
         let leaf = written.num_columns() - leaves.len();
         fields.push(narrowed(wanted(field, &mut leaves), leaf, plain.metadata()));
     }
-    ArrowReaderMetadata::try_new(plain.metadata().clone(), ArrowReaderOptions::new().with_schema(Arc::new(Schema::new(fields))))
+    ArrowReaderMetadata::try_new(recounted(plain.metadata()), ArrowReaderOptions::new().with_schema(Arc::new(Schema::new(fields))))
 }
 
 /// A column in the form that is the cheapest to send and to check. `leaf` is its position among the file's leaves.
