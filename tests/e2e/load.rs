@@ -1,6 +1,6 @@
 //! `quire load` against a server. The spellings that it reads are in the unit tests of quire-import.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use futures::TryStreamExt;
 use quire_tests::program::{self, Ran};
@@ -11,9 +11,11 @@ use tokio_postgres::Client;
 async fn load(quire: &Quire, files: &[(&str, &[u8])], options: &[&str]) -> Result<Ran> {
     let directory = tempfile::tempdir()?;
     for (name, bytes) in files {
-        std::fs::write(directory.path().join(name), bytes)?;
+        let path = directory.path().join(name);
+        std::fs::create_dir_all(path.parent().unwrap_or(directory.path()))?;
+        std::fs::write(path, bytes)?;
     }
-    let (glob, url) = (format!("{}/*", directory.path().display()), format!("postgres://quire@{}/quire", quire.address()));
+    let (glob, url) = (format!("{}/**/*", directory.path().display()), format!("postgres://quire@{}/quire", quire.address()));
     let mut arguments = vec!["load", glob.as_str(), "--url", url.as_str()];
     arguments.extend_from_slice(options);
     program::run(&arguments).await
@@ -75,5 +77,60 @@ async fn parquet_keeps_its_values_and_a_refused_row_is_numbered() -> Result<()> 
     refused(&load(&quire, &[("t.parquet", &file)], &["--primary-key", "rest"]).await?, "t.parquet: row 8: duplicate key")?;
     load(&quire, &[("t.parquet", &file)], &["--primary-key", "id"]).await?.ok()?;
     assert_eq!(lines(&client, "SELECT * FROM t ORDER BY id").await?, lines(&client, query).await?);
+    Ok(())
+}
+
+#[tokio::test]
+async fn folders_that_are_named_key_and_value_give_columns() -> Result<()> {
+    let quire = Quire::dev().await?;
+    let client = quire.connect().await?;
+    let file = parquet(&client, "SELECT 1.5::float8 AS amount, interval '1 mon' AS wait").await?;
+    let paths = ["year=2023/city=New%20York/0", "year=2024/city=__HIVE_DEFAULT_PARTITION__/0"];
+    let expected = ["1.5|1 mon|2024|New York", "1.5|1 mon|2025|NULL"];
+    for (table, bytes) in
+        [("p", &file[..]), ("c", b"amount,wait\n1.5,1 mon".as_slice()), ("j", br#"{"amount": 1.5, "wait": "1 mon"}"#.as_slice())]
+    {
+        load(&quire, &paths.map(|path| (path, bytes)), &["--table", table]).await?.ok()?;
+        let rows = format!("SELECT amount, wait, year + 1, city FROM {table} ORDER BY year");
+        assert_eq!(lines(&client, &rows).await?, expected);
+        client.batch_execute(&format!("TRUNCATE {table}; ALTER TABLE {table} ADD UNIQUE (year)")).await?;
+        refused(&load(&quire, &[("year=1/a", bytes), ("year=1/b", bytes)], &["--table", table]).await?, "year=1/b: ")?;
+        refused(&load(&quire, &[("month=1/0", bytes)], &["--table", table]).await?, "--no-folder-columns")?;
+        refused(&load(&quire, &[("amount=2/0", bytes)], &["--table", table]).await?, "\"1.5\" here, but \"2\" in the folder's name")?;
+        load(&quire, &[("amount=1.50/year=7/0", bytes)], &["--table", table]).await?.ok()?;
+        load(&quire, &[("year=7/0", bytes)], &["--table", table, "--no-folder-columns"]).await?.ok()?;
+        assert_eq!(lines(&client, &rows).await?, ["1.5|1 mon|8|NULL", "1.5|1 mon|NULL|NULL"]);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_row_groups_of_a_parquet_file_count_its_rows() -> Result<()> {
+    let quire = Quire::dev().await?;
+    let client = quire.connect().await?;
+    let file = parquet(&client, "SELECT 'x' AS a FROM generate_series(1, 57)").await?;
+    // In the footer's Thrift, the file's number of rows stands before the list of its one row group. 57 is written as 114.
+    let count = file.windows(4).rposition(|bytes| bytes == [0x16, 114, 0x19, 0x1c]).context("the footer has its count")? + 1;
+    for (table, written) in [("zero", 0), ("few", 2), ("many", 126)] {
+        let file = [&file[..count], &[written], &file[count + 1..]].concat();
+        load(&quire, &[("t.parquet", &file)], &["--table", table]).await?.ok()?;
+        assert_eq!(lines(&client, &format!("SELECT count(*) FROM {table}")).await?, ["57"]);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn parquet_values_are_rounded_only_with_the_users_consent() -> Result<()> {
+    let quire = Quire::dev().await?;
+    let client = quire.connect().await?;
+    client.batch_execute("CREATE TABLE t (n int, day date)").await?;
+    let exact = parquet(&client, "SELECT 2::float8 AS n, timestamp '2024-01-31' AS day").await?;
+    let finer = parquet(&client, "SELECT 2.75::float8 AS n, timestamp '2024-01-31 10:00' AS day").await?;
+    load(&quire, &[("t.parquet", &exact)], &[]).await?.ok()?;
+    let ran = load(&quire, &[("t.parquet", &finer)], &[]).await?;
+    refused(&ran, "column \"n\" is integer, which rounds")?;
+    refused(&ran, "column \"day\" is date, which drops the time")?;
+    load(&quire, &[("t.parquet", &finer)], &["--allow-loss", "n,day"]).await?.ok()?;
+    assert_eq!(lines(&client, "SELECT * FROM t ORDER BY n").await?, ["2|2024-01-31", "3|2024-01-31"]);
     Ok(())
 }

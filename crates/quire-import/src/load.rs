@@ -1,8 +1,10 @@
 //! `quire load`: creates a table for files and loads them in one transaction.
 //!
 //! A first pass reads all files to their ends and decides the columns ([`plan`]). A second pass sends the rows ([`copy`]): text files in
-//! COPY's text format, Parquet files unchanged. The code is synchronous and runs on a thread of its own.
+//! COPY's text format, Parquet files as Parquet. Where a guess would change or drop a value, a column or a row, the first pass fails
+//! and names the option that decides. The code is synchronous and runs on a thread of its own.
 
+mod alphabets;
 mod args;
 mod bucket;
 mod columns;
@@ -11,15 +13,23 @@ mod copy_text;
 mod dates;
 mod delimited;
 mod encoding;
+mod folders;
+mod header;
 mod inference;
 mod json_lines;
 mod layout;
 mod lines;
+mod losses;
 mod numbers;
+mod parquet_constants;
 mod parquet_file;
+mod parquet_values;
 mod plan;
 mod progress;
+mod quoting;
+mod sample;
 mod source;
+mod survey;
 #[cfg(test)]
 mod tests;
 mod text_file;

@@ -37,27 +37,45 @@ pub struct LoadArgs {
     /// Separator of fields: a character, tab, or none for a single column
     #[arg(long, value_name = "CHARACTER", value_parser = separator)]
     pub(super) separator: Option<Separator>,
+    /// Read double quotes as enclosing fields, also where they could be ordinary characters
+    #[arg(long, conflicts_with = "no_quotes")]
+    pub(super) quotes: bool,
     /// Read double quotes as ordinary characters
     #[arg(long)]
     pub(super) no_quotes: bool,
     /// Whether the first row has the names of the columns
     #[arg(long)]
     pub(super) header: Option<Header>,
+    /// Lines of the header; a column's name joins its parts in all of them
+    #[arg(long, value_name = "N", conflicts_with = "header", value_parser = clap::value_parser!(u8).range(1..))]
+    pub(super) header_lines: Option<u8>,
     /// Lines to skip at the top of each file
     #[arg(long, value_name = "N")]
     pub(super) skip: Option<u64>,
     /// What to do with a last row that begins with "Total"
     #[arg(long)]
-    pub(super) totals: Option<Totals>,
+    pub(super) totals: Option<RowChoice>,
+    /// What to do with rows that have no value
+    #[arg(long)]
+    pub(super) empty_rows: Option<RowChoice>,
     /// Text that means NULL in every column; may be repeated
     #[arg(long, value_name = "TEXT", allow_negative_numbers = true)]
     pub(super) null: Vec<String>,
     /// Order of day, month and year in dates like 01/02/03
     #[arg(long, value_name = "ORDER")]
     pub(super) date_order: Option<DateOrder>,
+    /// First of the hundred years that two digits mean; by default 1970
+    #[arg(long, value_name = "YEAR", value_parser = clap::value_parser!(i32).range(1..=9900))]
+    pub(super) first_year: Option<i32>,
     /// Decimal mark in numbers like 1,234
     #[arg(long, value_name = "MARK")]
     pub(super) decimal_mark: Option<DecimalMark>,
+    /// Columns whose types may round values or drop a part of them, with commas between
+    #[arg(long, value_name = "COLUMNS", value_delimiter = ',')]
+    pub(super) allow_loss: Vec<String>,
+    /// Make no columns of folders that are named like year=2024
+    #[arg(long)]
+    pub(super) no_folder_columns: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
@@ -76,7 +94,7 @@ pub(super) enum Header {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
-pub(super) enum Totals {
+pub(super) enum RowChoice {
     Skip,
     Keep,
 }
@@ -86,25 +104,36 @@ pub(super) enum Totals {
 pub(super) struct Separator(pub(super) Option<u8>);
 
 impl LoadArgs {
+    pub(super) fn has_header_option(&self) -> bool {
+        self.header.is_some() || self.header_lines.is_some()
+    }
+
     /// The first given option that applies only to CSV and TSV.
     pub(super) fn delimited_option(&self) -> Option<&'static str> {
         first_given(&[
             ("--separator", self.separator.is_some()),
+            ("--quotes", self.quotes),
             ("--no-quotes", self.no_quotes),
             ("--header", self.header.is_some()),
+            ("--header-lines", self.header_lines.is_some()),
             ("--totals", self.totals.is_some()),
+            ("--empty-rows", self.empty_rows.is_some()),
         ])
     }
 
     /// The first given option that does not apply to Parquet.
     pub(super) fn text_option(&self) -> Option<&'static str> {
-        self.delimited_option().or(first_given(&[
-            ("--encoding", self.encoding.is_some()),
-            ("--skip", self.skip.is_some()),
+        self.delimited_option().or(first_given(&[("--encoding", self.encoding.is_some()), ("--skip", self.skip.is_some())]))
+    }
+
+    /// The first given option for values that are written as text. Of a Parquet file, only the values in folders' names are.
+    pub(super) fn spelling_option(&self) -> Option<&'static str> {
+        first_given(&[
             ("--null", !self.null.is_empty()),
             ("--date-order", self.date_order.is_some()),
+            ("--first-year", self.first_year.is_some()),
             ("--decimal-mark", self.decimal_mark.is_some()),
-        ]))
+        ])
     }
 }
 

@@ -4,8 +4,9 @@ use anyhow::{Context, Result, bail, ensure};
 
 use super::args::LoadArgs;
 use super::copy_text::{Conversion, Family};
-use super::dates::DateOrder;
+use super::dates::{DateOrder, FIRST_YEAR};
 use super::inference::{Profile, Readings, Spellings};
+use super::losses;
 use super::numbers::DecimalMark;
 use super::value::{COLUMNS_MAX, Class};
 
@@ -17,6 +18,13 @@ pub(super) struct Column {
     /// The type in the existing table, in `--type` or in a Parquet file.
     pub(super) declared: Option<String>,
     pub(super) profile: Profile,
+    /// The name in the files, if the table has only its start.
+    long_name: Option<String>,
+    /// The user has chosen the type, or has accepted what it rounds or drops.
+    pub(super) allows_loss: bool,
+    pub(super) is_in_parquet: bool,
+    /// The first Parquet file in which the column has a part of a microsecond.
+    pub(super) nanoseconds_in: Option<String>,
 }
 
 /// A column of which everything is decided.
@@ -40,41 +48,60 @@ fn truncated(name: &str) -> &str {
     &name[..name.floor_char_boundary(NAME_BYTES_MAX)]
 }
 
+/// `Unit Price ($)` matches `unit_price`, but not `Unit Price (€)`.
+fn differ_in_punctuation_only(a: &str, b: &str) -> bool {
+    let symbols = |name: &str| name.replace(|c: char| c.is_alphanumeric() || " _-.()".contains(c), "");
+    let (words, of_a, of_b) = (snake_case(a), symbols(a), symbols(b));
+    !words.is_empty() && words == snake_case(b) && (of_a == of_b || of_a.is_empty() || of_b.is_empty())
+}
+
 impl Columns {
     pub(super) fn names(&self) -> Vec<String> {
         self.list.iter().map(|column| column.name.clone()).collect()
     }
 
-    /// Looks for the exact name, then ignores case, and then, in an existing table, punctuation.
-    fn find(&self, name: &str, taken: &[usize]) -> Option<usize> {
-        let by = |key: fn(&str) -> String| {
-            let wanted = key(truncated(name));
-            (0..self.list.len()).find(|index| !taken.contains(index) && key(&self.list[*index].name) == wanted)
+    /// Looks for the exact name, then ignores case, and then, in an existing table, punctuation. A loose match counts only if it is the only
+    /// one, and if none of the file's `names` is exactly that column's.
+    fn find(&self, name: &str, names: &[String], taken: &[usize]) -> Option<usize> {
+        let (short, lower) = (truncated(name), truncated(name).to_lowercase());
+        let has_same_end =
+            |column: &Column| short == name || column.long_name.as_ref().is_none_or(|long| long.to_lowercase() == name.to_lowercase());
+        let free = || self.list.iter().enumerate().filter(|(index, column)| !taken.contains(index) && has_same_end(column));
+        let only = |is_like: &dyn Fn(&str) -> bool| {
+            let mut found = free().filter(|(_, column)| is_like(&column.name) && !names.contains(&column.name));
+            found.next().filter(|_| found.next().is_none())
         };
-        by(str::to_string).or_else(|| by(str::to_lowercase)).or_else(|| self.table_exists.then(|| by(snake_case))?)
+        let exact = free().find(|(_, column)| column.name == short);
+        let found = exact.or_else(|| only(&|other| other.to_lowercase() == lower));
+        found.or_else(|| only(&|other| self.table_exists && differ_in_punctuation_only(other, short))).map(|(index, _)| index)
     }
 
     /// The index of a column that an option names.
     pub(super) fn named(&self, name: &str, option: &str) -> Result<usize> {
-        self.find(name.trim(), &[]).with_context(|| format!("{option} names {name:?}, but the columns are {:?}", self.names()))
+        self.find(name.trim(), &[], &[]).with_context(|| format!("{option} names {name:?}, but the columns are {:?}", self.names()))
     }
 
     /// Extends `indexes`, the column of each of a file's names, to all of `names`. A new table gets the columns that it lacks.
     pub(super) fn resolve(&mut self, names: &[String], indexes: &mut Vec<usize>) -> Result<()> {
         for name in names.iter().skip(indexes.len()) {
-            if let Some(index) = self.find(name, indexes) {
-                indexes.push(index);
-                continue;
-            }
-            ensure!(!self.table_exists, "the table has no column for {name:?}; it takes {:?}", self.names());
-            ensure!(!name.is_empty(), "a column has an empty name");
-            ensure!(self.list.len() < COLUMNS_MAX, "a table has at most {COLUMNS_MAX} columns");
-            let name = truncated(name);
-            ensure!(self.list.iter().all(|other| other.name != name), "two names agree in their first {NAME_BYTES_MAX} bytes: {name:?}");
-            indexes.push(self.list.len());
-            self.list.push(Column::new(name.into(), None));
+            let index = self.resolve_one(name, names, indexes)?;
+            indexes.push(index);
         }
         Ok(())
+    }
+
+    /// The column of one of a file's `names`, among the columns that are not `taken`.
+    pub(super) fn resolve_one(&mut self, name: &str, names: &[String], taken: &[usize]) -> Result<usize> {
+        if let Some(index) = self.find(name, names, taken) {
+            return Ok(index);
+        }
+        ensure!(!self.table_exists, "the table has no column for {name:?}; it takes {:?}", self.names());
+        ensure!(!name.is_empty(), "a column has an empty name");
+        ensure!(self.list.len() < COLUMNS_MAX, "a table has at most {COLUMNS_MAX} columns");
+        let short = truncated(name);
+        ensure!(self.list.iter().all(|other| other.name != short), "two names agree in their first {NAME_BYTES_MAX} bytes: {short:?}");
+        self.list.push(Column { long_name: (short != name).then(|| name.into()), ..Column::new(short.into(), None) });
+        Ok(self.list.len() - 1)
     }
 
     /// Fails with all ambiguities at once, because each new try reads the files again.
@@ -91,6 +118,14 @@ impl Columns {
             let name = if keeps_case { &column.name } else { in_lower };
             match column.decide(name.clone(), args, &common) {
                 Ok(target) => {
+                    for loss in losses::of(column, &target) {
+                        if column.allows_loss {
+                            notes.push(format!("column {name:?} {loss}"));
+                        } else {
+                            let other = if self.table_exists { "change the column's type" } else { "another --type" };
+                            errors.push(format!("column {name:?} {loss}: give --allow-loss {name:?}, or {other}"));
+                        }
+                    }
                     notes.extend(column.notes(&target, args).iter().map(|note| format!("column {name:?} {note}")));
                     targets.push(target);
                 }
@@ -112,7 +147,8 @@ struct Common {
 
 impl Column {
     pub(super) fn new(name: String, declared: Option<String>) -> Column {
-        Column { name, declared, profile: Profile::default() }
+        let profile = Profile::new(declared.as_deref());
+        Column { name, declared, profile, long_name: None, allows_loss: false, is_in_parquet: false, nanoseconds_in: None }
     }
 
     fn class(&self) -> Class {
@@ -124,12 +160,20 @@ impl Column {
         if self.class() == Class::Number {
             let given = args.decimal_mark.map(|mark| mark as usize);
             mark = DecimalMark::ALL[self.profile.marks.choose(given, common.mark, "--decimal-mark", ["point", "comma"])?];
+            self.profile.check_zero_words(mark)?;
         } else if self.class() == Class::Date {
             let given = args.date_order.map(|order| order as usize);
             order = DateOrder::ALL[self.profile.orders.choose(given, common.order, "--date-order", ["dmy", "mdy", "ymd"])?];
+            if args.first_year.is_none() {
+                self.profile.check_century(order)?;
+            }
         }
         let sql_type = self.declared.clone().map_or_else(|| self.profile.sql_type(mark), Ok)?;
-        Ok(Target { name, conversion: Conversion { family: Family::of(&sql_type), mark, order }, sql_type })
+        Ok(Target {
+            name,
+            conversion: Conversion { family: Family::of(&sql_type), mark, order, first_year: args.first_year.unwrap_or(FIRST_YEAR) },
+            sql_type,
+        })
     }
 
     /// What may surprise the user about this column.
@@ -148,15 +192,11 @@ impl Column {
         if self.declared.is_none() && is_named_as_date && profile.may_be_serial_dates(conversion.mark) {
             notes.push("has numbers; if they are a spreadsheet's serial dates, format them as dates and export again".into());
         }
-        let needed = profile.needed_scale(conversion.mark);
-        let scale = sql_type.strip_suffix(')').and_then(|rest| rest.split_once(',')?.1.trim().parse::<usize>().ok());
-        if scale.is_some_and(|scale| scale < needed) {
-            notes.push(format!("is {sql_type}, which rounds the values that have {needed} decimals"));
+        if conversion.family == Family::Date && losses::has_zone(sql_type) {
+            notes.extend(profile.without_zone.iter().map(|example| format!("gets the session's time zone for {example}")));
         }
-        if sql_type == "date" {
-            notes.extend(profile.after_midnight.iter().map(|example| format!("is date, which drops the time of {example}")));
-        } else if conversion.family == Family::Date && !sql_type.contains("tz") && !sql_type.contains("with time zone") {
-            notes.extend(profile.with_zone.iter().map(|example| format!("is {sql_type}, which drops the zone of {example}")));
+        if self.long_name.is_some() {
+            notes.push(format!("has only the first {NAME_BYTES_MAX} bytes of its name"));
         }
         notes
     }

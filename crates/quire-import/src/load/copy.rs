@@ -7,6 +7,7 @@ use std::pin::pin;
 use anyhow::{Context, Result, anyhow};
 use bytes::Bytes;
 use futures::SinkExt;
+use parquet::arrow::ProjectionMask;
 use quire_kit::task::wait;
 use tokio_postgres::Client;
 use tokio_postgres::error::{DbError, Severity, SqlState};
@@ -107,7 +108,7 @@ impl Loader<'_> {
             if let Some(text) = &input.text {
                 return self.chunks(input, text, &mut |chunk, _| send(chunk.into()));
             }
-            let mut file = input.source.open(self.progress)?;
+            let mut file = self.progress.counting(self.plan.parquet(input)?);
             loop {
                 let mut chunk = Vec::with_capacity(CHUNK_BYTES);
                 if file.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut chunk)? == 0 {
@@ -177,7 +178,7 @@ impl Loader<'_> {
                 continue;
             }
             let mut numbers = 1..;
-            for batch in ParquetFile::open(&input.source)?.batches()? {
+            for batch in ParquetFile::open(self.plan.parquet(input)?)?.batches(ProjectionMask::all())? {
                 let batch = batch?;
                 let numbers: Vec<u64> = numbers.by_ref().take(batch.num_rows()).collect();
                 self.bisect(input, error, &numbers, &|range| parquet_file::encode(&batch.slice(range.start, range.len())))?;

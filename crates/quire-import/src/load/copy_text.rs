@@ -34,6 +34,8 @@ impl Family {
             "json[]" | "jsonb[]" => Family::JsonArray,
             _ if sql_type.ends_with(']') => Family::Array,
             "text" | "varchar" | "char" | "character" | "bpchar" | "citext" | "name" => Family::Text,
+            // The empty text is a value of these types too.
+            "bytea" | "hstore" | "ltree" | "tsvector" | "tsquery" | "bit" | "varbit" => Family::Text,
             "smallint" | "integer" | "int" | "bigint" | "int2" | "int4" | "int8" => Family::Integer,
             "numeric" | "decimal" | "dec" | "real" | "double" | "float" | "float4" | "float8" | "money" => Family::Decimal,
             "date" | "timestamp" | "timestamptz" => Family::Date,
@@ -64,6 +66,7 @@ pub(super) struct Conversion {
     pub(super) family: Family,
     pub(super) mark: DecimalMark,
     pub(super) order: DateOrder,
+    pub(super) first_year: i32,
 }
 
 impl Conversion {
@@ -85,6 +88,13 @@ impl Conversion {
         Ok(())
     }
 
+    /// The value as the server reads it, without COPY's escapes. `None` is NULL.
+    pub(super) fn literal(&self, cell: &Cell) -> Result<Option<String>> {
+        let mut written = String::new();
+        self.write(cell, &mut written)?;
+        Ok((written != "\\N").then(|| if self.family.has_missing_words() { written } else { cell.text().to_string() }))
+    }
+
     fn write_number(&self, text: &str, mark: DecimalMark, out: &mut String) -> Result<()> {
         let mut number = Number::parse(text, mark).with_context(|| format!("{} is not a number", excerpt(text)))?;
         if self.family == Family::Integer {
@@ -96,7 +106,9 @@ impl Conversion {
     }
 
     fn write_date(&self, text: &str, out: &mut String) -> Result<()> {
-        match Timestamp::parse(text).and_then(|timestamp| Some((timestamp.date(self.order)?, timestamp.time, timestamp.zone))) {
+        match Timestamp::parse(text)
+            .and_then(|timestamp| Some((timestamp.date_from(self.order, self.first_year)?, timestamp.time, timestamp.zone)))
+        {
             Some((date, Some(time), zone)) => write!(out, "{date} {time}{zone}")?,
             Some((date, None, _)) => write!(out, "{date}")?,
             None => {

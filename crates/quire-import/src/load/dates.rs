@@ -5,6 +5,9 @@ use clap::ValueEnum;
 
 use super::numbers::are_digits;
 
+/// The first of the hundred years that two digits mean, as in PostgreSQL.
+pub(super) const FIRST_YEAR: i32 = 1970;
+
 #[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
 pub(super) enum DateOrder {
     Dmy,
@@ -49,6 +52,15 @@ impl<'a> Timestamp<'a> {
 
     /// The date under this order. A spelling that leaves no doubt gives the same date under every order.
     pub(super) fn date(&self, order: DateOrder) -> Option<NaiveDate> {
+        self.date_from(order, FIRST_YEAR)
+    }
+
+    pub(super) fn has_short_year(&self) -> bool {
+        !self.parts.iter().any(|part| part.len() == 4 && are_digits(part))
+    }
+
+    /// The date under this order, with a year of two digits in the hundred years from `first_year` on.
+    pub(super) fn date_from(&self, order: DateOrder, first_year: i32) -> Option<NaiveDate> {
         let [a, b, c] = self.parts;
         let (year, month, day) = match order {
             _ if a.starts_with(char::is_alphabetic) => (c, a, b),
@@ -59,10 +71,9 @@ impl<'a> Timestamp<'a> {
             DateOrder::Mdy => (c, a, b),
             DateOrder::Ymd => return None,
         };
-        let year = match (year.len(), year.parse().ok()?) {
+        let year = match (year.len(), year.parse::<i32>().ok()?) {
             (4, year @ 1..) => year,
-            (2, year @ 70..) => 1900 + year,
-            (2, year) => 2000 + year,
+            (2, year) => first_year + (year - first_year).rem_euclid(100),
             _ => return None,
         };
         let month = if month.eq_ignore_ascii_case("sept") { "sep" } else { month };

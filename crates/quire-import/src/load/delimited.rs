@@ -21,6 +21,8 @@ pub(super) struct Dialect {
 pub(super) struct Record {
     /// The line on which the record begins.
     pub(super) line: u64,
+    /// The line on which the record ends.
+    pub(super) last_line: u64,
     text: String,
     /// Each field's place in `text`, and whether it was quoted.
     fields: Vec<(Range<usize>, bool)>,
@@ -44,6 +46,30 @@ impl Record {
         self.fields.iter().map(|(range, _)| self.text[range.clone()].trim())
     }
 
+    /// One field without surrounding spaces. A field that the record lacks is empty.
+    pub(super) fn field(&self, at: usize) -> &str {
+        self.fields.get(at).map_or("", |(range, _)| self.text[range.clone()].trim())
+    }
+
+    /// Each field as it is, and whether it was quoted.
+    pub(super) fn fields(&self) -> impl Iterator<Item = (&str, bool)> {
+        self.fields.iter().map(|(range, is_quoted)| (&self.text[range.clone()], *is_quoted))
+    }
+
+    /// The number of fields that are not empty.
+    pub(super) fn filled(&self) -> usize {
+        self.trimmed().filter(|field| !field.is_empty()).count()
+    }
+
+    pub(super) fn has_quotes(&self) -> bool {
+        self.fields().any(|(_, is_quoted)| is_quoted)
+    }
+
+    /// Whether this is the header again. In files that were joined, each header may have its byte order mark.
+    pub(super) fn repeats(&self, header: &Record) -> bool {
+        self.trimmed().map(|field| field.trim_start_matches('\u{feff}').trim_matches('"')).eq(header.trimmed())
+    }
+
     /// As in COPY, an empty field is NULL unless it is quoted.
     pub(super) fn cells(&self) -> impl Iterator<Item = Cell<'_>> {
         self.fields
@@ -53,8 +79,12 @@ impl Record {
 
     /// Whether each unquoted field after a separator is empty or begins with a space, and some do begin so.
     pub(super) fn is_padded(&self) -> bool {
-        let mut fields = self.fields.iter().skip(1).filter(|(range, is_quoted)| !is_quoted && !range.is_empty()).peekable();
-        fields.peek().is_some() && fields.all(|(range, _)| self.text[range.clone()].starts_with(' '))
+        self.paddings().next().is_some() && self.paddings().all(|is_padded| is_padded)
+    }
+
+    /// For each unquoted field after a separator that is not empty, whether it begins with a space.
+    pub(super) fn paddings(&self) -> impl Iterator<Item = bool> {
+        self.fields().skip(1).filter(|(field, is_quoted)| !is_quoted && !field.is_empty()).map(|(field, _)| field.starts_with(' '))
     }
 
     pub(super) fn excerpt(&self) -> String {
@@ -66,7 +96,7 @@ impl Record {
         self.text.clear();
         self.fields.clear();
         let Some((line, mut rest)) = lines.next_text()? else { return Ok(false) };
-        self.line = line;
+        (self.line, self.last_line) = (line, line);
         let is_padding = |c: char| c == ' ' && dialect.separator != Some(b' ');
         let unclosed = || format!("line {line}: a quote is not closed; if quotes are ordinary characters here, give --no-quotes");
         loop {
@@ -79,7 +109,7 @@ impl Record {
                         break after;
                     }
                     ensure!(self.text.len() <= ROW_BYTES_MAX, unclosed());
-                    rest = lines.next_text()?.with_context(unclosed)?.1;
+                    (self.last_line, rest) = lines.next_text()?.with_context(unclosed)?;
                 };
             } else if dialect.is_padded {
                 rest = unpadded;

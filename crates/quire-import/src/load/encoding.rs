@@ -1,9 +1,12 @@
 //! Detects the encoding of a text file.
 
-use anyhow::{Result, ensure};
-use chardetng::{EncodingDetector, Iso2022JpDetection, Utf8Detection};
-use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
+use std::borrow::Cow;
 
+use anyhow::{Result, bail, ensure};
+use chardetng::{EncodingDetector, Iso2022JpDetection, Utf8Detection};
+use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
+
+use super::alphabets::{latin, odd_words, words};
 use super::lines::Lines;
 use super::progress::Progress;
 use super::source::Source;
@@ -11,6 +14,8 @@ use super::value::excerpt;
 
 /// The detector is slow, and this much text that is not UTF-8 settles its answer.
 const EVIDENCE_BYTES_MAX: usize = 256 << 10;
+/// The detector mistakes one script for another in fewer bytes than these beyond ASCII.
+const SCRIPT_BYTES_MIN: usize = 6;
 
 pub(super) fn detect(
     source: &Source,
@@ -25,29 +30,79 @@ pub(super) fn detect(
         return Ok(known);
     }
     let mut lines = Lines::new(source.open(progress)?, UTF_8);
-    let (mut evidence, mut first, mut valid, mut invalid) = (vec![], None, 0_u64, 0_u64);
-    while evidence.len() < EVIDENCE_BYTES_MAX
-        && let Some(line) = lines.next_bytes()?
-    {
+    // The evidence has lines that are not UTF-8, and `numbers` has their numbers.
+    let (mut evidence, mut numbers, mut valid, mut invalid) = (vec![], vec![], 0_u64, 0_u64);
+    while let Some(line) = lines.next_bytes()? {
         if str::from_utf8(line).is_ok() {
             valid += u64::from(!line.is_ascii());
-        } else {
-            invalid += 1;
-            evidence.extend_from_slice(line);
-            first.get_or_insert((lines.number, evidence.len()));
+            continue;
+        }
+        invalid += 1;
+        if evidence.len() < EVIDENCE_BYTES_MAX {
+            evidence.extend(line.iter().filter(|byte| !matches!(byte, b'\r' | b'\n')).chain(b"\n"));
+            numbers.push(lines.number);
         }
     }
-    let Some((number, length)) = first else { return Ok(UTF_8) };
-    let mut detector = EncodingDetector::new(Iso2022JpDetection::Deny);
-    detector.feed(&evidence, true);
-    let encoding = detector.guess(None, Utf8Detection::Deny);
+    let Some(number) = numbers.first() else { return Ok(UTF_8) };
+    let encoding = estimate(&evidence);
     // Some lines of a multi-byte encoding are valid UTF-8 by chance. Those of a single-byte encoding hardly ever are.
     let by_chance_max = invalid / if encoding.is_single_byte() { 100 } else { 4 };
     ensure!(valid <= by_chance_max, "line {number} is not UTF-8, but other lines are: correct it, or give --encoding");
-    let line = encoding.decode_without_bom_handling(&evidence[..length]).0;
-    let example = excerpt(line.split([',', ';', '\t', '|']).find(|field| !field.is_ascii()).unwrap_or(&line).trim());
+    check_estimate(&evidence, &numbers, encoding)?;
+    let example = excerpt(fields(&decode(&evidence, encoding)).next().unwrap_or_default());
     notes.push(format!("read as {}, so line {number} has {example}; if that is wrong, give --encoding", encoding.name()));
     Ok(encoding)
+}
+
+fn decode<'a>(bytes: &'a [u8], encoding: &'static Encoding) -> Cow<'a, str> {
+    encoding.decode_without_bom_handling(bytes).0
+}
+
+/// The fields that have a character beyond ASCII.
+fn fields(text: &str) -> impl Iterator<Item = &str> {
+    text.split([',', ';', '\t', '|', '\n']).filter(|field| !field.is_ascii()).map(str::trim)
+}
+
+fn estimate(evidence: &[u8]) -> &'static Encoding {
+    let mut detector = EncodingDetector::new(Iso2022JpDetection::Deny);
+    detector.feed(evidence, true);
+    let encoding = detector.guess(None, Utf8Detection::Deny);
+    // Of the Latin encodings that give the same text, this takes the one whose languages have its letters.
+    let text = decode(evidence, encoding);
+    let (all, alike) = (words(&text), latin().into_iter().map(|(other, _)| other).filter(|other| decode(evidence, other) == text));
+    alike.min_by_key(|other| odd_words(&all, other)).unwrap_or(encoding)
+}
+
+/// The detector always gives an answer. That answer counts only if its words look right, and those of each other Latin encoding look worse.
+fn check_estimate(evidence: &[u8], numbers: &[u64], encoding: &'static Encoding) -> Result<()> {
+    let text = decode(evidence, encoding);
+    let all = words(&text);
+    let (odd, is_latin) = (odd_words(&all, encoding), latin().iter().any(|(latin, _)| *latin == encoding));
+    let is_plausible = match is_latin {
+        true => odd * 10 <= all.len(),
+        false => odd * 4 <= all.len() && evidence.iter().filter(|byte| !byte.is_ascii()).count() >= SCRIPT_BYTES_MIN,
+    };
+    // Most files are in windows-1252, so its words need only be flawless.
+    if is_plausible && (!is_latin || encoding == WINDOWS_1252 && odd == 0) {
+        return Ok(());
+    }
+    let rivals = latin().into_iter().map(|(rival, _)| (rival, decode(evidence, rival))).filter(|(_, other)| *other != text);
+    let oddness = |text: &str, encoding: &'static Encoding| odd_words(&words(text), encoding);
+    let best = rivals.map(|(rival, other)| (oddness(&other, rival), rival, other)).min_by_key(|(odd, ..)| *odd);
+    if let Some((_, rival, other)) = best.filter(|(rival_odd, ..)| *rival_odd <= odd) {
+        let mut lines = numbers.iter().zip(text.lines().zip(other.lines()));
+        let difference = lines.find_map(|(number, (a, b))| Some((number, fields(a).zip(fields(b)).find(|(a, b)| a != b)?)));
+        if let Some((number, (a, b))) = difference {
+            let (a, b, encoding, rival) = (excerpt(a), excerpt(b), encoding.name(), rival.name());
+            bail!("line {number} has {a} in {encoding}, but {b} in {rival}: give --encoding with one of these or another encoding");
+        }
+    }
+    if !is_plausible {
+        let is_odd = |field: &&str| oddness(field, encoding) > 0;
+        let example = excerpt(fields(&text).find(is_odd).or_else(|| fields(&text).next()).unwrap_or_default());
+        bail!("the file is not UTF-8, and its encoding is uncertain; in {} it has {example}: give --encoding", encoding.name());
+    }
+    Ok(())
 }
 
 /// In UTF-16 each digit and separator has a zero byte, always on the same side.

@@ -1,20 +1,44 @@
 //! Gathers what all values of a column have in common, and decides its type, decimal mark and date order from that.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use anyhow::{Result, bail};
-use chrono::NaiveTime;
+use chrono::{Datelike, NaiveTime, Timelike};
 
-use super::dates::{DateOrder, Timestamp};
+use super::dates::{self, DateOrder, Timestamp};
+use super::json_lines;
 use super::numbers::{self, DecimalMark, Number};
-use super::value::{Cell, Class, excerpt, is_missing};
+use super::value::{Cell, Class, excerpt, is_missing, is_one_of};
+
+/// Two digits that mean these years by default more often mean years of birth, a century earlier.
+const DOUBTFUL_YEARS: Range<i32> = 2040..2070;
+/// Words for NULL that tables also use for zero.
+const ZERO_WORDS: &[&str] = &["-", "none"];
 
 /// Where a value stands.
 pub(super) struct Origin<'a> {
     pub(super) file: &'a str,
-    pub(super) line: u64,
+    pub(super) position: Position,
     /// In this file `1.234` is not a thousand.
     pub(super) implies_decimal_point: bool,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Position {
+    Line(u64),
+    Row(u64),
+    Folder,
+}
+
+impl Origin<'_> {
+    fn example(&self, text: &str) -> String {
+        match self.position {
+            Position::Line(line) => format!("{} ({}, line {line})", excerpt(text), self.file),
+            Position::Row(row) => format!("{} ({}, row {row})", excerpt(text), self.file),
+            Position::Folder => format!("{} (in the path {})", excerpt(text), self.file),
+        }
+    }
 }
 
 /// The `N` ways to read a column: its decimal marks or its date orders. The strings are examples for messages.
@@ -97,29 +121,37 @@ impl<const N: usize> Readings<N> {
 
 /// The sizes of a column's numbers under one decimal mark.
 #[derive(Default)]
-struct Digits {
+pub(super) struct Digits {
     whole_max: usize,
     /// The least and the greatest number of decimals.
     scales: Option<(usize, usize)>,
     /// Without trailing zeros.
-    needed_scale: usize,
+    pub(super) needed_scale: usize,
+    /// The first numbers that the two float types would round.
+    pub(super) beyond_real: Option<String>,
+    pub(super) beyond_double: Option<String>,
+    has_zero: bool,
     has_float: bool,
     exceeds_float: bool,
     exceeds_bigint: bool,
 }
 
 impl Digits {
-    fn observe(&mut self, number: &Number, text: &str) {
+    fn observe(&mut self, number: &Number, text: &str, example: &impl Fn() -> String) {
         let (whole, scale) = (number.whole_digits(), number.fraction.len());
         self.whole_max = self.whole_max.max(whole);
         self.scales = Some(self.scales.map_or((scale, scale), |(min, max)| (min.min(scale), max.max(scale))));
         let needed = number.fraction.trim_end_matches('0').len().saturating_add_signed(-isize::from(number.exponent.unwrap_or(0)));
         self.needed_scale = self.needed_scale.max(needed);
         self.has_float |= number.exponent.is_some() || !number.is_finite;
+        self.has_zero |= number.is_zero();
+        if self.beyond_double.is_none() && !number.fits_double() {
+            self.beyond_double = Some(example());
+        }
         // A double holds whole numbers of 15 digits, and ends near 1e308.
         self.exceeds_float = self.exceeds_float
             || whole > 15
-            || whole + scale > 15 && !number.fits_double()
+            || self.beyond_double.is_some()
             || scale > 24
             || number.exponent.is_some_and(|exponent| exponent.unsigned_abs() > 280);
         self.exceeds_bigint |= whole > 18 && text.parse::<i64>().is_err();
@@ -146,25 +178,44 @@ pub(super) struct Profile {
     pub(super) marks: Readings<2>,
     pub(super) orders: Readings<3>,
     digits: [Digits; 2],
+    /// The column has the type `real`. Other columns are spared the slow test for it.
+    is_for_real: bool,
     /// A number or boolean that is meant as text, with the reason.
     code: Option<String>,
+    /// Some number is not spelled like `+44` or `(212)`.
+    has_plain_number: bool,
     /// Some text is more than a number with a unit.
     has_words: bool,
     has_time: bool,
     pub(super) after_midnight: Option<String>,
     pub(super) with_zone: Option<String>,
-    without_zone: Option<String>,
+    pub(super) without_zone: Option<String>,
+    /// The most digits of a second that a time needs.
+    pub(super) finest_time: Option<(u32, String)>,
+    /// For each date order, a date with two digits for one of the doubtful years.
+    doubtful_years: [Option<String>; 3],
+    /// A JSON value with an object that has a key twice.
+    pub(super) repeated_key: Option<String>,
+    /// A word for NULL or zero, and its example.
+    zero_word: Option<(String, String)>,
     /// A word such as `n/a`.
     pub(super) missing: Option<String>,
 }
 
 impl Profile {
+    pub(super) fn new(sql_type: Option<&str>) -> Profile {
+        Profile { is_for_real: sql_type == Some("real"), ..Profile::default() }
+    }
+
     pub(super) fn observe(&mut self, cell: &Cell, origin: &Origin) {
         let text = cell.text().trim();
-        let example = || format!("{} ({}, line {})", excerpt(text), origin.file, origin.line);
+        let example = || origin.example(text);
         if is_missing(text) {
             if !text.is_empty() {
                 self.missing.get_or_insert_with(example);
+            }
+            if is_one_of(text, ZERO_WORDS) {
+                self.zero_word.get_or_insert_with(|| (text.into(), example()));
             }
             return;
         }
@@ -177,6 +228,13 @@ impl Profile {
         } else {
             Class::of_other(text)
         };
+        match class {
+            Class::Number => self.has_plain_number = self.has_plain_number || !numbers::has_sign_of_code(text),
+            Class::Time => self.observe_time(dates::time(text), &example),
+            Class::Text => self.observe_other_time(text, &example),
+            Class::Nested if self.repeated_key.is_none() && json_lines::repeats_key(text) => self.repeated_key = Some(example()),
+            _ => {}
+        }
         match (class, cell) {
             (Class::Number | Class::Boolean, Cell::JsonString(_)) if self.code.is_none() => {
                 self.code = Some(example() + " is a JSON string")
@@ -202,7 +260,10 @@ impl Profile {
         let numbers = [with_point, with_comma];
         for (digits, number) in self.digits.iter_mut().zip(&numbers) {
             if let Some(number) = number {
-                digits.observe(number, text);
+                digits.observe(number, text, example);
+                if self.is_for_real && digits.beyond_real.is_none() && !number.fits_real() {
+                    digits.beyond_real = Some(example());
+                }
             }
         }
         self.marks.observe(&numbers, 1, example)
@@ -211,9 +272,16 @@ impl Profile {
     fn observe_date(&mut self, text: &str, example: &impl Fn() -> String) -> bool {
         let Some(timestamp) = Timestamp::parse(text) else { return false };
         let spelling = 1 << text.chars().find_map(|c| "/.-".find(c)).unwrap_or(3);
-        if !self.orders.observe(&DateOrder::ALL.map(|order| timestamp.date(order)), spelling, example) {
+        let dates = DateOrder::ALL.map(|order| timestamp.date(order));
+        if !self.orders.observe(&dates, spelling, example) {
             return false;
         }
+        for (date, doubtful) in dates.iter().zip(&mut self.doubtful_years) {
+            if date.is_some_and(|date| DOUBTFUL_YEARS.contains(&date.year())) && timestamp.has_short_year() {
+                doubtful.get_or_insert_with(example);
+            }
+        }
+        self.observe_time(timestamp.time, example);
         self.has_time |= timestamp.time.is_some();
         if timestamp.time > Some(NaiveTime::MIN) {
             self.after_midnight.get_or_insert_with(example);
@@ -222,11 +290,57 @@ impl Profile {
         true
     }
 
+    fn observe_time(&mut self, time: Option<NaiveTime>, example: &impl Fn() -> String) {
+        let nanoseconds = time.map_or(0, |time| time.nanosecond());
+        let digits = (0..9_u32).find(|digits| nanoseconds.is_multiple_of(10_u32.pow(9 - *digits))).unwrap_or(9);
+        if digits > self.finest_time.as_ref().map_or(0, |(most, _)| *most) {
+            self.finest_time = Some((digits, example()));
+        }
+    }
+
+    /// Notes the time and the zone of a spelling that only the server reads, such as `2024-01-31 10:00 EST`.
+    fn observe_other_time(&mut self, text: &str, example: &impl Fn() -> String) {
+        if text.starts_with(|c: char| c.is_ascii_digit())
+            && let Some((_, after_hour)) = text.split_once(':')
+        {
+            self.after_midnight.get_or_insert_with(example);
+            if after_hour.contains(|c: char| c.is_alphabetic() || c == '+' || c == '-') {
+                self.with_zone.get_or_insert_with(example);
+            }
+        }
+    }
+
+    /// Why numbers or booleans are meant as text.
+    fn code(&self) -> Option<String> {
+        let signed = self.example_of(Class::Number).filter(|_| !self.has_plain_number);
+        self.code.clone().or_else(|| signed.map(|example| format!("{example} looks like a code, and so do all other numbers")))
+    }
+
+    pub(super) fn example_of(&self, class: Class) -> Option<&String> {
+        self.classes.get(&class).map(|(_, example)| example)
+    }
+
+    /// Fails if a word among numbers could mean zero, since no number is zero.
+    pub(super) fn check_zero_words(&self, mark: DecimalMark) -> Result<()> {
+        if let Some((word, example)) = self.zero_word.as_ref().filter(|_| !self.digits(mark).has_zero) {
+            bail!("{example} could mean NULL or zero: give --null {word} for NULL, or load the column as text");
+        }
+        Ok(())
+    }
+
+    /// Fails if a year of two digits could well be of either century.
+    pub(super) fn check_century(&self, order: DateOrder) -> Result<()> {
+        if let Some(example) = &self.doubtful_years[order as usize] {
+            bail!("the century of {example} is ambiguous: give --first-year 1930 for the years 1930 to 2029, or another first year");
+        }
+        Ok(())
+    }
+
     /// The class that holds all values.
     pub(super) fn class(&self) -> Class {
         match self.classes.keys().next() {
             _ if self.classes.contains_key(&Class::Nested) => Class::Nested,
-            Some(only) if self.classes.len() == 1 && self.code.is_none() => *only,
+            Some(only) if self.classes.len() == 1 && self.code().is_none() => *only,
             _ => Class::Text,
         }
     }
@@ -236,8 +350,8 @@ impl Profile {
         self.class() == Class::Number && self.digits[mark as usize].whole_max == 5
     }
 
-    pub(super) fn needed_scale(&self, mark: DecimalMark) -> usize {
-        self.digits[mark as usize].needed_scale
+    pub(super) fn digits(&self, mark: DecimalMark) -> &Digits {
+        &self.digits[mark as usize]
     }
 
     pub(super) fn sql_type(&self, mark: DecimalMark) -> Result<String> {
@@ -266,7 +380,7 @@ impl Profile {
         if *most == Class::Text {
             return (!self.has_words).then(|| format!("{usual} has a unit"));
         }
-        let Some((_, (_, exception))) = self.classes.iter().find(|(class, _)| *class != most) else { return self.code.clone() };
+        let Some((_, (_, exception))) = self.classes.iter().find(|(class, _)| *class != most) else { return self.code() };
         Some(format!("{exception} is not of the same type as {usual}"))
     }
 }

@@ -1,6 +1,6 @@
 //! Reads JSON Lines. Numbers and nested values keep their text, so no digit is lost.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fmt;
 
 use anyhow::{Context, Result, anyhow, ensure};
@@ -44,6 +44,29 @@ pub(super) fn cell(value: &RawValue) -> Result<Cell<'_>> {
         }
         text => Cell::Json(text),
     })
+}
+
+/// Whether an object in valid JSON has a key twice, with the same spelling.
+pub(super) fn repeats_key(json: &str) -> bool {
+    let (mut objects, mut string, mut bytes) = (Vec::<HashSet<&str>>::new(), "", json.bytes().enumerate());
+    while let Some((start, byte)) = bytes.next() {
+        match byte {
+            b'{' => objects.push(HashSet::new()),
+            b'}' => objects.truncate(objects.len().saturating_sub(1)),
+            b':' if objects.last_mut().is_some_and(|keys| !keys.insert(string)) => return true,
+            b'"' => {
+                let mut is_escaped = false;
+                let end = bytes.find(|(_, byte)| {
+                    let is_end = *byte == b'"' && !is_escaped;
+                    is_escaped = *byte == b'\\' && !is_escaped;
+                    is_end
+                });
+                string = &json[start..end.map_or(json.len(), |(end, _)| end)];
+            }
+            _ => {}
+        }
+    }
+    false
 }
 
 fn members(text: &str) -> Result<Vec<(String, &RawValue)>> {

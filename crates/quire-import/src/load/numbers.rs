@@ -1,5 +1,8 @@
 //! Reads numbers as people write them: `1.234,5`, `1'234.5`, `(3.25)`, `3.25-`.
 
+use std::fmt::LowerExp;
+use std::str::FromStr;
+
 use clap::ValueEnum;
 
 /// The words for values that are not finite. `Nan` is left out because it is a name.
@@ -28,13 +31,30 @@ pub(super) struct Number<'a> {
 impl<'a> Number<'a> {
     /// Whether the nearest double has the same digits.
     pub(super) fn fits_double(&self) -> bool {
+        self.fits::<f64>(15)
+    }
+
+    /// Whether the nearest single-precision float has the same digits.
+    pub(super) fn fits_real(&self) -> bool {
+        self.fits::<f32>(6)
+    }
+
+    /// The float holds all numbers of `safe_digits` significant digits.
+    fn fits<Float: FromStr + LowerExp>(&self, safe_digits: usize) -> bool {
+        if self.whole.len() + self.fraction.len() <= safe_digits {
+            return true;
+        }
         let whole = self.whole.replace(|c: char| !c.is_ascii_digit(), "");
         let written = format!("{whole}{}", self.fraction);
         let digits = written.trim_matches('0');
-        let double = format!("0{whole}.{}e{}", self.fraction, self.exponent.unwrap_or(0)).parse::<f64>();
-        digits.len() <= 15
-            || digits.len() <= 19
-                && double.is_ok_and(|double| format!("{double:.*e}", digits.len() - 1).replace('.', "").starts_with(digits))
+        let float = format!("0{whole}.{}e{}", self.fraction, self.exponent.unwrap_or(0)).parse::<Float>();
+        digits.len() <= safe_digits
+            || digits.len() <= safe_digits + 4
+                && float.is_ok_and(|float| format!("{float:.*e}", digits.len() - 1).replace('.', "").starts_with(digits))
+    }
+
+    pub(super) fn is_zero(&self) -> bool {
+        self.whole.bytes().chain(self.fraction.bytes()).all(|byte| byte == b'0')
     }
 
     pub(super) fn parse(text: &'a str, mark: DecimalMark) -> Option<Number<'a>> {
@@ -87,10 +107,15 @@ impl<'a> Number<'a> {
 /// Whether a text that reads as a number is more likely a code: `01234`, `+4930123456`, `123 456 789`, `12E3`, `10.100.100.100`.
 pub(super) fn is_code(text: &str) -> bool {
     let consists_of_digits_and = |others: &[u8]| text.bytes().all(|byte| byte.is_ascii_digit() || others.contains(&byte));
-    matches!(text.as_bytes(), [b'0', b'0'..=b'9', ..] | [b'+' | b'-', b'0', b'0'..=b'9', ..])
+    matches!(text.as_bytes(), [b'0', b'0'..=b'9', ..] | [b'+' | b'-' | b'(', b'0', b'0'..=b'9', ..])
         || !are_digits(text)
             && (consists_of_digits_and(b"eE")
                 || text.len() > 8 && (consists_of_digits_and(b"+ ") || text.parse::<std::net::Ipv4Addr>().is_ok()))
+}
+
+/// Whether a whole number has a sign that codes have too: the `+44` of a country, the `(212)` of an area, the `2-` of a grade.
+pub(super) fn has_sign_of_code(text: &str) -> bool {
+    text.strip_prefix('+').or_else(|| text.strip_suffix('-')).or_else(|| text.strip_prefix('(')?.strip_suffix(')')).is_some_and(are_digits)
 }
 
 pub(super) fn are_digits(text: &str) -> bool {

@@ -1,33 +1,35 @@
-//! The columns of a Parquet file, from its footer, and its rows, for the search for one that the server refuses.
+//! The columns of a Parquet file, from its footer, and its rows.
 
 use std::io::{BufReader, Read};
+use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use arrow::array::RecordBatch;
 use arrow::datatypes::DataType;
 use bytes::Bytes;
-use parquet::arrow::ArrowWriter;
 use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ParquetRecordBatchReader, ParquetRecordBatchReaderBuilder};
+use parquet::arrow::{ArrowWriter, ProjectionMask};
 use parquet::basic::{ConvertedType, LogicalType};
 use parquet::errors::ParquetError;
+use parquet::file::metadata::{FileMetaData, ParquetMetaData, ParquetMetaDataReader};
 use parquet::file::reader::{ChunkReader, Length};
 use parquet::schema::types::Type;
 
-use super::source::{Extent, Source};
+use super::source::Extent;
 
 /// Rows of one COPY in the search.
 const BATCH_ROWS: usize = 32 << 10;
 
 pub(super) struct ParquetFile {
-    bytes: Extent,
-    footer: ArrowReaderMetadata,
+    pub(super) bytes: Extent,
+    pub(super) footer: ArrowReaderMetadata,
 }
 
 impl ParquetFile {
-    pub(super) fn open(source: &Source) -> Result<ParquetFile> {
-        let bytes = source.stored()?;
-        let footer =
-            ArrowReaderMetadata::load(&bytes, Default::default()).context("the file is not Parquet, or is damaged or cut short")?;
+    pub(super) fn open(bytes: Extent) -> Result<ParquetFile> {
+        let written = ParquetMetaDataReader::new().parse_and_finish(&bytes);
+        let footer = written.and_then(|written| ArrowReaderMetadata::try_new(recounted(written), Default::default()));
+        let footer = footer.context("the file is not Parquet, or is damaged or cut short")?;
         Ok(ParquetFile { bytes, footer })
     }
 
@@ -37,11 +39,19 @@ impl ParquetFile {
         fields.map(|(field, stored)| (field.name().clone(), (!field.data_type().is_null()).then(|| sql_type(field.data_type(), stored))))
     }
 
-    pub(super) fn batches(&self) -> Result<ParquetRecordBatchReader> {
+    pub(super) fn batches(&self, columns: ProjectionMask) -> Result<ParquetRecordBatchReader> {
         Ok(ParquetRecordBatchReaderBuilder::new_with_metadata(self.bytes.clone(), self.footer.clone())
+            .with_projection(columns)
             .with_batch_size(BATCH_ROWS)
             .build()?)
     }
+}
+
+/// The footer with the number of rows that its row groups have. Some writers leave zero there, and the library then reads nothing.
+fn recounted(footer: ParquetMetaData) -> Arc<ParquetMetaData> {
+    let (file, rows) = (footer.file_metadata(), footer.row_groups().iter().fold(0, |sum: i64, group| sum.saturating_add(group.num_rows())));
+    let file = FileMetaData::new(file.version(), rows, None, file.key_value_metadata().cloned(), file.schema_descr_ptr(), None);
+    Arc::new(ParquetMetaData::new(file, footer.into_builder().take_row_groups()))
 }
 
 /// A Parquet file of these rows.

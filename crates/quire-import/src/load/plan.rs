@@ -1,13 +1,15 @@
 //! The first pass: reads all files and decides the table, before anything is sent.
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 
-use super::args::{Format, LoadArgs};
+use super::args::LoadArgs;
 use super::columns::{Column, Columns, Target};
-use super::inference::Origin;
-use super::parquet_file::{self, ParquetFile};
+use super::folders::Folder;
+use super::parquet_constants;
+use super::parquet_file::ParquetFile;
 use super::progress::Progress;
-use super::source::Source;
+use super::source::{Extent, Source};
+use super::survey::survey;
 use super::text_file::TextFile;
 use super::value::{Cell, Row};
 use crate::connect::quoted;
@@ -28,7 +30,20 @@ pub(super) struct Input<'a> {
     /// A Parquet file has none.
     pub(super) text: Option<TextFile<'a>>,
     /// For each column of the file, its index in the table.
-    indexes: Vec<usize>,
+    pub(super) indexes: Vec<usize>,
+    /// The columns that only the file's path has, with their indexes in the table.
+    pub(super) folders: Vec<(usize, Folder)>,
+}
+
+impl Input<'_> {
+    /// The index in the table of each column that is sent: those of the file, and then those of its folders.
+    pub(super) fn all_indexes(&self) -> Vec<usize> {
+        self.indexes.iter().copied().chain(self.folders.iter().map(|(index, _)| *index)).collect()
+    }
+
+    fn has_folder_for(&self, column: usize) -> bool {
+        self.folders.iter().any(|(index, _)| *index == column)
+    }
 }
 
 impl<'a> Plan<'a> {
@@ -56,12 +71,20 @@ impl<'a> Plan<'a> {
             inputs.push(input);
         }
         for (index, column) in columns.list.iter().enumerate() {
-            let lacking = inputs.iter().find(|input| !input.indexes.contains(&index));
+            let lacking = inputs.iter().find(|input| !input.indexes.contains(&index) && !input.has_folder_for(index));
             notes.extend(lacking.map(|input| format!("{} has no column {:?}, which gets its default", input.source.name, column.name)));
+            if inputs.iter().any(|input| input.has_folder_for(index)) {
+                notes.push(format!("column {:?} is read from the folders' names (--no-folder-columns)", column.name));
+            }
         }
         for (name, sql_type) in &args.types {
             let index = columns.named(name, "--type")?;
             columns.list[index].declared = Some(sql_type.clone());
+            columns.list[index].allows_loss = true;
+        }
+        for name in &args.allow_loss {
+            let index = columns.named(name, "--allow-loss")?;
+            columns.list[index].allows_loss = true;
         }
         let key = args.primary_key.iter().map(|name| columns.named(name, "--primary-key")).collect::<Result<Vec<_>>>()?;
         let targets = columns.decide(args, &mut notes)?;
@@ -71,70 +94,38 @@ impl<'a> Plan<'a> {
 
     pub(super) fn copy_statement(&self, input: &Input) -> String {
         let format = if input.text.is_some() { "text" } else { "parquet" };
-        format!("COPY {} ({}) FROM STDIN (FORMAT {format})", self.table, column_list(&self.targets, &input.indexes))
+        format!("COPY {} ({}) FROM STDIN (FORMAT {format})", self.table, column_list(&self.targets, &input.all_indexes()))
+    }
+
+    /// The bytes of a Parquet file as COPY gets them: with the columns of its folders.
+    pub(super) fn parquet(&self, input: &Input) -> Result<Extent> {
+        let (stored, mut constants) = (input.source.stored()?, vec![]);
+        for (index, folder) in &input.folders {
+            let Target { name, conversion, .. } = &self.targets[*index];
+            constants.push((name.as_str(), conversion.literal(&folder.cell()).with_context(|| format!("column {name:?}"))?));
+        }
+        if constants.is_empty() { Ok(stored) } else { parquet_constants::appended(&ParquetFile::open(stored)?, &constants) }
     }
 
     /// Appends a row as one line of COPY's text format.
     pub(super) fn write_row(&self, input: &Input, row: &Row, out: &mut String) -> Result<()> {
         ensure!(row.cells.len() <= input.indexes.len(), "the file changed during the load");
+        let mut write = |index: usize, cell: &Cell| {
+            let target = &self.targets[index];
+            let written = target.conversion.write(cell, out);
+            out.push('\t');
+            written.with_context(|| format!("line {}, column {:?}", row.line, target.name))
+        };
         for (position, index) in input.indexes.iter().enumerate() {
-            let (target, cell) = (&self.targets[*index], row.cells.get(position).unwrap_or(&Cell::Null));
-            target.conversion.write(cell, out).with_context(|| format!("line {}, column {:?}", row.line, target.name))?;
-            out.push(if position + 1 == input.indexes.len() { '\n' } else { '\t' });
+            write(*index, row.cells.get(position).unwrap_or(&Cell::Null))?;
         }
+        for (index, folder) in &input.folders {
+            write(*index, &folder.cell())?;
+        }
+        out.pop();
+        out.push('\n');
         Ok(())
     }
-}
-
-fn survey<'a>(
-    source: Source,
-    columns: &mut Columns,
-    args: &'a LoadArgs,
-    progress: &Progress,
-    notes: &mut Vec<String>,
-) -> Result<Input<'a>> {
-    let looks_like_parquet = source.is_parquet()? || source.name.ends_with(".parquet");
-    if args.format.map_or(looks_like_parquet, |format| format == Format::Parquet) {
-        return Ok(Input { indexes: survey_parquet(&source, columns, args)?, source, text: None });
-    }
-    let table = if columns.table_exists { columns.names() } else { vec![] };
-    let text = TextFile::detect(&source, args, &table, progress, notes)?;
-    let implies_decimal_point = args.decimal_mark.is_none() && text.implies_decimal_point();
-    let mut indexes = vec![];
-    columns.resolve(text.names(), &mut indexes)?;
-    let empty_rows = text.read(&source, progress, &mut |row| {
-        columns.resolve(row.names, &mut indexes).with_context(|| format!("line {}", row.line))?;
-        let origin = Origin { file: &source.name, line: row.line, implies_decimal_point };
-        for (cell, index) in row.cells.iter().zip(&indexes) {
-            columns.list[*index].profile.observe(cell, &origin);
-        }
-        Ok(())
-    })?;
-    ensure!(!indexes.is_empty(), "the file is empty");
-    if empty_rows > 0 {
-        notes.push(format!("rows without any value are skipped: {empty_rows}"));
-    }
-    Ok(Input { source, text: Some(text), indexes })
-}
-
-fn survey_parquet(source: &Source, columns: &mut Columns, args: &LoadArgs) -> Result<Vec<usize>> {
-    if let Some(option) = args.text_option() {
-        bail!("{option} does not apply to Parquet");
-    }
-    let (names, types): (Vec<_>, Vec<_>) = ParquetFile::open(source)?.columns().unzip();
-    ensure!(!names.is_empty(), "the file has no columns");
-    let mut indexes = vec![];
-    columns.resolve(&names, &mut indexes)?;
-    for (index, here) in indexes.iter().zip(types) {
-        let Column { name, declared, .. } = &mut columns.list[*index];
-        let is_given = columns.table_exists || args.types.iter().any(|(given, _)| given.to_lowercase() == name.to_lowercase());
-        let Some(here) = here.filter(|_| !is_given) else { continue };
-        let before = declared.as_deref().unwrap_or(&here);
-        let wider = parquet_file::wider(before, &here);
-        *declared =
-            Some(wider.with_context(|| format!("column {name:?} is {here} here and {before} in an earlier file: give --type"))?.into());
-    }
-    Ok(indexes)
 }
 
 fn create_table(table: &str, targets: &[Target], key: &[usize]) -> String {

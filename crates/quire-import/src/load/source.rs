@@ -38,6 +38,12 @@ pub(super) struct Extent {
     pub(super) end: u64,
 }
 
+impl Extent {
+    pub(super) fn whole(file: File) -> Result<Extent> {
+        Ok(Extent { start: 0, end: file.metadata()?.len(), file: Arc::new(file) })
+    }
+}
+
 impl Read for Extent {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let wanted = self.end.saturating_sub(self.start).min(buffer.len() as u64) as usize;
@@ -106,8 +112,17 @@ fn paths(argument: &str) -> Result<Vec<PathBuf>> {
     }
     let options = glob::MatchOptions { require_literal_leading_dot: true, ..glob::MatchOptions::new() };
     let matches = glob::glob_with(argument, options).with_context(|| format!("{argument} is neither a file nor a glob"))?;
-    let mut paths = matches.collect::<Result<Vec<_>, _>>()?;
-    paths.retain(|path| !path.is_dir());
+    let (folders, paths): (Vec<_>, Vec<_>) = matches.collect::<Result<Vec<_>, _>>()?.into_iter().partition(|path| path.is_dir());
+    // Spark writes a table as a folder such as `sales.parquet` or `year=2024`.
+    let entered: HashSet<&Path> = paths.iter().flat_map(|path| path.ancestors()).collect();
+    for folder in folders.iter().filter(|folder| !entered.contains(folder.as_path())) {
+        let is_named_as_data = folder.file_name().is_some_and(|name| name.to_string_lossy().contains(['.', '=']));
+        ensure!(
+            !is_named_as_data || folder.read_dir()?.next().is_none(),
+            "{argument} matches the folder {}, but none of its files: use ** to match files in folders, or a glob without this folder",
+            folder.display()
+        );
+    }
     ensure!(!paths.is_empty(), "no file matches {argument}");
     Ok(paths)
 }

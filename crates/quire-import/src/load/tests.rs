@@ -2,6 +2,8 @@ use std::io::Write;
 use std::sync::Arc;
 
 use anyhow::Result;
+use arrow::array::{ArrayRef, RecordBatch, TimestampNanosecondArray};
+use bytes::Bytes;
 use clap::Parser;
 use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::parser::parse_message_type;
@@ -188,12 +190,122 @@ fn an_existing_table_decides_the_types() {
             ("Unit Price,ID\n1.5,012.0\n", "", "1.5|012"),
             ("1,2\n", "--header no", "1|2"),
             ("1,2,3\n", "", "f0: the file has no header, and 3 fields for the table's 2 columns…"),
-            ("id,unit_price\n1,1.25\n", "", "1|1.25 / column \"unit_price\" is numeric(5,1), which rounds…"),
+            ("id,unit_price\n1,1.25\n", "", "column \"unit_price\" is numeric(5,1), which rounds the values that have 2 decimals: give…"),
+            ("id,unit_price\n1,1.25\n", "--allow-loss unit_price", "1|1.25 / column \"unit_price\" is numeric(5,1), which rounds…"),
             ("id\nx\n", "", "line 2, column \"id\": \"x\" is not a number"),
             ("id,other\n1,2\n", "", "f0: the table has no column for \"other\"…"),
             ("id\n1\n", "--primary-key id", "the table t exists…"),
         ],
     );
+}
+
+#[test]
+fn a_line_that_could_be_a_title_a_header_or_a_row_stops_the_load() {
+    let headers = [
+        "district,2022\nAK-1,-14.6",
+        "2022,state\n5,AK",
+        "size,10,20\nS,5,7",
+        "item,3,1,2\nx,4,4,4",
+        "0,1,2\n5,3,8",
+        "Ann,unknown\nBo,unknown\nCy,5\nDi,6",
+    ];
+    for file in headers {
+        assert!(outcome(&[file.as_bytes()], "", &[]).contains("could be a header or a row"), "{file}");
+    }
+    let survey = "id,Question,\n,Yes,No\n1,1,\n2,,1\n3,1,\n4,1,";
+    check(
+        &[],
+        &[
+            (
+                survey,
+                "",
+                "f0: line 1 (\"id, Question\") could be a title or belong to the header: give --skip 1 for a title, --header-lines 2…",
+            ),
+            (survey, "--header-lines 2", "id bigint, question yes bigint, question no bigint / 1|1|\\N / 2|\\N|1…"),
+            (",Sales,\nid,a,b\n1,2,3", "", "f0: line 1 (\", Sales\") could be a title or belong to the header…"),
+            ("name,weight\n,kg\nAnn,5\nBo,6", "", "f0: line 2 (\", kg\") could be a row or belong to the header…"),
+            ("name,sold,sold\n,2022,2023\nAnn,5,6\nBo,7,8", "", "f0: line 2 (\", 2022, 2023\") could be a row or belong to the header…"),
+            ("Account:,7\nday,a,b\n1,2,3", "", "day bigint, a bigint, b bigint / 1|2|3 / f0: line 2 is the header…"),
+            ("x,5\ny,6\nx,7", "", "column1 text, column2 bigint / x|5…"),
+            ("1,2,3\n4,5,6", "", "column1 bigint, column2 bigint, column3 bigint / 1|2|3…"),
+        ],
+    );
+    assert!(outcome(&[b"a,b\n1,2", b"3,4\n5,6"], "", &[]).starts_with("f1: the file has none of the earlier files' columns"));
+}
+
+#[test]
+fn separators_quotes_spaces_and_empty_rows_lose_nothing_by_a_guess() {
+    check(
+        &[],
+        &[
+            ("Ann;Rome;1,5\nBo;Oslo;2,5", "--header no", "column1 text, column2 text, column3 numeric(18,1) / Ann|Rome|1.5…"),
+            ("1,2;x,3;4\n5,6;y,7;8", "--header no", "f0: both …"),
+            ("a\tb\n1\t\"\n2\t\"\n3\tx", "", "f0: lines 2 to 3 could be one row or several…"),
+            ("a\tb\n1\t\"\n2\t\"\n3\tx", "--no-quotes", "a bigint, b text / 1|\" / 2|\" / 3|x"),
+            ("a,b\n1,\"Up\"\n2,5\" pipe", "", "f0: line 2 has a field in quotes, but line 3 has a quote as an ordinary character…"),
+            ("a,b\n1,\"Up\"\n2,5\" pipe", "--quotes", "a bigint, b text / 1|Up / 2|5\" pipe"),
+            ("a,b\n1,\"x, y\"\n2,5\" pipe", "", "a bigint, b text / 1|x, y / 2|5\" pipe"),
+            ("a, b\n1,x\n2, y", "", "a bigint, b text / 1|x / 2| y"),
+            ("a\n1\n\n2", "", "f0: line 3 has no value, and could be a row of NULLs…"),
+            ("a,b\n1,2\n,\n3,4", "--empty-rows keep", "a bigint, b bigint / 1|2 / \\N|\\N / 3|4"),
+            ("a,b\n1,2\n,\n3,4", "--empty-rows skip", "a bigint, b bigint / 1|2 / 3|4 / f0: rows without any value are skipped: 1"),
+            ("a,b\n1,2\n\n3,4\n,\n", "", "a bigint, b bigint / 1|2 / 3|4 / f0: rows without any value are skipped: 1"),
+        ],
+    );
+}
+
+#[test]
+fn no_value_changes_by_a_guess() {
+    check(
+        &[],
+        &[
+            ("a\n5\n-", "", "column \"a\": \"-\" (f0, line 3) could mean NULL or zero…"),
+            ("a\n5\n-", "--null -", "a bigint / 5 / \\N"),
+            ("a\n0\n-", "", "a bigint / 0 / \\N / …"),
+            ("a\n+1\n+44", "", "a text / +1 / +44 / …"),
+            ("a\n+1\n-4", "", "a bigint / 1 / -4"),
+            ("a\n1/31/55", "", "column \"a\": the century of \"1/31/55\" (f0, line 2) is ambiguous…"),
+            ("a\n1/31/55\n1/31/29", "--first-year 1930", "a date / 1955-01-31 / 2029-01-31"),
+            ("a\n2024-01-31 10:00:00.1234567", "", "column \"a\" is timestamp, which rounds…"),
+            ("a\n2024-01-31 10:00:00.1234560", "", "a timestamp / 2024-01-31 10:00:00.123456"),
+            (r#"{"a":{"x":1,"y":{"x":"\":"},"x":2}}"#, "", "column \"a\" is jsonb, which keeps only the last value of a repeated key…"),
+            (r#"{"a":[{"x":1},{"x":{"x":2}}]}"#, "", "a jsonb…"),
+        ],
+    );
+    check(
+        &[("d", "date"), ("t", "timestamp(0) without time zone"), ("r", "real"), ("b", "bytea"), ("price ($)", "text")],
+        &[
+            ("d\n2024-01-31 10:00", "", "column \"d\" is date, which drops the time of…"),
+            ("t\n2024-01-31 10:00 EST", "", "column \"t\" is timestamp(0) without time zone, which drops the zone of…"),
+            ("t\n2024-01-31 10:00:00.5", "", "column \"t\" is timestamp(0) without time zone, which rounds…"),
+            ("r\n16777217", "", "column \"r\" is real, which rounds \"16777217\"…"),
+            ("r,b\n0.1,\"\"", "", "0.1| / …"),
+            ("r,price (€)\n1,x", "", "f0: the table has no column for \"price (€)\"…"),
+        ],
+    );
+    check(&[("name", "text"), ("NAME", "text")], &[("Name,name\nx,y", "--header yes", "x|y")]);
+    let long = |end: &str| format!("id,{}{end}\n1,2", "x".repeat(63));
+    assert!(outcome(&[long("a").as_bytes(), long("b").as_bytes()], "", &[]).starts_with("f1: two names agree"));
+}
+
+#[test]
+fn an_estimated_encoding_counts_only_if_its_words_look_right() {
+    let file = |text: &str, encoding: &'static encoding_rs::Encoding| encoding.encode(&format!("a,b\n1,{text}\n")).0.into_owned();
+    let (western, central) = (encoding_rs::WINDOWS_1252, encoding_rs::WINDOWS_1250);
+    check(
+        &[],
+        &[
+            (file("£5\n2,£7", western), "", "f0: line 2 has \"Ł5\" in windows-1250, but \"£5\" in windows-1252: give --encoding…"),
+            (file("José Muñoz\n2,François Müller", western), "", "a bigint, b text / 1|José Muñoz / 2|François Müller / …"),
+            (file("Paweł Dąbrowski\n2,Łódź", central), "", "a bigint, b text / 1|Paweł Dąbrowski / 2|Łódź / …"),
+            (file("Москва", encoding_rs::WINDOWS_1251), "", "a bigint, b text / 1|Москва / …"),
+        ],
+    );
+    for wrong in [file("Müller", encoding_rs::MACINTOSH), file("Šiauliai Panevėžys", encoding_rs::WINDOWS_1257), b"a,b\n1,K\x94ln".to_vec()]
+    {
+        let found = outcome(&[&wrong], "", &[]);
+        assert!(found.contains(": give --encoding") || found.contains("Šiauliai Panevėžys / "), "{found}");
+    }
 }
 
 fn gzip(bytes: &[u8]) -> Result<Vec<u8>> {
@@ -252,5 +364,22 @@ fn parquet_types_come_from_the_footer() -> Result<()> {
     assert_eq!(outcome(&[&wide, &narrow], "", &[]), "a bigint");
     assert_eq!(outcome(&[&wide, &bytes], "", &[]), "f1: column \"a\" is bytea here and bigint in an earlier file: give --type");
     assert_eq!(outcome(&[&wide, &bytes], "--type a=text", &[]), "a text");
+    Ok(())
+}
+
+#[test]
+fn nanoseconds_in_parquet_stop_the_load() -> Result<()> {
+    let file = |nanoseconds: i64| -> Result<Bytes> {
+        let values: ArrayRef = Arc::new(TimestampNanosecondArray::from(vec![None, Some(nanoseconds)]));
+        parquet_file::encode(&RecordBatch::try_from_iter([("a", values)])?)
+    };
+    check(
+        &[],
+        &[
+            (file(5000)?, "", "a timestamp"),
+            (file(5001)?, "", "column \"a\" is timestamp, which drops the nanoseconds in f0: give --allow-loss…"),
+            (file(5001)?, "--allow-loss a", "a timestamp / column \"a\" is timestamp, which drops the nanoseconds in f0"),
+        ],
+    );
     Ok(())
 }

@@ -1,13 +1,15 @@
 //! Reads the rows of a CSV, TSV or JSON Lines file.
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, anyhow, bail, ensure};
 use encoding_rs::Encoding;
 
-use super::args::{Format, LoadArgs, Totals};
+use super::args::{Format, LoadArgs, RowChoice};
 use super::delimited::Record;
+use super::folders::Folder;
 use super::layout::Layout;
 use super::lines::Lines;
 use super::progress::Progress;
+use super::quoting::Quoting;
 use super::source::Source;
 use super::value::{Cell, Row, is_one_of};
 use super::{encoding, json_lines};
@@ -27,6 +29,7 @@ impl<'a> TextFile<'a> {
         source: &Source,
         args: &'a LoadArgs,
         table: &[String],
+        folders: &[Folder],
         progress: &Progress,
         notes: &mut Vec<String>,
     ) -> Result<Self> {
@@ -39,7 +42,7 @@ impl<'a> TextFile<'a> {
         if is_json && let Some(option) = args.delimited_option() {
             bail!("{option} does not apply to JSON Lines");
         }
-        let layout = if is_json { None } else { Some(Layout::detect(&open, args, table, notes)?) };
+        let layout = if is_json { None } else { Some(Layout::detect(&open, args, table, folders, notes)?) };
         Ok(TextFile { args, encoding, layout })
     }
 
@@ -48,9 +51,14 @@ impl<'a> TextFile<'a> {
         self.layout.as_ref().map_or(&[], |layout| &layout.names[..layout.names.len() - usize::from(layout.has_trailing_separator)])
     }
 
+    /// Whether no option says if the file has a header.
+    pub(super) fn has_guessed_header(&self) -> bool {
+        self.layout.is_some() && !self.args.has_header_option()
+    }
+
     /// Programs that write decimal commas do not separate fields by commas too.
     pub(super) fn implies_decimal_point(&self) -> bool {
-        self.layout.as_ref().is_none_or(|layout| layout.dialect.separator == Some(b','))
+        self.args.decimal_mark.is_none() && self.layout.as_ref().is_none_or(|layout| layout.dialect.separator == Some(b','))
     }
 
     /// Calls `each` for every row. Returns the number of skipped rows whose fields were all empty.
@@ -69,34 +77,59 @@ impl<'a> TextFile<'a> {
     }
 
     fn read_delimited(&self, mut lines: Lines, layout: &Layout, each: &mut dyn FnMut(Row) -> Result<()>) -> Result<u64> {
-        let (mut header, mut record, mut empty_rows) = (Record::default(), Record::default(), 0);
-        if layout.has_header {
-            header.read(&mut lines, layout.dialect)?;
-        }
+        let (header, args) = (read_header(&mut lines, layout)?, self.args);
+        let mut quoting = (!args.quotes && !args.no_quotes).then(|| Quoting::new(layout.dialect.separator, &header));
+        let (mut record, mut empty_rows, mut first_empty) = (Record::default(), 0, None);
+        // Spreadsheets write empty rows below their data. Above a row, an empty row could as well be a row of NULLs.
+        let mut emit = |record: &Record, first_empty: Option<u64>| match first_empty.filter(|empty| *empty < record.line) {
+            Some(empty) => Err(empty_row(empty)),
+            None => each(row(record, layout)?),
+        };
         // A row that looks like totals waits here until it is known whether it is the last.
         let mut totals = None;
         while record.read(&mut lines, layout.dialect)? {
-            if record.is_blank() {
-                empty_rows += u64::from(record.width() == layout.names.len());
+            let is_empty_row = record.is_blank() && record.width() == layout.names.len();
+            if is_empty_row && args.empty_rows.is_none() {
+                // pandas writes a NULL in a single column so.
+                ensure!(record.width() > 1 || !record.has_quotes(), empty_row(record.line));
+                first_empty.get_or_insert(record.line);
+            }
+            if record.is_blank() && !(is_empty_row && args.empty_rows == Some(RowChoice::Keep)) {
+                empty_rows += u64::from(is_empty_row);
                 continue;
             }
             if let Some(earlier) = totals.take() {
-                each(row(&earlier, layout)?)?;
+                emit(&earlier, first_empty)?;
             }
-            let repeats_header = self.args.header.is_none() && record.trimmed().eq(header.trimmed());
+            quoting.iter_mut().try_for_each(|quoting| quoting.observe(&record))?;
+            let repeats_header = !args.has_header_option() && record.repeats(&header);
             ensure!(!repeats_header, "line {} repeats the header: remove it, or give --header yes to load it as a row", record.line);
             let label = record.trimmed().find(|field| !field.is_empty()).unwrap_or_default();
-            if self.args.totals != Some(Totals::Keep) && is_one_of(label.trim_end_matches(':'), TOTALS) {
+            if args.totals != Some(RowChoice::Keep) && is_one_of(label.trim_end_matches(':'), TOTALS) {
                 totals = Some(record.clone());
             } else {
-                each(row(&record, layout)?)?;
+                emit(&record, first_empty)?;
             }
         }
+        quoting.iter().try_for_each(Quoting::finish)?;
         if let (Some(last), None) = (totals, self.args.totals) {
             bail!("line {} ({}) looks like a row of totals: give --totals skip or --totals keep", last.line, last.excerpt());
         }
         Ok(empty_rows)
     }
+}
+
+/// Reads all records of the header, and returns the last.
+fn read_header(lines: &mut Lines, layout: &Layout) -> Result<Record> {
+    let (mut header, mut remaining) = (Record::default(), layout.header_records);
+    while remaining > 0 && header.read(lines, layout.dialect)? {
+        remaining -= usize::from(!header.is_blank());
+    }
+    Ok(header)
+}
+
+fn empty_row(line: u64) -> anyhow::Error {
+    anyhow!("line {line} has no value, and could be a row of NULLs: give --empty-rows skip or --empty-rows keep")
 }
 
 fn begins_as_json(mut lines: Lines) -> Result<bool> {

@@ -21,7 +21,7 @@ pub(super) enum Cell<'a> {
     /// A field of a delimited file.
     Field(&'a str),
     JsonString(String),
-    /// A JSON number, boolean, array or object, as it is written.
+    /// A JSON number, boolean, array or object, as it is written; or a number or a time from Parquet.
     Json(&'a str),
 }
 
@@ -72,6 +72,10 @@ impl Class {
             Class::Text
         }
     }
+}
+
+pub(super) fn is_typed(text: &str) -> bool {
+    Class::of(text) != Class::Text
 }
 
 /// Whether a text means NULL in a column of numbers, dates, times, booleans or UUIDs.

@@ -1,0 +1,84 @@
+//! Counts the words that look wrong when a text is read in some encoding, such as `Pawe³` for `Paweł`.
+
+use std::collections::HashSet;
+
+use encoding_rs::{Encoding, ISO_8859_2, WINDOWS_1250, WINDOWS_1252, WINDOWS_1254, WINDOWS_1257};
+
+/// Polish; Czech and Slovak; Hungarian; Romanian; Croatian and Slovene.
+const CENTRAL_EUROPEAN: &[&str] = &["ąćęłńóśźż", "áäčďéěíĺľňóôŕřšťúůýž", "áéíóöőúüű", "ăâîşţ", "čćđšž"];
+/// Symbols that may stand before a word, after a word, and only beside a unit or a number.
+const OPENING: &str = "‘“„«»¡¿•·§©®€";
+const CLOSING: &str = "“”«»•·©®™€";
+const OF_UNITS: &str = "°±×÷½¼¾²³ºª¢£¥µ";
+
+/// The encodings that give different Latin letters to the same bytes, with the letters beyond ASCII of each of their languages.
+pub(super) fn latin() -> [(&'static Encoding, &'static [&'static str]); 5] {
+    [
+        // The Western languages count as one, because lists of names mix them.
+        (WINDOWS_1252, &["àáâãäåæçèéêëìíîïñòóôõöøùúûüßœÿ"]),
+        (WINDOWS_1250, CENTRAL_EUROPEAN),
+        (ISO_8859_2, CENTRAL_EUROPEAN),
+        (WINDOWS_1254, &["âçğıİîöşûü"]),
+        (WINDOWS_1257, &["ąčęėįšųūž", "āčēģīķļņšūž", "äõöüšž"]),
+    ]
+}
+
+/// The different words of a text that have a character beyond ASCII.
+pub(super) fn words(text: &str) -> HashSet<&str> {
+    let is_boundary = |c: char| c.is_ascii() && !c.is_ascii_alphabetic() || "\u{a0}’´–—…".contains(c);
+    text.split(is_boundary).filter(|word| !word.is_ascii()).collect()
+}
+
+/// How many of the words look wrong in the encoding's language that fits them best.
+pub(super) fn odd_words(words: &HashSet<&str>, encoding: &'static Encoding) -> usize {
+    let count = |is_plausible: &dyn Fn(&str) -> bool| {
+        words.iter().map(|word| without_symbols(word)).filter(|word| !word.is_ascii() && !is_plausible(word)).count()
+    };
+    let Some((_, alphabets)) = latin().into_iter().find(|(latin, _)| *latin == encoding) else {
+        let has_ascii = |word: &str| word.chars().any(|c| c.is_ascii());
+        return match encoding.is_single_byte() {
+            true => count(&|word| !has_ascii(word) && word.chars().count() > 1 && has_plain_case(word)),
+            // A Latin letter with an accent and the letter after it read as one ideograph.
+            false => count(&|word| !has_ascii(word) || word.chars().filter(|c| !c.is_ascii()).count() > 1),
+        };
+    };
+    let is_word = |word: &str, alphabet: &str| is_latin_word(word, alphabet) && (encoding != WINDOWS_1252 || has_western_spelling(word));
+    alphabets.iter().map(|alphabet| count(&|word| is_word(word, alphabet))).min().unwrap_or(0)
+}
+
+fn without_symbols(word: &str) -> &str {
+    let word = word.trim_start_matches(|c: char| OPENING.contains(c)).trim_end_matches(|c: char| CLOSING.contains(c));
+    let is_unit = word.len() <= 8 && word.chars().all(|c| c.is_ascii() || OF_UNITS.contains(c));
+    if is_unit && word.chars().filter(char::is_ascii).count() <= 2 { "" } else { word }
+}
+
+/// Whether no capital beyond ASCII follows a small letter, or stands between a capital and a small letter.
+fn has_plain_case(word: &str) -> bool {
+    let letters: Vec<char> = word.chars().collect();
+    let is_beside_small = |at: usize| letters[at - 1].is_lowercase() || letters.get(at + 1).is_some_and(|next| next.is_lowercase());
+    !(1..letters.len()).any(|at| !letters[at].is_ascii() && letters[at].is_uppercase() && is_beside_small(at))
+}
+
+fn is_latin_word(word: &str, alphabet: &str) -> bool {
+    let is_letter = |c: char| c.is_ascii() || alphabet.contains(c) || c.to_lowercase().all(|small| alphabet.contains(small));
+    let has_plain_letter = word.chars().any(|c| c.is_ascii()) || ["à", "å", "è", "é", "ø", "ő"].contains(&word.to_lowercase().as_str());
+    has_plain_letter && word.chars().all(is_letter) && has_plain_case(word)
+}
+
+/// Whether the letters that share their bytes with those of other languages stand where a Western language has them.
+fn has_western_spelling(word: &str) -> bool {
+    let letters: Vec<char> = format!(" {} ", word.to_lowercase()).chars().collect();
+    let is_vowel = |c: char| "aeiouyáéíóúã".contains(c);
+    letters.windows(3).all(|around| match (around[0], around[1], around[2]) {
+        (_, 'à' | 'ì' | 'ò' | 'ù', next) => next == ' ',
+        (_, 'ã', next) => "eios ".contains(next),
+        (_, 'ç', next) => "aouáàâãôõúû ".contains(next),
+        (_, 'è', next) => !is_vowel(next),
+        (before, 'ë', _) => is_vowel(before),
+        (_, 'ñ', next) => is_vowel(next),
+        (_, 'õ', next) => next == 'e',
+        (_, 'œ', next) => "iu".contains(next),
+        (_, 'û', next) => "clmnrt ".contains(next),
+        _ => true,
+    })
+}

@@ -1,0 +1,80 @@
+//! The columns that Spark, DuckDB and pandas write only into a file's path, as in `sales/year=2023/country=DE/0.parquet`.
+
+use anyhow::{Context, Result, ensure};
+use chrono::NaiveTime;
+use percent_encoding::percent_decode_str;
+
+use super::args::LoadArgs;
+use super::dates::{DateOrder, Timestamp};
+use super::value::{Cell, excerpt};
+
+/// Hive's name for NULL.
+const NULL: &str = "__HIVE_DEFAULT_PARTITION__";
+pub(super) const ADVICE: &str = "give --no-folder-columns to ignore the folders' names";
+
+/// A folder named `key=value`.
+pub(super) struct Folder {
+    pub(super) key: String,
+    value: Option<String>,
+}
+
+/// The folders of this kind in a path or URL, from the outermost.
+pub(super) fn of(path: &str, args: &LoadArgs) -> Result<Vec<Folder>> {
+    let mut names = vec![];
+    for name in path.rsplit_once('/').filter(|_| !args.no_folder_columns).map_or("", |(folders, _)| folders).split('/') {
+        match name {
+            "" | "." => {}
+            ".." => names.truncate(names.len().saturating_sub(1)),
+            _ => names.push(name),
+        }
+    }
+    let mut folders: Vec<Folder> = vec![];
+    for (key, value) in names.into_iter().filter_map(|name| name.split_once('=')).filter(|(key, _)| !key.is_empty()) {
+        let (key, value) = (decoded(key)?, decoded(value)?);
+        ensure!(!folders.iter().any(|outer| outer.is_named(&key)), "two folders name the column {key:?}: {ADVICE}");
+        folders.push(Folder { key, value: Some(value).filter(|value| value != NULL && !args.null.contains(value)) });
+    }
+    Ok(folders)
+}
+
+fn decoded(text: &str) -> Result<String> {
+    let decoded = percent_decode_str(text).decode_utf8().ok().filter(|decoded| !decoded.contains('\0'));
+    Ok(decoded.with_context(|| format!("{} in a folder's name is not percent-encoded text: {ADVICE}", excerpt(text)))?.into_owned())
+}
+
+impl Folder {
+    pub(super) fn is_named(&self, column: &str) -> bool {
+        self.key.eq_ignore_ascii_case(column)
+    }
+
+    pub(super) fn cell(&self) -> Cell<'_> {
+        self.value.as_deref().map_or(Cell::Null, Cell::Field)
+    }
+
+    /// Polars also writes the column into the file. Then every row must have the folder's value.
+    pub(super) fn check(&self, in_file: &str) -> Result<()> {
+        let value = self.value.as_deref().unwrap_or_default();
+        ensure!(
+            value == in_file || are_equal(value, in_file.trim()),
+            "column {:?} is {} here, but {} in the folder's name: {ADVICE}",
+            self.key,
+            excerpt(in_file),
+            excerpt(value)
+        );
+        Ok(())
+    }
+}
+
+/// Whether two texts spell the same number, boolean or point in time.
+fn are_equal(a: &str, b: &str) -> bool {
+    let number = |text: &str| text.parse::<f64>().ok();
+    let boolean = |text: &str| text.to_lowercase().parse::<bool>().ok();
+    let instant = |text: &str| {
+        let timestamp = Timestamp::parse(text)?;
+        Some((timestamp.date(DateOrder::Ymd)?, timestamp.time.unwrap_or(NaiveTime::MIN)))
+    };
+    a == b
+        || number(a).is_some() && number(a) == number(b)
+        || boolean(a).is_some() && boolean(a) == boolean(b)
+        || instant(a).is_some() && instant(a) == instant(b)
+}

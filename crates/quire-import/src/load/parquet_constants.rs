@@ -1,0 +1,81 @@
+//! Adds columns with one value for all rows to a Parquet file. The file's own columns are copied as they are stored.
+
+use std::fs::File;
+use std::sync::Arc;
+
+use anyhow::{Context, Result, ensure};
+use arrow::datatypes::{DataType, Field, Schema};
+use parquet::arrow::{ARROW_SCHEMA_META_KEY, add_encoded_arrow_schema_to_metadata};
+use parquet::basic::{ConvertedType, Repetition, Type as Physical};
+use parquet::column::writer::ColumnCloseResult;
+use parquet::data_type::{ByteArray, ByteArrayType};
+use parquet::file::properties::{EnabledStatistics, WriterProperties};
+use parquet::file::writer::{SerializedColumnWriter, SerializedFileWriter};
+use parquet::schema::types::Type;
+
+use super::parquet_file::ParquetFile;
+use super::source::Extent;
+
+/// Values that are written at once.
+const BATCH_ROWS: usize = 8 << 10;
+
+/// A column's name, and its value as a text that the server converts.
+pub(super) type Constant<'a> = (&'a str, Option<String>);
+
+/// A temporary file with the columns of `file`, and then the constants.
+pub(super) fn appended(file: &ParquetFile, constants: &[Constant]) -> Result<Extent> {
+    let mut writer = writer(file, constants)?;
+    for group in file.footer.metadata().row_groups().iter().filter(|group| group.num_rows() != 0) {
+        let is_counted = group.columns().iter().all(|chunk| (0..=chunk.num_values()).contains(&group.num_rows()));
+        ensure!(is_counted, "the file is damaged: a row group counts more rows than it has values");
+        let mut group_writer = writer.next_row_group()?;
+        for chunk in group.columns() {
+            let stored = ColumnCloseResult {
+                bytes_written: chunk.compressed_size() as u64,
+                rows_written: group.num_rows() as u64,
+                metadata: chunk.clone(),
+                bloom_filter: None,
+                column_index: None,
+                offset_index: None,
+            };
+            group_writer.append_column(&file.bytes, stored)?;
+        }
+        for (_, value) in constants {
+            let column = group_writer.next_column()?.expect("the schema has a column for each constant");
+            write_constant(column, value.as_deref(), group.num_rows() as usize)?;
+        }
+        group_writer.close()?;
+    }
+    Extent::whole(writer.into_inner()?)
+}
+
+fn writer(file: &ParquetFile, constants: &[Constant]) -> Result<SerializedFileWriter<File>> {
+    let root = file.footer.parquet_schema().root_schema();
+    let (mut stored, mut fields) = (root.get_fields().to_vec(), file.footer.schema().fields().to_vec());
+    for (name, _) in constants {
+        let text = Type::primitive_type_builder(name, Physical::BYTE_ARRAY).with_converted_type(ConvertedType::UTF8);
+        stored.push(Arc::new(text.with_repetition(Repetition::OPTIONAL).build()?));
+        fields.push(Arc::new(Field::new(*name, DataType::Utf8, true)));
+    }
+    // The copied columns have no page indexes, and the library panics if only some columns have them.
+    let mut properties =
+        WriterProperties::builder().set_statistics_enabled(EnabledStatistics::None).set_offset_index_disabled(true).build();
+    // Only Arrow's schema tells a duration from a number.
+    let pairs = file.footer.metadata().file_metadata().key_value_metadata();
+    if pairs.into_iter().flatten().any(|pair| pair.key == ARROW_SCHEMA_META_KEY) {
+        add_encoded_arrow_schema_to_metadata(&Schema::new(fields), &mut properties);
+    }
+    let schema = Type::group_type_builder(root.name()).with_fields(stored).build()?;
+    let temporary = tempfile::tempfile().context("cannot create a temporary file: check TMPDIR")?;
+    Ok(SerializedFileWriter::new(temporary, Arc::new(schema), Arc::new(properties))?)
+}
+
+fn write_constant(mut column: SerializedColumnWriter, value: Option<&str>, rows: usize) -> Result<()> {
+    let values = value.map_or_else(Vec::new, |value| vec![ByteArray::from(value); rows.min(BATCH_ROWS)]);
+    let levels = vec![i16::from(value.is_some()); rows.min(BATCH_ROWS)];
+    for first in (0..rows).step_by(BATCH_ROWS) {
+        let count = BATCH_ROWS.min(rows - first);
+        column.typed::<ByteArrayType>().write_batch(&values[..count.min(values.len())], Some(&levels[..count]), None)?;
+    }
+    Ok(column.close()?)
+}

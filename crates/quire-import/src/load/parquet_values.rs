@@ -1,0 +1,102 @@
+//! Reads those columns of a Parquet file of which the load could change a value.
+
+use std::sync::Arc;
+
+use anyhow::Result;
+use arrow::array::Array;
+use arrow::datatypes::{DataType, TimeUnit};
+use arrow::util::display::{ArrayFormatter, FormatOptions};
+use parquet::arrow::ProjectionMask;
+use parquet::basic::Type as Physical;
+use parquet::column::reader::{ColumnReader, ColumnReaderImpl, get_column_reader};
+use parquet::data_type::{DataType as StoredType, Int96};
+use parquet::file::serialized_reader::SerializedPageReader;
+
+use super::copy_text::Family;
+use super::parquet_file::{self, ParquetFile};
+
+/// Values that are read at once.
+const BATCH_ROWS: usize = 8 << 10;
+
+/// Whether some values of the type `from` would be rounded or cut in a column of the type `to`, as the server names it.
+pub(super) fn may_lose(from: &str, to: &str) -> bool {
+    let to = to.replace(" without time zone", "").replace("timestamp with time zone", "timestamptz");
+    let is_float = matches!(to.as_str(), "real" | "double precision");
+    let scale = |sql_type: &str| sql_type.strip_suffix(')')?.split_once(',')?.1.parse::<i64>().ok();
+    match (Family::of(from), Family::of(&to)) {
+        _ if parquet_file::wider(from, &to) == Some(to.as_str()) || to == "numeric" || from == "date" => false,
+        _ if (from, to.as_str()) == ("timestamp", "timestamptz") || scale(from).zip(scale(&to)).is_some_and(|(from, to)| from <= to) => {
+            false
+        }
+        (Family::Integer, Family::Decimal) => is_float || to.contains('-'),
+        (Family::Decimal, Family::Integer | Family::Decimal) | (Family::Date | Family::Time, Family::Date | Family::Time) => true,
+        _ => false,
+    }
+}
+
+/// Calls `each` with the number of every row and with its value in one column as text. NULL is the empty text.
+pub(super) fn read(file: &ParquetFile, column: usize, each: &mut dyn FnMut(u64, &str) -> Result<()>) -> Result<()> {
+    let mut number = 0;
+    for batch in file.batches(ProjectionMask::roots(file.footer.parquet_schema(), [column]))? {
+        let values = batch?.column(0).clone();
+        let formatter = ArrayFormatter::try_new(values.as_ref(), &FormatOptions::default())?;
+        for row in 0..values.len() {
+            number += 1;
+            each(number, &formatter.value(row).to_string())?;
+        }
+    }
+    Ok(())
+}
+
+/// The columns that have a time or a duration with a part of a microsecond, also inside of a list or a struct.
+pub(super) fn with_nanoseconds(file: &ParquetFile) -> Result<Vec<usize>> {
+    let (schema, mut leaves, mut columns) = (file.footer.parquet_schema(), vec![], vec![]);
+    file.footer.schema().fields().filter_leaves(|leaf, field| {
+        let is_int96 = schema.columns().get(leaf).is_some_and(|stored| stored.physical_type() == Physical::INT96);
+        leaves.extend((is_int96 || counts_nanoseconds(field.data_type())).then_some(leaf));
+        false
+    });
+    for leaf in leaves.into_iter().filter(|leaf| *leaf < schema.num_columns()) {
+        if has_nanoseconds(file, leaf)? {
+            columns.push(schema.get_column_root_idx(leaf));
+        }
+    }
+    Ok(columns)
+}
+
+fn counts_nanoseconds(data_type: &DataType) -> bool {
+    match data_type {
+        DataType::Dictionary(_, values) => counts_nanoseconds(values),
+        DataType::Timestamp(unit, _) | DataType::Time64(unit) | DataType::Duration(unit) => *unit == TimeUnit::Nanosecond,
+        _ => false,
+    }
+}
+
+/// Reads the stored numbers, because Arrow's nanoseconds overflow for Spark's timestamps after the year 2262.
+fn has_nanoseconds(file: &ParquetFile, leaf: usize) -> Result<bool> {
+    let is_fine_int96 = |value: &Int96| ((i64::from(value.data()[1] as i32) << 32) | i64::from(value.data()[0])) % 1000 != 0;
+    for group in file.footer.metadata().row_groups().iter().filter(|group| group.num_rows() > 0) {
+        let chunk = group.column(leaf);
+        let pages = SerializedPageReader::new(Arc::new(file.bytes.clone()), chunk, group.num_rows() as usize, None)?;
+        let is_found = match get_column_reader(chunk.column_descr_ptr(), Box::new(pages)) {
+            // The ends of the range mean the infinities.
+            ColumnReader::Int64ColumnReader(reader) => any(reader, |value| value % 1000 != 0 && value.unsigned_abs() < i64::MAX as u64)?,
+            ColumnReader::Int96ColumnReader(reader) => any(reader, is_fine_int96)?,
+            _ => false,
+        };
+        if is_found {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+fn any<T: StoredType>(mut reader: ColumnReaderImpl<T>, test: impl Fn(&T::T) -> bool) -> Result<bool> {
+    loop {
+        let (mut definitions, mut repetitions, mut values) = (vec![], vec![], vec![]);
+        let (_, _, levels) = reader.read_records(BATCH_ROWS, Some(&mut definitions), Some(&mut repetitions), &mut values)?;
+        if levels == 0 || values.iter().any(&test) {
+            return Ok(levels > 0);
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! The first records of a delimited file, and the choice of the separator that splits them.
+
+use std::cmp::Reverse;
+
+use anyhow::{Result, bail, ensure};
+
+use super::args::{Format, LoadArgs};
+use super::delimited::{Dialect, Record};
+use super::lines::Lines;
+use super::value::is_typed;
+
+/// The sample is held in memory, once for each separator.
+const SAMPLE_RECORDS_MAX: usize = 200;
+const SAMPLE_BYTES_MAX: usize = 4 << 20;
+
+/// The sample of the separator that splits most records alike. It has at least one record.
+pub(super) fn best(open: &dyn Fn() -> Result<Lines>, args: &LoadArgs) -> Result<Sample> {
+    let mut skip = args.skip.unwrap_or(0);
+    let mut given = args.separator.map(|separator| separator.0).or((args.format == Some(Format::Tsv)).then_some(Some(b'\t')));
+    // Excel takes the separator from such a line.
+    if let Some((_, line)) = open()?.skip(skip)?.next_text()?
+        && let [b's', b'e', b'p', b'=', separator] = line.trim_matches(['"', '\r', '\n']).as_bytes()
+    {
+        given = given.or(Some(Some(*separator)));
+        skip += 1;
+    }
+    let read =
+        |separator| anyhow::Ok(Sample::read(open()?.skip(skip)?, Dialect { separator, has_quotes: !args.no_quotes, is_padded: false }));
+    if let Some(separator) = given {
+        return read(separator)?.checked();
+    }
+    let samples = b",;\t|".iter().map(|separator| read(Some(*separator))).collect::<Result<Vec<_>>>()?;
+    let (mut tables, others): (Vec<_>, Vec<_>) = samples.into_iter().partition(Sample::is_table);
+    tables.sort_by_cached_key(|sample| Reverse(sample.score()));
+    let most = tables.first().map(|best| best.score().0);
+    tables.retain(|sample| Some(sample.score().0) == most);
+    let winner = index_of_winner(&tables)?;
+    // A file has a single column only if no separator has failed on it.
+    let best = tables.into_iter().skip(winner).chain(others.into_iter().filter(|sample| sample.error.is_some())).next();
+    best.map_or_else(|| read(None), Ok)?.checked()
+}
+
+/// Chooses among separators that split equally many records alike. `rivals` are sorted by their scores.
+fn index_of_winner(rivals: &[Sample]) -> Result<usize> {
+    let explains_others = |index: &usize| rivals.iter().all(|other| rivals[*index].explains(other.separator()));
+    match ((0..rivals.len()).filter(explains_others).collect::<Vec<_>>().as_slice(), rivals) {
+        ([only], _) => Ok(*only),
+        (_, [best, next, ..]) if best.score().1 == 0 || next.score().1 > 0 => {
+            bail!("both {:?} and {:?} could separate the fields: give --separator", best.separator(), next.separator())
+        }
+        _ => Ok(0),
+    }
+}
+
+/// The first records that are not blank, as one separator splits them.
+pub(super) struct Sample {
+    pub(super) dialect: Dialect,
+    pub(super) records: Vec<Record>,
+    /// The most frequent number of fields among the records that have a separator.
+    pub(super) width: usize,
+    /// All records of that width end with an empty field.
+    pub(super) ends_empty: bool,
+    /// What ended the sample early. It matters only if this separator is the right one.
+    error: Option<anyhow::Error>,
+}
+
+impl Sample {
+    fn read(mut lines: Lines, dialect: Dialect) -> Sample {
+        let (mut records, mut record, mut bytes, mut error) = (vec![], Record::default(), 0, None);
+        while error.is_none() && records.len() < SAMPLE_RECORDS_MAX && bytes < SAMPLE_BYTES_MAX {
+            match record.read(&mut lines, dialect) {
+                Ok(false) => break,
+                Ok(true) if record.is_blank() => {}
+                Ok(true) => {
+                    bytes += record.bytes();
+                    records.push(record.clone());
+                }
+                Err(failure) => error = Some(failure),
+            }
+        }
+        let of_width = |width: usize| records.iter().filter(move |record| record.width() == width);
+        let widths = records.iter().map(Record::width).filter(|width| *width > 1);
+        let width = widths.min_by_key(|width| Reverse(of_width(*width).count())).unwrap_or(1);
+        let ends_empty = of_width(width).all(|record| record.trimmed().last() == Some(""));
+        Sample { dialect, records, width, ends_empty, error }
+    }
+
+    fn checked(mut self) -> Result<Sample> {
+        self.error.take().map_or(Ok(()), Err)?;
+        ensure!(!self.records.is_empty(), "the file is empty");
+        Ok(self)
+    }
+
+    pub(super) fn fits(&self, record: &Record) -> bool {
+        record.width() == self.width || self.ends_empty && record.width() + 1 == self.width
+    }
+
+    /// Whether the separator is more than a character in some values of a single column.
+    fn is_table(&self) -> bool {
+        let split: Vec<bool> = self.records.iter().map(|record| record.width() > 1).collect();
+        split.starts_with(&[true]) || split.ends_with(&[true, true]) || split.iter().filter(|is| **is).count() * 2 > split.len()
+    }
+
+    fn separator(&self) -> char {
+        char::from(self.dialect.separator.unwrap_or_default())
+    }
+
+    /// Whether another separator stands only in quotes, in numbers and dates, and in prose: `1,5;Lee, Ann` has two fields.
+    fn explains(&self, other: char) -> bool {
+        let is_prose = |field: &str| field.split(other).skip(1).all(|after| after.starts_with(' '));
+        let mut fields = self.records.iter().filter(|record| self.fits(record)).flat_map(Record::fields);
+        fields.all(|(field, is_quoted)| is_quoted || is_prose(field) || is_typed(field.trim()))
+    }
+
+    /// The number of records that fit, and the percentage of their fields that have a type.
+    fn score(&self) -> (usize, usize) {
+        let fitting = self.records.iter().filter(|record| record.width() > 1 && self.fits(record));
+        let typed = fitting.clone().flat_map(Record::trimmed).filter(|field| is_typed(field)).count();
+        let count = fitting.count();
+        (count, 100 * typed / (count * self.width).max(1))
+    }
+}

@@ -1,0 +1,126 @@
+//! Reads one file for the first pass: finds its columns in the table, and shows their values to the columns' profiles.
+
+use anyhow::{Context, Result, bail, ensure};
+
+use super::args::{Format, LoadArgs};
+use super::columns::{Column, Columns};
+use super::folders::{self, Folder};
+use super::inference::{Origin, Position};
+use super::parquet_file::{self, ParquetFile};
+use super::parquet_values;
+use super::plan::Input;
+use super::progress::Progress;
+use super::source::Source;
+use super::text_file::TextFile;
+use super::value::Cell;
+
+pub(super) fn survey<'a>(
+    source: Source,
+    columns: &mut Columns,
+    args: &'a LoadArgs,
+    progress: &Progress,
+    notes: &mut Vec<String>,
+) -> Result<Input<'a>> {
+    let folders = folders::of(&source.name, args)?;
+    let looks_like_parquet = source.is_parquet()? || source.name.ends_with(".parquet");
+    let (text, (names, indexes)) = if args.format.map_or(looks_like_parquet, |format| format == Format::Parquet) {
+        (None, survey_parquet(&source, &folders, columns, args)?)
+    } else {
+        let table = if columns.table_exists { columns.names() } else { vec![] };
+        let text = TextFile::detect(&source, args, &table, &folders, progress, notes)?;
+        let found = survey_text(&source, &text, &folders, columns, progress, notes)?;
+        (Some(text), found)
+    };
+    let mut input = Input { source, text, indexes, folders: vec![] };
+    for folder in folders.into_iter().filter(|folder| !names.iter().any(|name| folder.is_named(name))) {
+        let index = columns.resolve_one(&folder.key, &[], &input.all_indexes());
+        let index = index.map_err(|error| anyhow::anyhow!("a folder names a column, but {error}; {}", folders::ADVICE))?;
+        let origin = Origin { file: &input.source.name, position: Position::Folder, implies_decimal_point: args.decimal_mark.is_none() };
+        columns.list[index].profile.observe(&folder.cell(), &origin);
+        input.folders.push((index, folder));
+    }
+    Ok(input)
+}
+
+/// Returns the file's names, and the index of each in the table.
+fn survey_text(
+    source: &Source,
+    text: &TextFile,
+    folders: &[Folder],
+    columns: &mut Columns,
+    progress: &Progress,
+    notes: &mut Vec<String>,
+) -> Result<(Vec<String>, Vec<usize>)> {
+    let (mut names, mut indexes, earlier_columns) = (text.names().to_vec(), vec![], columns.list.len());
+    columns.resolve(&names, &mut indexes)?;
+    if !columns.table_exists && earlier_columns > 0 && text.has_guessed_header() && indexes.iter().all(|index| *index >= earlier_columns) {
+        bail!("the file has none of the earlier files' columns, so only some files may have a header: load them apart, or give --header");
+    }
+    let (implies_decimal_point, mut first_line) = (text.implies_decimal_point(), None);
+    let empty_rows = text.read(source, progress, &mut |row| {
+        columns.resolve(row.names, &mut indexes).with_context(|| format!("line {}", row.line))?;
+        let first_line = *first_line.get_or_insert(row.line);
+        for folder in folders {
+            let Some(at) = row.names.iter().position(|name| folder.is_named(name)) else { continue };
+            folder.check(row.cells[at].text()).with_context(|| format!("line {}", row.line))?;
+            // The earlier objects of JSON Lines lack this key.
+            if at >= names.len() && first_line < row.line {
+                folder.check("").with_context(|| format!("line {first_line}"))?;
+            }
+        }
+        names.extend_from_slice(row.names.get(names.len()..).unwrap_or_default());
+        let origin = Origin { file: &source.name, position: Position::Line(row.line), implies_decimal_point };
+        for (cell, index) in row.cells.iter().zip(&indexes) {
+            columns.list[*index].profile.observe(cell, &origin);
+        }
+        Ok(())
+    })?;
+    ensure!(!indexes.is_empty(), "the file is empty");
+    if empty_rows > 0 {
+        notes.push(format!("rows without any value are skipped: {empty_rows}"));
+    }
+    Ok((names, indexes))
+}
+
+/// Returns the file's names, and the index of each in the table.
+fn survey_parquet(source: &Source, folders: &[Folder], columns: &mut Columns, args: &LoadArgs) -> Result<(Vec<String>, Vec<usize>)> {
+    if let Some(option) = args.text_option().or(args.spelling_option().filter(|_| folders.is_empty())) {
+        bail!("{option} does not apply to Parquet");
+    }
+    let file = ParquetFile::open(source.stored()?)?;
+    let (names, types): (Vec<_>, Vec<_>) = file.columns().unzip();
+    ensure!(!names.is_empty(), "the file has no columns");
+    let mut indexes = vec![];
+    columns.resolve(&names, &mut indexes)?;
+    for (at, here) in types.into_iter().enumerate() {
+        if let Some(folder) = folders.iter().find(|folder| folder.is_named(&names[at])) {
+            parquet_values::read(&file, at, &mut |row, value| folder.check(value).with_context(|| format!("row {row}")))?;
+        }
+        let (Some(here), column) = (here, &mut columns.list[indexes[at]]) else { continue };
+        column.is_in_parquet = true;
+        if !columns.table_exists {
+            widen(column, &here, args)?;
+        } else if column.declared.as_ref().is_some_and(|declared| parquet_values::may_lose(&here, declared)) {
+            parquet_values::read(&file, at, &mut |row, value| {
+                let origin = Origin { file: &source.name, position: Position::Row(row), implies_decimal_point: true };
+                column.profile.observe(&Cell::Json(value), &origin);
+                Ok(())
+            })?;
+        }
+    }
+    for at in parquet_values::with_nanoseconds(&file).context("the file is damaged")? {
+        columns.list[indexes[at]].nanoseconds_in.get_or_insert_with(|| source.name.clone());
+    }
+    Ok((names, indexes))
+}
+
+/// Gives a new column a type that also holds the values of one more Parquet file.
+fn widen(Column { name, declared, .. }: &mut Column, here: &str, args: &LoadArgs) -> Result<()> {
+    if !args.types.iter().any(|(given, _)| given.to_lowercase() == name.to_lowercase()) {
+        let before = declared.as_deref().unwrap_or(here);
+        let wider = parquet_file::wider(before, here);
+        *declared =
+            Some(wider.with_context(|| format!("column {name:?} is {here} here and {before} in an earlier file: give --type"))?.into());
+    }
+    Ok(())
+}
