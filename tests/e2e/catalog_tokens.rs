@@ -1,4 +1,4 @@
-//! A token of the Iceberg catalog takes the role's password to make, and holds on every node.
+//! A token of the Iceberg catalog holds on every node, and cannot be made from the role's verifier.
 
 use std::net::SocketAddr;
 
@@ -6,25 +6,20 @@ use anyhow::{Context, Result};
 use quire_tests::{Cluster, http, lines};
 use serde_json::Value;
 
-/// Tokens for `analyst` of all that its verifier has: each key signs the claim, and each key is masked as a proof's client key is.
+/// Tokens for `analyst` that are signed with the two keys of its verifier.
 const FORGED: &str = "
-    CREATE FUNCTION xor(a bytea, b bytea) RETURNS bytea
-        RETURN (SELECT decode(string_agg(lpad(to_hex(get_byte(a, i) # get_byte(b, i)), 2, '0'), '' ORDER BY i), 'hex') FROM generate_series(0, 31) i);
-    CREATE VIEW forged AS
-    WITH role AS (
-        SELECT split_part(rolpassword, '$', 3) AS keys, oid, extract(epoch FROM now())::bigint + 3600 AS expires FROM pg_authid WHERE rolname = 'analyst'
-    ), signed AS (
-        SELECT expires, key, hmac(convert_to(format('iceberg catalog Some(%s) %s quire', oid, expires), 'UTF8'), key, 'sha256') AS signature
-        FROM role, LATERAL (SELECT decode(split_part(keys, ':', n), 'base64') AS key FROM generate_series(1, 2) n) each_key
-    )
-    SELECT format('YW5hbHlzdA.%s.%s', expires, translate(encode(proof, 'base64'), '+/=', '-_'))
-    FROM signed, unnest(ARRAY[signature, xor(signature, key)]) proof";
+    SELECT format('YW5hbHlzdA.%s.%s', expires, translate(encode(hmac(convert_to(claim, 'UTF8'), key, 'sha256'), 'base64'), '+/=', '-_'))
+    FROM (
+        SELECT expires, format('iceberg catalog Some(%s) %s quire', oid, expires) AS claim,
+            decode(split_part(split_part(rolpassword, '$', 3), ':', n), 'base64') AS key
+        FROM pg_authid, generate_series(1, 2) n, (SELECT extract(epoch FROM now())::bigint + 3600 AS expires) e WHERE rolname = 'analyst'
+    ) parts";
 
 #[tokio::test]
 async fn a_verifier_makes_no_token() -> Result<()> {
     let mut cluster = Cluster::builder().storage_nodes(1).compute_nodes(2).start().await?;
     let admin = cluster.connect(0).await?;
-    admin.batch_execute(&format!("CREATE EXTENSION pgcrypto; CREATE ROLE analyst LOGIN PASSWORD 'sesame'; {FORGED}")).await?;
+    admin.batch_execute("CREATE EXTENSION pgcrypto; CREATE ROLE analyst LOGIN PASSWORD 'sesame'").await?;
     let ports = [0, 1].map(|node| cluster.compute(node).http());
     let status = async |port: SocketAddr, token: &str| {
         let bearer = format!("Authorization: Bearer {token}\r\n");
@@ -33,13 +28,19 @@ async fn a_verifier_makes_no_token() -> Result<()> {
     let login = "grant_type=client_credentials&client_id=analyst&client_secret=sesame";
     let (_, answer) = http::request(ports[0], "POST /iceberg/quire/v1/oauth/tokens", "", login).await?;
     let answer: Value = serde_json::from_str(&answer)?;
+    let token = answer["access_token"].as_str().context("a token")?;
     for port in ports {
-        assert_eq!(status(port, answer["access_token"].as_str().context("a token")?).await?, 200);
+        assert_eq!(status(port, token).await?, 200);
     }
-    let forged = lines(&admin, "TABLE forged").await?;
-    assert_eq!(forged.len(), 4);
+    let forged = lines(&admin, FORGED).await?;
+    assert_eq!(forged.len(), 2);
     for token in &forged {
         assert_eq!(status(ports[0], token).await?, 401, "{token}");
     }
+    for node in 0..2 {
+        cluster.compute(node).stop().await?;
+    }
+    cluster.compute(1).restart().await?;
+    assert_eq!(status(cluster.compute(1).http(), token).await?, 200, "a token outlasts the compute nodes");
     cluster.stop().await
 }

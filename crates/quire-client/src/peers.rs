@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quire_kit::{Shutdown, clock};
+use quire_kit::{Shutdown, clock, random};
 use quire_link::{Duplex, Trust};
 use quire_proto::v1;
 use quire_proto::v1::peers_client::PeersClient;
@@ -107,6 +107,8 @@ pub struct Peers {
     client: StorageClient,
     trust: Option<Arc<Trust>>,
     own: Mutex<Peer>,
+    /// The oldest secret that this node has heard of, or else the one that it has drawn.
+    secret: Mutex<Bytes>,
     /// The next report is due at once.
     has_news: Notify,
     known: watch::Sender<Arc<[Peer]>>,
@@ -120,7 +122,10 @@ impl Peers {
     /// Nobody knows of this node before [`Peers::keep_reporting`] runs.
     pub fn new(client: StorageClient, trust: Option<Arc<Trust>>, own: Peer) -> Peers {
         let (known, has_reported) = (watch::Sender::new(Arc::from([])), Shutdown::new());
-        Peers { client, trust, own: Mutex::new(own), has_news: Notify::new(), known, has_reported, channels: Mutex::default() }
+        let mut drawn = [0; 32];
+        random::fill(&mut drawn);
+        let secret = Mutex::new(Bytes::from([own.started_us.to_be_bytes().as_slice(), &drawn].concat()));
+        Peers { client, trust, own: Mutex::new(own), secret, has_news: Notify::new(), known, has_reported, channels: Mutex::default() }
     }
 
     /// This node, with its load as of the last report.
@@ -138,6 +143,12 @@ impl Peers {
         self.has_reported.triggered().await;
     }
 
+    /// A secret of all compute nodes and proxies. It is in their memory and in the leader's only, and lasts while one of them runs.
+    pub async fn secret(&self) -> Bytes {
+        self.has_reported().await;
+        self.secret.lock().clone()
+    }
+
     /// Tells the others that this node takes no new sessions.
     pub fn drain(&self) {
         self.own.lock().is_draining = true;
@@ -150,7 +161,8 @@ impl Peers {
         loop {
             let load = load();
             self.own.lock().load = load;
-            let request = v1::ReportRequest { node: Some(self.own().into()), known: known.take(), ..Default::default() };
+            let secret = self.secret.lock().clone();
+            let request = v1::ReportRequest { node: Some(self.own().into()), known: known.take(), secret, ..Default::default() };
             let reply = tokio::select! {
                 reply = self.report(request) => reply,
                 () = self.has_news.notified() => continue,
@@ -158,6 +170,10 @@ impl Peers {
             match reply {
                 Ok(reply) => {
                     (known, is_refused) = (Some(reply.digest), false);
+                    // A leader of an earlier version sends none.
+                    if !reply.secret.is_empty() {
+                        *self.secret.lock() = Bytes::copy_from_slice(&reply.secret);
+                    }
                     reply.totals.iter().for_each(|totals| inherit(totals));
                     let nodes = self.merged(reply);
                     self.channels.lock().retain(|(id, _), _| nodes.iter().any(|node| node.id == *id));
@@ -182,7 +198,7 @@ impl Peers {
     /// Takes this node off the list, and leaves its totals to another.
     pub async fn leave(&self, load: PeerLoad, totals: Bytes) -> Result<(), ClientError> {
         let node = Some(Peer { load, ..self.own() }.into());
-        self.report(v1::ReportRequest { node, known: None, has_left: true, totals }).await.map(drop)
+        self.report(v1::ReportRequest { node, known: None, has_left: true, totals, secret: Bytes::new() }).await.map(drop)
     }
 
     /// All nodes as the leader has them now; without the leader's answer, as they were last known.

@@ -173,13 +173,13 @@ impl Access {
             .await
     }
 
-    /// Lets in a caller with a token. A guessed password gives a token too, so a wrong proof counts as a wrong password.
-    pub(crate) async fn admit_again(&self, caller: &Caller<'_>, login: &Login, is_proven: bool) -> Result<(), SqlError> {
+    /// Lets in a caller with a token. A guessed password gives a token too, so a wrong signature counts as a wrong password.
+    pub(crate) async fn admit_again(&self, caller: &Caller<'_>, login: &Login, is_signed: bool) -> Result<(), SqlError> {
         match self.method(caller, login)? {
             Method::Reject | Method::Certificate => Err(rejected(caller)),
             Method::Trust | Method::Password => {
                 let (_, is_mock) = self.verifier(caller.role, login);
-                self.attempt((caller.from, caller.role), (login, is_mock), async { Ok((is_proven && !is_mock).then_some(())) }).await
+                self.attempt((caller.from, caller.role), (login, is_mock), async { Ok((is_signed && !is_mock).then_some(())) }).await
             }
         }
     }
@@ -195,21 +195,11 @@ impl Access {
 
     /// Changes with a role's password, wherever that is set.
     pub(crate) fn password_key(&self, role: &str, login: &Login) -> Option<Vec<u8>> {
-        self.token_verifier(role, login).map(|verifier| verifier.stored_key.to_vec())
-    }
-
-    /// A verifier of the role's password that is the same on all nodes; `None` for a role without a password.
-    pub(crate) fn token_verifier(&self, role: &str, login: &Login) -> Option<Arc<Verifier>> {
         if let Some(file) = self.password.as_ref().filter(|_| login.is_first()) {
-            return Some(file.current().of_tokens.clone());
+            return Some(file.current().key.clone());
         }
         let (verifier, is_mock) = self.verifier(role, login);
-        (!is_mock).then_some(verifier)
-    }
-
-    /// Whether the caller is asked for no proof.
-    pub(crate) fn trusts(&self, caller: &Caller<'_>, login: &Login) -> bool {
-        matches!(self.method(caller, login), Ok(Method::Trust))
+        (!is_mock).then(|| verifier.stored_key.to_vec())
     }
 
     /// What a role's password is checked by, and whether that is made up because the role has none.
@@ -254,16 +244,14 @@ impl Access {
 /// What `--admin-password-file` says.
 struct AdminPassword {
     verifier: Arc<Verifier>,
-    /// The same on all nodes. For a file with a password in it, each node salts `verifier` at random.
-    of_tokens: Arc<Verifier>,
+    /// The same on all nodes, which the verifier's salt is not.
+    key: Vec<u8>,
 }
 
 impl AdminPassword {
     fn of(secret: &[u8]) -> Result<AdminPassword, String> {
         let verifier = Arc::new(Verifier::of(secret)?);
-        let given = std::str::from_utf8(secret).ok().and_then(Verifier::parse);
-        let of_tokens = Arc::new(given.unwrap_or_else(|| Verifier::derive(secret, b"quire tokens".to_vec(), verifier.iterations)));
-        Ok(AdminPassword { verifier, of_tokens })
+        Ok(AdminPassword { key: Verifier::derive(secret, b"quire tokens".to_vec(), verifier.iterations).stored_key.to_vec(), verifier })
     }
 }
 

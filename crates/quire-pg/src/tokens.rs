@@ -1,53 +1,45 @@
-//! Tokens of the Iceberg catalog. A token is a SCRAM proof (RFC 5802) of a claim: only the role's password makes one, and every node
-//! checks one by the role's verifier.
+//! Tokens of the Iceberg catalog. A token is signed with a key of the role's password and of the cluster's secret: every node can check
+//! one, and a verifier from a dump or from the bucket makes none.
 
 use std::time::Duration;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine as _};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use quire_client::is_same_secret;
-use quire_kit::{clock, task};
+use quire_kit::clock;
 use quire_sql::SqlError;
-use quire_sql::password::{Key, Verifier, hash, sign};
+use quire_sql::password::sign;
+use ring::hmac;
 
 use crate::hba::Caller;
 use crate::{Browser, Failure, Server, Visitor};
 
-/// A token ends after so long, or with a change of the password.
+/// A token ends after so long, with a change of the password, or when the whole cluster restarts.
 pub const TOKEN_LIFETIME: Duration = Duration::from_secs(8 * 3600);
 
 impl Visitor {
-    /// Turns the client key into the proof of this role, database and end of life, and the proof back into the client key.
-    fn masked(&self, mut key: Key, verifier: &Verifier, expires: u64) -> Key {
-        let claim = format!("iceberg catalog {:?} {expires} {}", self.credentials.0, self.database);
-        key.iter_mut().zip(sign(&verifier.stored_key, claim.as_bytes())).for_each(|(byte, mask)| *byte ^= mask);
-        key
+    fn claim(&self, secret: &[u8], expires: u64) -> (hmac::Key, String) {
+        let (role, key) = &self.credentials;
+        (
+            hmac::Key::new(hmac::HMAC_SHA256, &sign(secret, key.as_deref().unwrap_or_default())),
+            format!("iceberg catalog {role:?} {expires} {}", self.database),
+        )
     }
 }
 
-/// The role, the end of the token's life, and the proof.
-fn parts(token: &str) -> Option<(String, u64, Key)> {
+/// The role, the end of the token's life, and the signature.
+fn parts(token: &str) -> Option<(String, u64, Vec<u8>)> {
     let (user, rest) = token.split_once('.')?;
-    let (expires, proof) = rest.split_once('.')?;
-    Some((String::from_utf8(BASE64.decode(user).ok()?).ok()?, expires.parse().ok()?, BASE64.decode(proof).ok()?.try_into().ok()?))
+    let (expires, signature) = rest.split_once('.')?;
+    Some((String::from_utf8(BASE64.decode(user).ok()?).ok()?, expires.parse().ok()?, BASE64.decode(signature).ok()?))
 }
 
 impl Server {
-    /// A token for a visitor that has logged in with this password.
-    pub fn token<'a>(&'a self, visitor: &'a Visitor, password: String) -> BoxFuture<'a, Result<String, Failure>> {
-        async move {
-            let (login, expires) = (self.0.engine.login(&visitor.user).await?, (clock::wall() + TOKEN_LIFETIME).as_secs());
-            let proof = match self.0.access.token_verifier(&visitor.user, &login) {
-                Some(verifier) => {
-                    let shared = verifier.clone();
-                    visitor.masked(task::blocking(move || shared.client_key(password.as_bytes())).await, &verifier, expires)
-                }
-                None => Key::default(),
-            };
-            Ok(format!("{}.{expires}.{}", BASE64.encode(&visitor.user), BASE64.encode(proof)))
-        }
-        .boxed()
+    /// A token for a visitor's role and database.
+    pub async fn token(&self, visitor: &Visitor) -> String {
+        let expires = (clock::wall() + TOKEN_LIFETIME).as_secs();
+        let (key, claim) = visitor.claim(&self.0.engine.peers().secret().await, expires);
+        format!("{}.{expires}.{}", BASE64.encode(&visitor.user), BASE64.encode(hmac::sign(&key, claim.as_bytes())))
     }
 
     /// Like [`Server::log_in`], with a token in the place of a role and its password.
@@ -62,14 +54,15 @@ impl Server {
             let invalid = || SqlError::new("28000", "the token is invalid or has expired");
             // Twice the lifetime allows for another node's clock.
             let valid = clock::wall().as_secs()..(clock::wall() + 2 * TOKEN_LIFETIME).as_secs();
-            let (user, expires, proof) = parts(token).filter(|(_, expires, _)| valid.contains(expires)).ok_or_else(invalid)?;
+            let (user, expires, signature) = parts(token).filter(|(_, expires, _)| valid.contains(expires)).ok_or_else(invalid)?;
             let login = self.0.engine.login(&user).await?;
             let visitor = Visitor { credentials: self.credentials(&user, &login), user, database };
-            let is_proven = self
-                .0
-                .access
-                .token_verifier(&visitor.user, &login)
-                .is_some_and(|verifier| is_same_secret(&hash(&visitor.masked(proof, &verifier, expires)), &verifier.stored_key));
+            let (key, claim) = visitor.claim(&self.0.engine.peers().secret().await, expires);
+            let is_signed = hmac::verify(&key, claim.as_bytes(), &signature).is_ok();
+            // A role without a password has got its token without any proof.
+            if visitor.credentials.1.is_none() && may_trust {
+                return self.log_in(browser, [visitor.user, String::new(), visitor.database], true).await;
+            }
             let (from, to) = (browser.from.ip().to_canonical(), browser.to.ip().to_canonical());
             let caller = Caller {
                 role: &visitor.user,
@@ -79,11 +72,7 @@ impl Server {
                 to,
                 is_encrypted: browser.is_encrypted,
             };
-            // A caller that is asked for no password has got its token without one.
-            if !is_proven && may_trust && self.0.access.trusts(&caller, &login) {
-                return self.log_in(browser, [visitor.user, String::new(), visitor.database], true).await;
-            }
-            self.0.access.admit_again(&caller, &login, is_proven).await?;
+            self.0.access.admit_again(&caller, &login, is_signed).await?;
             Ok(visitor)
         }
         .boxed()

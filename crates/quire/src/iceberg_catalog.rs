@@ -86,8 +86,9 @@ async fn token(request: Request, body: Bytes) -> Response {
     }
     let (user, password) =
         request.basic().unwrap_or_else(|| (form.remove("client_id").unwrap_or_default(), form.remove("client_secret").unwrap_or_default()));
-    match request.new_token(user, password).await {
-        Ok(token) => {
+    match request.with_password(user, password).await {
+        Ok(visitor) => {
+            let token = request.catalog.server.token(&visitor).await;
             let (seconds, issued) = (TOKEN_LIFETIME.as_secs(), "urn:ietf:params:oauth:token-type:access_token");
             Json(json!({ "access_token": token, "token_type": "bearer", "expires_in": seconds, "issued_token_type": issued }))
                 .into_response()
@@ -181,11 +182,6 @@ impl Request {
     async fn with_password(&self, user: String, password: String) -> Result<Visitor, Refusal> {
         let login = [user, password, self.path["database"].clone()];
         Ok(self.catalog.server.log_in(self.browser, login, is_local(self.browser, &self.headers)).await?)
-    }
-
-    async fn new_token(&self, user: String, password: String) -> Result<String, Refusal> {
-        let visitor = self.with_password(user, password.clone()).await?;
-        Ok(self.catalog.server.token(&visitor, password).await?)
     }
 
     async fn visitor(&self) -> Result<Visitor, Refusal> {

@@ -12,7 +12,6 @@ const PREFIX: &str = "SCRAM-SHA-256$";
 /// As PostgreSQL: each costs a client time, and one who guesses passwords, too.
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(4096).expect("4096 is not 0");
 const SALT_BYTES: usize = 16;
-const CLIENT_KEY: &[u8] = b"Client Key";
 
 /// What SHA-256 gives.
 pub type Key = [u8; digest::SHA256_OUTPUT_LEN];
@@ -73,13 +72,12 @@ impl Verifier {
 
     /// Of a password, hashed so often with this salt.
     pub fn derive(password: &[u8], salt: Vec<u8>, iterations: NonZeroU32) -> Verifier {
-        let salted = salted(password, &salt, iterations);
-        Verifier { iterations, salt, stored_key: hash(&sign(&salted, CLIENT_KEY)), server_key: sign(&salted, b"Server Key") }
-    }
-
-    /// The key that a client with this password proves to have. For the right password its hash is the stored key.
-    pub fn client_key(&self, password: &[u8]) -> Key {
-        sign(&salted(password, &self.salt, self.iterations), CLIENT_KEY)
+        // What cannot be normalized is taken as it is, as by PostgreSQL and its clients.
+        let normal = std::str::from_utf8(password).ok().and_then(|text| stringprep::saslprep(text).ok());
+        let password = normal.as_ref().map_or(password, |text| text.as_bytes());
+        let mut salted: Key = [0; _];
+        pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, iterations, &salt, password, &mut salted);
+        Verifier { iterations, salt, stored_key: hash(&sign(&salted, b"Client Key")), server_key: sign(&salted, b"Server Key") }
     }
 
     /// What a role that does not exist is asked with, so that it looks as if it did: its salt is the same each time. No password fits.
@@ -89,15 +87,6 @@ impl Verifier {
         pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, NonZeroU32::MIN, &secret, role.as_bytes(), &mut salt);
         Verifier { iterations: self.iterations, salt, stored_key: [0; _], server_key: [0; _] }
     }
-}
-
-fn salted(password: &[u8], salt: &[u8], iterations: NonZeroU32) -> Key {
-    // What cannot be normalized is taken as it is, as by PostgreSQL and its clients.
-    let normal = std::str::from_utf8(password).ok().and_then(|text| stringprep::saslprep(text).ok());
-    let password = normal.as_ref().map_or(password, |text| text.as_bytes());
-    let mut salted: Key = [0; _];
-    pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, iterations, salt, password, &mut salted);
-    salted
 }
 
 /// SHA-256.

@@ -48,6 +48,8 @@ struct Directory {
     /// The nodes that have left last. A node's earlier report may arrive after its last one.
     left: VecDeque<u64>,
     totals: VecDeque<Bytes>,
+    /// The oldest of the secrets that nodes have reported, which all nodes take over. A new leader has it again from their next reports.
+    secret: Bytes,
     /// By group: when it last had a node, and what its nodes have counted since the last sample.
     groups: BTreeMap<String, (Instant, v1::PeerLoad)>,
     sampled: Option<Instant>,
@@ -65,7 +67,7 @@ impl v1::directory_server::Directory for DirectoryService {
     async fn report(&self, request: Request<v1::ReportRequest>) -> Result<Response<v1::ReportReply>, Status> {
         self.replica.check_leads().map_err(propose_status)?;
         let from = request.extensions().get::<Caller>().and_then(Caller::address);
-        let v1::ReportRequest { node, known, has_left, totals } = request.into_inner();
+        let v1::ReportRequest { node, known, has_left, totals, secret } = request.into_inner();
         let node = node.map(|node| checked(node, from)).transpose()?;
         let id = node.as_ref().map(|node| node.id);
         let changed = self.changed.notified();
@@ -75,6 +77,7 @@ impl v1::directory_server::Directory for DirectoryService {
             directory.hear(now);
             node.map(|node| directory.note(node, has_left, now)).transpose()?;
             directory.keep_totals(totals);
+            directory.keep_secret(&secret);
             directory.sample(now, clock::wall());
             if directory.digest() != before {
                 self.changed.notify_waiters();
@@ -90,6 +93,7 @@ impl v1::directory_server::Directory for DirectoryService {
             digest: directory.digest(),
             is_complete: directory.is_complete(),
             totals: id.map(|id| directory.totals_for(id)).unwrap_or_default(),
+            secret: directory.secret.clone(),
         }))
     }
 
@@ -173,6 +177,12 @@ impl Directory {
         self.totals.extend(Some(totals).filter(|totals| !totals.is_empty()));
         while self.totals.len() > NODES_MAX || self.totals.iter().map(Bytes::len).sum::<usize>() > TOTALS_BYTES_MAX {
             self.totals.pop_front();
+        }
+    }
+
+    fn keep_secret(&mut self, secret: &[u8]) {
+        if (1..=TEXT_BYTES_MAX).contains(&secret.len()) && (self.secret.is_empty() || *secret < *self.secret) {
+            self.secret = Bytes::copy_from_slice(secret);
         }
     }
 
