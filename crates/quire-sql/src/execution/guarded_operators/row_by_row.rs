@@ -21,6 +21,7 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, SendableRecordBatchStream};
 use futures::{TryStreamExt, stream};
 use quire_kit::cancel;
+use quire_optimizer::is_less_known;
 use quire_optimizer::is_or_encloses;
 use quire_walk::Walk;
 use tokio::sync::Mutex;
@@ -55,7 +56,8 @@ pub(super) fn of(operator: &dyn ExecutionPlan) -> Result<Option<Arc<dyn Executio
             if does && tells {
                 return Ok(Some(Arc::new(RowByRowExec { input: input.clone(), steps: steps.into(), turn: Arc::default() })));
             }
-            next = input.as_ref();
+            // That operator only changes estimates.
+            next = if is_less_known(input.as_ref()) { input.children()[0].as_ref() } else { input.as_ref() };
         }
     }
     Ok(None)

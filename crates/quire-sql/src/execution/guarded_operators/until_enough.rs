@@ -65,7 +65,9 @@ fn does_something(filter: &FilterExec) -> Result<bool> {
 
 fn may_change(call: &ScalarFunctionExpr) -> bool {
     let is_of_user = call.name().starts_with(USER_FUNCTION) && call.fun().signature().volatility == Volatility::Volatile;
-    is_of_user || is_advisory(call.name()) || ["nextval", "setval", "pg_cancel_backend", "pg_terminate_backend"].contains(&call.name())
+    is_of_user
+        || is_advisory(call.name())
+        || ["nextval", "setval", "set_config", "pg_cancel_backend", "pg_terminate_backend"].contains(&call.name())
 }
 
 #[derive(Debug)]
