@@ -65,6 +65,16 @@ async fn is_alike(cluster: &mut Cluster, client: &Client, query: &str) -> Result
 }
 
 #[tokio::test]
+async fn other_nodes_use_the_thresholds_of_the_session() -> Result<()> {
+    let (mut cluster, client) = three_nodes().await?;
+    let query = "SELECT count(*) FROM t WHERE note % 'note 1234'";
+    client.batch_execute("CREATE EXTENSION pg_trgm; SET pg_trgm.similarity_threshold = 1; SET temp_file_limit = '1GB'").await?;
+    is_alike(&mut cluster, &client, query).await?;
+    ensure!(lines(&client, query).await? == ["1"]);
+    Ok(())
+}
+
+#[tokio::test]
 async fn answers_are_those_of_one_node_with_deltas_deletes_and_own_writes() -> Result<()> {
     let (mut cluster, client) = three_nodes().await?;
     let queries = [

@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use quire_tests::{Quire, connect, connect_with, lines, sqlstate, until_lines};
+use tokio_postgres::Client;
 
 use crate::peers::named;
 
@@ -45,24 +46,32 @@ async fn a_session_that_moves_keeps_what_a_superuser_has_set() -> Result<()> {
     Ok(())
 }
 
-/// The sort has about 100 MB.
-const SORT: &str =
-    "SELECT n FROM (SELECT n, repeat(md5(n::text), 10) AS filler FROM generate_series(1, 300000) n ORDER BY 2 OFFSET 299999) s";
+const SORT: &str = "SELECT n FROM wide ORDER BY filler OFFSET 49999";
+const WINDOW: &str =
+    "SELECT count(*) FROM (SELECT filler, lead(filler) OVER () AS next, count(*) OVER () FROM wide) s WHERE next > filler AND count > 0";
+
+/// A session with a table `wide` of 96 MB.
+async fn with_wide_table(quire: &Quire) -> Result<Client> {
+    let client = quire.connect().await?;
+    client.batch_execute("CREATE TABLE wide AS SELECT n, repeat(md5(n::text), 60) AS filler FROM generate_series(1, 50000) n").await?;
+    client.batch_execute("SET quire.target_partitions = 1; SET quire.batch_rows = 512").await?;
+    Ok(client)
+}
 
 #[tokio::test]
 async fn temp_file_limit_bounds_the_spill_files_of_a_session() -> Result<()> {
     let mut quire = Quire::builder().flag("--memory-limit", "64MiB").start().await?;
-    let (limited, other) = (quire.connect().await?, quire.connect().await?);
-    limited.batch_execute("SET quire.target_partitions = 1; SET temp_file_limit = '10MB'").await?;
-    let error = limited.simple_query(SORT).await.err().context("the sort has no limit")?;
-    let error = error.as_db_error().context("the connection has failed")?;
-    ensure!(error.code().code() == "53400" && error.message() == "temporary file size exceeds temp_file_limit (10240kB)", "{error}");
-    other.batch_execute("SET quire.target_partitions = 1").await?;
-    let answer = lines(&other, SORT).await?;
+    let client = with_wide_table(&quire).await?;
+    client.batch_execute("SET temp_file_limit = '10MB'").await?;
+    for query in [SORT, WINDOW] {
+        let error = client.simple_query(query).await.err().with_context(|| format!("{query} has no limit"))?;
+        let error = error.as_db_error().context("the connection has failed")?;
+        ensure!(error.code().code() == "53400" && error.message() == "temporary file size exceeds temp_file_limit (10240kB)", "{error}");
+    }
     // The files of an ended query no longer count: those of all these sorts together would exceed the limit.
-    limited.batch_execute("SET temp_file_limit = '250MB'").await?;
+    client.batch_execute("SET temp_file_limit = '250MB'").await?;
     for _ in 0..3 {
-        ensure!(lines(&limited, SORT).await? == answer);
+        ensure!(lines(&client, SORT).await? == ["40691"]);
     }
     quire.stop().await
 }
@@ -70,9 +79,9 @@ async fn temp_file_limit_bounds_the_spill_files_of_a_session() -> Result<()> {
 #[tokio::test]
 async fn the_spill_limit_bounds_the_spill_files_of_a_node() -> Result<()> {
     let mut quire = Quire::builder().flag("--memory-limit", "64MiB").flag("--spill-limit", "10MiB").start().await?;
-    let client = quire.connect().await?;
+    let client = with_wide_table(&quire).await?;
     for limit in ["-1", "1GB"] {
-        client.batch_execute(&format!("SET quire.target_partitions = 1; SET temp_file_limit = '{limit}'")).await?;
+        client.batch_execute(&format!("SET temp_file_limit = '{limit}'")).await?;
         ensure!(sqlstate(&client, SORT).await? == "53400");
     }
     quire.stop().await
