@@ -71,6 +71,7 @@ SET quire.row_programs = on
 SET quire.row_programs = off
 
 -- A key, and a condition that an index over it serves or must not serve.
+-- A key that fails has to cost more than one comparison. Otherwise PostgreSQL may compute it before it tests `shop`.
 [key]
 day_of(z) ## KEY {operator} '{day}'
 day_of(z) ## z::date {operator} '{day}'
@@ -86,7 +87,7 @@ share_of(n) ## KEY {comparison}
 number_of(j) ## KEY {comparison}
 (j ->> 'n')::int ## KEY {comparison}
 1000 / (100 - n) ## KEY {comparison}
-n::below_hundred ## KEY {comparison}
+(n * 2 / 2)::below_hundred ## KEY {comparison}
 size::text ## KEY {operator} '0.{1..8}'
 n ## KEY {comparison}
 z ## KEY {operator} '{day}'
