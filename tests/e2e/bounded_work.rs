@@ -46,6 +46,7 @@ const LONG_CALLS: &[&str] = &[
     "SELECT array_agg(n) @> array_agg(n) FROM generate_series(1, 500000) AS s(n)",
     "SELECT jsonb_agg(n) @> jsonb_agg(n) FROM generate_series(1, 200000) AS s(n)",
     "SELECT repeat(string_agg(md5(n::text), ''), 50) ~ '[a-f].{200}x' FROM generate_series(1, 20000) AS s(n)",
+    "SELECT repeat(string_agg('a', ''), 1000) LIKE '%a' || repeat('_', 5000) || 'x%' FROM generate_series(1, 20000)",
     "SELECT length(unaccent(repeat('ỳ', 20000000)))",
 ];
 

@@ -16,6 +16,7 @@ use crate::functions::binary::uuids;
 use crate::functions::datetime::to_char;
 use crate::functions::text::basic::{cut, formatted, part, quoted_literal};
 use crate::functions::text::characters::{count, prefix_bytes};
+use crate::functions::text::patterns::matches_like;
 use crate::functions::text::strings::upper_letter;
 use crate::values::without_case;
 
@@ -62,34 +63,14 @@ fn concatenated(left: &RowValue, right: &RowValue) -> Option<RowValue> {
     (left.heap_bytes() + right.heap_bytes() <= RESULT_BYTES_MAX).then(|| RowValue::Text(left.followed_by(right)))
 }
 
-/// LIKE. On a mismatch only the last `%` takes another character. The kernel gets the patterns that could take long this way.
+/// LIKE. The kernel gets the patterns that could take long this way.
 fn is_like(text: &str, pattern: &str) -> Option<bool> {
     /// So many steps take about as long as the kernel needs to compile a regular expression.
     const STEPS_MAX: usize = 1 << 16;
     if pattern.ends_with('\\') || text.len().saturating_mul(pattern.len()) > STEPS_MAX {
         return None;
     }
-    let (mut text, mut pattern, mut retry) = (text.chars(), pattern.chars(), None);
-    loop {
-        let is_match = match pattern.next() {
-            Some('%') if pattern.as_str().is_empty() => return Some(true),
-            Some('%') => {
-                retry = Some((text.clone(), pattern.clone()));
-                true
-            }
-            Some('_') => text.next().is_some(),
-            Some('\\') => pattern.next() == text.next(),
-            None if text.as_str().is_empty() => return Some(true),
-            wanted => wanted == text.next(),
-        };
-        if !is_match {
-            let Some((rest, after)) = retry.as_mut() else { return Some(false) };
-            if rest.next().is_none() {
-                return Some(false);
-            }
-            (text, pattern) = (rest.clone(), after.clone());
-        }
-    }
+    Some(matches_like(text, pattern))
 }
 
 /// ILIKE, which is LIKE over the lower case of both operands.

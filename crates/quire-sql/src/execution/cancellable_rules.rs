@@ -57,8 +57,10 @@ pub(crate) fn physical_until_cancelled(rules: Vec<PhysicalRule>) -> Vec<Physical
 #[derive(Debug)]
 struct UntilCancelled<R>(R);
 
-fn check() -> Result<()> {
-    cancel::check().map_err(|cancelled| DataFusionError::External(Box::new(cancelled)))
+/// Runs a step of planning, unless the statement is cancelled. A cancel during the step ends it at its next checkpoint.
+pub(crate) fn unless_cancelled<T>(step: impl FnOnce() -> Result<T>) -> Result<T> {
+    let outcome = cancel::check().and_then(|()| cancel::interruptible(step));
+    outcome.map_err(|cancelled| DataFusionError::External(Box::new(cancelled)))?
 }
 
 impl OptimizerRule for UntilCancelled<LogicalRule> {
@@ -71,8 +73,7 @@ impl OptimizerRule for UntilCancelled<LogicalRule> {
     }
 
     fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>, DataFusionError> {
-        check()?;
-        self.0.rewrite(plan, config)
+        unless_cancelled(|| self.0.rewrite(plan, config))
     }
 }
 
@@ -86,8 +87,7 @@ impl PhysicalOptimizerRule for UntilCancelled<PhysicalRule> {
     }
 
     fn optimize(&self, plan: Arc<dyn ExecutionPlan>, config: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
-        check()?;
-        self.0.optimize(plan, config)
+        unless_cancelled(|| self.0.optimize(plan, config))
     }
 
     fn optimize_with_context(
@@ -95,7 +95,6 @@ impl PhysicalOptimizerRule for UntilCancelled<PhysicalRule> {
         plan: Arc<dyn ExecutionPlan>,
         context: &dyn PhysicalOptimizerContext,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        check()?;
-        self.0.optimize_with_context(plan, context)
+        unless_cancelled(|| self.0.optimize_with_context(plan, context))
     }
 }

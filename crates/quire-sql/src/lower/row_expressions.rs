@@ -87,15 +87,16 @@ impl Lowering<'_> {
             return Ok(None);
         }
         let value = self.expr(expr)?;
-        let compute = |constant: Expr| {
-            let row =
-                RecordBatch::try_new_with_options(Arc::new(Schema::empty()), vec![], &RecordBatchOptions::new().with_row_count(Some(1)))?;
-            ScalarValue::try_from_array(&physical(self.state, constant, Schema::empty())?.evaluate(&row)?.into_array(1)?, 0)
-        };
         match self.widest(value)?.expr {
             Expr::Literal(literal, _) => Ok(Some(literal)),
-            constant if is_constant(&constant) => compute(constant).map(Some).map_err(datafusion_error),
+            constant if is_constant(&constant) => self.computed(constant).map(Some).map_err(datafusion_error),
             _ => Ok(None),
         }
+    }
+
+    /// The value of a lowered expression that is constant.
+    pub(super) fn computed(&self, constant: Expr) -> datafusion::common::Result<ScalarValue> {
+        let row = RecordBatch::try_new_with_options(Arc::new(Schema::empty()), vec![], &RecordBatchOptions::new().with_row_count(Some(1)))?;
+        ScalarValue::try_from_array(&physical(self.state, constant, Schema::empty())?.evaluate(&row)?.into_array(1)?, 0)
     }
 }

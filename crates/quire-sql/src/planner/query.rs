@@ -18,6 +18,7 @@ use crate::SqlError;
 use crate::base::errors::datafusion_error;
 use crate::base::result::{OutputColumn, output_columns};
 use crate::base::wire_type::WireType;
+use crate::execution::cancellable_rules::unless_cancelled;
 use crate::lower::Lowering;
 use crate::lower::query::Lowered;
 use crate::lower::query::survey::Survey;
@@ -74,8 +75,8 @@ async fn lower(
     let survey = Survey::of(&mut query);
     let relations = open_relations::open(state, cell, &survey).boxed().await?;
     let Lowered { plan, schema, features } = Lowering::new(state, cell).statement(&query, survey.read, relations, is_cursor)?;
-    passes::check_types(&plan, state.config_options()).map_err(datafusion_error)?;
-    let mut plan = passes::before_optimizer(plan, features, session).map_err(datafusion_error)?;
+    unless_cancelled(|| passes::check_types(&plan, state.config_options())).map_err(datafusion_error)?;
+    let mut plan = unless_cancelled(|| passes::before_optimizer(plan, features, session)).map_err(datafusion_error)?;
     // A schema that DataFusion has computed may lack the metadata of SQL types.
     if plan.schema().fields().iter().zip(schema.fields()).any(|(own, typed)| own.metadata() != typed.metadata()) {
         plan = LogicalPlan::Projection(Projection::new_from_schema(Arc::new(plan), schema));

@@ -21,6 +21,8 @@ thread_local! {
 /// `function(args)`, as the planner names a call; a call that is deep within others has a hash for its arguments. Expressions that differ have
 /// names that differ, and one has the same name every time.
 pub(crate) fn call_name(function: &str, args: &[Expr]) -> Result<String> {
+    // A rule of the optimizer may work on one long expression for seconds, and names its calls all the time.
+    quire_kit::cancel::checkpoint();
     let mut name = format!("{function}(");
     match Level::below() {
         Some(_level) => {

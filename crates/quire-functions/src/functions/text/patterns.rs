@@ -5,17 +5,26 @@ use datafusion::common::Result as Planned;
 use datafusion::logical_expr::ScalarUDF;
 
 use crate::SqlError;
+use crate::functions::base::column_builders::bools;
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::{Form, Function, Gives, Kind, each2, form};
 
 /// The second argument of these functions is the escape character, or nothing.
 const LIKE_PATTERN: &str = "quire_like_pattern";
 const SIMILAR_PATTERN: &str = "quire_similar_pattern";
+/// A LIKE that can be cancelled, for patterns whose automaton would be slow.
+const STEPWISE_LIKE: &str = "quire_stepwise_like";
 
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
     vec![
         Function::udf(LIKE_PATTERN, forms(|call| written(call, like_pattern))),
         Function::udf(SIMILAR_PATTERN, forms(|call| written(call, similar_pattern))),
+        Function::udf(
+            STEPWISE_LIKE,
+            vec![form(&[Kind::Text, Kind::Text], Gives::Is(Kind::Bool), |call| {
+                bools(each2(call.text(0), call.text(1), |text, pattern| Ok(Some(matches_like(text, pattern)))))
+            })],
+        ),
     ]
 }
 
@@ -30,6 +39,36 @@ fn written(call: &Call, in_words: fn(&str, Option<char>) -> Result<String, SqlEr
         }
         in_words(pattern, escape.chars().next()).map(Some)
     }))
+}
+
+/// LIKE, for a pattern that does not end with a backslash. On a mismatch only the last `%` takes another character.
+pub(crate) fn matches_like(text: &str, pattern: &str) -> bool {
+    let mut retries = 0u32;
+    let (mut text, mut pattern, mut retry) = (text.chars(), pattern.chars(), None);
+    loop {
+        let is_match = match pattern.next() {
+            Some('%') if pattern.as_str().is_empty() => return true,
+            Some('%') => {
+                retry = Some((text.clone(), pattern.clone()));
+                true
+            }
+            Some('_') => text.next().is_some(),
+            Some('\\') => pattern.next() == text.next(),
+            None if text.as_str().is_empty() => return true,
+            wanted => wanted == text.next(),
+        };
+        if !is_match {
+            let Some((rest, after)) = retry.as_mut() else { return false };
+            if rest.next().is_none() {
+                return false;
+            }
+            retries = retries.wrapping_add(1);
+            if retries.is_multiple_of(1024) {
+                quire_kit::cancel::checkpoint();
+            }
+            (text, pattern) = (rest.clone(), after.clone());
+        }
+    }
 }
 
 /// A LIKE pattern with the backslash for its escape character.

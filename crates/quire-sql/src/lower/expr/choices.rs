@@ -5,8 +5,9 @@ use datafusion::functions::core::{greatest, least};
 use datafusion::logical_expr::{BinaryExpr, Case, Expr, Operator};
 use quire_binder::tree::{self, Choice};
 use quire_binder::{Result, Type, builtins};
-use quire_functions::functions::{coalesce_as_case, operator_call};
+use quire_functions::functions::{WITH_SCALE, coalesce_as_case, operator_call};
 use quire_optimizer::{expression_size, is_deep_choice, sealed};
+use quire_walk::Walk;
 
 use super::comparisons::comparison_of;
 use crate::base::errors::datafusion_error;
@@ -108,8 +109,11 @@ fn with_one_operand(conditions: &[Expr]) -> Option<(Expr, Vec<Expr>)> {
     Some((operand.as_ref().clone(), conditions.iter().map(value).collect::<Option<_>>()?))
 }
 
+/// Whether expressions may be written again to choose a scale. One that has a chosen scale within it holds copies already.
 fn can_choose_scale<'e>(repeated: impl IntoIterator<Item = &'e Expr>) -> bool {
-    let sizes = repeated.into_iter().map(|expr| is_repeatable(expr).then(|| expression_size(expr)));
+    let is_scaled = |part: &Expr| matches!(part, Expr::ScalarFunction(call) if call.name() == WITH_SCALE);
+    let is_plain = |expr: &Expr| is_repeatable(expr) && !expr.exists(|part| Ok(is_scaled(part))).unwrap_or(true);
+    let sizes = repeated.into_iter().map(|expr| is_plain(expr).then(|| expression_size(expr)));
     sizes.sum::<Option<usize>>().is_some_and(|size| size <= SCALED_SIZE_MAX)
 }
 

@@ -1,5 +1,6 @@
 //! Chooses how an operator is computed. Comparisons, arithmetic of numbers and LIKE become DataFusion's own where they can.
 
+use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, Like, Operator, binary_expr};
 use quire_binder::{Result, Type, builtins};
 use quire_functions::functions::{BYTES_AS_CHARACTERS, operator_call};
@@ -8,7 +9,10 @@ use quire_types::SqlType;
 use super::comparisons::comparison_of;
 use crate::lower::Lowering;
 use crate::lower::numeric::{Overflow, arithmetic_of};
-use crate::lower::value::{Value, widened};
+use crate::lower::value::{Value, is_constant, widened};
+
+/// An automaton for `%a_…_b` has two states to the power of the number of `_`. Up to this number they all fit its cache.
+const WILDCARDS_MAX: usize = 12;
 
 impl Lowering<'_> {
     pub(crate) fn operator(&mut self, operator: &'static builtins::Operator, operands: Vec<Value>, ty: Type) -> Result<Value> {
@@ -47,6 +51,7 @@ impl Lowering<'_> {
 
         let ignores_blanks = written.ends_with('%') && !written.trim_end_matches('%').ends_with([' ', '_', '\\']);
         let text = if ignores_blanks { self.trimmed(text)? } else { self.padded(text)? };
+        let is_stepwise = self.has_many_wildcards(&pattern);
         let ignores_case = operator.name.ends_with('*') || operator.operands[0] == Type::CITEXT;
         let [text, pattern] = [text, pattern].map(|value| match value.sql_type() {
             SqlType::Bytea => Ok(operator_call(BYTES_AS_CHARACTERS, vec![value.expr])),
@@ -54,6 +59,24 @@ impl Lowering<'_> {
             _ if ignores_case => self.kernel("lower", vec![value], Type::TEXT).map(|lowered| lowered.expr),
             _ => Ok(value.expr),
         });
-        Ok(Expr::Like(Like::new(operator.name.starts_with('!'), Box::new(text?), Box::new(pattern?), None, false)))
+        let is_negated = operator.name.starts_with('!');
+        if is_stepwise {
+            let matches = operator_call("quire_stepwise_like", vec![text?, pattern?]);
+            return Ok(if is_negated { !matches } else { matches });
+        }
+        Ok(Expr::Like(Like::new(is_negated, Box::new(text?), Box::new(pattern?), None, false)))
+    }
+
+    /// Whether a constant pattern has so many `_` behind a `%` that Arrow's regular expression would take long for each byte of a text. That
+    /// search cannot be cancelled. A pattern that cannot be computed here fails when a row needs it.
+    fn has_many_wildcards(&self, pattern: &Value) -> bool {
+        let has_many = |value: &ScalarValue| {
+            let rest = value.try_as_str().flatten().filter(|text| !text.ends_with('\\')).and_then(|text| text.split_once('%'));
+            rest.is_some_and(|(_, rest)| rest.matches('_').count() > WILDCARDS_MAX)
+        };
+        match pattern.as_literal() {
+            Some(value) => has_many(value),
+            None => is_constant(&pattern.expr) && self.computed(pattern.expr.clone()).is_ok_and(|value| has_many(&value)),
+        }
     }
 }

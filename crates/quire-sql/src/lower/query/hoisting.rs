@@ -8,7 +8,7 @@ use std::collections::HashSet;
 use datafusion::common::Column;
 use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::{BinaryExpr, Case, Expr, LogicalPlan, Operator, lit};
-use quire_binder::tree;
+use quire_binder::tree::{self, ExprKind};
 use quire_optimizer::{expression_size, varies};
 use quire_walk::Walk;
 
@@ -28,6 +28,8 @@ const COPIED_SIZE_MAX: usize = 500;
 const COPIES_SIZE_MAX: usize = 20_000;
 /// The size of all copies of one value that cannot be hoisted, beyond which the statement is refused.
 const UNHOISTED_SIZE_MAX: usize = 200_000;
+/// The levels of copied operands that a key or an aggregate's argument may have where nothing can be hoisted.
+const NESTED_COPIES_MAX: usize = 3;
 
 pub(super) struct Hoisted {
     column: Column,
@@ -111,9 +113,22 @@ impl Lowering<'_> {
     }
 }
 
-/// Whether only a projection computes the expression rightly.
+/// Whether only a projection computes the expression rightly, or without copies of copies.
 pub(super) fn needs_projection(expr: &tree::Expr) -> bool {
-    expr.is_volatile() || expr.has_subquery()
+    expr.is_volatile() || expr.has_subquery() || nests_copies(expr, NESTED_COPIES_MAX + 1)
+}
+
+/// Whether an expression has so many levels of operands that lowering may write several times.
+fn nests_copies(expr: &tree::Expr, levels: usize) -> bool {
+    let Some(below) = levels.checked_sub(1) else { return true };
+    expr.any(&mut |part| match &part.kind {
+        ExprKind::Case(case) => case.operand.iter().any(|(_, operand)| nests_copies(operand, below)),
+        ExprKind::Quantified(.., pair) | ExprKind::NullIf(_, pair) | ExprKind::Distinct(_, pair) => {
+            pair.iter().any(|operand| nests_copies(operand, below))
+        }
+        ExprKind::RowComparison(pairs) => pairs.iter().flat_map(|(_, pair)| pair).any(|operand| nests_copies(operand, below)),
+        _ => false,
+    })
 }
 
 /// Whether a call has WITHIN GROUP, so that its arguments are computed once for a group.
