@@ -13,6 +13,7 @@ use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{DataFusionError, Result};
 use datafusion::execution::TaskContext;
+use datafusion::logical_expr::Volatility;
 use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr, split_conjunction};
 use datafusion::physical_plan::filter::{FilterExec, batch_filter};
@@ -21,8 +22,7 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, SendableRecordBatchStream};
 use futures::{TryStreamExt, stream};
 use quire_kit::cancel;
-use quire_optimizer::is_less_known;
-use quire_optimizer::is_or_encloses;
+use quire_optimizer::{USER_FUNCTION, is_less_known, is_or_encloses};
 use quire_walk::Walk;
 use tokio::sync::Mutex;
 
@@ -60,7 +60,31 @@ pub(super) fn of(operator: &dyn ExecutionPlan) -> Result<Option<Arc<dyn Executio
             next = if is_less_known(input.as_ref()) { input.children()[0].as_ref() } else { input.as_ref() };
         }
     }
-    Ok(None)
+    match operator.downcast_ref::<FilterExec>() {
+        Some(filter) if may_read_own_change(filter)? => {
+            let steps = [Step::Condition(Box::new(filter.clone()))];
+            Ok(Some(Arc::new(RowByRowExec { input: filter.input().clone(), steps: Arc::new(steps), turn: Arc::default() })))
+        }
+        _ => Ok(None),
+    }
+}
+
+/// Whether a condition has one call that may change a setting and another that may read it. Users' functions count only here: select lists
+/// often have several, and a call for each row costs more than one for a batch.
+fn may_read_own_change(filter: &FilterExec) -> Result<bool> {
+    let (mut changing, mut reading) = (0, 0);
+    filter.predicate().apply(|expr| {
+        if let Some(call) = expr.downcast_ref::<ScalarFunctionExpr>() {
+            let is_of_user = call.name().starts_with(USER_FUNCTION);
+            if is_of_user && call.fun().signature().volatility == Volatility::Volatile || is_or_encloses(call.fun(), &["set_config"]) {
+                changing += 1;
+            } else if is_of_user || is_or_encloses(call.fun(), &["current_setting"]) {
+                reading += 1;
+            }
+        }
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(changing > 0 && changing + reading > 1)
 }
 
 /// Whether an operator calls one of these functions for each row. PostgreSQL evaluates a condition once if it reads no column and calls no
