@@ -32,6 +32,10 @@ pub(crate) fn conversion(catalog: &Catalog, from: Type, to: Type, context: CastC
     if let Some(source) = from.element(catalog)
         && let Some(target) = to.element(catalog).filter(|_| !matches!(to, Type::INT2VECTOR | Type::OIDVECTOR))
     {
+        // A column that is declared as an array of a domain over arrays has the domain's base type.
+        if context == CastContext::Explicit && target.is_domain(catalog) && target.base(catalog).is(from) {
+            return Some(Conversion::Relabel);
+        }
         return conversion(catalog, source, target, context).map(|_| Conversion::Elements);
     }
     match context {

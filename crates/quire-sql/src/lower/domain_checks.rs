@@ -106,7 +106,8 @@ impl Lowering<'_> {
         if ty.is_builtin() {
             return Ok(DomainChecks(rules));
         }
-        if let Some(element) = base.element(&self.catalog) {
+        // An array of arrays is held as one array with a further dimension, so its elements are no values of a domain over arrays.
+        if let Some(element) = base.element(&self.catalog).filter(|element| element.element(&self.catalog).is_none()) {
             rules.extend(Some(self.domain_checks(element)?).filter(|checks| !checks.is_empty()).map(Rule::Elements));
         } else if let Some(attributes) = base.attributes(&self.catalog) {
             let checks = attributes.iter().map(|(_, ty)| self.domain_checks(*ty)).collect::<Result<Vec<_>>>()?;
