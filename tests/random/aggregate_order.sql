@@ -59,6 +59,7 @@ SELECT -id AS n, rank AS id FROM node WHERE rank < {9..20000} ORDER BY node.id D
 SELECT rank AS n, id FROM node ORDER BY rank LIMIT {2..9000}
 SELECT n, id FROM ranked
 
+-- The order within one query of a union is not promised, so each of those has one row.
 [source]
 {sorted}
 {sorted}
@@ -67,7 +68,7 @@ SELECT g, g * 31 % 1009 FROM generate_series(1, (SELECT count(*)::int FROM node 
 SELECT n, id FROM unnest(ARRAY(SELECT id FROM node WHERE id % {2..900} = 0 ORDER BY rank)) WITH ORDINALITY u (id, n)
 VALUES (1, {one row}), (2, 7), (3, {one row}), (4, 5)
 SELECT 1, id FROM node WHERE slug = 's{1..40000}' UNION ALL SELECT 2, 7 UNION ALL SELECT 3, max(rank) FROM node UNION ALL SELECT 4, 5
-SELECT 0, count(*)::int FROM node WHERE slug > 's{1..9}' UNION ALL SELECT g, g % 9 FROM generate_series(1, {5..20000}) g
+SELECT 0, count(*)::int FROM node WHERE slug > 's{1..9}' UNION ALL SELECT 1, 3 UNION ALL SELECT 2, min(id) FROM node WHERE rank > {1..30000}
 
 [one row]
 (SELECT id FROM node WHERE slug = 's{1..40000}')
