@@ -141,7 +141,8 @@ async fn what_programs_rely_on_is_still_there() -> Result<()> {
     let commands = of("flag").iter().filter_map(|flag| Some(flag.rsplit_once(' ')?.0.to_string())).collect();
     flags(&mut surface, &commands).await?;
 
-    let mut quire = Quire::builder().seal_age(Duration::from_millis(200)).start().await?;
+    // Only a group has the metrics of followers.
+    let mut quire = Quire::builder().storage_nodes(3).seal_age(Duration::from_millis(200)).start().await?;
     let client = quire.connect().await?;
     client.batch_execute("CREATE TABLE used (id int PRIMARY KEY, name text)").await?;
     client.batch_execute("INSERT INTO used SELECT i, 'name' FROM generate_series(1, 1000) g(i)").await?;
