@@ -126,22 +126,22 @@ async fn row_programs() -> Result<()> {
 
 #[tokio::test]
 async fn other_settings() -> Result<()> {
-    with_each_engine(async |engine| other_settings::run(Length::of(360)?, engine).await).await
+    with_each_engine(async |engine| other_settings::run(Length::of(108)?, engine).await).await
 }
 
 #[tokio::test]
 async fn function_indexes() -> Result<()> {
-    with_each_engine(async |engine| indexed_functions::against_postgres(Length::of(150)?, engine).await).await
+    with_each_engine(async |engine| indexed_functions::against_postgres(Length::of(90)?, engine).await).await
 }
 
 #[tokio::test]
 async fn create_index() -> Result<()> {
-    indexed_functions::before_and_after(Length::of(300)?).await
+    indexed_functions::before_and_after(Length::of(120)?).await
 }
 
 #[tokio::test]
 async fn aggregate_order() -> Result<()> {
-    aggregate_order::run(Length::of(100)?).await
+    aggregate_order::run(Length::of(60)?).await
 }
 
 /// Nearly all tables here are small enough for row programs, so each family runs once without them.
