@@ -93,6 +93,8 @@ impl<'a> Parser<'a> {
             self.at += word.text.len();
         } else if ahead.strip_prefix(' ').is_some_and(|rest| rest.starts_with(is_common_letter)) {
             self.at += 1;
+        } else if begins_no_token(ahead) {
+            self.at += 1 + BETWEEN.find(&ahead[1..]).map_or(0, |between| between.end());
         } else if let Some(length) = length(&PROTOCOL) {
             self.at += length;
         } else if let Some((length, kind)) =
@@ -182,11 +184,16 @@ fn is_common_letter(c: char) -> bool {
     c.is_ascii_alphabetic() || matches!(c, 'À'..='ɏ' | 'Α'..='ѿ') && c.is_alphabetic()
 }
 
-/// Most tokens are a word before a blank, and need no pattern.
+/// Whether a text begins with a blank or punctuation that is part of no token.
+fn begins_no_token(text: &str) -> bool {
+    matches!(text.as_bytes(), [b' ' | b',' | b'\n' | b';' | b'!' | b'?' | b'(' | b')' | b'"', ..] | [b'.', b' ' | b'\n', ..])
+}
+
+/// Most tokens are a word or a whole number before a blank or punctuation, and need no pattern.
 fn plain_word(text: &str) -> Option<Token<'_>> {
     let end = text.find(|c: char| !is_common_letter(c) && !c.is_ascii_digit()).unwrap_or(text.len());
-    (text.starts_with(is_common_letter) && matches!(text.as_bytes().get(end), None | Some(b' ' | b',' | b'\n')))
-        .then(|| word(&text[..end], WORDS))
+    let is_plain = text.starts_with(is_common_letter) || end > 0 && text[..end].bytes().all(|byte| byte.is_ascii_digit());
+    (is_plain && (end == text.len() || begins_no_token(&text[end..]))).then(|| word(&text[..end], WORDS))
 }
 
 /// `sub.example.com:80`: names with dots between them, of which the last has letters only, two at least.
