@@ -47,6 +47,8 @@ const LONG_CALLS: &[&str] = &[
     "SELECT jsonb_agg(n) @> jsonb_agg(n) FROM generate_series(1, 200000) AS s(n)",
     "SELECT repeat(string_agg(md5(n::text), ''), 50) ~ '[a-f].{200}x' FROM generate_series(1, 20000) AS s(n)",
     "SELECT repeat(string_agg('a', ''), 1000) LIKE '%a' || repeat('_', 5000) || 'x%' FROM generate_series(1, 20000)",
+    "SELECT repeat('a', 2000000) || n LIKE '%a' || repeat('_', 3000 + n) || 'x%' FROM generate_series(1, 2) AS s(n)",
+    "SELECT to_jsonb(repeat(string_agg(md5(n::text), ''), 50)) @@ '$ like_regex \"[a-f].{200}x\"' FROM generate_series(1, 20000) AS s(n)",
     "SELECT length(unaccent(repeat('ỳ', 20000000)))",
 ];
 

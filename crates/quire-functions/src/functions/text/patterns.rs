@@ -41,7 +41,7 @@ fn written(call: &Call, in_words: fn(&str, Option<char>) -> Result<String, SqlEr
     }))
 }
 
-/// LIKE, for a pattern that does not end with a backslash. On a mismatch only the last `%` takes another character.
+/// LIKE. A backslash at the pattern's end stands for itself, as in Arrow's kernel. On a mismatch only the last `%` takes another character.
 pub(crate) fn matches_like(text: &str, pattern: &str) -> bool {
     let mut retries = 0u32;
     let (mut text, mut pattern, mut retry) = (text.chars(), pattern.chars(), None);
@@ -53,7 +53,7 @@ pub(crate) fn matches_like(text: &str, pattern: &str) -> bool {
                 true
             }
             Some('_') => text.next().is_some(),
-            Some('\\') => pattern.next() == text.next(),
+            Some('\\') => pattern.next().or(Some('\\')) == text.next(),
             None if text.as_str().is_empty() => return true,
             wanted => wanted == text.next(),
         };

@@ -5,7 +5,6 @@ use arrow::datatypes::{DataType, Field};
 use datafusion::common::Result;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 use parking_lot::Mutex;
-use regex::Regex;
 use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::{Arc, LazyLock};
@@ -18,7 +17,8 @@ use crate::functions::base::native::{Call, plain, sql_error};
 use crate::functions::base::overloads::{Form, Function, Gives, Kind, costly, form};
 use crate::functions::base::result_limits::Growing;
 
-use expression::{Expression, Found};
+pub(crate) use expression::Expression;
+use expression::Found;
 
 use Kind::{Int4, Text};
 
@@ -223,14 +223,14 @@ impl Compiled {
 }
 
 /// The pattern of a path's `like_regex`, whose flags are those of XQuery.
-pub(crate) fn path_pattern(pattern: &str, flags: &str, is_lenient: bool) -> std::result::Result<Regex, SqlError> {
+pub(crate) fn path_pattern(pattern: &str, flags: &str, is_lenient: bool) -> std::result::Result<Expression, SqlError> {
     let has = |flag| flags.contains(flag);
     if has('x') && !has('q') {
         return Err(SqlError::new("0A000", "XQuery \"x\" flag (expanded regular expressions) is not implemented"));
     }
     let dialect = if has('q') { Dialect::Literal } else { Dialect::Advanced };
     let options = Options { insensitive: has('i'), dot_stops: !has('s'), lines: has('m'), dialect, is_lenient, ..Options::default() };
-    compile(pattern, options).and_then(Expression::into_regex)
+    compile(pattern, options)
 }
 
 /// 2201B.

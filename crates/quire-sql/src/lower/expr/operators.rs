@@ -51,7 +51,7 @@ impl Lowering<'_> {
 
         let ignores_blanks = written.ends_with('%') && !written.trim_end_matches('%').ends_with([' ', '_', '\\']);
         let text = if ignores_blanks { self.trimmed(text)? } else { self.padded(text)? };
-        let is_stepwise = self.has_many_wildcards(&pattern);
+        let is_stepwise = !is_constant(&pattern.expr) || self.has_many_wildcards(&pattern);
         let ignores_case = operator.name.ends_with('*') || operator.operands[0] == Type::CITEXT;
         let [text, pattern] = [text, pattern].map(|value| match value.sql_type() {
             SqlType::Bytea => Ok(operator_call(BYTES_AS_CHARACTERS, vec![value.expr])),
@@ -71,12 +71,12 @@ impl Lowering<'_> {
     /// search cannot be cancelled. A pattern that cannot be computed here fails when a row needs it.
     fn has_many_wildcards(&self, pattern: &Value) -> bool {
         let has_many = |value: &ScalarValue| {
-            let rest = value.try_as_str().flatten().filter(|text| !text.ends_with('\\')).and_then(|text| text.split_once('%'));
+            let rest = value.try_as_str().flatten().and_then(|text| text.split_once('%'));
             rest.is_some_and(|(_, rest)| rest.matches('_').count() > WILDCARDS_MAX)
         };
         match pattern.as_literal() {
             Some(value) => has_many(value),
-            None => is_constant(&pattern.expr) && self.computed(pattern.expr.clone()).is_ok_and(|value| has_many(&value)),
+            None => self.computed(pattern.expr.clone()).is_ok_and(|value| has_many(&value)),
         }
     }
 }

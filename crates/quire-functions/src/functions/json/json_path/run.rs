@@ -8,12 +8,11 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 
 use quire_types::Comparison;
-use regex::Regex;
 
 use super::moment::Moment;
 use super::number;
 use crate::SqlError;
-use crate::functions::path_pattern;
+use crate::functions::{RegularExpression, path_pattern};
 use crate::json::{Head, Key, Kind, Method, Node, Path, Step, items, kind, member, members, object, plain, quoted, sort_key};
 use crate::values::TimeContext;
 
@@ -100,7 +99,7 @@ type Truth = Result<Option<bool>, Fault>;
 type Sink<'f, 'a> = Option<&'f mut Vec<Item<'a>>>;
 
 /// Patterns that were compiled, by their text and flags.
-pub(super) type Patterns = RefCell<HashMap<(String, String), Regex>>;
+pub(super) type Patterns = RefCell<HashMap<(String, String), RegularExpression>>;
 
 /// One evaluation.
 pub(super) struct Run<'a> {
@@ -434,13 +433,13 @@ impl<'a> Run<'a> {
                 let pattern = self.pattern(pattern, flags)?;
                 // Once for each value.
                 let once = [Item::own("null".into())];
-                self.decide(&values, &once, |one, _| Ok(text_of(one).map(|text| pattern.is_match(&text))))
+                self.decide(&values, &once, |one, _| text_of(one).map(|text| pattern.is_match(&text).map_err(fatal)).transpose())
             }
             _ => Err(fatal(SqlError::internal("a condition of a path is one"))),
         }
     }
 
-    fn pattern(&self, pattern: &str, flags: &str) -> Result<Regex, Fault> {
+    fn pattern(&self, pattern: &str, flags: &str) -> Result<RegularExpression, Fault> {
         let key = (pattern.to_string(), flags.to_string());
         if let Some(compiled) = self.patterns.borrow().get(&key) {
             return Ok(compiled.clone());

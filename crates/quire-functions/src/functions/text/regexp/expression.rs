@@ -32,7 +32,7 @@ const COMPILED_BYTES_MAX: usize = 8 << 20;
 const UNINTERRUPTED_STEPS_MAX: usize = 1 << 25;
 
 #[derive(Clone)]
-pub(super) struct Expression {
+pub(crate) struct Expression {
     engine: Engine,
     /// The groups of the last match. Each search uses the allocation again.
     groups: Vec<Option<Range<usize>>>,
@@ -122,16 +122,8 @@ impl Expression {
         self
     }
 
-    /// A regex that matches the same texts, though perhaps other parts of them. 0A000 for an expression that has no automaton.
-    pub(super) fn into_regex(self) -> Result<Regex, SqlError> {
-        match self.engine {
-            Engine::Automaton(automaton) => Ok(Arc::unwrap_or_clone(automaton.regex)),
-            Engine::Backtracking(_) => Err(SqlError::unsupported("look-around, a back reference or so large a pattern in like_regex")),
-        }
-    }
-
     #[inline]
-    pub(super) fn is_match(&self, text: &str) -> Result<bool, SqlError> {
+    pub(crate) fn is_match(&self, text: &str) -> Result<bool, SqlError> {
         match &self.engine {
             Engine::Automaton(automaton) => Ok(automaton.is_match(text)),
             Engine::Backtracking(program) => {
