@@ -117,13 +117,13 @@ async fn long_texts_stop_nobody() -> Result<()> {
     quire.stop().await
 }
 
-/// A text is refused before there is a tree of it that the node has no memory for; so are the rows of a window.
+/// A text is refused before there is a tree of it that the node has no memory for; so is a partition that a window cannot spill.
 #[tokio::test]
 async fn what_statements_hold_has_a_limit() -> Result<()> {
     let mut quire = Quire::builder().flag("--memory-limit", "128MiB").start().await?;
     let client = quire.connect().await?;
     let text = format!("SELECT 1 WHERE 1 IN ({}2)", "3,".repeat(2_000_000));
-    for sql in [text.as_str(), "SELECT max(s) FROM (SELECT sum(a) OVER () AS s FROM generate_series(1, 20000000) a) w"] {
+    for sql in [text.as_str(), "SELECT max(s) FROM (SELECT lag(a, a % 3) OVER () AS s FROM generate_series(1, 20000000) a) w"] {
         ensure!(code(client.simple_query(sql).await).as_deref() == Some("53200"), "{}", &sql[..60]);
     }
     // A window that lets rows go is as good as before.
