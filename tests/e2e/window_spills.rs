@@ -11,7 +11,7 @@ async fn rows_that_wait_for_their_frames_spill() -> Result<()> {
     let mut quire = Quire::builder().flag("--memory-limit", "96MiB").start().await?;
     let client = quire.connect().await?;
     client.batch_execute("SET quire.target_partitions = 1").await?;
-    let rows = format!("SELECT id, lpad(id::text, 400, '0') AS text FROM generate_series(1, {ROWS}) AS id");
+    let rows = format!("SELECT id, repeat('0', 394) || lpad(id::text, 6, '0') AS text FROM generate_series(1, {ROWS}) AS id");
     let sum = ROWS * (ROWS + 1) / 2;
     for (call, total) in [
         ("count(*) OVER ()", ROWS * ROWS),
