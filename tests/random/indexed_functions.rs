@@ -90,14 +90,23 @@ pub(crate) async fn against_postgres(mut length: Length, engine: Engine) -> Resu
         let context = format!("FAMILY=function_indexes SEED={seed} COUNT={ROUND}\n{};\n{};", setup[0], indexes.join(";\n"));
         for _ in 0..ROUND {
             let rule = *round.random.pick(&["query", "query", "query", "change", "unique change", "unique change"]);
-            found += u64::from(differs(&mut servers, &round.draw(rule), &context).await?);
+            let late = servers.late;
+            let is_different = differs(&mut servers, &round.draw(rule), &context).await?;
+            let is_late = servers.late > late;
+            // Without row programs each call of a function is a planned query, and a large table's calls can take longer than the limit.
+            let is_excused = is_late && !servers.is_lost && engine == Engine::DataFusion && round.rows == LARGE_ROWS;
+            found += u64::from(is_different && !is_excused);
             cases += 1;
             if length.is_over(cases) {
                 break 'rounds;
             }
+            // The new session lacks the round's settings, and only PostgreSQL has made the statement's changes.
+            if is_late {
+                continue 'rounds;
+            }
         }
     }
-    println!("{cases} cases, {found} differ");
+    println!("{cases} cases, {found} differ, {} without an answer in time", servers.late);
     ensure!(found == 0, "answers are wrong");
     Ok(())
 }

@@ -61,6 +61,8 @@ pub(crate) struct Servers {
     pub(crate) changed: bool,
     /// How often Quire had no answer in time, since somebody last looked.
     pub(crate) late: usize,
+    /// Whether the last statement on Quire has ended its session.
+    pub(crate) is_lost: bool,
 }
 
 impl Servers {
@@ -70,8 +72,19 @@ impl Servers {
         let ours = our_session(&quire, engine).await?;
         let theirs = their_session(&postgres, "").await?;
         let otherwise = their_session(&postgres, OTHERWISE).await?;
-        let mut servers =
-            Servers { engine, quire, _postgres: postgres, ours, theirs, otherwise, tables: vec![], cut: CUTS[0], changed: false, late: 0 };
+        let mut servers = Servers {
+            engine,
+            quire,
+            _postgres: postgres,
+            ours,
+            theirs,
+            otherwise,
+            tables: vec![],
+            cut: CUTS[0],
+            changed: false,
+            late: 0,
+            is_lost: false,
+        };
         let functions = forms::functions();
         servers.everywhere(&functions, &functions).await?;
         Ok(servers)
@@ -165,6 +178,7 @@ impl Servers {
     pub(crate) async fn ours(&mut self, sent: &Sent) -> Result<Outcome> {
         let answer = tokio::time::timeout(HANG, send(&mut self.ours, sent)).await;
         let outcome = answer.map_or(Outcome::Late, outcome);
+        self.is_lost = matches!(outcome, Outcome::Lost(_));
         if matches!(outcome, Outcome::Late | Outcome::Lost(_)) {
             self.late += 1;
             self.ours = self.new_session().await?;
