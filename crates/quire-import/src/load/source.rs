@@ -111,6 +111,7 @@ fn paths(argument: &str) -> Result<Vec<PathBuf>> {
         return Ok(vec![argument.into()]);
     }
     let options = glob::MatchOptions { require_literal_leading_dot: true, ..glob::MatchOptions::new() };
+    check_listed_names(Path::new(argument), options)?;
     let matches = glob::glob_with(argument, options).with_context(|| format!("{argument} is neither a file nor a glob"))?;
     let (folders, paths): (Vec<_>, Vec<_>) = matches.collect::<Result<Vec<_>, _>>()?.into_iter().partition(|path| path.is_dir());
     // Spark writes a table as a folder such as `sales.parquet` or `year=2024`.
@@ -125,6 +126,29 @@ fn paths(argument: &str) -> Result<Vec<PathBuf>> {
     }
     ensure!(!paths.is_empty(), "no file matches {argument}");
     Ok(paths)
+}
+
+/// Refuses a name that is not UTF-8 in a folder that the glob lists. The crate glob panics at such a name, and cannot match it.
+fn check_listed_names(pattern: &Path, options: glob::MatchOptions) -> Result<()> {
+    let mut parent = PathBuf::from(".");
+    for part in pattern {
+        let text = part.to_string_lossy();
+        // The glob itself reports a wrong pattern, and a folder that cannot be read.
+        if text.contains(['*', '?', '[']) {
+            let mut folders: Vec<PathBuf> = glob::glob_with(&parent.to_string_lossy(), options).into_iter().flatten().flatten().collect();
+            while let Some(folder) = folders.pop() {
+                for entry in folder.read_dir().into_iter().flatten().flatten() {
+                    let (name, path) = (entry.file_name(), entry.path());
+                    let name = name.to_str().with_context(|| format!("the name of {} is not UTF-8: rename it", path.display()))?;
+                    if text == "**" && !name.starts_with('.') && entry.file_type()?.is_dir() {
+                        folders.push(path);
+                    }
+                }
+            }
+        }
+        parent.push(part);
+    }
+    Ok(())
 }
 
 fn on_disk(path: &Path, spool: &mut Spool) -> Result<Source> {
