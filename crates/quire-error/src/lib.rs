@@ -7,6 +7,7 @@ use std::ops::{Deref, DerefMut};
 use quire_types::{SchemaId, TableDef, TableId};
 
 mod names;
+pub mod sqlstate;
 pub use names::{is_reserved, quoted};
 
 /// An error in Postgres' terms. Made here and in the engine, printed by the door.
@@ -177,27 +178,30 @@ impl SqlError {
 
     /// 42601, for text that does not parse.
     pub fn syntax(message: impl Into<String>) -> SqlError {
-        SqlError::new("42601", message)
+        SqlError::new(sqlstate::SYNTAX_ERROR, message)
     }
 
     /// 0A000, for what Quire does not do (yet).
     pub fn unsupported(what: impl fmt::Display) -> SqlError {
-        SqlError::new("0A000", format!("{what} is not supported"))
+        SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("{what} is not supported"))
     }
 
     /// XX000: a bug.
     pub fn internal(message: impl Into<String>) -> SqlError {
-        SqlError::new("XX000", message)
+        SqlError::new(sqlstate::INTERNAL_ERROR, message)
     }
 
     /// 25P02.
     pub fn aborted_block() -> SqlError {
-        SqlError::new("25P02", "current transaction is aborted, commands ignored until end of transaction block")
+        SqlError::new(
+            sqlstate::IN_FAILED_SQL_TRANSACTION,
+            "current transaction is aborted, commands ignored until end of transaction block",
+        )
     }
 
     /// 57014.
     pub fn cancelled() -> SqlError {
-        SqlError::new("57014", "canceling statement due to user request")
+        SqlError::new(sqlstate::QUERY_CANCELED, "canceling statement due to user request")
     }
 }
 
