@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quire_error::sqlstate;
 use quire_types::{Catalog, FIRST_DATABASE, RightsTarget, RoleId, SchemaId, SequenceDef, TableDef, ViewDef};
 use sqlparser::ast::{self, Ident, ObjectName};
 
@@ -31,12 +32,12 @@ pub fn split(name: &ObjectName) -> Result<(Option<String>, String)> {
 
 /// 0A000 for an object of another database.
 pub fn in_other_database(name: &ObjectName) -> SqlError {
-    SqlError::new("0A000", format!("cross-database references are not implemented: \"{}\"", dotted(name)))
+    SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("cross-database references are not implemented: \"{}\"", dotted(name)))
 }
 
 /// 42P01.
 pub fn missing_relation(name: &ObjectName) -> SqlError {
-    SqlError::new("42P01", format!("relation \"{}\" does not exist", dotted(name)))
+    SqlError::new(sqlstate::UNDEFINED_TABLE, format!("relation \"{}\" does not exist", dotted(name)))
 }
 
 fn dotted(name: &ObjectName) -> String {

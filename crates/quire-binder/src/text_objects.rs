@@ -1,6 +1,6 @@
 //! The names of collations, text search configurations and text search dictionaries.
 
-use quire_error::quoted;
+use quire_error::{quoted, sqlstate};
 use quire_types::text_search::{UNACCENT, builtin_configurations, builtin_dictionaries};
 use quire_types::{Catalog, Collation, TextObjectDef, TextObjectKind};
 use sqlparser::ast::ObjectName;
@@ -37,10 +37,12 @@ impl TextNames<'_> {
             let encoding = if kind == TextObjectKind::Collation { " for encoding \"UTF8\"" } else { "" };
             match schema.as_deref() {
                 Some(schema) if schema != SYSTEM && schema_named(self.catalog, schema).is_none() => {
-                    SqlError::new("3F000", format!("schema \"{schema}\" does not exist"))
+                    SqlError::new(sqlstate::INVALID_SCHEMA_NAME, format!("schema \"{schema}\" does not exist"))
                 }
-                Some(schema) => SqlError::new("42704", format!("{} \"{schema}.{name}\"{encoding} does not exist", kind.name())),
-                None => SqlError::new("42704", format!("{} \"{name}\"{encoding} does not exist", kind.name())),
+                Some(schema) => {
+                    SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("{} \"{schema}.{name}\"{encoding} does not exist", kind.name()))
+                }
+                None => SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("{} \"{name}\"{encoding} does not exist", kind.name())),
             }
         })
     }
@@ -53,7 +55,7 @@ impl TextNames<'_> {
             Some(TextObjectDef::Collation { rules, .. }) => Some(rules),
             _ => Collation::builtins().iter().map(|(_, known)| known).find(|known| known.oid == oid),
         };
-        found.cloned().ok_or_else(|| SqlError::new("42704", format!("collation with OID {oid} does not exist")))
+        found.cloned().ok_or_else(|| SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("collation with OID {oid} does not exist")))
     }
 
     /// The schema and the name of an object.

@@ -1,5 +1,6 @@
 //! The clauses of a call: `*`, DISTINCT, ORDER BY, WITHIN GROUP, FILTER and OVER.
 
+use quire_error::sqlstate;
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr};
 
 use super::{Arguments, QualifiedName, Resolved, arguments};
@@ -41,27 +42,40 @@ impl<'s> Clauses<'s> {
     fn check(&self, name: &QualifiedName, kind: FunctionKind, has_arguments: bool) -> Result<()> {
         use FunctionKind::{Aggregate, Hypothetical, OrderedSet, Scalar, Window};
         let (is_within, is_over, is_sorted) = (!self.within_group.is_empty(), self.over.is_some(), !self.order.is_empty());
-        let no_aggregate = |clause: &str| ("42809", format!("{clause} specified, but {name} is not an aggregate function"));
+        let no_aggregate =
+            |clause: &str| (sqlstate::WRONG_OBJECT_TYPE, format!("{clause} specified, but {name} is not an aggregate function"));
         let (code, message) = match kind {
-            _ if is_within && is_sorted => ("42601", "cannot use multiple ORDER BY clauses with WITHIN GROUP".into()),
-            _ if is_within && self.distinct => ("42601", "cannot use DISTINCT with WITHIN GROUP".into()),
+            _ if is_within && is_sorted => (sqlstate::SYNTAX_ERROR, "cannot use multiple ORDER BY clauses with WITHIN GROUP".into()),
+            _ if is_within && self.distinct => (sqlstate::SYNTAX_ERROR, "cannot use DISTINCT with WITHIN GROUP".into()),
             Scalar if self.has_star => no_aggregate(&format!("{name}(*)")),
             Scalar if self.distinct => no_aggregate("DISTINCT"),
             Scalar if is_within => no_aggregate("WITHIN GROUP"),
             Scalar if is_sorted => no_aggregate("ORDER BY"),
             Scalar if self.filter.is_some() => no_aggregate("FILTER"),
-            Scalar if is_over => ("42809", format!("OVER specified, but {name} is not a window function nor an aggregate function")),
-            OrderedSet | Hypothetical if !is_within => ("42809", format!("WITHIN GROUP is required for ordered-set aggregate {name}")),
-            OrderedSet | Hypothetical if is_over => ("0A000", format!("OVER is not supported for ordered-set aggregate {name}")),
-            Aggregate if is_within => ("42809", format!("{name} is not an ordered-set aggregate, so it cannot have WITHIN GROUP")),
-            Aggregate if !has_arguments && !self.has_star => {
-                ("42809", format!("{name}(*) must be used to call a parameterless aggregate function"))
+            Scalar if is_over => {
+                (sqlstate::WRONG_OBJECT_TYPE, format!("OVER specified, but {name} is not a window function nor an aggregate function"))
             }
-            Window if !is_over => ("42809", format!("window function {name} requires an OVER clause")),
-            Window if is_within => ("42809", format!("window function {name} cannot have WITHIN GROUP")),
-            Window if self.distinct => ("0A000", "DISTINCT is not implemented for window functions".into()),
-            _ if is_over && is_sorted => ("0A000", "aggregate ORDER BY is not implemented for window functions".into()),
-            Window if self.filter.is_some() => ("0A000", "FILTER is not implemented for non-aggregate window functions".into()),
+            OrderedSet | Hypothetical if !is_within => {
+                (sqlstate::WRONG_OBJECT_TYPE, format!("WITHIN GROUP is required for ordered-set aggregate {name}"))
+            }
+            OrderedSet | Hypothetical if is_over => {
+                (sqlstate::FEATURE_NOT_SUPPORTED, format!("OVER is not supported for ordered-set aggregate {name}"))
+            }
+            Aggregate if is_within => {
+                (sqlstate::WRONG_OBJECT_TYPE, format!("{name} is not an ordered-set aggregate, so it cannot have WITHIN GROUP"))
+            }
+            Aggregate if !has_arguments && !self.has_star => {
+                (sqlstate::WRONG_OBJECT_TYPE, format!("{name}(*) must be used to call a parameterless aggregate function"))
+            }
+            Window if !is_over => (sqlstate::WRONG_OBJECT_TYPE, format!("window function {name} requires an OVER clause")),
+            Window if is_within => (sqlstate::WRONG_OBJECT_TYPE, format!("window function {name} cannot have WITHIN GROUP")),
+            Window if self.distinct => (sqlstate::FEATURE_NOT_SUPPORTED, "DISTINCT is not implemented for window functions".into()),
+            _ if is_over && is_sorted => {
+                (sqlstate::FEATURE_NOT_SUPPORTED, "aggregate ORDER BY is not implemented for window functions".into())
+            }
+            Window if self.filter.is_some() => {
+                (sqlstate::FEATURE_NOT_SUPPORTED, "FILTER is not implemented for non-aggregate window functions".into())
+            }
             _ => return Ok(()),
         };
         Err(name.at.error(code, message))
@@ -82,7 +96,7 @@ impl Binder<'_> {
             return clauses
                 .check(&name, FunctionKind::Scalar, true)
                 .map(|()| value)
-                .map_err(|error| name.at.error("42601", error.into_fields().message));
+                .map_err(|error| name.at.error(sqlstate::SYNTAX_ERROR, error.into_fields().message));
         }
         let mut args = self.call_arguments(if clauses.has_star { &[] } else { arguments::written(call) })?;
         for key in clauses.within_group {
@@ -118,7 +132,7 @@ impl Binder<'_> {
         let keys = match kind {
             FunctionKind::Scalar => return self.scalar_call(call, ty, name.at),
             _ if !call.form.named.is_empty() && clauses.over.is_none() => {
-                return Err(name.at.error("0A000", "aggregates cannot use named arguments"));
+                return Err(name.at.error(sqlstate::FEATURE_NOT_SUPPORTED, "aggregates cannot use named arguments"));
             }
             FunctionKind::Aggregate | FunctionKind::Window => self.aggregate_order(&mut call, clauses)?,
             _ => self.within_group(name, &mut call, kind, clauses.within_group.len())?,
@@ -154,7 +168,10 @@ impl Binder<'_> {
                 Some(argument) => argument.clone(),
                 None if !clauses.distinct => key,
                 None => {
-                    return Err(key.at.error("42P10", "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list"));
+                    return Err(key.at.error(
+                        sqlstate::INVALID_COLUMN_REFERENCE,
+                        "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list",
+                    ));
                 }
             });
         }

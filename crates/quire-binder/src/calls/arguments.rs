@@ -1,5 +1,6 @@
 //! The arguments of a call: as written, and as the chosen function takes them.
 
+use quire_error::sqlstate;
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr};
 
 use super::candidates::{Candidate, parameters_of};
@@ -45,7 +46,10 @@ pub(super) fn written(call: &ast::Function) -> &[FunctionArg] {
 impl Binder<'_> {
     pub(super) fn call_arguments(&mut self, written: &[FunctionArg]) -> Result<Arguments> {
         if written.len() > ARGUMENTS_MAX {
-            return Err(SqlError::new("54023", format!("cannot pass more than {ARGUMENTS_MAX} arguments to a function")));
+            return Err(SqlError::new(
+                sqlstate::TOO_MANY_ARGUMENTS,
+                format!("cannot pass more than {ARGUMENTS_MAX} arguments to a function"),
+            ));
         }
         let mut args = Arguments::default();
         for argument in written {
@@ -61,9 +65,9 @@ impl Binder<'_> {
                 // JDBC passes a parameter of type `void` for each OUT argument.
                 None if value.ty == Type::VOID && matches!(value.kind, ExprKind::Parameter(_)) => continue,
                 None if args.names.is_empty() => {}
-                None => return Err(value.at.error("42601", "positional argument cannot follow named argument")),
+                None => return Err(value.at.error(sqlstate::SYNTAX_ERROR, "positional argument cannot follow named argument")),
                 Some(name) if args.names.contains(&name) => {
-                    return Err(value.at.error("42601", format!("argument name \"{name}\" used more than once")));
+                    return Err(value.at.error(sqlstate::SYNTAX_ERROR, format!("argument name \"{name}\" used more than once")));
                 }
                 Some(name) => args.names.push(name),
             }
@@ -84,7 +88,8 @@ impl Binder<'_> {
     pub(super) fn convert_arguments(&mut self, values: &mut [Expr], taken: &[Type]) -> Result<Substitution> {
         let given: Vec<Type> = values.iter().map(|value| value.ty).collect();
         let substitution = self.substitution(&given, taken);
-        let substitution = substitution.ok_or_else(|| SqlError::new("42804", "arguments of polymorphic types are not all alike"))?;
+        let substitution =
+            substitution.ok_or_else(|| SqlError::new(sqlstate::DATATYPE_MISMATCH, "arguments of polymorphic types are not all alike"))?;
         for (value, taken) in values.iter_mut().zip(taken) {
             *value = self.convert(value.take(), self.substitute(&substitution, *taken)?, CastContext::Implicit)?;
         }
@@ -112,7 +117,7 @@ impl Binder<'_> {
         let mut values: Vec<Expr> = placed.into_iter().map(|(_, value)| value).collect();
         match (parameters.last(), values.last()) {
             (Some(&Type::ANY), Some(last)) if form.is_variadic && last.ty.element(self.catalog).is_none() => {
-                return Err(last.at.error("42804", "VARIADIC argument must be an array"));
+                return Err(last.at.error(sqlstate::DATATYPE_MISMATCH, "VARIADIC argument must be an array"));
             }
             (Some(&array), _) if is_spread && array != Type::ANY => {
                 let elements = values.split_off(parameters.len() - 1);
@@ -133,7 +138,7 @@ impl Binder<'_> {
             Function::Foreign(..) => None,
         };
         if self.exprs.default_depth == DEFAULT_DEPTH_MAX {
-            return Err(SqlError::new("54001", "stack depth limit exceeded"));
+            return Err(SqlError::new(sqlstate::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded"));
         }
         self.exprs.default_depth += 1;
         let value = self.stored_expression(text.expect("a candidate has a default for each missing argument"), Clause::Default);

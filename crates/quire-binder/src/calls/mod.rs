@@ -15,6 +15,7 @@ mod tablefunc;
 pub(crate) use arguments::Arguments;
 use candidates::{Among, Candidate};
 pub(crate) use name::QualifiedName;
+use quire_error::sqlstate;
 use quire_types::ArgumentMode;
 use selection::Mismatch;
 use sqlparser::ast;
@@ -86,7 +87,7 @@ impl Binder<'_> {
                 Ok(call)
             }
             Ok(_) => {
-                let error = name.at.error("42809", format!("{} is not a procedure", self.shown_call(&name, &args)));
+                let error = name.at.error(sqlstate::WRONG_OBJECT_TYPE, format!("{} is not a procedure", self.shown_call(&name, &args)));
                 Err(error.with_hint("To call a function, use SELECT."))
             }
             Err(mismatch) => name.check_schema(self.catalog).and(Err(self.no_function(&name, &args, mismatch))),
@@ -139,7 +140,7 @@ impl Binder<'_> {
         }
         match meaning {
             Ok(Meaning::Function(candidate)) if candidate.function.is_procedure() => {
-                let error = name.at.error("42809", format!("{} is a procedure", self.shown_call(name, &args)));
+                let error = name.at.error(sqlstate::WRONG_OBJECT_TYPE, format!("{} is a procedure", self.shown_call(name, &args)));
                 Err(error.with_hint("To call a procedure, use CALL."))
             }
             Ok(Meaning::Function(candidate)) => {
@@ -226,7 +227,7 @@ impl Binder<'_> {
         if self.clause() == Clause::FromFunction
             && let Some(at) = call.args.iter().find_map(|argument| self.set_call_in(argument))
         {
-            return Err(at.error("0A000", "set-returning functions must appear at top level of FROM"));
+            return Err(at.error(sqlstate::FEATURE_NOT_SUPPORTED, "set-returning functions must appear at top level of FROM"));
         }
         if call.function.returns_set() {
             self.note_set_call(at)?;
@@ -261,8 +262,10 @@ impl Binder<'_> {
     fn no_function(&self, name: &QualifiedName, args: &Arguments, mismatch: Mismatch) -> SqlError {
         let kind = if args.is_call { "procedure" } else { "function" };
         let (code, problem, hint) = match mismatch {
-            Mismatch::None => ("42883", "does not exist", format!("No {kind} matches the given name and argument types.")),
-            Mismatch::Ambiguous => ("42725", "is not unique", format!("Could not choose a best candidate {kind}.")),
+            Mismatch::None => {
+                (sqlstate::UNDEFINED_FUNCTION, "does not exist", format!("No {kind} matches the given name and argument types."))
+            }
+            Mismatch::Ambiguous => (sqlstate::AMBIGUOUS_FUNCTION, "is not unique", format!("Could not choose a best candidate {kind}.")),
         };
         let error = name.at.error(code, format!("{kind} {} {problem}", self.shown_call(name, args)));
         error.with_hint(hint + " You might need to add explicit type casts.")

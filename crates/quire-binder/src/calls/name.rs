@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use quire_error::sqlstate;
 use quire_types::Catalog;
 use sqlparser::ast;
 
@@ -25,8 +26,11 @@ impl QualifiedName {
         let mut parts: Vec<String> = idents().map(fold).collect();
         match parts.len() {
             ..3 => Ok(QualifiedName { name: parts.pop().unwrap_or_default(), schema: parts.pop(), at }),
-            3 => Err(at.error("0A000", format!("cross-database references are not implemented: {}", parts.join(".")))),
-            _ => Err(at.error("42601", format!("improper qualified name (too many dotted names): {}", parts.join(".")))),
+            3 => {
+                Err(at
+                    .error(sqlstate::FEATURE_NOT_SUPPORTED, format!("cross-database references are not implemented: {}", parts.join("."))))
+            }
+            _ => Err(at.error(sqlstate::SYNTAX_ERROR, format!("improper qualified name (too many dotted names): {}", parts.join(".")))),
         }
     }
 
@@ -38,7 +42,7 @@ impl QualifiedName {
         match self.schema.as_deref() {
             None | Some("pg_catalog" | "information_schema") => Ok(()),
             schema if self.function_id().is_some() || !schemas(catalog, &[], schema).is_empty() => Ok(()),
-            Some(schema) => Err(self.at.error("3F000", format!("schema \"{schema}\" does not exist"))),
+            Some(schema) => Err(self.at.error(sqlstate::INVALID_SCHEMA_NAME, format!("schema \"{schema}\" does not exist"))),
         }
     }
 }

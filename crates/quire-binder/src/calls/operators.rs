@@ -1,5 +1,7 @@
 //! The operator that a symbol means for the types of its operands.
 
+use quire_error::sqlstate;
+
 use super::selection::Mismatch;
 use crate::builtins::{self, Operator};
 use crate::tree::CastContext::Implicit;
@@ -38,7 +40,7 @@ impl Binder<'_> {
 
     /// `value op ANY (array)` and `value op ALL (array)`
     pub(crate) fn quantified(&mut self, name: &str, quantifier: Quantifier, value: Expr, array: Expr, at: Position) -> Result<Expr> {
-        let refusal = |what: &str| at.error("42809", format!("op ANY/ALL (array) requires {what}"));
+        let refusal = |what: &str| at.error(sqlstate::WRONG_OBJECT_TYPE, format!("op ANY/ALL (array) requires {what}"));
         let element = match array.ty {
             Type::UNKNOWN => Type::UNKNOWN,
             ty => ty.element(self.catalog).ok_or_else(|| refusal("array on right side"))?,
@@ -62,7 +64,7 @@ impl Binder<'_> {
     fn other_operator(&mut self, name: &str, operands: &mut [Expr], at: Position, error: SqlError) -> Result<&'static Operator> {
         match self.stored_operator(name, operands, at) {
             Some(operator) => Ok(operator),
-            None if error.code == "42883" => self.fit_operands(name, operands, at)?.ok_or(error),
+            None if error.code == sqlstate::UNDEFINED_FUNCTION => self.fit_operands(name, operands, at)?.ok_or(error),
             None => Err(error),
         }
     }
@@ -95,9 +97,9 @@ impl Binder<'_> {
     fn no_operator(&self, name: &str, given: &[Type], mismatch: Mismatch) -> SqlError {
         let mut words: Vec<String> = given.iter().map(|ty| self.shown(*ty)).collect();
         words.insert(given.len().saturating_sub(1), name.into());
-        let missing = || SqlError::new("42883", format!("operator does not exist: {}", words.join(" ")));
+        let missing = || SqlError::new(sqlstate::UNDEFINED_FUNCTION, format!("operator does not exist: {}", words.join(" ")));
         match (mismatch, given) {
-            (Mismatch::Ambiguous, _) => SqlError::new("42725", format!("operator is not unique: {}", words.join(" ")))
+            (Mismatch::Ambiguous, _) => SqlError::new(sqlstate::AMBIGUOUS_FUNCTION, format!("operator is not unique: {}", words.join(" ")))
                 .with_hint("Could not choose a best candidate operator. You might need to add explicit type casts."),
             (_, [_]) => {
                 missing().with_hint("No operator matches the given name and argument type. You might need to add an explicit type cast.")
@@ -150,14 +152,14 @@ impl Binder<'_> {
             if !left.base(self.catalog).is(right.base(self.catalog)) {
                 let types = format!("{} and {}", self.shown(*left), self.shown(*right));
                 return Err(SqlError::new(
-                    "42804",
+                    sqlstate::DATATYPE_MISMATCH,
                     format!("cannot compare dissimilar column types {types} at record column {}", place + 1),
                 ));
             }
         }
         match left.len() == right.len() {
             true => Ok(()),
-            false => Err(SqlError::new("42804", "cannot compare record types with different numbers of columns")),
+            false => Err(SqlError::new(sqlstate::DATATYPE_MISMATCH, "cannot compare record types with different numbers of columns")),
         }
     }
 }

@@ -1,5 +1,7 @@
 //! The one type of values among which CASE, UNION, ARRAY and their kind choose: section 10.5 of PostgreSQL's manual.
 
+use quire_error::sqlstate;
+
 use crate::tree::CastContext::Implicit;
 use crate::tree::{Constant, Expr};
 use crate::{Binder, Result, Type};
@@ -21,7 +23,7 @@ impl Binder<'_> {
         let lenient = || self.lenient_common_type(&types).or_else(|| self.lenient_choice(values));
         let ty = self.leading_type(&types).or_else(|clash| lenient().ok_or(clash)).map_err(|(leading, place)| {
             let (leading, other) = (self.shown(leading), self.shown(types[place].base(self.catalog)));
-            values[place].at.error("42804", format!("{construct} types {leading} and {other} cannot be matched"))
+            values[place].at.error(sqlstate::DATATYPE_MISMATCH, format!("{construct} types {leading} and {other} cannot be matched"))
         })?;
         // A NULL beside anonymous rows does not make their fields unknown.
         let has_fields = matches!(ty, Type::RECORD | Type::RECORD_ARRAY);
@@ -38,7 +40,9 @@ impl Binder<'_> {
             return self.cast(value, to);
         }
         let construct = if construct == "CASE" { "CASE/WHEN" } else { construct };
-        Err(value.at.error("42846", format!("{construct} could not convert type {} to {}", self.shown(value.ty), self.shown(to))))
+        Err(value
+            .at
+            .error(sqlstate::CANNOT_COERCE, format!("{construct} could not convert type {} to {}", self.shown(value.ty), self.shown(to))))
     }
 
     /// The common type, if there is one and all types convert to it.

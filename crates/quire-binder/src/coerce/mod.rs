@@ -4,6 +4,7 @@ mod common;
 mod polymorphic;
 
 pub(crate) use polymorphic::Substitution;
+use quire_error::sqlstate;
 use quire_types::{Catalog, TableId};
 
 use crate::tree::{CastContext, Constant, Expr, ExprKind, Position};
@@ -82,7 +83,7 @@ impl Binder<'_> {
     }
 
     fn cannot_cast(&self, from: Type, to: Type, at: Position) -> SqlError {
-        at.error("42846", format!("cannot cast type {} to {}", self.shown(from), self.shown(to)))
+        at.error(sqlstate::CANNOT_COERCE, format!("cannot cast type {} to {}", self.shown(from), self.shown(to)))
     }
 
     /// Converts a value that is stored in a column.
@@ -105,7 +106,7 @@ impl Binder<'_> {
             _ => value,
         };
         self.coerce_assigned(value, to)?.ok_or_else(|| {
-            at.error("42804", format!("{} {} but expression is of type {}", target(), self.shown(to), self.shown(from)))
+            at.error(sqlstate::DATATYPE_MISMATCH, format!("{} {} but expression is of type {}", target(), self.shown(to), self.shown(from)))
                 .with_hint("You will need to rewrite or cast the expression.")
         })
     }
@@ -115,10 +116,13 @@ impl Binder<'_> {
         let (from, at) = (value.ty, value.at);
         let is_parsed = self.is_text_parameter(&value) && !self.can_coerce(from, to, CastContext::Assignment);
         let value = self.coerce(value, to, if is_parsed { CastContext::Explicit } else { CastContext::Assignment })?.ok_or_else(|| {
-            at.error("42804", format!("argument of {construct} must be type {}, not type {}", self.shown(to), self.shown(from)))
+            at.error(
+                sqlstate::DATATYPE_MISMATCH,
+                format!("argument of {construct} must be type {}, not type {}", self.shown(to), self.shown(from)),
+            )
         })?;
         match self.set_call_in(&value) {
-            Some(_) => Err(at.error("42804", format!("argument of {construct} must not return a set"))),
+            Some(_) => Err(at.error(sqlstate::DATATYPE_MISMATCH, format!("argument of {construct} must not return a set"))),
             None => Ok(value),
         }
     }
@@ -203,10 +207,10 @@ impl Binder<'_> {
         // The fields of an interval decide how its text is read. Other modifiers are applied by a cast.
         let ty = if ty.is(Type::INTERVAL) { ty } else { ty.plain() };
         if ty == Type::RECORD {
-            return Err(SqlError::new("0A000", "input of anonymous composite types is not implemented"));
+            return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "input of anonymous composite types is not implemented"));
         }
         if ty.is_polymorphic() || ty.sql_type(self.catalog).is_none() {
-            return Err(SqlError::new("0A000", format!("cannot accept a value of type {}", self.shown(ty))));
+            return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("cannot accept a value of type {}", self.shown(ty))));
         }
         if let Some(domain) = ty.element(self.catalog).filter(|element| element.is_domain(self.catalog)) {
             let base = domain.base(self.catalog);
@@ -242,7 +246,7 @@ impl Binder<'_> {
             && known != Type::UNKNOWN
             && known != ty
         {
-            let error = at.error("42P08", format!("inconsistent types deduced for parameter ${}", place + 1));
+            let error = at.error(sqlstate::AMBIGUOUS_PARAMETER, format!("inconsistent types deduced for parameter ${}", place + 1));
             return Err(error.with_detail(format!("{} versus {}", self.shown(known), self.shown(ty))));
         }
         Ok(Expr::new(ExprKind::Parameter(place), ty))

@@ -1,5 +1,7 @@
 //! What `anyelement`, `anycompatible` and their relatives stand for in one call.
 
+use quire_error::sqlstate;
+
 use crate::{Binder, Result, SqlError, Type};
 
 /// How a polymorphic type is made of its family's element type.
@@ -97,8 +99,9 @@ impl Binder<'_> {
     pub(crate) fn substitute(&self, substitution: &Substitution, declared: Type) -> Result<Type> {
         let Some((which, shape)) = declared.family_and_shape() else { return Ok(declared) };
         let family = &substitution.0[which];
-        let undetermined =
-            |name: &str| SqlError::new("42804", format!("could not determine polymorphic type {name}because input has type unknown"));
+        let undetermined = |name: &str| {
+            SqlError::new(sqlstate::DATATYPE_MISMATCH, format!("could not determine polymorphic type {name}because input has type unknown"))
+        };
         let element = family.element.ok_or_else(|| undetermined(""))?;
         let range = || family.range.ok_or_else(|| undetermined(&format!("{} ", self.shown(declared))));
         let ty = match shape {
@@ -117,7 +120,8 @@ impl Binder<'_> {
     }
 
     pub(crate) fn array_type(&self, element: Type) -> Result<Type> {
-        let missing = || SqlError::new("42704", format!("could not find array type for data type {}", self.shown(element)));
+        let missing =
+            || SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("could not find array type for data type {}", self.shown(element)));
         element.array(self.catalog).ok_or_else(missing)
     }
 }

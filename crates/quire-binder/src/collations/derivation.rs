@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quire_error::sqlstate;
 use quire_types::{Catalog, Collation, TextObjectKind};
 
 use crate::leniency::Leniency;
@@ -114,8 +115,10 @@ impl Binder<'_> {
     /// The language's rules for an operation; `None` if bytes decide.
     pub(super) fn rules_for(&self, derivation: &Derivation, operation: &str) -> Result<Option<Collation>> {
         match derivation {
-            Derivation::Conflict(_) => Err(SqlError::new("42P22", format!("could not determine which collation to use for {operation}"))
-                .with_hint("Use the COLLATE clause to set the collation explicitly.")),
+            Derivation::Conflict(_) => {
+                Err(SqlError::new(sqlstate::INDETERMINATE_COLLATION, format!("could not determine which collation to use for {operation}"))
+                    .with_hint("Use the COLLATE clause to set the collation explicitly."))
+            }
             known => Ok(self.catalog.linguistic(known.collation().as_ref())),
         }
     }
@@ -132,11 +135,11 @@ impl Binder<'_> {
 
     fn mismatch(&self, strength: &str, oids: [u32; 2]) -> SqlError {
         let [one, other] = oids.map(|oid| self.text_names().parts(TextObjectKind::Collation, oid).unwrap_or_default().1);
-        SqlError::new("42P21", format!("collation mismatch between {strength} collations \"{one}\" and \"{other}\""))
+        SqlError::new(sqlstate::COLLATION_MISMATCH, format!("collation mismatch between {strength} collations \"{one}\" and \"{other}\""))
     }
 }
 
 /// 0A000 for an operation that needs equal texts to have equal bytes.
 pub(super) fn needs_deterministic(operation: &str) -> SqlError {
-    SqlError::new("0A000", format!("nondeterministic collations are not supported for {operation}"))
+    SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("nondeterministic collations are not supported for {operation}"))
 }

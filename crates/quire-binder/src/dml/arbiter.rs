@@ -3,6 +3,7 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
+use quire_error::sqlstate;
 use quire_types::{IndexForm, KeyPart, Rights, RoleId, SqlType, TableDef, TableId};
 
 use crate::leniency::Leniency;
@@ -24,7 +25,11 @@ impl Binder<'_> {
         conflict.arbiter = Some(match &conflict.target {
             ConflictTarget::Any => return Ok(false),
             ConflictTarget::Index { keys, predicate } => match self.infer_index(&table, &change.target, keys, predicate.as_ref()) {
-                Err(error) if error.code == "42P10" && table.is_partitioned() && self.allows(Leniency::PartitionArbiter) => {
+                Err(error)
+                    if error.code == sqlstate::INVALID_COLUMN_REFERENCE
+                        && table.is_partitioned()
+                        && self.allows(Leniency::PartitionArbiter) =>
+                {
                     let found = self.partition_arbiters(&table, &change.target, keys, predicate.as_ref())?;
                     conflict.partition_arbiters = Some(found).filter(|found| !found.is_empty()).ok_or(error)?;
                     return Ok(true);
@@ -33,14 +38,20 @@ impl Binder<'_> {
             },
             ConflictTarget::Constraint(name) => {
                 let Some(ordinal) = table.constraints.iter().position(|def| def.name == *name && def.is_constraint()) else {
-                    return Err(SqlError::new("42704", format!("constraint \"{name}\" for table \"{}\" does not exist", table.name)));
+                    return Err(SqlError::new(
+                        sqlstate::UNDEFINED_OBJECT,
+                        format!("constraint \"{name}\" for table \"{}\" does not exist", table.name),
+                    ));
                 };
                 let kind = &table.constraints[ordinal].kind;
-                let columns = kind
-                    .index_columns()
-                    .ok_or_else(|| SqlError::new("42809", "constraint in ON CONFLICT clause has no associated index"))?;
+                let columns = kind.index_columns().ok_or_else(|| {
+                    SqlError::new(sqlstate::WRONG_OBJECT_TYPE, "constraint in ON CONFLICT clause has no associated index")
+                })?;
                 if conflict.update.is_some() && kind.exclusion().is_some() {
-                    return Err(SqlError::new("42809", "ON CONFLICT DO UPDATE not supported with exclusion constraints"));
+                    return Err(SqlError::new(
+                        sqlstate::WRONG_OBJECT_TYPE,
+                        "ON CONFLICT DO UPDATE not supported with exclusion constraints",
+                    ));
                 }
                 self.require_on_columns(role, table.id, Rights::SELECT, columns.to_vec());
                 ordinal
@@ -61,7 +72,7 @@ impl Binder<'_> {
         for part in self.catalog.with_rows(table) {
             let columns = part.columns.iter().filter_map(|own| Some(target.columns[table.column_index(&own.name)?].clone())).collect();
             match self.infer_index(&part, &Relation { columns, ..target.clone() }, keys, predicate) {
-                Err(error) if error.code == "42P10" => {}
+                Err(error) if error.code == sqlstate::INVALID_COLUMN_REFERENCE => {}
                 inferred => found.push((part.id, inferred?)),
             }
         }
@@ -84,7 +95,10 @@ impl Binder<'_> {
                 return Ok(ordinal);
             }
         }
-        Err(SqlError::new("42P10", "there is no unique or exclusion constraint matching the ON CONFLICT specification"))
+        Err(SqlError::new(
+            sqlstate::INVALID_COLUMN_REFERENCE,
+            "there is no unique or exclusion constraint matching the ON CONFLICT specification",
+        ))
     }
 
     /// Binds an index of a table over a relation that begins with the table's columns. The keys have their stored types.

@@ -1,5 +1,6 @@
 //! The columns that INSERT and SET name, and the values that they assign to columns or to parts of them.
 
+use quire_error::sqlstate;
 use sqlparser::ast::{self, AccessExpr, Subscript};
 
 use super::{definition, marked_arguments, quoted_text};
@@ -30,7 +31,10 @@ impl Binder<'_> {
         let items = self.scope.level().items.iter().filter(|item| item.relation.as_ref().is_some_and(|(id, _)| *id == target.id));
         let id = items.flat_map(|item| &item.columns).find(|(name, _)| *name == first).and_then(|(_, value)| value.as_column());
         let Some(column) = target.columns.iter().position(|column| Some(column.id) == id) else {
-            return Err(at.error("42703", format!("column \"{first}\" of relation \"{}\" does not exist", definition(target).name)));
+            return Err(at.error(
+                sqlstate::UNDEFINED_COLUMN,
+                format!("column \"{first}\" of relation \"{}\" does not exist", definition(target).name),
+            ));
         };
         let mut steps = vec![];
         for part in parts {
@@ -68,8 +72,12 @@ impl Binder<'_> {
         let whole = match (steps.first(), value.as_column() == Some(DEFAULT)) {
             (None, true) => return Ok(Expr { ty: column.ty, ..value }),
             (None, false) => value,
-            (Some(AccessExpr::Dot(_)), true) => return Err(value.at.error("0A000", "cannot set a subfield to DEFAULT")),
-            (Some(AccessExpr::Subscript(_)), true) => return Err(value.at.error("0A000", "cannot set an array element to DEFAULT")),
+            (Some(AccessExpr::Dot(_)), true) => {
+                return Err(value.at.error(sqlstate::FEATURE_NOT_SUPPORTED, "cannot set a subfield to DEFAULT"));
+            }
+            (Some(AccessExpr::Subscript(_)), true) => {
+                return Err(value.at.error(sqlstate::FEATURE_NOT_SUPPORTED, "cannot set an array element to DEFAULT"));
+            }
             (Some(_), false) => self.assign_part(before, steps, value, &column.name)?,
         };
         self.assign(whole, column.ty, &column.name)
@@ -88,7 +96,7 @@ impl Binder<'_> {
                 ast::AssignmentTarget::Tuple(names) => {
                     let values = self.values_for_several(value, &mut set)?;
                     if values.len() != names.len() {
-                        return Err(start(value).error("42601", "number of columns does not match number of values"));
+                        return Err(start(value).error(sqlstate::SYNTAX_ERROR, "number of columns does not match number of values"));
                     }
                     given.extend(names.iter().zip(values).map(|(name, value)| (name, vec![], value)));
                 }
@@ -121,7 +129,12 @@ impl Binder<'_> {
             ast::Expr::Function(call) if call.name.to_string().eq_ignore_ascii_case("row") => {
                 return self.assigned_row(row_fields(call)?.iter());
             }
-            _ => return Err(at.error("0A000", "source for a multiple-column UPDATE item must be a sub-SELECT or ROW() expression")),
+            _ => {
+                return Err(at.error(
+                    sqlstate::FEATURE_NOT_SUPPORTED,
+                    "source for a multiple-column UPDATE item must be a sub-SELECT or ROW() expression",
+                ));
+            }
         };
         let fields: Vec<(String, Type)> = query.columns.iter().zip(1..).map(|(column, number)| (format!("f{number}"), column.ty)).collect();
         if let [(_, ty)] = fields.as_slice() {

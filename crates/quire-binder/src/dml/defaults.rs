@@ -1,5 +1,6 @@
 //! Expands DEFAULT and OVERRIDING, and refuses values for generated columns (428C9).
 
+use quire_error::sqlstate;
 use quire_types::{ColumnDef, Generated, Rights, RightsTarget, TableDef, TableId};
 
 use crate::tree::{Action, Assignments, Change, DEFAULT, Expr, ExprKind, Insert, MergeAction, Overriding};
@@ -25,9 +26,11 @@ impl Binder<'_> {
         for (position, value) in set.columns.iter().zip(&mut set.values) {
             let column = &table.columns[*position];
             if let Some(detail) = generated_always(column).filter(|_| !is_default(value)) {
-                return Err(
-                    SqlError::new("428C9", format!("column \"{}\" can only be updated to DEFAULT", column.name)).with_detail(detail)
-                );
+                return Err(SqlError::new(
+                    sqlstate::GENERATED_ALWAYS,
+                    format!("column \"{}\" can only be updated to DEFAULT", column.name),
+                )
+                .with_detail(detail));
             }
             self.fill_defaults(&mut std::iter::once(value), column)?;
         }
@@ -50,8 +53,9 @@ impl Binder<'_> {
                 continue;
             }
             if let Some(detail) = generated_always(column).filter(|_| is_given && overriding.is_none()) {
-                let error = SqlError::new("428C9", format!("cannot insert a non-DEFAULT value into column \"{}\"", column.name))
-                    .with_detail(detail);
+                let error =
+                    SqlError::new(sqlstate::GENERATED_ALWAYS, format!("cannot insert a non-DEFAULT value into column \"{}\"", column.name))
+                        .with_detail(detail);
                 return Err(if is_identity { error.with_hint("Use OVERRIDING SYSTEM VALUE to override.") } else { error });
             }
             self.fill_defaults(&mut insert.rows.iter_mut().map(|row| &mut row[place]), column)?;

@@ -1,5 +1,6 @@
 //! INSERT: its columns, its rows and ON CONFLICT.
 
+use quire_error::sqlstate;
 use sqlparser::ast;
 
 use super::assignments::Destination;
@@ -66,9 +67,10 @@ impl Binder<'_> {
             let next = self.destination(target, name)?;
             let place = match destinations.iter().find(|(earlier, _)| earlier.column == next.column) {
                 Some((earlier, _)) if earlier.overlaps(&next) => {
-                    return Err(next
-                        .at
-                        .error("42701", format!("column \"{}\" specified more than once", target.columns[next.column].name)));
+                    return Err(next.at.error(
+                        sqlstate::DUPLICATE_COLUMN,
+                        format!("column \"{}\" specified more than once", target.columns[next.column].name),
+                    ));
                 }
                 Some((_, place)) => *place,
                 None => distinct,
@@ -90,7 +92,7 @@ impl Binder<'_> {
                     .first()
                     .map(|first| first.at)
                     .unwrap_or_default()
-                    .error("42601", "VALUES lists must all be the same length"));
+                    .error(sqlstate::SYNTAX_ERROR, "VALUES lists must all be the same length"));
             }
             rows.push(self.inserted_row(list, given)?);
         }
@@ -122,10 +124,10 @@ impl Binder<'_> {
     /// One value for each distinct column that the row reaches.
     fn inserted_row(&mut self, list: &ColumnList<'_>, given: Vec<Expr>) -> Result<Vec<Expr>> {
         if let Some(extra) = given.get(list.destinations.len()) {
-            return Err(extra.at.error("42601", "INSERT has more expressions than target columns"));
+            return Err(extra.at.error(sqlstate::SYNTAX_ERROR, "INSERT has more expressions than target columns"));
         }
         if let Some((extra, _)) = list.destinations.get(given.len()).filter(|_| list.is_written) {
-            let error = extra.at.error("42601", "INSERT has more target columns than expressions");
+            let error = extra.at.error(sqlstate::SYNTAX_ERROR, "INSERT has more target columns than expressions");
             let hint = "The insertion source is a row expression containing the same number of columns expected by the INSERT. \
                         Did you accidentally use extra parentheses?";
             let is_row =
@@ -162,7 +164,7 @@ impl Binder<'_> {
         self.set_visibility(excluded.id, Visibility::Hidden);
         let values = set.values.iter().chain(set.subqueries.iter().map(|(_, subquery)| subquery)).chain(&filter);
         if let Some(name) = hidden_column_in(values, &excluded, &HiddenColumn::ALL[2..]).and_then(HiddenColumn::name) {
-            return Err(SqlError::new("42703", format!("column excluded.{name} does not exist")));
+            return Err(SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column excluded.{name} does not exist")));
         }
         Ok(OnConflict { target, arbiter: None, partition_arbiters: vec![], update: Some(ConflictUpdate { excluded, set, filter }) })
     }

@@ -1,5 +1,6 @@
 //! MERGE. A clause for unmatched rows sees only the source.
 
+use quire_error::sqlstate;
 use sqlparser::ast;
 
 use super::is_mark;
@@ -11,12 +12,12 @@ impl Binder<'_> {
         check_clauses(merge)?;
         let target = self.changed_factor(&merge.table)?;
         if let Source::View(view, _) = &target.source {
-            return Err(SqlError::new("0A000", format!("cannot execute MERGE on relation \"{}\"", view.name))
+            return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("cannot execute MERGE on relation \"{}\"", view.name))
                 .with_detail("This operation is not supported for views."));
         }
         let from = vec![self.source(&merge.source)?];
         if matches!(&from[0], FromItem::Relation(source) if source.name == target.name) {
-            return Err(SqlError::new("42712", format!("name \"{}\" specified more than once", target.name))
+            return Err(SqlError::new(sqlstate::DUPLICATE_ALIAS, format!("name \"{}\" specified more than once", target.name))
                 .with_detail("The name is used both as MERGE target table and data source."));
         }
         let filter = Some(self.condition(&merge.on, Clause::JoinOn, "JOIN/ON")?);
@@ -51,7 +52,7 @@ impl Binder<'_> {
             _ => return Err(SqlError::syntax("syntax error at or near \",\"")),
         };
         if let Some(call) = new.rows.iter().flatten().find_map(|value| value.set_call()) {
-            return Err(call.at.error("0A000", "set-valued function called in context that cannot accept a set"));
+            return Err(call.at.error(sqlstate::FEATURE_NOT_SUPPORTED, "set-valued function called in context that cannot accept a set"));
         }
         Ok(MergeAction::Insert(new))
     }

@@ -13,6 +13,7 @@ pub mod updatable;
 
 use std::sync::Arc;
 
+use quire_error::sqlstate;
 use quire_types::TableDef;
 use sqlparser::ast;
 
@@ -84,12 +85,12 @@ impl Binder<'_> {
     /// Puts the table or view that a statement changes in scope.
     fn changed_relation(&mut self, name: &ast::ObjectName, alias: Option<&ast::Ident>, only: bool) -> Result<Relation> {
         let target = self.add_target(name, alias, only)?;
-        let refused = |kind: &str, name: &str| Err(SqlError::new("42809", format!("cannot change {kind} \"{name}\"")));
+        let refused = |kind: &str, name: &str| Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("cannot change {kind} \"{name}\"")));
         match &target.source {
             Source::Table(table) if updatable::is_materialized(&table.def, self.catalog) => refused("materialized view", &table.def.name),
             Source::Table(_) | Source::View(..) => Ok(target),
             Source::Sequence(sequence) => refused("sequence", &sequence.name),
-            Source::System(_, name) => Err(SqlError::new("42501", format!("permission denied for table {name}"))),
+            Source::System(_, name) => Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, format!("permission denied for table {name}"))),
             _ => refused("relation", &target.name),
         }
     }
@@ -154,7 +155,7 @@ fn check_returned_columns(change: &Change) -> Result<()> {
         false => unknown.extend((!is_insert && !table.only && !table.def.stands_alone()).then_some(TableOid)),
     }
     match hidden_column_in(&returning.values, &change.target, &unknown) {
-        Some(_) => Err(SqlError::new("0A000", "cannot retrieve a system column in this context")),
+        Some(_) => Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "cannot retrieve a system column in this context")),
         None => Ok(()),
     }
 }

@@ -5,6 +5,7 @@
 
 use std::collections::{HashMap, HashSet};
 
+use quire_error::sqlstate;
 use quire_types::{Catalog, ColumnDef, ColumnId, PolicyCommand, Rights, RoleId, TableDef, TableId, TriggerTiming, ViewCheck, ViewDef};
 
 use super::assignments::assigned_twice;
@@ -110,12 +111,15 @@ impl Binder<'_> {
                     *rows = Some(Box::new(self.view_query(&view.0)?));
                 }
                 if hidden_column_in(&change.filter, &change.target, &[HiddenColumn::RowId]).is_some() {
-                    return Err(SqlError::new("0A000", "WHERE CURRENT OF on a view is not implemented"));
+                    return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "WHERE CURRENT OF on a view is not implemented"));
                 }
                 break;
             }
             if change.views.iter().any(|(above, _)| *above == view) {
-                return Err(SqlError::new("42P17", format!("infinite recursion detected in rules for relation \"{}\"", view.name)));
+                return Err(SqlError::new(
+                    sqlstate::INVALID_OBJECT_DEFINITION,
+                    format!("infinite recursion detected in rules for relation \"{}\"", view.name),
+                ));
             }
             let query = self.changed_view_query(&view.0)?;
             let select = self.replace_view(change, &view, &query, command)?;
@@ -169,7 +173,7 @@ impl Binder<'_> {
         }));
         if added > ADDED_NODES_MAX {
             let message = format!("statement is too complex: it repeats the expressions of view \"{}\" too often", view.name);
-            return Err(SqlError::new("54001", message));
+            return Err(SqlError::new(sqlstate::STATEMENT_TOO_COMPLEX, message));
         }
         change.target = base.clone();
         if let Source::Table(table) = &mut change.target.source {
@@ -218,11 +222,13 @@ fn not_updatable(view: &ViewDef, command: PolicyCommand, reason: &str) -> SqlErr
         _ => ("update", "updating", "UPDATE"),
     };
     let hint = format!("To enable {doing} the view, provide an INSTEAD OF {event} trigger or an unconditional ON {event} DO INSTEAD rule.");
-    SqlError::new("55000", format!("cannot {verb} view \"{}\"", view.name)).with_detail(reason).with_hint(hint)
+    SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("cannot {verb} view \"{}\"", view.name))
+        .with_detail(reason)
+        .with_hint(hint)
 }
 
 fn computed_column(view: &ViewDef, column: usize, command: PolicyCommand) -> SqlError {
     let verb = if command == PolicyCommand::Insert { "insert into" } else { "update" };
-    SqlError::new("0A000", format!("cannot {verb} column \"{}\" of view \"{}\"", view.columns[column].0, view.name))
+    SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("cannot {verb} column \"{}\" of view \"{}\"", view.columns[column].0, view.name))
         .with_detail("View columns that are not columns of their base relation are not updatable.")
 }

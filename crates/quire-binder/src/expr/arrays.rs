@@ -1,5 +1,6 @@
 //! Array constructors.
 
+use quire_error::sqlstate;
 use sqlparser::ast;
 
 use super::{start, without_parentheses};
@@ -24,7 +25,7 @@ impl Binder<'_> {
             return Ok(Expr::new(ExprKind::Array(items), ty));
         }
         if items.is_empty() {
-            let error = SqlError::new("42P18", "cannot determine type of empty array");
+            let error = SqlError::new(sqlstate::INDETERMINATE_DATATYPE, "cannot determine type of empty array");
             return Err(error.with_hint("Explicitly cast to the desired type, for example ARRAY[]::integer[]."));
         }
         let (items, item_type) = self.unify(items, "ARRAY")?;

@@ -1,5 +1,6 @@
 //! What each clause allows in its expressions: aggregates, window functions, sets, subqueries and columns.
 
+use quire_error::sqlstate;
 use sqlparser::ast;
 
 use crate::tree::walk::Node;
@@ -46,14 +47,14 @@ impl Clause {
     pub(crate) fn check_aggregate(self, what: &str, at: Position) -> Result<()> {
         match self {
             Clause::Select | Clause::Having | Clause::OrderBy | Clause::WindowDefinition => Ok(()),
-            _ => Err(at.error("42803", format!("{what} are not allowed in {}", self.plural()))),
+            _ => Err(at.error(sqlstate::GROUPING_ERROR, format!("{what} are not allowed in {}", self.plural()))),
         }
     }
 
     pub(crate) fn check_window(self, at: Position) -> Result<()> {
         match self {
             Clause::Select | Clause::OrderBy => Ok(()),
-            _ => Err(at.error("42P20", format!("window functions are not allowed in {}", self.plural()))),
+            _ => Err(at.error(sqlstate::WINDOWING_ERROR, format!("window functions are not allowed in {}", self.plural()))),
         }
     }
 
@@ -61,7 +62,9 @@ impl Clause {
         use Clause::*;
         let is_kept = matches!(self, Check | Default | Generated | IndexExpression | IndexPredicate | PartitionKey | PartitionBound);
         match is_kept || matches!(self, TriggerWhen | Transform | ExecuteParameter | CallArgument | CopyWhere) {
-            true => Err(at.error("0A000", format!("cannot use subquery in {}", self.plural().trim_end_matches('s')))),
+            true => {
+                Err(at.error(sqlstate::FEATURE_NOT_SUPPORTED, format!("cannot use subquery in {}", self.plural().trim_end_matches('s'))))
+            }
             false => Ok(()),
         }
     }
@@ -97,7 +100,7 @@ impl Binder<'_> {
             _ => return self.column(name),
         };
         let at = name.first().map(|word| Position::from(word.span)).unwrap_or_default();
-        Err(at.error("0A000", format!("cannot use column reference in {place} expression")))
+        Err(at.error(sqlstate::FEATURE_NOT_SUPPORTED, format!("cannot use column reference in {place} expression")))
     }
 
     /// Checks that the current clause allows a call that returns a set.
@@ -106,7 +109,9 @@ impl Binder<'_> {
         match self.clause() {
             Clause::Select | Clause::GroupBy | Clause::OrderBy | Clause::WindowDefinition | Clause::SingleValues => Ok(()),
             Clause::FromFunction => Ok(()),
-            other => Err(at.error("0A000", format!("set-returning functions are not allowed in {}", other.plural()))),
+            other => {
+                Err(at.error(sqlstate::FEATURE_NOT_SUPPORTED, format!("set-returning functions are not allowed in {}", other.plural())))
+            }
         }
     }
 
@@ -117,6 +122,8 @@ impl Binder<'_> {
 
     pub(crate) fn refuse_set_call(&self, value: &Expr, message: &dyn Fn() -> String) -> Result<()> {
         let Some(at) = self.set_call_in(value) else { return Ok(()) };
-        Err(at.error("0A000", message()).with_hint("You might be able to move the set-returning function into a LATERAL FROM item."))
+        Err(at
+            .error(sqlstate::FEATURE_NOT_SUPPORTED, message())
+            .with_hint("You might be able to move the set-returning function into a LATERAL FROM item."))
     }
 }

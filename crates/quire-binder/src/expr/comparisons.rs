@@ -1,5 +1,6 @@
 //! Infix operators, and the forms that stand for them: BETWEEN, IN, ANY, ALL, LIKE and IS DISTINCT FROM.
 
+use quire_error::sqlstate;
 use sqlparser::ast::{self, BinaryOperator, FunctionArg, FunctionArgExpr};
 
 use super::positions::of_operator;
@@ -43,22 +44,28 @@ impl Binder<'_> {
         for mut pair in paired(rows, at)? {
             let (operator, ty) = self.resolve_operator(symbol, &mut pair, at)?;
             if ty != Type::BOOL {
-                return Err(at.error("42804", format!("row comparison operator must yield type boolean, not type {}", self.shown(ty))));
+                return Err(at.error(
+                    sqlstate::DATATYPE_MISMATCH,
+                    format!("row comparison operator must yield type boolean, not type {}", self.shown(ty)),
+                ));
             }
             if pair.iter().any(|value| self.set_call_in(value).is_some()) {
-                return Err(at.error("42804", "row comparison operator must not return a set"));
+                return Err(at.error(sqlstate::DATATYPE_MISMATCH, "row comparison operator must not return a set"));
             }
             pairs.push((operator, pair));
         }
         let connect = match (symbol, pairs.len()) {
-            (_, 0) => return Err(at.error("0A000", "cannot compare rows of zero length")),
+            (_, 0) => return Err(at.error(sqlstate::FEATURE_NOT_SUPPORTED, "cannot compare rows of zero length")),
             ("=", _) | (_, 1) => Expr::and,
             ("<>", _) => Expr::or,
             ("<" | "<=" | ">" | ">=" | "~<~" | "~<=~" | "~>~" | "~>=~", _) => {
                 return Ok(Expr::new(ExprKind::RowComparison(pairs), Type::BOOL).at(at));
             }
             _ => {
-                let error = at.error("0A000", format!("could not determine interpretation of row comparison operator {symbol}"));
+                let error = at.error(
+                    sqlstate::FEATURE_NOT_SUPPORTED,
+                    format!("could not determine interpretation of row comparison operator {symbol}"),
+                );
                 return Err(error.with_hint("Row comparison operators must be associated with btree operator families."));
             }
         };
@@ -169,7 +176,7 @@ type Escape<'s> = Option<&'s ast::ValueWithSpan>;
 
 fn paired([left, right]: [Vec<Expr>; 2], at: Position) -> Result<Vec<[Expr; 2]>> {
     if left.len() != right.len() {
-        return Err(at.error("42601", "unequal number of entries in row expressions"));
+        return Err(at.error(sqlstate::SYNTAX_ERROR, "unequal number of entries in row expressions"));
     }
     Ok(left.into_iter().zip(right).map(|(left, right)| [left, right]).collect())
 }

@@ -1,5 +1,6 @@
 //! Calls that SQL writes with keywords, and constructs that look like calls.
 
+use quire_error::sqlstate;
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, TrimWhereField};
 
 use super::rows::{constructed_fields, is_row_constructor};
@@ -49,7 +50,7 @@ impl Binder<'_> {
         let at = Position::from(word.span);
         match VALUE_KEYWORDS.iter().find(|(keyword, _)| is_keyword(word, keyword)) {
             Some((_, function)) => self.keyword_call(function, vec![], at),
-            None if is_keyword(word, "default") => Err(at.error("42601", "DEFAULT is not allowed in this context")),
+            None if is_keyword(word, "default") => Err(at.error(sqlstate::SYNTAX_ERROR, "DEFAULT is not allowed in this context")),
             None => self.column_reference(std::slice::from_ref(word)),
         }
     }
@@ -113,7 +114,8 @@ impl Binder<'_> {
             }
             let ends = constructed_fields(self.expr(period)?);
             if ends.len() != 2 {
-                return Err(start(period).error("42601", format!("wrong number of parameters on {side} side of OVERLAPS expression")));
+                return Err(start(period)
+                    .error(sqlstate::SYNTAX_ERROR, format!("wrong number of parameters on {side} side of OVERLAPS expression")));
             }
             args.extend(ends);
         }

@@ -1,5 +1,6 @@
 //! Literals, parameters, written casts and COLLATE.
 
+use quire_error::sqlstate;
 use sqlparser::ast::{self, CastKind, DataType, UnaryOperator, Value};
 
 use super::{positions, start, syntax_error, without_parentheses};
@@ -62,7 +63,7 @@ impl Binder<'_> {
         }
         match number.checked_sub(1).and_then(|place| types.get(place)) {
             Some(ty) => Ok(Expr::new(ExprKind::Parameter(number - 1), *ty)),
-            None => Err(SqlError::new("42P02", format!("there is no parameter ${number}"))),
+            None => Err(SqlError::new(sqlstate::UNDEFINED_PARAMETER, format!("there is no parameter ${number}"))),
         }
     }
 
@@ -142,7 +143,7 @@ impl Binder<'_> {
     pub(super) fn collated(&mut self, value: Expr, name: &ast::ObjectName) -> Result<Expr> {
         let at = QualifiedName::of(name)?.at.back("COLLATE ".len());
         if !value.ty.is_collatable(self.catalog) {
-            return Err(at.error("42804", format!("collations are not supported by type {}", self.shown(value.ty))));
+            return Err(at.error(sqlstate::DATATYPE_MISMATCH, format!("collations are not supported by type {}", self.shown(value.ty))));
         }
         let collation = self.text_names().collation(name).map_err(|error| at.locate(error))?;
         self.collations.is_met = true;

@@ -16,6 +16,7 @@ mod volatility;
 use std::fmt::Display;
 
 pub(crate) use positions::start;
+use quire_error::sqlstate;
 use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
 
 use crate::names::without_parentheses;
@@ -153,7 +154,9 @@ impl Binder<'_> {
         });
         self.exprs.copied_nodes += nodes.saturating_sub(FREE_NODES) * copies;
         if self.exprs.copied_nodes > COPIED_NODES_MAX {
-            let error = value.at.error("54001", "statement is too complex: BETWEEN, IN or .* repeats too large an expression");
+            let error = value
+                .at
+                .error(sqlstate::STATEMENT_TOO_COMPLEX, "statement is too complex: BETWEEN, IN or .* repeats too large an expression");
             return Err(error.with_hint("Select the expression in a subquery."));
         }
         Ok(())

@@ -1,5 +1,6 @@
 //! Subscripts and fields behind a value: read, and assigned.
 
+use quire_error::sqlstate;
 use sqlparser::ast::{self, AccessExpr, Subscript};
 
 use super::{only_word, syntax_error};
@@ -59,7 +60,7 @@ impl Binder<'_> {
                 }
                 AccessExpr::Dot(other) => match field_word(access).map(fold).ok_or_else(|| syntax_error(other))? {
                     name if name == marks::ALL_FIELDS => {
-                        return Err(SqlError::new("0A000", "row expansion via \"*\" is not supported here"));
+                        return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "row expansion via \"*\" is not supported here"));
                     }
                     name => return Ok(Step::Field(0, name)),
                 },
@@ -102,9 +103,12 @@ impl Binder<'_> {
     fn assigned_field(&self, row: Type, column: &str, name: &str, at: Position) -> Result<(usize, Type)> {
         let refusal =
             |code, reason: String| at.error(code, format!("cannot assign to field \"{name}\" of column \"{column}\" because {reason}"));
-        let fields = self.fields(row).ok_or_else(|| refusal("42804", format!("its type {} is not a composite type", self.shown(row))))?;
+        let fields = self
+            .fields(row)
+            .ok_or_else(|| refusal(sqlstate::DATATYPE_MISMATCH, format!("its type {} is not a composite type", self.shown(row))))?;
         let place = fields.iter().position(|(known, _)| known == name);
-        let place = place.ok_or_else(|| refusal("42703", format!("there is no such column in data type {}", self.shown(row))))?;
+        let place = place
+            .ok_or_else(|| refusal(sqlstate::UNDEFINED_COLUMN, format!("there is no such column in data type {}", self.shown(row))))?;
         Ok((place, fields[place].1))
     }
 
@@ -117,18 +121,23 @@ impl Binder<'_> {
             Step::Field(..) => unreachable!("the callers look up fields"),
         };
         let element = match container {
-            Type::JSONB if is_slice => return Err(at.error("42804", "jsonb subscript does not support slices")),
+            Type::JSONB if is_slice => return Err(at.error(sqlstate::DATATYPE_MISMATCH, "jsonb subscript does not support slices")),
             Type::JSONB => Some(Type::JSONB),
-            Type::HSTORE if is_slice || count > 1 => return Err(at.error("0A000", "hstore allows only one subscript")),
+            Type::HSTORE if is_slice || count > 1 => {
+                return Err(at.error(sqlstate::FEATURE_NOT_SUPPORTED, "hstore allows only one subscript"));
+            }
             Type::HSTORE => Some(Type::TEXT),
             _ if count > DIMENSIONS_MAX => {
                 let message = format!("number of array dimensions ({count}) exceeds the maximum allowed ({DIMENSIONS_MAX})");
-                return Err(SqlError::new("54000", message));
+                return Err(SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message));
             }
             _ => container.element(self.catalog).or_else(|| type_info(container.oid)?.element),
         };
         let element = element.ok_or_else(|| {
-            at.error("42804", format!("cannot subscript type {} because it does not support subscripting", self.shown(container)))
+            at.error(
+                sqlstate::DATATYPE_MISMATCH,
+                format!("cannot subscript type {} because it does not support subscripting", self.shown(container)),
+            )
         })?;
         for value in values {
             *value = self.subscript(container, value.take())?;
@@ -136,7 +145,7 @@ impl Binder<'_> {
         match is_slice {
             false => Ok(element),
             true if container.element(self.catalog).is_some() => self.array_type(element),
-            true => Err(SqlError::new("0A000", "slices of fixed-length arrays not implemented")),
+            true => Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "slices of fixed-length arrays not implemented")),
         }
     }
 
@@ -147,13 +156,13 @@ impl Binder<'_> {
             Type::JSONB => {
                 let ty = [Type::TEXT, Type::INT4].into_iter().find(|ty| self.can_coerce(given, *ty, CastContext::Implicit));
                 let ty = ty.ok_or_else(|| {
-                    at.error("42804", format!("subscript type {} is not supported", self.shown(given)))
+                    at.error(sqlstate::DATATYPE_MISMATCH, format!("subscript type {} is not supported", self.shown(given)))
                         .with_hint("jsonb subscript must be coercible to either integer or text.")
                 })?;
                 return self.convert(value, ty, CastContext::Implicit);
             }
             _ => (Type::INT4, "array subscript must have type integer"),
         };
-        self.coerce(value, ty, CastContext::Assignment)?.ok_or_else(|| at.error("42804", refusal))
+        self.coerce(value, ty, CastContext::Assignment)?.ok_or_else(|| at.error(sqlstate::DATATYPE_MISMATCH, refusal))
     }
 }

@@ -1,5 +1,6 @@
 //! Row constructors, the fields of rows, and `.*`.
 
+use quire_error::sqlstate;
 use sqlparser::ast::{self, AccessExpr};
 
 use super::{is_keyword, only_word, without_parentheses, words};
@@ -55,7 +56,7 @@ impl Binder<'_> {
 
     pub(super) fn row_constructor(&mut self, values: Vec<Expr>, at: Position) -> Result<Expr> {
         if values.len() > FIELDS_MAX {
-            return Err(at.error("54011", format!("ROW expressions can have at most {FIELDS_MAX} entries")));
+            return Err(at.error(sqlstate::TOO_MANY_COLUMNS, format!("ROW expressions can have at most {FIELDS_MAX} entries")));
         }
         Ok(self.row(values.into_iter().enumerate().map(|(place, value)| (format!("f{}", place + 1), value)).collect()).at(at))
     }
@@ -67,9 +68,14 @@ impl Binder<'_> {
             return Ok(field_at(self.as_base(row), place, field));
         }
         self.field_or_call(&row, name, at)?.ok_or_else(|| match self.shown(row.ty) {
-            _ if row.ty.is(Type::RECORD) => at.error("42703", format!("could not identify column \"{name}\" in record data type")),
-            ty if row.ty.is_row(self.catalog) => at.error("42703", format!("column \"{name}\" not found in data type {ty}")),
-            ty => at.error("42809", format!("column notation .{name} applied to type {ty}, which is not a composite type")),
+            _ if row.ty.is(Type::RECORD) => {
+                at.error(sqlstate::UNDEFINED_COLUMN, format!("could not identify column \"{name}\" in record data type"))
+            }
+            ty if row.ty.is_row(self.catalog) => {
+                at.error(sqlstate::UNDEFINED_COLUMN, format!("column \"{name}\" not found in data type {ty}"))
+            }
+            ty => at
+                .error(sqlstate::WRONG_OBJECT_TYPE, format!("column notation .{name} applied to type {ty}, which is not a composite type")),
         })
     }
 
@@ -109,8 +115,8 @@ impl Binder<'_> {
     /// All fields of a row, each of which computes the row anew.
     pub fn expand_row(&mut self, row: Expr) -> Result<Vec<(String, Expr)>> {
         let fields = self.fields(row.ty).ok_or_else(|| match row.ty.is(Type::RECORD) {
-            true => crate::SqlError::new("42809", "record type has not been registered"),
-            false => crate::SqlError::new("42809", format!("type {} is not composite", self.shown(row.ty))),
+            true => crate::SqlError::new(sqlstate::WRONG_OBJECT_TYPE, "record type has not been registered"),
+            false => crate::SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("type {} is not composite", self.shown(row.ty))),
         })?;
         self.allow_copies(&row, fields.len().saturating_sub(1))?;
         let row = self.as_base(row);

@@ -1,5 +1,6 @@
 //! Subqueries in expressions.
 
+use quire_error::sqlstate;
 use sqlparser::ast;
 
 use super::positions::{of_operator, of_subquery};
@@ -9,7 +10,11 @@ use crate::tree::{CastContext, Column, Expr, ExprKind, Position, Quantifier, Que
 use crate::{Binder, Result, Type};
 
 fn only_type(query: &Query, at: Position) -> Result<Type> {
-    if let [only] = &query.columns[..] { Ok(only.ty) } else { Err(at.error("42601", "subquery must return only one column")) }
+    if let [only] = &query.columns[..] {
+        Ok(only.ty)
+    } else {
+        Err(at.error(sqlstate::SYNTAX_ERROR, "subquery must return only one column"))
+    }
 }
 
 impl Binder<'_> {
@@ -48,9 +53,10 @@ impl Binder<'_> {
         let start = value.at;
         let values = if is_row_constructor(left) { constructed_fields(value) } else { vec![value] };
         if values.len() != query.columns.len() {
-            return Err(
-                at.error("42601", format!("subquery has too {} columns", if values.len() < query.columns.len() { "many" } else { "few" }))
-            );
+            return Err(at.error(
+                sqlstate::SYNTAX_ERROR,
+                format!("subquery has too {} columns", if values.len() < query.columns.len() { "many" } else { "few" }),
+            ));
         }
         let mut comparison = self.compare_rows(symbol, [values, query.columns.iter().map(Column::expr).collect()], at)?;
         // SQL has no place for an explicit cast of the subquery's column except within the subquery.

@@ -1,5 +1,7 @@
 //! Which query an aggregate belongs to, and what a grouped query may read.
 
+use quire_error::sqlstate;
+
 use super::recursion::reads;
 use crate::builtins::FunctionKind;
 use crate::scope::{Item, ValueKind};
@@ -33,11 +35,13 @@ impl Binder<'_> {
         let (direct, aggregated) = inputs.split_at(if aggregate.has_direct_arguments() { aggregate.call.args.len() } else { 0 });
         let depth = self.innermost_level(aggregated).unwrap_or(self.scope.depth());
         if self.innermost_level(direct) > Some(depth) {
-            return Err(at.error("42803", "outer-level aggregate cannot contain a lower-level variable in its direct arguments"));
+            return Err(
+                at.error(sqlstate::GROUPING_ERROR, "outer-level aggregate cannot contain a lower-level variable in its direct arguments")
+            );
         }
         self.check_aggregated(&inputs, depth)?;
         if self.scope.levels[depth + 1..].iter().flat_map(|level| level.with.ids()).any(|cte| reads(cte, &|visit| aggregate.walk(visit))) {
-            return Err(at.error("0A000", "outer-level aggregate cannot use a nested CTE"));
+            return Err(at.error(sqlstate::FEATURE_NOT_SUPPORTED, "outer-level aggregate cannot use a nested CTE"));
         }
         let (level, ty) = (&self.scope.levels[depth], aggregate.ty);
         level.clause.check_aggregate("aggregate functions", at)?;
@@ -52,10 +56,10 @@ impl Binder<'_> {
     /// `grouping(arguments)`
     pub fn grouping(&mut self, arguments: Vec<Expr>, at: Position) -> Result<Expr> {
         if arguments.len() > GROUPING_ARGUMENTS_MAX {
-            return Err(at.error("54023", "GROUPING must have fewer than 32 arguments"));
+            return Err(at.error(sqlstate::TOO_MANY_ARGUMENTS, "GROUPING must have fewer than 32 arguments"));
         }
         if arguments.is_empty() {
-            return Err(at.error("42601", "syntax error at or near \")\""));
+            return Err(at.error(sqlstate::SYNTAX_ERROR, "syntax error at or near \")\""));
         }
         let inputs: Vec<&Expr> = arguments.iter().collect();
         let depth = self.innermost_level(&inputs).unwrap_or(self.scope.depth());
@@ -86,10 +90,10 @@ impl Binder<'_> {
     fn check_aggregated(&self, inputs: &[&Expr], level: usize) -> Result<()> {
         for input in inputs {
             if let Some(at) = self.find_value(input, ValueKind::WindowCall, self.scope.depth()) {
-                return Err(at.error("42803", "aggregate function calls cannot contain window function calls"));
+                return Err(at.error(sqlstate::GROUPING_ERROR, "aggregate function calls cannot contain window function calls"));
             }
             if let Some(at) = self.find_value(input, ValueKind::Aggregate, level) {
-                return Err(at.error("42803", "aggregate function calls cannot be nested"));
+                return Err(at.error(sqlstate::GROUPING_ERROR, "aggregate function calls cannot be nested"));
             }
         }
         Ok(())
@@ -113,7 +117,9 @@ impl Binder<'_> {
         let grouping = select.grouping.get_or_insert_default();
         let argument_key = |(id, argument): (Id, Expr)| match key_of(&grouping.keys, &argument) {
             Some(key) => Ok((id, key)),
-            None => Err(argument.at.error("42803", "arguments to GROUPING must be grouping expressions of the associated query level")),
+            None => Err(argument
+                .at
+                .error(sqlstate::GROUPING_ERROR, "arguments to GROUPING must be grouping expressions of the associated query level")),
         };
         let argument_keys = arguments.into_iter().map(argument_key).collect::<Result<_>>()?;
         let mut check = GroupCheck { binder: self, grouping, argument_keys, subqueries: 0, error: None };
@@ -221,6 +227,6 @@ impl GroupCheck<'_, '_> {
             0 => format!("column \"{name}\" must appear in the GROUP BY clause or be used in an aggregate function"),
             _ => format!("subquery uses ungrouped column \"{name}\" from outer query"),
         };
-        column.at.error("42803", message)
+        column.at.error(sqlstate::GROUPING_ERROR, message)
     }
 }

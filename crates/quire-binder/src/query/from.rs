@@ -1,5 +1,6 @@
 //! The items of FROM: their aliases, and what each of them may see.
 
+use quire_error::sqlstate;
 use sqlparser::ast::{self, TableAlias, TableFactor, TableSampleKind, TableSampleMethod};
 
 use super::UNNAMED;
@@ -95,7 +96,9 @@ impl Binder<'_> {
             _ => return Err(SqlError::syntax("TABLESAMPLE is followed by BERNOULLI or SYSTEM, and a percentage in parentheses")),
         };
         let Source::Table(table) = &mut relation.source else {
-            return Err(at.error("0A000", "TABLESAMPLE clause can only be applied to tables and materialized views"));
+            return Err(
+                at.error(sqlstate::FEATURE_NOT_SUPPORTED, "TABLESAMPLE clause can only be applied to tables and materialized views")
+            );
         };
         let mut argument = |value: &ast::Expr, ty: Type, what: &str| self.expr(value).and_then(|value| self.argument_of(value, ty, what));
         let percent = argument(percent, Type::FLOAT4, "TABLESAMPLE")?;
@@ -116,7 +119,7 @@ impl Binder<'_> {
             let Some(name) = &item.name else { continue };
             let is_of_other_schema = |other: &Item| matches!((&item.schema, &other.schema), (Some(own), Some(other)) if own != other);
             if !self.options.is_stored && earlier.iter().any(|other| other.is_named(name) && !is_of_other_schema(other)) {
-                return Err(SqlError::new("42712", format!("table name \"{name}\" specified more than once")));
+                return Err(SqlError::new(sqlstate::DUPLICATE_ALIAS, format!("table name \"{name}\" specified more than once")));
             }
         }
         Ok(())
@@ -133,7 +136,7 @@ pub(super) fn rename_columns_of(kind: &str, names: Vec<&mut String>, alias: &Tab
     let (available, specified) = (names.len(), alias.columns.len());
     if specified > available {
         let message = format!("{kind} \"{}\" has {available} columns available but {specified} columns specified", fold(&alias.name));
-        return Err(SqlError::new("42P10", message));
+        return Err(SqlError::new(sqlstate::INVALID_COLUMN_REFERENCE, message));
     }
     names.into_iter().zip(&alias.columns).for_each(|(name, column)| *name = fold(&column.name));
     Ok(())

@@ -1,5 +1,6 @@
 //! Functions in FROM: one call, `unnest` of several arrays, or ROWS FROM.
 
+use quire_error::sqlstate;
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, TableAlias};
 
 use super::select::check_width;
@@ -133,7 +134,7 @@ impl Binder<'_> {
         let has_definition_list = !defined.is_empty();
         let fields = if has_definition_list { Some(self.define_columns(&mut expr, defined)?) } else { self.fields(expr.ty) };
         if fields.is_none() && expr.ty.is(Type::RECORD) {
-            return Err(expr.at.error("42601", "a column definition list is required for functions returning \"record\""));
+            return Err(expr.at.error(sqlstate::SYNTAX_ERROR, "a column definition list is required for functions returning \"record\""));
         }
         let function = TableFunction { fields: fields.as_ref().map(Vec::len), has_definition_list, expr };
         columns.extend(fields.unwrap_or_else(|| vec![(result_name.unwrap_or(name), function.expr.ty)]));
@@ -144,7 +145,10 @@ impl Binder<'_> {
     fn define_columns(&mut self, expr: &mut Expr, defined: Vec<(String, Type)>) -> Result<Vec<(String, Type)>> {
         check_width(defined.len())?;
         if let Some(place) = (0..defined.len()).find(|place| defined[..*place].iter().any(|(name, _)| *name == defined[*place].0)) {
-            return Err(SqlError::new("42701", format!("column name \"{}\" specified more than once", defined[place].0)));
+            return Err(SqlError::new(
+                sqlstate::DUPLICATE_COLUMN,
+                format!("column name \"{}\" specified more than once", defined[place].0),
+            ));
         }
         let oids = |fields: &[(String, Type)]| fields.iter().map(|(_, ty)| ty.oid).collect::<Vec<_>>();
         let fault = match (self.fields(expr.ty), expr.ty.is(Type::RECORD), &mut expr.kind) {
@@ -159,8 +163,10 @@ impl Binder<'_> {
             (Some(fields), true, _) if oids(&fields) == oids(&defined) => {
                 return Ok(defined.into_iter().zip(fields).map(|((name, _), (_, ty))| (name, ty)).collect());
             }
-            (Some(_), true, _) => return Err(SqlError::new("42804", "function return row and query-specified return row do not match")),
+            (Some(_), true, _) => {
+                return Err(SqlError::new(sqlstate::DATATYPE_MISMATCH, "function return row and query-specified return row do not match"));
+            }
         };
-        Err(expr.at.error("42601", format!("a column definition list {fault}")))
+        Err(expr.at.error(sqlstate::SYNTAX_ERROR, format!("a column definition list {fault}")))
     }
 }

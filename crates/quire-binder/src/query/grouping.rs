@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeSet, HashSet};
 
+use quire_error::sqlstate;
 use sqlparser::ast;
 
 use super::aggregates::key_of;
@@ -161,7 +162,7 @@ fn sets_of(item: &GroupingSet) -> Result<Vec<Vec<Id>>> {
             (0..=elements.len()).rev().map(|count| union(&elements[..count].iter().collect::<Vec<_>>())).collect()
         }
         GroupingSet::Cube(elements) if elements.len() > CUBE_ELEMENTS_MAX => {
-            return Err(SqlError::new("54011", format!("CUBE is limited to {CUBE_ELEMENTS_MAX} elements")));
+            return Err(SqlError::new(sqlstate::TOO_MANY_COLUMNS, format!("CUBE is limited to {CUBE_ELEMENTS_MAX} elements")));
         }
         GroupingSet::Cube(elements) => product(&elements.iter().map(|keys| GroupingSet::Rollup(vec![keys.clone()])).collect::<Vec<_>>())?,
         GroupingSet::Sets(items) => {
@@ -181,5 +182,9 @@ fn union(sets: &[&Vec<Id>]) -> Vec<Id> {
 }
 
 fn check_count(sets: usize) -> Result<()> {
-    if sets > SETS_MAX { Err(SqlError::new("54001", format!("too many grouping sets present (maximum {SETS_MAX})"))) } else { Ok(()) }
+    if sets > SETS_MAX {
+        Err(SqlError::new(sqlstate::STATEMENT_TOO_COMPLEX, format!("too many grouping sets present (maximum {SETS_MAX})")))
+    } else {
+        Ok(())
+    }
 }

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use quire_error::sqlstate;
 use sqlparser::ast::{self, JoinConstraint, JoinOperator};
 
 use super::from::rename_columns_of;
@@ -111,7 +112,7 @@ impl Binder<'_> {
             columns.extend_from_slice(item.expanded());
         }
         if columns.len() > JOIN_COLUMNS_MAX {
-            return Err(SqlError::new("54000", format!("joins can have at most {JOIN_COLUMNS_MAX} columns")));
+            return Err(SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, format!("joins can have at most {JOIN_COLUMNS_MAX} columns")));
         }
         Ok(columns)
     }
@@ -123,7 +124,10 @@ impl Binder<'_> {
         let mut conditions = vec![];
         for name in names.unwrap_or_else(common) {
             if join.using.iter().any(|(earlier, _)| *earlier == name) {
-                return Err(SqlError::new("42701", format!("column name \"{name}\" appears more than once in USING clause")));
+                return Err(SqlError::new(
+                    sqlstate::DUPLICATE_COLUMN,
+                    format!("column name \"{name}\" appears more than once in USING clause"),
+                ));
             }
             let pair = [take_column(&mut left, &name, "left")?, take_column(&mut right, &name, "right")?];
             pair.iter().for_each(|column| self.note_reads(column));
@@ -155,7 +159,12 @@ fn take_column(columns: &mut Vec<(String, Expr)>, name: &str, side: &str) -> Res
     let mut places = (0..columns.len()).filter(|place| columns[*place].0 == name);
     match (places.next(), places.next()) {
         (Some(place), None) => Ok(columns.remove(place).1),
-        (Some(_), Some(_)) => Err(SqlError::new("42702", format!("common column name \"{name}\" appears more than once in {side} table"))),
-        (None, _) => Err(SqlError::new("42703", format!("column \"{name}\" specified in USING clause does not exist in {side} table"))),
+        (Some(_), Some(_)) => {
+            Err(SqlError::new(sqlstate::AMBIGUOUS_COLUMN, format!("common column name \"{name}\" appears more than once in {side} table")))
+        }
+        (None, _) => Err(SqlError::new(
+            sqlstate::UNDEFINED_COLUMN,
+            format!("column \"{name}\" specified in USING clause does not exist in {side} table"),
+        )),
     }
 }

@@ -1,5 +1,6 @@
 //! Locking clauses. A clause reaches the tables of its query, and those of the subqueries and views in that query's FROM.
 
+use quire_error::sqlstate;
 use quire_types::{LockMode, PolicyCommand, RoleId};
 use sqlparser::ast::{self, LockType, NonBlock};
 
@@ -22,7 +23,7 @@ struct Locking {
 
 impl Locking {
     fn refusal(self, why: &str) -> SqlError {
-        SqlError::new("0A000", format!("FOR {} {why}", self.lock.strength()))
+        SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("FOR {} {why}", self.lock.strength()))
     }
 }
 
@@ -38,12 +39,13 @@ impl Binder<'_> {
             (Body::Select(_), Some(ident)) => {
                 let (at, strength) = (Position::from(name[0].span), lock.strength());
                 if name.len() > 1 && !self.options.is_stored {
-                    return Err(at.error("42601", format!("FOR {strength} must specify unqualified relation names")));
+                    return Err(at.error(sqlstate::SYNTAX_ERROR, format!("FOR {strength} must specify unqualified relation names")));
                 }
                 let name = fold(ident);
                 let item = self.scope.level().items.iter().find(|item| item.name.as_ref() == Some(&name));
-                let item = item
-                    .ok_or_else(|| at.error("42P01", format!("relation \"{name}\" in FOR {strength} clause not found in FROM clause")))?;
+                let item = item.ok_or_else(|| {
+                    at.error(sqlstate::UNDEFINED_TABLE, format!("relation \"{name}\" in FOR {strength} clause not found in FROM clause"))
+                })?;
                 locking.of = Some(item.id().ok_or_else(|| at.locate(locking.refusal("cannot be applied to a join")))?);
             }
             _ => {}
@@ -104,7 +106,7 @@ impl Binder<'_> {
             }
             Source::Subquery(query) => return self.lock_query(query, Locking { of: None, ..locking }),
             Source::Sequence(sequence) => {
-                return Err(SqlError::new("42809", format!("cannot lock rows in sequence \"{}\"", sequence.name)));
+                return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("cannot lock rows in sequence \"{}\"", sequence.name)));
             }
             Source::System(..) => "a system catalog",
             Source::Ephemeral(_) => "a named tuplestore",

@@ -15,6 +15,7 @@ mod windows;
 mod with;
 
 pub(crate) use from::rename_columns;
+use quire_error::sqlstate;
 pub(crate) use results::NamedResult;
 use sqlparser::ast::{self, SetExpr};
 pub(crate) use with::WithQueries;
@@ -167,7 +168,10 @@ impl Binder<'_> {
                 return Err(SqlError::syntax("WITH TIES cannot be specified without ORDER BY clause"));
             }
             if with_ties && count.as_constant() == Some(&Constant::Null) {
-                return Err(SqlError::new("2201W", "row count cannot be null in FETCH FIRST ... WITH TIES clause"));
+                return Err(SqlError::new(
+                    sqlstate::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE,
+                    "row count cannot be null in FETCH FIRST ... WITH TIES clause",
+                ));
             }
             (query.limit, query.with_ties) = (Some(count), with_ties);
         }
@@ -198,7 +202,7 @@ impl Binder<'_> {
         if matches!(body, SetExpr::SetOperation { .. }) && !self.allows(Leniency::SortedResult) {
             return Err(computed
                 .at
-                .error("0A000", "invalid UNION/INTERSECT/EXCEPT ORDER BY clause")
+                .error(sqlstate::FEATURE_NOT_SUPPORTED, "invalid UNION/INTERSECT/EXCEPT ORDER BY clause")
                 .with_detail("Only result column names can be used, not expressions or functions.")
                 .with_hint("Add the expression/function to every SELECT, or move the UNION into a FROM clause."));
         }
@@ -217,7 +221,7 @@ impl Binder<'_> {
     fn row_independent(&mut self, value: Expr, ty: Type, what: &str) -> Result<Expr> {
         let value = self.argument_of(value, ty, what)?;
         match self.find_value(&value, ValueKind::Column, self.scope.depth()) {
-            Some(at) => Err(at.error("42P10", format!("argument of {what} must not contain variables"))),
+            Some(at) => Err(at.error(sqlstate::INVALID_COLUMN_REFERENCE, format!("argument of {what} must not contain variables"))),
             None => Ok(value),
         }
     }

@@ -1,5 +1,6 @@
 //! The form that a recursive query must have, and its SEARCH and CYCLE clauses, which become columns of both terms.
 
+use quire_error::sqlstate;
 use sqlparser::ast;
 
 use super::set_operations::result_value;
@@ -39,11 +40,14 @@ pub(super) fn check_recursion(query: &Query, cte: Id, name: &str) -> Result<()> 
         fault.is_none() && !matches!(node, Node::Expr(_))
     });
     if let Some(place) = fault {
-        return Err(SqlError::new("42P19", format!("recursive reference to query \"{name}\" must not appear within {place}")));
+        return Err(SqlError::new(
+            sqlstate::INVALID_RECURSION,
+            format!("recursive reference to query \"{name}\" must not appear within {place}"),
+        ));
     }
     let clauses = [(!query.order.is_empty(), "ORDER BY"), (query.offset.is_some(), "OFFSET"), (query.limit.is_some(), "LIMIT")];
     if let Some(clause) = first_present(&clauses) {
-        return Err(SqlError::new("0A000", format!("{clause} in a recursive query is not implemented")));
+        return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("{clause} in a recursive query is not implemented")));
     }
     let mut aggregates = false;
     query.walk(&mut |node| {
@@ -54,7 +58,10 @@ pub(super) fn check_recursion(query: &Query, cte: Id, name: &str) -> Result<()> 
         true
     });
     if aggregates {
-        return Err(SqlError::new("42P19", "aggregate functions are not allowed in a recursive query's recursive term"));
+        return Err(SqlError::new(
+            sqlstate::INVALID_RECURSION,
+            "aggregate functions are not allowed in a recursive query's recursive term",
+        ));
     }
     Ok(())
 }
@@ -127,7 +134,9 @@ impl Binder<'_> {
                 "recursive query \"{name}\" column {} has type {first} in non-recursive term but type {overall} overall",
                 place + 1
             );
-            return Err(at.error("42804", message).with_hint("Cast the output of the non-recursive term to the correct type."));
+            return Err(at
+                .error(sqlstate::DATATYPE_MISMATCH, message)
+                .with_hint("Cast the output of the non-recursive term to the correct type."));
         }
         Ok(())
     }
@@ -159,9 +168,10 @@ impl Binder<'_> {
         let (mut names, mut keys) = (listed.iter().map(|column| fold(&column.name)).collect::<Vec<_>>(), vec![]);
         for name in names.drain(..listed.len() - added) {
             let place = columns.iter().position(|column| column.name == name);
-            let place = place.ok_or_else(|| at.error("42601", format!("{what} column \"{name}\" not in WITH query column list")))?;
+            let place =
+                place.ok_or_else(|| at.error(sqlstate::SYNTAX_ERROR, format!("{what} column \"{name}\" not in WITH query column list")))?;
             if keys.contains(&place) {
-                return Err(at.error("42701", format!("{what} column \"{name}\" specified more than once")));
+                return Err(at.error(sqlstate::DUPLICATE_COLUMN, format!("{what} column \"{name}\" specified more than once")));
             }
             keys.push(place);
         }
@@ -238,7 +248,7 @@ impl Binder<'_> {
         let Some(reference) = select.from.iter().find_map(|item| reference_in(item, cte)) else {
             let place = "must be at the top level of its right-hand SELECT";
             return Err(SqlError::new(
-                "0A000",
+                sqlstate::FEATURE_NOT_SUPPORTED,
                 format!("with a SEARCH or CYCLE clause, the recursive reference to WITH query \"{name}\" {place}"),
             ));
         };

@@ -1,5 +1,6 @@
 //! Uses of a query's result columns that PostgreSQL refuses and [`crate::leniency`] accepts.
 
+use quire_error::sqlstate;
 use sqlparser::ast::{self, SelectItem};
 
 use super::select::TargetList;
@@ -47,7 +48,7 @@ impl Binder<'_> {
         let mut found = self.scope.level().named_results.iter().filter(|result| result.name == name);
         let Some(NamedResult { value, written, .. }) = found.next().cloned() else { return Ok(None) };
         if found.any(|other| !other.value.is_same(&value)) {
-            return Err(at.error("42702", format!("column reference \"{name}\" is ambiguous")));
+            return Err(at.error(sqlstate::AMBIGUOUS_COLUMN, format!("column reference \"{name}\" is ambiguous")));
         }
         // A copy of `random()` would not have the value that the result shows.
         let is_drawn = |function: &Function| !matches!(function, Function::User(_)) && function.volatility() == Volatility::Volatile;
@@ -133,5 +134,5 @@ impl Binder<'_> {
 }
 
 pub(super) fn unselected_key(at: Position) -> SqlError {
-    at.error("42P10", "for SELECT DISTINCT, ORDER BY expressions must appear in select list")
+    at.error(sqlstate::INVALID_COLUMN_REFERENCE, "for SELECT DISTINCT, ORDER BY expressions must appear in select list")
 }

@@ -1,5 +1,6 @@
 //! SELECT and VALUES: target lists, ORDER BY and DISTINCT.
 
+use quire_error::sqlstate;
 use sqlparser::ast::{self, SelectItem, SelectItemQualifiedWildcardKind as Qualifier};
 
 use super::results::unselected_key;
@@ -144,8 +145,10 @@ impl Binder<'_> {
         match number.map(|number| if signs % 2 == 0 { number } else { -number }) {
             Some(number @ 1..) if number as usize <= targets.columns.len() => Ok(Some(number as usize - 1)),
             _ if self.options.is_stored => Ok(None),
-            Some(number) => Err(start(key).error("42P10", format!("{what} position {number} is not in select list"))),
-            None => Err(start(key).error("42601", format!("non-integer constant in {what}"))),
+            Some(number) => {
+                Err(start(key).error(sqlstate::INVALID_COLUMN_REFERENCE, format!("{what} position {number} is not in select list")))
+            }
+            None => Err(start(key).error(sqlstate::SYNTAX_ERROR, format!("non-integer constant in {what}"))),
         }
     }
 
@@ -154,7 +157,7 @@ impl Binder<'_> {
         let mut places = (0..targets.columns.len()).filter(|place| targets.columns[*place].name == name);
         let Some(first) = places.next() else { return Ok(None) };
         if !self.options.is_stored && places.any(|other| !targets.values[other].is_same(&targets.values[first])) {
-            return Err(Position::from(ident.span).error("42702", format!("{what} \"{name}\" is ambiguous")));
+            return Err(Position::from(ident.span).error(sqlstate::AMBIGUOUS_COLUMN, format!("{what} \"{name}\" is ambiguous")));
         }
         Ok(Some(first))
     }
@@ -220,7 +223,9 @@ impl Binder<'_> {
                 continue;
             }
             if sorts_by_others {
-                return Err(value.at.error("42P10", "SELECT DISTINCT ON expressions must match initial ORDER BY expressions"));
+                return Err(value
+                    .at
+                    .error(sqlstate::INVALID_COLUMN_REFERENCE, "SELECT DISTINCT ON expressions must match initial ORDER BY expressions"));
             }
             places.push(*place);
         }
@@ -238,7 +243,7 @@ impl Binder<'_> {
                     .first()
                     .map(|value| value.at)
                     .unwrap_or_default()
-                    .error("42601", "VALUES lists must all be the same length"));
+                    .error(sqlstate::SYNTAX_ERROR, "VALUES lists must all be the same length"));
             }
             rows.push(row);
         }
@@ -254,7 +259,11 @@ impl Binder<'_> {
 }
 
 pub(super) fn check_width(targets: usize) -> Result<()> {
-    if targets > TARGETS_MAX { Err(SqlError::new("54011", format!("target lists can have at most {TARGETS_MAX} entries"))) } else { Ok(()) }
+    if targets > TARGETS_MAX {
+        Err(SqlError::new(sqlstate::TOO_MANY_COLUMNS, format!("target lists can have at most {TARGETS_MAX} entries")))
+    } else {
+        Ok(())
+    }
 }
 
 fn directed<T>(key: T, written: &ast::OrderByExpr) -> SortKey<T> {

@@ -1,5 +1,6 @@
 //! UNION, INTERSECT and EXCEPT. Types are resolved pair by pair, from the left.
 
+use quire_error::sqlstate;
 use sqlparser::ast::{self, SetExpr, SetQuantifier};
 
 use super::Clauses;
@@ -48,7 +49,10 @@ impl Binder<'_> {
     fn set_operand(&mut self, body: &SetExpr) -> Result<Query> {
         let query = self.nested_query(Clauses::of_body(body))?;
         match query.locks.first().filter(|_| !self.options.is_stored) {
-            Some((lock, _)) => Err(SqlError::new("0A000", format!("FOR {} is not allowed with UNION/INTERSECT/EXCEPT", lock.strength()))),
+            Some((lock, _)) => Err(SqlError::new(
+                sqlstate::FEATURE_NOT_SUPPORTED,
+                format!("FOR {} is not allowed with UNION/INTERSECT/EXCEPT", lock.strength()),
+            )),
             None => Ok(query),
         }
     }
@@ -56,7 +60,7 @@ impl Binder<'_> {
     fn common_columns(&mut self, left: &mut Query, right: &mut Query, what: &str) -> Result<Vec<Column>> {
         if left.columns.len() != right.columns.len() {
             let at = right.columns.first().map(|_| result_value(right, 0).at).unwrap_or_default();
-            return Err(at.error("42601", format!("each {what} query must have the same number of columns")));
+            return Err(at.error(sqlstate::SYNTAX_ERROR, format!("each {what} query must have the same number of columns")));
         }
         let mut columns = Vec::with_capacity(left.columns.len());
         for place in 0..left.columns.len() {

@@ -1,5 +1,6 @@
 //! Windows and their frames.
 
+use quire_error::sqlstate;
 use sqlparser::ast::{self, WindowFrameBound, WindowFrameUnits};
 
 use crate::names::fold;
@@ -22,7 +23,9 @@ impl Binder<'_> {
     pub(super) fn window_clause(&mut self, definitions: &[ast::NamedWindowDefinition]) -> Result<()> {
         for ast::NamedWindowDefinition(ident, definition) in definitions {
             if self.named_window(ident).is_ok() {
-                return Err(SqlError::new("42P20", format!("window \"{}\" is already defined", fold(ident))).at_span(ident.span));
+                return Err(
+                    SqlError::new(sqlstate::WINDOWING_ERROR, format!("window \"{}\" is already defined", fold(ident))).at_span(ident.span)
+                );
             }
             let window = match definition {
                 ast::NamedWindowExpr::WindowSpec(spec) => self.window_definition(spec)?,
@@ -37,7 +40,7 @@ impl Binder<'_> {
     pub fn add_window_call(&mut self, call: Aggregate, over: &ast::WindowType, at: Position) -> Result<Expr> {
         let (depth, ty) = (self.scope.depth(), call.ty);
         if let Some(nested) = call.inputs().find_map(|input| self.find_value(input, ValueKind::WindowCall, depth)) {
-            return Err(nested.error("42P20", "window function calls cannot be nested"));
+            return Err(nested.error(sqlstate::WINDOWING_ERROR, "window function calls cannot be nested"));
         }
         self.clause().check_window(at)?;
         let place = match over {
@@ -62,7 +65,7 @@ impl Binder<'_> {
     fn named_window(&self, ident: &ast::Ident) -> Result<usize> {
         let name = fold(ident);
         let place = self.scope.level().windows.iter().position(|window| window.name.as_ref() == Some(&name));
-        place.ok_or_else(|| SqlError::new("42704", format!("window \"{name}\" does not exist")).at_span(ident.span))
+        place.ok_or_else(|| SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("window \"{name}\" does not exist")).at_span(ident.span))
     }
 
     fn window_definition(&mut self, spec: &ast::WindowSpec) -> Result<Window> {
@@ -93,7 +96,7 @@ impl Binder<'_> {
 
     fn window_frame(&mut self, written: &ast::WindowFrame, order: &[SortKey<Expr>]) -> Result<Frame> {
         if let Some(fault) = frame_fault(written, order.len()) {
-            return Err(SqlError::new("42P20", fault));
+            return Err(SqlError::new(sqlstate::WINDOWING_ERROR, fault));
         }
         let units = match written.units {
             WindowFrameUnits::Rows => FrameUnits::Rows,
@@ -125,13 +128,13 @@ impl Binder<'_> {
         let mut types: Vec<Type> = overloads.map(|function| function.arguments[2]).collect();
         let unsupported = format!("RANGE with offset PRECEDING/FOLLOWING is not supported for column type {}", self.shown(key));
         if types.is_empty() {
-            return Err(distance.at.error("0A000", unsupported));
+            return Err(distance.at.error(sqlstate::FEATURE_NOT_SUPPORTED, unsupported));
         }
         types.retain(|ty| self.can_coerce(distance.ty, *ty, CastContext::Implicit));
         let preferred = if distance.ty == Type::UNKNOWN { key } else { distance.ty };
         types.iter().find(|ty| ty.is(preferred)).or(types.last()).copied().ok_or_else(|| {
             let message = format!("{unsupported} and offset type {}", self.shown(distance.ty));
-            distance.at.error("0A000", message).with_hint("Cast the offset value to an appropriate type.")
+            distance.at.error(sqlstate::FEATURE_NOT_SUPPORTED, message).with_hint("Cast the offset value to an appropriate type.")
         })
     }
 }
@@ -147,7 +150,7 @@ fn check_refinement(spec: &ast::WindowSpec, base: &Window, name: &str) -> Result
     } else {
         return Ok(());
     };
-    Err(SqlError::new("42P20", message))
+    Err(SqlError::new(sqlstate::WINDOWING_ERROR, message))
 }
 
 /// What is wrong with a frame over so many sort keys, whatever its distances are.

@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use quire_error::sqlstate;
 use sqlparser::ast::{self, SetExpr};
 
 use super::from::rename_columns_of;
@@ -71,7 +72,8 @@ impl Binder<'_> {
             let (ident, id) = (&written[0].alias.name, self.new_id());
             let (name, entries) = (fold(ident), &mut self.scope.level_mut().with.entries);
             if entries.iter().any(|entry| entry.name == name) {
-                return Err(SqlError::new("42712", format!("WITH query name \"{name}\" specified more than once")).at_span(ident.span));
+                return Err(SqlError::new(sqlstate::DUPLICATE_ALIAS, format!("WITH query name \"{name}\" specified more than once"))
+                    .at_span(ident.span));
             }
             entries.push(Entry { id, name, state: if with.recursive { State::Waiting(Rc::from(*written)) } else { State::Hidden } });
         }
@@ -92,7 +94,9 @@ impl Binder<'_> {
         }
         let mut statement = self.in_level(|binder| binder.query_or_change(query))?;
         if matches!(statement, Statement::Change(_)) && !self.scope.level().is_top {
-            return Err(at.error("0A000", "WITH clause containing a data-modifying statement must be at the top level"));
+            return Err(
+                at.error(sqlstate::FEATURE_NOT_SUPPORTED, "WITH clause containing a data-modifying statement must be at the top level")
+            );
         }
         let state = std::mem::replace(&mut self.scope.level_mut().with.entries[place].state, State::Hidden);
         let is_recursive = match (state, &mut statement) {
@@ -102,7 +106,7 @@ impl Binder<'_> {
                 self.add_traversals(query, id, &name, &traversals)?;
                 true
             }
-            _ if written.len() > 1 => return Err(at.error("42601", "WITH query is not recursive")),
+            _ if written.len() > 1 => return Err(at.error(sqlstate::SYNTAX_ERROR, "WITH query is not recursive")),
             _ => false,
         };
         let columns = statement.columns().map(|columns| renamed(columns, alias)).transpose()?;
@@ -178,15 +182,20 @@ impl Binder<'_> {
         let (id, is_current) = (with.entries[place].id, with.current == Some(place));
         let (columns, unexpanded) = match &mut with.entries[place].state {
             State::Bound(Some(columns)) => (columns.clone(), 0),
-            State::Bound(None) => return Err(at.error("0A000", format!("WITH query \"{name}\" does not have a RETURNING clause"))),
+            State::Bound(None) => {
+                return Err(at.error(sqlstate::FEATURE_NOT_SUPPORTED, format!("WITH query \"{name}\" does not have a RETURNING clause")));
+            }
             State::Begun(written) if is_current => return Err(early_reference(&written[0], &name, at)),
             State::RecursiveTerm(term) if is_current => {
                 if term.reference.replace(at).is_some() {
-                    return Err(at.error("42P19", format!("recursive reference to query \"{name}\" must not appear more than once")));
+                    return Err(at.error(
+                        sqlstate::INVALID_RECURSION,
+                        format!("recursive reference to query \"{name}\" must not appear more than once"),
+                    ));
                 }
                 (term.columns.iter().chain(&term.added).cloned().collect(), term.added.len())
             }
-            _ => return Err(at.error("0A000", "mutual recursion between WITH items is not implemented")),
+            _ => return Err(at.error(sqlstate::FEATURE_NOT_SUPPORTED, "mutual recursion between WITH items is not implemented")),
         };
         let (relation, item) = self.aliased_result(&name, alias, columns, Source::Cte(id))?;
         Ok(Some((relation, Item { unexpanded, ..item })))
@@ -204,10 +213,13 @@ fn renamed(columns: &[Column], alias: &ast::TableAlias) -> Result<Vec<Column>> {
 fn early_reference(cte: &ast::Cte, name: &str, at: Position) -> SqlError {
     let fault = match Clauses::of(&cte.query).and_then(|clauses| clauses.merged(false)).map(|clauses| clauses.body) {
         Ok(SetExpr::SetOperation { op: ast::SetOperator::Union, .. }) => {
-            return at.error("42P19", format!("recursive reference to query \"{name}\" must not appear within its non-recursive term"));
+            return at.error(
+                sqlstate::INVALID_RECURSION,
+                format!("recursive reference to query \"{name}\" must not appear within its non-recursive term"),
+            );
         }
         _ if change_in(&cte.query).is_some() => "must not contain data-modifying statements",
         _ => "does not have the form non-recursive-term UNION [ALL] recursive-term",
     };
-    SqlError::new("42P19", format!("recursive query \"{name}\" {fault}")).at_span(cte.alias.name.span)
+    SqlError::new(sqlstate::INVALID_RECURSION, format!("recursive query \"{name}\" {fault}")).at_span(cte.alias.name.span)
 }

@@ -1,5 +1,6 @@
 //! What a name means where a value stands: a column, a whole row or a variable.
 
+use quire_error::sqlstate;
 use sqlparser::ast::Ident;
 
 use super::{Item, Level, Sight, Visibility};
@@ -70,7 +71,7 @@ impl Binder<'_> {
     pub(crate) fn all_columns(&mut self, at: Position) -> Result<Vec<(String, Expr)>> {
         let (level, mut columns) = (self.scope.depth(), vec![]);
         if self.scope.level().items.is_empty() {
-            return Err(at.error("42601", "SELECT * with no tables specified is not valid"));
+            return Err(at.error(sqlstate::SYNTAX_ERROR, "SELECT * with no tables specified is not valid"));
         }
         for place in 0..self.scope.level().items.len() {
             if self.item_at((level, place)).visibility == Visibility::Full {
@@ -89,8 +90,9 @@ impl Binder<'_> {
     ) -> Result<Option<Expr>> {
         let Some(variables) = self.options.variables else { return find(self) };
         // A record variable that lacks the field does not compete with a column.
-        let rival =
-            |binder: &mut Self| variables.find(binder, name, at).or_else(|error| if error.code == "42703" { Ok(None) } else { Err(error) });
+        let rival = |binder: &mut Self| {
+            variables.find(binder, name, at).or_else(|error| if error.code == sqlstate::UNDEFINED_COLUMN { Ok(None) } else { Err(error) })
+        };
         if variables.conflict() == VariableConflict::UseVariable
             && let Some(variable) = rival(self)?
         {
@@ -169,7 +171,7 @@ impl Binder<'_> {
             let mut found = level.items_in_sight().filter(|(_, item)| item.is_named(name) && is_in_schema(item));
             let Some((place, _)) = found.next() else { continue };
             if found.next().is_some() {
-                return Err(at.error("42P09", format!("table reference \"{name}\" is ambiguous")));
+                return Err(at.error(sqlstate::AMBIGUOUS_ALIAS, format!("table reference \"{name}\" is ambiguous")));
             }
             return Ok(Some((depth, place)));
         }
@@ -189,7 +191,9 @@ impl Binder<'_> {
         level.has_lateral_reference = true;
         let Item { refuses_lateral: true, name, .. } = &level.items[place] else { return Ok(()) };
         let message = format!("invalid reference to FROM-clause entry for table \"{}\"", name.as_deref().unwrap_or("unnamed_join"));
-        Err(at.error("42P10", message).with_detail("The combining JOIN type must be INNER or LEFT for a LATERAL reference."))
+        Err(at
+            .error(sqlstate::INVALID_COLUMN_REFERENCE, message)
+            .with_detail("The combining JOIN type must be INNER or LEFT for a LATERAL reference."))
     }
 
     fn column_of_item(&mut self, place: ItemPlace, name: &str, at: Position) -> Result<Option<Expr>> {
@@ -237,24 +241,26 @@ impl Binder<'_> {
     fn missing_item(&self, name: &[String], at: Position) -> SqlError {
         let ([table] | [_, table]) = name else {
             return match name.len() {
-                3 => at.error("0A000", format!("cross-database references are not implemented: {}", name.join("."))),
-                _ => at.error("42601", format!("improper qualified name (too many dotted names): {}", name.join("."))),
+                3 => {
+                    at.error(sqlstate::FEATURE_NOT_SUPPORTED, format!("cross-database references are not implemented: {}", name.join(".")))
+                }
+                _ => at.error(sqlstate::SYNTAX_ERROR, format!("improper qualified name (too many dotted names): {}", name.join("."))),
             };
         };
         let hint = match self.known_items().find(|(own, item)| own == table || item.hidden_name.as_ref() == Some(table)) {
-            None => return at.error("42P01", format!("missing FROM-clause entry for table \"{table}\"")),
+            None => return at.error(sqlstate::UNDEFINED_TABLE, format!("missing FROM-clause entry for table \"{table}\"")),
             Some((alias, _)) if alias != table => format!("Perhaps you meant to reference the table alias \"{alias}\"."),
             Some(_) => format!("There is an entry for table \"{table}\", but it cannot be referenced from this part of the query."),
         };
-        at.error("42P01", format!("invalid reference to FROM-clause entry for table \"{table}\"")).with_hint(hint)
+        at.error(sqlstate::UNDEFINED_TABLE, format!("invalid reference to FROM-clause entry for table \"{table}\"")).with_hint(hint)
     }
 
     fn missing_column(&self, name: &[String], at: Position) -> SqlError {
         let (qualifier, column) = (&name[..name.len() - 1], &name[name.len() - 1]);
         let error = match qualifier.last() {
-            None => at.error("42703", format!("column \"{column}\" does not exist")),
+            None => at.error(sqlstate::UNDEFINED_COLUMN, format!("column \"{column}\" does not exist")),
             Some(_) if !matches!(self.find_item(qualifier, at), Ok(Some(_))) => return self.missing_item(qualifier, at),
-            Some(table) => at.error("42703", format!("column {table}.{column} does not exist")),
+            Some(table) => at.error(sqlstate::UNDEFINED_COLUMN, format!("column {table}.{column} does not exist")),
         };
         let mut similar = vec![];
         for (table, item) in self.known_items() {
@@ -293,7 +299,7 @@ fn folded(idents: &[Ident]) -> Result<(Vec<String>, Position)> {
 }
 
 fn ambiguous(name: &str, at: Position) -> SqlError {
-    at.error("42702", format!("column reference \"{name}\" is ambiguous"))
+    at.error(sqlstate::AMBIGUOUS_COLUMN, format!("column reference \"{name}\" is ambiguous"))
 }
 
 /// Levenshtein's distance.

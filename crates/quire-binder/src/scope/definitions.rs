@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use quire_error::sqlstate;
 use quire_types::{PolicyCommand, PolicyDef, PolicyExpr, RightsTarget, RoleId, ViewDef, ViewRead};
 use sqlparser::ast;
 
@@ -64,7 +65,10 @@ impl Binder<'_> {
 
     fn bind_view(&mut self, view: &ViewDef, is_changed: bool) -> Result<Query> {
         if self.scope.expanding.contains(&view.id) {
-            return Err(SqlError::new("42P17", format!("infinite recursion detected in rules for relation \"{}\"", view.name)));
+            return Err(SqlError::new(
+                sqlstate::INVALID_OBJECT_DEFINITION,
+                format!("infinite recursion detected in rules for relation \"{}\"", view.name),
+            ));
         }
         let current = self.env.role()?;
         let is_owner = || self.catalog.access.has_rights_of(current, self.catalog.owner_of(RightsTarget::Relation(view.id)));
@@ -88,7 +92,7 @@ impl Binder<'_> {
     fn allow_expansion(&mut self, sql: &str, is_nested: bool) -> Result<()> {
         self.scope.expanded_bytes += sql.len();
         if is_nested && self.scope.expanded_bytes + ID_BYTES * self.scope.ids.len() > EXPANDED_BYTES_MAX {
-            return Err(SqlError::new("54001", "statement is too complex: it repeats views or policies too often"));
+            return Err(SqlError::new(sqlstate::STATEMENT_TOO_COMPLEX, "statement is too complex: it repeats views or policies too often"));
         }
         Ok(())
     }
@@ -140,7 +144,12 @@ impl Binder<'_> {
         self.findings.hides_rows |= version == RowVersion::Existing && !self.catalog.access.is_superuser(self.env.role()?);
         policies.retain(|policy| [PolicyCommand::All, command].contains(&policy.command));
         // A policy may read its own table, if the policies for that reading have no subquery.
-        let endless = || SqlError::new("42P17", format!("infinite recursion detected in policy for relation \"{}\"", table.def.name));
+        let endless = || {
+            SqlError::new(
+                sqlstate::INVALID_OBJECT_DEFINITION,
+                format!("infinite recursion detected in policy for relation \"{}\"", table.def.name),
+            )
+        };
         let nesting = self.scope.expanding.iter().filter(|id| **id == table.def.id).count();
         if nesting > 1 {
             return Err(endless());

@@ -9,6 +9,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 pub use definitions::RowVersion;
+use quire_error::sqlstate;
 use quire_types::{ColumnId, RoleId, TableDef, TableId, ViewRead};
 
 use crate::query::{NamedResult, WithQueries};
@@ -237,7 +238,10 @@ impl Binder<'_> {
     pub fn in_level<T>(&mut self, bind: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
         quire_kit::cancel::check()?;
         if self.scope.ids.len() > IDS_MAX {
-            return Err(SqlError::new("54001", format!("a statement with its views can have at most {IDS_MAX} columns")));
+            return Err(SqlError::new(
+                sqlstate::STATEMENT_TOO_COMPLEX,
+                format!("a statement with its views can have at most {IDS_MAX} columns"),
+            ));
         }
         self.scope.levels.push(Level::default());
         let bound = bind(self);

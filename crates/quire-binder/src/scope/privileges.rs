@@ -1,5 +1,6 @@
 //! Notes the privileges that a text needs and the objects that it depends on, while its names are resolved.
 
+use quire_error::sqlstate;
 use quire_types::{ColumnId, FIRST_ROLE, Need, Rights, RightsTarget, SchemaId, TableId};
 
 use super::{IdInfo, StoredPart};
@@ -30,7 +31,7 @@ impl Binder<'_> {
         if need.role == FIRST_ROLE.0 || self.catalog.allows(&need) {
             Ok(())
         } else {
-            Err(SqlError::new("42501", self.catalog.denial(&need)))
+            Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, self.catalog.denial(&need)))
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quire_error::sqlstate;
 use quire_types::{ColumnId, KeyPart, PolicyExpr, SqlType, TableDef, ViewRead};
 use sqlparser::ast;
 
@@ -124,7 +125,7 @@ impl<'a> Site<'a> {
             Site::Default("", ty) => binder.argument_of(value, ty, "DEFAULT"),
             Site::Default(name, ty) | Site::Generated(_, name, ty) => binder.assign(value, ty, name).map_err(|mut error| {
                 error.message = error.message.replace("but expression is", "but default expression is");
-                if error.code == "42804" { error.without_place() } else { error }
+                if error.code == sqlstate::DATATYPE_MISMATCH { error.without_place() } else { error }
             }),
             Site::Table(_, Clause::IndexExpression | Clause::PartitionKey) => binder.resolve_unknown(value),
             _ => binder.boolean(value, keyword(clause)),

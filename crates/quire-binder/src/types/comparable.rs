@@ -1,5 +1,7 @@
 //! Which types can be grouped and sorted.
 
+use quire_error::sqlstate;
+
 use crate::builtins::{operator, type_info};
 use crate::leniency::Leniency;
 use crate::tree::Expr;
@@ -10,7 +12,9 @@ impl Binder<'_> {
     pub fn require_equality(&self, key: &Expr) -> Result<()> {
         match self.type_without("=", key.ty) {
             None => Ok(()),
-            Some(_) => Err(key.at.error("42883", format!("could not identify an equality operator for type {}", self.shown(key.ty)))),
+            Some(_) => Err(key
+                .at
+                .error(sqlstate::UNDEFINED_FUNCTION, format!("could not identify an equality operator for type {}", self.shown(key.ty)))),
         }
     }
 
@@ -19,7 +23,8 @@ impl Binder<'_> {
         if self.type_without("<", key.ty).is_none() {
             return Ok(());
         }
-        let error = key.at.error("42883", format!("could not identify an ordering operator for type {}", self.shown(key.ty)));
+        let error =
+            key.at.error(sqlstate::UNDEFINED_FUNCTION, format!("could not identify an ordering operator for type {}", self.shown(key.ty)));
         Err(error.with_hint("Use an explicit ordering operator or modify the query."))
     }
 
@@ -27,7 +32,7 @@ impl Binder<'_> {
     pub(crate) fn require_comparison(&self, comparison: &str, ty: Type) -> Result<()> {
         let Some(ty) = self.type_without(comparison, ty) else { return Ok(()) };
         let what = if comparison == "=" { "an equality operator" } else { "a comparison function" };
-        Err(crate::SqlError::new("42883", format!("could not identify {what} for type {}", self.shown(ty))))
+        Err(crate::SqlError::new(sqlstate::UNDEFINED_FUNCTION, format!("could not identify {what} for type {}", self.shown(ty))))
     }
 
     /// The type, or a type within it, that has no default operator class with `=` or `<`.

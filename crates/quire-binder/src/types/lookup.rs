@@ -2,6 +2,7 @@
 
 use std::sync::LazyLock;
 
+use quire_error::sqlstate;
 use quire_types::{Catalog, SchemaId, SqlType, TypeId, domain_named};
 use sqlparser::ast::{ArrayElemTypeDef, CharacterLength, DataType, ExactNumberInfo, TimezoneInfo};
 
@@ -63,7 +64,9 @@ impl TypeName {
             T::Array(ArrayElemTypeDef::SquareBracket(element, _)) => TypeName { is_array: true, ..TypeName::of(element)? },
             T::Custom(name, modifiers) => {
                 let name = QualifiedName::of(name)?;
-                let invalid = |text: &String| name.at.error("22P02", format!("invalid input syntax for type integer: \"{text}\""));
+                let invalid = |text: &String| {
+                    name.at.error(sqlstate::INVALID_TEXT_REPRESENTATION, format!("invalid input syntax for type integer: \"{text}\""))
+                };
                 let numbers = modifiers.iter().map(|text| text.parse().map_err(|_| invalid(text))).collect::<Result<_>>();
                 // A type that does not exist is the more useful error, and only built-in types have modifiers.
                 let numbers = if type_named(&name.name).is_some() { numbers? } else { vec![0; modifiers.len()] };
@@ -105,7 +108,9 @@ impl TypeName {
     }
 
     fn missing(&self) -> SqlError {
-        self.name.at.error("42704", format!("type \"{}{}\" does not exist", self.name, if self.is_array { "[]" } else { "" }))
+        self.name
+            .at
+            .error(sqlstate::UNDEFINED_OBJECT, format!("type \"{}{}\" does not exist", self.name, if self.is_array { "[]" } else { "" }))
     }
 }
 

@@ -1,5 +1,7 @@
 //! Type modifiers in PostgreSQL's encoding, which clients see.
 
+use quire_error::sqlstate;
+
 use crate::{Result, SqlError, Type};
 
 /// PostgreSQL adds the size of a value's header to the modifiers of strings and numerics.
@@ -120,7 +122,7 @@ impl Type {
 
     /// Applies the numbers that stand in parentheses behind the type's name.
     pub(crate) fn modified(self, name: &str, numbers: &[i64]) -> Result<Type> {
-        let invalid = |message: String| Err(SqlError::new("22023", message));
+        let invalid = |message: String| Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message));
         let with_length = |name: &str, length: i64, max: i64| match length {
             ..1 => invalid(format!("length for type {name} must be at least 1")),
             _ if length > max => invalid(format!("length for type {name} cannot exceed {max}")),
