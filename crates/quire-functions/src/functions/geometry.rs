@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use arrow::array::{Array, ArrayRef, AsArray};
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
+use quire_error::sqlstate;
 use quire_types::SqlType;
 
 use crate::SqlError;
@@ -148,7 +149,7 @@ type Named = Vec<(&'static str, Form)>;
 
 /// 22012.
 fn divisor(by: Point) -> std::result::Result<Point, SqlError> {
-    if by.x == 0.0 && by.y == 0.0 { Err(SqlError::new("22012", "division by zero")) } else { Ok(by) }
+    if by.x == 0.0 && by.y == 0.0 { Err(SqlError::new(sqlstate::DIVISION_BY_ZERO, "division by zero")) } else { Ok(by) }
 }
 
 fn points() -> Named {
@@ -438,7 +439,7 @@ fn conversions() -> Named {
     };
     all.extend(functions! {
         line: |a: Point, b: Point| -> Line {
-            let wrong = || SqlError::new("22023", "invalid line specification: must be two distinct points");
+            let wrong = || SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "invalid line specification: must be two distinct points");
             Line::of(a, b).map(Some).ok_or_else(wrong)
         }
         polygon: |p: Path| -> Polygon {

@@ -11,6 +11,7 @@ use datafusion::error::DataFusionError;
 use datafusion::logical_expr::{
     ColumnarValue, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, TypeSignature, Volatility,
 };
+use quire_error::sqlstate;
 
 use crate::SqlError;
 use crate::functions::arrays::items::arrays_of;
@@ -38,8 +39,9 @@ struct Variadic {
 
 fn called(name: Option<&ScalarValue>) -> Result<&'static Arc<ScalarUDF>> {
     let name = name.and_then(|name| name.try_as_str().flatten()).unwrap_or_default();
-    super::scalar_function(name)
-        .ok_or_else(|| sql_error(SqlError::new("42883", format!("function {name} does not exist with a VARIADIC argument"))))
+    super::scalar_function(name).ok_or_else(|| {
+        sql_error(SqlError::new(sqlstate::UNDEFINED_FUNCTION, format!("function {name} does not exist with a VARIADIC argument")))
+    })
 }
 
 /// The field of the array's items. 42804 for what is no array.
@@ -47,7 +49,7 @@ fn item(array: &Field) -> Result<FieldRef> {
     match array.data_type() {
         DataType::List(item) | DataType::LargeList(item) | DataType::FixedSizeList(item, _) => Ok(Arc::new(item_field(array, item))),
         DataType::Null => Ok(Arc::new(Field::new("item", DataType::Null, true))),
-        _ => Err(sql_error(SqlError::new("42804", "VARIADIC argument must be an array"))),
+        _ => Err(sql_error(SqlError::new(sqlstate::DATATYPE_MISMATCH, "VARIADIC argument must be an array"))),
     }
 }
 
@@ -82,7 +84,10 @@ impl ScalarUDFImpl for Variadic {
         for row in 0..args.number_rows {
             let length = if lists.is_null(row) { 0 } else { lists.value_length(row) as usize };
             if length > ITEMS_MAX {
-                return Err(sql_error(SqlError::new("54000", format!("a VARIADIC argument has at most {ITEMS_MAX} items"))));
+                return Err(sql_error(SqlError::new(
+                    sqlstate::PROGRAM_LIMIT_EXCEEDED,
+                    format!("a VARIADIC argument has at most {ITEMS_MAX} items"),
+                )));
             }
             if lists.is_valid(row) || function.name() == TAKES_NULL {
                 rows_of.entry(length).or_default().push(row as u32);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use arrow::array::{Array, ArrayRef, AsArray, FixedSizeBinaryBuilder};
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
+use quire_error::sqlstate;
 use quire_types::{CIDR_BYTES, INET_BYTES};
 
 use crate::SqlError;
@@ -163,7 +164,7 @@ fn with_prefix<'a>(call: &'a Call) -> impl Iterator<Item = Row<Address>> + 'a {
     let lengths = call.int4(1);
     (0..call.rows).map(move |row| {
         let Some(address) = address(call, 0, row).filter(|_| lengths.is_valid(row)) else { return Ok(None) };
-        let wrong = || SqlError::new("22023", format!("invalid mask length: {}", lengths.value(row)));
+        let wrong = || SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("invalid mask length: {}", lengths.value(row)));
         let prefix = match lengths.value(row) {
             -1 => address.width(),
             length => u8::try_from(length).ok().filter(|length| *length <= address.width()).ok_or_else(wrong)?,
@@ -173,7 +174,7 @@ fn with_prefix<'a>(call: &'a Call) -> impl Iterator<Item = Row<Address>> + 'a {
 }
 
 fn one_family(a: Address, b: Address, what: &str) -> std::result::Result<(), SqlError> {
-    if a.is_6 == b.is_6 { Ok(()) } else { Err(SqlError::new("22023", what)) }
+    if a.is_6 == b.is_6 { Ok(()) } else { Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, what)) }
 }
 
 /// The smallest network that has both.
@@ -191,7 +192,7 @@ fn bitwise(a: Address, b: Address, bits: u128) -> Row<Address> {
 }
 
 fn out_of_range() -> SqlError {
-    SqlError::new("22003", "result is out of range")
+    SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "result is out of range")
 }
 
 /// The address so many further.

@@ -11,6 +11,7 @@ use datafusion::functions_aggregate::array_agg::array_agg_udaf;
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::utils::AggregateOrderSensitivity;
 use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, EmitTo, GroupsAccumulator, ReversedUDAF, Signature};
+use quire_error::sqlstate;
 use quire_types::SqlType;
 
 use super::gathered_in_order::{self, InOrder, OneGroup, is_ordered};
@@ -261,14 +262,14 @@ fn stacked(arrays: &Arrays, from: usize, to: usize) -> std::result::Result<Shape
     let first = arrays.shape(from);
     for row in from..to {
         if arrays.lists.is_null(row) {
-            return Err(SqlError::new("22004", "cannot accumulate null arrays"));
+            return Err(SqlError::new(sqlstate::NULL_VALUE_NOT_ALLOWED, "cannot accumulate null arrays"));
         }
         let shape = arrays.shape(row);
         if shape.items() == 0 {
-            return Err(SqlError::new("2202E", "cannot accumulate empty arrays"));
+            return Err(SqlError::new(sqlstate::ARRAY_SUBSCRIPT_ERROR, "cannot accumulate empty arrays"));
         }
         if shape != first {
-            return Err(SqlError::new("2202E", "cannot accumulate arrays of different dimensionality"));
+            return Err(SqlError::new(sqlstate::ARRAY_SUBSCRIPT_ERROR, "cannot accumulate arrays of different dimensionality"));
         }
     }
     stack(first, to - from)

@@ -12,6 +12,7 @@ use arrow::compute::{SortOptions, interleave, take};
 use arrow::datatypes::{DataType, Field, Float64Type, IntervalMonthDayNanoType};
 use datafusion::common::Result;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
+use quire_error::sqlstate;
 use quire_types::SqlType;
 
 use super::selection::{Keys, Order, Ranked};
@@ -117,7 +118,10 @@ fn each_fraction<T>(call: &Call, lists: &ListArray, answer: impl Fn(&mut Ranked,
         for at in several.as_ref().map_or(row..row + 1, |several| span(&several.lists, row)) {
             let fraction = fractions.is_valid(at).then(|| fractions.value(at));
             if let Some(fraction) = fraction.filter(|fraction| !(0.0..=1.0).contains(fraction)) {
-                return Err(sql_error(SqlError::new("22003", format!("percentile value {fraction} is not between 0 and 1"))));
+                return Err(sql_error(SqlError::new(
+                    sqlstate::NUMERIC_VALUE_OUT_OF_RANGE,
+                    format!("percentile value {fraction} is not between 0 and 1"),
+                )));
             }
             answers.push(fraction.filter(|_| ranked.count() > 0).map(|fraction| answer(&mut ranked, fraction)));
         }

@@ -11,6 +11,7 @@ use arrow::datatypes::{DataType, Field, FieldRef, Float64Type};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, Signature, Volatility};
+use quire_error::sqlstate;
 
 use super::distinct_rows;
 use crate::SqlError;
@@ -135,7 +136,7 @@ impl Sums {
 
     fn check(&self) -> Result<()> {
         match self.xx.is_infinite() || self.yy.is_infinite() || self.xy.is_infinite() {
-            true => Err(sql_error(SqlError::new("22003", "value out of range: overflow"))),
+            true => Err(sql_error(SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "value out of range: overflow"))),
             false => Ok(()),
         }
     }

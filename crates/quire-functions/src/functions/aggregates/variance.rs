@@ -9,6 +9,7 @@ use datafusion::common::{Result, ScalarValue};
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, Signature, Volatility};
+use quire_error::sqlstate;
 use quire_kit::cancel;
 
 use super::distinct_rows;
@@ -115,7 +116,7 @@ impl AggregateUDFImpl for Variance {
 }
 
 fn overflow() -> DataFusionError {
-    sql_error(SqlError::new("22003", "value overflows numeric format"))
+    sql_error(SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "value overflows numeric format"))
 }
 
 impl Measure {

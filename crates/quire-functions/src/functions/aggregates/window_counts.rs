@@ -14,6 +14,7 @@ use datafusion::logical_expr::function::{ExpressionArgs, PartitionEvaluatorArgs,
 use datafusion::logical_expr::{Expr, PartitionEvaluator, Signature, Volatility, WindowUDF, WindowUDFImpl};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Literal;
+use quire_error::sqlstate;
 
 use crate::SqlError;
 use crate::functions::base::native::sql_error;
@@ -118,7 +119,11 @@ impl PartitionEvaluator for ByRow {
     fn evaluate(&mut self, args: &[ArrayRef], frame: &Range<usize>) -> Result<ScalarValue> {
         let count = counts(&args[1].slice(self.row, 1))?.iter().flatten().next();
         self.row += 1;
-        match count.map(|count| positive(count, "22016", "nth_value")).transpose()?.and_then(|count| frame.clone().nth(count - 1)) {
+        match count
+            .map(|count| positive(count, sqlstate::INVALID_ARGUMENT_FOR_NTH_VALUE_FUNCTION, "nth_value"))
+            .transpose()?
+            .and_then(|count| frame.clone().nth(count - 1))
+        {
             Some(row) => ScalarValue::try_from_array(&args[0], row),
             None => ScalarValue::try_from(args[0].data_type()),
         }
@@ -163,7 +168,7 @@ fn shifted(args: &[ArrayRef], away: fn(i64, i64) -> Option<i64>) -> Result<Array
 fn tiles(counts: &Int64Array) -> Result<ArrayRef> {
     let rows = counts.len();
     let Some(first) = counts.iter().position(|count| count.is_some()) else { return Ok(Arc::new(UInt64Array::new_null(rows))) };
-    let groups = positive(counts.value(first), "22014", "ntile")?;
+    let groups = positive(counts.value(first), sqlstate::INVALID_ARGUMENT_FOR_NTILE_FUNCTION, "ntile")?;
     let (size, larger) = (rows / groups, rows % groups);
     let group = |row: usize| if row < larger * (size + 1) { row / (size + 1) } else { (row - larger) / size };
     Ok(Arc::new((0..rows).map(|row| row.checked_sub(first).map(|row| group(row) as u64 + 1)).collect::<UInt64Array>()))

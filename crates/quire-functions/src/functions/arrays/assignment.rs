@@ -6,6 +6,7 @@ use arrow::array::{Array, ArrayRef, new_null_array};
 use arrow::compute::{concat, interleave};
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
+use quire_error::sqlstate;
 
 use super::items::{Made, gathered, item_bytes, list_as, result_item, same, values_as, whole};
 use crate::SqlError;
@@ -27,11 +28,11 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
 type Checked<T> = std::result::Result<T, SqlError>;
 
 fn wrong_subscripts() -> SqlError {
-    SqlError::new("2202E", "wrong number of array subscripts")
+    SqlError::new(sqlstate::ARRAY_SUBSCRIPT_ERROR, "wrong number of array subscripts")
 }
 
 fn outside() -> SqlError {
-    SqlError::new("2202E", "array subscript out of range")
+    SqlError::new(sqlstate::ARRAY_SUBSCRIPT_ERROR, "array subscript out of range")
 }
 
 fn item(call: &Call) -> Result<ArrayRef> {
@@ -40,7 +41,7 @@ fn item(call: &Call) -> Result<ArrayRef> {
     let row = |row: usize| -> Result<Made> {
         let numbers = (2..call.arrays.len()).map(|i| call.int4(i)).map(|numbers| numbers.is_valid(row).then(|| numbers.value(row)));
         let numbers: Option<Vec<i32>> = numbers.collect();
-        let null = || sql_error(SqlError::new("22004", "array subscript in assignment must not be null"));
+        let null = || sql_error(SqlError::new(sqlstate::NULL_VALUE_NOT_ALLOWED, "array subscript in assignment must not be null"));
         let places: Vec<Range<i64>> = numbers.ok_or_else(null)?.into_iter().map(|at| i64::from(at)..i64::from(at) + 1).collect();
         let (shape, old) = whole(&arrays, row).unwrap_or_else(|| (Shape::default(), arrays.lists.values().slice(0, 0)));
         if !shape.dimensions().is_empty() && shape.dimensions().len() != places.len() {
@@ -65,7 +66,7 @@ fn slice(call: &Call) -> Result<ArrayRef> {
         let places = sliced(&bounds(call, row)?, &shape).map_err(sql_error)?;
         let (wanted, new) = (places.iter().map(|place| (place.end - place.start) as usize).product(), given.lists.value(row));
         if new.len() < wanted {
-            return Err(sql_error(SqlError::new("2202E", "source array too small")));
+            return Err(sql_error(SqlError::new(sqlstate::ARRAY_SUBSCRIPT_ERROR, "source array too small")));
         }
         placed(call, (shape, &old), &places, &new.slice(0, wanted)).map(Some)
     };
@@ -79,7 +80,7 @@ fn bounds(call: &Call, row: usize) -> Result<Vec<(Option<i64>, Option<i64>)>> {
     let mut bound = |is_given: u8| -> Result<Option<i64>> {
         let Some(at) = (if is_given == b'-' { None } else { given.next() }) else { return Ok(None) };
         let numbers = call.int4(at);
-        let null = || sql_error(SqlError::new("22004", "array subscript in assignment must not be null"));
+        let null = || sql_error(SqlError::new(sqlstate::NULL_VALUE_NOT_ALLOWED, "array subscript in assignment must not be null"));
         numbers.is_valid(row).then(|| Some(numbers.value(row).into())).ok_or_else(null)
     };
     call.text(2).value(row).as_bytes().chunks(2).map(|pair| Ok((bound(pair[0])?, bound(pair[1])?))).collect()
@@ -89,7 +90,7 @@ fn bounds(call: &Call, row: usize) -> Result<Vec<(Option<i64>, Option<i64>)>> {
 fn sliced(bounds: &[(Option<i64>, Option<i64>)], shape: &Shape) -> Checked<Vec<Range<i64>>> {
     let dimensions = shape.dimensions();
     if dimensions.is_empty() && bounds.iter().any(|(lower, upper)| lower.is_none() || upper.is_none()) {
-        let error = SqlError::new("2202E", "array slice subscript must provide both boundaries");
+        let error = SqlError::new(sqlstate::ARRAY_SUBSCRIPT_ERROR, "array slice subscript must provide both boundaries");
         return Err(error.with_detail("When assigning to a slice of an empty array value, slice boundaries must be fully specified."));
     }
     if !dimensions.is_empty() && dimensions.len() < bounds.len() {
@@ -101,7 +102,7 @@ fn sliced(bounds: &[(Option<i64>, Option<i64>)], shape: &Shape) -> Checked<Vec<R
     for (place, (lower, upper)) in places.iter_mut().zip(bounds) {
         *place = lower.unwrap_or(place.start)..upper.map_or(place.end, |upper| upper + 1);
         if place.start >= place.end {
-            return Err(SqlError::new("2202E", "upper bound cannot be less than lower bound"));
+            return Err(SqlError::new(sqlstate::ARRAY_SUBSCRIPT_ERROR, "upper bound cannot be less than lower bound"));
         }
     }
     Ok(places)

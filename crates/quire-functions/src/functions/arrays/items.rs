@@ -8,6 +8,7 @@ use arrow::compute::concat;
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::Result;
 use datafusion::logical_expr::ReturnFieldArgs;
+use quire_error::sqlstate;
 use quire_types::{SqlType, is_range};
 
 use crate::functions::base::native::{Call, is_decimal, is_text, no_function_of, plain, sql_error};
@@ -186,7 +187,9 @@ pub(crate) fn gathered(call: &Call, item: &DataType, rows: Vec<Made>) -> Result<
         call.room.take(bytes).map_err(sql_error)?;
     }
     if lengths.iter().sum::<usize>() > i32::MAX as usize {
-        return Err(sql_error(SqlError::new("53200", "out of memory").with_detail("The arrays of one batch have too many items.")));
+        return Err(sql_error(
+            SqlError::new(sqlstate::OUT_OF_MEMORY, "out of memory").with_detail("The arrays of one batch have too many items."),
+        ));
     }
     let valid: NullBuffer = rows.iter().map(Option::is_some).collect();
     let parts: Vec<&dyn Array> = rows.iter().flatten().map(|(_, items)| items.as_ref()).collect();

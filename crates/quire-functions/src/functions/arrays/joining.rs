@@ -4,6 +4,7 @@ use arrow::array::{Array, ArrayRef};
 use arrow::compute::concat;
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
+use quire_error::sqlstate;
 
 use super::items::{Made, gathered, item_then_list, list_as, list_then_item, listed, result_item, two_lists, values_as, whole};
 use crate::SqlError;
@@ -58,10 +59,10 @@ fn with_item(arrays: &Arrays, row: usize, joined: impl Fn(&ArrayRef) -> Result<A
         [dimension] => {
             let items = joined(&arrays.lists.value(row))?;
             let shape = Shape::new(&[Dimension { length: items.len() as i32, ..*dimension }]);
-            let shape = shape.map_err(|_| sql_error(SqlError::new("22003", "integer out of range")))?;
+            let shape = shape.map_err(|_| sql_error(SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "integer out of range")))?;
             Ok(Some((shape, items)))
         }
-        _ => Err(sql_error(SqlError::new("22000", "argument must be empty or one-dimensional array"))),
+        _ => Err(sql_error(SqlError::new(sqlstate::DATA_EXCEPTION, "argument must be empty or one-dimensional array"))),
     }
 }
 
@@ -88,7 +89,8 @@ fn cat(call: &Call) -> Result<ArrayRef> {
 
 /// Two arrays one after the other, or one as a further item of the other, which has one dimension more.
 fn joined_shape(one: &[Dimension], other: &[Dimension]) -> std::result::Result<Shape, SqlError> {
-    let refused = |detail: String| Err(SqlError::new("2202E", "cannot concatenate incompatible arrays").with_detail(detail));
+    let refused =
+        |detail: String| Err(SqlError::new(sqlstate::ARRAY_SUBSCRIPT_ERROR, "cannot concatenate incompatible arrays").with_detail(detail));
     let (outer, inner) = if one.len() >= other.len() { (one, other) } else { (other, one) };
     let (mut joined, more) = match outer.len() - inner.len() {
         0 if outer[1..] != inner[1..] => {

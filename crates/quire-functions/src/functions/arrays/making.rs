@@ -8,6 +8,7 @@ use arrow::compute::{concat, interleave, take};
 use arrow::datatypes::{DataType, Field, Int32Type};
 use datafusion::common::Result;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
+use quire_error::sqlstate;
 
 use super::items::{Made, arrays_of, gathered, item_bytes, list_as, list_of, listed, requested_items, result_item, same, values_as};
 use crate::SqlError;
@@ -61,7 +62,8 @@ fn elements(call: &Call) -> Result<ArrayRef> {
 fn stacked(call: &Call) -> Result<ArrayRef> {
     let item = result_item(call);
     let columns = (0..call.arrays.len()).map(|i| list_as(call, i, &item)).collect::<Result<Vec<_>>>()?;
-    let uneven = || SqlError::new("2202E", "multidimensional arrays must have array expressions with matching dimensions");
+    let uneven =
+        || SqlError::new(sqlstate::ARRAY_SUBSCRIPT_ERROR, "multidimensional arrays must have array expressions with matching dimensions");
     let row = |row: usize| -> Result<Made> {
         let shapes: Vec<Shape> = columns.iter().map(|column| column.shape(row)).collect();
         if shapes.iter().all(|shape| shape.items() == 0) {
@@ -108,16 +110,16 @@ fn fill(call: &Call) -> Result<ArrayRef> {
 /// What the two arrays of numbers say: how long the dimensions are, and with what they begin.
 fn filled_shape(lengths: &Arrays, firsts: Option<&Arrays>, row: usize) -> std::result::Result<Shape, SqlError> {
     if lengths.lists.is_null(row) || firsts.is_some_and(|firsts| firsts.lists.is_null(row)) {
-        return Err(SqlError::new("22004", "dimension array or low bound array cannot be null"));
+        return Err(SqlError::new(sqlstate::NULL_VALUE_NOT_ALLOWED, "dimension array or low bound array cannot be null"));
     }
-    let wrong = |detail: &str| SqlError::new("2202E", "wrong number of array subscripts").with_detail(detail);
+    let wrong = |detail: &str| SqlError::new(sqlstate::ARRAY_SUBSCRIPT_ERROR, "wrong number of array subscripts").with_detail(detail);
     let numbers = |arrays: &Arrays| {
         if arrays.shape(row).dimensions().len() > 1 {
             return Err(wrong("Dimension array must be one dimensional."));
         }
         let numbers = arrays.lists.value(row);
         if numbers.null_count() > 0 {
-            return Err(SqlError::new("22004", "dimension values cannot be null"));
+            return Err(SqlError::new(sqlstate::NULL_VALUE_NOT_ALLOWED, "dimension values cannot be null"));
         }
         Ok(numbers.as_primitive::<Int32Type>().values().to_vec())
     };
@@ -144,7 +146,10 @@ fn trim(call: &Call) -> Result<ArrayRef> {
         let length = shape.dimensions().first().map_or(0, |dimension| dimension.length);
         let cut = Some(counts.value(row)).filter(|cut| (0..=length).contains(cut));
         let Some(cut) = cut else {
-            return Err(sql_error(SqlError::new("2202E", format!("number of elements to trim must be between 0 and {length}"))));
+            return Err(sql_error(SqlError::new(
+                sqlstate::ARRAY_SUBSCRIPT_ERROR,
+                format!("number of elements to trim must be between 0 and {length}"),
+            )));
         };
         let mut left: Vec<Dimension> = shape.dimensions().iter().map(|dimension| Dimension { first: 1, ..*dimension }).collect();
         left.iter_mut().take(1).for_each(|dimension| dimension.length -= cut);

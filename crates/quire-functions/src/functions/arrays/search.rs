@@ -9,6 +9,7 @@ use arrow::datatypes::{DataType, Field};
 use datafusion::common::Result;
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::ScalarUDF;
+use quire_error::sqlstate;
 use quire_types::{SqlType, is_range};
 
 use super::items::{
@@ -53,7 +54,7 @@ fn first_of(arrays: &Arrays, row: usize, doing: &str) -> Result<i32> {
     match arrays.shape(row).dimensions() {
         [] => Ok(1),
         [dimension] => Ok(dimension.first),
-        _ => Err(sql_error(SqlError::new("0A000", format!("{doing} multidimensional arrays is not supported")))),
+        _ => Err(sql_error(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("{doing} multidimensional arrays is not supported")))),
     }
 }
 
@@ -71,7 +72,7 @@ fn position(call: &Call) -> Result<ArrayRef> {
         let first = first_of(&arrays, row, "searching for elements in")?;
         let start = match starts {
             Some(starts) if starts.is_null(row) => {
-                return Err(sql_error(SqlError::new("22004", "initial position must not be null")));
+                return Err(sql_error(SqlError::new(sqlstate::NULL_VALUE_NOT_ALLOWED, "initial position must not be null")));
             }
             Some(starts) => usize::try_from(i64::from(starts.value(row)) - i64::from(first)).unwrap_or(0),
             None => 0,
@@ -112,10 +113,10 @@ pub(crate) fn reached(call: &Call) -> Result<ArrayRef> {
         }
         let thresholds = canonical_array(&arrays.lists.value(row));
         if arrays.shape(row).dimensions().len() > 1 {
-            return Err(sql_error(SqlError::new("2202E", "thresholds must be one-dimensional array")));
+            return Err(sql_error(SqlError::new(sqlstate::ARRAY_SUBSCRIPT_ERROR, "thresholds must be one-dimensional array")));
         }
         if thresholds.null_count() > 0 {
-            return Err(sql_error(SqlError::new("22004", "thresholds array must not contain NULLs")));
+            return Err(sql_error(SqlError::new(sqlstate::NULL_VALUE_NOT_ALLOWED, "thresholds array must not contain NULLs")));
         }
         let compare = make_comparator(&thresholds, &values, SortOptions::default())?;
         let places: Vec<usize> = (0..thresholds.len()).collect();
@@ -186,7 +187,7 @@ fn no_operator(call: &Call) -> DataFusionError {
     let item = item_of(call.fields[2].data_type()).map_or_else(|| name(&call.fields[2]), shown_type);
     let message = format!("operator does not exist: {} {op} {item}", name(&call.fields[1]));
     let hint = "No operator matches the given name and argument types. You might need to add explicit type casts.";
-    sql_error(SqlError::new("42883", message).with_hint(hint))
+    sql_error(SqlError::new(sqlstate::UNDEFINED_FUNCTION, message).with_hint(hint))
 }
 
 /// `x op ANY (array)` and `x op ALL (array)`, where NULL may make the answer unknown.

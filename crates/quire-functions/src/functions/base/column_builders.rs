@@ -15,6 +15,7 @@ use arrow::datatypes::{
     Int64Type, IntervalMonthDayNano, IntervalMonthDayNanoType, Time64MicrosecondType, TimestampMicrosecondType,
 };
 use datafusion::common::Result;
+use quire_error::sqlstate;
 use quire_kit::cancel;
 use quire_types::SqlType;
 
@@ -140,7 +141,7 @@ pub(crate) fn numerics(call: &Call, rows: impl Iterator<Item = Row<i128>>) -> Re
     const BEYOND: u128 = 10u128.pow(38);
     let values = primitives::<Decimal128Type>(rows)?;
     if values.values().iter().any(|v| v.unsigned_abs() >= BEYOND) {
-        return Err(sql_error(SqlError::new("22003", "value overflows numeric format")));
+        return Err(sql_error(SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "value overflows numeric format")));
     }
     Ok(Arc::new(values.with_data_type(call.returns.data_type().clone())))
 }

@@ -8,6 +8,7 @@ use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::{ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility};
+use quire_error::sqlstate;
 use quire_types::{SqlType, bytes_of, concatenated, has_views_within, with_few_buffers, with_own_items};
 
 use super::call_name::call_name;
@@ -175,7 +176,7 @@ pub(crate) fn no_function_of(name: &str, given: &[FieldRef]) -> DataFusionError 
 
 fn missing(name: &str, types: Vec<String>) -> DataFusionError {
     sql_error(
-        SqlError::new("42883", format!("function {name}({}) does not exist", types.join(", ")))
+        SqlError::new(sqlstate::UNDEFINED_FUNCTION, format!("function {name}({}) does not exist", types.join(", ")))
             .with_hint("No function matches the given name and argument types. You might need to add explicit type casts."),
     )
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use datafusion::config::ConfigOptions;
 use datafusion::error::DataFusionError;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool, MemoryReservation};
+use quire_error::sqlstate;
 
 use super::session_config::in_configuration;
 use crate::SqlError;
@@ -17,12 +18,14 @@ const STEP_BYTES: usize = 1 << 20;
 /// Bytes of a value that is to be made: 54000 when they are too many.
 #[inline]
 pub(crate) fn requested(bytes: Option<usize>) -> Result<usize, SqlError> {
-    bytes.filter(|bytes| *bytes <= VALUE_BYTES_MAX).ok_or_else(|| SqlError::new("54000", "requested length too large"))
+    bytes
+        .filter(|bytes| *bytes <= VALUE_BYTES_MAX)
+        .ok_or_else(|| SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, "requested length too large"))
 }
 
 /// 54000, for a text of so many bytes that would be so many longer.
 pub(crate) fn cannot_enlarge(bytes: usize, more: usize) -> SqlError {
-    SqlError::new("54000", "out of memory")
+    SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, "out of memory")
         .with_detail(format!("Cannot enlarge string buffer containing {bytes} bytes by {more} more bytes."))
 }
 
@@ -162,7 +165,7 @@ fn no_room(error: DataFusionError) -> SqlError {
         DataFusionError::ResourcesExhausted(message) => message.clone(),
         other => other.to_string(),
     };
-    SqlError::new("53200", "out of memory").with_detail(message).with_hint("Raise --memory-limit, or ask for less at once.")
+    SqlError::new(sqlstate::OUT_OF_MEMORY, "out of memory").with_detail(message).with_hint("Raise --memory-limit, or ask for less at once.")
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use datafusion::common::Result;
 use datafusion::functions_aggregate::bit_and_or_xor::{bit_and_udaf, bit_or_udaf, bit_xor_udaf};
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, ScalarUDF, Signature, Volatility};
+use quire_error::sqlstate;
 use quire_types::SqlType;
 
 use crate::SqlError;
@@ -93,7 +94,7 @@ pub(crate) fn set_bit() -> Form {
         call.texts(each3(call.text(0), call.int4(1), call.int4(2), |bits, at, new| {
             let at = place(bits, at)?;
             if !(0..=1).contains(&new) {
-                return Err(SqlError::new("22023", "new bit must be 0 or 1"));
+                return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "new bit must be 0 or 1"));
             }
             Ok(Some(format!("{}{new}{}", &bits[..at], &bits[at + 1..])))
         }))
@@ -103,12 +104,12 @@ pub(crate) fn set_bit() -> Form {
 fn place(bits: &str, at: i32) -> std::result::Result<usize, SqlError> {
     let last = bits.len() as i64 - 1;
     let place = usize::try_from(at).ok().filter(|at| *at < bits.len());
-    place.ok_or_else(|| SqlError::new("2202E", format!("bit index {at} out of valid range (0..{last})")))
+    place.ok_or_else(|| SqlError::new(sqlstate::ARRAY_SUBSCRIPT_ERROR, format!("bit index {at} out of valid range (0..{last})")))
 }
 
 fn joined(one: &str, other: &str, operation: &str) -> Row<String> {
     if one.len() != other.len() {
-        return Err(SqlError::new("22026", format!("cannot {operation} bit strings of different sizes")));
+        return Err(SqlError::new(sqlstate::STRING_DATA_LENGTH_MISMATCH, format!("cannot {operation} bit strings of different sizes")));
     }
     let digit = |(one, other): (u8, u8)| {
         let bit = match operation {
@@ -230,7 +231,7 @@ impl Fold for JoinedBits {
         rows.each(values.nulls(), |found, row| {
             let bits = values.value(row);
             if !bits.bytes().all(|digit| matches!(digit, b'0' | b'1')) {
-                return Err(sql_error(SqlError::new("42883", "bits are joined, and no text")));
+                return Err(sql_error(SqlError::new(sqlstate::UNDEFINED_FUNCTION, "bits are joined, and no text")));
             }
             *found = match found.take() {
                 None => Some(bits.to_string()),

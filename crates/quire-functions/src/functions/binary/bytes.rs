@@ -6,6 +6,7 @@ use base64::engine::general_purpose::STANDARD;
 use datafusion::common::Result;
 use datafusion::logical_expr::{ScalarUDF, Volatility};
 use md5::Digest;
+use quire_error::sqlstate;
 use quire_types::SqlType;
 
 use super::bits;
@@ -106,7 +107,10 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
                     utf8(name)?;
                     std::str::from_utf8(bytes).map(|text| Some(text.to_string())).map_err(|e| {
                         let bad: Vec<String> = bytes[e.valid_up_to()..].iter().take(2).map(|b| format!("0x{b:02x}")).collect();
-                        SqlError::new("22021", format!("invalid byte sequence for encoding \"UTF8\": {}", bad.join(" ")))
+                        SqlError::new(
+                            sqlstate::CHARACTER_NOT_IN_REPERTOIRE,
+                            format!("invalid byte sequence for encoding \"UTF8\": {}", bad.join(" ")),
+                        )
                     })
                 }))
             })],
@@ -156,7 +160,7 @@ fn sent(call: &Call, ty: SqlType) -> Result<ArrayRef> {
 /// As pgcrypto has it.
 fn random(length: i32) -> Row<Vec<u8>> {
     let length = usize::try_from(length).ok().filter(|length| (1..=1024).contains(length));
-    let length = length.ok_or_else(|| SqlError::new("39000", "Length not in range"))?;
+    let length = length.ok_or_else(|| SqlError::new(sqlstate::EXTERNAL_ROUTINE_INVOCATION_EXCEPTION, "Length not in range"))?;
     let mut bytes = vec![0; length];
     quire_kit::random::fill(&mut bytes);
     Ok(Some(bytes))
@@ -171,7 +175,7 @@ fn digest(bytes: &[u8], name: &str) -> std::result::Result<Vec<u8>, SqlError> {
         "sha256" => sha2::Sha256::digest(bytes).to_vec(),
         "sha384" => sha2::Sha384::digest(bytes).to_vec(),
         "sha512" => sha2::Sha512::digest(bytes).to_vec(),
-        _ => return Err(SqlError::new("22023", format!("Cannot use \"{name}\": No such hash algorithm"))),
+        _ => return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("Cannot use \"{name}\": No such hash algorithm"))),
     })
 }
 
@@ -196,7 +200,7 @@ fn set_bit(call: &Call) -> Result<ArrayRef> {
     call.blobs(each3(call.bytes(0), call.int8(1), call.int4(2), |bytes, at, new| {
         let at = index(at, bytes.len() * 8)?;
         if !(0..=1).contains(&new) {
-            return Err(SqlError::new("22023", "new bit must be 0 or 1"));
+            return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "new bit must be 0 or 1"));
         }
         let mut out = bytes.to_vec();
         out[at / 8] = out[at / 8] & !(1 << (at % 8)) | (new as u8) << (at % 8);
@@ -208,7 +212,7 @@ fn index(at: i64, length: usize) -> std::result::Result<usize, SqlError> {
     usize::try_from(at)
         .ok()
         .filter(|at| *at < length)
-        .ok_or_else(|| SqlError::new("2202E", format!("index {at} out of valid range, 0..{}", length as i64 - 1)))
+        .ok_or_else(|| SqlError::new(sqlstate::ARRAY_SUBSCRIPT_ERROR, format!("index {at} out of valid range, 0..{}", length as i64 - 1)))
 }
 
 /// Text is UTF-8 throughout, so the only other encodings that are known are those that are a part of it.
@@ -216,12 +220,12 @@ fn utf8(name: &str) -> std::result::Result<(), SqlError> {
     let plain: String = name.chars().filter(char::is_ascii_alphanumeric).collect::<String>().to_ascii_lowercase();
     match plain.as_str() {
         "utf8" | "unicode" => Ok(()),
-        _ => Err(SqlError::new("0A000", format!("conversion between {name} and UTF8 is not supported"))),
+        _ => Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("conversion between {name} and UTF8 is not supported"))),
     }
 }
 
 fn unknown_format(format: &str) -> SqlError {
-    SqlError::new("22023", format!("unrecognized encoding: \"{format}\""))
+    SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("unrecognized encoding: \"{format}\""))
 }
 
 fn encoded(bytes: &[u8], format: &str) -> std::result::Result<String, SqlError> {
@@ -232,7 +236,7 @@ fn encoded(bytes: &[u8], format: &str) -> std::result::Result<String, SqlError> 
         _ => bytes.len() * 2,
     };
     if most > VALUE_BYTES_MAX {
-        return Err(SqlError::new("54000", "result of encoding conversion is too large"));
+        return Err(SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, "result of encoding conversion is too large"));
     }
     match name.as_str() {
         "hex" => Ok(hex::encode(bytes)),
@@ -262,18 +266,22 @@ fn decoded(text: &str, format: &str) -> std::result::Result<Vec<u8>, SqlError> {
         "hex" => {
             let digits: String = text.chars().filter(|c| blanks(*c)).collect();
             if let Some(bad) = digits.chars().find(|c| !c.is_ascii_hexdigit()) {
-                return Err(SqlError::new("22023", format!("invalid hexadecimal digit: \"{bad}\"")));
+                return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("invalid hexadecimal digit: \"{bad}\"")));
             }
-            hex::decode(digits).map_err(|_| SqlError::new("22023", "invalid hexadecimal data: odd number of digits"))
+            hex::decode(digits)
+                .map_err(|_| SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "invalid hexadecimal data: odd number of digits"))
         }
         "base64" => {
             let plain: String = text.chars().filter(|c| blanks(*c)).collect();
             STANDARD.decode(&plain).map_err(|e| match e {
                 base64::DecodeError::InvalidByte(at, _) => {
                     let bad = plain[plain.floor_char_boundary(at)..].chars().next().unwrap_or('=');
-                    SqlError::new("22023", format!("invalid symbol \"{bad}\" found while decoding base64 sequence"))
+                    SqlError::new(
+                        sqlstate::INVALID_PARAMETER_VALUE,
+                        format!("invalid symbol \"{bad}\" found while decoding base64 sequence"),
+                    )
                 }
-                _ => SqlError::new("22023", "invalid base64 end sequence")
+                _ => SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "invalid base64 end sequence")
                     .with_hint("Input data is missing padding, is truncated, or is otherwise corrupted."),
             })
         }
@@ -294,7 +302,8 @@ fn unescaped(text: &[u8]) -> std::result::Result<Vec<u8>, SqlError> {
             }
             (b'\\', _) => {
                 let digits = octal(1, b'3').zip(octal(2, b'7')).zip(octal(3, b'7'));
-                let ((a, b), c) = digits.ok_or_else(|| SqlError::new("22P02", "invalid input syntax for type bytea"))?;
+                let ((a, b), c) =
+                    digits.ok_or_else(|| SqlError::new(sqlstate::INVALID_TEXT_REPRESENTATION, "invalid input syntax for type bytea"))?;
                 out.push((a * 64 + b * 8 + c) as u8);
                 at += 4;
             }

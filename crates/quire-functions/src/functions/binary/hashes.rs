@@ -1,6 +1,7 @@
 //! `hashtext` and `hashtextextended`, by which people make keys of advisory locks and partitions: PostgreSQL's own hash, number for number.
 
 use datafusion::logical_expr::ScalarUDF;
+use quire_error::sqlstate;
 
 use crate::SqlError;
 use crate::functions::base::column_builders::{Row, bools, int4s, int8s};
@@ -32,7 +33,7 @@ pub const IN_SAMPLE: &str = "quire_in_sample";
 
 fn in_sample(percent: f64, place: i64) -> Row<bool> {
     if !(0.0..=100.0).contains(&percent) {
-        return Err(SqlError::new("2202H", "sample percentage must be between 0 and 100"));
+        return Err(SqlError::new(sqlstate::INVALID_TABLESAMPLE_ARGUMENT, "sample percentage must be between 0 and 100"));
     }
     Ok(Some((place as f64) < percent / 100.0 * 2f64.powi(32)))
 }

@@ -4,6 +4,7 @@ use base64::Engine as _;
 use base64::alphabet::BCRYPT;
 use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
 use datafusion::logical_expr::{ScalarUDF, Volatility};
+use quire_error::sqlstate;
 
 use crate::SqlError;
 use crate::functions::base::overloads::{Function, Gives, Kind, each1, each2, form};
@@ -45,7 +46,7 @@ fn checked_cost(cost: u32) -> Result<u32, SqlError> {
     match cost {
         4..=COST_MAX => Ok(cost),
         17..=31 => Err(SqlError::unsupported(format!("more than {COST_MAX} rounds of bf"))),
-        _ => Err(SqlError::new("22023", "gen_salt: Incorrect number of rounds")),
+        _ => Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "gen_salt: Incorrect number of rounds")),
     }
 }
 
@@ -53,7 +54,7 @@ fn new_salt(name: &str, cost: i32) -> Result<String, SqlError> {
     match name.to_ascii_lowercase().as_str() {
         "bf" => {}
         "md5" | "des" | "xdes" => return Err(not_supported(name)),
-        _ => return Err(SqlError::new("22023", "gen_salt: Unknown salt algorithm")),
+        _ => return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "gen_salt: Unknown salt algorithm")),
     }
     let cost = checked_cost(u32::try_from(cost).unwrap_or_default())?;
     let salt = BASE_64.encode(quire_kit::random::u128().to_be_bytes());
@@ -62,7 +63,7 @@ fn new_salt(name: &str, cost: i32) -> Result<String, SqlError> {
 
 fn hashed(password: &str, salt: &str) -> Result<String, SqlError> {
     quire_kit::cancel::checkpoint();
-    let invalid = || SqlError::new("22023", "invalid salt");
+    let invalid = || SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "invalid salt");
     let Some((cost, rest)) = salt.strip_prefix(PREFIX).and_then(|rest| rest.split_once('$')) else {
         return Err(if salt.is_empty() { invalid() } else { not_supported("of this salt") });
     };

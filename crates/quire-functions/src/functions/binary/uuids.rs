@@ -4,6 +4,7 @@ use arrow::array::ArrayRef;
 use datafusion::common::Result;
 use datafusion::logical_expr::{ScalarUDF, Volatility};
 use md5::{Digest, Md5};
+use quire_error::sqlstate;
 use sha1::Sha1;
 use uuid::{Builder, Bytes, Uuid};
 
@@ -53,7 +54,8 @@ fn of_now() -> Uuid {
 /// The hash of a name in a name space, which is a UUID too.
 fn in_space(call: &Call, hashed: fn(&[u8]) -> Builder) -> Result<ArrayRef> {
     call.texts(each2(call.text(0), call.text(1), |space, name| {
-        let space = Uuid::try_parse(space).map_err(|e| SqlError::new("22P02", format!("invalid input syntax for type uuid: {e}")))?;
+        let space = Uuid::try_parse(space)
+            .map_err(|e| SqlError::new(sqlstate::INVALID_TEXT_REPRESENTATION, format!("invalid input syntax for type uuid: {e}")))?;
         Ok(Some(hashed(&[space.as_bytes(), name.as_bytes()].concat()).into_uuid().hyphenated().to_string()))
     }))
 }

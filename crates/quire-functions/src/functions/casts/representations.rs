@@ -6,6 +6,7 @@ use arrow::array::{Array, ArrayRef, AsArray, Int32Array, StringViewArray, Struct
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::{Result, plan_err};
 use datafusion::logical_expr::ScalarUDF;
+use quire_error::sqlstate;
 use quire_types::{FIELD_CATALOG_TYPE, SqlType, is_range};
 
 use crate::functions::base::native::{Call, sql_error};
@@ -74,7 +75,10 @@ fn represent(array: &ArrayRef, from: &Field, to: &Field, call: &Call) -> Result<
             };
             let rows = rows.as_struct();
             if rows.num_columns() != fields.len() {
-                return Err(sql_error(ValueError::new("42804", "records with different numbers of columns cannot stand in one column")));
+                return Err(sql_error(ValueError::new(
+                    sqlstate::DATATYPE_MISMATCH,
+                    "records with different numbers of columns cannot stand in one column",
+                )));
             }
             let columns = rows.columns().iter().zip(rows.fields()).zip(fields);
             let columns = columns.map(|((column, from), to)| represent(column, from, to, call)).collect::<Result<_>>()?;
@@ -102,7 +106,7 @@ fn chars_of_codes(call: &Call) -> Result<ArrayRef> {
         0 => Ok(String::new()),
         1..=127 => Ok(char::from(code as u8).to_string()),
         -128..=-1 => Ok(format!("\\{:03o}", code as u8)),
-        _ => Err(ValueError::new("22003", "\"char\" out of range")),
+        _ => Err(ValueError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "\"char\" out of range")),
     };
     call.texts(call.int4(0).iter().map(|code| Ok(code.map(text).transpose()?)))
 }

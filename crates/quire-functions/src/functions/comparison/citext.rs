@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, StringViewArray, StringViewBuilder};
 use datafusion::logical_expr::ScalarUDF;
+use quire_error::sqlstate;
 use regex::{NoExpand, Regex};
 
 use crate::SqlError;
@@ -49,5 +50,6 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
 /// Matches each character of the text in its lower and in its upper case, as `~*` does.
 fn anywhere(text: &str) -> std::result::Result<Regex, SqlError> {
     let cases = |letter| format!(r"[\x{{{:X}}}\x{{{:X}}}]", u32::from(lower_letter(letter)), u32::from(upper_letter(letter)));
-    Regex::new(&text.chars().map(cases).collect::<String>()).map_err(|error| SqlError::new("2201B", error.to_string()))
+    Regex::new(&text.chars().map(cases).collect::<String>())
+        .map_err(|error| SqlError::new(sqlstate::INVALID_REGULAR_EXPRESSION, error.to_string()))
 }

@@ -8,6 +8,7 @@ use arrow::compute::cast;
 use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::Result;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
+use quire_error::sqlstate;
 use quire_types::{SqlType, TypeId};
 
 use crate::SqlError;
@@ -38,7 +39,7 @@ pub(crate) fn places_of(values: &ArrayRef, id: TypeId, home: &TimeContext<'_>) -
 
 /// What is no value of the type: a constant in quotes beside enums, as in a UNION.
 pub(crate) fn none_of(value: &str) -> SqlError {
-    SqlError::new("22P02", format!("invalid input value for enum: \"{value}\""))
+    SqlError::new(sqlstate::INVALID_TEXT_REPRESENTATION, format!("invalid input value for enum: \"{value}\""))
 }
 
 /// The enum that a call is about: of the first argument that is one.
@@ -46,7 +47,10 @@ fn enum_of(fields: &[FieldRef]) -> Result<TypeId> {
     let id = fields.iter().find_map(|field| if let Some(SqlType::Enum(id)) = SqlType::of_field(field) { Some(id) } else { None });
     id.ok_or_else(|| {
         let hint = "Cast a NULL to the type: enum_range(NULL::mood).";
-        sql_error(SqlError::new("42804", "could not determine polymorphic type because input has type unknown").with_hint(hint))
+        sql_error(
+            SqlError::new(sqlstate::DATATYPE_MISMATCH, "could not determine polymorphic type because input has type unknown")
+                .with_hint(hint),
+        )
     })
 }
 
@@ -65,7 +69,9 @@ fn labels<'a>(call: &'a Call<'_>) -> Result<&'a [String]> {
 
 fn each_row(call: &Call, of: impl Fn(&[String]) -> Option<&String>) -> Result<ArrayRef> {
     let labels = labels(call)?;
-    let Some(label) = of(labels) else { return Err(sql_error(SqlError::new("55000", "the enum contains no values"))) };
+    let Some(label) = of(labels) else {
+        return Err(sql_error(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, "the enum contains no values")));
+    };
     Ok(Arc::new(StringViewArray::from_iter_values(std::iter::repeat_n(label, call.rows))))
 }
 

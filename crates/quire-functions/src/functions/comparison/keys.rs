@@ -8,6 +8,7 @@ use arrow::datatypes::{Field, Int32Type};
 use arrow::row::{RowConverter, SortField};
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
+use quire_error::sqlstate;
 use quire_types::{SqlType, is_range};
 
 use super::canonical::as_compared;
@@ -55,7 +56,10 @@ pub(crate) fn keys(array: &ArrayRef, field: &Field, home: Option<&TimeContext<'_
         (Some(ty), _) if ty.has_keys() => Ok(compared_keys(array, ty)),
         (Some(SqlType::Json), Some(session)) if !session.style().strict_sql => as_compared(array),
         (Some(ty @ (SqlType::Json | SqlType::Jsonpath | SqlType::Lquery | SqlType::Ltxtquery | SqlType::Figure(_))), Some(_)) => {
-            Err(sql_error(SqlError::new("42883", format!("could not identify a comparison function for type {}", ty.name()))))
+            Err(sql_error(SqlError::new(
+                sqlstate::UNDEFINED_FUNCTION,
+                format!("could not identify a comparison function for type {}", ty.name()),
+            )))
         }
         _ => as_compared(array),
     }

@@ -1,6 +1,7 @@
 //! The calendar that functions of dates and times share: a moment taken apart, units by name, and moments moved by intervals.
 
 use arrow::datatypes::IntervalMonthDayNano;
+use quire_error::sqlstate;
 use quire_types::SqlType;
 
 use crate::SqlError;
@@ -70,13 +71,15 @@ impl Unit {
 
     /// A unit by name, for a value of this type: 22023 when there is none.
     pub(crate) fn named(text: &str, ty: &str) -> Result<Unit, SqlError> {
-        Unit::parse(text).ok_or_else(|| SqlError::new("22023", format!("unit \"{}\" not recognized for type {ty}", text.to_lowercase())))
+        Unit::parse(text).ok_or_else(|| {
+            SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("unit \"{}\" not recognized for type {ty}", text.to_lowercase()))
+        })
     }
 }
 
 /// 0A000.
 pub(crate) fn unit_not_supported(text: &str, ty: &str) -> SqlError {
-    SqlError::new("0A000", format!("unit \"{}\" not supported for type {ty}", text.to_lowercase()))
+    SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("unit \"{}\" not supported for type {ty}", text.to_lowercase()))
 }
 
 /// A local moment taken apart.
@@ -153,12 +156,12 @@ pub(crate) fn is_infinite_date(days: i32) -> bool {
 /// 22008.
 pub(crate) fn out_of_range(ty: SqlType) -> SqlError {
     let name = if matches!(ty, SqlType::Timestamp | SqlType::Timestamptz) { "timestamp".to_string() } else { ty.name() };
-    SqlError::new("22008", format!("{name} out of range"))
+    SqlError::new(sqlstate::DATETIME_FIELD_OVERFLOW, format!("{name} out of range"))
 }
 
 /// 22023.
 pub(crate) fn unknown_zone(zone: &str) -> SqlError {
-    SqlError::new("22023", format!("time zone \"{zone}\" not recognized"))
+    SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("time zone \"{zone}\" not recognized"))
 }
 
 /// A zone as AT TIME ZONE takes it, in a form that conversions understand: a bare offset counts west of Greenwich, by POSIX.

@@ -6,6 +6,7 @@ use arrow::array::{ArrayRef, AsArray, TimestampMicrosecondArray};
 use arrow::datatypes::TimestampMicrosecondType;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{ColumnarValue, ScalarUDF};
+use quire_error::sqlstate;
 use quire_types::SqlType;
 
 use super::calendar::{DAY, JULIAN_EPOCH, add_interval, is_infinite_date, out_of_range};
@@ -53,7 +54,7 @@ pub(crate) fn between() -> Form {
     form(&[Date, Date], Gives::Is(Int4), |call| {
         int4s(each2(call.date(0), call.date(1), |later, earlier| {
             if is_infinite_date(later) || is_infinite_date(earlier) {
-                return Err(SqlError::new("22008", "cannot subtract infinite dates"));
+                return Err(SqlError::new(sqlstate::DATETIME_FIELD_OVERFLOW, "cannot subtract infinite dates"));
             }
             later.checked_sub(earlier).map(Some).ok_or_else(|| out_of_range(SqlType::Date))
         }))

@@ -6,6 +6,7 @@ use arrow::array::{ArrayRef, AsArray, Decimal128Array, IntervalMonthDayNanoArray
 use arrow::datatypes::{DataType, Float64Type, IntervalMonthDayNano, IntervalMonthDayNanoType, IntervalUnit};
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
+use quire_error::sqlstate;
 
 use crate::SqlError;
 use crate::functions::base::native::{Native, plain, sql_error};
@@ -45,7 +46,7 @@ pub(crate) fn times(span: IntervalMonthDayNano, number: f64) -> Option<IntervalM
 pub(crate) fn divide(spans: &ArrayRef, numbers: &ArrayRef) -> Result<ArrayRef> {
     let zero = numbers.as_primitive::<Float64Type>().iter().zip(spans.as_primitive::<IntervalMonthDayNanoType>());
     if zero.flat_map(|(n, s)| n.zip(s)).any(|(n, _)| n == 0.0) {
-        return Err(sql_error(SqlError::new("22012", "division by zero")));
+        return Err(sql_error(SqlError::new(sqlstate::DIVISION_BY_ZERO, "division by zero")));
     }
     each(spans, numbers, |span, number| scale(span, |part| part / number))
 }
@@ -55,7 +56,7 @@ fn each(spans: &ArrayRef, numbers: &ArrayRef, one: impl Fn(IntervalMonthDayNano,
     let out = pairs.map(|(span, number)| match span.zip(number) {
         Some((span, number)) => {
             let value = one(span, number);
-            value.map(Some).ok_or_else(|| sql_error(SqlError::new("22008", "interval out of range")))
+            value.map(Some).ok_or_else(|| sql_error(SqlError::new(sqlstate::DATETIME_FIELD_OVERFLOW, "interval out of range")))
         }
         None => Ok(None),
     });

@@ -16,6 +16,7 @@ use datafusion::logical_expr::{Expr, ScalarUDF, TableType, Volatility};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::memory::{LazyBatchGenerator, LazyMemoryExec};
 use parking_lot::RwLock;
+use quire_error::sqlstate;
 use quire_kit::cancel;
 use quire_types::SqlType;
 
@@ -80,7 +81,7 @@ impl Series {
             }
         };
         if forward == 0 {
-            return Err(SqlError::new("22023", "step size cannot equal zero"));
+            return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "step size cannot equal zero"));
         }
         Ok(Series { start, digits: Digits::default(), item, next: Some(start), stop, step, forward: forward > 0 })
     }
@@ -171,7 +172,8 @@ fn lists(call: &Call) -> Result<ArrayRef> {
             count += values.len();
             all.extend(values);
             if count > ITEMS_MAX {
-                let error = SqlError::new("54000", format!("a series in a select list has at most {ITEMS_MAX} rows"));
+                let error =
+                    SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, format!("a series in a select list has at most {ITEMS_MAX} rows"));
                 return Err(sql_error(error.with_hint("Call generate_series in FROM.")));
             }
         }
@@ -195,19 +197,24 @@ fn of_numerics(arguments: &[ScalarValue]) -> Result<Series> {
     let mut numbers = vec![];
     for (value, name) in arguments.iter().zip(names) {
         let ScalarValue::LargeBinary(Some(bytes)) = cast_scalar(value, SqlType::NUMERIC, &TimeContext::unknown())? else {
-            return Err(refused("XX000", "a series of numerics has no others".into()));
+            return Err(refused(sqlstate::INTERNAL_ERROR, "a series of numerics has no others".into()));
         };
         numbers.push(match Number::read(&bytes) {
             Number::Finite(number) => number,
-            Number::NaN => return Err(refused("22023", format!("{name} cannot be NaN"))),
-            _ => return Err(refused("22023", format!("{name} cannot be infinity"))),
+            Number::NaN => return Err(refused(sqlstate::INVALID_PARAMETER_VALUE, format!("{name} cannot be NaN"))),
+            _ => return Err(refused(sqlstate::INVALID_PARAMETER_VALUE, format!("{name} cannot be infinity"))),
         });
     }
     let counted = numbers.iter().map(|number| number.scale).max().unwrap_or_default();
     let unscaled = numbers.iter().map(|number| i128::try_from(&number.rounded(counted).unscaled));
-    let unscaled =
-        unscaled.collect::<std::result::Result<Vec<_>, _>>().map_err(|_| refused("22003", "value overflows numeric format".into()))?;
-    let one = || 10i128.checked_pow(counted as u32).ok_or_else(|| refused("22003", "value overflows numeric format".into()));
+    let unscaled = unscaled
+        .collect::<std::result::Result<Vec<_>, _>>()
+        .map_err(|_| refused(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "value overflows numeric format".into()))?;
+    let one = || {
+        10i128
+            .checked_pow(counted as u32)
+            .ok_or_else(|| refused(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "value overflows numeric format".into()))
+    };
     let step = unscaled.get(2).map_or_else(one, |step| Ok(*step))?;
     let series = Series::new(DataType::LargeBinary, unscaled[0], unscaled[1], Step::Number(step)).map_err(sql_error)?;
     let first = numbers[0].scale;

@@ -4,6 +4,7 @@ use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::datatypes::{DataType, IntervalMonthDayNano, IntervalMonthDayNanoType, TimestampMicrosecondType};
 use datafusion::common::Result;
 use datafusion::logical_expr::{ScalarUDF, Volatility};
+use quire_error::sqlstate;
 use quire_types::SqlType;
 
 use super::calendar::{
@@ -69,7 +70,7 @@ fn moved_moments(call: &Call, is_back: bool) -> Result<ArrayRef> {
     let (moments, spans, mut zone) = (call.micros(0), call.interval(1), Offsets::of(call.zone));
     timestamptzs(call.strict(|row| {
         let span = if is_back { spans.value(row).checked_neg() } else { Some(spans.value(row)) };
-        let span = span.ok_or_else(|| SqlError::new("22008", "interval out of range"))?;
+        let span = span.ok_or_else(|| SqlError::new(sqlstate::DATETIME_FIELD_OVERFLOW, "interval out of range"))?;
         Ok(Some(add_interval_in(moments.value(row), span, &mut zone)?))
     }))
 }
@@ -77,9 +78,9 @@ fn moved_moments(call: &Call, is_back: bool) -> Result<ArrayRef> {
 #[inline]
 pub(crate) fn between(later: i64, earlier: i64) -> Row<IntervalMonthDayNano> {
     if is_infinite(later) || is_infinite(earlier) {
-        return Err(SqlError::new("22008", "cannot subtract infinite timestamps"));
+        return Err(SqlError::new(sqlstate::DATETIME_FIELD_OVERFLOW, "cannot subtract infinite timestamps"));
     }
-    let micros = later.checked_sub(earlier).ok_or_else(|| SqlError::new("22008", "interval out of range"))?;
+    let micros = later.checked_sub(earlier).ok_or_else(|| SqlError::new(sqlstate::DATETIME_FIELD_OVERFLOW, "interval out of range"))?;
     Ok(Some(days_and_time(micros)))
 }
 
@@ -95,9 +96,9 @@ fn today(call: &Call) -> i64 {
 
 fn counted(later: i64, earlier: i64) -> Row<IntervalMonthDayNano> {
     if is_infinite(later) || is_infinite(earlier) {
-        return Err(SqlError::new("22008", "timestamp out of range"));
+        return Err(SqlError::new(sqlstate::DATETIME_FIELD_OVERFLOW, "timestamp out of range"));
     }
-    age(later, earlier).map(Some).ok_or_else(|| SqlError::new("22008", "interval out of range"))
+    age(later, earlier).map(Some).ok_or_else(|| SqlError::new(sqlstate::DATETIME_FIELD_OVERFLOW, "interval out of range"))
 }
 
 fn ages() -> Vec<ScalarUDF> {
@@ -139,7 +140,7 @@ type Justify = fn(i128, i128, i128) -> (i128, i128, i128);
 fn justified(call: &Call, by: Justify) -> Result<ArrayRef> {
     intervals(each1(call.interval(0), |span| {
         let (months, days, micros) = by(span.months.into(), span.days.into(), i128::from(span.nanoseconds) / 1000);
-        let range = || SqlError::new("22008", "interval out of range");
+        let range = || SqlError::new(sqlstate::DATETIME_FIELD_OVERFLOW, "interval out of range");
         let fit = |v: i128| i32::try_from(v).map_err(|_| range());
         Ok(Some(IntervalMonthDayNano::new(fit(months)?, fit(days)?, i64::try_from(micros * 1000).map_err(|_| range())?)))
     }))
@@ -190,17 +191,20 @@ fn bin(stride: IntervalMonthDayNano, source: i64, origin: i64) -> Row<i64> {
         return Ok(Some(source));
     }
     if is_infinite(origin) {
-        return Err(SqlError::new("22008", "origin out of range"));
+        return Err(SqlError::new(sqlstate::DATETIME_FIELD_OVERFLOW, "origin out of range"));
     }
     if stride.months != 0 {
-        return Err(SqlError::new("0A000", "timestamps cannot be binned into intervals containing months or years"));
+        return Err(SqlError::new(
+            sqlstate::FEATURE_NOT_SUPPORTED,
+            "timestamps cannot be binned into intervals containing months or years",
+        ));
     }
     let size = i64::from(stride.days).checked_mul(DAY).and_then(|d| d.checked_add(stride.nanoseconds / 1000));
-    let size = size.ok_or_else(|| SqlError::new("22008", "interval out of range"))?;
+    let size = size.ok_or_else(|| SqlError::new(sqlstate::DATETIME_FIELD_OVERFLOW, "interval out of range"))?;
     if size <= 0 {
-        return Err(SqlError::new("22008", "stride must be greater than zero"));
+        return Err(SqlError::new(sqlstate::DATETIME_FIELD_OVERFLOW, "stride must be greater than zero"));
     }
-    let since = source.checked_sub(origin).ok_or_else(|| SqlError::new("22008", "interval out of range"))?;
+    let since = source.checked_sub(origin).ok_or_else(|| SqlError::new(sqlstate::DATETIME_FIELD_OVERFLOW, "interval out of range"))?;
     Ok(Some(source - since.rem_euclid(size)))
 }
 
@@ -210,7 +214,7 @@ fn date_of(year: i32, month: i32, day: i32) -> std::result::Result<Civil, SqlErr
     let (month_, day_) = (i64::from(month), i64::from(day));
     let valid = year != 0 && (1..=12).contains(&month_) && day_ >= 1 && day_ <= days_in_month(counted, month_);
     if !valid || !(-4712..=5_874_897).contains(&counted) {
-        return Err(SqlError::new("22008", format!("date field value out of range: {year}-{month:02}-{day:02}")));
+        return Err(SqlError::new(sqlstate::DATETIME_FIELD_OVERFLOW, format!("date field value out of range: {year}-{month:02}-{day:02}")));
     }
     Ok(Civil { year: counted, month: month_, day: day_, time: 0 })
 }
@@ -221,7 +225,7 @@ fn time_of(hour: i32, minute: i32, second: f64) -> std::result::Result<i64, SqlE
     let total = (i64::from(hour) * 60 + i64::from(minute)) * 60_000_000 + micros as i64;
     if !valid || total > DAY {
         let shown = if second.fract() == 0.0 { format!("{second:02}") } else { second.to_string() };
-        return Err(SqlError::new("22008", format!("time field value out of range: {hour}:{minute:02}:{shown}")));
+        return Err(SqlError::new(sqlstate::DATETIME_FIELD_OVERFLOW, format!("time field value out of range: {hour}:{minute:02}:{shown}")));
     }
     Ok(total)
 }
@@ -280,7 +284,7 @@ fn make_interval(call: &Call) -> Result<ArrayRef> {
         if call.arrays.iter().any(|a| a.is_null(row)) {
             return Ok(None);
         }
-        let range = || SqlError::new("22008", "interval out of range");
+        let range = || SqlError::new(sqlstate::DATETIME_FIELD_OVERFLOW, "interval out of range");
         let int = |i: usize| if i < call.arrays.len() { i64::from(call.int4(i).value(row)) } else { 0 };
         let seconds = if call.arrays.len() > 6 { call.float8(6).value(row) } else { 0.0 };
         let nanos = (seconds * 1e6).round_ties_even() * 1e3;
@@ -296,7 +300,7 @@ fn make_interval(call: &Call) -> Result<ArrayRef> {
 /// An interval as an offset east of UTC.
 pub(crate) fn span_zone(span: IntervalMonthDayNano) -> std::result::Result<i64, SqlError> {
     if span.months != 0 || span.days != 0 {
-        return Err(SqlError::new("22023", "interval time zone must not include months or days"));
+        return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "interval time zone must not include months or days"));
     }
     Ok(span.nanoseconds / 1000)
 }
@@ -355,10 +359,10 @@ pub(crate) fn from_epoch(call: &Call) -> Result<ArrayRef> {
         }
         let micros = (seconds * 1e6).round_ties_even();
         if micros.is_nan() {
-            return Err(SqlError::new("22008", "timestamp cannot be NaN"));
+            return Err(SqlError::new(sqlstate::DATETIME_FIELD_OVERFLOW, "timestamp cannot be NaN"));
         }
         if micros.abs() > 9.2e18 {
-            return Err(SqlError::new("22008", format!("timestamp out of range: \"{seconds}\"")));
+            return Err(SqlError::new(sqlstate::DATETIME_FIELD_OVERFLOW, format!("timestamp out of range: \"{seconds}\"")));
         }
         Ok(Some(micros as i64))
     }))

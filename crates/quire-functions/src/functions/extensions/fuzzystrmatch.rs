@@ -3,6 +3,7 @@
 use arrow::array::ArrayRef;
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
+use quire_error::sqlstate;
 use rphonetic::{DoubleMetaphone, DoubleMetaphoneResult};
 
 use super::metaphone::metaphone;
@@ -52,7 +53,7 @@ fn distances(call: &Call) -> Result<ArrayRef> {
         let [insertion, deletion, substitution] = if numbers >= 3 { [0, 1, 2].map(number) } else { [1; 3] };
         let bound = (numbers % 3 == 1).then(|| number(numbers - 1)).filter(|bound| *bound >= 0);
         let distance = levenshtein(call.text(0).value(row), call.text(1).value(row), &Costs { insertion, deletion, substitution }, bound)?;
-        i32::try_from(distance).map(Some).map_err(|_| SqlError::new("22003", "integer out of range"))
+        i32::try_from(distance).map(Some).map_err(|_| SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "integer out of range"))
     }))
 }
 
@@ -63,7 +64,10 @@ fn levenshtein(source: &str, target: &str, costs: &Costs, bound: Option<i64>) ->
         return Ok(source_length as i64 * costs.deletion + target_length as i64 * costs.insertion);
     }
     if source_length.max(target_length) > CHARACTERS_MAX {
-        return Err(SqlError::new("22023", format!("levenshtein argument exceeds maximum length of {CHARACTERS_MAX} characters")));
+        return Err(SqlError::new(
+            sqlstate::INVALID_PARAMETER_VALUE,
+            format!("levenshtein argument exceeds maximum length of {CHARACTERS_MAX} characters"),
+        ));
     }
     // From each prefix of the source to the part of the target that has been read.
     let mut distances: Vec<i64> = (0..=source_length as i64).map(|length| length * costs.deletion).collect();

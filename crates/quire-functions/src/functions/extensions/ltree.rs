@@ -3,6 +3,7 @@
 use arrow::array::{Array, ArrayRef, AsArray, StringViewArray};
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
+use quire_error::sqlstate;
 use quire_kit::cancel;
 use quire_types::SqlType;
 
@@ -58,13 +59,13 @@ impl Operand {
     fn at(&self, row: usize) -> Result<impl Iterator<Item = &str> + Clone, SqlError> {
         let places = match &self.arrays {
             Some(arrays) if arrays.shape(row).dimensions().len() > 1 => {
-                return Err(SqlError::new("2202E", "array must be one-dimensional"));
+                return Err(SqlError::new(sqlstate::ARRAY_SUBSCRIPT_ERROR, "array must be one-dimensional"));
             }
             Some(arrays) => arrays.lists.value_offsets()[row] as usize..arrays.lists.value_offsets()[row + 1] as usize,
             None => row..row + 1,
         };
         if places.clone().any(|place| self.values.is_null(place)) {
-            return Err(SqlError::new("22004", "array must not contain nulls"));
+            return Err(SqlError::new(sqlstate::NULL_VALUE_NOT_ALLOWED, "array must not contain nulls"));
         }
         Ok(places.map(|place| self.values.value(place)))
     }
@@ -129,7 +130,10 @@ fn first_passing(call: &Call, make: MakeTest) -> Result<ArrayRef> {
 fn joined(first: &str, second: &str) -> Row<String> {
     let all: Vec<&str> = labels(first).chain(labels(second)).collect();
     if all.len() > LABELS_MAX {
-        return Err(SqlError::new("54000", format!("number of ltree levels ({}) exceeds the maximum allowed ({LABELS_MAX})", all.len())));
+        return Err(SqlError::new(
+            sqlstate::PROGRAM_LIMIT_EXCEEDED,
+            format!("number of ltree levels ({}) exceeds the maximum allowed ({LABELS_MAX})", all.len()),
+        ));
     }
     Ok(Some(all.join(".")))
 }
@@ -138,7 +142,7 @@ fn joined(first: &str, second: &str) -> Row<String> {
 fn between(path: &str, start: i64, end: i64) -> Row<String> {
     let all: Vec<&str> = labels(path).collect();
     if !(0..all.len() as i64).contains(&start) || end < start {
-        return Err(SqlError::new("22023", "invalid positions"));
+        return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "invalid positions"));
     }
     Ok(Some(all[start as usize..all.len().min(end as usize)].join(".")))
 }

@@ -1,5 +1,7 @@
 //! Lawrence Philips' Metaphone, in the variant whose codes PostgreSQL gives. Libraries have other variants.
 
+use quire_error::sqlstate;
+
 use crate::SqlError;
 use crate::functions::base::column_builders::Row;
 
@@ -8,11 +10,12 @@ const BYTES_MAX: usize = 255;
 
 /// The code of a text, of at most so many characters.
 pub(super) fn metaphone(text: &str, length: i32) -> Row<String> {
-    let too_long = |what: &str| SqlError::new("22023", format!("{what} exceeds the maximum length of {BYTES_MAX} bytes"));
+    let too_long =
+        |what: &str| SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("{what} exceeds the maximum length of {BYTES_MAX} bytes"));
     let length = match usize::try_from(length) {
         _ if text.is_empty() => 0,
         _ if text.len() > BYTES_MAX => return Err(too_long("argument")),
-        Ok(0) | Err(_) => return Err(SqlError::new("2200F", "output cannot be empty string")),
+        Ok(0) | Err(_) => return Err(SqlError::new(sqlstate::ZERO_LENGTH_CHARACTER_STRING, "output cannot be empty string")),
         Ok(length @ ..=BYTES_MAX) => length,
         Ok(_) => return Err(too_long("output")),
     };

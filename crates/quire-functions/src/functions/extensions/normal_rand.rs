@@ -6,6 +6,7 @@ use std::sync::Arc;
 use arrow::array::{ArrayRef, Float64Builder, ListBuilder};
 use datafusion::common::Result;
 use datafusion::logical_expr::{ScalarUDF, Volatility};
+use quire_error::sqlstate;
 use quire_kit::random;
 
 use crate::SqlError;
@@ -21,7 +22,8 @@ pub(super) fn udf() -> ScalarUDF {
 
 fn samples(call: &Call) -> Result<ArrayRef> {
     let wanted = each3(call.int4(0), call.float8(1), call.float8(2), |count, mean, deviation| {
-        let count = usize::try_from(count).map_err(|_| SqlError::new("22023", "number of rows cannot be negative"))?;
+        let count =
+            usize::try_from(count).map_err(|_| SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "number of rows cannot be negative"))?;
         call.room.take(count * size_of::<f64>())?;
         Ok(Some((count, mean, deviation)))
     });

@@ -4,6 +4,7 @@ use arrow::array::{Array as _, ArrayRef, AsArray, StringViewArray, StructArray};
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::Result;
 use datafusion::logical_expr::{ScalarUDF, Volatility};
+use quire_error::sqlstate;
 use quire_types::{SqlType, is_range};
 
 use crate::functions::arrays::items::{arrays_of, whole as whole_array};
@@ -100,14 +101,14 @@ pub(crate) fn texts_of(array: &ArrayRef, may_be_pairs: bool) -> Result<Vec<Optio
             [_, _] if may_be_pairs => "array must have two columns",
             _ => "wrong number of array subscripts",
         };
-        return Err(sql_error(SqlError::new("2202E", refused)));
+        return Err(sql_error(SqlError::new(sqlstate::ARRAY_SUBSCRIPT_ERROR, refused)));
     }
     list_of_texts(&lists)
 }
 
 fn object_of(members: impl Iterator<Item = (Option<String>, Option<String>)>) -> Row<String> {
     let members = members.map(|(key, value)| {
-        let key = key.ok_or_else(|| SqlError::new("22004", "null value not allowed for object key"))?;
+        let key = key.ok_or_else(|| SqlError::new(sqlstate::NULL_VALUE_NOT_ALLOWED, "null value not allowed for object key"))?;
         Ok(format!("{} : {}", quoted(&key), value.map_or("null".into(), |value| quoted(&value))))
     });
     Ok(Some(format!("{{{}}}", members.collect::<std::result::Result<Vec<_>, SqlError>>()?.join(", "))))
@@ -118,7 +119,7 @@ fn object_of_pairs(call: &Call) -> Result<ArrayRef> {
         call,
         each1(texts_of(&call.arrays[0], true)?, |texts| {
             if texts.len() % 2 == 1 {
-                return Err(SqlError::new("2202E", "array must have even number of elements"));
+                return Err(SqlError::new(sqlstate::ARRAY_SUBSCRIPT_ERROR, "array must have even number of elements"));
             }
             let mut texts = texts.into_iter();
             object_of(std::iter::from_fn(|| Some((texts.next()?, texts.next()?))))
@@ -131,7 +132,7 @@ fn object_of_lists(call: &Call) -> Result<ArrayRef> {
         call,
         each2(texts_of(&call.arrays[0], false)?, texts_of(&call.arrays[1], false)?, |keys, values| {
             if keys.len() != values.len() {
-                return Err(SqlError::new("2202E", "mismatched array dimensions"));
+                return Err(SqlError::new(sqlstate::ARRAY_SUBSCRIPT_ERROR, "mismatched array dimensions"));
             }
             object_of(keys.into_iter().zip(values))
         }),
@@ -294,7 +295,7 @@ fn build_array(call: &Call) -> Result<ArrayRef> {
 
 fn build_object(call: &Call) -> Result<ArrayRef> {
     if !call.arrays.len().is_multiple_of(2) {
-        let error = SqlError::new("22023", "argument list must have even number of elements");
+        let error = SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "argument list must have even number of elements");
         let name = call.returns.name();
         return Err(sql_error(error.with_hint(format!("The arguments of {name}() must consist of alternating keys and values."))));
     }
@@ -308,7 +309,7 @@ fn build_object(call: &Call) -> Result<ArrayRef> {
             let mut shown = vec![];
             for (i, (keys, values)) in members.iter().enumerate() {
                 let Some(key) = &keys[row] else {
-                    let error = SqlError::new("22023", format!("argument {} cannot be null", i * 2 + 1));
+                    let error = SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("argument {} cannot be null", i * 2 + 1));
                     return Err(error.with_hint("Object keys should be text."));
                 };
                 shown.push(format!("{key} : {}", values[row].as_deref().unwrap_or("null")));
@@ -356,7 +357,7 @@ fn keys(call: &Call, at: usize) -> Result<Vec<Option<String>>> {
     let (key, ty) = (call.arrays[at].data_type(), SqlType::of_field(&call.fields[at]));
     let is_document = matches!(ty, Some(SqlType::Json | SqlType::Jsonb | SqlType::Composite(_)));
     if is_document || key.is_nested() && !is_range(key) {
-        return Err(sql_error(SqlError::new("22023", "key value must be scalar, not array, composite, or json")));
+        return Err(sql_error(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "key value must be scalar, not array, composite, or json")));
     }
     Ok(column(call, at)?.into_iter().map(|key| key.map(|key| if key.starts_with('"') { key } else { quoted(&key) })).collect())
 }
@@ -372,7 +373,7 @@ fn gathered_object(call: &Call) -> Result<ArrayRef> {
         call,
         each1(list_of_texts(&call.arrays[0])?, |members| {
             let members: Option<Vec<String>> = members.into_iter().collect();
-            let members = members.ok_or_else(|| SqlError::new("22023", "field name must not be null"))?;
+            let members = members.ok_or_else(|| SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "field name must not be null"))?;
             Ok(Some(format!("{{ {} }}", members.join(", "))))
         }),
     )
@@ -385,5 +386,5 @@ fn only_objects(call: &Call) -> Result<ArrayRef> {
         Some(crate::json::Kind::Array) => "an array",
         Some(_) => "a scalar",
     };
-    Err(sql_error(SqlError::new("22023", format!("cannot call {} on {what}", call.text(1).value(0)))))
+    Err(sql_error(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("cannot call {} on {what}", call.text(1).value(0)))))
 }

@@ -6,6 +6,7 @@ use arrow::array::{Array, ArrayRef, BinaryViewBuilder, ListBuilder, StringViewAr
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
+use quire_error::sqlstate;
 
 use super::building::texts_of;
 use super::json_parts::each_path;
@@ -70,14 +71,14 @@ fn makers() -> Vec<ScalarUDF> {
 }
 
 fn keyed(key: Option<String>, value: Option<String>) -> std::result::Result<Pair, SqlError> {
-    key.map(|key| (key, value)).ok_or_else(|| SqlError::new("22004", "null value not allowed for hstore key"))
+    key.map(|key| (key, value)).ok_or_else(|| SqlError::new(sqlstate::NULL_VALUE_NOT_ALLOWED, "null value not allowed for hstore key"))
 }
 
 /// Keys and values by turns, or two and two.
 fn of_array(call: &Call) -> Result<ArrayRef> {
     call.texts(each1(texts_of(&call.arrays[0], true)?, |items| {
         if items.len() % 2 != 0 {
-            return Err(SqlError::new("2202E", "array must have even number of elements"));
+            return Err(SqlError::new(sqlstate::ARRAY_SUBSCRIPT_ERROR, "array must have even number of elements"));
         }
         let pairs = items.chunks(2).map(|pair| keyed(pair[0].clone(), pair[1].clone()));
         Ok(Some(write(ordered(pairs.collect::<std::result::Result<_, _>>()?))))
@@ -89,7 +90,7 @@ fn of_two_arrays(call: &Call) -> Result<ArrayRef> {
     call.texts(keys.into_iter().zip(values).map(|(keys, values)| {
         let Some(keys) = keys else { return Ok(None) };
         if values.as_ref().is_some_and(|values| values.len() != keys.len()) {
-            return Err(SqlError::new("2202E", "arrays must have same bounds"));
+            return Err(SqlError::new(sqlstate::ARRAY_SUBSCRIPT_ERROR, "arrays must have same bounds"));
         }
         let value = |at: usize| values.as_ref().and_then(|values| values[at].clone());
         let pairs = keys.into_iter().enumerate().map(|(at, key)| keyed(key, value(at)));

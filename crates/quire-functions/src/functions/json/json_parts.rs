@@ -8,6 +8,7 @@ use arrow::array::{Array, ArrayRef, AsArray, ListArray, StringViewArray};
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
+use quire_error::sqlstate;
 use quire_types::SqlType;
 
 use crate::functions::arrays::items::arrays_of;
@@ -209,7 +210,7 @@ impl Paths {
 }
 
 fn refused<T>(message: impl Into<String>) -> std::result::Result<T, SqlError> {
-    Err(SqlError::new("22023", message))
+    Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message))
 }
 
 fn length(value: &str) -> Row<i32> {

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use arrow::array::ArrayRef;
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
+use quire_error::sqlstate;
 
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::{Function, Gives, Kind, form};
@@ -43,7 +44,7 @@ impl Parts {
         let mut parts = Parts::default();
         let mut add = |part: &str| {
             if json::kind(part) != json::Kind::String {
-                return Err(SqlError::new("22023", "flag array element is not a string").with_hint(KNOWN));
+                return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "flag array element is not a string").with_hint(KNOWN));
             }
             match json::plain(part).to_lowercase().as_str() {
                 "all" => parts = Parts { strings: true, numbers: true, booleans: true, keys: true },
@@ -53,13 +54,15 @@ impl Parts {
                 "key" => parts.keys = true,
                 _ => {
                     let message = format!("wrong flag in flag array: \"{}\"", json::plain(part));
-                    return Err(SqlError::new("22023", message).with_hint(KNOWN));
+                    return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message).with_hint(KNOWN));
                 }
             }
             Ok(())
         };
         match json::kind(filter) {
-            json::Kind::Object => return Err(SqlError::new("22023", "wrong flag type, only arrays and scalars are allowed")),
+            json::Kind::Object => {
+                return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "wrong flag type, only arrays and scalars are allowed"));
+            }
             json::Kind::Array => json::items(filter).try_for_each(add)?,
             _ => add(filter)?,
         }

@@ -6,6 +6,7 @@ use arrow::array::{Array, ArrayRef, AsArray, BinaryViewBuilder};
 use arrow::datatypes::DataType;
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
+use quire_error::sqlstate;
 
 use super::json_parts::{Paths, each_path};
 use crate::SqlError;
@@ -173,12 +174,12 @@ fn if_null(value: &str, path: &[Option<String>], change: Change, treatment: Opti
         Some("delete_key") => json::delete_path(value, path).map(Some),
         Some("return_target") => Ok(Some(value.to_string())),
         Some("raise_exception") => {
-            let error = SqlError::new("22004", "JSON value must not be null")
+            let error = SqlError::new(sqlstate::NULL_VALUE_NOT_ALLOWED, "JSON value must not be null")
                 .with_detail("Exception was raised because null_value_treatment is \"raise_exception\".");
             Err(error.with_hint("To avoid, either change the null_value_treatment argument or ensure that an SQL NULL is not passed."))
         }
         _ => Err(SqlError::new(
-            "22023",
+            sqlstate::INVALID_PARAMETER_VALUE,
             "null_value_treatment must be \"delete_key\", \"return_target\", \"use_json_null\", or \"raise_exception\"",
         )),
     }
@@ -191,7 +192,7 @@ fn assign(call: &Call) -> Result<ArrayRef> {
         let mut path = vec![];
         for step in 2..call.arrays.len() {
             if call.arrays[step].is_null(row) {
-                return Err(SqlError::new("22004", "jsonb subscript in assignment must not be null"));
+                return Err(SqlError::new(sqlstate::NULL_VALUE_NOT_ALLOWED, "jsonb subscript in assignment must not be null"));
             }
             path.push(Some(call.text(step).value(row).to_string()));
         }

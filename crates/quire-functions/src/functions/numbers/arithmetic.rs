@@ -9,6 +9,7 @@ use arrow::compute::kernels::numeric;
 use arrow::datatypes::{DataType, Float32Type, Float64Type, Int16Type, Int32Type, Int64Type};
 use datafusion::common::Result;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
+use quire_error::sqlstate;
 use quire_types::SqlType;
 
 use crate::SqlError;
@@ -66,11 +67,11 @@ fn out_of_range(ty: &DataType) -> datafusion::error::DataFusionError {
 
         ty => format!("{} out of range", SqlType::of_arrow(ty).map_or_else(String::new, SqlType::name)),
     };
-    sql_error(SqlError::new("22003", message))
+    sql_error(SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, message))
 }
 
 fn division_by_zero() -> datafusion::error::DataFusionError {
-    sql_error(SqlError::new("22012", "division by zero"))
+    sql_error(SqlError::new(sqlstate::DIVISION_BY_ZERO, "division by zero"))
 }
 
 /// Applies an operation to all rows without a branch, so that the compiler can use vector instructions. `step` gives the wrapped result, and a
@@ -164,7 +165,7 @@ fn without_underflow(call: &Call, kernel: Kernel) -> Result<ArrayRef> {
         DataType::Float32 => has_one!(Float32Type),
         _ => false,
     };
-    if has_one { Err(sql_error(SqlError::new("22003", "value out of range: underflow"))) } else { Ok(out) }
+    if has_one { Err(sql_error(SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "value out of range: underflow"))) } else { Ok(out) }
 }
 
 fn multiply(call: &Call) -> Result<ArrayRef> {

@@ -10,6 +10,7 @@ use datafusion::common::{Result, ScalarValue};
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::{Accumulator, EmitTo, GroupsAccumulator};
 use datafusion::physical_expr::NullState;
+use quire_error::sqlstate;
 
 use crate::SqlError;
 use crate::functions::base::fold::{Fold, Rows, left_out, lists};
@@ -22,7 +23,8 @@ pub(crate) fn may_overflow(sum: &DataType) -> bool {
 
 /// 22003, for a sum of numerics that has outgrown 128 bits.
 pub fn sum_overflow() -> DataFusionError {
-    let error = SqlError::new("22003", "value overflows numeric format").with_detail("A sum of such numerics has at most 38 digits.");
+    let error = SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "value overflows numeric format")
+        .with_detail("A sum of such numerics has at most 38 digits.");
     sql_error(error.with_hint("Cast what is added up to numeric(1000, s)."))
 }
 

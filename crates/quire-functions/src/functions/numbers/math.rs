@@ -6,6 +6,7 @@ use arrow::array::{Array, ArrayRef};
 use arrow::datatypes::{DataType, Field, i256};
 use datafusion::common::Result;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
+use quire_error::sqlstate;
 use quire_types::SqlType;
 
 use super::exact::{self, is_exact};
@@ -75,15 +76,15 @@ pub(crate) fn operators() -> [ScalarUDF; 5] {
 }
 
 fn range(ty: &str) -> SqlError {
-    SqlError::new("22003", format!("{ty} out of range"))
+    SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, format!("{ty} out of range"))
 }
 
 fn overflow() -> SqlError {
-    SqlError::new("22003", "value overflows numeric format")
+    SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "value overflows numeric format")
 }
 
 fn division_by_zero() -> SqlError {
-    SqlError::new("22012", "division by zero")
+    SqlError::new(sqlstate::DIVISION_BY_ZERO, "division by zero")
 }
 
 fn same_scale(args: &ReturnFieldArgs) -> Result<Field> {
@@ -354,10 +355,16 @@ fn buckets() -> Vec<ScalarUDF> {
                 bucket_rows(call, |row, count| {
                     let [value, low, high] = [0, 1, 2].map(|i| call.float8(i).value(row));
                     if value.is_nan() || low.is_nan() || high.is_nan() {
-                        return Err(SqlError::new("2201G", "operand, lower bound, and upper bound cannot be NaN"));
+                        return Err(SqlError::new(
+                            sqlstate::INVALID_ARGUMENT_FOR_WIDTH_BUCKET_FUNCTION,
+                            "operand, lower bound, and upper bound cannot be NaN",
+                        ));
                     }
                     if low.is_infinite() || high.is_infinite() {
-                        return Err(SqlError::new("2201G", "lower and upper bounds must be finite"));
+                        return Err(SqlError::new(
+                            sqlstate::INVALID_ARGUMENT_FOR_WIDTH_BUCKET_FUNCTION,
+                            "lower and upper bounds must be finite",
+                        ));
                     }
                     let sides = if low < high { (value < low, value >= high) } else { (value > low, value <= high) };
                     place(low == high, sides, count, || (f64::from(count) * ((value - low) / (high - low))) as i64)
@@ -381,10 +388,16 @@ fn buckets() -> Vec<ScalarUDF> {
                 bucket_rows(call, |row, count| {
                     let [Some(value), Some(low), Some(high)] = [0, 1, 2].map(|i: usize| values[i][row].as_ref()) else { return Ok(0) };
                     if [value, low, high].contains(&&Number::NaN) {
-                        return Err(SqlError::new("2201G", "operand, lower bound, and upper bound cannot be NaN"));
+                        return Err(SqlError::new(
+                            sqlstate::INVALID_ARGUMENT_FOR_WIDTH_BUCKET_FUNCTION,
+                            "operand, lower bound, and upper bound cannot be NaN",
+                        ));
                     }
                     if ![low, high].iter().all(|bound| matches!(bound, Number::Finite(_))) {
-                        return Err(SqlError::new("2201G", "lower and upper bounds must be finite"));
+                        return Err(SqlError::new(
+                            sqlstate::INVALID_ARGUMENT_FOR_WIDTH_BUCKET_FUNCTION,
+                            "lower and upper bounds must be finite",
+                        ));
                     }
                     let (is_rising, of_low, of_high) = (low.compare(high).is_lt(), value.compare(low), value.compare(high));
                     let sides = if is_rising { (of_low.is_lt(), of_high.is_ge()) } else { (of_low.is_gt(), of_high.is_le()) };
@@ -402,7 +415,7 @@ fn bucket_rows(call: &Call, of: impl Fn(usize, i32) -> std::result::Result<i32, 
         }
         let count = call.int4(3).value(row);
         if count <= 0 {
-            return Err(SqlError::new("2201G", "count must be greater than zero"));
+            return Err(SqlError::new(sqlstate::INVALID_ARGUMENT_FOR_WIDTH_BUCKET_FUNCTION, "count must be greater than zero"));
         }
         of(row, count).map(Some)
     }))
@@ -411,7 +424,7 @@ fn bucket_rows(call: &Call, of: impl Fn(usize, i32) -> std::result::Result<i32, 
 /// The bucket: 0 before the first, `count + 1` after the last.
 fn place(empty: bool, (before, after): (bool, bool), count: i32, inner: impl Fn() -> i64) -> std::result::Result<i32, SqlError> {
     if empty {
-        return Err(SqlError::new("2201G", "lower bound cannot equal upper bound"));
+        return Err(SqlError::new(sqlstate::INVALID_ARGUMENT_FOR_WIDTH_BUCKET_FUNCTION, "lower bound cannot equal upper bound"));
     }
     if before {
         return Ok(0);

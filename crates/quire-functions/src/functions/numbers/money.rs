@@ -7,6 +7,7 @@ use arrow::array::{Array, ArrayRef, AsArray, LargeBinaryArray};
 use arrow::datatypes::DataType;
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::ScalarUDF;
+use quire_error::sqlstate;
 use quire_types::MONEY_BYTES;
 
 use crate::SqlError;
@@ -68,7 +69,7 @@ fn range() -> SqlError {
 }
 
 fn by_zero() -> SqlError {
-    SqlError::new("22012", "division by zero")
+    SqlError::new(sqlstate::DIVISION_BY_ZERO, "division by zero")
 }
 
 fn cents<'a>(call: &'a Call, argument: usize) -> impl Iterator<Item = Option<i64>> + 'a {

@@ -2,6 +2,7 @@
 //! shows.
 
 use datafusion::logical_expr::ScalarUDF;
+use quire_error::sqlstate;
 
 use super::exact;
 use crate::SqlError;
@@ -53,14 +54,18 @@ fn power_forms() -> Vec<crate::functions::base::overloads::Form> {
 }
 
 fn no_root() -> SqlError {
-    SqlError::new("2201F", "cannot take square root of a negative number")
+    SqlError::new(sqlstate::INVALID_ARGUMENT_FOR_POWER_FUNCTION, "cannot take square root of a negative number")
 }
 
 fn positive(value: f64) -> std::result::Result<(), SqlError> {
     if value == 0.0 {
-        return Err(SqlError::new("2201E", "cannot take logarithm of zero"));
+        return Err(SqlError::new(sqlstate::INVALID_ARGUMENT_FOR_LOGARITHM, "cannot take logarithm of zero"));
     }
-    if value < 0.0 { Err(SqlError::new("2201E", "cannot take logarithm of a negative number")) } else { Ok(()) }
+    if value < 0.0 {
+        Err(SqlError::new(sqlstate::INVALID_ARGUMENT_FOR_LOGARITHM, "cannot take logarithm of a negative number"))
+    } else {
+        Ok(())
+    }
 }
 
 fn logarithm(value: f64, of: fn(f64) -> f64) -> Row<f64> {
@@ -71,20 +76,23 @@ fn logarithm(value: f64, of: fn(f64) -> f64) -> Row<f64> {
 /// A float result that is infinite, or nothing, where the arguments are not.
 fn ranged(out: f64, finite: bool, vanishes: bool) -> Row<f64> {
     if out.is_infinite() && finite {
-        return Err(SqlError::new("22003", "value out of range: overflow"));
+        return Err(SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "value out of range: overflow"));
     }
     if out == 0.0 && finite && vanishes {
-        return Err(SqlError::new("22003", "value out of range: underflow"));
+        return Err(SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "value out of range: underflow"));
     }
     Ok(Some(out))
 }
 
 fn check_power(zero: bool, negative: bool, negative_exponent: bool, whole: bool) -> std::result::Result<(), SqlError> {
     if zero && negative_exponent {
-        return Err(SqlError::new("2201F", "zero raised to a negative power is undefined"));
+        return Err(SqlError::new(sqlstate::INVALID_ARGUMENT_FOR_POWER_FUNCTION, "zero raised to a negative power is undefined"));
     }
     if negative && !whole {
-        return Err(SqlError::new("2201F", "a negative number raised to a non-integer power yields a complex result"));
+        return Err(SqlError::new(
+            sqlstate::INVALID_ARGUMENT_FOR_POWER_FUNCTION,
+            "a negative number raised to a non-integer power yields a complex result",
+        ));
     }
     Ok(())
 }

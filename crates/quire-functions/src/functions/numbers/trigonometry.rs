@@ -8,6 +8,7 @@ use std::f64::consts::PI;
 use arrow::array::ArrayRef;
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
+use quire_error::sqlstate;
 
 use crate::SqlError;
 use crate::functions::base::column_builders::{Row, float8s};
@@ -60,7 +61,7 @@ fn of_two(name: &'static str, run: fn(&Call) -> Result<ArrayRef>) -> ScalarUDF {
 }
 
 fn out_of_range() -> SqlError {
-    SqlError::new("22003", "input is out of range")
+    SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "input is out of range")
 }
 
 /// A function that has a value wherever `is_inside`.
@@ -75,10 +76,10 @@ fn periodic(value: f64, f: fn(f64) -> f64) -> Row<f64> {
 /// A product of `value`, which may be too large for a float, or too small.
 fn finite(value: f64, product: f64) -> Row<f64> {
     if product.is_infinite() && value.is_finite() {
-        return Err(SqlError::new("22003", "value out of range: overflow"));
+        return Err(SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "value out of range: overflow"));
     }
     if product == 0.0 && value != 0.0 {
-        return Err(SqlError::new("22003", "value out of range: underflow"));
+        return Err(SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "value out of range: underflow"));
     }
     Ok(Some(product))
 }

@@ -5,6 +5,7 @@ use arrow::compute::kernels::numeric::neg;
 use arrow::datatypes::DataType;
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
+use quire_error::sqlstate;
 
 use crate::SqlError;
 use crate::functions::base::native::{Call, plain, shown_type, sql_error};
@@ -19,8 +20,8 @@ fn negated(call: &Call) -> Result<ArrayRef> {
     let ty = call.returns.data_type();
     let code = match ty {
         DataType::LargeBinary => return call.exacts(each1(call.exact(0), |value| Ok(Some(value.negated())))),
-        DataType::Interval(_) => "22008",
-        _ => "22003",
+        DataType::Interval(_) => sqlstate::DATETIME_FIELD_OVERFLOW,
+        _ => sqlstate::NUMERIC_VALUE_OUT_OF_RANGE,
     };
     neg(&call.arrays[0]).map(with_one_nan).map_err(|_| sql_error(SqlError::new(code, format!("{} out of range", shown_type(ty)))))
 }

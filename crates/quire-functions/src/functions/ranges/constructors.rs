@@ -4,6 +4,7 @@ use arrow::array::{Array, ArrayRef, AsArray, StringViewArray};
 use datafusion::common::Result;
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::ScalarUDF;
+use quire_error::sqlstate;
 use quire_types::{RangeOver, SqlType, range_bytes};
 
 use super::{Points, Spans, collected, multirange, over_of, range};
@@ -92,14 +93,15 @@ fn between(call: &Call) -> Result<ArrayRef> {
 /// What `[)` and its kind say of the two bounds.
 fn inclusive(flags: &StringViewArray, row: usize) -> std::result::Result<(bool, bool), SqlError> {
     if flags.is_null(row) {
-        return Err(SqlError::new("22000", "range constructor flags argument must not be null"));
+        return Err(SqlError::new(sqlstate::DATA_EXCEPTION, "range constructor flags argument must not be null"));
     }
     match flags.value(row) {
         "[]" => Ok((true, true)),
         "[)" => Ok((true, false)),
         "(]" => Ok((false, true)),
         "()" => Ok((false, false)),
-        _ => Err(SqlError::new("42601", "invalid range bound flags").with_hint("Valid values are \"[]\", \"[)\", \"(]\", and \"()\".")),
+        _ => Err(SqlError::new(sqlstate::SYNTAX_ERROR, "invalid range bound flags")
+            .with_hint("Valid values are \"[]\", \"[)\", \"(]\", and \"()\".")),
     }
 }
 
@@ -139,5 +141,5 @@ fn of_array(call: &Call) -> Result<ArrayRef> {
 }
 
 fn null_member() -> SqlError {
-    SqlError::new("22004", "multirange values cannot contain null members")
+    SqlError::new(sqlstate::NULL_VALUE_NOT_ALLOWED, "multirange values cannot contain null members")
 }

@@ -5,6 +5,7 @@ use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::Result;
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
+use quire_error::sqlstate;
 use quire_types::{RangeOver, SqlType, range_bytes};
 
 use crate::SqlError;
@@ -47,7 +48,7 @@ fn over_of(call: &Call) -> Result<RangeOver> {
 fn given(args: &ReturnFieldArgs, of: impl Fn(SqlType, RangeOver) -> SqlType) -> Result<Field> {
     let ty = type_among(args.arg_fields).and_then(|ty| Some(of(ty, ty.range_over()?)));
     let unknown = "could not determine polymorphic type because input has type unknown";
-    ty.map(|ty| Field::new("", ty.arrow(), true)).ok_or_else(|| sql_error(SqlError::new("42804", unknown)))
+    ty.map(|ty| Field::new("", ty.arrow(), true)).ok_or_else(|| sql_error(SqlError::new(sqlstate::DATATYPE_MISMATCH, unknown)))
 }
 
 fn same(args: &ReturnFieldArgs) -> Result<Field> {

@@ -3,6 +3,7 @@
 use arrow::array::ArrayRef;
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
+use quire_error::sqlstate;
 use quire_types::{RangeOver, SqlType};
 
 use super::{Spans, collected, over_of, same};
@@ -68,7 +69,7 @@ fn combined(call: &Call, combine: Combine, name: &str) -> Result<ArrayRef> {
         let Some((a, b)) = a.at(row).zip(b.at(row)) else { return Ok(None) };
         let spans = combine(over, a, b)?;
         if is_range && spans.len() > 1 {
-            return Err(SqlError::new("22000", format!("result of range {name} would not be contiguous")));
+            return Err(SqlError::new(sqlstate::DATA_EXCEPTION, format!("result of range {name} would not be contiguous")));
         }
         Ok(Some(spans))
     });

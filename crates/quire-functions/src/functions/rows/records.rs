@@ -8,6 +8,7 @@ use arrow::datatypes::{DataType, Field};
 use datafusion::common::Result;
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF, Volatility};
+use quire_error::sqlstate;
 use quire_types::{AttributeDef, SqlType, TypeId};
 
 use super::subqueries::present;
@@ -119,7 +120,7 @@ fn row_type(args: &ReturnFieldArgs) -> Result<Field> {
     match type_of(&args.arg_fields[0]).filter(|id| *id != TypeId::RECORD) {
         Some(id) => Ok(SqlType::Composite(id).field("", true)),
         None => {
-            let error = SqlError::new("42804", "first argument of json_populate_record must be a row type");
+            let error = SqlError::new(sqlstate::DATATYPE_MISMATCH, "first argument of json_populate_record must be a row type");
             Err(sql_error(error.with_hint("Cast it to one: json_populate_record(NULL::address, ...).")))
         }
     }
@@ -148,7 +149,7 @@ fn row_of(document: &str, id: TypeId, base: Option<&str>, call: &Call) -> std::r
     let document = values::trimmed(document);
     if kind(document) != json::Kind::Object {
         let what = if kind(document) == json::Kind::Array { "an array" } else { "a scalar" };
-        return Err(ValueError::new("22023", format!("cannot call {} on {what}", call.returns.name())));
+        return Err(ValueError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("cannot call {} on {what}", call.returns.name())));
     }
     values::filled(id, base, call.home, |attribute: &AttributeDef| {
         let found = member(document, &json::Key::of(&attribute.name), false);

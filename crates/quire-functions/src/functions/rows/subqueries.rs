@@ -12,6 +12,7 @@ use datafusion::logical_expr::{
     Accumulator, AggregateUDF, AggregateUDFImpl, ColumnarValue, GroupsAccumulator, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF,
     ScalarUDFImpl, Signature, Volatility,
 };
+use quire_error::sqlstate;
 
 use crate::SqlError;
 use crate::functions::base::fold::{Fold, Kept, Rows, grouped, single};
@@ -173,7 +174,10 @@ impl ScalarUDFImpl for OnlyValue {
         let rows = rows.as_struct_opt().ok_or_else(|| internal("a row is a struct"))?;
         let more = rows.column(1).as_boolean();
         if (0..rows.len()).any(|row| rows.is_valid(row) && more.is_valid(row) && more.value(row)) {
-            return Err(sql_error(SqlError::new("21000", "more than one row returned by a subquery used as an expression")));
+            return Err(sql_error(SqlError::new(
+                sqlstate::CARDINALITY_VIOLATION,
+                "more than one row returned by a subquery used as an expression",
+            )));
         }
         Ok(ColumnarValue::Array(take(rows.column(0), &present(rows), None)?))
     }

@@ -5,6 +5,7 @@ use arrow::datatypes::{DataType, Field};
 use datafusion::common::Result;
 use datafusion::logical_expr::{ScalarUDF, Volatility};
 use memchr::memmem::Finder;
+use quire_error::sqlstate;
 use quire_types::SqlType;
 
 use super::characters::{self, prefix_bytes};
@@ -28,7 +29,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
 }
 
 fn too_long() -> SqlError {
-    SqlError::new("22003", "integer out of range")
+    SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "integer out of range")
 }
 
 #[inline]
@@ -83,7 +84,7 @@ pub(crate) fn part(start: i32, count: Option<i32>) -> std::result::Result<(usize
     let start = i64::from(start);
     let Some(count) = count else { return Ok(((start - 1).max(0) as usize, usize::MAX)) };
     if count < 0 {
-        return Err(SqlError::new("22011", "negative substring length not allowed"));
+        return Err(SqlError::new(sqlstate::SUBSTRING_ERROR, "negative substring length not allowed"));
     }
     let end = (start + i64::from(count)).max(1);
     let start = start.max(1);
@@ -115,7 +116,7 @@ fn bytes_part(call: &Call) -> Result<ArrayRef> {
 #[inline]
 fn field<'t>(text: &'t str, separator: &Finder, place: i64) -> Row<&'t str> {
     if place == 0 {
-        return Err(SqlError::new("22023", "field position must not be zero"));
+        return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "field position must not be zero"));
     }
     let distance = usize::try_from(place.unsigned_abs()).unwrap_or(usize::MAX);
     let width = separator.needle().len();
@@ -185,7 +186,7 @@ fn gap(call: &Call, row: usize, length: usize) -> std::result::Result<(usize, us
         None => i32::try_from(length).map_err(|_| too_long())?,
     };
     if start <= 0 {
-        return Err(SqlError::new("22011", "negative substring length not allowed"));
+        return Err(SqlError::new(sqlstate::SUBSTRING_ERROR, "negative substring length not allowed"));
     }
     let end = start.checked_add(count).ok_or_else(too_long)?;
     Ok((start as usize - 1, (end.max(1) - 1) as usize))
@@ -277,12 +278,14 @@ fn format_rows(call: &Call) -> Result<ArrayRef> {
 
 /// The argument that a specifier names or that comes next.
 fn argument<'v>(values: &[Option<&'v str>], at: usize) -> std::result::Result<Option<&'v str>, SqlError> {
-    values.get(at).copied().ok_or_else(|| SqlError::new("22023", "too few arguments for format()"))
+    values.get(at).copied().ok_or_else(|| SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "too few arguments for format()"))
 }
 
 /// `%[position$][-][width]type`
 pub(crate) fn formatted(template: &str, values: &[Option<&str>], room: &Room) -> std::result::Result<String, SqlError> {
-    let unterminated = || SqlError::new("22023", "unterminated format() type specifier").with_hint("For a single \"%\" use \"%%\".");
+    let unterminated = || {
+        SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "unterminated format() type specifier").with_hint("For a single \"%\" use \"%%\".")
+    };
     let mut out = Growing::within(room);
     let mut chars = template.chars().peekable();
     let mut next = 0;
@@ -295,7 +298,7 @@ pub(crate) fn formatted(template: &str, values: &[Option<&str>], room: &Room) ->
             let mut value = None::<i32>;
             while let Some(digit) = chars.next_if(char::is_ascii_digit) {
                 let longer = value.unwrap_or(0).checked_mul(10).and_then(|v| v.checked_add(digit as i32 - '0' as i32));
-                value = Some(longer.ok_or_else(|| SqlError::new("22003", "number is out of range"))?);
+                value = Some(longer.ok_or_else(|| SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "number is out of range"))?);
             }
             Ok::<_, SqlError>(value)
         };
@@ -305,7 +308,10 @@ pub(crate) fn formatted(template: &str, values: &[Option<&str>], room: &Room) ->
         if let Some(value) = number(&mut chars)? {
             if chars.next_if_eq(&'$').is_some() {
                 if value == 0 {
-                    return Err(SqlError::new("22023", "format specifies argument 0, but arguments are numbered from 1"));
+                    return Err(SqlError::new(
+                        sqlstate::INVALID_PARAMETER_VALUE,
+                        "format specifies argument 0, but arguments are numbered from 1",
+                    ));
                 }
                 position = Some(value as usize - 1);
             } else {
@@ -326,8 +332,18 @@ pub(crate) fn formatted(template: &str, values: &[Option<&str>], room: &Room) ->
             let given = argument(values, at)?.unwrap_or("0");
             let given: i32 = match values::numeric::parse_int(given.as_bytes()) {
                 Ok(Some(width)) if i32::try_from(width).is_ok_and(|w| w != i32::MIN) => width as i32,
-                Ok(None) => return Err(SqlError::new("22P02", format!("invalid input syntax for type integer: \"{given}\""))),
-                _ => return Err(SqlError::new("22003", format!("value \"{given}\" is out of range for type integer"))),
+                Ok(None) => {
+                    return Err(SqlError::new(
+                        sqlstate::INVALID_TEXT_REPRESENTATION,
+                        format!("invalid input syntax for type integer: \"{given}\""),
+                    ));
+                }
+                _ => {
+                    return Err(SqlError::new(
+                        sqlstate::NUMERIC_VALUE_OUT_OF_RANGE,
+                        format!("value \"{given}\" is out of range for type integer"),
+                    ));
+                }
             };
             left |= given < 0;
             width = Some(given.abs());
@@ -336,13 +352,15 @@ pub(crate) fn formatted(template: &str, values: &[Option<&str>], room: &Room) ->
         }
         let kind = chars.next().ok_or_else(unterminated)?;
         if !matches!(kind, 's' | 'I' | 'L') {
-            let error = SqlError::new("22023", format!("unrecognized format() type specifier \"{kind}\""));
+            let error = SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("unrecognized format() type specifier \"{kind}\""));
             return Err(error.with_hint("For a single \"%\" use \"%%\"."));
         }
         let at = position.unwrap_or(next);
         next = at + 1;
         let shown = match (kind, argument(values, at)?) {
-            ('I', None) => return Err(SqlError::new("22004", "null values cannot be formatted as an SQL identifier")),
+            ('I', None) => {
+                return Err(SqlError::new(sqlstate::NULL_VALUE_NOT_ALLOWED, "null values cannot be formatted as an SQL identifier"));
+            }
             ('I', Some(name)) => quoted(name),
             ('L', value) => value.map_or_else(|| "NULL".to_string(), quoted_literal),
             (_, value) => value.unwrap_or("").to_string(),

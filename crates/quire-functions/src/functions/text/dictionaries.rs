@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use arrow::array::{ArrayRef, AsArray};
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
+use quire_error::sqlstate;
 use quire_types::text_search::{PARSER, TokenType};
 
 use crate::SqlError;
@@ -57,7 +58,7 @@ fn token_types(call: &Call, column: fn((TokenType, &str, &str)) -> String) -> Re
         let parser =
             call.arrays[0].as_string_view_opt().map_or_else(|| call.int8(0).value(row).to_string(), |names| names.value(row).into());
         if parser.trim_start_matches("pg_catalog.").trim_matches('"') != "default" && parser.parse() != Ok(PARSER) {
-            return Err(SqlError::new("42704", format!("text search parser \"{parser}\" does not exist")));
+            return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("text search parser \"{parser}\" does not exist")));
         }
         Ok(Some(TokenType::ALL.map(|token| Some(column(token))).to_vec()))
     }))

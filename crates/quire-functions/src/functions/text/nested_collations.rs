@@ -10,6 +10,7 @@ use arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray, new_null_array};
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::Result;
+use quire_error::sqlstate;
 use quire_types::{SqlType, is_range};
 
 use crate::SqlError;
@@ -49,7 +50,9 @@ pub(super) fn extreme(call: &Call, stays: fn(Ordering) -> bool) -> Result<ArrayR
 
 impl<'a> Collators<'a> {
     fn of(call: &'a Call, argument: usize) -> Result<Collators<'a>> {
-        let invalid = || sql_error(SqlError::new("22023", "the list of collations must be a constant such as \"0=de,1=sv\""));
+        let invalid = || {
+            sql_error(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "the list of collations must be a constant such as \"0=de,1=sv\""))
+        };
         let lists = call.text(argument);
         let list = lists.iter().next().unwrap_or(Some("")).ok_or_else(invalid)?;
         if lists.iter().any(|other| other != Some(list)) {

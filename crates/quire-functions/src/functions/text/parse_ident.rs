@@ -3,6 +3,7 @@
 use arrow::array::{Array as _, ArrayRef, AsArray};
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
+use quire_error::sqlstate;
 
 use crate::SqlError;
 use crate::functions::base::native::Call;
@@ -26,7 +27,7 @@ fn parts_of(call: &Call) -> Result<ArrayRef> {
 
 /// 22023 for what is no name. What follows one is an error only if it is `strict`.
 fn parts(text: &str, strict: bool) -> std::result::Result<Vec<String>, SqlError> {
-    let invalid = || SqlError::new("22023", format!("string is not a valid identifier: \"{text}\""));
+    let invalid = || SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("string is not a valid identifier: \"{text}\""));
     let mut rest = text.trim_start_matches(is_blank);
     let mut parts = vec![];
     loop {

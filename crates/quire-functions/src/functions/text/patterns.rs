@@ -3,6 +3,7 @@
 use arrow::array::ArrayRef;
 use datafusion::common::Result as Planned;
 use datafusion::logical_expr::ScalarUDF;
+use quire_error::sqlstate;
 
 use crate::SqlError;
 use crate::functions::base::column_builders::bools;
@@ -35,7 +36,8 @@ fn forms(run: fn(&Call) -> Planned<ArrayRef>) -> Vec<Form> {
 fn written(call: &Call, in_words: fn(&str, Option<char>) -> Result<String, SqlError>) -> Planned<ArrayRef> {
     call.texts(each2(call.text(0), call.text(1), |pattern, escape| {
         if escape.chars().nth(1).is_some() {
-            return Err(SqlError::new("22025", "invalid escape string").with_hint("Escape string must be empty or one character."));
+            return Err(SqlError::new(sqlstate::INVALID_ESCAPE_SEQUENCE, "invalid escape string")
+                .with_hint("Escape string must be empty or one character."));
         }
         in_words(pattern, escape.chars().next()).map(Some)
     }))
@@ -77,7 +79,7 @@ pub fn like_pattern(pattern: &str, escape: Option<char>) -> Result<String, SqlEr
     let mut characters = pattern.chars();
     while let Some(c) = characters.next() {
         if Some(c) == escape {
-            let ends = || SqlError::new("22025", "LIKE pattern must not end with escape character");
+            let ends = || SqlError::new(sqlstate::INVALID_ESCAPE_SEQUENCE, "LIKE pattern must not end with escape character");
             out.push('\\');
             out.push(characters.next().ok_or_else(ends)?);
         } else {
@@ -100,7 +102,10 @@ pub fn similar_pattern(pattern: &str, escape: Option<char>) -> Result<String, Sq
         (before, Some(wanted), after, None) => {
             Ok(format!("^(?:{})({})(?:{})$", before.lazy, wanted.greedy, after.unwrap_or_default().greedy))
         }
-        _ => Err(SqlError::new("2200C", "SQL regular expression may not contain more than two escape-double-quote separators")),
+        _ => Err(SqlError::new(
+            sqlstate::INVALID_USE_OF_ESCAPE_CHARACTER,
+            "SQL regular expression may not contain more than two escape-double-quote separators",
+        )),
     }
 }
 

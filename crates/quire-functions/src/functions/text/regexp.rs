@@ -5,6 +5,7 @@ use arrow::datatypes::{DataType, Field};
 use datafusion::common::Result;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 use parking_lot::Mutex;
+use quire_error::sqlstate;
 use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::{Arc, LazyLock};
@@ -127,7 +128,7 @@ impl Options {
     fn parse(flags: &str) -> std::result::Result<Options, SqlError> {
         let mut options = Options::default();
         for flag in flags.chars() {
-            let refused = || SqlError::new("22023", format!("invalid regular expression option: \"{flag}\""));
+            let refused = || SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("invalid regular expression option: \"{flag}\""));
             match flag {
                 'g' => options.global = true,
                 // In PostgreSQL only the embedded `(?e)` selects the extended syntax.
@@ -162,7 +163,10 @@ fn compile(pattern: &str, options: Options) -> std::result::Result<Expression, S
     let translated = syntax::translate(pattern, options).or_else(|error| {
         // The regex crate would take a misspelled `[[:alpah:]]` for a set of letters.
         let has_wrong_name = ["invalid character class", "invalid collating element"].into_iter().any(|end| error.message.ends_with(end));
-        let may_retry = options.is_lenient && options.dialect == Dialect::Advanced && error.code == "2201B" && !has_wrong_name;
+        let may_retry = options.is_lenient
+            && options.dialect == Dialect::Advanced
+            && error.code == sqlstate::INVALID_REGULAR_EXPRESSION
+            && !has_wrong_name;
         if may_retry { released_syntax::translate(pattern, options).ok_or(error) } else { Err(error) }
     });
     Expression::new(&translated?)
@@ -226,7 +230,7 @@ impl Compiled {
 pub(crate) fn path_pattern(pattern: &str, flags: &str, is_lenient: bool) -> std::result::Result<Expression, SqlError> {
     let has = |flag| flags.contains(flag);
     if has('x') && !has('q') {
-        return Err(SqlError::new("0A000", "XQuery \"x\" flag (expanded regular expressions) is not implemented"));
+        return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "XQuery \"x\" flag (expanded regular expressions) is not implemented"));
     }
     let dialect = if has('q') { Dialect::Literal } else { Dialect::Advanced };
     let options = Options { insensitive: has('i'), dot_stops: !has('s'), lines: has('m'), dialect, is_lenient, ..Options::default() };
@@ -235,7 +239,7 @@ pub(crate) fn path_pattern(pattern: &str, flags: &str, is_lenient: bool) -> std:
 
 /// 2201B.
 fn invalid(reason: &str) -> SqlError {
-    SqlError::new("2201B", format!("invalid regular expression: {reason}"))
+    SqlError::new(sqlstate::INVALID_REGULAR_EXPRESSION, format!("invalid regular expression: {reason}"))
 }
 
 fn too_complex() -> SqlError {
@@ -264,7 +268,8 @@ impl<'a> Patterns<'a> {
         if !matches!(&self.last, Some(last) if last.0 == pattern && last.1 == flags) {
             let options = Options::parse(flags.unwrap_or(""))?;
             if options.global && !matches!(self.name, "regexp_matches" | "regexp_replace") {
-                let error = SqlError::new("22023", format!("{}() does not support the \"global\" option", self.name));
+                let error =
+                    SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("{}() does not support the \"global\" option", self.name));
                 return Err(if self.name == "regexp_match" { error.with_hint("Use the regexp_matches function instead.") } else { error });
             }
             self.last = Some((pattern, flags, for_call(self.call, pattern, options)?, options.global));
@@ -290,7 +295,7 @@ fn int(call: &Call, position: usize, row: usize, default: i32, least: i32, name:
         _ => default,
     };
     if value < least {
-        return Err(SqlError::new("22023", format!("invalid value for parameter \"{name}\": {value}")));
+        return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("invalid value for parameter \"{name}\": {value}")));
     }
     Ok(value as usize)
 }
@@ -426,7 +431,7 @@ fn position(call: &Call) -> Result<ArrayRef> {
         let (start, n) = (int(call, 2, row, 1, 1, "start")?, int(call, 3, row, 1, 1, "n")?);
         let end = int(call, 4, row, 0, 0, "endoption")?;
         if end > 1 {
-            return Err(SqlError::new("22023", format!("invalid value for parameter \"endoption\": {end}")));
+            return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("invalid value for parameter \"endoption\": {end}")));
         }
         let group = int(call, 6, row, 0, 0, "subexpr")?;
         let at = nth(regex, text, start, n, group)?.map(|place| if end == 1 { place.end } else { place.start });
@@ -491,7 +496,8 @@ pub(crate) fn substring_by_similar(call: &Call) -> Result<ArrayRef> {
             Some((.., regex)) => regex,
             None => {
                 if escape.chars().nth(1).is_some() {
-                    return Err(SqlError::new("22025", "invalid escape string").with_hint("Escape string must be empty or one character."));
+                    return Err(SqlError::new(sqlstate::INVALID_ESCAPE_SEQUENCE, "invalid escape string")
+                        .with_hint("Escape string must be empty or one character."));
                 }
                 for_call(call, &similar_pattern(pattern, escape.chars().next())?, Options::default())?
             }

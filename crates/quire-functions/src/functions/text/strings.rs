@@ -7,6 +7,7 @@ use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 use foldhash::HashMap;
 use memchr::memmem::Finder;
+use quire_error::sqlstate;
 
 use super::characters::{self, is_ascii, prefix_bytes};
 use crate::SqlError;
@@ -93,9 +94,9 @@ fn recased(call: &Call, of_ascii: fn(&mut str), of_letter: fn(char) -> char) -> 
 
 /// The character of a number. No text has that of 0.
 fn character(number: i32) -> Row<String> {
-    let refused = |message: String| Err(SqlError::new("54000", message));
+    let refused = |message: String| Err(SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message));
     match u32::try_from(number) {
-        Err(_) => Err(SqlError::new("22023", "character number must be positive")),
+        Err(_) => Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "character number must be positive")),
         Ok(0) => refused("null character not permitted".into()),
         Ok(number) if number > u32::from(char::MAX) => refused(format!("requested character too large for encoding: {number}")),
         Ok(number) => match char::from_u32(number) {

@@ -9,6 +9,7 @@ use arrow::compute::cast;
 use arrow::datatypes::{DataType, Int32Type};
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
+use quire_error::sqlstate;
 
 use crate::functions::base::column_builders::{Row, bools, int4s, wanted};
 use crate::functions::base::native::{Call, plain, sql_error};
@@ -184,7 +185,7 @@ fn at_distance(call: &Call) -> Result<ArrayRef> {
     call.texts(each3(call.text(0), call.text(1), call.int4(2), |one, other, distance| {
         let distance = u16::try_from(distance).ok().filter(|distance| *distance <= DISTANCE_MAX).ok_or_else(|| {
             let message = format!("distance in phrase operator must be an integer value between zero and {DISTANCE_MAX} inclusive");
-            SqlError::new("22023", message)
+            SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message)
         })?;
         Ok(Some(together(one, other, |one, other| one.followed_by(distance, other))?.write()))
     }))
@@ -233,8 +234,8 @@ fn of_words(call: &Call) -> Result<ArrayRef> {
     call.texts((0..call.rows).map(|row| {
         let Some(words) = words.at(row)? else { return Ok(None) };
         let lexeme = |word: &Option<String>| match word.as_deref() {
-            None => Err(SqlError::new("22004", "lexeme array may not contain nulls")),
-            Some("") => Err(SqlError::new("2200F", "lexeme array may not contain empty strings")),
+            None => Err(SqlError::new(sqlstate::NULL_VALUE_NOT_ALLOWED, "lexeme array may not contain nulls")),
+            Some("") => Err(SqlError::new(sqlstate::ZERO_LENGTH_CHARACTER_STRING, "lexeme array may not contain empty strings")),
             Some(word) => Ok(Lexeme { word: word.to_string(), places: vec![] }),
         };
         Ok(Some(Vector::of(words.iter().map(lexeme).collect::<Answer<_>>()?)?.write()))
@@ -244,8 +245,9 @@ fn of_words(call: &Call) -> Result<ArrayRef> {
 /// Gives places a weight, of those lexemes that are wanted.
 fn weighted(vector: &str, letter: &str, is_wanted: impl Fn(&str) -> bool) -> Row<String> {
     let first = letter.chars().next();
-    let weight =
-        first.and_then(weight).ok_or_else(|| SqlError::new("22023", format!("unrecognized weight: {}", first.map_or(0, u32::from))))?;
+    let weight = first
+        .and_then(weight)
+        .ok_or_else(|| SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("unrecognized weight: {}", first.map_or(0, u32::from))))?;
     changed(vector, |lexemes| {
         let wanted = lexemes.iter_mut().filter(|lexeme| is_wanted(&lexeme.word));
         wanted.flat_map(|lexeme| &mut lexeme.places).for_each(|place| place.weight = weight);
@@ -279,9 +281,10 @@ fn without(call: &Call) -> Result<ArrayRef> {
 fn filtered(call: &Call) -> Result<ArrayRef> {
     call.texts(each_path(call, 1, |_, vector, letters| {
         let number = |letter: &Option<String>| {
-            let letter = letter.as_deref().ok_or_else(|| SqlError::new("22004", "weight array may not contain nulls"))?;
+            let letter =
+                letter.as_deref().ok_or_else(|| SqlError::new(sqlstate::NULL_VALUE_NOT_ALLOWED, "weight array may not contain nulls"))?;
             let number = letter.chars().next().and_then(weight);
-            number.ok_or_else(|| SqlError::new("22023", format!("unrecognized weight: \"{letter}\"")))
+            number.ok_or_else(|| SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("unrecognized weight: \"{letter}\"")))
         };
         let weights = letters.iter().map(number).collect::<Answer<Vec<_>>>()?;
         changed(vector, |lexemes| {
@@ -356,14 +359,17 @@ fn ranked(call: &Call, vector: usize, rank: Rank) -> Result<ArrayRef> {
 /// What places count, from D to A; a negative number stands for the usual one.
 fn worth(given: &[Option<String>]) -> Answer<[f32; 4]> {
     if given.len() < WORTH.len() {
-        return Err(SqlError::new("2202E", "array of weight is too short"));
+        return Err(SqlError::new(sqlstate::ARRAY_SUBSCRIPT_ERROR, "array of weight is too short"));
     }
     let mut worth = WORTH;
     for (worth, given) in worth.iter_mut().zip(given) {
-        let given = given.as_deref().ok_or_else(|| SqlError::new("22004", "array of weight must not contain nulls"))?;
-        let given: f32 = given.parse().map_err(|_| SqlError::new("22P02", format!("invalid input syntax for type real: \"{given}\"")))?;
+        let given =
+            given.as_deref().ok_or_else(|| SqlError::new(sqlstate::NULL_VALUE_NOT_ALLOWED, "array of weight must not contain nulls"))?;
+        let given: f32 = given.parse().map_err(|_| {
+            SqlError::new(sqlstate::INVALID_TEXT_REPRESENTATION, format!("invalid input syntax for type real: \"{given}\""))
+        })?;
         if given > 1.0 {
-            return Err(SqlError::new("22023", "weight out of range"));
+            return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "weight out of range"));
         }
         *worth = if given < 0.0 { *worth } else { given };
     }

@@ -1,6 +1,7 @@
 //! Unicode: normal forms, and letters without their accents.
 
 use datafusion::logical_expr::ScalarUDF;
+use quire_error::sqlstate;
 use quire_kit::cancel::with_checkpoints;
 use unicode_normalization::UnicodeNormalization;
 use unicode_normalization::char::is_combining_mark;
@@ -38,7 +39,7 @@ fn normalized(text: &str, form: &str) -> Result<String, SqlError> {
         "NFD" => with_checkpoints(text.nfd()).collect(),
         "NFKC" => with_checkpoints(text.nfkc()).collect(),
         "NFKD" => with_checkpoints(text.nfkd()).collect(),
-        _ => return Err(SqlError::new("22023", format!("invalid normalization form: {form}"))),
+        _ => return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("invalid normalization form: {form}"))),
     })
 }
 

@@ -2,6 +2,7 @@
 
 use arrow::datatypes::DECIMAL128_MAX_PRECISION;
 use datafusion::logical_expr::{ScalarUDF, Volatility};
+use quire_error::sqlstate;
 use quire_types::SqlType;
 
 use super::calendar::{to_local, to_utc};
@@ -26,7 +27,7 @@ use Kind::{Date, Exact, Float8, Int4, Int8, Interval, Numeric, Text, Timestamp, 
 /// A moment by a pattern, as the clock shows it that was read: in microseconds, and seconds east of UTC if the text has them.
 pub(crate) fn read_moment(text: &str, pattern: &str) -> std::result::Result<(i64, Option<i64>), SqlError> {
     let read = read::moment(text, pattern)?;
-    let micros = read.civil.micros().ok_or_else(|| SqlError::new("22008", "timestamp out of range"))?;
+    let micros = read.civil.micros().ok_or_else(|| SqlError::new(sqlstate::DATETIME_FIELD_OVERFLOW, "timestamp out of range"))?;
     Ok((micros, read.offset))
 }
 
@@ -86,7 +87,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
                 dates(each2(call.text(0), call.text(1), |text, pattern| {
                     let days = read::moment(text, pattern)?.civil.days();
                     let day = i32::try_from(days).ok().filter(|_| is_day(days));
-                    day.map(Some).ok_or_else(|| SqlError::new("22008", format!("date out of range: \"{text}\"")))
+                    day.map(Some).ok_or_else(|| SqlError::new(sqlstate::DATETIME_FIELD_OVERFLOW, format!("date out of range: \"{text}\"")))
                 }))
             })],
         ),
@@ -113,7 +114,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
 
 fn timestamp(text: &str, pattern: &str, zone: &str) -> Row<i64> {
     let read = read::moment(text, pattern)?;
-    let local = read.civil.micros().ok_or_else(|| SqlError::new("22008", "timestamp out of range"))?;
+    let local = read.civil.micros().ok_or_else(|| SqlError::new(sqlstate::DATETIME_FIELD_OVERFLOW, "timestamp out of range"))?;
     match read.offset {
         Some(seconds) => Ok(Some(local - seconds * super::calendar::SECOND)),
         None => to_utc(local, zone).map(Some),

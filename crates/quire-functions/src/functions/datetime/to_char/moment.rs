@@ -1,6 +1,7 @@
 //! Dates, times and intervals by a pattern.
 
 use arrow::datatypes::IntervalMonthDayNano;
+use quire_error::sqlstate;
 
 use super::pattern::{Case, Node, parse};
 use crate::SqlError;
@@ -103,7 +104,7 @@ fn field(moment: &Moment, field: &str, case: Case, fill: bool, out: &mut String)
     let fraction = time % SECOND;
     let of_date = || {
         if moment.is_span {
-            let error = SqlError::new("22007", "invalid format specification for an interval value");
+            let error = SqlError::new(sqlstate::INVALID_DATETIME_FORMAT, "invalid format specification for an interval value");
             return Err(error.with_hint("Intervals are not tied to specific calendar dates."));
         }
         Ok(())

@@ -1,5 +1,6 @@
 //! `to_number`: a text read by a pattern. Each place of the pattern takes one character, whether or not it is what the place is for.
 
+use quire_error::sqlstate;
 use quire_types::Digits;
 
 use super::number::{Format, Node, SignPlace};
@@ -13,10 +14,10 @@ const DATA: &str = "0123456789.,+-";
 pub(super) fn read(text: &str, pattern: &str) -> Result<Exact, SqlError> {
     let format = Format::parse(pattern)?;
     if format.roman.is_some() {
-        return Err(SqlError::new("0A000", "\"RN\" not supported for input"));
+        return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "\"RN\" not supported for input"));
     }
     if format.scientific {
-        return Err(SqlError::new("0A000", "\"EEEE\" not supported for input"));
+        return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "\"EEEE\" not supported for input"));
     }
     let mut reader = Reader { format: &format, rest: text, sign: ' ', digits: String::new(), before: 0, after: 0, has_point: false };
     for node in &format.nodes {

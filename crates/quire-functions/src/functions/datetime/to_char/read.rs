@@ -1,5 +1,7 @@
 //! Dates and times read by a pattern.
 
+use quire_error::sqlstate;
+
 use super::moment::{DAYS, MONTHS, ROMAN_MONTHS};
 use super::pattern::{Node, parse};
 use crate::SqlError;
@@ -46,7 +48,7 @@ struct Reader<'a> {
 }
 
 fn invalid(text: &str, field: &str, detail: &str) -> SqlError {
-    SqlError::new("22007", format!("invalid value \"{text}\" for \"{field}\"")).with_detail(detail)
+    SqlError::new(sqlstate::INVALID_DATETIME_FORMAT, format!("invalid value \"{text}\" for \"{field}\"")).with_detail(detail)
 }
 
 impl Reader<'_> {
@@ -77,7 +79,8 @@ impl Reader<'_> {
         let open = fill || self.ends_field();
         if !open && self.rest.chars().count() < width {
             let left = self.rest.chars().count();
-            let error = SqlError::new("22007", format!("source string too short for \"{field}\" formatting field"));
+            let error =
+                SqlError::new(sqlstate::INVALID_DATETIME_FORMAT, format!("source string too short for \"{field}\" formatting field"));
             let error = error.with_detail(format!("Field requires {width} characters, but only {left} remain."));
             return Err(error.with_hint("If your source string is not fixed-width, try using the \"FM\" modifier."));
         }
@@ -93,7 +96,7 @@ impl Reader<'_> {
         }
         let text = &self.rest[..signed + taken];
         let value: i64 = text.trim_start_matches('+').parse().ok().filter(|v: &i64| i32::try_from(*v).is_ok()).ok_or_else(|| {
-            let error = SqlError::new("22008", format!("value for \"{field}\" in source string is out of range"));
+            let error = SqlError::new(sqlstate::DATETIME_FIELD_OVERFLOW, format!("value for \"{field}\" in source string is out of range"));
             error.with_detail(format!("Value must be in the range {} to {}.", i32::MIN, i32::MAX))
         })?;
         self.rest = &self.rest[signed + taken..];
@@ -217,7 +220,7 @@ fn field(reader: &mut Reader, fields: &mut Fields, name: &'static str, fill: boo
         "Y,YYY" => {
             let (thousands, _) = reader.integer(name, 1, true)?;
             let rest = reader.rest.strip_prefix(',').filter(|r| r.len() >= 3 && r.as_bytes()[..3].iter().all(u8::is_ascii_digit));
-            let rest = rest.ok_or_else(|| SqlError::new("22007", "invalid input string for \"Y,YYY\""))?;
+            let rest = rest.ok_or_else(|| SqlError::new(sqlstate::INVALID_DATETIME_FORMAT, "invalid input string for \"Y,YYY\""))?;
             fields.year = Some(thousands * 1000 + rest[..3].parse::<i64>().unwrap_or_default());
             reader.rest = &rest[3..];
         }
@@ -259,7 +262,9 @@ fn field(reader: &mut Reader, fields: &mut Fields, name: &'static str, fill: boo
             fields.offset_hours.get_or_insert(0);
             fields.offset_minutes = reader.integer(name, 2, fill)?.0;
         }
-        _ => return Err(SqlError::new("0A000", format!("formatting field \"{name}\" is only supported in to_char"))),
+        _ => {
+            return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("formatting field \"{name}\" is only supported in to_char")));
+        }
     }
     if name.starts_with('I') {
         fields.iso = true;
@@ -268,11 +273,11 @@ fn field(reader: &mut Reader, fields: &mut Fields, name: &'static str, fill: boo
 }
 
 fn assemble(fields: &Fields, text: &str) -> Result<Read, SqlError> {
-    let range = || SqlError::new("22008", format!("date/time field value out of range: \"{text}\""));
+    let range = || SqlError::new(sqlstate::DATETIME_FIELD_OVERFLOW, format!("date/time field value out of range: \"{text}\""));
     let mut hour = fields.hour;
     if fields.twelve {
         if !(1..=12).contains(&hour) {
-            let error = SqlError::new("22007", format!("hour \"{hour}\" is invalid for the 12-hour clock"));
+            let error = SqlError::new(sqlstate::INVALID_DATETIME_FORMAT, format!("hour \"{hour}\" is invalid for the 12-hour clock"));
             return Err(error.with_hint("Use the 24-hour clock, or give an hour between 1 and 12."));
         }
         hour = match fields.half {

@@ -10,6 +10,7 @@ use std::collections::HashMap;
 use arrow::array::{Array, ArrayRef, AsArray};
 use datafusion::common::Result;
 use datafusion::logical_expr::{ScalarUDF, Volatility};
+use quire_error::sqlstate;
 
 use self::run::{Fault, Patterns, Run};
 use crate::SqlError;
@@ -79,7 +80,7 @@ fn each<R>(call: &Call, of: impl Fn(&Run<'_>) -> std::result::Result<Option<R>, 
         }
         let variables = call.arrays.get(2).map(|array| array.as_string_view().value(row));
         if variables.is_some_and(|variables| kind(variables) != json::Kind::Object) {
-            let error = SqlError::new("22023", "\"vars\" argument is not an object");
+            let error = SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "\"vars\" argument is not an object");
             rows.push(Err(error.with_detail("Jsonpath parameters should be encoded as key-value pairs of \"vars\" object.")));
             return rows;
         }
@@ -108,7 +109,10 @@ fn matches(call: &Call) -> Result<ArrayRef> {
             ["true"] => Ok(Some(true)),
             ["false"] => Ok(Some(false)),
             ["null"] => Ok(None),
-            _ => Err(Fault { error: SqlError::new("22038", "single boolean result is expected"), is_fatal: false }),
+            _ => Err(Fault {
+                error: SqlError::new(sqlstate::SINGLETON_SQL_JSON_ITEM_REQUIRED, "single boolean result is expected"),
+                is_fatal: false,
+            }),
         }
     });
     bools(rows.into_iter())

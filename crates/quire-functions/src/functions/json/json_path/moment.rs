@@ -19,6 +19,7 @@ pub(super) enum Moment {
 }
 
 use Moment::{Date, Time, Timestamp, Timestamptz, Timetz};
+use quire_error::sqlstate;
 
 impl Moment {
     /// By the forms of ISO 8601 that Postgres tries: a date, a time, or both with a blank or `T`, and an offset after a time.
@@ -99,7 +100,7 @@ impl Moment {
         let zoned = |micros: i64, from: &str, to: &str| {
             if !uses_zone {
                 let message = format!("cannot convert value from {from} to {to} without time zone usage");
-                return Err(SqlError::new("0A000", message).with_hint("Use *_tz() function for time zone support."));
+                return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message).with_hint("Use *_tz() function for time zone support."));
             }
             Ok(local_to_utc(micros, home.zone()).unwrap_or(micros))
         };

@@ -3,6 +3,7 @@
 use std::str::FromStr;
 
 use dashu_float::DBig;
+use quire_error::sqlstate;
 use quire_types::Arithmetic;
 
 use crate::SqlError;
@@ -35,7 +36,7 @@ pub(super) fn compute(op: Arithmetic, left: &str, right: &str) -> Computed {
         Arithmetic::Add => shown(&(one + other), larger),
         Arithmetic::Subtract => shown(&(one - other), larger),
         Arithmetic::Multiply => shown(&(one * other), left_scale + right_scale),
-        Arithmetic::Divide | Arithmetic::Modulo if is_zero(right) => Err(SqlError::new("22012", "division by zero")),
+        Arithmetic::Divide | Arithmetic::Modulo if is_zero(right) => Err(SqlError::new(sqlstate::DIVISION_BY_ZERO, "division by zero")),
         _ if is_zero(left) => shown(&DBig::ZERO, if op == Arithmetic::Divide { quotient_scale(left, right) } else { larger }),
         Arithmetic::Divide => {
             let scale = quotient_scale(left, right);

@@ -7,6 +7,7 @@ use std::borrow::Cow;
 use std::cell::RefCell;
 use std::collections::HashMap;
 
+use quire_error::sqlstate;
 use quire_types::Comparison;
 
 use super::moment::Moment;
@@ -172,7 +173,7 @@ impl<'a> Run<'a> {
         let found = self.variables.and_then(|variables| member(variables, &Key::of(name), true));
         found
             .map(|value| Item::Json(Cow::Borrowed(value)))
-            .ok_or_else(|| fatal(SqlError::new("42704", format!("could not find jsonpath variable \"{name}\""))))
+            .ok_or_else(|| fatal(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("could not find jsonpath variable \"{name}\""))))
     }
 
     /// What a node finds, with arrays taken apart.
@@ -189,7 +190,10 @@ impl<'a> Run<'a> {
         let found = self.unwrapped(node, place, true)?;
         match found.as_slice() {
             [item] if item.number().is_some() => Ok(item.number().unwrap_or_default().to_string()),
-            _ => fault("22038", format!("{side} operand of jsonpath operator {op} is not a single numeric value")),
+            _ => fault(
+                sqlstate::SINGLETON_SQL_JSON_ITEM_REQUIRED,
+                format!("{side} operand of jsonpath operator {op} is not a single numeric value"),
+            ),
         }
     }
 
@@ -201,7 +205,10 @@ impl<'a> Run<'a> {
                 if is_asked {
                     continue;
                 }
-                return fault("2203B", format!("operand of unary jsonpath operator {sign} is not a numeric value"));
+                return fault(
+                    sqlstate::SQL_JSON_NUMBER_NOT_FOUND,
+                    format!("operand of unary jsonpath operator {sign} is not a numeric value"),
+                );
             };
             if is_asked {
                 return Ok(true);
@@ -240,16 +247,20 @@ impl<'a> Run<'a> {
         match step {
             Step::Key(name) if value.is(Kind::Object) => match value.part(|text| member(text, &Key::of(name), true)) {
                 Some(part) => self.next(rest, &part, place, into),
-                None => missing("2203A", &format!("JSON object does not contain key \"{name}\"")),
+                None => missing(sqlstate::SQL_JSON_MEMBER_NOT_FOUND, &format!("JSON object does not contain key \"{name}\"")),
             },
-            Step::Key(_) => missing("2203A", "jsonpath member accessor can only be applied to an object"),
+            Step::Key(_) => missing(sqlstate::SQL_JSON_MEMBER_NOT_FOUND, "jsonpath member accessor can only be applied to an object"),
             Step::AnyKey if value.is(Kind::Object) => self.each(value.parts(), rest, place, into, self.is_lax()),
-            Step::AnyKey => missing("2203C", "jsonpath wildcard member accessor can only be applied to an object"),
+            Step::AnyKey => {
+                missing(sqlstate::SQL_JSON_OBJECT_NOT_FOUND, "jsonpath wildcard member accessor can only be applied to an object")
+            }
             Step::AnyItem if is_array => self.each(value.parts(), rest, place, into, self.is_lax()),
             Step::AnyItem if self.is_lax() => self.next(rest, value, place, into),
-            Step::AnyItem => missing("22039", "jsonpath wildcard array accessor can only be applied to an array"),
+            Step::AnyItem => {
+                missing(sqlstate::SQL_JSON_ARRAY_NOT_FOUND, "jsonpath wildcard array accessor can only be applied to an array")
+            }
             Step::Items(ranges) if is_array || self.is_lax() => self.items(ranges, rest, value, place, into),
-            Step::Items(_) => missing("22039", "jsonpath array accessor can only be applied to an array"),
+            Step::Items(_) => missing(sqlstate::SQL_JSON_ARRAY_NOT_FOUND, "jsonpath array accessor can only be applied to an array"),
             Step::Depths(first, last) => {
                 let place = Place { skips: true, ..place.clone() };
                 let mut is_found = false;
@@ -297,7 +308,7 @@ impl<'a> Run<'a> {
             let from = self.subscript(from, &within)?;
             let to = to.as_ref().map_or(Ok(from), |to| self.subscript(to, &within))?;
             if !place.skips && (from < 0 || from > to || to >= within.length) {
-                return fault("22033", "jsonpath array subscript is out of bounds");
+                return fault(sqlstate::INVALID_SQL_JSON_SUBSCRIPT, "jsonpath array subscript is out of bounds");
             }
             for at in from.max(0)..=to.min(within.length - 1) {
                 is_found |= self.next(rest, &parts[at as usize], &within, into.as_deref_mut())?;
@@ -312,11 +323,15 @@ impl<'a> Run<'a> {
     fn subscript(&self, node: &Node, place: &Place<'a>) -> Result<i64, Fault> {
         let mut found = vec![];
         self.node(node, place, Some(&mut found))?;
-        let [item] = found.as_slice() else { return fault("22033", "jsonpath array subscript is not a single numeric value") };
-        let Some(number) = item.number() else { return fault("22033", "jsonpath array subscript is not a single numeric value") };
+        let [item] = found.as_slice() else {
+            return fault(sqlstate::INVALID_SQL_JSON_SUBSCRIPT, "jsonpath array subscript is not a single numeric value");
+        };
+        let Some(number) = item.number() else {
+            return fault(sqlstate::INVALID_SQL_JSON_SUBSCRIPT, "jsonpath array subscript is not a single numeric value");
+        };
         match number::place(number) {
             Some(place) => Ok(place.into()),
-            None => fault("22033", "jsonpath array subscript is out of integer range"),
+            None => fault(sqlstate::INVALID_SQL_JSON_SUBSCRIPT, "jsonpath array subscript is out of integer range"),
         }
     }
 
@@ -360,12 +375,17 @@ impl<'a> Run<'a> {
             Method::Size if value.is(Kind::Array) => value.parts().len().to_string(),
             Method::Size if self.is_lax() => "1".into(),
             Method::Size if place.skips => return Ok(false),
-            Method::Size => return fault("22039", "jsonpath item method .size() can only be applied to an array"),
+            Method::Size => {
+                return fault(sqlstate::SQL_JSON_ARRAY_NOT_FOUND, "jsonpath item method .size() can only be applied to an array");
+            }
             Method::Keyvalue => return self.key_values(rest, value, place, into),
             Method::Double => double(value)?,
             Method::Abs | Method::Floor | Method::Ceiling => {
                 let Some(number) = value.number() else {
-                    return fault("22036", format!("jsonpath item method .{name}() can only be applied to a numeric value"));
+                    return fault(
+                        sqlstate::NON_NUMERIC_SQL_JSON_ITEM,
+                        format!("jsonpath item method .{name}() can only be applied to a numeric value"),
+                    );
                 };
                 match method {
                     Method::Floor => number::floor(number).map_err(fatal)?,
@@ -379,7 +399,7 @@ impl<'a> Run<'a> {
 
     fn key_values(&self, rest: &[Step], value: &Item<'a>, place: &Place<'a>, into: Sink<'_, 'a>) -> Found {
         let Some(text) = value.json().filter(|text| kind(text) == Kind::Object) else {
-            return fault("2203C", "jsonpath item method .keyvalue() can only be applied to an object");
+            return fault(sqlstate::SQL_JSON_OBJECT_NOT_FOUND, "jsonpath item method .keyvalue() can only be applied to an object");
         };
         let id = super::object_ids::place(self.root, text).unwrap_or_default().to_string();
         let parts = members(text).map(|(key, value)| Item::own(object([("\"id\"", id.as_str()), ("\"key\"", key), ("\"value\"", value)])));
@@ -511,24 +531,41 @@ fn double(value: &Item<'_>) -> Result<String, Fault> {
     if let Some(number) = value.number() {
         return match number.parse::<f64>() {
             Ok(float) if float.is_finite() => Ok(number.to_string()),
-            _ => fault("22036", "numeric argument of jsonpath item method .double() is out of range for type double precision"),
+            _ => fault(
+                sqlstate::NON_NUMERIC_SQL_JSON_ITEM,
+                "numeric argument of jsonpath item method .double() is out of range for type double precision",
+            ),
         };
     }
     let Some(text) = text_of(value) else {
-        return fault("22036", "jsonpath item method .double() can only be applied to a string or numeric value");
+        return fault(
+            sqlstate::NON_NUMERIC_SQL_JSON_ITEM,
+            "jsonpath item method .double() can only be applied to a string or numeric value",
+        );
     };
     match crate::values::trimmed(&text).parse::<f64>() {
         Ok(float) if float.is_finite() => number::of_float(float).map_err(fatal),
-        _ => fault("22036", "string argument of jsonpath item method .double() is not a valid representation of a double precision number"),
+        _ => fault(
+            sqlstate::NON_NUMERIC_SQL_JSON_ITEM,
+            "string argument of jsonpath item method .double() is not a valid representation of a double precision number",
+        ),
     }
 }
 
 fn moment(value: &Item<'_>, pattern: Option<&str>) -> Result<Moment, Fault> {
-    let Some(text) = text_of(value) else { return fault("22031", "jsonpath item method .datetime() can only be applied to a string") };
+    let Some(text) = text_of(value) else {
+        return fault(
+            sqlstate::INVALID_ARGUMENT_FOR_SQL_JSON_DATETIME_FUNCTION,
+            "jsonpath item method .datetime() can only be applied to a string",
+        );
+    };
     match pattern {
         Some(pattern) => Moment::read_by(&text, pattern).map_err(|error| Fault { error, is_fatal: false }),
         None => Moment::read(&text).ok_or_else(|| {
-            let error = SqlError::new("22031", format!("datetime format is not recognized: \"{text}\""));
+            let error = SqlError::new(
+                sqlstate::INVALID_ARGUMENT_FOR_SQL_JSON_DATETIME_FUNCTION,
+                format!("datetime format is not recognized: \"{text}\""),
+            );
             Fault { error: error.with_hint("Use a datetime template argument to specify the input data format."), is_fatal: false }
         }),
     }

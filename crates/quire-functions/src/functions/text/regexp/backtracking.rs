@@ -6,6 +6,8 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use quire_error::sqlstate;
+
 use super::sets::{contains, is_word, ranges_of};
 use super::syntax::Translated;
 use super::{invalid, too_complex};
@@ -115,8 +117,11 @@ impl Program {
         loop {
             *taken += 1;
             if *taken > STEPS_MAX {
-                return Err(SqlError::new("54001", "regular expression failed: there are too many ways through the text")
-                    .with_hint("Look-around and back references take long on some texts."));
+                return Err(SqlError::new(
+                    sqlstate::STATEMENT_TOO_COMPLEX,
+                    "regular expression failed: there are too many ways through the text",
+                )
+                .with_hint("Look-around and back references take long on some texts."));
             }
             let next = match &self.steps[step] {
                 Step::Done if must_end.is_none_or(|end| end == at) => return Ok(Some(at)),
