@@ -7,6 +7,7 @@ use arrow::array::{Array, ArrayRef, AsArray, BinaryViewBuilder};
 use icu_collator::CollatorBorrowed;
 use icu_collator::options::{AlternateHandling, CaseLevel, CollatorOptions, MaxVariable, Strength};
 use icu_locale_core::Locale;
+use quire_error::sqlstate;
 use quire_types::Collation;
 
 use crate::SqlError;
@@ -157,7 +158,7 @@ fn options(locale: &Locale) -> Result<CollatorOptions, SqlError> {
 }
 
 fn invalid(locale: &str, reason: &dyn std::fmt::Display) -> SqlError {
-    SqlError::new("22023", format!("could not open collator for locale \"{locale}\": {reason}"))
+    SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("could not open collator for locale \"{locale}\": {reason}"))
 }
 
 #[cfg(test)]

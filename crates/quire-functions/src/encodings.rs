@@ -1,6 +1,7 @@
 //! Encodings of text other than UTF-8, by PostgreSQL's names.
 
 use encoding_rs::{DecoderResult, EncoderResult};
+use quire_error::sqlstate;
 
 use crate::values::ValueError;
 
@@ -104,7 +105,7 @@ impl Encoding {
     }
 
     fn unsupported(&self) -> ValueError {
-        ValueError::new("0A000", format!("conversion between {} and UTF8 is not supported", self.name))
+        ValueError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("conversion between {} and UTF8 is not supported", self.name))
     }
 }
 
@@ -153,7 +154,10 @@ impl Decoder {
                     let seen = [&self.tail, &rest[..read]].concat();
                     let end = seen.len().saturating_sub(after.into());
                     let bad = &seen[end.saturating_sub(length.into())..end];
-                    return Err(ValueError::new("22021", format!("invalid byte sequence for encoding \"{name}\": {}", shown(bad))));
+                    return Err(ValueError::new(
+                        sqlstate::CHARACTER_NOT_IN_REPERTOIRE,
+                        format!("invalid byte sequence for encoding \"{name}\": {}", shown(bad)),
+                    ));
                 }
             }
         }
@@ -162,7 +166,7 @@ impl Decoder {
 
 fn no_equivalent(bytes: &[u8], from: &str, to: &str) -> ValueError {
     let message = format!("character with byte sequence {} in encoding \"{from}\" has no equivalent in encoding \"{to}\"", shown(bytes));
-    ValueError::new("22P05", message)
+    ValueError::new(sqlstate::UNTRANSLATABLE_CHARACTER, message)
 }
 
 fn shown(bytes: &[u8]) -> String {
@@ -291,6 +295,6 @@ mod tests {
         assert!(Encoding::named("cp1252").is_none());
         let euro = Encoding::named("LATIN1").unwrap().encode("€", &mut vec![]).unwrap_err();
         let none = "character with byte sequence 0xe2 0x82 0xac in encoding \"UTF8\" has no equivalent in encoding \"LATIN1\"";
-        assert_eq!((euro.code, euro.message.as_str()), ("22P05", none));
+        assert_eq!((euro.code, euro.message.as_str()), (sqlstate::UNTRANSLATABLE_CHARACTER, none));
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 
 use parking_lot::Mutex;
+use quire_error::sqlstate;
 
 /// SQLSTATEs of users' own that a node keeps, of which there are millions. Whoever comes later is told of an exception without one.
 const OWN_CODES_MAX: usize = 10_000;
@@ -16,7 +17,7 @@ pub fn lasting(code: &str) -> &'static str {
         return code;
     }
     if known.len() >= OWN_CODES_MAX {
-        return "P0001";
+        return sqlstate::RAISE_EXCEPTION;
     }
     let code: &'static str = Box::leak(code.to_string().into_boxed_str());
     known.insert(code);

@@ -2,6 +2,7 @@
 
 use std::f64::consts::{PI, SQRT_2};
 
+use quire_error::sqlstate;
 use quire_kit::cancel;
 
 use super::POINTS_MAX;
@@ -255,7 +256,7 @@ impl Path {
     }
 
     pub(crate) fn polygon(self) -> Result<Polygon, ValueError> {
-        let wrong = || ValueError::new("22023", "open path cannot be converted to polygon");
+        let wrong = || ValueError::new(sqlstate::INVALID_PARAMETER_VALUE, "open path cannot be converted to polygon");
         if self.is_closed { Ok(Polygon(self.points)) } else { Err(wrong()) }
     }
 
@@ -370,7 +371,7 @@ impl Polygon {
     fn has_way(&self, from: Point, to: Point, first: usize, depth: usize) -> Result<bool, SqlError> {
         cancel::check().map_err(|_| SqlError::cancelled())?;
         if depth > CROSSINGS_MAX {
-            return Err(SqlError::new("54001", "stack depth limit exceeded"));
+            return Err(SqlError::new(sqlstate::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded"));
         }
         let way = Segment(from, to);
         let mut is_crossed = false;
@@ -488,13 +489,13 @@ impl Circle {
     /// With so many corners on it.
     pub(crate) fn polygon(self, corners: i32) -> Result<Polygon, ValueError> {
         if is_zero(self.radius) {
-            return Err(ValueError::new("0A000", "cannot convert circle with radius zero to polygon"));
+            return Err(ValueError::new(sqlstate::FEATURE_NOT_SUPPORTED, "cannot convert circle with radius zero to polygon"));
         }
         if corners < 2 {
-            return Err(ValueError::new("22023", "must request at least 2 points"));
+            return Err(ValueError::new(sqlstate::INVALID_PARAMETER_VALUE, "must request at least 2 points"));
         }
         if corners as usize > POINTS_MAX {
-            return Err(ValueError::new("54000", "too many points requested"));
+            return Err(ValueError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, "too many points requested"));
         }
         let step = 2.0 * PI / f64::from(corners);
         let corner = |i: i32| {

@@ -1,5 +1,6 @@
 //! The binary forms: floats one after the other, and how many points there are where it may be any number.
 
+use quire_error::sqlstate;
 use quire_types::Figure;
 
 use super::text::too_many_points;
@@ -7,7 +8,7 @@ use super::{POINTS_MAX, Point};
 use crate::values::ValueError;
 
 pub(super) fn cut_off() -> ValueError {
-    ValueError::new("08P01", "insufficient data left in message")
+    ValueError::new(sqlstate::PROTOCOL_VIOLATION, "insufficient data left in message")
 }
 
 /// So many floats, and nothing behind them.
@@ -17,7 +18,7 @@ pub(super) fn receive<const N: usize>(bytes: &[u8]) -> Result<[f64; N], ValueErr
         return Err(cut_off());
     }
     if floats.len() > N || !rest.is_empty() {
-        return Err(ValueError::new("22P03", "incorrect binary data format"));
+        return Err(ValueError::new(sqlstate::INVALID_BINARY_REPRESENTATION, "incorrect binary data format"));
     }
     // Of NaNs there is one.
     let float = |at: usize| Some(f64::from_be_bytes(floats[at])).filter(|v| !v.is_nan()).unwrap_or(f64::NAN);
@@ -34,7 +35,12 @@ pub(super) fn send(floats: &[f64], out: &mut Vec<u8>) {
 
 pub(super) fn points(bytes: &[u8], figure: Figure) -> Result<Vec<Point>, ValueError> {
     let (count, points) = bytes.split_first_chunk().ok_or_else(cut_off)?;
-    let wrong = || ValueError::new("22P03", format!("invalid number of points in external \"{}\" value", figure.name()));
+    let wrong = || {
+        ValueError::new(
+            sqlstate::INVALID_BINARY_REPRESENTATION,
+            format!("invalid number of points in external \"{}\" value", figure.name()),
+        )
+    };
     let count = usize::try_from(i32::from_be_bytes(*count)).ok().filter(|count| *count > 0).ok_or_else(wrong)?;
     if count > POINTS_MAX {
         return Err(too_many_points());
@@ -43,7 +49,7 @@ pub(super) fn points(bytes: &[u8], figure: Figure) -> Result<Vec<Point>, ValueEr
         return Err(cut_off());
     }
     if points.len() > 16 * count {
-        return Err(ValueError::new("22P03", "incorrect binary data format"));
+        return Err(ValueError::new(sqlstate::INVALID_BINARY_REPRESENTATION, "incorrect binary data format"));
     }
     points.chunks(16).map(one_point).collect()
 }

@@ -1,5 +1,6 @@
 //! The text forms. PostgreSQL takes many: with and without brackets around points, and around all of them.
 
+use quire_error::sqlstate;
 use quire_types::{Figure, SqlType};
 
 use super::near::is_zero;
@@ -45,7 +46,10 @@ impl<'a> Reader<'a> {
         let is_named = number.contains(['n', 'N']);
         let mut digits = number.bytes().take_while(|b| !matches!(b, b'e' | b'E'));
         if value.is_infinite() && !is_named || value == 0.0 && digits.any(|b| matches!(b, b'1'..=b'9')) {
-            return Err(ValueError::new("22003", format!("\"{number}\" is out of range for type double precision")));
+            return Err(ValueError::new(
+                sqlstate::NUMERIC_VALUE_OUT_OF_RANGE,
+                format!("\"{number}\" is out of range for type double precision"),
+            ));
         }
         self.rest = self.rest[number.len()..].trim_start_matches(is_blank);
         Ok(if value.is_nan() { f64::NAN } else { value })
@@ -100,7 +104,7 @@ impl<'a> Reader<'a> {
 }
 
 pub(super) fn too_many_points() -> ValueError {
-    ValueError::new("54000", "too many points requested")
+    ValueError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, "too many points requested")
 }
 
 /// How much of a text is a number.
@@ -199,7 +203,7 @@ impl Shape for Line {
 
     fn read(text: &str) -> Result<Line, ValueError> {
         let mut reader = Reader::new(Figure::Line, text);
-        let wrong = |what: &str| ValueError::new("22P02", format!("invalid line specification: {what}"));
+        let wrong = |what: &str| ValueError::new(sqlstate::INVALID_TEXT_REPRESENTATION, format!("invalid line specification: {what}"));
         if !reader.take('{') {
             let (points, _) = reader.points(2, true)?;
             reader.end()?;
@@ -226,7 +230,10 @@ impl Shape for Line {
     fn receive(bytes: &[u8]) -> Result<Line, ValueError> {
         let [a, b, c] = super::binary::receive(bytes)?;
         if is_zero(a) && is_zero(b) {
-            return Err(ValueError::new("22P03", "invalid line specification: A and B cannot both be zero"));
+            return Err(ValueError::new(
+                sqlstate::INVALID_BINARY_REPRESENTATION,
+                "invalid line specification: A and B cannot both be zero",
+            ));
         }
         Ok(Line { a, b, c })
     }
@@ -346,7 +353,7 @@ impl Shape for Circle {
     fn receive(bytes: &[u8]) -> Result<Circle, ValueError> {
         let [x, y, radius] = super::binary::receive(bytes)?;
         if radius < 0.0 {
-            return Err(ValueError::new("22P03", "invalid radius in external \"circle\" value"));
+            return Err(ValueError::new(sqlstate::INVALID_BINARY_REPRESENTATION, "invalid radius in external \"circle\" value"));
         }
         Ok(Circle { center: Point { x, y }, radius })
     }

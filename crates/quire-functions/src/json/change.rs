@@ -4,12 +4,13 @@ use super::find::{Key, member};
 use super::parse::{DEPTH_MAX, stack_depth};
 use super::write::{array, key_order, object};
 use crate::SqlError;
+use quire_error::sqlstate;
 use quire_types::json::{Kind, items, kind, members, nesting, nth, plain, quoted};
 
 type Changed = Result<String, SqlError>;
 
 fn refused(message: impl Into<String>) -> SqlError {
-    SqlError::new("22023", message)
+    SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message)
 }
 
 /// What is put into a value may not make it deeper than a value can be.
@@ -126,7 +127,7 @@ impl Setting<'_> {
     fn at(&self, value: &str, level: usize) -> Changed {
         quire_kit::cancel::checkpoint();
         let Some(step) = &self.path[level] else {
-            return Err(SqlError::new("22004", format!("path element at position {} is null", level + 1)));
+            return Err(SqlError::new(sqlstate::NULL_VALUE_NOT_ALLOWED, format!("path element at position {} is null", level + 1)));
         };
         match kind(value) {
             Kind::Object => self.in_object(value, step, level),
@@ -174,7 +175,7 @@ impl Setting<'_> {
         let count = held.len() as i64;
         let Some(place) = whole(step) else {
             let message = format!("path element at position {} is not an integer: \"{step}\"", level + 1);
-            return Err(SqlError::new("22P02", message));
+            return Err(SqlError::new(sqlstate::INVALID_TEXT_REPRESENTATION, message));
         };
         let is_assigned = self.change == Change::Assign;
         let is_before = i64::from(place) < -count;
@@ -233,7 +234,10 @@ const PADDING_MAX: i64 = 1 << 20;
 /// Fills an array with null up to a place.
 fn pad(held: &mut Vec<&str>, place: i64) -> Result<(), SqlError> {
     if place > PADDING_MAX {
-        return Err(SqlError::new("54000", format!("number of jsonb array elements exceeds the maximum allowed ({PADDING_MAX})")));
+        return Err(SqlError::new(
+            sqlstate::PROGRAM_LIMIT_EXCEEDED,
+            format!("number of jsonb array elements exceeds the maximum allowed ({PADDING_MAX})"),
+        ));
     }
     while (held.len() as i64) < place {
         held.push("null");

@@ -1,5 +1,7 @@
 //! Numbers as `numeric` prints them, whose digits are not bounded as those of Quire's own numerics are.
 
+use quire_error::sqlstate;
+
 use crate::SqlError;
 
 /// Digits before and after the point that a numeric may have.
@@ -56,5 +58,5 @@ pub(super) fn write(number: &str, out: &mut String) -> Result<(), SqlError> {
 }
 
 fn overflow() -> SqlError {
-    SqlError::new("22003", "value overflows numeric format")
+    SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "value overflows numeric format")
 }

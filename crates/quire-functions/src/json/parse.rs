@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use super::number;
 use super::write::ordered_members;
 use crate::SqlError;
+use quire_error::sqlstate;
 use quire_types::json::{plain, write_quoted};
 
 /// Only a longer document takes long enough to ask whether its statement is cancelled.
@@ -31,7 +32,8 @@ pub(crate) fn canonical(text: &str) -> Result<String, SqlError> {
 
 /// 54001.
 pub(crate) fn stack_depth() -> SqlError {
-    SqlError::new("54001", "stack depth limit exceeded").with_hint(format!("A JSON value may be nested {DEPTH_MAX} levels deep."))
+    SqlError::new(sqlstate::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded")
+        .with_hint(format!("A JSON value may be nested {DEPTH_MAX} levels deep."))
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -207,7 +209,9 @@ impl<'a> Parser<'a> {
             let string = self.written();
             if string.len() > STRING_BYTES_MAX {
                 let limit = format!("Due to an implementation restriction, jsonb strings cannot exceed {STRING_BYTES_MAX} bytes.");
-                return Err(SqlError::new("54000", "string too long to represent as jsonb string").with_detail(limit));
+                return Err(
+                    SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, "string too long to represent as jsonb string").with_detail(limit)
+                );
             }
             match plain(string) {
                 // Without a backslash it is what it says.
@@ -377,7 +381,7 @@ impl<'a> Parser<'a> {
             (0xdc00..0xe000, true) => Ok(false),
             (0xdc00..0xe000, false) | (_, true) => Err(self.lone_surrogate()),
             (0, _) => {
-                let error = SqlError::new("22P05", "unsupported Unicode escape sequence");
+                let error = SqlError::new(sqlstate::UNTRANSLATABLE_CHARACTER, "unsupported Unicode escape sequence");
                 Err(error.with_detail("\\u0000 cannot be converted to text.").with_context(self.context()))
             }
             _ => Ok(false),
@@ -397,7 +401,9 @@ impl<'a> Parser<'a> {
     }
 
     fn invalid(&self, detail: &str) -> SqlError {
-        SqlError::new("22P02", "invalid input syntax for type json").with_detail(detail).with_context(self.context())
+        SqlError::new(sqlstate::INVALID_TEXT_REPRESENTATION, "invalid input syntax for type json")
+            .with_detail(detail)
+            .with_context(self.context())
     }
 
     /// The line up to where the parser is, or its end if that is far.

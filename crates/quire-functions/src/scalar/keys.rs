@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use arrow::array::{Array, AsArray, BinaryViewArray, make_comparator};
 use arrow::compute::SortOptions;
+use quire_error::sqlstate;
 use quire_types::{Catalog, SqlType};
 
 use super::RowValue;
@@ -44,7 +45,12 @@ impl RowValue {
                 RowValue::Other(Arc::new(BinaryViewArray::from(bytes.as_binary::<i64>())), 0)
             }
             _ if ty.has_keys() => RowValue::from_array(&compared_keys(&self.to_array(ty)?, ty), 0, SqlType::Bytea),
-            _ => return Err(SqlError::new("42883", format!("could not identify a comparison function for type {}", ty.name()))),
+            _ => {
+                return Err(SqlError::new(
+                    sqlstate::UNDEFINED_FUNCTION,
+                    format!("could not identify a comparison function for type {}", ty.name()),
+                ));
+            }
         })
     }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 use foldhash::HashSet;
+use quire_error::sqlstate;
 use quire_types::Catalog;
 use quire_types::text_search::{TokenType, builtin_configurations};
 
@@ -39,7 +40,7 @@ impl Config {
     }
 
     fn load(oid: u32, catalog: &Catalog) -> Result<Arc<Config>, SqlError> {
-        let missing = || SqlError::new("42704", format!("text search configuration with OID {oid} does not exist"));
+        let missing = || SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("text search configuration with OID {oid} does not exist"));
         let (mut config, mut loaded) = (Config(Default::default()), BTreeMap::new());
         for (token, oids) in catalog.configuration(oid).ok_or_else(missing)? {
             for oid in oids {

@@ -3,6 +3,7 @@
 use std::sync::LazyLock;
 
 use foldhash::HashSet;
+use quire_error::sqlstate;
 use quire_types::Catalog;
 use quire_types::text_search::{DictionaryDef, STOP_LISTS, Template};
 use rust_stemmers::Algorithm;
@@ -54,7 +55,7 @@ pub(crate) enum Verdict {
 impl Dictionary {
     /// The dictionary with an oid.
     pub(crate) fn of(oid: u32, catalog: &Catalog) -> Result<Dictionary, SqlError> {
-        let missing = || SqlError::new("42704", format!("text search dictionary with OID {oid} does not exist"));
+        let missing = || SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("text search dictionary with OID {oid} does not exist"));
         Dictionary::new(&catalog.dictionary(oid).ok_or_else(missing)?)
     }
 
@@ -66,11 +67,12 @@ impl Dictionary {
             Template::Unaccent => ("Unaccent", &["rules"]),
         };
         if let Some((name, _)) = def.options.iter().find(|(name, _)| !known.contains(&name.as_str())) {
-            return Err(SqlError::new("22023", format!("unrecognized {what} parameter: \"{name}\"")));
+            return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("unrecognized {what} parameter: \"{name}\"")));
         }
         let option =
             |wanted: &str| def.options.iter().find(|(name, _)| name.eq_ignore_ascii_case(wanted)).map(|(_, value)| value.to_lowercase());
-        let required = |name: &str| option(name).ok_or_else(|| SqlError::new("22023", format!("missing {name} parameter")));
+        let required =
+            |name: &str| option(name).ok_or_else(|| SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("missing {name} parameter")));
         let stop_words = option("stopwords").map(|name| stop_words(&name)).transpose()?;
         match def.template {
             Template::Simple => match option("accept").as_deref() {
@@ -81,7 +83,7 @@ impl Dictionary {
             Template::Snowball => Ok(Dictionary::Snowball { stop_words, stemmer: Stemmer::of(&required("Language")?)? }),
             Template::Unaccent => match required("Rules")?.as_str() {
                 "unaccent" => Ok(Dictionary::Unaccent),
-                other => Err(SqlError::new("F0000", format!("could not open unaccent file \"{other}.rules\""))
+                other => Err(SqlError::new(sqlstate::CONFIG_FILE_ERROR, format!("could not open unaccent file \"{other}.rules\""))
                     .with_hint("Only \"unaccent\" is built in.")),
             },
         }
@@ -121,8 +123,12 @@ impl Stemmer {
             "swedish" => Algorithm::Swedish,
             "turkish" => Algorithm::Turkish,
             _ => {
-                let missing =
-                    || SqlError::new("42704", format!("no Snowball stemmer available for language \"{language}\" and encoding \"UTF8\""));
+                let missing = || {
+                    SqlError::new(
+                        sqlstate::UNDEFINED_OBJECT,
+                        format!("no Snowball stemmer available for language \"{language}\" and encoding \"UTF8\""),
+                    )
+                };
                 return frostem::Algorithm::all()
                     .iter()
                     .find(|known| known.name() == language)
@@ -155,7 +161,7 @@ fn stop_words(name: &str) -> Result<StopWords, SqlError> {
     static LISTS: LazyLock<[HashSet<String>; STOP_LISTS.len()]> = LazyLock::new(|| STOP_LISTS.map(|(_, code)| stop_list(code)));
     STOP_LISTS.iter().position(|(known, _)| *known == name).map(|place| &LISTS[place]).ok_or_else(|| {
         let hint = format!("Built in are {}.", STOP_LISTS.map(|(known, _)| known).join(", "));
-        SqlError::new("F0000", format!("could not open stop-word file \"{name}.stop\"")).with_hint(hint)
+        SqlError::new(sqlstate::CONFIG_FILE_ERROR, format!("could not open stop-word file \"{name}.stop\"")).with_hint(hint)
     })
 }
 

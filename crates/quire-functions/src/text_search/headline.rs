@@ -2,6 +2,8 @@
 
 use std::ops::RangeInclusive;
 
+use quire_error::sqlstate;
+
 use super::config::Config;
 use super::lexemes::{Lexeme, PLACE_MAX, Place, Vector};
 use super::matching::matches;
@@ -38,16 +40,17 @@ impl Default for Options {
 impl Options {
     /// Of `StartSel = <b>, MaxWords='10'`.
     pub(crate) fn read(text: &str) -> Result<Options, SqlError> {
-        let wrong = |what: &str| SqlError::new("22023", what.to_string());
+        let wrong = |what: &str| SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, what.to_string());
         let mut options = Options::default();
         let mut rest = text.trim_start();
         while !rest.is_empty() {
-            let syntax = || SqlError::new("42601", format!("invalid parameter list format: \"{text}\""));
+            let syntax = || SqlError::new(sqlstate::SYNTAX_ERROR, format!("invalid parameter list format: \"{text}\""));
             let (name, behind) = rest.split_once('=').ok_or_else(syntax)?;
             let (value, behind) = value(behind.trim_start()).ok_or_else(syntax)?;
             let name = name.trim().trim_matches('"');
             let number = || -> Result<i32, SqlError> {
-                let wrong = || SqlError::new("22P02", format!("invalid input syntax for type integer: \"{value}\""));
+                let wrong =
+                    || SqlError::new(sqlstate::INVALID_TEXT_REPRESENTATION, format!("invalid input syntax for type integer: \"{value}\""));
                 value.trim().parse().map_err(|_| wrong())
             };
             let positive = |what: &str| usize::try_from(number()?).map_err(|_| wrong(what));

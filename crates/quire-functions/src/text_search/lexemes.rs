@@ -1,5 +1,7 @@
 //! `tsvector`: words with the places where a document has them, as text and bytes.
 
+use quire_error::sqlstate;
+
 use crate::values::{ValueError, invalid_utf8};
 
 /// Bytes of a word.
@@ -49,7 +51,7 @@ impl Vector {
         let bytes: usize = out.iter().map(|lexeme| lexeme.word.len() + 2 * lexeme.places.len()).sum();
         if bytes > VECTOR_BYTES_MAX {
             let message = format!("string is too long for tsvector ({bytes} bytes, max {VECTOR_BYTES_MAX} bytes)");
-            return Err(ValueError::new("54000", message));
+            return Err(ValueError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message));
         }
         Ok(Vector(out))
     }
@@ -129,7 +131,7 @@ impl Vector {
             let places = (0..u16::from_be_bytes(bytes.take()?)).map(|_| {
                 let place = u16::from_be_bytes(bytes.take()?);
                 if place & PLACE_MAX == 0 {
-                    return Err(ValueError::new("22P03", "invalid tsvector: a position is 0"));
+                    return Err(ValueError::new(sqlstate::INVALID_BINARY_REPRESENTATION, "invalid tsvector: a position is 0"));
                 }
                 Ok(Place { at: place & PLACE_MAX, weight: (place >> 14) as u8 })
             });
@@ -207,7 +209,7 @@ fn is_operator(c: char) -> bool {
 impl Words<'_> {
     pub(super) fn wrong(&self) -> ValueError {
         let name = if self.in_query { "tsquery" } else { "tsvector" };
-        ValueError::new("42601", format!("syntax error in {name}: \"{}\"", self.text))
+        ValueError::new(sqlstate::SYNTAX_ERROR, format!("syntax error in {name}: \"{}\"", self.text))
     }
 
     pub(super) fn take(&mut self) -> Option<char> {
@@ -217,7 +219,7 @@ impl Words<'_> {
     }
 
     fn escaped(&mut self) -> Result<char, ValueError> {
-        self.take().ok_or_else(|| ValueError::new("42601", format!("there is no escaped character: \"{}\"", self.text)))
+        self.take().ok_or_else(|| ValueError::new(sqlstate::SYNTAX_ERROR, format!("there is no escaped character: \"{}\"", self.text)))
     }
 
     /// The next word; `None` at the end.
@@ -276,7 +278,7 @@ impl Words<'_> {
             }
             let at = number.parse().unwrap_or(PLACE_MAX).min(PLACE_MAX);
             if at == 0 {
-                return Err(ValueError::new("42601", format!("wrong position info in tsvector: \"{}\"", self.text)));
+                return Err(ValueError::new(sqlstate::SYNTAX_ERROR, format!("wrong position info in tsvector: \"{}\"", self.text)));
             }
             let weight = self.weight()?;
             places.push(Place { at, weight });
@@ -310,7 +312,10 @@ impl Words<'_> {
 pub(super) fn checked_word(word: String) -> Result<String, ValueError> {
     match word.len() <= WORD_BYTES_MAX {
         true => Ok(word),
-        false => Err(ValueError::new("54000", format!("word is too long ({} bytes, max {WORD_BYTES_MAX} bytes)", word.len()))),
+        false => Err(ValueError::new(
+            sqlstate::PROGRAM_LIMIT_EXCEEDED,
+            format!("word is too long ({} bytes, max {WORD_BYTES_MAX} bytes)", word.len()),
+        )),
     }
 }
 
@@ -319,7 +324,7 @@ pub(super) struct Bytes<'a>(pub(super) &'a [u8]);
 
 impl Bytes<'_> {
     pub(super) fn take<const N: usize>(&mut self) -> Result<[u8; N], ValueError> {
-        let too_short = || ValueError::new("08P01", "insufficient data left in message");
+        let too_short = || ValueError::new(sqlstate::PROTOCOL_VIOLATION, "insufficient data left in message");
         let (head, rest) = self.0.split_first_chunk::<N>().ok_or_else(too_short)?;
         self.0 = rest;
         Ok(*head)
@@ -327,10 +332,14 @@ impl Bytes<'_> {
 
     /// A word, behind which is a zero.
     pub(super) fn text(&mut self) -> Result<String, ValueError> {
-        let end = self.0.iter().position(|byte| *byte == 0).ok_or_else(|| ValueError::new("08P01", "invalid string in message"))?;
+        let end = self
+            .0
+            .iter()
+            .position(|byte| *byte == 0)
+            .ok_or_else(|| ValueError::new(sqlstate::PROTOCOL_VIOLATION, "invalid string in message"))?;
         let text = std::str::from_utf8(&self.0[..end]).map_err(|error| invalid_utf8(&self.0[..end], error.valid_up_to()))?;
         if text.is_empty() {
-            return Err(ValueError::new("22P03", "a lexeme may not be empty"));
+            return Err(ValueError::new(sqlstate::INVALID_BINARY_REPRESENTATION, "a lexeme may not be empty"));
         }
         let word = checked_word(text.to_string())?;
         self.0 = &self.0[end + 1..];
@@ -338,7 +347,11 @@ impl Bytes<'_> {
     }
 
     pub(super) fn end(&self) -> Result<(), ValueError> {
-        if self.0.is_empty() { Ok(()) } else { Err(ValueError::new("22P03", "incorrect binary data format")) }
+        if self.0.is_empty() {
+            Ok(())
+        } else {
+            Err(ValueError::new(sqlstate::INVALID_BINARY_REPRESENTATION, "incorrect binary data format"))
+        }
     }
 }
 

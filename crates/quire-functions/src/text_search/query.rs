@@ -1,5 +1,7 @@
 //! `tsquery`: words with operators between them, as text and bytes.
 
+use quire_error::sqlstate;
+
 use super::lexemes::{Bytes, Words, is_space, quoted};
 use super::{WEIGHTS, weight};
 use crate::values::ValueError;
@@ -221,7 +223,7 @@ impl Query {
         bytes.end()?;
         // From the end on each operator finds its sides made, the left one last.
         let mut made: Vec<Node> = vec![];
-        let malformed = || ValueError::new("22P03", "malformed tsquery: operand not found");
+        let malformed = || ValueError::new(sqlstate::INVALID_BINARY_REPRESENTATION, "malformed tsquery: operand not found");
         for item in items.into_iter().rev() {
             let node = match item {
                 Item::Word(word) => Node::Word(word),
@@ -239,7 +241,7 @@ impl Query {
         }
         let node = made.pop();
         if !made.is_empty() {
-            return Err(ValueError::new("22P03", "malformed tsquery: extra nodes"));
+            return Err(ValueError::new(sqlstate::INVALID_BINARY_REPRESENTATION, "malformed tsquery: extra nodes"));
         }
         let query = Query(node);
         if query.0.as_ref().is_some_and(|node| node.is_deeper_than(LEVELS_MAX)) { Err(too_deep()) } else { Ok(query) }
@@ -259,7 +261,7 @@ impl Node {
 }
 
 fn too_deep() -> ValueError {
-    ValueError::new("54001", "stack depth limit exceeded")
+    ValueError::new(sqlstate::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded")
 }
 
 /// A part of the binary form.
@@ -275,7 +277,7 @@ impl Item {
         if kind == 1 {
             let [is_prefix] = bytes.take()?;
             if first > 15 {
-                return Err(ValueError::new("22P03", "invalid tsquery: invalid weight bitmap"));
+                return Err(ValueError::new(sqlstate::INVALID_BINARY_REPRESENTATION, "invalid tsquery: invalid weight bitmap"));
             }
             return Ok(Item::Word(Word { text: bytes.text()?, is_prefix: is_prefix != 0, weights: first }));
         }
@@ -284,10 +286,13 @@ impl Item {
             Some(NOT) => Ok(Item::Not),
             Some(PHRASE) => match u16::from_be_bytes(bytes.take()?) {
                 distance @ ..=DISTANCE_MAX => Ok(Item::Between(PHRASE, distance)),
-                _ => Err(ValueError::new("22P03", format!("invalid tsquery: the distance of a phrase is more than {DISTANCE_MAX}"))),
+                _ => Err(ValueError::new(
+                    sqlstate::INVALID_BINARY_REPRESENTATION,
+                    format!("invalid tsquery: the distance of a phrase is more than {DISTANCE_MAX}"),
+                )),
             },
             Some(operator) => Ok(Item::Between(operator, 0)),
-            None => Err(ValueError::new("22P03", format!("unrecognized tsquery node type: {kind}"))),
+            None => Err(ValueError::new(sqlstate::INVALID_BINARY_REPRESENTATION, format!("unrecognized tsquery node type: {kind}"))),
         }
     }
 }
@@ -382,7 +387,7 @@ impl Reader<'_, '_> {
             digits if !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit()) => {
                 digits.parse().ok().filter(|distance| *distance <= DISTANCE_MAX).ok_or_else(|| {
                     let message = format!("distance in phrase operator must be an integer value between zero and {DISTANCE_MAX} inclusive");
-                    ValueError::new("22023", message)
+                    ValueError::new(sqlstate::INVALID_PARAMETER_VALUE, message)
                 })?
             }
             _ => return Err(self.words.wrong()),
@@ -396,7 +401,7 @@ impl Reader<'_, '_> {
 
     fn operand(&mut self) -> Result<Part, ValueError> {
         match self.next_solid() {
-            None => Err(ValueError::new("42601", format!("no operand in tsquery: \"{}\"", self.words.text))),
+            None => Err(ValueError::new(sqlstate::SYNTAX_ERROR, format!("no operand in tsquery: \"{}\"", self.words.text))),
             Some('!') => {
                 self.words.take();
                 let inner = self.within(Self::operand)?;

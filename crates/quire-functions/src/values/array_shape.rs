@@ -11,6 +11,7 @@ use arrow::array::{Array, ArrayRef, AsArray, ListArray, UInt32Array, make_array,
 use arrow::buffer::{NullBuffer, OffsetBuffer};
 use arrow::compute::take;
 use arrow::datatypes::DataType;
+use quire_error::sqlstate;
 use quire_types::{concatenated, with_few_buffers};
 
 use super::ValueError;
@@ -73,7 +74,7 @@ impl Shape {
         });
         let items = items.filter(|items| *items <= ITEMS_MAX as u64).ok_or_else(too_many_items)?;
         if let Some(large) = dimensions.iter().find(|dimension| dimension.first.checked_add(dimension.length).is_none()) {
-            return Err(ValueError::new("54000", format!("array lower bound is too large: {}", large.first)));
+            return Err(ValueError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, format!("array lower bound is too large: {}", large.first)));
         }
         let mut shape = Shape::default();
         if items > 0 {
@@ -184,12 +185,12 @@ impl Shape {
 /// 54000.
 pub fn too_many_dimensions(count: usize) -> ValueError {
     let message = format!("number of array dimensions ({count}) exceeds the maximum allowed ({DIMENSIONS_MAX})");
-    ValueError::new("54000", message)
+    ValueError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message)
 }
 
 /// 54000.
 pub fn too_many_items() -> ValueError {
-    ValueError::new("54000", format!("array size exceeds the maximum allowed ({ITEMS_MAX})"))
+    ValueError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, format!("array size exceeds the maximum allowed ({ITEMS_MAX})"))
 }
 
 fn is_marked(items: &ArrayRef, from: usize, length: usize) -> bool {

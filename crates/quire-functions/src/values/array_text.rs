@@ -1,5 +1,7 @@
 //! Reading the text form of arrays: `{1,NULL,"a b"}`, `{{1,2},{3,4}}`, `[0:1]={1,2}`.
 
+use quire_error::sqlstate;
+
 use super::ValueError;
 use super::array_output::{is_blank, trimmed};
 use super::array_shape::{DIMENSIONS_MAX, Dimension, Shape, too_many_dimensions};
@@ -57,7 +59,7 @@ struct Levels {
 
 impl Reader<'_> {
     fn malformed(&self, detail: &str) -> ValueError {
-        let error = ValueError::new("22P02", format!("malformed array literal: \"{}\"", self.text));
+        let error = ValueError::new(sqlstate::INVALID_TEXT_REPRESENTATION, format!("malformed array literal: \"{}\"", self.text));
         ValueError { detail: Some(detail.to_string()), ..error }
     }
 
@@ -96,7 +98,7 @@ impl Reader<'_> {
                 return Err(self.malformed("Missing \"]\" after array dimensions."));
             }
             if last < first {
-                return Err(ValueError::new("2202E", "upper bound cannot be less than lower bound"));
+                return Err(ValueError::new(sqlstate::ARRAY_SUBSCRIPT_ERROR, "upper bound cannot be less than lower bound"));
             }
             // More than an array may have is none of its lengths.
             let length = i32::try_from(i64::from(last) - i64::from(first) + 1).unwrap_or(i32::MAX);

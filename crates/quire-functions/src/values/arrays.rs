@@ -7,6 +7,7 @@ use arrow::array::{Array, ArrayRef, AsArray, ListArray};
 use arrow::buffer::{NullBuffer, OffsetBuffer};
 use arrow::compute::cast;
 use arrow::datatypes::Field;
+use quire_error::sqlstate;
 use quire_types::SqlType;
 
 use super::array_output::delimiter;
@@ -93,7 +94,7 @@ pub(super) fn with_items(
     from: SqlType,
     change: impl Fn(&ArrayRef) -> Result<ArrayRef, ValueError>,
 ) -> Result<ArrayRef, ValueError> {
-    let failed = |error: arrow::error::ArrowError| ValueError::new("42846", error.to_string());
+    let failed = |error: arrow::error::ArrowError| ValueError::new(sqlstate::CANNOT_COERCE, error.to_string());
     let lists = cast(lists, &from.arrow()).map_err(failed)?;
     map_elements(lists.as_list(), &change)
 }
@@ -113,19 +114,20 @@ pub(crate) fn map_elements<E>(lists: &ListArray, change: &dyn Fn(&ArrayRef) -> R
 
 /// How an array is arranged, and its items, of its binary form, which says that they are of a type; texts may be of any.
 pub fn binary_items(mut bytes: &[u8], expected: u32) -> Result<(Shape, Vec<Option<&[u8]>>), ValueError> {
-    let short = || ValueError::new("08P01", "insufficient data left in message");
+    let short = || ValueError::new(sqlstate::PROTOCOL_VIOLATION, "insufficient data left in message");
     let next = |bytes: &mut &[u8]| {
         let (number, rest) = bytes.split_first_chunk::<4>().ok_or_else(short)?;
         *bytes = rest;
         Ok::<i32, ValueError>(i32::from_be_bytes(*number))
     };
     let dimensions = next(&mut bytes)?;
-    let count = usize::try_from(dimensions).map_err(|_| ValueError::new("22P03", format!("invalid number of dimensions: {dimensions}")))?;
+    let count = usize::try_from(dimensions)
+        .map_err(|_| ValueError::new(sqlstate::INVALID_BINARY_REPRESENTATION, format!("invalid number of dimensions: {dimensions}")))?;
     if count > DIMENSIONS_MAX {
         return Err(too_many_dimensions(count));
     }
     if !matches!(next(&mut bytes)?, 0 | 1) {
-        return Err(ValueError::new("22P03", "invalid array flags"));
+        return Err(ValueError::new(sqlstate::INVALID_BINARY_REPRESENTATION, "invalid array flags"));
     }
     let oid = next(&mut bytes)? as u32;
     let is_text = |oid| matches!(oid, 19 | 25 | 1042 | 1043);
@@ -135,7 +137,7 @@ pub fn binary_items(mut bytes: &[u8], expected: u32) -> Result<(Shape, Vec<Optio
         let name = |oid| sql_type_of_oid(oid).map_or_else(|| "???".to_string(), SqlType::name);
         let message =
             format!("binary data has array element type {oid} ({}) instead of expected {expected} ({})", name(oid), name(expected));
-        return Err(ValueError::new("42804", message));
+        return Err(ValueError::new(sqlstate::DATATYPE_MISMATCH, message));
     }
     let mut dimensions = [Dimension::default(); DIMENSIONS_MAX];
     for dimension in &mut dimensions[..count] {
@@ -154,7 +156,11 @@ pub fn binary_items(mut bytes: &[u8], expected: u32) -> Result<(Shape, Vec<Optio
             }
         });
     }
-    if bytes.is_empty() { Ok((shape, items)) } else { Err(ValueError::new("22P03", "incorrect binary data format")) }
+    if bytes.is_empty() {
+        Ok((shape, items))
+    } else {
+        Err(ValueError::new(sqlstate::INVALID_BINARY_REPRESENTATION, "incorrect binary data format"))
+    }
 }
 
 /// Appends the binary form of an array: dimensions, whether there are NULLs, the items' type, of each dimension length and first subscript, and

@@ -5,6 +5,7 @@ use arrow::datatypes::{
     Date32Type, Decimal128Type, Float32Type, Float64Type, Int16Type, Int32Type, Int64Type, IntervalMonthDayNano, IntervalMonthDayNanoType,
     Time64MicrosecondType, TimestampMicrosecondType,
 };
+use quire_error::sqlstate;
 use quire_types::SqlType;
 
 use super::arrays::write_binary_array;
@@ -121,18 +122,18 @@ pub(super) fn exactly<const N: usize>(bytes: &[u8]) -> Result<[u8; N], ValueErro
 
 /// 08P01 for a value that ends too early.
 pub(super) fn cut_off() -> ValueError {
-    ValueError::new("08P01", "insufficient data left in message")
+    ValueError::new(sqlstate::PROTOCOL_VIOLATION, "insufficient data left in message")
 }
 
 fn wrong_length(is_short: bool) -> ValueError {
     match is_short {
         true => cut_off(),
-        false => ValueError::new("22P03", "incorrect binary data format"),
+        false => ValueError::new(sqlstate::INVALID_BINARY_REPRESENTATION, "incorrect binary data format"),
     }
 }
 
 fn out_of_range(what: &str) -> ValueError {
-    ValueError::new("22008", format!("{what} out of range"))
+    ValueError::new(sqlstate::DATETIME_FIELD_OVERFLOW, format!("{what} out of range"))
 }
 
 /// Days since 1970.
@@ -170,7 +171,8 @@ pub(super) fn read_interval(bytes: &[u8]) -> Result<IntervalMonthDayNano, ValueE
 
 /// A numeric as text: its groups of four digits, cut to the digits that it says it shows.
 pub(super) fn numeric_text(bytes: &[u8]) -> Result<String, ValueError> {
-    let invalid = |what: &str| ValueError::new("22P03", format!("invalid {what} in external \"numeric\" value"));
+    let invalid =
+        |what: &str| ValueError::new(sqlstate::INVALID_BINARY_REPRESENTATION, format!("invalid {what} in external \"numeric\" value"));
     let Some((head, groups)) = bytes.split_first_chunk::<8>() else { return Err(wrong_length(true)) };
     let word = |at: usize| u16::from_be_bytes([head[at], head[at + 1]]);
     let (count, weight, sign, scale) = (usize::from(word(0)), i32::from(word(2) as i16), word(4), usize::from(word(6)));

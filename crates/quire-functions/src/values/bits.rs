@@ -4,13 +4,15 @@ use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, Int32Array, Int64Array, StringViewBuilder};
 use arrow::datatypes::{Int32Type, Int64Type};
+use quire_error::sqlstate;
 use quire_types::SqlType;
 
 use super::ValueError;
 
 /// Reads `101`, `b101` or `x5`.
 pub fn digits(text: &str) -> Result<String, ValueError> {
-    let invalid = |c: char, kind: &str| ValueError::new("22P02", format!("\"{c}\" is not a valid {kind} digit"));
+    let invalid =
+        |c: char, kind: &str| ValueError::new(sqlstate::INVALID_TEXT_REPRESENTATION, format!("\"{c}\" is not a valid {kind} digit"));
     if let Some(hex) = text.strip_prefix(['x', 'X']) {
         let nibble = |c: char| c.to_digit(16).map(|digit| format!("{digit:04b}")).ok_or_else(|| invalid(c, "hexadecimal"));
         return hex.chars().map(nibble).collect();
@@ -26,11 +28,12 @@ pub fn digits(text: &str) -> Result<String, ValueError> {
 fn checked(digits: String, ty: SqlType) -> Result<String, ValueError> {
     let length = digits.len();
     match ty {
-        SqlType::Bit(Some(n)) if length != n as usize => {
-            Err(ValueError::new("22026", format!("bit string length {length} does not match type {}", ty.name())))
-        }
+        SqlType::Bit(Some(n)) if length != n as usize => Err(ValueError::new(
+            sqlstate::STRING_DATA_LENGTH_MISMATCH,
+            format!("bit string length {length} does not match type {}", ty.name()),
+        )),
         SqlType::Varbit(Some(n)) if length > n as usize => {
-            Err(ValueError::new("22001", format!("bit string too long for type {}", ty.name())))
+            Err(ValueError::new(sqlstate::STRING_DATA_RIGHT_TRUNCATION, format!("bit string too long for type {}", ty.name())))
         }
         _ => Ok(digits),
     }
@@ -48,8 +51,9 @@ pub(super) fn write_binary(digits: &str, out: &mut Vec<u8>) {
 }
 
 pub(super) fn read_binary(bytes: &[u8], ty: SqlType) -> Result<String, ValueError> {
-    let (length, bytes) = bytes.split_first_chunk::<4>().ok_or_else(|| ValueError::new("08P01", "insufficient data left in message"))?;
-    let invalid = || ValueError::new("22P03", "invalid length in external bit string");
+    let (length, bytes) =
+        bytes.split_first_chunk::<4>().ok_or_else(|| ValueError::new(sqlstate::PROTOCOL_VIOLATION, "insufficient data left in message"))?;
+    let invalid = || ValueError::new(sqlstate::INVALID_BINARY_REPRESENTATION, "invalid length in external bit string");
     let length = usize::try_from(i32::from_be_bytes(*length)).map_err(|_| invalid())?;
     if bytes.len() != length.div_ceil(8) {
         return Err(invalid());

@@ -8,6 +8,7 @@ use arrow::array::{
     Float64Builder, Int16Builder, Int32Builder, Int64Builder, IntervalMonthDayNanoBuilder, LargeBinaryBuilder, StringViewBuilder,
     Time64MicrosecondBuilder, TimestampMicrosecondBuilder,
 };
+use quire_error::sqlstate;
 use quire_types::{
     CIDR_BYTES, INET_BYTES, MACADDR_BYTES, MACADDR8_BYTES, MONEY_BYTES, RangeOver, SqlType, TID_BYTES, TIMETZ_BYTES, range_column,
 };
@@ -340,12 +341,12 @@ pub fn normalize_text(ty: SqlType, text: &str) -> Result<String, ValueError> {
 
 pub(crate) fn invalid_utf8(bytes: &[u8], at: usize) -> ValueError {
     let shown: Vec<String> = bytes[at..].iter().take(1).map(|b| format!("0x{b:02x}")).collect();
-    ValueError::new("22021", format!("invalid byte sequence for encoding \"UTF8\": {}", shown.join(" ")))
+    ValueError::new(sqlstate::CHARACTER_NOT_IN_REPERTOIRE, format!("invalid byte sequence for encoding \"UTF8\": {}", shown.join(" ")))
 }
 
 fn stored_text(ty: SqlType, text: &str) -> Result<Cow<'_, str>, ValueError> {
     if text.as_bytes().contains(&0) {
-        return Err(ValueError::new("22021", "invalid byte sequence for encoding \"UTF8\": 0x00"));
+        return Err(ValueError::new(sqlstate::CHARACTER_NOT_IN_REPERTOIRE, "invalid byte sequence for encoding \"UTF8\": 0x00"));
     }
     match ty {
         SqlType::Varchar(Some(n)) => limited(ty, text, n).map(Cow::Borrowed),
@@ -398,8 +399,8 @@ fn versioned(ty: SqlType, bytes: &[u8]) -> Result<&[u8], ValueError> {
     }
     match bytes.split_first() {
         Some((1, text)) => Ok(text),
-        Some((version, _)) => Err(ValueError::new("XX000", format!("unsupported {} version number {version}", ty.name()))),
-        None => Err(ValueError::new("08P01", "no data left in message")),
+        Some((version, _)) => Err(ValueError::new(sqlstate::INTERNAL_ERROR, format!("unsupported {} version number {version}", ty.name()))),
+        None => Err(ValueError::new(sqlstate::PROTOCOL_VIOLATION, "no data left in message")),
     }
 }
 
@@ -477,8 +478,8 @@ fn parse_bool(text: &str) -> Result<bool, ValueError> {
 }
 
 fn parse_bytea(text: &str) -> Result<Vec<u8>, ValueError> {
-    let invalid = |message: &str| ValueError::new("22P02", message.to_string());
-    let bad_digits = |message: &str| ValueError::new("22023", message.to_string());
+    let invalid = |message: &str| ValueError::new(sqlstate::INVALID_TEXT_REPRESENTATION, message.to_string());
+    let bad_digits = |message: &str| ValueError::new(sqlstate::INVALID_PARAMETER_VALUE, message.to_string());
     if let Some(digits) = text.strip_prefix("\\x") {
         let digits: Vec<u8> = digits.bytes().filter(|b| !b.is_ascii_whitespace()).collect();
         let value = |b: u8| (b as char).to_digit(16).ok_or_else(|| bad_digits(&format!("invalid hexadecimal digit: \"{}\"", b as char)));

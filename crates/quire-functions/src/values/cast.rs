@@ -11,6 +11,7 @@ use arrow::datatypes::{
     DataType, Date32Type, Field, Float32Type, Float64Type, Int32Type, Int64Type, IntervalMonthDayNano, IntervalMonthDayNanoType,
     Time64MicrosecondType, TimestampMicrosecondType,
 };
+use quire_error::sqlstate;
 use quire_types::{Figure, RangeOver, SqlType, TypeId, range_bytes, range_column};
 
 use super::arrays::with_items;
@@ -133,7 +134,7 @@ pub fn cast_to(array: &ArrayRef, from: &Field, to: SqlType, home: &TimeContext<'
     let wanted = to.arrow();
     let mismatch = || {
         let given = SqlType::of_rows(from).or_else(|| SqlType::of_field(from)).map_or_else(|| from.data_type().to_string(), SqlType::name);
-        ValueError::new("42846", format!("cannot cast type {given} to {}", to.name()))
+        ValueError::new(sqlstate::CANNOT_COERCE, format!("cannot cast type {given} to {}", to.name()))
     };
     if *array.data_type() == DataType::Null {
         return Ok(new_null_array(&wanted, array.len()));
@@ -145,7 +146,7 @@ pub fn cast_to(array: &ArrayRef, from: &Field, to: SqlType, home: &TimeContext<'
     if !can_cast(ty, to) {
         return Err(mismatch());
     }
-    let unknown_zone = || ValueError::new("22023", format!("time zone \"{zone}\" not recognized"));
+    let unknown_zone = || ValueError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("time zone \"{zone}\" not recognized"));
 
     match (family(ty), family(to)) {
         (Family::Text, _) => {
@@ -185,7 +186,8 @@ pub fn cast_to(array: &ArrayRef, from: &Field, to: SqlType, home: &TimeContext<'
         }
         (Family::Number, Family::Number) => number(array, to, &mismatch),
         (Family::Date, Family::Timestamp) => {
-            let local = midnights(array).ok_or_else(|| ValueError::new("22008", "date out of range for timestamp"))?;
+            let local =
+                midnights(array).ok_or_else(|| ValueError::new(sqlstate::DATETIME_FIELD_OVERFLOW, "date out of range for timestamp"))?;
             if to == SqlType::Timestamp { Ok(local) } else { shift(&local, to, zone, Offsets::checked_utc).ok_or_else(unknown_zone) }
         }
         (Family::Timestamp, Family::Timestamp) if to == SqlType::Timestamptz => {
@@ -227,7 +229,7 @@ fn from_rows(array: &ArrayRef, from: &Field, to: SqlType, home: &TimeContext<'_>
             let items = from_rows(lists.values(), field, item.ty(), home)?;
             let field = Arc::new(Field::new("item", items.data_type().clone(), true));
             let made = ListArray::try_new(field, lists.offsets().clone(), items, lists.nulls().cloned());
-            let made = made.map_err(|error| ValueError::new("42846", error.to_string()))?;
+            let made = made.map_err(|error| ValueError::new(sqlstate::CANNOT_COERCE, error.to_string()))?;
             Ok(Arc::new(arrays.with_lists(made).kept()))
         }
         _ => limit_text(nested_text(array, from, home)?, to),
@@ -249,7 +251,10 @@ fn from_json(array: &ArrayRef, from: SqlType, to: SqlType, home: &TimeContext<'_
             // As PostgreSQL 15: a null is none of them.
             Some((kind, value)) if kind == wanted => text.append_value(value),
             Some((kind, _)) => {
-                return Err(ValueError::new("22023", format!("cannot cast jsonb {} to type {}", kind.in_casts(), to.name())));
+                return Err(ValueError::new(
+                    sqlstate::INVALID_PARAMETER_VALUE,
+                    format!("cannot cast jsonb {} to type {}", kind.in_casts(), to.name()),
+                ));
             }
             None => text.append_null(),
         }
@@ -340,7 +345,7 @@ pub(crate) fn text_of(array: &ArrayRef, ty: SqlType, home: &TimeContext<'_>) -> 
     if let SqlType::Array(_) | SqlType::Composite(_) = ty {
         return nested_text(array, &ty.field("", true), home);
     }
-    let array = in_zone(&cast(array, &ty.arrow()).map_err(|e| ValueError::new("42846", e.to_string()))?, home.zone());
+    let array = in_zone(&cast(array, &ty.arrow()).map_err(|e| ValueError::new(sqlstate::CANNOT_COERCE, e.to_string()))?, home.zone());
     if ty.arrow() == DataType::Utf8View {
         return Ok(array);
     }
@@ -363,7 +368,7 @@ pub(crate) fn text_of(array: &ArrayRef, ty: SqlType, home: &TimeContext<'_>) -> 
                 BytesForm::Escape => bytes.iter().map(|b| if (b' '..=b'~').contains(b) { 1 + usize::from(*b == b'\\') } else { 4 }).sum(),
             };
             if shown > VALUE_BYTES_MAX {
-                return Err(ValueError::new("54000", "requested length too large"));
+                return Err(ValueError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, "requested length too large"));
             }
         }
         match ty {
@@ -435,10 +440,10 @@ pub(super) fn to_float4(array: &ArrayRef) -> Result<ArrayRef, ValueError> {
     for (out, wide) in out.as_primitive::<Float32Type>().iter().zip(wide.as_primitive::<Float64Type>()) {
         let (Some(out), Some(wide)) = (out, wide) else { continue };
         if out.is_infinite() && wide.is_finite() {
-            return Err(ValueError::new("22003", "value out of range: overflow"));
+            return Err(ValueError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "value out of range: overflow"));
         }
         if out == 0.0 && wide != 0.0 {
-            return Err(ValueError::new("22003", "value out of range: underflow"));
+            return Err(ValueError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "value out of range: underflow"));
         }
     }
     Ok(out)
@@ -454,7 +459,7 @@ pub(super) fn to_oid(array: &ArrayRef, mismatch: &dyn Fn() -> ValueError) -> Res
     let oids = wide.as_primitive::<Int64Type>().try_unary::<_, Int64Type, ValueError>(|number| match u32::try_from(number) {
         Ok(oid) => Ok(oid.into()),
         Err(_) if !is_wide => Ok(i64::from(number as u32)),
-        Err(_) => Err(ValueError::new("22003", "OID out of range")),
+        Err(_) => Err(ValueError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "OID out of range")),
     })?;
     Ok(Arc::new(oids))
 }

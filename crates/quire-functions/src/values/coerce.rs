@@ -5,6 +5,7 @@ use std::sync::Arc;
 use arrow::array::{Array, ArrayRef, AsArray, Float64Array, new_null_array};
 use arrow::compute::{CastOptions, cast, cast_with_options};
 use arrow::datatypes::{DataType, Decimal128Type, Field, Float64Type};
+use quire_error::sqlstate;
 use quire_types::{ColumnDef, SqlType};
 
 use super::arrays::with_items;
@@ -154,7 +155,7 @@ fn items(
     let column = ColumnDef::new(to.id, &to.name, item);
     with_items(array, SqlType::Array(given), |items| {
         let coerced = coerce(items.clone(), &given.ty().field("", true), &column, table, home);
-        coerced.map_err(|error| if error.code == "42804" { mismatch(from, to, table) } else { error })
+        coerced.map_err(|error| if error.code == sqlstate::DATATYPE_MISMATCH { mismatch(from, to, table) } else { error })
     })
 }
 
@@ -173,8 +174,10 @@ fn is_number(data_type: &DataType) -> bool {
 fn mismatch(from: &Field, to: &ColumnDef, _table: &str) -> ValueError {
     let given = SqlType::of_rows(from).or_else(|| SqlType::of_field(from));
     let given = given.map_or_else(|| from.data_type().to_string(), SqlType::name);
-    let mut error =
-        ValueError::new("42804", format!("column \"{}\" is of type {} but expression is of type {given}", to.name, to.ty.name()));
+    let mut error = ValueError::new(
+        sqlstate::DATATYPE_MISMATCH,
+        format!("column \"{}\" is of type {} but expression is of type {given}", to.name, to.ty.name()),
+    );
     error.hint = Some("You will need to rewrite or cast the expression.".into());
     error
 }

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use quire_error::sqlstate;
 use quire_types::{Catalog, SqlType};
 
 use super::style::{DateOrder, Style};
@@ -212,14 +213,16 @@ impl Wrong {
             Wrong::MonthOrDay => {
                 ValueError { hint: Some("Perhaps you need a different \"datestyle\" setting.".into()), ..field_range(text) }
             }
-            Wrong::Offset => ValueError::new("22009", format!("time zone displacement out of range: \"{text}\"")),
-            Wrong::Zone(name) => ValueError::new("22023", format!("time zone \"{name}\" not recognized")),
+            Wrong::Offset => {
+                ValueError::new(sqlstate::INVALID_TIME_ZONE_DISPLACEMENT_VALUE, format!("time zone displacement out of range: \"{text}\""))
+            }
+            Wrong::Zone(name) => ValueError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("time zone \"{name}\" not recognized")),
         }
     }
 }
 
 fn field_range(text: &str) -> ValueError {
-    ValueError::new("22008", format!("date/time field value out of range: \"{text}\""))
+    ValueError::new(sqlstate::DATETIME_FIELD_OVERFLOW, format!("date/time field value out of range: \"{text}\""))
 }
 
 /// `Some((days, bytes read))` for text that begins like YYYY-MM-DD; `Err` when the numbers are no date.
@@ -265,7 +268,7 @@ pub(crate) fn parse_date(text: &str, home: &TimeContext<'_>) -> Result<i32, Valu
     if let Some((days, _)) = iso_moment(text) {
         return Ok(days as i32);
     }
-    let out_of_range = || ValueError::new("22008", format!("date out of range: \"{text}\""));
+    let out_of_range = || ValueError::new(sqlstate::DATETIME_FIELD_OVERFLOW, format!("date out of range: \"{text}\""));
     match read::read_moment(text, home).map_err(|wrong| wrong.of(SqlType::Date, text))? {
         Said::Epoch => Ok(0),
         Said::Infinity => Ok(DATE_INFINITY),
@@ -289,7 +292,7 @@ pub(crate) fn parse_timestamp(text: &str, ty: SqlType, home: &TimeContext<'_>) -
         Said::MinusInfinity => return Ok(i64::MIN),
         Said::Moment(Moment { days, time, east }) => (days, time, east),
     };
-    let out_of_range = || ValueError::new("22008", format!("timestamp out of range: \"{text}\""));
+    let out_of_range = || ValueError::new(sqlstate::DATETIME_FIELD_OVERFLOW, format!("timestamp out of range: \"{text}\""));
     // The first moment is one of UTC: west of there it is on the day before.
     let first_day = if ty == SqlType::Timestamptz { FIRST_DAY - 1 } else { FIRST_DAY };
     let days = days.filter(|days| *days >= first_day).ok_or_else(out_of_range)?;
@@ -300,7 +303,7 @@ pub(crate) fn parse_timestamp(text: &str, ty: SqlType, home: &TimeContext<'_>) -
     let east = match east {
         Some(east) => east,
         None => {
-            let unknown = || ValueError::new("22023", format!("time zone \"{}\" not recognized", home.zone()));
+            let unknown = || ValueError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("time zone \"{}\" not recognized", home.zone()));
             Zone::parse(home.zone()).ok_or_else(unknown)?.offset_of_local(local)
         }
     };
@@ -326,7 +329,7 @@ pub(super) fn parse_zoned_time(text: &str, home: &TimeContext<'_>) -> Result<(i6
     if let Some(east) = east {
         return Ok((time, east));
     }
-    let unknown = || ValueError::new("22023", format!("time zone \"{}\" not recognized", home.zone()));
+    let unknown = || ValueError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("time zone \"{}\" not recognized", home.zone()));
     let local = local.unwrap_or_else(|| home.today().saturating_mul(DAY_MICROS).saturating_add(time));
     Ok((time, Zone::parse(home.zone()).ok_or_else(unknown)?.offset_of_local(local)))
 }

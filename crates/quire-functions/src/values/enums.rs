@@ -1,5 +1,6 @@
 //! Values of enums, which are kept as their labels.
 
+use quire_error::sqlstate;
 use quire_types::{SqlType, TypeId};
 
 use super::{TimeContext, ValueError};
@@ -8,7 +9,9 @@ impl TimeContext<'_> {
     /// The labels of an enum, in the order of its values.
     pub(crate) fn labels(&self, id: TypeId) -> Result<&[String], ValueError> {
         let found = self.catalog().and_then(|catalog| catalog.types.get(id));
-        found.map(|ty| ty.labels()).ok_or_else(|| ValueError::new("42704", format!("type {} does not exist", SqlType::Enum(id).name())))
+        found
+            .map(|ty| ty.labels())
+            .ok_or_else(|| ValueError::new(sqlstate::UNDEFINED_OBJECT, format!("type {} does not exist", SqlType::Enum(id).name())))
     }
 
     /// 22P02 for a text that is none of an enum's labels.
@@ -16,6 +19,9 @@ impl TimeContext<'_> {
         if self.labels(id)?.iter().any(|label| label == text) {
             return Ok(());
         }
-        Err(ValueError::new("22P02", format!("invalid input value for enum {}: \"{text}\"", SqlType::Enum(id).name())))
+        Err(ValueError::new(
+            sqlstate::INVALID_TEXT_REPRESENTATION,
+            format!("invalid input value for enum {}: \"{text}\"", SqlType::Enum(id).name()),
+        ))
     }
 }

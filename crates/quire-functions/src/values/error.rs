@@ -1,6 +1,6 @@
 //! Errors of input functions and casts.
 
-use quire_error::SqlError;
+use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
 
 /// A value that a type does not take, in Postgres' words.
@@ -28,62 +28,64 @@ impl ValueError {
     /// 22P02, or 22007 for dates and times.
     pub(crate) fn invalid(ty: SqlType, text: &str) -> ValueError {
         let (code, name) = match ty {
-            SqlType::Date => ("22007", "date"),
-            SqlType::Time => ("22007", "time"),
-            SqlType::Timetz => ("22007", "time with time zone"),
-            SqlType::Timestamp => ("22007", "timestamp"),
-            SqlType::Timestamptz => ("22007", "timestamp with time zone"),
-            SqlType::Interval => ("22007", "interval"),
-            SqlType::Bool => ("22P02", "boolean"),
-            SqlType::Int2 => ("22P02", "smallint"),
-            SqlType::Int4 => ("22P02", "integer"),
-            SqlType::Int8 => ("22P02", "bigint"),
-            SqlType::Float4 => ("22P02", "real"),
-            SqlType::Float8 => ("22P02", "double precision"),
-            SqlType::Numeric { .. } | SqlType::Exact(_) => ("22P02", "numeric"),
-            SqlType::Bytea => ("22P02", "bytea"),
-            SqlType::Uuid => ("22P02", "uuid"),
-            SqlType::Json | SqlType::Jsonb => ("22P02", "json"),
-            SqlType::Jsonpath => ("22P02", "jsonpath"),
-            SqlType::Hstore => ("22P02", "hstore"),
-            SqlType::Ltree => ("42601", "ltree"),
-            SqlType::Lquery => ("42601", "lquery"),
-            SqlType::Ltxtquery => ("42601", "ltxtquery"),
-            SqlType::Tsvector => ("42601", "tsvector"),
-            SqlType::Tsquery => ("42601", "tsquery"),
-            SqlType::Bit(_) | SqlType::Varbit(_) => ("22P02", "bit"),
-            SqlType::Money => ("22P02", "money"),
-            SqlType::Inet => ("22P02", "inet"),
-            SqlType::Cidr => ("22P02", "cidr"),
-            SqlType::Macaddr => ("22P02", "macaddr"),
-            SqlType::Macaddr8 => ("22P02", "macaddr8"),
-            SqlType::Array(_) => ("22P02", "array"),
-            SqlType::Range(_) | SqlType::Multirange(_) => ("22P02", "range"),
-            SqlType::Composite(_) => ("22P02", "record"),
-            SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Citext | SqlType::Enum(_) => ("22P02", "text"),
-            SqlType::Name | SqlType::QuotedChar | SqlType::Void => ("22P02", "text"),
-            SqlType::Oid | SqlType::Reg(_) => ("22P02", "oid"),
-            SqlType::Tid => ("22P02", "tid"),
-            SqlType::Figure(figure) => ("22P02", figure.name()),
+            SqlType::Date => (sqlstate::INVALID_DATETIME_FORMAT, "date"),
+            SqlType::Time => (sqlstate::INVALID_DATETIME_FORMAT, "time"),
+            SqlType::Timetz => (sqlstate::INVALID_DATETIME_FORMAT, "time with time zone"),
+            SqlType::Timestamp => (sqlstate::INVALID_DATETIME_FORMAT, "timestamp"),
+            SqlType::Timestamptz => (sqlstate::INVALID_DATETIME_FORMAT, "timestamp with time zone"),
+            SqlType::Interval => (sqlstate::INVALID_DATETIME_FORMAT, "interval"),
+            SqlType::Bool => (sqlstate::INVALID_TEXT_REPRESENTATION, "boolean"),
+            SqlType::Int2 => (sqlstate::INVALID_TEXT_REPRESENTATION, "smallint"),
+            SqlType::Int4 => (sqlstate::INVALID_TEXT_REPRESENTATION, "integer"),
+            SqlType::Int8 => (sqlstate::INVALID_TEXT_REPRESENTATION, "bigint"),
+            SqlType::Float4 => (sqlstate::INVALID_TEXT_REPRESENTATION, "real"),
+            SqlType::Float8 => (sqlstate::INVALID_TEXT_REPRESENTATION, "double precision"),
+            SqlType::Numeric { .. } | SqlType::Exact(_) => (sqlstate::INVALID_TEXT_REPRESENTATION, "numeric"),
+            SqlType::Bytea => (sqlstate::INVALID_TEXT_REPRESENTATION, "bytea"),
+            SqlType::Uuid => (sqlstate::INVALID_TEXT_REPRESENTATION, "uuid"),
+            SqlType::Json | SqlType::Jsonb => (sqlstate::INVALID_TEXT_REPRESENTATION, "json"),
+            SqlType::Jsonpath => (sqlstate::INVALID_TEXT_REPRESENTATION, "jsonpath"),
+            SqlType::Hstore => (sqlstate::INVALID_TEXT_REPRESENTATION, "hstore"),
+            SqlType::Ltree => (sqlstate::SYNTAX_ERROR, "ltree"),
+            SqlType::Lquery => (sqlstate::SYNTAX_ERROR, "lquery"),
+            SqlType::Ltxtquery => (sqlstate::SYNTAX_ERROR, "ltxtquery"),
+            SqlType::Tsvector => (sqlstate::SYNTAX_ERROR, "tsvector"),
+            SqlType::Tsquery => (sqlstate::SYNTAX_ERROR, "tsquery"),
+            SqlType::Bit(_) | SqlType::Varbit(_) => (sqlstate::INVALID_TEXT_REPRESENTATION, "bit"),
+            SqlType::Money => (sqlstate::INVALID_TEXT_REPRESENTATION, "money"),
+            SqlType::Inet => (sqlstate::INVALID_TEXT_REPRESENTATION, "inet"),
+            SqlType::Cidr => (sqlstate::INVALID_TEXT_REPRESENTATION, "cidr"),
+            SqlType::Macaddr => (sqlstate::INVALID_TEXT_REPRESENTATION, "macaddr"),
+            SqlType::Macaddr8 => (sqlstate::INVALID_TEXT_REPRESENTATION, "macaddr8"),
+            SqlType::Array(_) => (sqlstate::INVALID_TEXT_REPRESENTATION, "array"),
+            SqlType::Range(_) | SqlType::Multirange(_) => (sqlstate::INVALID_TEXT_REPRESENTATION, "range"),
+            SqlType::Composite(_) => (sqlstate::INVALID_TEXT_REPRESENTATION, "record"),
+            SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Citext | SqlType::Enum(_) => {
+                (sqlstate::INVALID_TEXT_REPRESENTATION, "text")
+            }
+            SqlType::Name | SqlType::QuotedChar | SqlType::Void => (sqlstate::INVALID_TEXT_REPRESENTATION, "text"),
+            SqlType::Oid | SqlType::Reg(_) => (sqlstate::INVALID_TEXT_REPRESENTATION, "oid"),
+            SqlType::Tid => (sqlstate::INVALID_TEXT_REPRESENTATION, "tid"),
+            SqlType::Figure(figure) => (sqlstate::INVALID_TEXT_REPRESENTATION, figure.name()),
         };
         ValueError::new(code, format!("invalid input syntax for type {name}: \"{text}\""))
     }
 
     /// 22003, of text.
     pub(crate) fn out_of_range(ty: SqlType, text: &str) -> ValueError {
-        ValueError::new("22003", format!("value \"{text}\" is out of range for type {}", ty.name()))
+        ValueError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, format!("value \"{text}\" is out of range for type {}", ty.name()))
     }
 
     /// 22003, of a number that was computed.
     pub(crate) fn number_out_of_range(ty: SqlType) -> ValueError {
-        ValueError::new("22003", format!("{} out of range", ty.name()))
+        ValueError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, format!("{} out of range", ty.name()))
     }
 
     /// 22003, with the bound.
     pub(crate) fn numeric_overflow(precision: u8, scale: i8) -> ValueError {
         let digits = i32::from(precision) - i32::from(scale);
         let bound = if digits == 0 { "1".to_string() } else { format!("10^{digits}") };
-        let mut error = ValueError::new("22003", "numeric field overflow");
+        let mut error = ValueError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "numeric field overflow");
         error.detail =
             Some(format!("A field with precision {precision}, scale {scale} must round to an absolute value less than {bound}."));
         error
@@ -91,7 +93,7 @@ impl ValueError {
 
     /// 22001.
     pub(crate) fn too_long(ty: SqlType) -> ValueError {
-        ValueError::new("22001", format!("value too long for type {}", ty.name()))
+        ValueError::new(sqlstate::STRING_DATA_RIGHT_TRUNCATION, format!("value too long for type {}", ty.name()))
     }
 }
 

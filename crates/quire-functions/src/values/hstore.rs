@@ -1,5 +1,7 @@
 //! `hstore`: keys with texts or NULLs, kept as PostgreSQL prints them, in the order in which it has them.
 
+use quire_error::sqlstate;
+
 use super::ValueError;
 use crate::json;
 
@@ -50,7 +52,7 @@ fn write_quoted(text: &str, out: &mut String) {
 }
 
 fn invalid(what: impl std::fmt::Display) -> ValueError {
-    ValueError::new("42601", format!("syntax error in hstore{what}"))
+    ValueError::new(sqlstate::SYNTAX_ERROR, format!("syntax error in hstore{what}"))
 }
 
 fn ended() -> ValueError {
@@ -166,7 +168,7 @@ pub(super) fn write_binary(value: &str, out: &mut Vec<u8>) {
 /// Reads it; gives the value as it is kept.
 pub(super) fn read_binary(bytes: &[u8]) -> Result<String, ValueError> {
     let mut rest = bytes;
-    let too_short = || ValueError::new("08P01", "insufficient data left in message");
+    let too_short = || ValueError::new(sqlstate::PROTOCOL_VIOLATION, "insufficient data left in message");
     let number = |rest: &mut &[u8]| -> Result<i32, ValueError> {
         let (head, tail) = rest.split_first_chunk::<4>().ok_or_else(too_short)?;
         *rest = tail;
@@ -182,11 +184,12 @@ pub(super) fn read_binary(bytes: &[u8]) -> Result<String, ValueError> {
     let count = number(&mut rest)?;
     let mut pairs = vec![];
     for _ in 0..count {
-        let key = text(&mut rest)?.ok_or_else(|| ValueError::new("22004", "null value not allowed for hstore key"))?;
+        let key =
+            text(&mut rest)?.ok_or_else(|| ValueError::new(sqlstate::NULL_VALUE_NOT_ALLOWED, "null value not allowed for hstore key"))?;
         pairs.push((key, text(&mut rest)?));
     }
     if !rest.is_empty() {
-        return Err(ValueError::new("22P03", "incorrect binary data format"));
+        return Err(ValueError::new(sqlstate::INVALID_BINARY_REPRESENTATION, "incorrect binary data format"));
     }
     Ok(write(ordered(pairs)))
 }

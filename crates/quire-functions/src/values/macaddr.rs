@@ -3,6 +3,7 @@
 use std::io::Write;
 
 use arrow::array::{Array, ArrayRef, AsArray};
+use quire_error::sqlstate;
 use quire_types::SqlType;
 
 use super::{ColumnBuilder, ValueError, trimmed};
@@ -58,7 +59,7 @@ pub(super) fn parse_macaddr8(text: &str) -> Result<[u8; 8], ValueError> {
 
 /// Eight bytes, or six of an older address.
 pub(super) fn read_macaddr8(bytes: &[u8]) -> Result<[u8; 8], ValueError> {
-    widened(bytes).ok_or_else(|| ValueError::new("22P03", "incorrect binary data format"))
+    widened(bytes).ok_or_else(|| ValueError::new(sqlstate::INVALID_BINARY_REPRESENTATION, "incorrect binary data format"))
 }
 
 /// An address of six bytes among those of eight.
@@ -85,7 +86,7 @@ pub(super) fn between(array: &ArrayRef, to: SqlType) -> Result<ArrayRef, ValueEr
 }
 
 fn no_older() -> ValueError {
-    let mut error = ValueError::new("22003", "macaddr8 data out of range to convert to macaddr");
+    let mut error = ValueError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "macaddr8 data out of range to convert to macaddr");
     let hint = "Only addresses that have FF and FE as values in the 4th and 5th bytes from the left, for example xx:xx:xx:ff:fe:xx:xx:xx, are eligible to be converted from macaddr8 to macaddr.";
     error.hint = Some(hint.into());
     error

@@ -6,6 +6,7 @@ use arrow::array::{Array, ArrayRef, AsArray, ListArray, StringViewBuilder, Struc
 use arrow::buffer::OffsetBuffer;
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Field, TimeUnit, TimestampMicrosecondType};
+use quire_error::sqlstate;
 use quire_types::{SqlType, TypeId, is_range};
 
 use super::array_output::{delimiter, write_dimensions, write_item};
@@ -60,7 +61,7 @@ pub fn named(array: &ArrayRef, field: &Field, home: &TimeContext<'_>) -> Result<
 
 fn as_shown(array: &ArrayRef, field: &Field, home: &TimeContext<'_>, has_names: bool) -> Result<ArrayRef, ValueError> {
     let shown = |array: &ArrayRef, field: &Field, home| as_shown(array, field, home, has_names);
-    let failed = |error: arrow::error::ArrowError| ValueError::new("42846", error.to_string());
+    let failed = |error: arrow::error::ArrowError| ValueError::new(sqlstate::CANNOT_COERCE, error.to_string());
     match array.data_type() {
         DataType::List(item) => {
             let arrays = Arrays::of(array.as_list());

@@ -7,6 +7,7 @@ use std::io::Write;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use arrow::array::{Array, ArrayRef, AsArray};
+use quire_error::sqlstate;
 use quire_types::{CIDR_BYTES, INET_BYTES, MACADDR_BYTES, SqlType};
 
 use super::binary::exactly;
@@ -143,7 +144,7 @@ fn parse_cidr(text: &str) -> Result<Address, ValueError> {
 
 fn as_cidr(address: Address, text: &str) -> Result<Address, ValueError> {
     if address != address.network() {
-        let mut error = ValueError::new("22P02", format!("invalid cidr value: \"{text}\""));
+        let mut error = ValueError::new(sqlstate::INVALID_TEXT_REPRESENTATION, format!("invalid cidr value: \"{text}\""));
         error.detail = Some("Value has bits set to right of mask.".into());
         return Err(error);
     }
@@ -151,7 +152,7 @@ fn as_cidr(address: Address, text: &str) -> Result<Address, ValueError> {
 }
 
 fn invalid(name: &str, text: &str) -> ValueError {
-    ValueError::new("22P02", format!("invalid input syntax for type {name}: \"{text}\""))
+    ValueError::new(sqlstate::INVALID_TEXT_REPRESENTATION, format!("invalid input syntax for type {name}: \"{text}\""))
 }
 
 fn parse(text: &str, is_network: bool) -> Option<Address> {
@@ -224,9 +225,10 @@ pub(crate) fn write_address(address: Address, is_cidr: bool, out: &mut Vec<u8>) 
 
 fn read_address(bytes: &[u8], is_cidr: bool) -> Result<Address, ValueError> {
     let name = if is_cidr { "cidr" } else { "inet" };
-    let wrong = |what: &str| ValueError::new("22P03", format!("invalid {what} in external \"{name}\" value"));
+    let wrong =
+        |what: &str| ValueError::new(sqlstate::INVALID_BINARY_REPRESENTATION, format!("invalid {what} in external \"{name}\" value"));
     let Some(([family, prefix, _, length], address)) = bytes.split_first_chunk::<4>() else {
-        return Err(ValueError::new("08P01", "insufficient data left in message"));
+        return Err(ValueError::new(sqlstate::PROTOCOL_VIOLATION, "insufficient data left in message"));
     };
     let width = match *family {
         FAMILY_4 => 32,
@@ -243,7 +245,7 @@ fn read_address(bytes: &[u8], is_cidr: bool) -> Result<Address, ValueError> {
     all[..address.len()].copy_from_slice(address);
     let address = Address { is_6: *family == FAMILY_6, bits: u128::from_be_bytes(all), prefix: *prefix };
     if is_cidr && address != address.network() {
-        let mut error = ValueError::new("22P03", "invalid external \"cidr\" value");
+        let mut error = ValueError::new(sqlstate::INVALID_BINARY_REPRESENTATION, "invalid external \"cidr\" value");
         error.detail = Some("Value has bits set to right of mask.".into());
         return Err(error);
     }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use arrow::array::{Array, ArrayRef, AsArray, Decimal128Array, Float64Array};
 use arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType, Float32Type, Float64Type};
 use arrow::error::ArrowError;
+use quire_error::sqlstate;
 use quire_types::SqlType;
 
 use super::{ValueError, is_blank, trimmed};
@@ -57,7 +58,7 @@ pub(crate) fn parse_float<T: FromStr + Copy + Into<f64>>(text: &str, ty: SqlType
     let mut digits = number.bytes().take_while(|b| !matches!(b, b'e' | b'E'));
     let is_lost = wide == 0.0 && digits.any(|b| matches!(b, b'1'..=b'9')) || wide.is_infinite() && !number.contains(['n', 'N']);
     if is_lost {
-        return Err(ValueError::new("22003", format!("\"{text}\" is out of range for type {}", ty.name())));
+        return Err(ValueError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, format!("\"{text}\" is out of range for type {}", ty.name())));
     }
     Ok(value)
 }
@@ -114,7 +115,7 @@ pub(crate) fn parse_decimal(text: &[u8], precision: u8, scale: i8) -> Result<i12
         return Err(ValueError { detail: Some(detail), ..ValueError::numeric_overflow(precision, scale) });
     }
     if is_infinite || unsigned.eq_ignore_ascii_case(b"nan") {
-        return Err(ValueError::new("0A000", format!("numeric value \"{}\" is not supported", shown())));
+        return Err(ValueError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("numeric value \"{}\" is not supported", shown())));
     }
     let (mantissa, exponent) = match unsigned.iter().position(|b| matches!(b, b'e' | b'E')) {
         None => (unsigned, 0i64),

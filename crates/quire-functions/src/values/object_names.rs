@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use arrow::array::{ArrayRef, AsArray, Int64Array, StringViewArray};
 use arrow::datatypes::Int64Type;
+use quire_error::sqlstate;
 use quire_types::Reg;
 
 use super::builder::oid;
@@ -34,7 +35,8 @@ impl TimeContext<'_> {
         {
             return Ok(oid);
         }
-        let unknown = || ValueError::new("42704", format!("a {} cannot be given by its name here: \"{text}\"", of.name()));
+        let unknown =
+            || ValueError::new(sqlstate::UNDEFINED_OBJECT, format!("a {} cannot be given by its name here: \"{text}\"", of.name()));
         self.objects().ok_or_else(unknown)?.oid(of, text)
     }
 

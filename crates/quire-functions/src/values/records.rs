@@ -11,6 +11,7 @@ use arrow::array::{Array, ArrayRef, AsArray, StringViewBuilder, StructArray};
 use arrow::buffer::NullBuffer;
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Field, Fields};
+use quire_error::sqlstate;
 use quire_types::{AttributeDef, ColumnDef, ColumnId, SqlType, TypeId};
 
 use super::array_output::{is_blank, trimmed};
@@ -26,10 +27,10 @@ impl TimeContext<'_> {
     /// The parts of a composite type's values, those that were dropped among them.
     pub(crate) fn attributes(&self, id: TypeId) -> Result<Cow<'_, [AttributeDef]>, ValueError> {
         if id == TypeId::RECORD {
-            return Err(ValueError::new("0A000", "input of anonymous composite types is not implemented"));
+            return Err(ValueError::new(sqlstate::FEATURE_NOT_SUPPORTED, "input of anonymous composite types is not implemented"));
         }
         let found = self.catalog().and_then(|catalog| catalog.attributes(id));
-        found.ok_or_else(|| ValueError::new("42704", format!("type {} does not exist", SqlType::Composite(id).name())))
+        found.ok_or_else(|| ValueError::new(sqlstate::UNDEFINED_OBJECT, format!("type {} does not exist", SqlType::Composite(id).name())))
     }
 }
 
@@ -44,7 +45,7 @@ fn opened(text: &str) -> Result<&str, ValueError> {
 }
 
 fn malformed(text: &str, detail: &str) -> ValueError {
-    let mut error = ValueError::new("22P02", format!("malformed record literal: \"{text}\""));
+    let mut error = ValueError::new(sqlstate::INVALID_TEXT_REPRESENTATION, format!("malformed record literal: \"{text}\""));
     error.detail = Some(detail.into());
     error
 }
@@ -160,7 +161,7 @@ pub(super) fn kept_of_binary(id: TypeId, bytes: &[u8], home: &TimeContext<'_>) -
     };
     let (count, expected) = (i32::from_be_bytes(binary::exactly(next(4)?)?), present(&attributes).count());
     if usize::try_from(count) != Ok(expected) {
-        return Err(ValueError::new("42804", format!("wrong number of columns: {count}, expected {expected}")));
+        return Err(ValueError::new(sqlstate::DATATYPE_MISMATCH, format!("wrong number of columns: {count}, expected {expected}")));
     }
     let mut columns = vec![None; attributes.len()];
     for (at, (place, attribute)) in present(&attributes).enumerate() {
@@ -169,7 +170,11 @@ pub(super) fn kept_of_binary(id: TypeId, bytes: &[u8], home: &TimeContext<'_>) -
             columns[place] = Some((parse_binary(attribute.ty, next(length)?, home)?, attribute.ty));
         }
     }
-    if rest.is_empty() { Ok(kept_row(&columns, 0)) } else { Err(ValueError::new("22P03", "improper binary format in record")) }
+    if rest.is_empty() {
+        Ok(kept_row(&columns, 0))
+    } else {
+        Err(ValueError::new(sqlstate::INVALID_BINARY_REPRESENTATION, "improper binary format in record"))
+    }
 }
 
 fn check_oid(given: u32, attribute: &AttributeDef, column: usize) -> Result<(), ValueError> {
@@ -181,7 +186,7 @@ fn check_oid(given: u32, attribute: &AttributeDef, column: usize) -> Result<(), 
     let name = |oid| sql_type_of_oid(oid).map_or_else(|| "???".to_string(), SqlType::name);
     let (given_name, name) = (name(given), ty.name());
     let message = format!("binary data has type {given} ({given_name}) instead of expected {expected} ({name}) in record column {column}");
-    Err(ValueError::new("42804", message))
+    Err(ValueError::new(sqlstate::DATATYPE_MISMATCH, message))
 }
 
 /// A column of structs, which may have no fields.
@@ -190,7 +195,7 @@ pub(super) fn structs(fields: Vec<Field>, columns: Vec<ArrayRef>, nulls: Option<
         return Ok(Arc::new(StructArray::new_empty_fields(rows, nulls)));
     }
     let made = StructArray::try_new(Fields::from(fields), columns, nulls);
-    Ok(Arc::new(made.map_err(|error| ValueError::new("42846", error.to_string()))?))
+    Ok(Arc::new(made.map_err(|error| ValueError::new(sqlstate::CANNOT_COERCE, error.to_string()))?))
 }
 
 /// The values of a composite type, as structs of what the type has now.
@@ -225,13 +230,13 @@ pub fn parts(values: &ArrayRef, id: TypeId, home: &TimeContext<'_>) -> Result<Ar
 }
 
 fn texts_of(values: &ArrayRef) -> Result<ArrayRef, ValueError> {
-    cast(values, &DataType::Utf8View).map_err(|error| ValueError::new("42846", error.to_string()))
+    cast(values, &DataType::Utf8View).map_err(|error| ValueError::new(sqlstate::CANNOT_COERCE, error.to_string()))
 }
 
 /// A part of a composite type by its name, with its place. 42703.
 fn attribute_named<'a>(attributes: &'a [AttributeDef], name: &str, id: TypeId) -> Result<(usize, &'a AttributeDef), ValueError> {
     let missing = || format!("column \"{name}\" not found in data type {}", SqlType::Composite(id).name());
-    present(attributes).find(|(_, attribute)| attribute.name == name).ok_or_else(|| ValueError::new("42703", missing()))
+    present(attributes).find(|(_, attribute)| attribute.name == name).ok_or_else(|| ValueError::new(sqlstate::UNDEFINED_COLUMN, missing()))
 }
 
 /// One part of the values of a composite type.
@@ -265,7 +270,7 @@ pub(crate) fn composed(rows: &ArrayRef, from: &Field, id: TypeId, way: Way, home
     let rows = rows.as_struct();
     let refused = |detail: String| {
         let given = SqlType::of_rows(from).map_or_else(|| from.data_type().to_string(), SqlType::name);
-        let mut error = ValueError::new("42846", format!("cannot cast type {given} to {}", SqlType::Composite(id).name()));
+        let mut error = ValueError::new(sqlstate::CANNOT_COERCE, format!("cannot cast type {given} to {}", SqlType::Composite(id).name()));
         error.detail = Some(detail);
         error
     };

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use arrow::array::{ArrayRef, AsArray, FixedSizeBinaryBuilder, Time64MicrosecondArray};
 use arrow::datatypes::{Time64MicrosecondType, TimestampMicrosecondType};
+use quire_error::sqlstate;
 use quire_types::TIMETZ_BYTES;
 
 use super::ValueError;
@@ -82,10 +83,10 @@ pub(super) fn read_binary(bytes: &[u8]) -> Result<ZonedTime, ValueError> {
     let [a, b, c, d, e, f, g, h, west @ ..] = exactly::<12>(bytes)?;
     let (time, west) = (i64::from_be_bytes([a, b, c, d, e, f, g, h]), i32::from_be_bytes(west));
     if !(0..=DAY_MICROS).contains(&time) {
-        return Err(ValueError::new("22008", "time out of range"));
+        return Err(ValueError::new(sqlstate::DATETIME_FIELD_OVERFLOW, "time out of range"));
     }
     if !WEST.contains(&west) {
-        return Err(ValueError::new("22009", "time zone displacement out of range"));
+        return Err(ValueError::new(sqlstate::INVALID_TIME_ZONE_DISPLACEMENT_VALUE, "time zone displacement out of range"));
     }
     Ok(ZonedTime { time, west })
 }
@@ -104,7 +105,7 @@ pub(crate) fn zoned_times(times: impl Iterator<Item = Option<ZonedTime>>) -> Arr
 
 /// Times of day in the session's zone today, or moments there.
 pub(super) fn from_others(array: &ArrayRef, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
-    let unknown = || ValueError::new("22023", format!("time zone \"{}\" not recognized", home.zone()));
+    let unknown = || ValueError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("time zone \"{}\" not recognized", home.zone()));
     let zone = Zone::parse(home.zone()).ok_or_else(unknown)?;
     if let Some(times) = array.as_primitive_opt::<Time64MicrosecondType>() {
         let today = home.today().saturating_mul(DAY_MICROS);

@@ -1,5 +1,7 @@
 //! The words of a path.
 
+use quire_error::sqlstate;
+
 use crate::SqlError;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -43,8 +45,8 @@ impl<'a> Lexer<'a> {
     pub(super) fn error(&self, message: &str) -> SqlError {
         let near = &self.text[self.start..self.at.max(self.start)];
         match near.is_empty() {
-            true => SqlError::new("42601", format!("{message} at end of jsonpath input")),
-            false => SqlError::new("42601", format!("{message} at or near \"{near}\" of jsonpath input")),
+            true => SqlError::new(sqlstate::SYNTAX_ERROR, format!("{message} at end of jsonpath input")),
+            false => SqlError::new(sqlstate::SYNTAX_ERROR, format!("{message} at or near \"{near}\" of jsonpath input")),
         }
     }
 
@@ -64,7 +66,7 @@ impl<'a> Lexer<'a> {
                 Some(end) => self.at += end + 2,
                 None => {
                     self.at = self.text.len();
-                    return Err(SqlError::new("42601", "unexpected end of comment at end of jsonpath input"));
+                    return Err(SqlError::new(sqlstate::SYNTAX_ERROR, "unexpected end of comment at end of jsonpath input"));
                 }
             }
         }
@@ -153,7 +155,7 @@ impl<'a> Lexer<'a> {
                 c => text.push(c),
             }
         }
-        Err(SqlError::new("42601", "unterminated quoted string at end of jsonpath input"))
+        Err(SqlError::new(sqlstate::SYNTAX_ERROR, "unterminated quoted string at end of jsonpath input"))
     }
 
     fn escape(&mut self, out: &mut String) -> Result<(), SqlError> {
@@ -216,7 +218,7 @@ impl<'a> Lexer<'a> {
     fn push(&self, code: u32, out: &mut String) -> Result<(), SqlError> {
         match char::from_u32(code) {
             Some('\0') => {
-                let error = SqlError::new("22P05", "unsupported Unicode escape sequence");
+                let error = SqlError::new(sqlstate::UNTRANSLATABLE_CHARACTER, "unsupported Unicode escape sequence");
                 Err(error.with_detail("\\u0000 cannot be converted to text."))
             }
             Some(c) => {
@@ -228,6 +230,7 @@ impl<'a> Lexer<'a> {
     }
 
     fn surrogate(&self) -> SqlError {
-        SqlError::new("22P02", "invalid input syntax for type jsonpath").with_detail("Unicode low surrogate must follow a high surrogate.")
+        SqlError::new(sqlstate::INVALID_TEXT_REPRESENTATION, "invalid input syntax for type jsonpath")
+            .with_detail("Unicode low surrogate must follow a high surrogate.")
     }
 }

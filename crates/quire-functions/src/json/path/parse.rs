@@ -2,6 +2,7 @@
 
 use super::lex::{Lexer, Token};
 use super::{Head, Method, Node, Path, Step};
+use quire_error::sqlstate;
 use quire_types::{Arithmetic, Comparison};
 
 use crate::SqlError;
@@ -16,7 +17,7 @@ pub(super) fn parse(text: &str) -> Result<Path, SqlError> {
     let mut parser = Parser { lexer: Lexer::new(text), token: Token::End, depth: 0, in_filter: 0, in_subscript: 0 };
     parser.advance()?;
     if parser.token == Token::End {
-        return Err(SqlError::new("22P02", format!("invalid input syntax for type jsonpath: \"{text}\"")));
+        return Err(SqlError::new(sqlstate::INVALID_TEXT_REPRESENTATION, format!("invalid input syntax for type jsonpath: \"{text}\"")));
     }
     let is_strict = parser.takes_word("strict")?;
     if !is_strict {
@@ -157,7 +158,7 @@ impl Parser<'_> {
         let given = if self.takes_word("flag")? { self.text()? } else { String::new() };
         if let Some(other) = given.chars().find(|flag| !"ismxq".contains(*flag)) {
             let detail = format!("Unrecognized flag character \"{other}\" in LIKE_REGEX predicate.");
-            return Err(SqlError::new("42601", "invalid input syntax for type jsonpath").with_detail(detail));
+            return Err(SqlError::new(sqlstate::SYNTAX_ERROR, "invalid input syntax for type jsonpath").with_detail(detail));
         }
         let flags: String = "ismxq".chars().filter(|flag| given.contains(*flag)).collect();
         // A stored path must be readable in every session, so `quire.strict_sql` counts only when the path runs.
@@ -257,7 +258,7 @@ impl Parser<'_> {
         let head = match &self.token {
             Token::Symbol("$") => Head::Root,
             Token::Symbol("@") if self.in_filter > 0 => Head::Current,
-            Token::Symbol("@") => return Err(SqlError::new("42601", "@ is not allowed in root expressions")),
+            Token::Symbol("@") => return Err(SqlError::new(sqlstate::SYNTAX_ERROR, "@ is not allowed in root expressions")),
             Token::Symbol("!") => {
                 self.advance()?;
                 let operand = if self.is_word("exists") { self.primary()? } else { self.nested()? };
@@ -269,7 +270,7 @@ impl Parser<'_> {
             Token::Word(word) if matches!(word.as_str(), "true" | "false" | "null") => Head::Constant(word.clone()),
             Token::Word(word) if word.eq_ignore_ascii_case("last") => {
                 if self.in_subscript == 0 {
-                    return Err(SqlError::new("42601", "LAST is allowed only in array subscripts"));
+                    return Err(SqlError::new(sqlstate::SYNTAX_ERROR, "LAST is allowed only in array subscripts"));
                 }
                 Head::Last
             }
@@ -365,9 +366,9 @@ impl Parser<'_> {
 
     fn depth(&mut self) -> Result<u32, SqlError> {
         let depth = match &self.token {
-            Token::Number(number, true) => {
-                number.parse().map_err(|_| SqlError::new("22003", format!("value \"{number}\" is out of range for type integer")))?
-            }
+            Token::Number(number, true) => number.parse().map_err(|_| {
+                SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, format!("value \"{number}\" is out of range for type integer"))
+            })?,
             Token::Word(word) if word.eq_ignore_ascii_case("last") => u32::MAX,
             _ => return Err(self.unexpected()),
         };

@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 
 use dashu_int::IBig;
 use dashu_int::ops::{Abs, DivRem};
+use quire_error::sqlstate;
 
 use super::number::{digits, ten};
 use super::{Exact, Finite, SCALE_MAX};
@@ -15,7 +16,7 @@ pub(super) const SIGNIFICANT: i64 = 16;
 pub(super) const SHOWN_MAX: i64 = 1000;
 
 pub(crate) fn division_by_zero() -> SqlError {
-    SqlError::new("22012", "division by zero")
+    SqlError::new(sqlstate::DIVISION_BY_ZERO, "division by zero")
 }
 
 /// A quotient of integers, half rounded away from zero.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use arrow::array::{Array, ArrayRef, AsArray, Decimal128Array, Float32Array, Float64Array, Int64Array, LargeBinaryArray};
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Decimal128Type, Decimal256Type, Float32Type, Float64Type, Int64Type};
+use quire_error::sqlstate;
 use quire_types::{Digits, SqlType};
 
 use super::words::TENS;
@@ -138,5 +139,5 @@ fn integer(bytes: &[u8], to: SqlType) -> Result<i64, ValueError> {
         Sign::Infinity | Sign::NegativeInfinity => "infinity",
         _ => return parse_int(text(&value.rounded(0)).as_bytes()).ok().flatten().ok_or_else(|| ValueError::number_out_of_range(to)),
     };
-    Err(ValueError::new("0A000", format!("cannot convert {what} to {}", to.name())))
+    Err(ValueError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("cannot convert {what} to {}", to.name())))
 }

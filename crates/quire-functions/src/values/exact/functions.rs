@@ -3,6 +3,7 @@
 use dashu_float::DBig;
 use dashu_int::IBig;
 use dashu_int::ops::{Abs, Gcd, SquareRoot, UnsignedAbs};
+use quire_error::sqlstate;
 use quire_kit::cancel;
 
 use super::arithmetic::{SHOWN_MAX, SIGNIFICANT, leading};
@@ -28,7 +29,7 @@ pub(crate) enum Cut {
 }
 
 fn no_logarithm(of: &str) -> SqlError {
-    SqlError::new("2201E", format!("cannot take logarithm of {of}"))
+    SqlError::new(sqlstate::INVALID_ARGUMENT_FOR_LOGARITHM, format!("cannot take logarithm of {of}"))
 }
 
 /// A number's size, roughly: any that is too large for a float is its greatest.
@@ -178,7 +179,7 @@ impl Exact {
 
     pub(crate) fn square_root(&self) -> Result<Exact, SqlError> {
         if self.signum() < 0 {
-            return Err(SqlError::new("2201F", "cannot take square root of a negative number"));
+            return Err(SqlError::new(sqlstate::INVALID_ARGUMENT_FOR_POWER_FUNCTION, "cannot take square root of a negative number"));
         }
         let Exact::Finite(number) = self else { return Ok(self.clone()) };
         let (weight, _) = leading(number);
@@ -361,7 +362,7 @@ impl Exact {
 
     pub(crate) fn factorial(number: i64) -> Result<Exact, SqlError> {
         if number < 0 {
-            return Err(SqlError::new("22003", "factorial of a negative number is undefined"));
+            return Err(SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "factorial of a negative number is undefined"));
         }
         if number > FACTORIAL_MAX {
             return Err(overflow().into());
@@ -391,10 +392,13 @@ fn float_logarithm(number: &Finite) -> f64 {
 
 fn check_power(sign: i32, exponent: i32, is_whole: bool) -> Result<(), SqlError> {
     if sign == 0 && exponent < 0 {
-        return Err(SqlError::new("2201F", "zero raised to a negative power is undefined"));
+        return Err(SqlError::new(sqlstate::INVALID_ARGUMENT_FOR_POWER_FUNCTION, "zero raised to a negative power is undefined"));
     }
     if sign < 0 && !is_whole {
-        return Err(SqlError::new("2201F", "a negative number raised to a non-integer power yields a complex result"));
+        return Err(SqlError::new(
+            sqlstate::INVALID_ARGUMENT_FOR_POWER_FUNCTION,
+            "a negative number raised to a non-integer power yields a complex result",
+        ));
     }
     Ok(())
 }

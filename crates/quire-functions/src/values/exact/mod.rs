@@ -31,6 +31,8 @@ pub(crate) use functions::Cut;
 mod convert;
 pub(crate) use convert::{from_numbers, nearest_float, to_numbers};
 
+use quire_error::sqlstate;
+
 use super::ValueError;
 
 /// Digits before the point, and after it.
@@ -39,7 +41,7 @@ pub(crate) const SCALE_MAX: usize = 16_383;
 
 /// 22003, of a number that has more digits than a numeric can.
 pub(crate) fn overflow() -> ValueError {
-    ValueError::new("22003", "value overflows numeric format")
+    ValueError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "value overflows numeric format")
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Text in and out.
 
+use quire_error::sqlstate;
 use quire_types::{Digits, SqlType};
 
 use super::{Decimal, Sign, ValueError, overflow};
@@ -127,7 +128,7 @@ impl Decimal {
         let Some(Digits { precision, scale }) = digits else { return Ok(self) };
         let refused = |detail: String| {
             let detail = format!("A field with precision {precision}, scale {scale} {detail}");
-            ValueError { detail: Some(detail), ..ValueError::new("22003", "numeric field overflow") }
+            ValueError { detail: Some(detail), ..ValueError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "numeric field overflow") }
         };
         if matches!(self.sign, Sign::Infinity | Sign::NegativeInfinity) {
             return Err(refused("cannot hold an infinite value.".into()));

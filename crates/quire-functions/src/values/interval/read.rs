@@ -3,6 +3,7 @@
 //! Counts are added up field by field, each within the range that Postgres keeps it in, so that what is too large is refused alike.
 
 use arrow::datatypes::IntervalMonthDayNano;
+use quire_error::sqlstate;
 use quire_types::SqlType;
 
 use super::fields::{Counted, Fields};
@@ -128,9 +129,11 @@ pub(crate) fn parse_interval(text: &str, fields: Option<Fields>, home: &TimeCont
         read => read,
     };
     match parts {
-        Ok(parts) => parts.finish().ok_or_else(|| ValueError::new("22008", "interval out of range")),
+        Ok(parts) => parts.finish().ok_or_else(|| ValueError::new(sqlstate::DATETIME_FIELD_OVERFLOW, "interval out of range")),
         Err(Refused::Syntax) => Err(ValueError::invalid(SqlType::Interval, text)),
-        Err(Refused::TooLarge) => Err(ValueError::new("22015", format!("interval field value out of range: \"{text}\""))),
+        Err(Refused::TooLarge) => {
+            Err(ValueError::new(sqlstate::INTERVAL_FIELD_OVERFLOW, format!("interval field value out of range: \"{text}\"")))
+        }
     }
 }
 

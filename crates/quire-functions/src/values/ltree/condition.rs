@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use quire_error::sqlstate;
+
 use super::labels::{CHARACTERS_MAX, Reader, Word, is_of_label, labels};
 use crate::SqlError;
 
@@ -20,13 +22,12 @@ pub(crate) enum Condition<'a> {
 impl<'a> Condition<'a> {
     pub(crate) fn parse(text: &'a str) -> Result<Condition<'a>, SqlError> {
         if text.matches(['!', '&', '|']).count().max(text.matches('(').count()) > OPERATORS_MAX {
-            return Err(
-                SqlError::new("54000", "ltxtquery is too large").with_detail(format!("At most {OPERATORS_MAX} operators are allowed."))
-            );
+            return Err(SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, "ltxtquery is too large")
+                .with_detail(format!("At most {OPERATORS_MAX} operators are allowed.")));
         }
         let mut reader = Reader::new("ltxtquery", text);
         let condition = read_or(&mut reader).map_err(|(code, message)| SqlError::new(code, message))?;
-        if reader.rest.is_empty() { Ok(condition) } else { Err(SqlError::new("42601", "syntax error")) }
+        if reader.rest.is_empty() { Ok(condition) } else { Err(SqlError::new(sqlstate::SYNTAX_ERROR, "syntax error")) }
     }
 
     pub(crate) fn holds(&self, path: &str) -> bool {
@@ -69,15 +70,15 @@ fn read_operand<'a>(reader: &mut Reader<'a>) -> Read<'a> {
     }
     if take(reader, '(') {
         let inner = read_or(reader)?;
-        return if take(reader, ')') { Ok(inner) } else { Err(("42601", "syntax error")) };
+        return if take(reader, ')') { Ok(inner) } else { Err((sqlstate::SYNTAX_ERROR, "syntax error")) };
     }
     let label = reader.take_while(is_of_label);
     let word = reader.word(label);
     match label.len() {
-        0 => Err(("42601", "operand syntax error")),
-        _ if reader.rest.starts_with(is_of_label) => Err(("42601", "modifiers syntax error")),
+        0 => Err((sqlstate::SYNTAX_ERROR, "operand syntax error")),
+        _ if reader.rest.starts_with(is_of_label) => Err((sqlstate::SYNTAX_ERROR, "modifiers syntax error")),
         1..=CHARACTERS_MAX => Ok(Condition::Has(word)),
-        _ => Err(("22023", "operand is too long")),
+        _ => Err((sqlstate::INVALID_PARAMETER_VALUE, "operand is too long")),
     }
 }
 

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use quire_error::sqlstate;
+
 use crate::SqlError;
 use crate::values::without_case;
 
@@ -33,7 +35,10 @@ pub(crate) fn check_path(text: &str) -> Result<(), SqlError> {
 pub(super) fn check_count(text: &str, what: &str) -> Result<(), SqlError> {
     match text.split('.').count() {
         ..=LABELS_MAX => Ok(()),
-        count => Err(SqlError::new("54000", format!("number of {what} ({count}) exceeds the maximum allowed ({LABELS_MAX})"))),
+        count => Err(SqlError::new(
+            sqlstate::PROGRAM_LIMIT_EXCEEDED,
+            format!("number of {what} ({count}) exceeds the maximum allowed ({LABELS_MAX})"),
+        )),
     }
 }
 
@@ -75,7 +80,7 @@ impl<'a> Reader<'a> {
         match label.chars().count() {
             0 => Err(self.unexpected()),
             1..=CHARACTERS_MAX => Ok(label),
-            length => Err(SqlError::new("42622", "label string is too long")
+            length => Err(SqlError::new(sqlstate::NAME_TOO_LONG, "label string is too long")
                 .with_detail(format!("Label length is {length}, must be at most {CHARACTERS_MAX}, at character {}.", self.position()))),
         }
     }
@@ -92,13 +97,13 @@ impl<'a> Reader<'a> {
 
     pub(super) fn unexpected(&self) -> SqlError {
         match self.rest {
-            "" => SqlError::new("42601", format!("{} syntax error", self.type_name)).with_detail("Unexpected end of input."),
+            "" => SqlError::new(sqlstate::SYNTAX_ERROR, format!("{} syntax error", self.type_name)).with_detail("Unexpected end of input."),
             _ => self.error_here(),
         }
     }
 
     pub(super) fn error_here(&self) -> SqlError {
-        SqlError::new("42601", format!("{} syntax error at character {}", self.type_name, self.position()))
+        SqlError::new(sqlstate::SYNTAX_ERROR, format!("{} syntax error at character {}", self.type_name, self.position()))
     }
 }
 

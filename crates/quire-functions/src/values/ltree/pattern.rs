@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use quire_error::sqlstate;
 use quire_kit::cancel;
 
 use super::labels::{LABELS_MAX, Reader, Word, check_count, labels};
@@ -61,7 +62,7 @@ impl<'a> Item<'a> {
         }
         while words.is_empty() || reader.take('|') {
             if words.len() == LABELS_MAX {
-                return Err(SqlError::new("54000", "lquery level has too many variants"));
+                return Err(SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, "lquery level has too many variants"));
             }
             let label = reader.label()?;
             words.push(reader.word(label));
@@ -88,7 +89,7 @@ fn read_counts(reader: &mut Reader<'_>) -> Result<Option<(usize, usize)>, SqlErr
             let (least, most) = (least.unwrap_or(0), read_count(reader, "High")?.unwrap_or(LABELS_MAX));
             if least > most {
                 let detail = format!("Low limit ({least}) is greater than high limit ({most}), at character {}.", before.position());
-                return Err(SqlError::new("42601", "lquery syntax error").with_detail(detail));
+                return Err(SqlError::new(sqlstate::SYNTAX_ERROR, "lquery syntax error").with_detail(detail));
             }
             (least, most)
         }
@@ -105,7 +106,7 @@ fn read_count(reader: &mut Reader<'_>, which: &str) -> Result<Option<usize>, Sql
         _ => {
             let detail =
                 format!("{which} limit ({digits}) exceeds the maximum allowed ({LABELS_MAX}), at character {}.", before.position());
-            Err(SqlError::new("54000", "lquery syntax error").with_detail(detail))
+            Err(SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, "lquery syntax error").with_detail(detail))
         }
     }
 }

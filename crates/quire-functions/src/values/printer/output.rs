@@ -3,6 +3,8 @@
 //! The buffer keeps initialized room behind its end. A short value is stored there in whole words, and the end then advances by the value's
 //! length. That costs much less than a call of `memcpy`.
 
+use quire_error::sqlstate;
+
 use super::numerals::{ROOM_BYTES, Room, store};
 use crate::values::ValueError;
 
@@ -118,7 +120,7 @@ impl Output {
     #[inline]
     pub fn end_message(&mut self, start: usize) -> Result<(), ValueError> {
         let Ok(length) = i32::try_from(self.end - start + 4) else {
-            return Err(ValueError::new("54000", "a row is larger than a message may be"));
+            return Err(ValueError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, "a row is larger than a message may be"));
         };
         store(&mut self.bytes, start - 4, length.to_be_bytes());
         Ok(())

@@ -1,5 +1,6 @@
 //! PostgreSQL's binary form: what bounds there are in one byte, then each with its length.
 
+use quire_error::sqlstate;
 use quire_types::{RangeOver, SqlType};
 
 use super::{Bound, Point, Span, column_of, merged};
@@ -70,11 +71,11 @@ pub(in crate::values) fn receive(ty: SqlType, over: RangeOver, mut bytes: &[u8])
         }
         _ => receive_range(over, &mut bytes)?.into_iter().collect(),
     };
-    if bytes.is_empty() { Ok(spans) } else { Err(ValueError::new("22P03", "incorrect binary data format")) }
+    if bytes.is_empty() { Ok(spans) } else { Err(ValueError::new(sqlstate::INVALID_BINARY_REPRESENTATION, "incorrect binary data format")) }
 }
 
 fn short() -> ValueError {
-    ValueError::new("08P01", "insufficient data left in message")
+    ValueError::new(sqlstate::PROTOCOL_VIOLATION, "insufficient data left in message")
 }
 
 fn next<const N: usize>(bytes: &mut &[u8]) -> Result<[u8; N], ValueError> {

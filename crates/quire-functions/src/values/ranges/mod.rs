@@ -5,6 +5,7 @@
 
 use std::cmp::Ordering;
 
+use quire_error::sqlstate;
 use quire_types::RangeOver;
 
 use super::{ValueError, exact};
@@ -108,7 +109,7 @@ impl Span {
         if let (Some(first), Some(last)) = (&lower.point, &upper.point)
             && first > last
         {
-            return Err(ValueError::new("22000", "range lower bound must be less than or equal to range upper bound"));
+            return Err(ValueError::new(sqlstate::DATA_EXCEPTION, "range lower bound must be less than or equal to range upper bound"));
         }
         let span = Span { lower, upper };
         if span.is_empty() {
@@ -151,9 +152,13 @@ fn in_steps(over: RangeOver, bound: Bound, is_lower: bool) -> Result<Bound, Valu
         RangeOver::Timestamp | RangeOver::Timestamptz | RangeOver::Numeric | RangeOver::User { .. } => return Ok(bound),
         // Of no other day it is next to.
         RangeOver::Date if [i64::from(i32::MIN), i64::from(i32::MAX)].contains(&value) => return Ok(bound),
-        RangeOver::Date => Some(value + 1).filter(|day| super::datetime::is_day(*day)).ok_or(("22008", "date out of range")),
-        RangeOver::Int4 => Some(value + 1).filter(|next| i32::try_from(*next).is_ok()).ok_or(("22003", "integer out of range")),
-        RangeOver::Int8 => value.checked_add(1).ok_or(("22003", "bigint out of range")),
+        RangeOver::Date => {
+            Some(value + 1).filter(|day| super::datetime::is_day(*day)).ok_or((sqlstate::DATETIME_FIELD_OVERFLOW, "date out of range"))
+        }
+        RangeOver::Int4 => Some(value + 1)
+            .filter(|next| i32::try_from(*next).is_ok())
+            .ok_or((sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "integer out of range")),
+        RangeOver::Int8 => value.checked_add(1).ok_or((sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "bigint out of range")),
     };
     let next = next.map_err(|(code, message)| ValueError::new(code, message))?;
     Ok(Bound::new(Some(Point::Whole(next)), is_lower))

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use arrow::array::{ArrayRef, AsArray, StructArray};
 use arrow::datatypes::{DataType, Field, Fields};
+use quire_error::sqlstate;
 use quire_types::{RangeOver, SqlType};
 
 use super::{Bound, Point, Span, column_of, merged};
@@ -102,7 +103,7 @@ pub(in crate::values) fn parse(ty: SqlType, over: RangeOver, text: &str, home: &
 }
 
 fn malformed(what: &str, text: &str, detail: &str) -> ValueError {
-    let error = ValueError::new("22P02", format!("malformed {what} literal: \"{text}\""));
+    let error = ValueError::new(sqlstate::INVALID_TEXT_REPRESENTATION, format!("malformed {what} literal: \"{text}\""));
     ValueError { detail: Some(detail.to_string()), ..error }
 }
 
