@@ -3,6 +3,7 @@
 use arrow::array::AsArray;
 use arrow::compute::cast;
 use arrow::datatypes::DataType;
+use quire_error::sqlstate;
 
 use crate::SqlError;
 use crate::dml::response::Response;
@@ -26,12 +27,15 @@ impl StatementContext {
         for name in &drop.names {
             let named = format!("{} \"{name}\"{of}", drop.kind.name);
             if is_built_in(drop.kind, name) {
-                return Err(SqlError::new("2BP01", format!("cannot drop {named} because it is required by the database system")));
+                return Err(SqlError::new(
+                    sqlstate::DEPENDENT_OBJECTS_STILL_EXIST,
+                    format!("cannot drop {named} because it is required by the database system"),
+                ));
             }
             if !drop.if_exists {
-                return Err(SqlError::new("42704", format!("{named} does not exist")));
+                return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("{named} does not exist")));
             }
-            self.notice("NOTICE", "00000", format!("{named} does not exist, skipping"));
+            self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("{named} does not exist, skipping"));
         }
         Ok(Response::Complete(drop.tag()))
     }

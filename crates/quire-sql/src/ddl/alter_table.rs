@@ -12,6 +12,7 @@ use datafusion::sql::sqlparser::ast::{
     TableConstraint,
 };
 use quire_binder::stored::Site;
+use quire_error::sqlstate;
 use quire_types::{
     CatalogChange, ColumnId, ConstraintKind, Generated, KeyPart, Rights, RightsTarget, SchemaId, SqlType, TableDef, TableId, TriggerChange,
     TriggerDef, TriggerEnabled, ViewDef,
@@ -72,15 +73,18 @@ impl StatementContext {
             }
             if alter.if_exists {
                 let name = split(&alter.name)?.1;
-                self.notice("NOTICE", "00000", format!("relation \"{name}\" does not exist, skipping"));
+                self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("relation \"{name}\" does not exist, skipping"));
                 return Ok(done);
             }
             return Err(missing_relation(&alter.name));
         };
         let mut operations = alter.operations;
         if query_of(&catalog, table.id).is_some() && !operations.iter().all(is_of_names) {
-            return Err(SqlError::new("42809", format!("ALTER action cannot be performed on relation \"{}\"", table.name))
-                .with_detail("This operation is not supported for materialized views."));
+            return Err(SqlError::new(
+                sqlstate::WRONG_OBJECT_TYPE,
+                format!("ALTER action cannot be performed on relation \"{}\"", table.name),
+            )
+            .with_detail("This operation is not supported for materialized views."));
         }
         if !from_above {
             operations.iter().try_for_each(|operation| check_inherited(&self.cell, operation, &table, alter.only, transaction))?;
@@ -123,7 +127,7 @@ impl StatementContext {
         let [AlterTableOperation::RenameTable { table_name: RenameTableNameKind::To(to) }] = alter.operations.as_slice() else {
             let message = format!("ALTER action cannot be performed on relation \"{}\"", split(&alter.name)?.1);
             let detail = format!("This operation is not supported for {}.", other.kind().1);
-            return Err(SqlError::new("42809", message).with_detail(detail));
+            return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, message).with_detail(detail));
         };
         let name = split(to)?.1;
         match other {
@@ -165,7 +169,7 @@ impl StatementContext {
                 if if_not_exists && alteration.def().column_index(&name).is_some() {
                     let table = &alteration.def().name;
                     let message = format!("column \"{name}\" of relation \"{table}\" already exists, skipping");
-                    self.notice("NOTICE", "42701", message);
+                    self.notice("NOTICE", sqlstate::DUPLICATE_COLUMN, message);
                     return Ok(());
                 }
                 let id = alteration.add_column(&column_def)?;
@@ -238,13 +242,17 @@ impl StatementContext {
                     let path = self.search_path();
                     let view = dependencies::described(transaction.catalog(), &path, view.id);
                     let described = format!("rule _RETURN on {view} depends on column \"{}\"", found.name);
-                    return Err(SqlError::new("0A000", "cannot alter type of a column used by a view or rule").with_detail(described));
+                    return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "cannot alter type of a column used by a view or rule")
+                        .with_detail(described));
                 }
                 if let Some(policy) = self.policies_using(alteration.old.id, found.id, transaction)?.first() {
                     let path = self.search_path();
                     let policy = policies::described(transaction.catalog(), &path, policy);
-                    return Err(SqlError::new("0A000", "cannot alter type of a column used in a policy definition")
-                        .with_detail(format!("{policy} depends on column \"{}\"", found.name)));
+                    return Err(SqlError::new(
+                        sqlstate::FEATURE_NOT_SUPPORTED,
+                        "cannot alter type of a column used in a policy definition",
+                    )
+                    .with_detail(format!("{policy} depends on column \"{}\"", found.name)));
                 }
                 if matches!(found.generated, Some(Generated::Stored(_))) {
                     return Err(SqlError::unsupported("ALTER TYPE of a generated column"));
@@ -262,14 +270,18 @@ impl StatementContext {
                     triggers::using(&self.cell, &alteration.old, found.id, transaction.catalog())?.iter().find(would_fail)
                 {
                     let used = format!("trigger {} on table {} depends on column \"{}\"", trigger.name, alteration.old.name, found.name);
-                    return Err(SqlError::new("0A000", "cannot alter type of a column used in a trigger definition").with_detail(used));
+                    return Err(SqlError::new(
+                        sqlstate::FEATURE_NOT_SUPPORTED,
+                        "cannot alter type of a column used in a trigger definition",
+                    )
+                    .with_detail(used));
                 }
                 let Some(Generated::Identity { sequence, .. }) = found.generated else { return Ok(()) };
                 match alteration.column(column)?.ty {
                     ty @ (SqlType::Int2 | SqlType::Int4 | SqlType::Int8) => {
                         self.alter_identity(sequence, &SequenceOptions::of_type(ty), transaction)
                     }
-                    _ => Err(SqlError::new("22023", "identity column type must be smallint, integer, or bigint")),
+                    _ => Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "identity column type must be smallint, integer, or bigint")),
                 }
             }
             AlterColumnOperation::AddGenerated { generated_as, sequence_options } => {
@@ -277,12 +289,12 @@ impl StatementContext {
                 if found.generated.is_some() {
                     let message =
                         format!("column \"{}\" of relation \"{}\" is already an identity column", found.name, alteration.def().name);
-                    return Err(SqlError::new("55000", message));
+                    return Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
                 }
                 if found.default.is_some() {
                     let message =
                         format!("column \"{}\" of relation \"{}\" already has a default value", found.name, alteration.def().name);
-                    return Err(SqlError::new("55000", message));
+                    return Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
                 }
                 if found.nullable {
                     let message = format!(
@@ -290,7 +302,7 @@ impl StatementContext {
                         found.name,
                         alteration.def().name
                     );
-                    return Err(SqlError::new("55000", message));
+                    return Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
                 }
                 let options = SequenceOptions::of_ast(&sequence_options.unwrap_or_default())?;
                 alteration.builder.identity(found.id, matches!(generated_as, Some(GeneratedAs::Always)), options)
@@ -315,7 +327,7 @@ impl StatementContext {
         for name in names {
             if transaction.catalog().name_taken(schema.id, name) {
                 let message = format!("relation \"{name}\" already exists in schema \"{}\"", schema.name);
-                return Err(SqlError::new("42P07", message));
+                return Err(SqlError::new(sqlstate::DUPLICATE_TABLE, message));
             }
         }
         def.schema = schema.id;
@@ -340,7 +352,11 @@ impl StatementContext {
     ) -> Result<(), SqlError> {
         let (table, shown) = (alteration.def().name.clone(), fold(name));
         if if_exists && alteration.def().column_index(&shown).is_none() {
-            self.notice("NOTICE", "00000", format!("column \"{shown}\" of relation \"{table}\" does not exist, skipping"));
+            self.notice(
+                "NOTICE",
+                sqlstate::SUCCESSFUL_COMPLETION,
+                format!("column \"{shown}\" of relation \"{table}\" does not exist, skipping"),
+            );
             return Ok(());
         }
         let column = alteration.column(name)?.clone();
@@ -404,10 +420,10 @@ impl StatementContext {
         let Some(position) = alteration.def().constraints.iter().position(|c| c.is_constraint() && c.name == name) else {
             let message = format!("constraint \"{name}\" of relation \"{table}\" does not exist");
             if if_exists {
-                self.notice("NOTICE", "00000", format!("{message}, skipping"));
+                self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("{message}, skipping"));
                 return Ok(());
             }
-            return Err(SqlError::new("42704", message));
+            return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, message));
         };
         if let ConstraintKind::PrimaryKey(columns) | ConstraintKind::Unique(columns) = &alteration.def().constraints[position].kind {
             let another = alteration.def().certain_keys().any(|(ordinal, _, key)| {
@@ -459,7 +475,7 @@ impl StatementContext {
         let Alteration { old, builder, mut origins, not_null, conversions, keeps_equal, added, rewrite, .. } = alteration;
         self.check_settled(&old, transaction).await?;
         let NewTable { mut def, sequences, notices, .. } = builder.finish()?;
-        notices.into_iter().for_each(|notice| self.notice("NOTICE", "00000", notice));
+        notices.into_iter().for_each(|notice| self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, notice));
         origins.resize(def.constraints.len(), None);
         // Values may become others where no type does.
         if def == *old && sequences.is_empty() && !rewrite {
@@ -522,7 +538,7 @@ pub(crate) fn check_free(transaction: &Transaction, schema: SchemaId, name: &str
 
 /// 2BP01.
 pub(crate) fn depended_on(what: &str, lines: &[String]) -> SqlError {
-    SqlError::new("2BP01", format!("cannot drop {what} because other objects depend on it"))
+    SqlError::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, format!("cannot drop {what} because other objects depend on it"))
         .with_detail(lines.join("\n"))
         .with_hint("Use DROP ... CASCADE to drop the dependent objects too.")
 }
@@ -584,22 +600,22 @@ pub(crate) fn take_out(table: TableId, name: &str, transaction: &mut Transaction
 fn check_replica_identity(table: &TableDef, index: &str) -> Result<(), SqlError> {
     let found = table.constraints.iter().find(|def| def.name == index && def.kind.index_columns().is_some());
     let Some(kind) = found.map(|def| &def.kind) else {
-        return Err(SqlError::new("42704", format!("index \"{index}\" for table \"{}\" does not exist", table.name)));
+        return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("index \"{index}\" for table \"{}\" does not exist", table.name)));
     };
     if !kind.is_unique() {
-        return Err(SqlError::new("42809", format!("cannot use non-unique index \"{index}\" as replica identity")));
+        return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("cannot use non-unique index \"{index}\" as replica identity")));
     }
     if let Some(form) = kind.unique_form() {
         let has_expression = form.keys.iter().any(|key| matches!(key.part, KeyPart::Expression { .. }));
         if has_expression || form.predicate.is_some() {
             let what = if has_expression { "expression" } else { "partial" };
-            return Err(SqlError::new("0A000", format!("cannot use {what} index \"{index}\" as replica identity")));
+            return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("cannot use {what} index \"{index}\" as replica identity")));
         }
     }
     match kind.index_columns().unwrap_or_default().iter().filter_map(|id| table.column(*id)).find(|column| column.nullable) {
         Some(column) => {
             let message = format!("index \"{index}\" cannot be used as replica identity because column \"{}\" is nullable", column.name);
-            Err(SqlError::new("42809", message))
+            Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, message))
         }
         None => Ok(()),
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{ConstraintUsingIndex, Ident, Statement};
+use quire_error::sqlstate;
 use quire_types::{ColumnDef, ColumnId, ConstraintKind, Generated, IndexForm, TableDef};
 
 use crate::SqlError;
@@ -70,7 +71,9 @@ impl StatementContext {
                 let (table, index) = (&alteration.def().name, fold(index));
                 match alteration.def().indexes().any(|(_, name, _)| name == index) {
                     true => Ok(()),
-                    false => Err(SqlError::new("42704", format!("index \"{index}\" for table \"{table}\" does not exist"))),
+                    false => {
+                        Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("index \"{index}\" for table \"{table}\" does not exist")))
+                    }
                 }
             }
             FurtherAction::AlterConstraint { name, deferrable } => {
@@ -78,9 +81,9 @@ impl StatementContext {
                 let found = alteration.builder.def.constraints.iter_mut().find(|c| c.is_constraint() && c.name == name);
                 let wrong = |code, what| Err(SqlError::new(code, format!("constraint \"{name}\" of relation \"{table}\" {what}")));
                 match found {
-                    None => wrong("42704", "does not exist"),
+                    None => wrong(sqlstate::UNDEFINED_OBJECT, "does not exist"),
                     Some(constraint) if !matches!(constraint.kind, ConstraintKind::ForeignKey { .. }) => {
-                        wrong("42809", "is not a foreign key constraint")
+                        wrong(sqlstate::WRONG_OBJECT_TYPE, "is not a foreign key constraint")
                     }
                     Some(constraint) => {
                         constraint.deferrable = *deferrable;
@@ -133,7 +136,7 @@ impl StatementContext {
             PlaceChange::NoInherit(parent) => {
                 let parent = self.resolver(transaction, &path).table(parent)?;
                 if table.is_partition() {
-                    return Err(SqlError::new("42809", "cannot change inheritance of a partition"));
+                    return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, "cannot change inheritance of a partition"));
                 }
                 self.remove_parent(&parent, table, false, transaction)?;
             }
@@ -152,7 +155,7 @@ impl StatementContext {
         let found = alteration.column(column)?.clone();
         let Some(Generated::Identity { sequence, always: was }) = found.generated else {
             let message = format!("column \"{}\" of relation \"{}\" is not an identity column", found.name, alteration.def().name);
-            return Err(SqlError::new("55000", message));
+            return Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
         };
         alteration.builder.column_mut(found.id)?.generated = Some(Generated::Identity { sequence, always: always.unwrap_or(was) });
         if *options == SequenceOptions::default() {
@@ -177,9 +180,9 @@ impl StatementContext {
         }
         let message = format!("column \"{}\" of relation \"{}\" is not {what}", found.name, alteration.def().name);
         if !if_exists {
-            return Err(SqlError::new("55000", message));
+            return Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
         }
-        self.notice("NOTICE", "00000", format!("{message}, skipping"));
+        self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("{message}, skipping"));
         Ok(None)
     }
 
@@ -193,10 +196,12 @@ impl StatementContext {
         let index = fold(&declared.index_name);
         let def = alteration.def();
         let Some(position) = def.constraints.iter().position(|c| !c.is_constraint() && c.name == index) else {
-            return Err(SqlError::new("42704", format!("index \"{index}\" does not exist")));
+            return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("index \"{index}\" does not exist")));
         };
-        let refused =
-            |what: &str| SqlError::new("42809", what).with_detail("Cannot create a primary key or unique constraint using such an index.");
+        let refused = |what: &str| {
+            SqlError::new(sqlstate::WRONG_OBJECT_TYPE, what)
+                .with_detail("Cannot create a primary key or unique constraint using such an index.")
+        };
         let columns = match &def.constraints[position].kind {
             ConstraintKind::Index { columns, unique: true, form: None } => columns.clone(),
             // A constraint keeps no parameters of storage.
@@ -209,12 +214,15 @@ impl StatementContext {
             _ => return Err(refused(&format!("index \"{index}\" has more than columns in their usual order"))),
         };
         if is_primary && def.primary_key().is_some() {
-            return Err(SqlError::new("42P16", format!("multiple primary keys for table \"{}\" are not allowed", def.name)));
+            return Err(SqlError::new(
+                sqlstate::INVALID_TABLE_DEFINITION,
+                format!("multiple primary keys for table \"{}\" are not allowed", def.name),
+            ));
         }
         let name = declared.name.as_ref().map_or_else(|| index.clone(), fold);
         if name != index {
             let message = format!("ALTER TABLE / ADD CONSTRAINT USING INDEX will rename index \"{index}\" to \"{name}\"");
-            self.notice("NOTICE", "00000", message);
+            self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, message);
         }
         let nullable: Vec<ColumnId> = def.columns.iter().filter(|c| c.nullable && columns.contains(&c.id)).map(|c| c.id).collect();
         let constraint = &mut alteration.builder.def.constraints[position];

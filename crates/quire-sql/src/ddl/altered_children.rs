@@ -6,6 +6,7 @@ use std::sync::Arc;
 use datafusion::sql::sqlparser::ast::{
     AlterColumnOperation, AlterTable, AlterTableOperation, ColumnOption, ColumnOptionDef, DataType, Ident, ObjectName, TableConstraint,
 };
+use quire_error::sqlstate;
 use quire_types::{ConstraintKind, SqlType, TableDef, TableId};
 
 use crate::SqlError;
@@ -210,7 +211,7 @@ pub(crate) fn check_inherited(
     transaction: &Transaction,
 ) -> Result<(), SqlError> {
     let catalog = transaction.catalog();
-    let wrong = |message: String| Err(SqlError::new("42P16", message));
+    let wrong = |message: String| Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, message));
     let is_inherited = |name: &Ident| catalog.parents(table).any(|parent| parent.column_index(&fold(name)).is_some());
     let key = key_columns(cell, table)?;
     let is_key = |name: &Ident| {
@@ -254,7 +255,9 @@ pub(crate) fn check_inherited(
                 false => Ok(()),
             }
         }
-        AlterTableOperation::AddColumn { .. } if table.is_partition() => Err(SqlError::new("42809", "cannot add column to a partition")),
+        AlterTableOperation::AddColumn { .. } if table.is_partition() => {
+            Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, "cannot add column to a partition"))
+        }
         AlterTableOperation::AddColumn { column_def, .. } if has_children && column_def.options.iter().any(is_identity) => {
             wrong("cannot recursively add identity column to table that has child tables".into())
         }

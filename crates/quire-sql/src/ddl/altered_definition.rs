@@ -7,6 +7,7 @@ use datafusion::sql::sqlparser::ast::{self, DataType, Expr, Ident};
 use quire_binder::stored::Site;
 use quire_binder::tree::CastContext;
 use quire_binder::{Binder, Environment, Options, Type};
+use quire_error::sqlstate;
 use quire_types::{ColumnDef, ColumnId, ConstraintDef, ConstraintKind, Generated, SqlType, TableDef};
 
 use crate::SqlError;
@@ -65,7 +66,8 @@ impl<'a> Alteration<'a> {
     /// 42703.
     pub(crate) fn column(&self, ident: &Ident) -> Result<&ColumnDef, SqlError> {
         let name = fold(ident);
-        let missing = || SqlError::new("42703", format!("column \"{name}\" of relation \"{}\" does not exist", self.table()));
+        let missing =
+            || SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column \"{name}\" of relation \"{}\" does not exist", self.table()));
         self.def().columns.iter().find(|c| c.name == name).ok_or_else(missing)
     }
 
@@ -77,7 +79,7 @@ impl<'a> Alteration<'a> {
     pub(crate) fn rename_column(&mut self, from: &Ident, to: &Ident) -> Result<(), SqlError> {
         let (old, new) = (fold(from), fold(to));
         let Some(position) = self.def().column_index(&old) else {
-            return Err(SqlError::new("42703", format!("column \"{old}\" does not exist")));
+            return Err(SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column \"{old}\" does not exist")));
         };
         if self.def().column_index(&new).is_some() {
             return Err(column_exists(&new, self.table()));
@@ -98,7 +100,7 @@ impl<'a> Alteration<'a> {
         let table = self.table().to_string();
         let def = &mut self.builder.def;
         let Some(position) = def.constraints.iter().position(|c| c.is_constraint() && c.name == old) else {
-            return Err(SqlError::new("42704", format!("constraint \"{old}\" for table \"{table}\" does not exist")));
+            return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("constraint \"{old}\" for table \"{table}\" does not exist")));
         };
         let has_index = |constraint: &ConstraintDef| constraint.kind.index_columns().is_some();
         if let Some(other) = def.constraints.iter().find(|c| c.name == new) {
@@ -113,12 +115,12 @@ impl<'a> Alteration<'a> {
     pub(crate) fn validate_constraint(&mut self, name: &Ident) -> Result<(), SqlError> {
         let (name, table) = (fold(name), self.table().to_string());
         let Some(position) = self.def().constraints.iter().position(|c| c.is_constraint() && c.name == name) else {
-            return Err(SqlError::new("42704", format!("constraint \"{name}\" of relation \"{table}\" does not exist")));
+            return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("constraint \"{name}\" of relation \"{table}\" does not exist")));
         };
         let constraint = &mut self.builder.def.constraints[position];
         if !matches!(constraint.kind, ConstraintKind::Check(_) | ConstraintKind::ForeignKey { .. }) {
             let message = format!("constraint \"{name}\" of relation \"{table}\" is not a foreign key or check constraint");
-            return Err(SqlError::new("42809", message));
+            return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, message));
         }
         if std::mem::take(&mut constraint.not_valid) {
             self.origins[position] = None;
@@ -148,9 +150,12 @@ impl<'a> Alteration<'a> {
         let name = def.columns[position].name.clone();
         if let Some(user) = self.generated_from(id)? {
             let (table, user) = (def.name.clone(), user.name.clone());
-            return Err(SqlError::new("2BP01", format!("cannot drop column {name} of table {table} because other objects depend on it"))
-                .with_detail(format!("column {user} of table {table} depends on column {name} of table {table}"))
-                .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
+            return Err(SqlError::new(
+                sqlstate::DEPENDENT_OBJECTS_STILL_EXIST,
+                format!("cannot drop column {name} of table {table} because other objects depend on it"),
+            )
+            .with_detail(format!("column {user} of table {table} depends on column {name} of table {table}"))
+            .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
         }
         let concerned = |kind: &ConstraintKind| match kind {
             ConstraintKind::Index { form: Some(form), .. } => form.columns().any(|column| column == id),
@@ -224,7 +229,7 @@ impl<'a> Alteration<'a> {
     pub(crate) fn drop_not_null(&mut self, column: &Ident) -> Result<(), SqlError> {
         let column = self.column(column)?.clone();
         if self.def().primary_key().is_some_and(|key| key.contains(&column.id)) {
-            return Err(SqlError::new("42P16", format!("column \"{}\" is in a primary key", column.name)));
+            return Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, format!("column \"{}\" is in a primary key", column.name)));
         }
         if matches!(column.generated, Some(Generated::Identity { .. })) {
             let message = format!("column \"{}\" of relation \"{}\" is an identity column", column.name, self.table());
@@ -244,7 +249,8 @@ impl<'a> Alteration<'a> {
         check_column_type(&column.name, ty)?;
         if let Some(other) = self.generated_from(column.id)? {
             let detail = format!("Column \"{}\" is used by generated column \"{}\".", column.name, other.name);
-            return Err(SqlError::new("0A000", "cannot alter type of a column used by a generated column").with_detail(detail));
+            return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "cannot alter type of a column used by a generated column")
+                .with_detail(detail));
         }
         let mut new = column.clone();
         declared.give_to(&mut new);
@@ -299,8 +305,9 @@ fn converted_default(cell: &ScopeCell, column: &ColumnDef, to: Type, has_using: 
     let env = SessionEnvironment::new(cell);
     let binder = Binder::new(&env, Options::default(), vec![]);
     let (name, from) = (&column.name, Type::of_column(column, &env.catalog));
-    let refused =
-        |what: &str| SqlError::new("42804", format!("{what} \"{name}\" cannot be cast automatically to type {}", binder.shown(to)));
+    let refused = |what: &str| {
+        SqlError::new(sqlstate::DATATYPE_MISMATCH, format!("{what} \"{name}\" cannot be cast automatically to type {}", binder.shown(to)))
+    };
     if !has_using && !binder.can_coerce(from, to, CastContext::Assignment) {
         let using = format!("{}::{}", quire_functions::quoted(name), to.full_name(env.catalog(), env.search_path()));
         return Err(refused("column").with_hint(format!("You might need to specify \"USING {using}\".")));
@@ -315,7 +322,7 @@ fn converted_default(cell: &ScopeCell, column: &ColumnDef, to: Type, has_using: 
 
 /// 42701.
 pub(crate) fn column_exists(name: &str, table: &str) -> SqlError {
-    SqlError::new("42701", format!("column \"{name}\" of relation \"{table}\" already exists"))
+    SqlError::new(sqlstate::DUPLICATE_COLUMN, format!("column \"{name}\" of relation \"{table}\" already exists"))
 }
 
 /// Whether a column's default must be computed for each row.

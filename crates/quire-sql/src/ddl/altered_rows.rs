@@ -6,6 +6,7 @@ use datafusion::sql::sqlparser::ast;
 use futures::StreamExt;
 use quire_binder::tree::{CastContext, Expr, ExprKind, Position, Query, Relation, Test};
 use quire_binder::{Binder, Clause, Options, Type};
+use quire_error::sqlstate;
 use quire_types::{ColumnDef, ColumnId, ConstraintDef, ConstraintKind, IndexForm, RightsTarget, TableDef};
 
 use crate::SqlError;
@@ -301,7 +302,7 @@ fn converted(binder: &mut Binder<'_>, own: Expr, using: Option<&ast::Expr>, colu
     binder.coerce(value, ty, if is_label { CastContext::Explicit } else { CastContext::Assignment })?.ok_or_else(|| {
         let message =
             format!("result of USING clause for column \"{}\" cannot be cast automatically to type {}", column.name, binder.shown(ty));
-        SqlError::new("42804", message).with_hint("You might need to add an explicit cast.")
+        SqlError::new(sqlstate::DATATYPE_MISMATCH, message).with_hint("You might need to add an explicit cast.")
     })
 }
 
@@ -333,9 +334,9 @@ pub(super) fn as_alteration(error: SqlError, def: &TableDef) -> SqlError {
     let constraint = error.object.constraint.clone().unwrap_or_default();
     let column = error.object.column.as_ref().and_then(|name| def.columns.iter().find(|c| c.name == *name));
     match (error.code, column) {
-        ("23502", Some(column)) => contains_nulls(def, column),
-        ("23514", _) => check_violated(def, &constraint),
-        ("23505", _) => {
+        (sqlstate::NOT_NULL_VIOLATION, Some(column)) => contains_nulls(def, column),
+        (sqlstate::CHECK_VIOLATION, _) => check_violated(def, &constraint),
+        (sqlstate::UNIQUE_VIOLATION, _) => {
             let detail = error.detail.as_deref().unwrap_or_default().replace(" already exists.", " is duplicated.");
             not_unique(def, &constraint, detail)
         }
@@ -344,19 +345,22 @@ pub(super) fn as_alteration(error: SqlError, def: &TableDef) -> SqlError {
 }
 
 fn contains_nulls(def: &TableDef, column: &ColumnDef) -> SqlError {
-    SqlError::new("23502", format!("column \"{}\" of relation \"{}\" contains null values", column.name, def.name))
+    SqlError::new(sqlstate::NOT_NULL_VIOLATION, format!("column \"{}\" of relation \"{}\" contains null values", column.name, def.name))
         .on_table(def)
         .on_column(&column.name)
 }
 
 fn check_violated(def: &TableDef, constraint: &str) -> SqlError {
-    SqlError::new("23514", format!("check constraint \"{constraint}\" of relation \"{}\" is violated by some row", def.name))
-        .on_table(def)
-        .on_constraint(constraint)
+    SqlError::new(
+        sqlstate::CHECK_VIOLATION,
+        format!("check constraint \"{constraint}\" of relation \"{}\" is violated by some row", def.name),
+    )
+    .on_table(def)
+    .on_constraint(constraint)
 }
 
 fn not_unique(def: &TableDef, constraint: &str, detail: String) -> SqlError {
-    SqlError::new("23505", format!("could not create unique index \"{constraint}\""))
+    SqlError::new(sqlstate::UNIQUE_VIOLATION, format!("could not create unique index \"{constraint}\""))
         .with_detail(detail)
         .on_table(def)
         .on_constraint(constraint)

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use quire_binder::stored::Site;
 use quire_client::View;
+use quire_error::sqlstate;
 use quire_types::{
     AccessChange, Catalog, CatalogChange, CommentTarget, DEFAULT_SCHEMA, DatabaseId, DefaultsFor, EventKind, FIRST_ROLE, FunctionDef,
     Grant, Need, PUBLIC, PolicyDef, Rights, RightsTarget, RoleId, RowSecurity, SchemaDef, SchemaId, SequenceDef, TableDef, TextObject,
@@ -36,7 +37,7 @@ impl StatementContext {
         }
         let then = self.engine.client.past(point).await.map_err(client_error)?;
         if then.lsn.0 == 0 {
-            return Err(SqlError::new("72000", format!("snapshot too old: \"{text}\" is before the first commit")));
+            return Err(SqlError::new(sqlstate::SNAPSHOT_TOO_OLD, format!("snapshot too old: \"{text}\" is before the first commit")));
         }
         Ok((now, then))
     }
@@ -47,7 +48,7 @@ impl StatementContext {
         let present = now.catalog.database_named(name).filter(|database| then.catalog.databases.contains_key(&database.id));
         let Some(id) = present.or_else(|| then.catalog.database_named(name)).map(|database| database.id) else {
             let when = if as_of.is_some() { format!("did not exist at LSN {}", then.lsn) } else { "does not exist".into() };
-            return Err(SqlError::new("3D000", format!("template database \"{name}\" {when}")));
+            return Err(SqlError::new(sqlstate::INVALID_CATALOG_NAME, format!("template database \"{name}\" {when}")));
         };
         let catalog = then.catalog.of_database(id);
         let is_owner = owns(role, RightsTarget::Database(id), &catalog, &now.catalog);
@@ -59,7 +60,7 @@ impl StatementContext {
             return Ok(None);
         }
         if !may_copy {
-            return Err(SqlError::new("42501", format!("permission denied to copy database \"{name}\"")));
+            return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, format!("permission denied to copy database \"{name}\"")));
         }
         if as_of.is_some() {
             return self.earlier_source(id, role, &then, &now).await.map(Some);
@@ -190,7 +191,7 @@ impl StatementContext {
             if !now.has_target(on) && !is_role(then.owner_of(on)) {
                 self.notice(
                     "WARNING",
-                    "01000",
+                    sqlstate::WARNING,
                     format!("function {} becomes SECURITY INVOKER, because its owner has been dropped", function.name),
                 );
                 Arc::make_mut(&mut objects.functions)
@@ -205,7 +206,7 @@ impl StatementContext {
             if !row_security.policies.iter().all(|policy| fits(policy, then, now)) {
                 self.notice(
                     "WARNING",
-                    "01000",
+                    sqlstate::WARNING,
                     format!("table \"{}\" gets no policies, because they need objects that did not exist then", table.name),
                 );
                 row_security = RowSecurity { policies: vec![], ..row_security };

@@ -7,6 +7,7 @@ use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, ListArray, RecordBatc
 use arrow::compute::filter_record_batch;
 use arrow::datatypes::{Field, Int64Type};
 use quire_client::View;
+use quire_error::sqlstate;
 use quire_scan::ColumnSource;
 use quire_types::{
     Catalog, KeyPart, Reg, RowId, RowIds, RowSet, SEGMENT_ROWS, SegmentMeta, Share, SharedSegment, SqlType, TableDef, TableId, TableView,
@@ -131,8 +132,11 @@ impl StatementContext {
 /// pages of a user's ranges carry the id of their type.
 fn values_change(old: &TableDef, new: &TableDef, source: &Catalog) -> Result<bool, SqlError> {
     if let Some(column) = old.columns.iter().find(|column| has_oids_within(column.ty, source)) {
-        return Err(SqlError::new("0A000", format!("cannot branch column \"{}\" of table \"{}\"", column.name, old.name))
-            .with_detail("Its composite type has an attribute of type regclass or of its kind."));
+        return Err(SqlError::new(
+            sqlstate::FEATURE_NOT_SUPPORTED,
+            format!("cannot branch column \"{}\" of table \"{}\"", column.name, old.name),
+        )
+        .with_detail("Its composite type has an attribute of type regclass or of its kind."));
     }
     Ok(old.columns.iter().zip(&new.columns).any(|(old, new)| names_objects(old.ty) || old.ty.arrow() != new.ty.arrow()))
 }
@@ -144,7 +148,7 @@ pub(super) fn check_partition_key(table: &TableDef) -> Result<(), SqlError> {
         KeyPart::Expression { ty, .. } => names_objects(*ty),
     });
     if has_oids {
-        return Err(SqlError::new("0A000", format!("cannot branch table \"{}\"", table.name))
+        return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("cannot branch table \"{}\"", table.name))
             .with_detail("Its partition key has the type regclass or one of its kind."));
     }
     Ok(())

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quire_client::View;
+use quire_error::sqlstate;
 use quire_functions::values::cut_name;
 use quire_types::{
     Catalog, CatalogChange, CommentTarget, ConstraintKind, Inheritance, Rights, RightsTarget, SchemaId, SequenceDef, SqlType, TableDef,
@@ -34,7 +35,7 @@ impl StatementContext {
         }
         self.require(RightsTarget::Schema(schema), Rights::CREATE, transaction)?;
         if clone.if_not_exists && transaction.catalog().name_taken(schema, &name) {
-            self.notice("NOTICE", "42P07", format!("relation \"{name}\" already exists, skipping"));
+            self.notice("NOTICE", sqlstate::DUPLICATE_TABLE, format!("relation \"{name}\" already exists, skipping"));
             return Ok(Response::Complete(WHAT.into()));
         }
         let (newest, all) = self.now_and_then(clone.as_of.as_deref()).await?;
@@ -72,7 +73,7 @@ impl StatementContext {
     ) -> Result<Catalog, SqlError> {
         let role = self.cell.identity()?.current;
         if let Some(table) = tables.iter().find(|table| !owns(role, RightsTarget::Relation(table.id), then, now)) {
-            return Err(SqlError::new("42501", format!("must be owner of table {}", table.name)));
+            return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, format!("must be owner of table {}", table.name)));
         }
         if now.name_taken(schema, name) {
             return Err(relation_exists(name));
@@ -127,8 +128,11 @@ pub(super) fn definitions(objects: &Catalog, ids: &Renumbering, then: &Catalog, 
     let changed = || columns.find_map(|column| changed_type(column.ty, column.domain, then, now)).map(RightsTarget::Type);
     let Some(needed) = ids.take_missing(then, now).or_else(changed) else { return Ok(changes) };
     let (kind, name) = then.called(needed);
-    Err(SqlError::new("55000", format!("the table needs {kind} {name}, which has been dropped or changed since"))
-        .with_hint("CREATE DATABASE ... TEMPLATE ... AS OF brings back a whole database."))
+    Err(SqlError::new(
+        sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE,
+        format!("the table needs {kind} {name}, which has been dropped or changed since"),
+    )
+    .with_hint("CREATE DATABASE ... TEMPLATE ... AS OF brings back a whole database."))
 }
 
 /// A type whose values of then may be none now.

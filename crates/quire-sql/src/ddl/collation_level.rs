@@ -1,5 +1,6 @@
 //! COLLATE and LOCALE during a rolling upgrade. While the log has no place for them, they are accepted and dropped.
 
+use quire_error::sqlstate;
 use quire_types::{COLLATION_SETTING, Collation, ColumnDef, DatabaseDef, ICU_LOCALE_SETTING, PartitionKey};
 
 use crate::SqlError;
@@ -25,7 +26,7 @@ impl StatementContext {
             let Some(name) = column.collation.as_ref().and_then(Collation::builtin_name) else { continue };
             if column.collation.take().is_some_and(|dropped| dropped.is_linguistic()) {
                 let message = format!("collation \"{name}\" is not supported: column \"{}\" is ordered by its bytes", column.name);
-                self.notice("NOTICE", "00000", message);
+                self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, message);
             }
         }
         Ok(())
@@ -46,7 +47,11 @@ impl StatementContext {
         let Some((_, language)) = language.cloned() else { return Ok(()) };
         if database.setting(ICU_LOCALE_SETTING).is_none() && !self.log_keeps_collations().await? {
             database.settings.retain(|(name, value)| !names_language(name, value));
-            self.notice("NOTICE", "00000", format!("text is ordered by its bytes, not as in locale \"{language}\""));
+            self.notice(
+                "NOTICE",
+                sqlstate::SUCCESSFUL_COMPLETION,
+                format!("text is ordered by its bytes, not as in locale \"{language}\""),
+            );
         }
         Ok(())
     }

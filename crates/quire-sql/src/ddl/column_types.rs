@@ -2,6 +2,7 @@
 
 use datafusion::sql::sqlparser::ast::DataType;
 use quire_binder::Type;
+use quire_error::sqlstate;
 use quire_types::{Catalog, ColumnDef, SqlType, TypeId};
 
 use crate::SqlError;
@@ -58,5 +59,5 @@ impl ColumnType {
 }
 
 fn unsupported(ty: Type, catalog: &Catalog) -> SqlError {
-    SqlError::new("0A000", format!("type {} is not supported", ty.name(catalog)))
+    SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("type {} is not supported", ty.name(catalog)))
 }

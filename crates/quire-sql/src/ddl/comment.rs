@@ -1,6 +1,7 @@
 //! COMMENT ON.
 
 use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
+use quire_error::sqlstate;
 use quire_types::{CatalogChange, ColumnId, CommentTarget, DEFAULT_SCHEMA, Rights, RightsTarget, RoleId, TypeKind};
 
 use crate::SqlError;
@@ -26,7 +27,7 @@ impl StatementContext {
                 Ok(database) => CommentTarget::Database(database.id),
                 // A dump may be of a database with another name.
                 Err(error) => {
-                    self.notice("WARNING", "3D000", error.into_fields().message);
+                    self.notice("WARNING", sqlstate::INVALID_CATALOG_NAME, error.into_fields().message);
                     return Ok(done);
                 }
             },
@@ -58,8 +59,8 @@ impl StatementContext {
         let makes_roles = access.roles.get(&current).is_some_and(|role| role.creates_roles);
         match (access.is_superuser(current), access.is_superuser(id), makes_roles) {
             (true, ..) | (_, false, true) => Ok(id),
-            (_, true, _) => Err(SqlError::new("42501", "must be superuser")),
-            (_, false, false) => Err(SqlError::new("42501", "must have CREATEROLE privilege")),
+            (_, true, _) => Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, "must be superuser")),
+            (_, false, false) => Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, "must have CREATEROLE privilege")),
         }
     }
 }
@@ -135,7 +136,7 @@ fn commented_type(name: &ObjectName, resolver: &Resolver<'_>) -> Result<CommentT
 
 fn column_of(relation: &ObjectName, column: &str, resolver: &Resolver<'_>) -> Result<CommentTarget, SqlError> {
     let shown = split(relation)?.1;
-    let missing = || SqlError::new("42703", format!("column \"{column}\" of relation \"{shown}\" does not exist"));
+    let missing = || SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column \"{column}\" of relation \"{shown}\" does not exist"));
     let Some(found) = resolver.find_relation(relation)? else {
         let ty = resolver.find_type(relation)?;
         let Some((id, TypeKind::Composite(parts))) = ty.as_ref().map(|ty| (ty.id, &ty.kind)) else {
@@ -153,7 +154,7 @@ fn column_of(relation: &ObjectName, column: &str, resolver: &Resolver<'_>) -> Re
             let position = view.columns.iter().position(|(name, _)| name == column).ok_or_else(missing)?;
             Ok(CommentTarget::Column(view.id, ColumnId(position as u32 + 1)))
         }
-        other => Err(SqlError::new("42809", format!("cannot set comment on relation \"{shown}\""))
+        other => Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("cannot set comment on relation \"{shown}\""))
             .with_detail(format!("This operation is not supported for {}.", other.kind().1))),
     }
 }
@@ -161,7 +162,10 @@ fn column_of(relation: &ObjectName, column: &str, resolver: &Resolver<'_>) -> Re
 fn constraint_of(table: &ObjectName, constraint: &str, resolver: &Resolver<'_>) -> Result<CommentTarget, SqlError> {
     let table = resolver.table(table)?;
     if !table.constraints.iter().any(|c| c.is_constraint() && c.name == constraint) {
-        return Err(SqlError::new("42704", format!("constraint \"{constraint}\" for table \"{}\" does not exist", table.name)));
+        return Err(SqlError::new(
+            sqlstate::UNDEFINED_OBJECT,
+            format!("constraint \"{constraint}\" for table \"{}\" does not exist", table.name),
+        ));
     }
     Ok(CommentTarget::Constraint(table.id, constraint.to_string()))
 }
@@ -170,7 +174,7 @@ fn check_of(domain: &ObjectName, check: &str, resolver: &Resolver<'_>) -> Result
     let ty = resolver.find_type(domain)?.ok_or_else(|| missing_type(domain))?;
     let found = ty.domain().ok_or_else(|| not_a_domain(&ty.name))?;
     if !found.checks.iter().any(|(name, _)| name == check) {
-        return Err(SqlError::new("42704", format!("constraint \"{check}\" for domain {} does not exist", ty.name)));
+        return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("constraint \"{check}\" for domain {} does not exist", ty.name)));
     }
     Ok(CommentTarget::DomainCheck(ty.id, check.to_string()))
 }
@@ -182,13 +186,13 @@ fn trigger_of(table: &ObjectName, trigger: &str, resolver: &Resolver<'_>) -> Res
         _ => return Err(not_a("a table or view", table)),
     };
     let found = resolver.catalog.triggers_on(id).find(|known| known.name == trigger);
-    let missing = || SqlError::new("42704", format!("trigger \"{trigger}\" for table \"{name}\" does not exist"));
+    let missing = || SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("trigger \"{trigger}\" for table \"{name}\" does not exist"));
     Ok(CommentTarget::Trigger(id, found.ok_or_else(missing)?.id))
 }
 
 fn policy_of(table: &ObjectName, policy: &str, resolver: &Resolver<'_>) -> Result<CommentTarget, SqlError> {
     let table = resolver.table(table)?;
     let found = table.row_security.policies.iter().find(|known| known.name == policy);
-    let missing = || SqlError::new("42704", format!("policy \"{policy}\" for table \"{}\" does not exist", table.name));
+    let missing = || SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("policy \"{policy}\" for table \"{}\" does not exist", table.name));
     Ok(CommentTarget::Policy(table.id, found.ok_or_else(missing)?.id))
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use datafusion::sql::sqlparser::ast::{DataType, Ident, UserDefinedTypeCompositeAttributeDef};
 use quire_binder::Type;
 use quire_binder::tree::{Expr, ExprKind, Step};
+use quire_error::sqlstate;
 use quire_functions::functions::is_spelled_once;
 use quire_types::{AttributeDef, Catalog, CatalogChange, Rights, RightsTarget, SqlType, TableDef, TypeChange, TypeDef, TypeId, TypeKind};
 
@@ -32,7 +33,7 @@ pub(super) fn declared(given: &[UserDefinedTypeCompositeAttributeDef], resolver:
     for one in given {
         let name = fold(&one.name);
         if attributes.iter().any(|known| known.name == name) {
-            return Err(SqlError::new("42701", format!("column \"{name}\" specified more than once")));
+            return Err(SqlError::new(sqlstate::DUPLICATE_COLUMN, format!("column \"{name}\" specified more than once")));
         }
         one.collation.iter().try_for_each(collations::check)?;
         attributes.push(attribute(name, &one.data_type, resolver)?);
@@ -50,7 +51,7 @@ fn attribute(name: String, data_type: &DataType, resolver: &Resolver<'_>) -> Res
 pub(crate) fn check_column_type(name: &str, ty: SqlType) -> Result<(), SqlError> {
     match ty.element().unwrap_or(ty) {
         SqlType::Composite(TypeId::RECORD) | SqlType::Void => {
-            Err(SqlError::new("42P16", format!("column \"{name}\" has pseudo-type {}", ty.name())))
+            Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, format!("column \"{name}\" has pseudo-type {}", ty.name())))
         }
         SqlType::Composite(id) if !id.is_defined() => {
             let error = SqlError::unsupported("a column of the type of a relation's rows");
@@ -138,7 +139,7 @@ impl StatementContext {
         transaction: &mut Transaction,
     ) -> Result<(), SqlError> {
         let TypeKind::Composite(mut attributes) = was.kind.clone() else {
-            return Err(SqlError::new("42809", format!("\"{}\" is not a composite type", was.name)));
+            return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("\"{}\" is not a composite type", was.name)));
         };
         for change in changes {
             self.alter_attribute(&was, &mut attributes, change, transaction)?;
@@ -158,8 +159,10 @@ impl StatementContext {
         transaction: &mut Transaction,
     ) -> Result<(), SqlError> {
         let of_type = &ty.name;
-        let missing = |name: &str| SqlError::new("42703", format!("column \"{name}\" of relation \"{of_type}\" does not exist"));
-        let taken = |name: &str| SqlError::new("42701", format!("column \"{name}\" of relation \"{of_type}\" already exists"));
+        let missing =
+            |name: &str| SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column \"{name}\" of relation \"{of_type}\" does not exist"));
+        let taken =
+            |name: &str| SqlError::new(sqlstate::DUPLICATE_COLUMN, format!("column \"{name}\" of relation \"{of_type}\" already exists"));
         match change {
             AttributeAction::Add { name, ty: data_type } => {
                 let added = self.new_attribute(name, data_type, transaction)?;
@@ -168,7 +171,7 @@ impl StatementContext {
                 }
                 check_circle(transaction.catalog(), ty, added.ty)?;
                 if attributes.len() == ATTRIBUTES_MAX {
-                    return Err(SqlError::new("54011", format!("tables can have at most {ATTRIBUTES_MAX} columns")));
+                    return Err(SqlError::new(sqlstate::TOO_MANY_COLUMNS, format!("tables can have at most {ATTRIBUTES_MAX} columns")));
                 }
                 attributes.push(added);
             }
@@ -179,21 +182,27 @@ impl StatementContext {
                         self.check_unnamed(ty, &name, transaction)?;
                         attributes[place].is_dropped = true;
                     }
-                    None if *if_exists => self.notice("NOTICE", "00000", format!("{}, skipping", missing(&name).message)),
+                    None if *if_exists => {
+                        self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("{}, skipping", missing(&name).message))
+                    }
                     None => return Err(missing(&name)),
                 }
             }
             AttributeAction::SetType { name, ty: data_type } => {
                 let place = place_of(attributes, &fold(name)).ok_or_else(|| missing(&fold(name)))?;
                 if let Some(column) = column_with(transaction.catalog(), ty.id) {
-                    return Err(SqlError::new("0A000", format!("cannot alter type \"{of_type}\" because column \"{column}\" uses it")));
+                    return Err(SqlError::new(
+                        sqlstate::FEATURE_NOT_SUPPORTED,
+                        format!("cannot alter type \"{of_type}\" because column \"{column}\" uses it"),
+                    ));
                 }
                 attributes[place] = self.new_attribute(name, data_type, transaction)?;
                 check_circle(transaction.catalog(), ty, attributes[place].ty)?;
             }
             AttributeAction::Rename { name, to } => {
                 let (old, new) = (fold(name), fold(to));
-                let place = place_of(attributes, &old).ok_or_else(|| SqlError::new("42703", format!("column \"{old}\" does not exist")))?;
+                let place = place_of(attributes, &old)
+                    .ok_or_else(|| SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column \"{old}\" does not exist")))?;
                 if place_of(attributes, &new).is_some() {
                     return Err(taken(&new));
                 }
@@ -226,7 +235,8 @@ impl StatementContext {
             return Ok(());
         };
         let column = format!("column {attribute} of composite type {}", shown(catalog, &path, ty));
-        let error = SqlError::new("2BP01", format!("cannot drop {column} because other objects depend on it"));
+        let error =
+            SqlError::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, format!("cannot drop {column} because other objects depend on it"));
         Err(error.with_detail(format!("{} depends on {column}", described(catalog, &path, view.id))))
     }
 }
@@ -247,7 +257,9 @@ fn field_named<'e>(expr: &'e mut Expr, ty: TypeId, attribute: &str, catalog: &Ca
 /// 42P16 for a type that would hold itself.
 fn check_circle(catalog: &Catalog, ty: &TypeDef, of_attribute: SqlType) -> Result<(), SqlError> {
     match holds(catalog, of_attribute, ty.id) {
-        true => Err(SqlError::new("42P16", format!("composite type {} cannot be made a member of itself", ty.name))),
+        true => {
+            Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, format!("composite type {} cannot be made a member of itself", ty.name)))
+        }
         false => Ok(()),
     }
 }

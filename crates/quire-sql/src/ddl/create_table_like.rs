@@ -1,6 +1,7 @@
 //! `LIKE source INCLUDING …` among the columns of CREATE TABLE.
 
 use datafusion::sql::sqlparser::ast::ObjectName;
+use quire_error::sqlstate;
 use quire_types::{ColumnId, CommentTarget, ConstraintKind, Generated, IndexForm, TableDef};
 
 use crate::SqlError;
@@ -20,7 +21,9 @@ impl TableBuilder<'_> {
                 }
                 Ok(())
             }
-            Some(_) => Err(SqlError::new("42809", format!("relation \"{}\" is invalid in LIKE clause", split(source)?.1))),
+            Some(_) => {
+                Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("relation \"{}\" is invalid in LIKE clause", split(source)?.1)))
+            }
             None => Err(missing_relation(source)),
         }
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::Ident;
+use quire_error::sqlstate;
 use quire_types::{
     Access, AccessChange, Catalog, CatalogChange, CommentTarget, DatabaseChange, DatabaseDef, DatabaseId, FunctionChange, Grant,
     ICEBERG_SETTING, ICU_LOCALE_SETTING, ObjectKind, PUBLIC, Rights, RightsTarget, RoleId, SchemaDef, SchemaId, TEMPLATE_DATABASE,
@@ -25,7 +26,7 @@ use crate::syntax::pg_statement::{CreateDatabase, DatabaseAction, DropDatabase, 
 use crate::transaction::state::Transaction;
 
 pub(super) fn missing(name: &str) -> SqlError {
-    SqlError::new("3D000", format!("database \"{name}\" does not exist"))
+    SqlError::new(sqlstate::INVALID_CATALOG_NAME, format!("database \"{name}\" does not exist"))
 }
 
 /// The database that a statement names.
@@ -38,7 +39,7 @@ pub(crate) fn named(name: &Ident, catalog: &Catalog) -> Result<Arc<DatabaseDef>,
 pub(super) fn check_creates_databases(role: RoleId, access: &Access, verb: &str) -> Result<(), SqlError> {
     match access.is_superuser(role) || access.roles.get(&role).is_some_and(|role| role.creates_databases) {
         true => Ok(()),
-        false => Err(SqlError::new("42501", format!("permission denied to {verb} database"))),
+        false => Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, format!("permission denied to {verb} database"))),
     }
 }
 
@@ -46,12 +47,15 @@ pub(super) fn check_creates_databases(role: RoleId, access: &Access, verb: &str)
 fn connection_limit(value: &OptionValue) -> Result<Option<u32>, SqlError> {
     match value.text().as_str() {
         "-1" => Ok(None),
-        text => text.parse().map(Some).map_err(|_| SqlError::new("22023", format!("invalid connection limit: {text}"))),
+        text => text
+            .parse()
+            .map(Some)
+            .map_err(|_| SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("invalid connection limit: {text}"))),
     }
 }
 
 fn boolean(name: &str, value: &str) -> Result<bool, SqlError> {
-    truth(value).ok_or_else(|| SqlError::new("22023", format!("parameter \"{name}\" requires a Boolean value")))
+    truth(value).ok_or_else(|| SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("parameter \"{name}\" requires a Boolean value")))
 }
 
 impl CreateDatabase {
@@ -74,12 +78,14 @@ fn set_locale(database: &mut DatabaseDef, create: &CreateDatabase, template: Opt
     let is_icu = create.option("locale_provider").map_or(of_template.is_some(), |provider| provider.eq_ignore_ascii_case("icu"));
     let icu_locale = match (is_icu, create.option("icu_locale")) {
         (false, None) => None,
-        (false, Some(_)) => return Err(SqlError::new("42P17", "ICU locale cannot be specified unless locale provider is ICU")),
+        (false, Some(_)) => {
+            return Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, "ICU locale cannot be specified unless locale provider is ICU"));
+        }
         (true, given) => Some(
             given
                 .or(of_template)
                 .or_else(|| create.option("locale"))
-                .ok_or_else(|| SqlError::new("22023", "ICU locale must be specified"))?,
+                .ok_or_else(|| SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "ICU locale must be specified"))?,
         ),
     };
     locale::set_collation(database, icu_locale)
@@ -93,7 +99,7 @@ impl StatementContext {
         check_creates_databases(role, &transaction.catalog().access, "create")?;
         let name = fold(&create.name);
         if transaction.catalog().database_named(&name).is_some() {
-            return Err(SqlError::new("42P04", format!("database \"{name}\" already exists")));
+            return Err(SqlError::new(sqlstate::DUPLICATE_DATABASE, format!("database \"{name}\" already exists")));
         }
         let mut def = DatabaseDef::new(DatabaseId(new_oid()), &name);
         let mut owner = role;
@@ -113,7 +119,7 @@ impl StatementContext {
 
         let access = &transaction.catalog().access;
         if !access.is_member(role, owner) {
-            return Err(SqlError::new("42501", format!("must be member of role \"{}\"", access.name_of(owner))));
+            return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, format!("must be member of role \"{}\"", access.name_of(owner))));
         }
         let template = create.option("template").filter(|name| name != "template0");
         let source = match (&template, create.option("as of")) {
@@ -125,8 +131,11 @@ impl StatementContext {
         set_locale(&mut def, create, of_source.or_else(|| transaction.catalog().database_named(template.as_ref()?)))?;
         self.fit_locale_to_level(&mut def).await?;
         if of_source.is_some_and(|source| source.collation() != def.collation()) {
-            return Err(SqlError::new("22023", "new collation is incompatible with the collation of the template database")
-                .with_hint("Use the same collation as in the template database, or use template0 as template."));
+            return Err(SqlError::new(
+                sqlstate::INVALID_PARAMETER_VALUE,
+                "new collation is incompatible with the collation of the template database",
+            )
+            .with_hint("Use the same collation as in the template database, or use template0 as template."));
         }
         def.origin = template.zip(source.as_ref().map(|source| source.lsn));
         let id = def.id;
@@ -148,16 +157,21 @@ impl StatementContext {
         }
         match option {
             "encoding" if is(&["utf8", "utf-8", "unicode", "6"]) => Ok(()),
-            "encoding" => Err(SqlError::new("0A000", format!("encoding \"{text}\" is not supported")).with_hint("Databases are in UTF8.")),
+            "encoding" => Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("encoding \"{text}\" is not supported"))
+                .with_hint("Databases are in UTF8.")),
             "locale" | "lc_collate" | "lc_ctype" => {
                 if !is(&["c", "posix", "c.utf8", "c.utf-8"]) {
-                    self.notice("NOTICE", "00000", format!("text is ordered by its bytes, not as in locale \"{text}\""));
+                    self.notice(
+                        "NOTICE",
+                        sqlstate::SUCCESSFUL_COMPLETION,
+                        format!("text is ordered by its bytes, not as in locale \"{text}\""),
+                    );
                 }
                 Ok(())
             }
             "locale_provider" if is(&["libc", "builtin"]) => Ok(()),
             "tablespace" if is(&["pg_default"]) => Ok(()),
-            "tablespace" => Err(SqlError::new("42704", format!("tablespace \"{text}\" does not exist"))),
+            "tablespace" => Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("tablespace \"{text}\" does not exist"))),
 
             "allow_connections" if is(&["true", "on", "1"]) => Ok(()),
             "strategy" if is(&["wal_log", "file_copy"]) => Ok(()),
@@ -177,7 +191,7 @@ impl StatementContext {
             if !drop.if_exists {
                 return Err(missing(&name));
             }
-            self.notice("NOTICE", "00000", format!("database \"{name}\" does not exist, skipping"));
+            self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("database \"{name}\" does not exist, skipping"));
             return Ok(done);
         };
         self.require(RightsTarget::Database(database.id), Rights::OWNERSHIP, transaction)?;
@@ -196,10 +210,10 @@ impl StatementContext {
     ) -> Result<(), SqlError> {
         let verb = what.trim_end_matches(" DATABASE").to_lowercase();
         if database.id == transaction.catalog().database {
-            return Err(SqlError::new("55006", format!("cannot {verb} the currently open database")));
+            return Err(SqlError::new(sqlstate::OBJECT_IN_USE, format!("cannot {verb} the currently open database")));
         }
         if database.is_template || database.id == TEMPLATE_DATABASE.0 {
-            return Err(SqlError::new("42809", format!("cannot {verb} a template database")));
+            return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("cannot {verb} a template database")));
         }
         self.leave_database(&database.name, force)?;
         // Its definitions are not among those of this session's database.
@@ -220,7 +234,7 @@ impl StatementContext {
             1 => "There is 1 other session using the database.".to_string(),
             count => format!("There are {count} other sessions using the database."),
         };
-        Err(SqlError::new("55006", format!("database \"{name}\" is being accessed by other users")).with_detail(detail))
+        Err(SqlError::new(sqlstate::OBJECT_IN_USE, format!("database \"{name}\" is being accessed by other users")).with_detail(detail))
     }
 
     pub(crate) fn alter_database(
@@ -240,12 +254,12 @@ impl StatementContext {
                     return Err(SqlError::unsupported(format!("renaming the database \"{}\"", was.name)));
                 }
                 if was.id == transaction.catalog().database {
-                    return Err(SqlError::new("0A000", "current database cannot be renamed"));
+                    return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "current database cannot be renamed"));
                 }
                 self.leave_database(&was.name, false)?;
                 now.name = fold(to);
                 if transaction.catalog().database_named(&now.name).is_some() {
-                    return Err(SqlError::new("42P04", format!("database \"{}\" already exists", now.name)));
+                    return Err(SqlError::new(sqlstate::DUPLICATE_DATABASE, format!("database \"{}\" already exists", now.name)));
                 }
             }
             DatabaseAction::Options(options) => {
@@ -260,12 +274,15 @@ impl StatementContext {
             DatabaseAction::Setting(RoleSetting::Reset(parameter) | RoleSetting::Set(parameter, _))
                 if locale::is_stored_name(parameter) =>
             {
-                return Err(SqlError::new("55P02", format!("parameter \"{parameter}\" cannot be changed")));
+                return Err(SqlError::new(sqlstate::CANT_CHANGE_RUNTIME_PARAM, format!("parameter \"{parameter}\" cannot be changed")));
             }
             DatabaseAction::Setting(RoleSetting::Set(parameter, value)) if parameter.eq_ignore_ascii_case(ICEBERG_SETTING) => {
                 // No right holds for those who read the bucket.
                 if !transaction.catalog().access.is_superuser(self.cell.identity()?.current) {
-                    return Err(SqlError::new("42501", format!("permission denied to set parameter \"{ICEBERG_SETTING}\"")));
+                    return Err(SqlError::new(
+                        sqlstate::INSUFFICIENT_PRIVILEGE,
+                        format!("permission denied to set parameter \"{ICEBERG_SETTING}\""),
+                    ));
                 }
                 now.settings.retain(|(name, _)| name != ICEBERG_SETTING);
                 now.settings.extend(boolean(parameter, value)?.then(|| (ICEBERG_SETTING.into(), "on".into())));

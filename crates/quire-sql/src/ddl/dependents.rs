@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use quire_binder::Dependency;
 use quire_binder::stored::{self, Site};
+use quire_error::sqlstate;
 use quire_types::{CatalogChange, ColumnId, FunctionId, TableId, ViewDef};
 
 use crate::SqlError;
@@ -42,9 +43,12 @@ impl StatementContext {
                 let reading = reading.iter().filter(|policy| policies.contains(policy));
                 lines.extend(reading.map(|policy| format!("{} depends on {}", described_policy(&catalog, &path, policy), name(*on))));
             }
-            return Err(SqlError::new("2BP01", format!("cannot drop {what} because other objects depend on it"))
-                .with_detail(lines.join("\n"))
-                .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
+            return Err(SqlError::new(
+                sqlstate::DEPENDENT_OBJECTS_STILL_EXIST,
+                format!("cannot drop {what} because other objects depend on it"),
+            )
+            .with_detail(lines.join("\n"))
+            .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
         }
         let mut dropped = transaction.drop_policies("DROP POLICY", &path, &policies)?;
         for (view, _) in &views {
@@ -107,10 +111,15 @@ impl StatementContext {
     pub(crate) fn notice_cascade(&mut self, dropped: &[String]) {
         match dropped {
             [] => {}
-            [one] => self.notice("NOTICE", "00000", format!("drop cascades to {one}")),
+            [one] => self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("drop cascades to {one}")),
             several => {
                 let lines: Vec<String> = several.iter().map(|d| format!("drop cascades to {d}")).collect();
-                self.notice_with_detail("NOTICE", "00000", format!("drop cascades to {} other objects", several.len()), lines.join("\n"));
+                self.notice_with_detail(
+                    "NOTICE",
+                    sqlstate::SUCCESSFUL_COMPLETION,
+                    format!("drop cascades to {} other objects", several.len()),
+                    lines.join("\n"),
+                );
             }
         }
     }

@@ -6,6 +6,7 @@ use datafusion::sql::sqlparser::ast::{ColumnOption, DropBehavior, DropDomain, Ex
 use quire_binder::stored::Site;
 use quire_binder::tree::walk::replacing;
 use quire_binder::{Clause, Type};
+use quire_error::sqlstate;
 use quire_types::{
     CatalogChange, ColumnDef, ColumnId, CommentTarget, DomainDef, Rights, RightsTarget, TableDef, TypeChange, TypeDef, TypeKind,
 };
@@ -25,7 +26,7 @@ use crate::syntax::user_types::{CreateDomain, DomainAction};
 use crate::transaction::state::Transaction;
 
 pub(crate) fn not_a_domain(name: &str) -> SqlError {
-    SqlError::new("42809", format!("\"{name}\" is not a domain"))
+    SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("\"{name}\" is not a domain"))
 }
 
 fn base_of(domain: &DomainDef) -> Type {
@@ -41,7 +42,7 @@ fn add_check(domain: &str, name: Option<&Ident>, sql: String, checks: &mut Vec<(
         None => names.find(|name| !is_taken(name)).unwrap_or_default(),
     };
     if is_taken(&name) {
-        return Err(SqlError::new("42710", format!("constraint \"{name}\" for domain \"{domain}\" already exists")));
+        return Err(SqlError::new(sqlstate::DUPLICATE_OBJECT, format!("constraint \"{name}\" for domain \"{domain}\" already exists")));
     }
     checks.push((name, sql));
     Ok(())
@@ -116,7 +117,10 @@ impl StatementContext {
         if (asked.forbids_null || !asked.checks.is_empty())
             && let Some(column) = column_with(transaction.catalog(), was.id)
         {
-            return Err(SqlError::new("0A000", format!("cannot alter type \"{}\" because column \"{column}\" uses it", was.name)));
+            return Err(SqlError::new(
+                sqlstate::FEATURE_NOT_SUPPORTED,
+                format!("cannot alter type \"{}\" because column \"{column}\" uses it", was.name),
+            ));
         }
         let default_was = domain_default(&transaction.catalog().types, was.id);
         // A comment on a CHECK that gets another name.
@@ -142,7 +146,8 @@ impl StatementContext {
     /// Changes a definition; what that asks of the values that there are.
     fn altered_domain(&mut self, name: &str, domain: &mut DomainDef, action: &DomainAction) -> Result<Asked, SqlError> {
         let mut asked = Asked::default();
-        let missing = |check: &str| SqlError::new("42704", format!("constraint \"{check}\" of domain \"{name}\" does not exist"));
+        let missing =
+            |check: &str| SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("constraint \"{check}\" of domain \"{name}\" does not exist"));
         match action {
             DomainAction::RenameTo(_) | DomainAction::SetSchema(_) => {}
             DomainAction::SetNotNull => {
@@ -165,7 +170,7 @@ impl StatementContext {
                     if !if_exists {
                         return Err(error);
                     }
-                    self.notice("NOTICE", "00000", format!("{}, skipping", error.message));
+                    self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("{}, skipping", error.message));
                 }
             }
             DomainAction::RenameConstraint { name: old, to } => {
@@ -218,7 +223,10 @@ impl StatementContext {
         let (id, base, column) = ([column.id], Type::of(column.ty), &column.name);
         let nulls = self.rows_where(table, &[], &|_, rows| Ok(null_tests(columns_of(table, &id, rows), true).remove(0)))?;
         if asked.forbids_null && self.first_row(nulls).await?.is_some() {
-            return Err(SqlError::new("23502", format!("column \"{column}\" of table \"{}\" contains null values", table.name)));
+            return Err(SqlError::new(
+                sqlstate::NOT_NULL_VIOLATION,
+                format!("column \"{column}\" of table \"{}\" contains null values", table.name),
+            ));
         }
         for check in &asked.checks {
             let violating = self.rows_where(table, &[], &|binder, rows| {
@@ -232,7 +240,7 @@ impl StatementContext {
             })?;
             if self.first_row(violating).await?.is_some() {
                 let message = format!("column \"{column}\" of table \"{}\" contains values that violate the new constraint", table.name);
-                return Err(SqlError::new("23514", message));
+                return Err(SqlError::new(sqlstate::CHECK_VIOLATION, message));
             }
         }
         Ok(())

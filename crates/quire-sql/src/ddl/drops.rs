@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{ObjectName, ObjectType};
+use quire_error::sqlstate;
 use quire_types::{CatalogChange, ConstraintKind, TableDef, TableId};
 
 use crate::SqlError;
@@ -65,9 +66,9 @@ impl StatementContext {
                 None => {
                     let missing = format!("{kind} \"{}\" does not exist", split(name)?.1);
                     if !if_exists {
-                        return Err(SqlError::new("42P01", missing));
+                        return Err(SqlError::new(sqlstate::UNDEFINED_TABLE, missing));
                     }
-                    self.notice("NOTICE", "00000", format!("{missing}, skipping"));
+                    self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("{missing}, skipping"));
                 }
             }
         }
@@ -156,10 +157,10 @@ impl StatementContext {
             let (_, name) = split(name)?;
             let Some(schema) = transaction.catalog().schema_by_name(&name).cloned() else {
                 if if_exists {
-                    self.notice("NOTICE", "00000", format!("schema \"{name}\" does not exist, skipping"));
+                    self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("schema \"{name}\" does not exist, skipping"));
                     continue;
                 }
-                return Err(SqlError::new("3F000", format!("schema \"{name}\" does not exist")));
+                return Err(SqlError::new(sqlstate::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist")));
             };
             let catalog = transaction.catalog().clone();
             let tables: Vec<_> = catalog.tables.values().filter(|t| t.schema == schema.id).cloned().collect();
@@ -189,9 +190,12 @@ impl StatementContext {
                 relations.chain(functions_there).chain(of_text).chain(types_there).chain(extensions_there).collect();
             if !cascade && !described.is_empty() {
                 let lines: Vec<String> = described.iter().map(|d| format!("{d} depends on schema {name}")).collect();
-                return Err(SqlError::new("2BP01", format!("cannot drop schema {name} because other objects depend on it"))
-                    .with_detail(lines.join("\n"))
-                    .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
+                return Err(SqlError::new(
+                    sqlstate::DEPENDENT_OBJECTS_STILL_EXIST,
+                    format!("cannot drop schema {name} because other objects depend on it"),
+                )
+                .with_detail(lines.join("\n"))
+                .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
             }
             dropped.extend(described);
             dropped.extend(self.drop_dependent_views(&ids, &format!("schema {name}"), cascade, transaction)?);
@@ -245,9 +249,12 @@ fn drop_references(
         let constraints: Vec<_> = other.constraints.iter().filter(|c| points_here(&c.kind)).collect();
         let Some(first) = constraints.first() else { continue };
         if !cascade {
-            return Err(SqlError::new("2BP01", format!("cannot drop table {} because other objects depend on it", table.name))
-                .with_detail(format!("constraint {} on table {} depends on table {}", first.name, other.name, table.name))
-                .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
+            return Err(SqlError::new(
+                sqlstate::DEPENDENT_OBJECTS_STILL_EXIST,
+                format!("cannot drop table {} because other objects depend on it", table.name),
+            )
+            .with_detail(format!("constraint {} on table {} depends on table {}", first.name, other.name, table.name))
+            .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
         }
         dropped.extend(constraints.iter().map(|c| format!("constraint {} on table {}", c.name, other.name)));
         let keys: Vec<_> = constraints.iter().map(|c| (other.clone(), c.name.clone())).collect();

@@ -5,6 +5,7 @@ use quire_binder::stored::{Definition, Site};
 use quire_binder::tree::walk::NodeMut;
 use quire_binder::tree::{Constant, Expr, ExprKind, Function, HiddenColumn, Volatility};
 use quire_binder::{Clause, Environment, Type};
+use quire_error::sqlstate;
 use quire_types::{Catalog, ColumnDef, ColumnId, ConstraintKind, Generated, KeyPart, TableDef};
 
 use crate::SqlError;
@@ -30,11 +31,14 @@ pub(super) fn generated_text(cell: &ScopeCell, table: &TableDef, column: &Column
     let bound = Site::Generated(table, &column.name, Type::of_column(column, &env.catalog)).bind(&env, written)?;
     check_hidden_columns(&bound, Clause::Generated)?;
     if let Some(other) = generated_column_in(&bound, table) {
-        return Err(SqlError::new("42P17", format!("cannot use generated column \"{other}\" in column generation expression"))
-            .with_detail("A generated column cannot reference another generated column."));
+        return Err(SqlError::new(
+            sqlstate::INVALID_OBJECT_DEFINITION,
+            format!("cannot use generated column \"{other}\" in column generation expression"),
+        )
+        .with_detail("A generated column cannot reference another generated column."));
     }
     if bound.expr.is_volatile() || builtin_volatility(bound.expr.without_implicit_casts(), &env) != Volatility::Immutable {
-        return Err(SqlError::new("42P17", "generation expression is not immutable"));
+        return Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, "generation expression is not immutable"));
     }
     bound.stored(&env)
 }
@@ -51,7 +55,9 @@ pub(super) fn key_part(cell: &ScopeCell, table: &TableDef, clause: Clause, writt
     let bound = checked(&env, table, clause, written)?;
     match bound.columns().as_slice() {
         [column] if bound.expr.as_column().is_some() => return Ok(KeyPart::Column(*column)),
-        [] if clause == Clause::PartitionKey => return Err(SqlError::new("42P17", "cannot use constant expression as partition key")),
+        [] if clause == Clause::PartitionKey => {
+            return Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, "cannot use constant expression as partition key"));
+        }
         _ => {}
     }
     let ty = ColumnType::of(bound.expr.ty, env.catalog())?.ty;
@@ -70,7 +76,7 @@ fn checked<'a>(env: &dyn Environment, table: &'a TableDef, clause: Clause, writt
     };
     match builtin_volatility(&bound.expr, env) {
         Volatility::Immutable => Ok(bound),
-        _ => Err(SqlError::new("42P17", format!("functions in {place} must be marked IMMUTABLE"))),
+        _ => Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, format!("functions in {place} must be marked IMMUTABLE"))),
     }
 }
 
@@ -98,14 +104,23 @@ fn check_hidden_columns(bound: &Definition<'_>, clause: Clause) -> Result<(), Sq
     let ids = bound.ids();
     let Some(hidden) = HiddenColumn::ALL.into_iter().find(|hidden| ids.contains(&hidden.id(bound.relations[0].id))) else { return Ok(()) };
     Err(match (hidden.name(), clause) {
-        (None, Clause::Generated) => SqlError::new("42P17", "cannot use whole-row variable in column generation expression")
-            .with_detail("This would cause the generated column to depend on its own value."),
+        (None, Clause::Generated) => {
+            SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, "cannot use whole-row variable in column generation expression")
+                .with_detail("This would cause the generated column to depend on its own value.")
+        }
         (None, _) => SqlError::unsupported("a whole row in a table's definition"),
         (Some(_), Clause::IndexExpression | Clause::IndexPredicate) => SqlError::unsupported("index creation on system columns"),
-        (Some(_), Clause::PartitionKey) => SqlError::new("42P17", "partition key expressions cannot contain system column references"),
+        (Some(_), Clause::PartitionKey) => {
+            SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, "partition key expressions cannot contain system column references")
+        }
         (Some("tableoid"), _) => SqlError::unsupported("tableoid in a table's definition"),
-        (Some(name), Clause::Check) => SqlError::new("42P10", format!("system column \"{name}\" reference in check constraint is invalid")),
-        (Some(name), _) => SqlError::new("42P10", format!("cannot use system column \"{name}\" in column generation expression")),
+        (Some(name), Clause::Check) => {
+            SqlError::new(sqlstate::INVALID_COLUMN_REFERENCE, format!("system column \"{name}\" reference in check constraint is invalid"))
+        }
+        (Some(name), _) => SqlError::new(
+            sqlstate::INVALID_COLUMN_REFERENCE,
+            format!("cannot use system column \"{name}\" in column generation expression"),
+        ),
     })
 }
 
@@ -202,7 +217,7 @@ impl StatementContext {
                 Site::Generated(_, name, _) => compile_generated(&state, &cell, table, column(name), sql).err(),
                 _ => compile_stored(&state, &cell, table, sql, Clause::IndexExpression).err(),
             };
-            compiled.filter(|error| error.code == "0A000").map_or(Ok(()), Err)?;
+            compiled.filter(|error| error.code == sqlstate::FEATURE_NOT_SUPPORTED).map_or(Ok(()), Err)?;
         }
         Ok(())
     }

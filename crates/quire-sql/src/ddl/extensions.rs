@@ -1,6 +1,7 @@
 //! CREATE, ALTER and DROP EXTENSION. The functions of those that are built in are always there: these say which a database is to have.
 
 use datafusion::sql::sqlparser::ast::{DropExtension, Ident, ReferentialAction};
+use quire_error::sqlstate;
 use quire_types::{Catalog, CatalogChange, Rights, RightsTarget, TriggerChange, TypeId};
 
 use crate::base::builtin::{EXTENSIONS, Extension, MODDATETIME, PLPGSQL, extension};
@@ -29,13 +30,20 @@ impl StatementContext {
             ExtensionAction::Update { version } => {
                 let has = installed(name, transaction.catalog())?.version;
                 self.tell_version(name, version.as_deref());
-                self.notice("NOTICE", "00000", format!("version \"{has}\" of extension \"{name}\" is already installed"));
+                self.notice(
+                    "NOTICE",
+                    sqlstate::SUCCESSFUL_COMPLETION,
+                    format!("version \"{has}\" of extension \"{name}\" is already installed"),
+                );
             }
             ExtensionAction::SetSchema(schema) => {
                 installed(name, transaction.catalog())?;
                 let (database, was) = (transaction.catalog().database, transaction.catalog().extension(name));
                 if was.is_none() {
-                    return Err(SqlError::new("0A000", format!("extension \"{name}\" does not support SET SCHEMA")));
+                    return Err(SqlError::new(
+                        sqlstate::FEATURE_NOT_SUPPORTED,
+                        format!("extension \"{name}\" does not support SET SCHEMA"),
+                    ));
                 }
                 self.require(RightsTarget::Database(database), Rights::CREATE, transaction)?;
                 let path = self.search_path();
@@ -50,7 +58,11 @@ impl StatementContext {
     /// Of each there is one version.
     fn tell_version(&mut self, name: &str, wanted: Option<&str>) {
         if let Some(known) = extension(name).filter(|known| wanted.is_some_and(|wanted| wanted != known.version)) {
-            self.notice("NOTICE", "00000", format!("extension \"{name}\" is built in with version \"{}\" only", known.version));
+            self.notice(
+                "NOTICE",
+                sqlstate::SUCCESSFUL_COMPLETION,
+                format!("extension \"{name}\" is built in with version \"{}\" only", known.version),
+            );
         }
     }
 
@@ -64,14 +76,14 @@ impl StatementContext {
         let done = Response::Complete("CREATE EXTENSION".into());
         if name == PLPGSQL || transaction.catalog().extension(&name).is_some() {
             if !if_not_exists {
-                return Err(SqlError::new("42710", format!("extension \"{name}\" already exists")));
+                return Err(SqlError::new(sqlstate::DUPLICATE_OBJECT, format!("extension \"{name}\" already exists")));
             }
-            self.notice("NOTICE", "42710", format!("extension \"{name}\" already exists, skipping"));
+            self.notice("NOTICE", sqlstate::DUPLICATE_OBJECT, format!("extension \"{name}\" already exists, skipping"));
             return Ok(done);
         }
         if extension(&name).is_none() {
             let known: Vec<&str> = EXTENSIONS.iter().map(|extension| extension.name).collect();
-            return Err(SqlError::new("0A000", format!("extension \"{name}\" is not available"))
+            return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("extension \"{name}\" is not available"))
                 .with_hint(format!("Built in are {}.", known.join(", "))));
         }
         let database = transaction.catalog().database;
@@ -90,9 +102,9 @@ impl StatementContext {
                     return Err(SqlError::unsupported(format!("DROP EXTENSION {PLPGSQL}")));
                 }
                 if !drop.if_exists {
-                    return Err(SqlError::new("42704", format!("extension \"{name}\" does not exist")));
+                    return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("extension \"{name}\" does not exist")));
                 }
-                self.notice("NOTICE", "00000", format!("extension \"{name}\" does not exist, skipping"));
+                self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("extension \"{name}\" does not exist, skipping"));
                 continue;
             };
             self.require(RightsTarget::Database(database), Rights::CREATE, transaction)?;
@@ -154,5 +166,5 @@ impl StatementContext {
 /// 42704 for one that the database has not.
 fn installed(name: &str, catalog: &Catalog) -> Result<&'static Extension, SqlError> {
     let known = extension(name).filter(|_| name == PLPGSQL || catalog.extension(name).is_some());
-    known.ok_or_else(|| SqlError::new("42704", format!("extension \"{name}\" does not exist")))
+    known.ok_or_else(|| SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("extension \"{name}\" does not exist")))
 }

@@ -1,6 +1,7 @@
 //! The columns that a foreign key's ON DELETE sets, and the foreign keys that DISABLE TRIGGER ALL switches off.
 
 use datafusion::sql::sqlparser::ast::{ForeignKeyConstraint, Ident};
+use quire_error::sqlstate;
 use quire_types::{ColumnId, ConstraintKind, TableDef};
 
 use crate::SqlError;
@@ -13,9 +14,14 @@ use crate::transaction::state::Transaction;
 pub(super) fn set_on_delete(table: &TableDef, columns: &[ColumnId], key: &ForeignKeyConstraint) -> Result<Vec<u32>, SqlError> {
     let mut places = vec![];
     for name in referenced_and_set(key).1.iter().map(fold) {
-        let missing = || SqlError::new("42703", format!("column \"{name}\" referenced in foreign key constraint does not exist"));
-        let outside =
-            || SqlError::new("42P10", format!("column \"{name}\" referenced in ON DELETE SET action must be part of foreign key"));
+        let missing =
+            || SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column \"{name}\" referenced in foreign key constraint does not exist"));
+        let outside = || {
+            SqlError::new(
+                sqlstate::INVALID_COLUMN_REFERENCE,
+                format!("column \"{name}\" referenced in ON DELETE SET action must be part of foreign key"),
+            )
+        };
         let id = table.columns[table.column_index(&name).ok_or_else(missing)?].id;
         let place = columns.iter().position(|column| *column == id).ok_or_else(outside)? as u32;
         if !places.contains(&place) {
@@ -54,7 +60,10 @@ impl StatementContext {
             let is_disabled = disables && (matches!(constraint.kind, ConstraintKind::ForeignKey { .. }) || referenced.contains(&ordinal));
             if is_disabled != constraint.has_disabled_triggers && !transaction.catalog().access.is_superuser(self.cell.identity()?.current)
             {
-                let error = SqlError::new("42501", format!("permission denied: \"{}\" is a system trigger", constraint.name));
+                let error = SqlError::new(
+                    sqlstate::INSUFFICIENT_PRIVILEGE,
+                    format!("permission denied: \"{}\" is a system trigger", constraint.name),
+                );
                 return Err(
                     error.with_hint("Only a superuser may switch foreign keys off and on. Use TRIGGER USER for the other triggers.")
                 );

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use datafusion::sql::sqlparser::ast::ObjectName;
 use quire_binder::stored::Site;
 use quire_binder::{Binder, FunctionArguments, Options, Type, deparse};
+use quire_error::sqlstate;
 use quire_types::{
     AggregateDef, ArgumentDef, ArgumentMode, CatalogChange, FunctionBody, FunctionChange, FunctionDef, FunctionId, FunctionKind,
     FunctionType, FunctionVolatility, Rights, RightsTarget, SchemaId,
@@ -36,7 +37,7 @@ const ARGUMENTS_MAX: usize = 100;
 const LANGUAGES: [&str; 2] = ["sql", "plpgsql"];
 
 fn invalid(message: impl Into<String>) -> SqlError {
-    SqlError::new("42P13", message)
+    SqlError::new(sqlstate::INVALID_FUNCTION_DEFINITION, message)
 }
 
 impl StatementContext {
@@ -71,7 +72,7 @@ impl StatementContext {
             (None, _) => return Err(invalid("no language specified")),
         };
         if !LANGUAGES.contains(&language.as_str()) {
-            return Err(SqlError::new("42704", format!("language \"{language}\" does not exist"))
+            return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("language \"{language}\" does not exist"))
                 .with_hint("Use CREATE EXTENSION to load the language into the database."));
         }
         let body = match body {
@@ -93,7 +94,7 @@ impl StatementContext {
         }
         create.options.iter().try_for_each(|option| self.set_option(&mut function, option))?;
         if function.rows.is_some() && !function.returns_set {
-            return Err(SqlError::new("22023", "ROWS is not applicable when function does not return a set"));
+            return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "ROWS is not applicable when function does not return a set"));
         }
         self.bind_routine(&mut function).map_err(SqlError::without_place)?;
         self.put_routine(what, function, create.or_replace, transaction)?;
@@ -132,7 +133,10 @@ impl StatementContext {
         let was = transaction.catalog().functions.with_signature(function.schema, &function.name, &function.signature()).cloned();
         if let Some(was) = &was {
             if !or_replace {
-                return Err(SqlError::new("42723", format!("function \"{}\" already exists with same argument types", function.name)));
+                return Err(SqlError::new(
+                    sqlstate::DUPLICATE_FUNCTION,
+                    format!("function \"{}\" already exists with same argument types", function.name),
+                ));
             }
             self.require(RightsTarget::Function(was.id), Rights::OWNERSHIP, transaction)?;
             let path = self.search_path();
@@ -162,14 +166,14 @@ impl StatementContext {
         let called = |name: &ObjectName, types: &[FunctionType]| -> Result<Arc<FunctionDef>, SqlError> {
             let found = resolver.functions(name, |function| function.signature() == types)?;
             let types = || types.iter().map(|ty| shown_type(resolver.catalog, &path, *ty)).collect::<Vec<_>>().join(", ");
-            let missing = || SqlError::new("42883", format!("function {}({}) does not exist", name, types()));
+            let missing = || SqlError::new(sqlstate::UNDEFINED_FUNCTION, format!("function {}({}) does not exist", name, types()));
             found.into_iter().next().ok_or_else(missing)
         };
         let taken: Vec<FunctionType> = std::iter::once(state).chain(arguments.iter().map(|argument| argument.ty)).collect();
         let transition = called(&create.transition, &taken)?;
         if transition.returns != state {
             return Err(SqlError::new(
-                "42804",
+                sqlstate::DATATYPE_MISMATCH,
                 format!("return type of transition function {} is not {}", transition.name, shown_type(resolver.catalog, &path, state)),
             ));
         }
@@ -192,7 +196,10 @@ impl StatementContext {
         let was = transaction.catalog().functions.with_signature(schema, &function.name, &function.signature()).cloned();
         if let Some(was) = &was {
             if !create.or_replace {
-                return Err(SqlError::new("42723", format!("function \"{}\" already exists with same argument types", function.name)));
+                return Err(SqlError::new(
+                    sqlstate::DUPLICATE_FUNCTION,
+                    format!("function \"{}\" already exists with same argument types", function.name),
+                ));
             }
             self.require(RightsTarget::Function(was.id), Rights::OWNERSHIP, transaction)?;
         }
@@ -230,7 +237,7 @@ impl StatementContext {
             RoutineOption::Leakproof(leakproof) => {
                 let role = self.cell.identity()?.current;
                 if *leakproof && !self.cell.catalog().access.is_superuser(role) {
-                    return Err(SqlError::new("42501", "only superuser can define a leakproof function"));
+                    return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, "only superuser can define a leakproof function"));
                 }
                 function.is_leakproof = *leakproof;
             }
@@ -289,7 +296,7 @@ impl StatementContext {
             let types: Vec<String> = now.given().map(|argument| shown_type(catalog, &self.search_path(), argument.ty)).collect();
             let schema = catalog.schemas.get(&now.schema).map(|schema| schema.name.clone()).unwrap_or_default();
             let message = format!("function {}({}) already exists in schema \"{schema}\"", now.name, types.join(", "));
-            return Err(SqlError::new("42723", message));
+            return Err(SqlError::new(sqlstate::DUPLICATE_FUNCTION, message));
         }
         transaction.change(&what, CatalogChange::Function(FunctionChange { was: Some(was), now: Some(Arc::new(now)) }))?;
         Ok(Response::Complete(what))
@@ -309,8 +316,8 @@ impl StatementContext {
             let resolver = self.resolver(transaction, &path);
             let found = match resolver.find_routine(routine) {
                 // A type that is not there has no functions either.
-                Err(error) if if_exists && ["42704", "3F000"].contains(&error.code) => {
-                    self.notice("NOTICE", "00000", format!("{}, skipping", error.message));
+                Err(error) if if_exists && [sqlstate::UNDEFINED_OBJECT, sqlstate::INVALID_SCHEMA_NAME].contains(&error.code) => {
+                    self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("{}, skipping", error.message));
                     continue;
                 }
                 found => found?,
@@ -321,7 +328,7 @@ impl StatementContext {
                     Some(_) => missing,
                     None => format!("{} {}() does not exist", kind.name(), split(&routine.name)?.1),
                 };
-                self.notice("NOTICE", "00000", format!("{missing}, skipping"));
+                self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("{missing}, skipping"));
                 continue;
             }
             going.insert(self.owned_routine(routine, transaction)?.id);
@@ -354,7 +361,7 @@ impl StatementContext {
 fn arguments_of(given: &[ArgumentSyntax], is_procedure: bool, resolver: &Resolver<'_>) -> Result<Vec<ArgumentDef>, SqlError> {
     if given.len() > ARGUMENTS_MAX {
         let kind = if is_procedure { "procedures" } else { "functions" };
-        return Err(SqlError::new("54023", format!("{kind} cannot have more than {ARGUMENTS_MAX} arguments")));
+        return Err(SqlError::new(sqlstate::TOO_MANY_ARGUMENTS, format!("{kind} cannot have more than {ARGUMENTS_MAX} arguments")));
     }
     let mut arguments: Vec<ArgumentDef> = vec![];
     for argument in given {
@@ -416,7 +423,7 @@ fn returns_of(create: &CreateRoutine, arguments: &[ArgumentDef], resolver: &Reso
 fn check_replacement(old: &FunctionDef, new: &FunctionDef, shown: &str) -> Result<(), SqlError> {
     let hint = |error: SqlError| error.with_hint(format!("Use DROP {} {shown} first.", old.kind_name().to_uppercase()));
     if old.kind_name() != new.kind_name() {
-        return Err(SqlError::new("42809", "cannot change routine kind").with_detail(format!(
+        return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, "cannot change routine kind").with_detail(format!(
             "\"{}\" is a {}.",
             old.name,
             old.kind_name()

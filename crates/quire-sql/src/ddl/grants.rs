@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
+use quire_error::sqlstate;
 use quire_types::{
     AccessChange, Catalog, ColumnId, DefaultsFor, Grant, Need, ObjectKind, PUBLIC, Rights, RightsTarget, RoleId, SchemaId, TableId,
 };
@@ -61,7 +62,8 @@ impl Step {
             return Ok(());
         }
         if !self.cascade {
-            return Err(SqlError::new("2BP01", "dependent privileges exist").with_hint("Use CASCADE to revoke them too."));
+            return Err(SqlError::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, "dependent privileges exist")
+                .with_hint("Use CASCADE to revoke them too."));
         }
         Step { to: dependent, by, rights: lost, revokes: true, option: false, cascade: true }.apply(grants)
     }
@@ -69,7 +71,7 @@ impl Step {
 
 fn invalid(right: Rights, kind: &str) -> SqlError {
     let name = right.each().next().map_or("", |(_, _, name)| name);
-    SqlError::new("0LP01", format!("invalid privilege type {name} for {kind}"))
+    SqlError::new(sqlstate::INVALID_GRANT_OPERATION, format!("invalid privilege type {name} for {kind}"))
 }
 
 impl StatementContext {
@@ -136,7 +138,7 @@ impl StatementContext {
     fn grantees(&self, grant: &Granted, catalog: &Catalog) -> Result<Vec<RoleId>, SqlError> {
         let to = grant.roles.iter().map(|role| self.grantee(role, catalog)).collect::<Result<Vec<_>, _>>()?;
         if grant.option && !grant.revokes && to.contains(&PUBLIC) {
-            return Err(SqlError::new("0LP01", "grant options can only be granted to roles"));
+            return Err(SqlError::new(sqlstate::INVALID_GRANT_OPERATION, "grant options can only be granted to roles"));
         }
         Ok(to)
     }
@@ -157,13 +159,14 @@ impl StatementContext {
         if given.is_empty() {
             let any = Need { role: current, on, any_of: catalog.kind_of(on).rights() };
             if !catalog.allows(&any) {
-                return Err(SqlError::new("42501", catalog.denial(&any)));
+                return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, catalog.denial(&any)));
             }
         }
         if given != rights {
             let (how_many, verb) =
                 (if given.is_empty() { "no" } else { "not all" }, if grant.revokes { "could be revoked" } else { "were granted" });
-            let (code, name) = (if grant.revokes { "01006" } else { "01007" }, catalog.called(on).1);
+            let (code, name) =
+                (if grant.revokes { sqlstate::PRIVILEGE_NOT_REVOKED } else { sqlstate::PRIVILEGE_NOT_GRANTED }, catalog.called(on).1);
             self.notice("WARNING", code, format!("{how_many} privileges {verb} for \"{name}\""));
         }
         if given.is_empty() {
@@ -193,7 +196,7 @@ impl StatementContext {
         if let Some(named) = named
             && self.role_named(named, catalog)? != current
         {
-            return Err(SqlError::new("0A000", "grantor must be current user"));
+            return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "grantor must be current user"));
         }
         let owner = catalog.owner_of(on);
         if catalog.access.has_rights_of(current, owner) {
@@ -250,7 +253,7 @@ impl StatementContext {
                 };
                 Ok(all.into_iter().filter(|(schema, _)| schemas.contains(schema)).map(|(_, id)| RightsTarget::Relation(id)).collect())
             }
-            GrantedOn::Others(kind, name) => Err(SqlError::new("42704", format!("{kind} {name} does not exist"))),
+            GrantedOn::Others(kind, name) => Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("{kind} {name} does not exist"))),
         }
     }
 
@@ -269,7 +272,10 @@ impl StatementContext {
             owners => owners.iter().map(|role| self.role_named(role, &catalog)).collect::<Result<_, _>>()?,
         };
         if let Some(other) = owners.iter().find(|owner| !catalog.access.has_rights_of(current, **owner)) {
-            return Err(SqlError::new("42501", format!("must be member of role \"{}\"", catalog.access.name_of(*other))));
+            return Err(SqlError::new(
+                sqlstate::INSUFFICIENT_PRIVILEGE,
+                format!("must be member of role \"{}\"", catalog.access.name_of(*other)),
+            ));
         }
         let to = self.grantees(grant, &catalog)?;
         let rights = grant.rights.as_ref().map_or(kind.rights(), |rights| rights.iter().fold(Rights::NONE, |all, (right, _)| all | *right));
@@ -277,7 +283,7 @@ impl StatementContext {
             return Err(invalid(rights & !kind.rights(), &kind.to_string()));
         }
         if kind == ObjectKind::Schema && !schemas.is_empty() {
-            return Err(SqlError::new("0LP01", "cannot use IN SCHEMA clause when using GRANT/REVOKE ON SCHEMAS"));
+            return Err(SqlError::new(sqlstate::INVALID_GRANT_OPERATION, "cannot use IN SCHEMA clause when using GRANT/REVOKE ON SCHEMAS"));
         }
         let schemas: Vec<Option<SchemaId>> = match schemas {
             [] => vec![None],
@@ -332,7 +338,7 @@ impl StatementContext {
 fn schema(name: &Ident, catalog: &Catalog) -> Result<SchemaId, SqlError> {
     let name = fold(name);
     let found = catalog.schema_by_name(&name).map(|schema| schema.id);
-    found.ok_or_else(|| SqlError::new("3F000", format!("schema \"{name}\" does not exist")))
+    found.ok_or_else(|| SqlError::new(sqlstate::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist")))
 }
 
 fn relation(name: &ObjectName, is_sequence: bool, resolver: &Resolver<'_>) -> Result<RightsTarget, SqlError> {
@@ -341,14 +347,18 @@ fn relation(name: &ObjectName, is_sequence: bool, resolver: &Resolver<'_>) -> Re
         Some(_) if is_sequence => Err(not_a("a sequence", name)),
         Some(Relation::Table(table) | Relation::MaterializedView(table)) => Ok(RightsTarget::Relation(table.id)),
         Some(Relation::View(view)) => Ok(RightsTarget::Relation(view.id)),
-        Some(Relation::Index(..)) => Err(SqlError::new("42809", format!("\"{}\" is an index", crate::syntax::identifiers::split(name)?.1))),
+        Some(Relation::Index(..)) => {
+            Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("\"{}\" is an index", crate::syntax::identifiers::split(name)?.1)))
+        }
         None => Err(missing_relation(name)),
     }
 }
 
 /// 42703.
 fn column_of(target: RightsTarget, name: &Ident, catalog: &Catalog) -> Result<ColumnId, SqlError> {
-    let RightsTarget::Relation(id) = target else { return Err(SqlError::new("0LP01", "column privileges are only valid for relations")) };
+    let RightsTarget::Relation(id) = target else {
+        return Err(SqlError::new(sqlstate::INVALID_GRANT_OPERATION, "column privileges are only valid for relations"));
+    };
     let name = fold(name);
     let of_table =
         catalog.tables.get(&id).and_then(|table| table.columns.iter().find(|column| column.name == name)).map(|column| column.id);
@@ -356,9 +366,9 @@ fn column_of(target: RightsTarget, name: &Ident, catalog: &Catalog) -> Result<Co
         let position = catalog.views.get(&id)?.columns.iter().position(|(column, _)| *column == name)?;
         Some(ColumnId(position as u32 + 1))
     };
-    of_table
-        .or_else(of_view)
-        .ok_or_else(|| SqlError::new("42703", format!("column \"{name}\" of relation \"{}\" does not exist", catalog.called(target).1)))
+    of_table.or_else(of_view).ok_or_else(|| {
+        SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column \"{name}\" of relation \"{}\" does not exist", catalog.called(target).1))
+    })
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Whether the keys of an index have operator classes.
 
+use quire_error::sqlstate;
 use quire_types::{Catalog, IndexKey, IndexMethod, KeyPart, SqlType, TableDef};
 
 use crate::SqlError;
@@ -24,7 +25,7 @@ fn check_class(table: &TableDef, key: &IndexKey, method: IndexMethod, catalog: &
     let ty = type_of(table, key);
     match &key.class {
         Some(class) if class_named(method_oid(method), class, ty).is_some_and(|(_, accepts)| !accepts) => {
-            Err(SqlError::new("42804", format!("operator class \"{class}\" does not accept data type {}", ty.name())))
+            Err(SqlError::new(sqlstate::DATATYPE_MISMATCH, format!("operator class \"{class}\" does not accept data type {}", ty.name())))
         }
         None if !has_class(method, ty, catalog) => Err(no_class(&ty.name(), method_name(method))),
         _ => Ok(()),
@@ -46,6 +47,6 @@ pub(crate) fn has_class(method: IndexMethod, ty: SqlType, catalog: &Catalog) -> 
 
 /// 42704.
 pub(crate) fn no_class(ty: &str, method: &str) -> SqlError {
-    SqlError::new("42704", format!("data type {ty} has no default operator class for access method \"{method}\""))
+    SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("data type {ty} has no default operator class for access method \"{method}\""))
         .with_hint("You must specify an operator class for the index or define a default operator class for the data type.")
 }

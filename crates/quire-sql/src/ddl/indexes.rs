@@ -6,6 +6,7 @@
 
 use datafusion::sql::sqlparser::ast::{CastKind, CreateIndex, Expr, Ident, IndexColumn, IndexType, ObjectName};
 use quire_binder::Clause;
+use quire_error::sqlstate;
 use quire_functions::terms::Scheme;
 use quire_types::{Collation, ColumnDef, ColumnId, ConstraintKind, IndexForm, IndexKey, IndexMethod, KeyPart, SqlType, TableDef, TableId};
 
@@ -51,13 +52,16 @@ impl StatementContext {
             Some(Relation::Table(table) | Relation::MaterializedView(table)) => table,
             Some(other) => {
                 let name = split(&create.table_name)?.1;
-                return Err(SqlError::new("42809", format!("cannot create index on relation \"{name}\""))
+                return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("cannot create index on relation \"{name}\""))
                     .with_detail(format!("This operation is not supported for {}.", other.kind().1)));
             }
             None => return Err(resolver.missing(&create.table_name)),
         };
         if create.concurrently && table.is_partitioned() {
-            return Err(SqlError::new("0A000", format!("cannot create index on partitioned table \"{}\" concurrently", table.name)));
+            return Err(SqlError::new(
+                sqlstate::FEATURE_NOT_SUPPORTED,
+                format!("cannot create index on partitioned table \"{}\" concurrently", table.name),
+            ));
         }
         let mut alteration = Alteration::new(table.clone(), &resolver, &self.cell);
         let form = asked_form(&create, &alteration.builder)?;
@@ -69,7 +73,7 @@ impl StatementContext {
             && catalog.name_taken(table.schema, name)
         {
             if create.if_not_exists {
-                self.notice("NOTICE", "42P07", format!("relation \"{name}\" already exists, skipping"));
+                self.notice("NOTICE", sqlstate::DUPLICATE_TABLE, format!("relation \"{name}\" already exists, skipping"));
                 return Ok(done);
             }
             return Err(relation_exists(name));
@@ -77,7 +81,7 @@ impl StatementContext {
         if !is_served(&form, &table) {
             let method = method_name(form.method);
             let message = format!("access method \"{method}\" makes no search of this kind faster yet: the index is only a definition");
-            self.notice("NOTICE", "0A000", message);
+            self.notice("NOTICE", sqlstate::FEATURE_NOT_SUPPORTED, message);
         }
         alteration.builder.index(name, create.unique, form);
         let work = if create.concurrently { Work::CreateIndexConcurrently } else { Work::CreateIndex };
@@ -101,10 +105,13 @@ impl StatementContext {
         if *is_concurrent {
             self.check_unblocked("DROP INDEX CONCURRENTLY")?;
             if names.len() > 1 {
-                return Err(SqlError::new("0A000", "DROP INDEX CONCURRENTLY does not support dropping multiple objects"));
+                return Err(SqlError::new(
+                    sqlstate::FEATURE_NOT_SUPPORTED,
+                    "DROP INDEX CONCURRENTLY does not support dropping multiple objects",
+                ));
             }
             if *cascade {
-                return Err(SqlError::new("0A000", "DROP INDEX CONCURRENTLY does not support CASCADE"));
+                return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "DROP INDEX CONCURRENTLY does not support CASCADE"));
             }
         }
         let path = self.search_path();
@@ -116,8 +123,11 @@ impl StatementContext {
                 Some(Relation::Index(table, ordinal)) => {
                     if table.constraints[ordinal as usize].is_constraint() {
                         let constraint = format!("constraint {shown} on {}", dependencies::described(resolver.catalog, &path, table.id));
-                        return Err(SqlError::new("2BP01", format!("cannot drop index {shown} because {constraint} requires it"))
-                            .with_hint(format!("You can drop {constraint} instead.")));
+                        return Err(SqlError::new(
+                            sqlstate::DEPENDENT_OBJECTS_STILL_EXIST,
+                            format!("cannot drop index {shown} because {constraint} requires it"),
+                        )
+                        .with_hint(format!("You can drop {constraint} instead.")));
                     }
                     check_not_inherited(transaction, &table, ordinal as usize)?;
                     for part in
@@ -133,13 +143,13 @@ impl StatementContext {
                 Some(other) => return Err(other.not_dropped_as("an index", name)),
                 None => {
                     let (code, missing) = match resolver.missing_schema(name) {
-                        Some(schema) => ("3F000", format!("schema \"{schema}\" does not exist")),
-                        None => ("42704", format!("index \"{shown}\" does not exist")),
+                        Some(schema) => (sqlstate::INVALID_SCHEMA_NAME, format!("schema \"{schema}\" does not exist")),
+                        None => (sqlstate::UNDEFINED_OBJECT, format!("index \"{shown}\" does not exist")),
                     };
                     if !*if_exists {
                         return Err(SqlError::new(code, missing));
                     }
-                    self.notice("NOTICE", "00000", format!("{missing}, skipping"));
+                    self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("{missing}, skipping"));
                 }
             }
         }
@@ -196,7 +206,7 @@ impl StatementContext {
             Some(_) => return Err(not_a("an index", name)),
             None if if_exists => {
                 let shown = split(name)?.1;
-                self.notice("NOTICE", "00000", format!("relation \"{shown}\" does not exist, skipping"));
+                self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("relation \"{shown}\" does not exist, skipping"));
             }
             None => return Err(missing),
         }
@@ -284,9 +294,9 @@ fn asked_form(create: &CreateIndex, builder: &TableBuilder<'_>) -> Result<IndexF
         "gist" => IndexMethod::Gist,
         "spgist" => IndexMethod::Spgist,
         BLOOM if builder.resolver.catalog.extension(BLOOM).is_some() => IndexMethod::Bloom,
-        _ => return Err(SqlError::new("42704", format!("access method \"{method}\" does not exist"))),
+        _ => return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("access method \"{method}\" does not exist"))),
     };
-    let lacks = |what: &str| SqlError::new("0A000", format!("access method \"{method}\" does not support {what}"));
+    let lacks = |what: &str| SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("access method \"{method}\" does not support {what}"));
     if known != IndexMethod::Btree {
         if create.unique {
             return Err(lacks("unique indexes"));
@@ -299,7 +309,7 @@ fn asked_form(create: &CreateIndex, builder: &TableBuilder<'_>) -> Result<IndexF
         return Err(lacks("multicolumn indexes"));
     }
     if create.columns.len() + create.include.len() > INDEX_COLUMNS_MAX {
-        return Err(SqlError::new("54011", format!("cannot use more than {INDEX_COLUMNS_MAX} columns in an index")));
+        return Err(SqlError::new(sqlstate::TOO_MANY_COLUMNS, format!("cannot use more than {INDEX_COLUMNS_MAX} columns in an index")));
     }
     let mut keys: Vec<IndexKey> = vec![];
     for column in &create.columns {
@@ -339,7 +349,7 @@ fn asked_form(create: &CreateIndex, builder: &TableBuilder<'_>) -> Result<IndexF
 fn column_named<'a>(ident: &Ident, table: &'a TableDef) -> Result<&'a ColumnDef, SqlError> {
     let name = fold(ident);
     let found = table.columns.iter().find(|c| c.name == name);
-    found.ok_or_else(|| SqlError::new("42703", format!("column \"{name}\" does not exist")))
+    found.ok_or_else(|| SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist")))
 }
 
 fn key(column: &IndexColumn, builder: &TableBuilder<'_>, (method, method_name): (IndexMethod, &str)) -> Result<IndexKey, SqlError> {
@@ -362,7 +372,10 @@ fn key(column: &IndexColumn, builder: &TableBuilder<'_>, (method, method_name): 
     let descending = options.asc == Some(false);
     let mut key = IndexKey { part, descending, nulls_first: options.nulls_first.unwrap_or(descending), class: None, collation };
     if let Some(class) = class.as_ref().filter(|class| class.ends_with("pattern_ops") && key.equality_collation(&builder.def).is_some()) {
-        return Err(SqlError::new("0A000", format!("nondeterministic collations are not supported for operator class \"{class}\"")));
+        return Err(SqlError::new(
+            sqlstate::FEATURE_NOT_SUPPORTED,
+            format!("nondeterministic collations are not supported for operator class \"{class}\""),
+        ));
     }
     let oid = method_oid(method);
     match class {
@@ -371,12 +384,15 @@ fn key(column: &IndexColumn, builder: &TableBuilder<'_>, (method, method_name): 
             let named = class_named(oid, &given, ty).filter(|(class, _)| is_there(class));
             let Some((_, accepts)) = named else {
                 return Err(SqlError::new(
-                    "42704",
+                    sqlstate::UNDEFINED_OBJECT,
                     format!("operator class \"{given}\" does not exist for access method \"{method_name}\""),
                 ));
             };
             if !accepts {
-                return Err(SqlError::new("42804", format!("operator class \"{given}\" does not accept data type {}", ty.name())));
+                return Err(SqlError::new(
+                    sqlstate::DATATYPE_MISMATCH,
+                    format!("operator class \"{given}\" does not accept data type {}", ty.name()),
+                ));
             }
             let own = default_class(oid, ty).map(|class| class.name.as_str());
             key.class = Some(given).filter(|given| own != Some(given));

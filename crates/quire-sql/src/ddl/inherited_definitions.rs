@@ -1,6 +1,7 @@
 //! What a new table has from those above it: PARTITION OF and INHERITS.
 
 use datafusion::sql::sqlparser::ast::{self, ColumnOption, CreateTable};
+use quire_error::sqlstate;
 use quire_types::{ColumnDef, ColumnId, ConstraintDef, ConstraintKind, Generated, IndexForm, TableDef};
 
 use crate::SqlError;
@@ -16,7 +17,7 @@ impl TableBuilder<'_> {
         if let Some(name) = &create.partition_of {
             let parent = self.resolver.table(name)?;
             if !parent.is_partitioned() {
-                return Err(SqlError::new("42P17", format!("\"{}\" is not partitioned", parent.name)));
+                return Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, format!("\"{}\" is not partitioned", parent.name)));
             }
             check_permanence(&parent, &self.def)?;
             self.inherit(&parent)?;
@@ -27,7 +28,7 @@ impl TableBuilder<'_> {
             check_permanence(&parent, &self.def)?;
             if self.def.inheritance.parents.contains(&parent.id) {
                 let message = format!("relation \"{}\" would be inherited from more than once", parent.name);
-                return Err(SqlError::new("42P07", message));
+                return Err(SqlError::new(sqlstate::DUPLICATE_TABLE, message));
             }
             self.inherit(&parent)?;
         }
@@ -126,7 +127,7 @@ pub(crate) fn check_same_type(own: &ColumnDef, inherited: &ColumnDef) -> Result<
     if (own.ty, own.domain) == (inherited.ty, inherited.domain) {
         return Ok(());
     }
-    Err(SqlError::new("42804", format!("column \"{}\" has a type conflict", own.name)).with_detail(format!(
+    Err(SqlError::new(sqlstate::DATATYPE_MISMATCH, format!("column \"{}\" has a type conflict", own.name)).with_detail(format!(
         "{} versus {}",
         inherited.ty.name(),
         own.ty.name()

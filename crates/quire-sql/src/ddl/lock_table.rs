@@ -4,6 +4,7 @@ use datafusion::sql::sqlparser::ast::{Lock, LockTableMode};
 use quire_binder::Privilege;
 use quire_binder::names::role_within;
 use quire_client::IfLocked;
+use quire_error::sqlstate;
 use quire_types::{Catalog, LockMode, Need, Rights, RightsTarget, RoleId, TableId, ViewDef};
 
 use crate::SqlError;
@@ -53,7 +54,7 @@ impl StatementContext {
                 Relation::Table(table) => table.id,
                 Relation::View(view) => view.id,
                 other => {
-                    return Err(SqlError::new("42809", format!("cannot lock relation \"{}\"", split(&target.name)?.1))
+                    return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("cannot lock relation \"{}\"", split(&target.name)?.1))
                         .with_detail(format!("This operation is not supported for {}.", other.kind().1)));
                 }
             });
@@ -103,7 +104,7 @@ fn add_view(
         }
         let need = Need { role: role_within(view, user, catalog), on: RightsTarget::Relation(read.id), any_of: rights_for(mode) };
         if !catalog.allows(&need) {
-            return Err(SqlError::new("42501", catalog.denial(&need)));
+            return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, catalog.denial(&need)));
         }
         match inner {
             Some(inner) => add_view(catalog, inner, (user, mode), tables)?,

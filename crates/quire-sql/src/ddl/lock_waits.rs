@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use datafusion::sql::sqlparser::ast::Statement;
 use quire_client::{IfLocked, WantedLock};
+use quire_error::sqlstate;
 use quire_types::{LockMode, LockName, TableId};
 
 use crate::SqlError;
@@ -90,7 +91,9 @@ impl StatementContext {
     /// Takes all of these locks, or none if one wait lasts longer than the patience. 55P03 only for `lock_timeout`.
     async fn lock_within(&self, scope: &Scope, wanted: &[WantedLock], patience: Duration) -> Result<bool, SqlError> {
         match scope.locks.take_within(wanted, patience).await {
-            Err(error) if error.code == "55P03" && self.in_force().lock_timeout.is_none_or(|timeout| timeout > patience) => {
+            Err(error)
+                if error.code == sqlstate::LOCK_NOT_AVAILABLE && self.in_force().lock_timeout.is_none_or(|timeout| timeout > patience) =>
+            {
                 release(scope, wanted);
                 Ok(false)
             }

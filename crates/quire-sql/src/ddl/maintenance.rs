@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use quire_binder::Privilege;
 use quire_client::IfLocked;
+use quire_error::sqlstate;
 use quire_types::{Catalog, LockMode, Rights, RightsTarget, TableDef};
 
 use crate::SqlError;
@@ -51,15 +52,15 @@ impl StatementContext {
         let found = |what: Reindexed| match (what, resolver.find_relation(&reindex.name)?) {
             (Reindexed::Index, Some(Relation::Index(table, _))) => Ok(RightsTarget::Relation(table.id)),
             (Reindexed::Table, Some(Relation::Table(table) | Relation::MaterializedView(table))) => Ok(RightsTarget::Relation(table.id)),
-            (Reindexed::Index, Some(_)) => Err(SqlError::new("42809", format!("\"{shown}\" is not an index"))),
-            (_, Some(_)) => Err(SqlError::new("42809", format!("\"{shown}\" is not a table or materialized view"))),
+            (Reindexed::Index, Some(_)) => Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("\"{shown}\" is not an index"))),
+            (_, Some(_)) => Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("\"{shown}\" is not a table or materialized view"))),
             (_, None) => Err(missing_relation(&reindex.name)),
         };
         match reindex.what {
             Reindexed::Index | Reindexed::Table => found(reindex.what),
             Reindexed::Schema => resolver.target_schema(Some(&shown)).map(|schema| RightsTarget::Schema(schema.id)),
             Reindexed::Database if transaction.catalog().own_name() == shown => Ok(RightsTarget::Database(transaction.catalog().database)),
-            Reindexed::Database => Err(SqlError::new("0A000", "can only reindex the currently open database")),
+            Reindexed::Database => Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "can only reindex the currently open database")),
         }
     }
 
@@ -71,7 +72,10 @@ impl StatementContext {
             self.require(RightsTarget::Relation(table.id), Rights::OWNERSHIP, transaction)?;
             let index = index.as_ref().map(fold);
             if let Some(index) = index.filter(|index| !table.indexes().any(|(_, name, _)| name == index)) {
-                return Err(SqlError::new("42704", format!("index \"{index}\" for table \"{}\" does not exist", table.name)));
+                return Err(SqlError::new(
+                    sqlstate::UNDEFINED_OBJECT,
+                    format!("index \"{index}\" for table \"{}\" does not exist", table.name),
+                ));
             }
             let scope = transaction.scope();
             for table in with_partitions(&scope.catalog, &table) {
@@ -91,7 +95,10 @@ impl StatementContext {
         for (name, columns) in &vacuum.tables {
             let table = resolver.find_table(name)?.ok_or_else(|| missing_relation(name))?;
             if let Some(column) = columns.iter().map(fold).find(|column| table.column_index(column).is_none()) {
-                return Err(SqlError::new("42703", format!("column \"{column}\" of relation \"{}\" does not exist", table.name)));
+                return Err(SqlError::new(
+                    sqlstate::UNDEFINED_COLUMN,
+                    format!("column \"{column}\" of relation \"{}\" does not exist", table.name),
+                ));
             }
             named.push(table);
         }
@@ -99,7 +106,11 @@ impl StatementContext {
         for whole in &named {
             for table in with_partitions(&scope.catalog, whole) {
                 if !owns_database && !self.owns(RightsTarget::Relation(table.id)) {
-                    self.notice("WARNING", "01000", format!("skipping \"{}\" --- only table or database owner can {what} it", table.name));
+                    self.notice(
+                        "WARNING",
+                        sqlstate::WARNING,
+                        format!("skipping \"{}\" --- only table or database owner can {what} it", table.name),
+                    );
                 } else if let Some((code, why)) = self.lock_for_vacuum(vacuum, &scope, &table).await?.filter(|_| table.id == whole.id) {
                     self.notice("WARNING", code, format!("skipping {what} of \"{}\" --- {why}", table.name));
                 }
@@ -117,7 +128,9 @@ impl StatementContext {
     ) -> Result<Option<(&'static str, &'static str)>, SqlError> {
         let mode = if vacuum.is_full { LockMode::AccessExclusive } else { LockMode::ShareUpdateExclusive };
         match self.lock_in_turn(scope, table, mode, if vacuum.skips_locked { IfLocked::Fail } else { IfLocked::Wait }).await {
-            Err(error) if vacuum.skips_locked && error.code == "55P03" => return Ok(Some(("55P03", "lock not available"))),
+            Err(error) if vacuum.skips_locked && error.code == sqlstate::LOCK_NOT_AVAILABLE => {
+                return Ok(Some((sqlstate::LOCK_NOT_AVAILABLE, "lock not available")));
+            }
             locked => locked?,
         }
         if vacuum.analyzes && !table.stands_alone() {
@@ -127,7 +140,7 @@ impl StatementContext {
             }
         }
         let is_gone = scope.locks.newest(scope.view.lsn).is_some_and(|newest| !newest.catalog.tables.contains_key(&table.id));
-        Ok((is_gone && scope.is_shared(table.id)).then_some(("42P01", "relation no longer exists")))
+        Ok((is_gone && scope.is_shared(table.id)).then_some((sqlstate::UNDEFINED_TABLE, "relation no longer exists")))
     }
 
     /// Locks a table until the end of the block. Outside a block each table has a transaction of its own in PostgreSQL, so the lock is

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{CreateView, ObjectName};
 use quire_binder::tree::Statement;
+use quire_error::sqlstate;
 use quire_types::{CatalogChange, ConstraintKind, Rights, RightsTarget, TableDef, TableId, ViewDef, ViewOptions};
 
 use crate::SqlError;
@@ -37,16 +38,16 @@ impl StatementContext {
         let schema = self.resolver(transaction, &path).target_schema(schema.as_deref())?.id;
         if transaction.catalog().name_taken(schema, &name) {
             if create.if_not_exists {
-                self.notice("NOTICE", "42P07", format!("relation \"{name}\" already exists, skipping"));
+                self.notice("NOTICE", sqlstate::DUPLICATE_TABLE, format!("relation \"{name}\" already exists, skipping"));
                 return Ok(Response::Complete(WHAT.into()));
             }
-            return Err(SqlError::new("42P07", format!("relation \"{name}\" already exists")));
+            return Err(SqlError::new(sqlstate::DUPLICATE_TABLE, format!("relation \"{name}\" already exists")));
         }
         let kept = create_table_as::whole_query((*create.query).clone());
         let options = ViewOptions { unpopulated: kept != create.query, ..ViewOptions::default() };
         let NewView { sql, reads, .. } = self.new_view(&kept, &create.columns, "materialized views").await?;
         if schema == TEMP_SCHEMA || reads.iter().any(|read| is_temporary(read, transaction.catalog())) {
-            return Err(SqlError::new("0A000", "materialized views must not use temporary tables or views"));
+            return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "materialized views must not use temporary tables or views"));
         }
         let names: Vec<String> = create.columns.iter().map(|column| fold(&column.name)).collect();
         let mut operation = self.restricted()?;
@@ -67,7 +68,12 @@ impl StatementContext {
         let resolver = self.resolver(transaction, &path);
         let table = match resolver.find_relation(&asked.view)? {
             Some(Relation::MaterializedView(table)) => table,
-            Some(_) => return Err(SqlError::new("0A000", format!("\"{}\" is not a materialized view", split(&asked.view)?.1))),
+            Some(_) => {
+                return Err(SqlError::new(
+                    sqlstate::FEATURE_NOT_SUPPORTED,
+                    format!("\"{}\" is not a materialized view", split(&asked.view)?.1),
+                ));
+            }
             None => return Err(resolver.missing(&asked.view)),
         };
         let schema = transaction.catalog().schemas.get(&table.schema).map(|schema| schema.name.clone()).unwrap_or_default();
@@ -76,8 +82,11 @@ impl StatementContext {
             _ => false,
         };
         if asked.is_concurrent && !table.constraints.iter().any(|c| tells_rows(&c.kind)) {
-            return Err(SqlError::new("55000", format!("cannot refresh materialized view \"{schema}.{}\" concurrently", table.name))
-                .with_hint("Create a unique index with no WHERE clause on one or more columns of the materialized view."));
+            return Err(SqlError::new(
+                sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                format!("cannot refresh materialized view \"{schema}.{}\" concurrently", table.name),
+            )
+            .with_hint("Create a unique index with no WHERE clause on one or more columns of the materialized view."));
         }
         self.require(RightsTarget::Relation(table.id), Rights::OWNERSHIP, transaction)?;
         let mut operation = self.as_owner_of(table.id, transaction)?;

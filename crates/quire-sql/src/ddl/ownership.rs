@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use datafusion::sql::sqlparser::ast::{Ident, ObjectName, Owner as SyntaxOwner};
+use quire_error::sqlstate;
 use quire_types::{AccessChange, Catalog, FIRST_ROLE, Rights, RightsTarget, RoleId, TableId};
 
 use crate::SqlError;
@@ -38,7 +39,10 @@ impl StatementContext {
             Owned::Type => ("ALTER TYPE", "type"),
             Owned::Other(kind) => {
                 let what = split(name)?.1;
-                return Err(SqlError::new(if kind == "function" { "42883" } else { "42704" }, format!("{kind} \"{what}\" does not exist")));
+                return Err(SqlError::new(
+                    if kind == "function" { sqlstate::UNDEFINED_FUNCTION } else { sqlstate::UNDEFINED_OBJECT },
+                    format!("{kind} \"{what}\" does not exist"),
+                ));
             }
         };
         let bare = split(name)?.1;
@@ -60,8 +64,11 @@ impl StatementContext {
                         if transaction.catalog().owner_of(RightsTarget::Relation(sequence.id)) == owner {
                             return Ok(Response::Complete(tag.into()));
                         }
-                        return Err(SqlError::new("0A000", format!("cannot change owner of sequence \"{}\"", sequence.name))
-                            .with_detail(format!("Sequence \"{}\" is linked to table \"{table}\".", sequence.name)));
+                        return Err(SqlError::new(
+                            sqlstate::FEATURE_NOT_SUPPORTED,
+                            format!("cannot change owner of sequence \"{}\"", sequence.name),
+                        )
+                        .with_detail(format!("Sequence \"{}\" is linked to table \"{table}\".", sequence.name)));
                     }
                     Some(RightsTarget::Relation(sequence.id))
                 }
@@ -78,11 +85,11 @@ impl StatementContext {
         let Some(target) = target else {
             return match kind {
                 _ if if_exists => {
-                    self.notice("NOTICE", "00000", format!("{kind_name} \"{bare}\" does not exist, skipping"));
+                    self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("{kind_name} \"{bare}\" does not exist, skipping"));
                     Ok(Response::Complete(tag.into()))
                 }
-                Owned::Schema => Err(SqlError::new("3F000", format!("schema \"{bare}\" does not exist"))),
-                Owned::Database => Err(SqlError::new("3D000", format!("database \"{bare}\" does not exist"))),
+                Owned::Schema => Err(SqlError::new(sqlstate::INVALID_SCHEMA_NAME, format!("schema \"{bare}\" does not exist"))),
+                Owned::Database => Err(SqlError::new(sqlstate::INVALID_CATALOG_NAME, format!("database \"{bare}\" does not exist"))),
                 Owned::Type => Err(missing_type(name)),
                 _ => Err(missing_relation(name)),
             };
@@ -124,7 +131,7 @@ impl StatementContext {
             self.check_member(&[from, to], "reassign", transaction.catalog())?;
             if from == FIRST_ROLE.0 {
                 return Err(SqlError::new(
-                    "2BP01",
+                    sqlstate::DEPENDENT_OBJECTS_STILL_EXIST,
                     "cannot reassign ownership of objects owned by role quire because they are required by the database system",
                 ));
             }
@@ -154,7 +161,7 @@ impl StatementContext {
             self.check_member(&[role], "drop", transaction.catalog())?;
             if role == FIRST_ROLE.0 {
                 return Err(SqlError::new(
-                    "2BP01",
+                    sqlstate::DEPENDENT_OBJECTS_STILL_EXIST,
                     "cannot drop objects owned by role quire because they are required by the database system",
                 ));
             }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use datafusion::sql::sqlparser::ast::{Expr, ForValues, Function, FunctionArg, FunctionArgExpr, FunctionArguments, PartitionBoundValue};
 use quire_binder::tree::CastContext;
 use quire_binder::{Binder, Clause, Options, Type};
+use quire_error::sqlstate;
 use quire_segment::missing_datum;
 use quire_types::{
     Catalog, Collation, ColumnDef, ColumnId, ConstraintKind, Datum, IndexKey, KeyPart, PartitionBound, PartitionKey, PartitionStrategy,
@@ -37,7 +38,9 @@ impl TableBuilder<'_> {
             "range" => PartitionStrategy::Range,
             "list" => PartitionStrategy::List,
             "hash" => PartitionStrategy::Hash,
-            other => return Err(SqlError::new("42P17", format!("unrecognized partitioning strategy \"{other}\""))),
+            other => {
+                return Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, format!("unrecognized partitioning strategy \"{other}\"")));
+            }
         };
         let mut parts = vec![];
         for argument in &list.args {
@@ -50,10 +53,16 @@ impl TableBuilder<'_> {
             return Err(SqlError::syntax("syntax error at or near \")\""));
         }
         if parts.len() > KEY_PARTS_MAX {
-            return Err(SqlError::new("42P17", format!("cannot partition using more than {KEY_PARTS_MAX} columns")));
+            return Err(SqlError::new(
+                sqlstate::INVALID_OBJECT_DEFINITION,
+                format!("cannot partition using more than {KEY_PARTS_MAX} columns"),
+            ));
         }
         if strategy == PartitionStrategy::List && parts.len() > 1 {
-            return Err(SqlError::new("42P17", "cannot use \"list\" partition strategy with more than one column"));
+            return Err(SqlError::new(
+                sqlstate::INVALID_OBJECT_DEFINITION,
+                "cannot use \"list\" partition strategy with more than one column",
+            ));
         }
         self.def.inheritance.key = Some(PartitionKey { strategy, parts });
         Ok(())
@@ -78,7 +87,10 @@ impl TableBuilder<'_> {
         let rules = self.resolver.catalog.linguistic(own.as_ref()).filter(|_| has_rules);
         let is_hashed = strategy == PartitionStrategy::Hash;
         if is_hashed && rules.as_ref().is_some_and(|rules| !rules.is_deterministic) {
-            return Err(SqlError::new("0A000", "nondeterministic collations are not supported for hash partition keys"));
+            return Err(SqlError::new(
+                sqlstate::FEATURE_NOT_SUPPORTED,
+                "nondeterministic collations are not supported for hash partition keys",
+            ));
         }
         let collation = rules.filter(|_| !is_hashed).or(own.filter(|_| written.is_some()));
         Ok(IndexKey { collation, ..IndexKey::new(part) })
@@ -89,7 +101,8 @@ impl TableBuilder<'_> {
             Expr::Identifier(ident) => {
                 let name = fold(ident);
                 let found = self.def.columns.iter().find(|column| column.name == name);
-                let missing = || SqlError::new("42703", format!("column \"{name}\" named in partition key does not exist"));
+                let missing =
+                    || SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column \"{name}\" named in partition key does not exist"));
                 Ok(KeyPart::Column(found.ok_or_else(missing)?.id))
             }
             expr => key_part(&self.cell, &self.def, Clause::PartitionKey, expr),
@@ -104,7 +117,10 @@ pub(crate) fn check_keys(table: &TableDef) -> Result<(), SqlError> {
         let what = match &constraint.kind {
             ConstraintKind::PrimaryKey(_) => "PRIMARY KEY",
             kind if kind.exclusion().is_some() => {
-                return Err(SqlError::new("0A000", "exclusion constraints are not supported on partitioned tables"));
+                return Err(SqlError::new(
+                    sqlstate::FEATURE_NOT_SUPPORTED,
+                    "exclusion constraints are not supported on partitioned tables",
+                ));
             }
             _ => "UNIQUE",
         };
@@ -117,12 +133,12 @@ pub(crate) fn check_keys(table: &TableDef) -> Result<(), SqlError> {
                     let message = "unique constraint on partitioned table must include all partitioning columns";
                     let detail =
                         format!("{what} constraint on table \"{name}\" lacks column \"{column}\" which is part of the partition key.");
-                    return Err(SqlError::new("0A000", message).with_detail(detail));
+                    return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message).with_detail(detail));
                 }
                 KeyPart::Expression { .. } => {
                     let message = format!("unsupported {what} constraint with partition key definition");
                     let detail = format!("{what} constraints cannot be used when partition keys include expressions.");
-                    return Err(SqlError::new("0A000", message).with_detail(detail));
+                    return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message).with_detail(detail));
                 }
             }
         }
@@ -144,7 +160,7 @@ impl StatementContext {
             if let KeyPart::Column(id) = &part.part
                 && let Some(column) = table.column(*id).filter(|column| matches!(column.generated, Some(quire_types::Generated::Stored(_))))
             {
-                return Err(SqlError::new("42P17", "cannot use generated column in partition key")
+                return Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, "cannot use generated column in partition key")
                     .with_detail(format!("Column \"{}\" is a generated column.", column.name)));
             }
             if !can_be_part(ty, key.strategy) {
@@ -169,8 +185,11 @@ impl StatementContext {
             && let PartitionBound::Range { from, to } = &bound
         {
             let [from, to] = [from, to].map(|ends| range_ends(table, ends, &self.statement_home()));
-            return Err(SqlError::new("42P17", format!("empty range bound specified for partition \"{partition}\""))
-                .with_detail(format!("Specified lower bound ({from}) is greater than or equal to upper bound ({to}).")));
+            return Err(SqlError::new(
+                sqlstate::INVALID_OBJECT_DEFINITION,
+                format!("empty range bound specified for partition \"{partition}\""),
+            )
+            .with_detail(format!("Specified lower bound ({from}) is greater than or equal to upper bound ({to}).")));
         }
         if let PartitionBound::Hash { modulus, .. } = bound {
             let divides = |other: u32| other.is_multiple_of(modulus) || modulus.is_multiple_of(other);
@@ -185,12 +204,12 @@ impl StatementContext {
                     }
                 };
                 let message = "every hash partition modulus must be a factor of the next larger modulus";
-                return Err(SqlError::new("42P17", message).with_detail(detail));
+                return Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, message).with_detail(detail));
             }
         }
         if let Some(other) = partitions.in_the_way(&bound)?.map(named) {
             return Err(SqlError::new(
-                "42P17",
+                sqlstate::INVALID_OBJECT_DEFINITION,
                 match bound {
                     PartitionBound::Default => format!("partition \"{partition}\" conflicts with existing default partition \"{other}\""),
                     _ => format!("partition \"{partition}\" would overlap partition \"{other}\""),
@@ -201,7 +220,7 @@ impl StatementContext {
     }
 
     fn said_bound(&self, table: &TableDef, partitions: &Partitions, said: &ForValues) -> Result<PartitionBound, SqlError> {
-        let invalid = |message: &str| Err(SqlError::new("42P16", message));
+        let invalid = |message: &str| Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, message));
         match (said, partitions.strategy()) {
             (ForValues::Default, PartitionStrategy::Hash) => invalid("a hash-partitioned table may not have a default partition"),
             (ForValues::Default, _) => Ok(PartitionBound::Default),
@@ -247,15 +266,15 @@ impl StatementContext {
                 PartitionBoundValue::MaxValue => RangeEnd::Max,
                 PartitionBoundValue::Expr(expr) => match self.bound_value(table, part, expr)? {
                     Some(value) => RangeEnd::Value(value),
-                    None => return Err(SqlError::new("42P17", "cannot specify NULL in range bound")),
+                    None => return Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, "cannot specify NULL in range bound")),
                 },
             };
             match (ends.last(), &end) {
                 (Some(RangeEnd::Min), RangeEnd::Value(_) | RangeEnd::Max) => {
-                    return Err(SqlError::new("42804", "every bound following MINVALUE must also be MINVALUE"));
+                    return Err(SqlError::new(sqlstate::DATATYPE_MISMATCH, "every bound following MINVALUE must also be MINVALUE"));
                 }
                 (Some(RangeEnd::Max), RangeEnd::Value(_) | RangeEnd::Min) => {
-                    return Err(SqlError::new("42804", "every bound following MAXVALUE must also be MAXVALUE"));
+                    return Err(SqlError::new(sqlstate::DATATYPE_MISMATCH, "every bound following MAXVALUE must also be MAXVALUE"));
                 }
                 _ => ends.push(end),
             }
@@ -274,8 +293,10 @@ impl StatementContext {
         let env = SessionEnvironment::new(&self.cell);
         let (mut binder, ty) = (Binder::new(&env, Options::default(), vec![]), Type::of_column(&column, &env.catalog));
         let value = binder.expr_in(expr, Clause::PartitionBound)?;
-        let refusal =
-            value.at.error("42804", format!("specified value cannot be cast to type {} for column \"{}\"", binder.shown(ty), column.name));
+        let refusal = value.at.error(
+            sqlstate::DATATYPE_MISMATCH,
+            format!("specified value cannot be cast to type {} for column \"{}\"", binder.shown(ty), column.name),
+        );
         let value = binder.coerce(value, ty, CastContext::Assignment)?.ok_or(refusal)?;
         let value = Lowering::new(&self.context.state_ref().read(), &self.cell).evaluate(&value)?;
         let value =

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use datafusion::sql::sqlparser::ast::{ForValues, ObjectName};
 use futures::StreamExt;
 use quire_binder::tree::Column;
+use quire_error::sqlstate;
 use quire_types::{ConstraintDef, ConstraintKind, Inheritance, PartitionBound, Rights, RightsTarget, TableDef, TableId};
 
 use crate::SqlError;
@@ -95,7 +96,7 @@ impl StatementContext {
                 let batch = batch.map_err(datafusion_error)?;
                 for place in &places {
                     if place.fits(&batch)?.true_count() < batch.num_rows() {
-                        return Err(SqlError::new("23514", message).on_table(partition));
+                        return Err(SqlError::new(sqlstate::CHECK_VIOLATION, message).on_table(partition));
                     }
                 }
             }
@@ -120,25 +121,26 @@ impl StatementContext {
         let child = self.resolver(transaction, &path).table(name)?;
         self.require(RightsTarget::Relation(child.id), Rights::OWNERSHIP, transaction)?;
         if !parent.is_partitioned() {
-            return Err(SqlError::new("42P17", format!("table \"{}\" is not partitioned", parent.name)));
+            return Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, format!("table \"{}\" is not partitioned", parent.name)));
         }
         if child.is_partition() {
-            return Err(SqlError::new("42809", format!("\"{}\" is already a partition", child.name)));
+            return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("\"{}\" is already a partition", child.name)));
         }
         if !child.inheritance.parents.is_empty() {
-            return Err(SqlError::new("42809", "cannot attach inheritance child as partition"));
+            return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, "cannot attach inheritance child as partition"));
         }
         if !child.inheritance.children.is_empty() && !child.is_partitioned() {
-            return Err(SqlError::new("42809", "cannot attach inheritance parent as partition"));
+            return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, "cannot attach inheritance parent as partition"));
         }
         if child.id == parent.id || transaction.catalog().descendants(&child).iter().any(|below| below.id == parent.id) {
-            return Err(SqlError::new("42P07", "circular inheritance not allowed")
+            return Err(SqlError::new(sqlstate::DUPLICATE_TABLE, "circular inheritance not allowed")
                 .with_detail(format!("\"{}\" is already a child of \"{}\".", parent.name, child.name)));
         }
         check_permanence(parent, &child)?;
         if let Some(column) = child.columns.iter().find(|column| parent.column_index(&column.name).is_none()) {
             let message = format!("table \"{}\" contains column \"{}\" not found in parent \"{}\"", child.name, column.name, parent.name);
-            return Err(SqlError::new("42804", message).with_detail("The new partition may contain only the columns present in parent."));
+            return Err(SqlError::new(sqlstate::DATATYPE_MISMATCH, message)
+                .with_detail("The new partition may contain only the columns present in parent."));
         }
         let bound = self.bound_of(parent, &child.name, bound, transaction.catalog())?;
         self.take_in(parent, &child, true, transaction).await?;
@@ -174,7 +176,7 @@ impl StatementContext {
         let (shown, own) = (&table.constraints[above].name, &part.constraints[below].name);
         let refused = |detail: String| {
             let message = format!("cannot attach index \"{own}\" as a partition of index \"{shown}\"");
-            Err(SqlError::new("42P17", message).with_detail(detail))
+            Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, message).with_detail(detail))
         };
         if !part.inheritance.parents.contains(&table.id) || !part.is_partition() {
             return refused(format!("Index \"{own}\" is not an index on any partition of table \"{}\".", table.name));
@@ -199,17 +201,20 @@ impl StatementContext {
         let parent = self.resolver(transaction, &path).table(name)?;
         self.require(RightsTarget::Relation(parent.id), Rights::OWNERSHIP, transaction)?;
         if child.is_partition() {
-            return Err(SqlError::new("42809", "cannot change inheritance of a partition"));
+            return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, "cannot change inheritance of a partition"));
         }
         if child.is_partitioned() {
-            return Err(SqlError::new("42809", "cannot change inheritance of partitioned table"));
+            return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, "cannot change inheritance of partitioned table"));
         }
         check_parent(&parent)?;
         if child.inheritance.parents.contains(&parent.id) {
-            return Err(SqlError::new("42P07", format!("relation \"{}\" would be inherited from more than once", parent.name)));
+            return Err(SqlError::new(
+                sqlstate::DUPLICATE_TABLE,
+                format!("relation \"{}\" would be inherited from more than once", parent.name),
+            ));
         }
         if child.id == parent.id || transaction.catalog().descendants(child).iter().any(|below| below.id == parent.id) {
-            return Err(SqlError::new("42P07", "circular inheritance not allowed")
+            return Err(SqlError::new(sqlstate::DUPLICATE_TABLE, "circular inheritance not allowed")
                 .with_detail(format!("\"{}\" is already a child of \"{}\".", parent.name, child.name)));
         }
         check_permanence(&parent, child)?;
@@ -241,7 +246,7 @@ impl StatementContext {
         for table in catalog.tables.values().filter(|table| !table.is_partitioned()) {
             for key in table.constraints.iter().filter(points_above).filter(|key| !key.not_valid) {
                 self.check_constraint(table, key, transaction).await.map_err(|mut error| {
-                    if error.code == "23503" {
+                    if error.code == sqlstate::FOREIGN_KEY_VIOLATION {
                         error.message =
                             format!("removing partition \"{}\" violates foreign key constraint \"{}\"", partition.name, key.name);
                     }
@@ -267,7 +272,7 @@ impl StatementContext {
                 true => format!("relation \"{}\" is not a partition of relation \"{}\"", child.name, parent.name),
                 false => format!("relation \"{}\" is not a parent of relation \"{}\"", parent.name, child.name),
             };
-            return Err(SqlError::new("42P01", message));
+            return Err(SqlError::new(sqlstate::UNDEFINED_TABLE, message));
         }
         let (above, below) = (parent.id, child.id);
         transaction.relate(WHAT, above, &|inheritance| inheritance.children.retain(|id| *id != below))?;
@@ -291,22 +296,25 @@ impl StatementContext {
         transaction: &mut Transaction,
     ) -> Result<(), SqlError> {
         for column in &parent.columns {
-            let missing = || SqlError::new("42804", format!("child table is missing column \"{}\"", column.name));
+            let missing = || SqlError::new(sqlstate::DATATYPE_MISMATCH, format!("child table is missing column \"{}\"", column.name));
             let own = child.columns.iter().find(|own| own.name == column.name).ok_or_else(missing)?;
             if check_same_type(own, column).is_err() {
                 return Err(SqlError::new(
-                    "42804",
+                    sqlstate::DATATYPE_MISMATCH,
                     format!("child table \"{}\" has different type for column \"{}\"", child.name, own.name),
                 ));
             }
             if own.collation != column.collation && own.collation.iter().chain(&column.collation).any(|own| own.is_linguistic()) {
                 return Err(SqlError::new(
-                    "42P21",
+                    sqlstate::COLLATION_MISMATCH,
                     format!("child table \"{}\" has different collation for column \"{}\"", child.name, own.name),
                 ));
             }
             if own.nullable && !column.nullable {
-                return Err(SqlError::new("42804", format!("column \"{}\" in child table must be marked NOT NULL", own.name)));
+                return Err(SqlError::new(
+                    sqlstate::DATATYPE_MISMATCH,
+                    format!("column \"{}\" in child table must be marked NOT NULL", own.name),
+                ));
             }
         }
         self.share_spellings(parent, child.id, transaction)?;
@@ -314,7 +322,7 @@ impl StatementContext {
         let below = constraints_below(parent, child);
         let missing: Vec<_> = parent.constraints.iter().zip(&below).filter(|(_, below)| below.is_none()).map(|(one, _)| one).collect();
         if let Some(check) = missing.iter().find(|constraint| matches!(constraint.kind, ConstraintKind::Check(_))) {
-            return Err(SqlError::new("42804", format!("child table is missing constraint \"{}\"", check.name)));
+            return Err(SqlError::new(sqlstate::DATATYPE_MISMATCH, format!("child table is missing constraint \"{}\"", check.name)));
         }
         if !as_partition || missing.is_empty() {
             return Ok(());
@@ -350,16 +358,18 @@ pub(crate) fn check_parent(parent: &TableDef) -> Result<(), SqlError> {
         (_, true) => "partition",
         _ => return Ok(()),
     };
-    Err(SqlError::new("42809", format!("cannot inherit from {what} \"{}\"", parent.name)))
+    Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("cannot inherit from {what} \"{}\"", parent.name)))
 }
 
 /// 42809: nobody else has a session's temporary tables.
 pub(crate) fn check_permanence(parent: &TableDef, child: &TableDef) -> Result<(), SqlError> {
     match (parent.schema == TEMP_SCHEMA, child.schema == TEMP_SCHEMA) {
-        (true, false) => Err(SqlError::new("42809", format!("cannot inherit from temporary relation \"{}\"", parent.name))),
+        (true, false) => {
+            Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("cannot inherit from temporary relation \"{}\"", parent.name)))
+        }
         (false, true) if child.is_partition() || parent.is_partitioned() => {
             let message = format!("cannot create a temporary relation as partition of permanent relation \"{}\"", parent.name);
-            Err(SqlError::new("42809", message))
+            Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, message))
         }
         _ => Ok(()),
     }
@@ -369,6 +379,6 @@ pub(crate) fn check_permanence(parent: &TableDef, child: &TableDef) -> Result<()
 pub(crate) fn check_not_inherited(transaction: &Transaction, table: &TableDef, ordinal: usize) -> Result<(), SqlError> {
     let Some((parent, above)) = constraint_above(transaction.catalog(), table, ordinal) else { return Ok(()) };
     let (name, other) = (&table.constraints[ordinal].name, &parent.constraints[above].name);
-    Err(SqlError::new("2BP01", format!("cannot drop index {name} because index {other} requires it"))
+    Err(SqlError::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, format!("cannot drop index {name} because index {other} requires it"))
         .with_hint(format!("You can drop index {other} instead.")))
 }

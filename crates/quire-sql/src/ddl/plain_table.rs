@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use quire_error::sqlstate;
 use quire_types::{ColumnDef, ColumnId, TableDef, TableId};
 
 use crate::SqlError;
@@ -37,5 +38,5 @@ pub(crate) fn plain_table(schema: quire_types::SchemaId, name: String, columns: 
 }
 
 pub(crate) fn duplicate_column(name: &str) -> SqlError {
-    SqlError::new("42701", format!("column \"{name}\" specified more than once"))
+    SqlError::new(sqlstate::DUPLICATE_COLUMN, format!("column \"{name}\" specified more than once"))
 }

@@ -8,6 +8,7 @@ use datafusion::sql::sqlparser::ast::{
     ObjectName, Owner, Statement,
 };
 use quire_binder::stored::Site;
+use quire_error::sqlstate;
 use quire_types::{Catalog, PUBLIC, PolicyCommand, PolicyDef, PolicyExpr, RoleId, TableDef, TableId};
 
 use crate::SqlError;
@@ -80,7 +81,8 @@ impl StatementContext {
         let table = self.table_with_policies(&alter.table_name, transaction)?;
         let name = fold(&alter.name);
         let old = table.row_security.policies.iter().find(|policy| policy.name == name).cloned();
-        let missing = || SqlError::new("42704", format!("policy \"{name}\" for table \"{}\" does not exist", table.name));
+        let missing =
+            || SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("policy \"{name}\" for table \"{}\" does not exist", table.name));
         let mut policy = old.ok_or_else(missing)?;
         match alter.operation {
             AlterPolicyOperation::Rename { new_name } => policy.name = free_name(&new_name, &table)?,
@@ -108,7 +110,11 @@ impl StatementContext {
         let name = fold(&drop.name);
         let path = self.search_path();
         if drop.if_exists && self.resolver(transaction, &path).find_relation(&drop.table_name)?.is_none() {
-            self.notice("NOTICE", "00000", format!("relation \"{}\" does not exist, skipping", shown(&drop.table_name)));
+            self.notice(
+                "NOTICE",
+                sqlstate::SUCCESSFUL_COMPLETION,
+                format!("relation \"{}\" does not exist, skipping", shown(&drop.table_name)),
+            );
             return Ok(Response::Complete(WHAT.into()));
         }
         let table = self.table_with_policies(&drop.table_name, transaction)?;
@@ -117,11 +123,16 @@ impl StatementContext {
             false if drop.if_exists => {
                 self.notice(
                     "NOTICE",
-                    "00000",
+                    sqlstate::SUCCESSFUL_COMPLETION,
                     format!("policy \"{name}\" for relation \"{}\" does not exist, skipping", shown(&drop.table_name)),
                 );
             }
-            false => return Err(SqlError::new("42704", format!("policy \"{name}\" for table \"{}\" does not exist", table.name))),
+            false => {
+                return Err(SqlError::new(
+                    sqlstate::UNDEFINED_OBJECT,
+                    format!("policy \"{name}\" for table \"{}\" does not exist", table.name),
+                ));
+            }
         }
         Ok(Response::Complete(WHAT.into()))
     }
@@ -144,7 +155,7 @@ impl StatementContext {
             roles.push(self.grantee(&name, transaction.catalog())?);
         }
         if roles.len() > 1 && roles.contains(&PUBLIC) {
-            self.notice("WARNING", "22023", "ignoring specified roles other than PUBLIC");
+            self.notice("WARNING", sqlstate::INVALID_PARAMETER_VALUE, "ignoring specified roles other than PUBLIC");
         }
         if roles.is_empty() || roles.contains(&PUBLIC) {
             return Ok(vec![PUBLIC]);
@@ -227,7 +238,7 @@ pub(super) fn redefined(what: &str, mut def: TableDef, transaction: &mut Transac
 fn free_name(name: &Ident, table: &TableDef) -> Result<String, SqlError> {
     let name = fold(name);
     match table.row_security.policies.iter().any(|policy| policy.name == name) {
-        true => Err(SqlError::new("42710", format!("policy \"{name}\" for table \"{}\" already exists", table.name))),
+        true => Err(SqlError::new(sqlstate::DUPLICATE_OBJECT, format!("policy \"{name}\" for table \"{}\" already exists", table.name))),
         false => Ok(name),
     }
 }

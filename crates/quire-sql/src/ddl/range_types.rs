@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{DataType, ObjectName, UserDefinedTypeRangeOption as RangeOption};
 use quire_binder::{Type, builtins};
+use quire_error::sqlstate;
 use quire_functions::functions::{MULTIRANGE_CONSTRUCTORS, RANGE_CONSTRUCTORS};
 use quire_types::{
     ArgumentDef, ArgumentMode, CatalogChange, FunctionBody, FunctionChange, FunctionDef, FunctionId, FunctionType, FunctionVolatility,
@@ -47,9 +48,11 @@ impl<'a> Said<'a> {
                 RangeOption::SubtypeDiff(name) => said.difference.replace(name).is_some(),
                 RangeOption::MultirangeTypeName(name) => said.multirange.replace(name).is_some(),
                 RangeOption::Canonical(_) => {
-                    return Err(SqlError::new("42P17", "cannot specify a canonical function without a pre-created shell type").with_hint(
-                        "Create the type as a shell type, then create its canonicalization function, then do a full CREATE TYPE.",
-                    ));
+                    return Err(SqlError::new(
+                        sqlstate::INVALID_OBJECT_DEFINITION,
+                        "cannot specify a canonical function without a pre-created shell type",
+                    )
+                    .with_hint("Create the type as a shell type, then create its canonicalization function, then do a full CREATE TYPE."));
                 }
             };
             if is_repeated {
@@ -75,13 +78,13 @@ fn element(said: &Said<'_>, resolver: &Resolver<'_>) -> Result<SqlType, SqlError
     let declared = ColumnType::named(subtype, resolver)?;
     let ty = without_length(declared.ty);
     if matches!(ty, SqlType::Void | SqlType::Composite(TypeId::RECORD)) {
-        return Err(SqlError::new("42804", format!("range subtype cannot be {}", ty.name())));
+        return Err(SqlError::new(sqlstate::DATATYPE_MISMATCH, format!("range subtype cannot be {}", ty.name())));
     }
     let btree = operator_classes::method_oid(IndexMethod::Btree);
     if operator_classes::default_class(btree, ty).is_none() && ty != SqlType::Citext {
         let message = format!("data type {} has no default operator class for access method \"btree\"", ty.name());
         let hint = "You must specify an operator class for the range type or define a default operator class for the subtype.";
-        return Err(SqlError::new("42704", message).with_hint(hint));
+        return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, message).with_hint(hint));
     }
     if declared.domain.is_some() || !values::may_bound_ranges(ty) {
         return Err(SqlError::unsupported(format!("a range over type {subtype}")));
@@ -91,15 +94,23 @@ fn element(said: &Said<'_>, resolver: &Resolver<'_>) -> Result<SqlType, SqlError
         match operator_classes::class_named(btree, &name, ty) {
             Some((_, true)) => {}
             Some((_, false)) => {
-                return Err(SqlError::new("42804", format!("operator class \"{name}\" does not accept data type {}", ty.name())));
+                return Err(SqlError::new(
+                    sqlstate::DATATYPE_MISMATCH,
+                    format!("operator class \"{name}\" does not accept data type {}", ty.name()),
+                ));
             }
-            None => return Err(SqlError::new("42704", format!("operator class \"{name}\" does not exist for access method \"btree\""))),
+            None => {
+                return Err(SqlError::new(
+                    sqlstate::UNDEFINED_OBJECT,
+                    format!("operator class \"{name}\" does not exist for access method \"btree\""),
+                ));
+            }
         }
     }
     if let Some(collation) = said.collation {
         collations::check(collation)?;
         if !ty.is_read_as_text() && ty != SqlType::Citext {
-            return Err(SqlError::new("42809", "range collation specified but subtype does not support collation"));
+            return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, "range collation specified but subtype does not support collation"));
         }
     }
     Ok(ty)
@@ -146,16 +157,20 @@ impl StatementContext {
         let own = resolver.functions(name, |function| function.signature() == [ty, ty])?;
         let returns_float = |is: bool| match is {
             true => Ok(()),
-            false => {
-                Err(SqlError::new("42P17", format!("range subtype diff function {} must return type double precision", fold_name(name))))
-            }
+            false => Err(SqlError::new(
+                sqlstate::INVALID_OBJECT_DEFINITION,
+                format!("range subtype diff function {} must return type double precision", fold_name(name)),
+            )),
         };
         if let Some(own) = own.first() {
             return returns_float(own.returns == FunctionType::Value(SqlType::Float8, None)).map(|()| own.id.0);
         }
         let Some(function) = builtins::function(&split(name)?.1, &[Type::of(element); 2]).filter(|function| function.oid != 0) else {
             let shown = shown_type(resolver.catalog, &path, ty);
-            return Err(SqlError::new("42883", format!("function {}({shown}, {shown}) does not exist", fold_name(name))));
+            return Err(SqlError::new(
+                sqlstate::UNDEFINED_FUNCTION,
+                format!("function {}({shown}, {shown}) does not exist", fold_name(name)),
+            ));
         };
         returns_float(function.result == Type::FLOAT8).map(|()| function.oid)
     }

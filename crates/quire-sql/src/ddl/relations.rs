@@ -7,6 +7,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 use quire_binder::tree::Statement;
 use quire_binder::{Binder, Options, Type, deparse, stored};
+use quire_error::sqlstate;
 use quire_types::{
     Catalog, CatalogChange, ColumnDef, ColumnId, ConstraintKind, Rights, RightsTarget, SchemaDef, SchemaId, SqlType, TableDef, TableId,
     TypeId, ViewDef, ViewRead,
@@ -53,20 +54,20 @@ impl StatementContext {
             Some(TEMP_ALIAS) => transaction.temp_schema(self.options.backend_pid),
             None if create.temporary => transaction.temp_schema(self.options.backend_pid),
             Some(_) if create.temporary => {
-                return Err(SqlError::new("42P16", "cannot create temporary relation in non-temporary schema"));
+                return Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, "cannot create temporary relation in non-temporary schema"));
             }
             other => resolver.target_schema(other)?,
         };
         self.check_creates_in(schema.id)?;
         if create.on_commit.is_some() && schema.id != TEMP_SCHEMA {
-            return Err(SqlError::new("42P16", "ON COMMIT can only be used on temporary tables"));
+            return Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, "ON COMMIT can only be used on temporary tables"));
         }
         if transaction.catalog().name_taken(schema.id, &name) {
             if create.if_not_exists {
-                self.notice("NOTICE", "42P07", format!("relation \"{name}\" already exists, skipping"));
+                self.notice("NOTICE", sqlstate::DUPLICATE_TABLE, format!("relation \"{name}\" already exists, skipping"));
                 return Ok(Response::Complete(if create.query.is_some() { "CREATE TABLE AS" } else { "CREATE TABLE" }.into()));
             }
-            return Err(SqlError::new("42P07", format!("relation \"{name}\" already exists")));
+            return Err(SqlError::new(sqlstate::DUPLICATE_TABLE, format!("relation \"{name}\" already exists")));
         }
         check_row_type(transaction.catalog(), schema.id, &name)?;
         if create.query.is_some() {
@@ -83,7 +84,7 @@ impl StatementContext {
 
         self.check_partition_key(&new.def)?;
         for notice in std::mem::take(&mut new.notices) {
-            self.notice("NOTICE", "00000", notice);
+            self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, notice);
         }
         check_references(&new.def, transaction.catalog())?;
         self.check_computable(&new.def)?;
@@ -178,7 +179,10 @@ impl StatementContext {
             let mut binder = Binder::new(&env, Options::default(), vec![]);
             let statement = binder.statement(&ast::Statement::Query(Box::new(written.clone())))?;
             let (Statement::Query(query), false) = (&statement, changes_rows(&statement)) else {
-                return Err(SqlError::new("0A000", format!("{kind} must not contain data-modifying statements in WITH")));
+                return Err(SqlError::new(
+                    sqlstate::FEATURE_NOT_SUPPORTED,
+                    format!("{kind} must not contain data-modifying statements in WITH"),
+                ));
             };
             refuse_missing(query, &self.cell.catalog())?;
             let names: Vec<String> = given
@@ -206,12 +210,12 @@ impl StatementContext {
             Some(TEMP_ALIAS) => transaction.temp_schema(self.options.backend_pid),
             None if create.temporary || is_over_temporary => {
                 if !create.temporary {
-                    self.notice("NOTICE", "00000", format!("view \"{name}\" will be a temporary view"));
+                    self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("view \"{name}\" will be a temporary view"));
                 }
                 transaction.temp_schema(self.options.backend_pid)
             }
             Some(_) if create.temporary || is_over_temporary => {
-                return Err(SqlError::new("42P16", "cannot create temporary relation in non-temporary schema"));
+                return Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, "cannot create temporary relation in non-temporary schema"));
             }
             other => self.resolver(transaction, &path).target_schema(other)?,
         };
@@ -219,7 +223,7 @@ impl StatementContext {
         let catalog = transaction.catalog();
         let existing = catalog.view_by_name(schema.id, &name).cloned();
         if catalog.name_taken(schema.id, &name) && !(create.or_replace && existing.is_some()) {
-            return Err(SqlError::new("42P07", format!("relation \"{name}\" already exists")));
+            return Err(SqlError::new(sqlstate::DUPLICATE_TABLE, format!("relation \"{name}\" already exists")));
         }
         check_row_type(catalog, schema.id, &name)?;
         let options = views::created_with(&create.options)?;
@@ -231,7 +235,7 @@ impl StatementContext {
         for (name, ty) in results {
             let ty = ColumnType::of(ty, catalog)?.ty;
             if columns.iter().any(|(n, _)| *n == name) {
-                return Err(SqlError::new("42701", format!("column \"{name}\" specified more than once")));
+                return Err(SqlError::new(sqlstate::DUPLICATE_COLUMN, format!("column \"{name}\" specified more than once")));
             }
             if ty == SqlType::Composite(TypeId::RECORD) {
                 check_column_type(&name, ty)?;
@@ -265,8 +269,8 @@ impl StatementContext {
         };
         let owner = owner.map(|owner| self.role_named(&RoleName::Named(owner.clone()), transaction.catalog())).transpose()?;
         match check_schema_name(&name, transaction.catalog()) {
-            Err(error) if error.code == "42P06" && if_not_exists => {
-                self.notice("NOTICE", "42P06", format!("{}, skipping", error.message));
+            Err(error) if error.code == sqlstate::DUPLICATE_SCHEMA && if_not_exists => {
+                self.notice("NOTICE", sqlstate::DUPLICATE_SCHEMA, format!("{}, skipping", error.message));
                 return Ok(Response::Complete("CREATE SCHEMA".into()));
             }
             free => free?,
@@ -285,7 +289,7 @@ impl StatementContext {
         const WHAT: &str = "ALTER SCHEMA";
         let (from, to) = (fold(name), fold(to));
         let known = transaction.catalog().schema_by_name(&from).cloned();
-        let known = known.ok_or_else(|| SqlError::new("3F000", format!("schema \"{from}\" does not exist")))?;
+        let known = known.ok_or_else(|| SqlError::new(sqlstate::INVALID_SCHEMA_NAME, format!("schema \"{from}\" does not exist")))?;
         self.require(RightsTarget::Schema(known.id), Rights::OWNERSHIP, transaction)?;
         self.require(RightsTarget::Database(transaction.catalog().database), Rights::CREATE, transaction)?;
         check_schema_name(&to, transaction.catalog())?;
@@ -299,7 +303,7 @@ impl StatementContext {
         let resolver = self.resolver(transaction, &path);
         let mut tables = truncate.table_names.iter().map(|t| resolver.table(&t.name)).collect::<Result<Vec<_>, _>>()?;
         if tables.iter().zip(&truncate.table_names).any(|(table, named)| named.only && table.is_partitioned()) {
-            return Err(SqlError::new("42809", "cannot truncate only a partitioned table")
+            return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, "cannot truncate only a partitioned table")
                 .with_hint("Do not specify the ONLY keyword, or use TRUNCATE ONLY on the partitions directly."));
         }
         let whole = tables.iter().zip(&truncate.table_names).filter(|(_, named)| !named.only).map(|(table, _)| table);
@@ -325,9 +329,12 @@ impl StatementContext {
                     continue;
                 }
                 if !cascade {
-                    return Err(SqlError::new("0A000", "cannot truncate a table referenced in a foreign key constraint")
-                        .with_detail(format!("Table \"{}\" references \"{}\".", other.name, table.name))
-                        .with_hint(format!("Truncate table \"{}\" at the same time, or use TRUNCATE ... CASCADE.", other.name)));
+                    return Err(SqlError::new(
+                        sqlstate::FEATURE_NOT_SUPPORTED,
+                        "cannot truncate a table referenced in a foreign key constraint",
+                    )
+                    .with_detail(format!("Table \"{}\" references \"{}\".", other.name, table.name))
+                    .with_hint(format!("Truncate table \"{}\" at the same time, or use TRUNCATE ... CASCADE.", other.name)));
                 }
                 self.require(RightsTarget::Relation(other.id), Rights::TRUNCATE, transaction)?;
                 cascaded.push(format!("truncate cascades to table \"{}\"", other.name));
@@ -336,7 +343,7 @@ impl StatementContext {
             at += 1;
         }
         for message in cascaded {
-            self.notice("NOTICE", "00000", message);
+            self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, message);
         }
         for table in tables {
             if matches!(truncate.identity, Some(TruncateIdentityOption::Restart)) {
@@ -353,7 +360,7 @@ impl StatementContext {
 pub(super) fn check_row_type(catalog: &Catalog, schema: SchemaId, name: &str) -> Result<(), SqlError> {
     match catalog.types.named(schema, name) {
         None => Ok(()),
-        Some(_) => Err(SqlError::new("42710", format!("type \"{name}\" already exists")).with_hint(
+        Some(_) => Err(SqlError::new(sqlstate::DUPLICATE_OBJECT, format!("type \"{name}\" already exists")).with_hint(
             "A relation has an associated type of the same name, so you must use a name that doesn't conflict with any existing type.",
         )),
     }
@@ -368,11 +375,11 @@ pub(crate) fn is_temporary(read: &ViewRead, catalog: &Catalog) -> bool {
 /// 42P06, 42939.
 fn check_schema_name(name: &str, catalog: &Catalog) -> Result<(), SqlError> {
     if name.starts_with("pg_") {
-        return Err(SqlError::new("42939", format!("unacceptable schema name \"{name}\""))
+        return Err(SqlError::new(sqlstate::RESERVED_NAME, format!("unacceptable schema name \"{name}\""))
             .with_detail("The prefix \"pg_\" is reserved for system schemas."));
     }
     match catalog.schema_by_name(name).is_some() || name == "information_schema" {
-        true => Err(SqlError::new("42P06", format!("schema \"{name}\" already exists"))),
+        true => Err(SqlError::new(sqlstate::DUPLICATE_SCHEMA, format!("schema \"{name}\" already exists"))),
         false => Ok(()),
     }
 }
@@ -381,7 +388,7 @@ fn check_schema_name(name: &str, catalog: &Catalog) -> Result<(), SqlError> {
 /// An earlier release may have stored another type than the old query has now: such a column keeps the stored one.
 fn check_replacement(cell: &ScopeCell, old: &ViewDef, new: &mut [(String, SqlType)]) -> Result<(), SqlError> {
     if new.len() < old.columns.len() {
-        return Err(SqlError::new("42P16", "cannot drop columns from view"));
+        return Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, "cannot drop columns from view"));
     }
     let bound = if_meaningful(stored::view(&SessionEnvironment::new(cell), old))?.map(|(query, _)| query.columns).unwrap_or_default();
     for (at, ((old_name, old_type), (new_name, new_type))) in old.columns.iter().zip(new).enumerate() {
@@ -389,12 +396,18 @@ fn check_replacement(cell: &ScopeCell, old: &ViewDef, new: &mut [(String, SqlTyp
             *new_type = *old_type;
         }
         if old_name != new_name {
-            return Err(SqlError::new("42P16", format!("cannot change name of view column \"{old_name}\" to \"{new_name}\""))
-                .with_hint("Use ALTER VIEW ... RENAME COLUMN ... to change name of view column instead."));
+            return Err(SqlError::new(
+                sqlstate::INVALID_TABLE_DEFINITION,
+                format!("cannot change name of view column \"{old_name}\" to \"{new_name}\""),
+            )
+            .with_hint("Use ALTER VIEW ... RENAME COLUMN ... to change name of view column instead."));
         }
         if old_type != new_type {
             let (from, to) = (old_type.name(), new_type.name());
-            return Err(SqlError::new("42P16", format!("cannot change data type of view column \"{old_name}\" from {from} to {to}")));
+            return Err(SqlError::new(
+                sqlstate::INVALID_TABLE_DEFINITION,
+                format!("cannot change data type of view column \"{old_name}\" from {from} to {to}"),
+            ));
         }
     }
     Ok(())

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::Ident;
+use quire_error::sqlstate;
 use quire_types::{
     AccessChange, Catalog, CatalogChange, CommentTarget, DatabaseChange, DatabaseDef, DatabaseId, FIRST_ROLE, ICEBERG_SETTING, PUBLIC,
     Rights, RightsTarget, RoleId,
@@ -35,18 +36,16 @@ impl StatementContext {
         check_creates_databases(role, &transaction.catalog().access, "rewind")?;
         let (now, then) = self.now_and_then(Some(point)).await?;
         let earlier = match &present {
-            Some(database) => then
-                .catalog
-                .databases
-                .get(&database.id)
-                .ok_or_else(|| SqlError::new("3D000", format!("database \"{name}\" did not exist at LSN {}", then.lsn)))?,
+            Some(database) => then.catalog.databases.get(&database.id).ok_or_else(|| {
+                SqlError::new(sqlstate::INVALID_CATALOG_NAME, format!("database \"{name}\" did not exist at LSN {}", then.lsn))
+            })?,
             None => {
                 let dropped = then.catalog.database_named(&name).filter(|earlier| !now.catalog.databases.contains_key(&earlier.id));
                 dropped.ok_or_else(|| missing(&name))?
             }
         };
         if !owns(role, RightsTarget::Database(earlier.id), &then.catalog, &now.catalog) {
-            return Err(SqlError::new("42501", format!("must be owner of database {name}")));
+            return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, format!("must be owner of database {name}")));
         }
         let source = self.earlier_source(earlier.id, role, &then, &now).await?;
         let database = match present {
@@ -74,7 +73,11 @@ impl StatementContext {
             // A superuser may have reset such a parameter between the point and the drop.
             let restricted = database.settings.extract_if(.., |(name, _)| name == ICEBERG_SETTING || superusers_parameter(name).is_some());
             for (name, _) in restricted {
-                self.notice("WARNING", "01000", format!("parameter \"{name}\" is not restored, because only a superuser may set it"));
+                self.notice(
+                    "WARNING",
+                    sqlstate::WARNING,
+                    format!("parameter \"{name}\" is not restored, because only a superuser may set it"),
+                );
             }
         }
         let (id, old, on) = (database.id, RightsTarget::Database(dropped.id), RightsTarget::Database(database.id));

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use arrow::array::AsArray;
 use arrow::datatypes::TimestampMicrosecondType;
 use datafusion::sql::sqlparser::ast::Ident;
+use quire_error::sqlstate;
 use quire_types::{
     AccessChange, Catalog, CatalogChange, FIRST_ROLE, Membership, PUBLIC, RightsTarget, RoleDef, RoleId, SqlType, StoredPassword,
 };
@@ -20,12 +21,12 @@ use crate::transaction::state::Transaction;
 use crate::{SqlError, values};
 
 pub(super) fn denied(message: impl Into<String>) -> SqlError {
-    SqlError::new("42501", message)
+    SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, message)
 }
 
 /// 42704.
 pub(super) fn no_role(name: &str) -> SqlError {
-    SqlError::new("42704", format!("role \"{name}\" does not exist"))
+    SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("role \"{name}\" does not exist"))
 }
 
 impl StatementContext {
@@ -151,7 +152,7 @@ impl StatementContext {
                     }));
                 }
                 RoleOption::Superuser(false) if role.id == FIRST_ROLE.0 => {
-                    return Err(SqlError::new("0A000", "permission denied to alter role")
+                    return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "permission denied to alter role")
                         .with_detail("The bootstrap user must have the SUPERUSER attribute."));
                 }
                 RoleOption::Superuser(on) => role.superuser = *on,
@@ -162,7 +163,7 @@ impl StatementContext {
                 RoleOption::Replication(on) => role.replicates = *on,
                 RoleOption::BypassRls(on) => role.bypasses_row_security = *on,
                 RoleOption::ConnectionLimit(limit) => {
-                    let invalid = || SqlError::new("22023", format!("invalid connection limit: {limit}"));
+                    let invalid = || SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("invalid connection limit: {limit}"));
                     role.connection_limit = if *limit == -1 { None } else { Some(u32::try_from(*limit).map_err(|_| invalid())?) };
                 }
                 RoleOption::Password(password) => role.password = self.stored(password.as_ref())?,
@@ -177,14 +178,14 @@ impl StatementContext {
     fn stored(&mut self, password: Option<&Secret>) -> Result<Option<StoredPassword>, SqlError> {
         let Some(Secret(password)) = password else { return Ok(None) };
         if password.is_empty() {
-            self.notice("NOTICE", "00000", "empty string is not a valid password, clearing password");
+            self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, "empty string is not a valid password, clearing password");
             return Ok(None);
         }
         if password.len() == 35 && password.starts_with("md5") && password[3..].bytes().all(|b| b.is_ascii_hexdigit()) {
-            self.notice("WARNING", "01000", "passwords stored as MD5 are not supported: the role has no password");
+            self.notice("WARNING", sqlstate::WARNING, "passwords stored as MD5 are not supported: the role has no password");
             return Ok(None);
         }
-        let verifier = Verifier::of(password.as_bytes()).map_err(|why| SqlError::new("22023", why))?;
+        let verifier = Verifier::of(password.as_bytes()).map_err(|why| SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, why))?;
         Ok(Some(StoredPassword(verifier.text())))
     }
 
@@ -233,7 +234,7 @@ impl StatementContext {
             return Err(SqlError::unsupported("renaming the first role"));
         }
         if role.id == self.cell.identity()?.session {
-            return Err(SqlError::new("0A000", "session user cannot be renamed"));
+            return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "session user cannot be renamed"));
         }
         let new = RoleDef { name: free_name(to, transaction.catalog())?, ..role.as_ref().clone() };
         change(transaction, "ALTER ROLE", AccessChange::Role { was: Some(role), now: Some(Arc::new(new)) })
@@ -252,14 +253,14 @@ impl StatementContext {
             let id = match (self.role_named(name, transaction.catalog()), name) {
                 (Ok(id), _) => id,
                 (Err(_), RoleName::Named(name)) if if_exists => {
-                    self.notice("NOTICE", "00000", format!("role \"{}\" does not exist, skipping", fold(name)));
+                    self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("role \"{}\" does not exist, skipping", fold(name)));
                     continue;
                 }
                 (Err(error), _) => return Err(error),
             };
             let identity = self.cell.identity()?;
             if [identity.current, identity.session].contains(&id) {
-                return Err(SqlError::new("55006", "current user cannot be dropped"));
+                return Err(SqlError::new(sqlstate::OBJECT_IN_USE, "current user cannot be dropped"));
             }
             let catalog = transaction.catalog().clone();
             let Some(role) = catalog.access.roles.get(&id) else { continue };
@@ -269,7 +270,7 @@ impl StatementContext {
             let lines = dependents(&catalog, id);
             if id == FIRST_ROLE.0 || !lines.is_empty() {
                 let message = format!("role \"{}\" cannot be dropped because some objects depend on it", role.name);
-                return Err(SqlError::new("2BP01", message).with_detail(lines.join("\n")));
+                return Err(SqlError::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, message).with_detail(lines.join("\n")));
             }
             for (group, member) in catalog.access.uses(id).memberships() {
                 let was = catalog.access.members.get(&(group, member)).copied();
@@ -301,12 +302,12 @@ impl StatementContext {
         let access = &catalog.access;
         if access.leads_to(group, member, |_| true) {
             let message = format!("role \"{}\" is a member of role \"{}\"", access.name_of(group), access.name_of(member));
-            return Err(SqlError::new("0LP01", message));
+            return Err(SqlError::new(sqlstate::INVALID_GRANT_OPERATION, message));
         }
         let was = access.members.get(&(group, member)).copied();
         if was.is_some_and(|was| was.admin || !membership.admin) {
             let message = format!("role \"{}\" is already a member of role \"{}\"", access.name_of(member), access.name_of(group));
-            self.notice("NOTICE", "00000", message);
+            self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, message);
             return Ok(());
         }
         change(transaction, "GRANT ROLE", AccessChange::Member { group, member, was, now: Some(membership) })
@@ -330,7 +331,7 @@ impl StatementContext {
                 let access = transaction.catalog().access.clone();
                 let Some(was) = access.members.get(&(group, member)).copied() else {
                     let message = format!("role \"{}\" is not a member of role \"{}\"", access.name_of(member), access.name_of(group));
-                    self.notice("WARNING", "01000", message);
+                    self.notice("WARNING", sqlstate::WARNING, message);
                     continue;
                 };
                 let now = statement.admin.then_some(Membership { admin: false, ..was });
@@ -352,11 +353,11 @@ pub(crate) fn change(transaction: &mut Transaction, what: &str, change: AccessCh
 fn free_name(name: &Ident, catalog: &Catalog) -> Result<String, SqlError> {
     let name = fold(name);
     if name.starts_with("pg_") || ["public", "none"].contains(&name.as_str()) {
-        let error = SqlError::new("42939", format!("role name \"{name}\" is reserved"));
+        let error = SqlError::new(sqlstate::RESERVED_NAME, format!("role name \"{name}\" is reserved"));
         return Err(if name.starts_with("pg_") { error.with_detail("Role names starting with \"pg_\" are reserved.") } else { error });
     }
     match catalog.access.role_named(&name) {
-        Some(_) => Err(SqlError::new("42710", format!("role \"{name}\" already exists"))),
+        Some(_) => Err(SqlError::new(sqlstate::DUPLICATE_OBJECT, format!("role \"{name}\" already exists"))),
         None => Ok(name),
     }
 }

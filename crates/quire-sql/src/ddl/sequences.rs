@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{ObjectName, ObjectNamePart};
+use quire_error::sqlstate;
 use quire_types::{
     CatalogChange, ColumnId, Generated, Rights, RightsTarget, SchemaId, SequenceDef, SequencePosition, SqlType, TableDef, TableId,
 };
@@ -29,17 +30,17 @@ impl StatementContext {
             None | Some(TEMP_ALIAS) if statement.is_temporary => transaction.temp_schema(self.options.backend_pid).id,
             Some(TEMP_ALIAS) => transaction.temp_schema(self.options.backend_pid).id,
             Some(_) if statement.is_temporary => {
-                return Err(SqlError::new("42P16", "cannot create temporary relation in non-temporary schema"));
+                return Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, "cannot create temporary relation in non-temporary schema"));
             }
             other => resolver.target_schema(other)?.id,
         };
         self.check_creates_in(schema)?;
         if transaction.catalog().name_taken(schema, &name) {
             if statement.lenient {
-                self.notice("NOTICE", "42P07", format!("relation \"{name}\" already exists, skipping"));
+                self.notice("NOTICE", sqlstate::DUPLICATE_TABLE, format!("relation \"{name}\" already exists, skipping"));
                 return Ok(done);
             }
-            return Err(SqlError::new("42P07", format!("relation \"{name}\" already exists")));
+            return Err(SqlError::new(sqlstate::DUPLICATE_TABLE, format!("relation \"{name}\" already exists")));
         }
         match schema {
             TEMP_SCHEMA => self.require(RightsTarget::Database(transaction.catalog().database), Rights::TEMPORARY, transaction)?,
@@ -64,7 +65,7 @@ impl StatementContext {
             }
             if statement.lenient {
                 let name = split(&statement.name)?.1;
-                self.notice("NOTICE", "00000", format!("relation \"{name}\" does not exist, skipping"));
+                self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("relation \"{name}\" does not exist, skipping"));
                 return Ok(done);
             }
             return Err(missing_relation(&statement.name));
@@ -79,7 +80,7 @@ impl StatementContext {
             SequenceAction::SetSchema(schema) => {
                 let schema = resolver.target_schema(Some(&fold(schema)))?.id;
                 if old.owner.is_some() {
-                    return Err(SqlError::new("0A000", "cannot move an owned sequence into another schema"));
+                    return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "cannot move an owned sequence into another schema"));
                 }
                 check_free(transaction, schema, &old.name)?;
                 self.move_sequence_to(&old, schema, transaction)?;
@@ -159,8 +160,11 @@ impl StatementContext {
         for (table, column, sequence, identity) in &users {
             if *identity {
                 let what = format!("column {column} of table {}", table.name);
-                return Err(SqlError::new("2BP01", format!("cannot drop sequence {sequence} because {what} requires it"))
-                    .with_hint(format!("You can drop {what} instead.")));
+                return Err(SqlError::new(
+                    sqlstate::DEPENDENT_OBJECTS_STILL_EXIST,
+                    format!("cannot drop sequence {sequence} because {what} requires it"),
+                )
+                .with_hint(format!("You can drop {what} instead.")));
             }
         }
         let what = match sequences.as_slice() {
@@ -284,9 +288,10 @@ fn owner_named(owner: &ObjectName, schema: SchemaId, resolver: &Resolver<'_>) ->
     };
     let table = resolver.table(&table)?;
     if table.schema != schema {
-        return Err(SqlError::new("55000", "sequence must be in same schema as table it is linked to"));
+        return Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, "sequence must be in same schema as table it is linked to"));
     }
-    let missing = || SqlError::new("42703", format!("column \"{column}\" of relation \"{}\" does not exist", table.name));
+    let missing =
+        || SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column \"{column}\" of relation \"{}\" does not exist", table.name));
     let found = table.columns.iter().find(|c| c.name == column).ok_or_else(missing)?;
     Ok((table.id, found.id))
 }

@@ -7,6 +7,7 @@ use datafusion::sql::sqlparser::ast::{
     self, ColumnOption, CreateTable, Expr, GeneratedAs, GeneratedExpressionMode, IndexColumn, NullsDistinctOption, TableConstraint,
 };
 use quire_binder::{Clause, Type};
+use quire_error::sqlstate;
 use quire_types::{
     CatalogChange, ColumnDef, ColumnId, CommentTarget, ConstraintDef, ConstraintKind, Deferrable, Generated, IndexForm, ReferentialAction,
     SchemaId, SequenceDef, SqlType, TableDef, TableId,
@@ -139,7 +140,7 @@ impl<'a> TableBuilder<'a> {
             return Err(duplicate_column(&name));
         }
         if self.def.columns.len() == COLUMNS_MAX {
-            return Err(SqlError::new("54011", format!("tables can have at most {COLUMNS_MAX} columns")));
+            return Err(SqlError::new(sqlstate::TOO_MANY_COLUMNS, format!("tables can have at most {COLUMNS_MAX} columns")));
         }
         check_column_type(&name, ty)?;
         let id = self.def.next_column_id;
@@ -261,7 +262,7 @@ impl<'a> TableBuilder<'a> {
         let column = self.column_mut(id)?;
         let collation = resolver.collation(name, column.ty)?;
         if is_merged && resolver.catalog.linguistic(collation.as_ref()) != resolver.catalog.linguistic(column.collation.as_ref()) {
-            return Err(SqlError::new("42P21", format!("column \"{}\" has a collation conflict", column.name)));
+            return Err(SqlError::new(sqlstate::COLLATION_MISMATCH, format!("column \"{}\" has a collation conflict", column.name)));
         }
         column.collation = collation;
         Ok(())
@@ -272,7 +273,7 @@ impl<'a> TableBuilder<'a> {
         let column = self.column_mut(id)?;
         let (name, ty) = (column.name.clone(), column.ty);
         if !matches!(ty, SqlType::Int2 | SqlType::Int4 | SqlType::Int8) {
-            return Err(SqlError::new("22023", "identity column type must be smallint, integer, or bigint"));
+            return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "identity column type must be smallint, integer, or bigint"));
         }
         if column.default.is_some() {
             let message = format!("both default and identity specified for column \"{name}\" of table \"{}\"", self.def.name);
@@ -308,7 +309,7 @@ impl<'a> TableBuilder<'a> {
         match constraint {
             TableConstraint::PrimaryKey(_) | TableConstraint::Unique(_) if not_valid => {
                 let what = if matches!(constraint, TableConstraint::Unique(_)) { "UNIQUE" } else { "PRIMARY KEY" };
-                Err(SqlError::new("0A000", format!("{what} constraints cannot be marked NOT VALID")))
+                Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("{what} constraints cannot be marked NOT VALID")))
             }
             TableConstraint::PrimaryKey(key) => {
                 let (columns, included) = self.index_columns(&key.columns)?;
@@ -329,7 +330,7 @@ impl<'a> TableBuilder<'a> {
                 let find = |name: String| {
                     let missing = || format!("column \"{name}\" referenced in foreign key constraint does not exist");
                     let found = self.def.columns.iter().find(|c| c.name == name).map(|c| c.id);
-                    found.ok_or_else(|| SqlError::new("42703", missing()))
+                    found.ok_or_else(|| SqlError::new(sqlstate::UNDEFINED_COLUMN, missing()))
                 };
                 let columns = key.columns.iter().map(|c| find(fold(c))).collect::<Result<_, _>>()?;
                 self.foreign_keys.push(DeclaredKey { name: key.name.as_ref().map(fold), columns, declared: key.clone(), not_valid });
@@ -350,7 +351,7 @@ impl<'a> TableBuilder<'a> {
         for (i, id) in ids.iter().enumerate() {
             if ids[..i].contains(id) {
                 let name = self.def.column(*id).map_or("", |c| &c.name);
-                return Err(SqlError::new("42701", format!("column \"{name}\" appears twice in a key constraint")));
+                return Err(SqlError::new(sqlstate::DUPLICATE_COLUMN, format!("column \"{name}\" appears twice in a key constraint")));
             }
         }
         Ok((ids, included.into_iter().map(id).collect::<Result<_, _>>()?))
@@ -358,7 +359,7 @@ impl<'a> TableBuilder<'a> {
 
     fn key_column(&self, name: &str) -> Result<ColumnId, SqlError> {
         let found = self.def.columns.iter().find(|c| c.name == name).map(|c| c.id);
-        found.ok_or_else(|| SqlError::new("42703", format!("column \"{name}\" named in key does not exist")))
+        found.ok_or_else(|| SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column \"{name}\" named in key does not exist")))
     }
 
     pub(crate) fn column_mut(&mut self, id: ColumnId) -> Result<&mut ColumnDef, SqlError> {
@@ -368,7 +369,10 @@ impl<'a> TableBuilder<'a> {
 
     pub(crate) fn primary_key(&mut self, name: Option<String>, columns: Vec<ColumnId>, deferrable: Deferrable) -> Result<(), SqlError> {
         if self.def.primary_key().is_some() {
-            return Err(SqlError::new("42P16", format!("multiple primary keys for table \"{}\" are not allowed", self.def.name)));
+            return Err(SqlError::new(
+                sqlstate::INVALID_TABLE_DEFINITION,
+                format!("multiple primary keys for table \"{}\" are not allowed", self.def.name),
+            ));
         }
         for column in self.def.columns.iter_mut().filter(|c| columns.contains(&c.id)) {
             column.nullable = false;
@@ -510,7 +514,7 @@ impl<'a> TableBuilder<'a> {
 
     fn foreign_key(&self, name: &str, columns: Vec<ColumnId>, key: &ast::ForeignKeyConstraint) -> Result<ConstraintKind, SqlError> {
         if matches!(key.match_kind, Some(ast::ConstraintReferenceMatchKind::Partial)) {
-            return Err(SqlError::new("0A000", "MATCH PARTIAL not yet implemented"));
+            return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "MATCH PARTIAL not yet implemented"));
         }
         let found = self.resolver.find_table(&key.foreign_table)?;
         let to_self = match &found {
@@ -524,27 +528,36 @@ impl<'a> TableBuilder<'a> {
         let (listed, _) = referenced_and_set(key);
         let referenced = if listed.is_empty() {
             let primary = parent.primary_key().map(<[_]>::to_vec);
-            primary.ok_or_else(|| SqlError::new("42704", format!("there is no primary key for referenced table \"{}\"", parent.name)))?
+            primary.ok_or_else(|| {
+                SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("there is no primary key for referenced table \"{}\"", parent.name))
+            })?
         } else {
             let find = |name: String| {
                 let found = parent.columns.iter().find(|c| c.name == name).map(|c| c.id);
-                found
-                    .ok_or_else(|| SqlError::new("42703", format!("column \"{name}\" referenced in foreign key constraint does not exist")))
+                found.ok_or_else(|| {
+                    SqlError::new(
+                        sqlstate::UNDEFINED_COLUMN,
+                        format!("column \"{name}\" referenced in foreign key constraint does not exist"),
+                    )
+                })
             };
             listed.iter().map(|c| find(fold(c))).collect::<Result<Vec<_>, _>>()?
         };
         if referenced.len() != columns.len() {
-            return Err(SqlError::new("42830", "number of referencing and referenced columns for foreign key disagree"));
+            return Err(SqlError::new(
+                sqlstate::INVALID_FOREIGN_KEY,
+                "number of referencing and referenced columns for foreign key disagree",
+            ));
         }
         if parent.key_over(&referenced).is_none() {
             let same = |key: &[ColumnId]| key.len() == referenced.len() && key.iter().all(|id| referenced.contains(id));
             if parent.unique_keys().any(|(_, _, key)| same(key)) {
                 let key = if listed.is_empty() { "primary key" } else { "unique constraint" };
                 let message = format!("cannot use a deferrable {key} for referenced table \"{}\"", parent.name);
-                return Err(SqlError::new("55000", message));
+                return Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
             }
             return Err(SqlError::new(
-                "42830",
+                sqlstate::INVALID_FOREIGN_KEY,
                 format!("there is no unique constraint matching given keys for referenced table \"{}\"", parent.name),
             ));
         }
@@ -598,7 +611,8 @@ pub(crate) fn check_comparable(
                 from.ty.name(),
                 to.ty.name()
             );
-            return Err(SqlError::new("42804", format!("foreign key constraint \"{name}\" cannot be implemented")).with_detail(detail));
+            return Err(SqlError::new(sqlstate::DATATYPE_MISMATCH, format!("foreign key constraint \"{name}\" cannot be implemented"))
+                .with_detail(detail));
         }
     }
     Ok(())
@@ -642,7 +656,7 @@ fn comparable(ty: SqlType) -> u64 {
 
 /// 42710.
 pub(crate) fn constraint_exists(name: &str, table: &str) -> SqlError {
-    SqlError::new("42710", format!("constraint \"{name}\" for relation \"{table}\" already exists"))
+    SqlError::new(sqlstate::DUPLICATE_OBJECT, format!("constraint \"{name}\" for relation \"{table}\" already exists"))
 }
 
 /// `table_columns_suffix`, or with the first number that makes it free.

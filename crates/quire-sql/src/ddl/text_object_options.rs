@@ -2,6 +2,7 @@
 
 use datafusion::sql::sqlparser::ast::ObjectName;
 use quire_binder::text_objects::TextNames;
+use quire_error::sqlstate;
 use quire_functions::{check_dictionary, collation};
 use quire_types::text_search::{DictionaryDef, Mappings, Template, TokenType};
 use quire_types::{Collation, TextObjectDef, TextObjectKind};
@@ -41,7 +42,9 @@ fn check_known(options: &Options, known: &[&str], what: &str) -> Result<(), SqlE
 
 fn copied_collation(oid: u32, source: Collation, names: TextNames<'_>) -> Result<TextObjectDef, SqlError> {
     let (collate, ctype) = match names.catalog.text_object(source.oid).map(|object| &object.def) {
-        _ if source.oid == Collation::DEFAULT_OID => return Err(SqlError::new("42P17", "collation \"default\" cannot be copied")),
+        _ if source.oid == Collation::DEFAULT_OID => {
+            return Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, "collation \"default\" cannot be copied"));
+        }
         Some(TextObjectDef::Collation { collate, ctype, .. }) => (collate.clone(), ctype.clone()),
         _ => (locale::of_builtin(&source), locale::of_builtin(&source)),
     };
@@ -57,13 +60,13 @@ fn new_collation(oid: u32, options: &Options) -> Result<TextObjectDef, SqlError>
     let is_icu = match given("provider")?.map(|provider| provider.to_lowercase()).as_deref() {
         None | Some("libc") => false,
         Some("icu") => true,
-        Some(other) => return Err(SqlError::new("42P17", format!("unrecognized collation provider: {other}"))),
+        Some(other) => return Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, format!("unrecognized collation provider: {other}"))),
     };
     let deterministic = options.iter().find(|(name, _)| name == "deterministic").and_then(|(_, value)| value.as_ref());
     let is_deterministic = deterministic
         .map_or(Some(true), |value| truth(&text(value)))
         .ok_or_else(|| SqlError::syntax("deterministic requires a Boolean value"))?;
-    let missing = |name: &str| SqlError::new("42P17", format!("parameter \"{name}\" must be specified"));
+    let missing = |name: &str| SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, format!("parameter \"{name}\" must be specified"));
     let (collate, ctype) = match (given("locale")?, given("lc_collate")?, given("lc_ctype")?) {
         (Some(locale), None, None) => (locale.clone(), locale),
         (Some(_), ..) => {
@@ -74,10 +77,11 @@ fn new_collation(oid: u32, options: &Options) -> Result<TextObjectDef, SqlError>
         (None, collate, ctype) => (collate.ok_or_else(|| missing("lc_collate"))?, ctype.ok_or_else(|| missing("lc_ctype"))?),
     };
     if !is_deterministic && !is_icu {
-        return Err(SqlError::new("0A000", "nondeterministic collations not supported with this provider"));
+        return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "nondeterministic collations not supported with this provider"));
     }
     let of_libc = |name: &str| {
-        locale::language_tag(name).ok_or_else(|| SqlError::new("22023", format!("could not create locale \"{name}\": no such locale")))
+        locale::language_tag(name)
+            .ok_or_else(|| SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("could not create locale \"{name}\": no such locale")))
     };
     let tag = if is_icu { collation::language_tag(&collate)? } else { of_libc(&ctype).and(of_libc(&collate))? };
     Ok(TextObjectDef::Collation { rules: Collation { oid, locale: tag.into(), is_deterministic, is_icu }, collate, ctype })
@@ -88,17 +92,20 @@ fn configuration(options: &Options, names: TextNames<'_>) -> Result<Mappings, Sq
     match (value(options, "parser")?.map(text), value(options, "copy")?) {
         (None, Some(source)) => Ok(names.catalog.configuration(names.oid(TextObjectKind::Configuration, source)?).unwrap_or_default()),
         (Some(parser), None) if parser.trim_start_matches("pg_catalog.") == "default" => Ok(Mappings::new()),
-        (Some(parser), None) => Err(SqlError::new("42704", format!("text search parser \"{parser}\" does not exist"))),
+        (Some(parser), None) => Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("text search parser \"{parser}\" does not exist"))),
         _ => Err(SqlError::syntax("cannot specify both PARSER and COPY options")),
     }
 }
 
 fn dictionary(options: &Options) -> Result<DictionaryDef, SqlError> {
-    let (_, name) = split(value(options, "template")?.ok_or_else(|| SqlError::new("42P17", "text search template is required"))?)?;
+    let (_, name) = split(
+        value(options, "template")?
+            .ok_or_else(|| SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, "text search template is required"))?,
+    )?;
     let (template, _) = Template::ALL.into_iter().find(|(_, known)| *known == name).ok_or_else(|| match name.as_str() {
         "ispell" | "synonym" | "thesaurus" => SqlError::unsupported(format!("the text search template \"{name}\""))
             .with_hint("It reads files on the server. Use simple, snowball or unaccent."),
-        _ => SqlError::new("42704", format!("text search template \"{name}\" does not exist")),
+        _ => SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("text search template \"{name}\" does not exist")),
     })?;
     options.iter().try_for_each(|(name, _)| value(options, name).map(drop))?;
     let mut dictionary = DictionaryDef { template, options: vec![] };
@@ -121,7 +128,7 @@ pub(super) fn change_mappings(
     names: TextNames<'_>,
 ) -> Result<Vec<String>, SqlError> {
     if let Some(unknown) = aliases.iter().find(|alias| TokenType::ALL.iter().all(|(_, known, _)| *known != alias.as_str())) {
-        return Err(SqlError::new("22023", format!("token type \"{unknown}\" does not exist")));
+        return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("token type \"{unknown}\" does not exist")));
     }
     let (oid, mut notices) = (|name: &ObjectName| names.oid(TextObjectKind::Dictionary, name), vec![]);
     for (token, alias, _) in
@@ -130,13 +137,16 @@ pub(super) fn change_mappings(
         let mapping = format!("mapping for token type \"{alias}\"");
         match change {
             MappingChange::Add(_) if mappings.contains_key(&token) => {
-                return Err(SqlError::new("23505", format!("{mapping} already exists")));
+                return Err(SqlError::new(sqlstate::UNIQUE_VIOLATION, format!("{mapping} already exists")));
             }
             MappingChange::Add(_) | MappingChange::Set(_) if token.is_skipped() => {
                 return Err(SqlError::unsupported(format!("a {mapping}")));
             }
             MappingChange::Add(listed) | MappingChange::Set(listed) if listed.len() > DICTIONARIES_MAX => {
-                return Err(SqlError::new("54000", format!("a mapping can have at most {DICTIONARIES_MAX} dictionaries")));
+                return Err(SqlError::new(
+                    sqlstate::PROGRAM_LIMIT_EXCEEDED,
+                    format!("a mapping can have at most {DICTIONARIES_MAX} dictionaries"),
+                ));
             }
             MappingChange::Add(listed) | MappingChange::Set(listed) => {
                 drop(mappings.insert(token, listed.iter().map(oid).collect::<Result<_, _>>()?))
@@ -148,7 +158,7 @@ pub(super) fn change_mappings(
             MappingChange::Drop { if_exists } => match mappings.remove(&token) {
                 Some(_) => {}
                 None if *if_exists => notices.push(format!("{mapping} does not exist, skipping")),
-                None => return Err(SqlError::new("42704", format!("{mapping} does not exist"))),
+                None => return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("{mapping} does not exist"))),
             },
         }
     }

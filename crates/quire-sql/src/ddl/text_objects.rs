@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::ObjectName;
 use quire_binder::text_objects::TextNames;
+use quire_error::sqlstate;
 use quire_types::text_search::{Template, UNACCENT};
 use quire_types::{
     Catalog, CatalogChange, Rights, RightsTarget, RoleId, SchemaId, TableDef, TextObject, TextObjectChange, TextObjectDef, TextObjectKind,
@@ -36,7 +37,9 @@ impl StatementContext {
                 let (schema, def) = (self.schema_for_text_object(schema.as_deref(), transaction)?, definition(kind, oid, options, names)?);
                 let now = TextObject { oid, database: catalog.database, schema, name, owner, comment: None, def };
                 match check_name(&now, &catalog) {
-                    Err(taken) if *if_not_exists => self.notice("NOTICE", "42710", format!("{}, skipping", taken.message)),
+                    Err(taken) if *if_not_exists => {
+                        self.notice("NOTICE", sqlstate::DUPLICATE_OBJECT, format!("{}, skipping", taken.message))
+                    }
                     free => free.and_then(|()| transaction.change(&tag, change(None, Some(now))))?,
                 }
             }
@@ -77,7 +80,7 @@ impl StatementContext {
     ) -> Result<Option<Arc<TextObject>>, SqlError> {
         match names.catalog.text_object(names.oid(kind, name)?) {
             Some(object) if !names.catalog.access.has_rights_of(self.cell.identity()?.current, object.owner) => {
-                Err(SqlError::new("42501", format!("must be owner of {} {}", kind.name(), object.name)))
+                Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, format!("must be owner of {} {}", kind.name(), object.name)))
             }
             found => Ok(found.cloned()),
         }
@@ -100,17 +103,21 @@ impl StatementContext {
                 object.owner = self.role_named(role, names.catalog)?;
                 if !names.catalog.access.is_member(self.cell.identity()?.current, object.owner) {
                     return Err(SqlError::new(
-                        "42501",
+                        sqlstate::INSUFFICIENT_PRIVILEGE,
                         format!("must be member of role \"{}\"", names.catalog.access.name_of(object.owner)),
                     ));
                 }
             }
             (Alteration::Comment(text), _) => object.comment = text.clone().filter(|text| !text.is_empty()),
             // A collation has no stored version: indexes are made again when ICU changes.
-            (Alteration::RefreshVersion, _) => self.notice("NOTICE", "00000", "version has not changed".to_string()),
+            (Alteration::RefreshVersion, _) => {
+                self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, "version has not changed".to_string())
+            }
             (Alteration::Options(options), TextObjectDef::Dictionary(dictionary)) => change_options(dictionary, options)?,
             (Alteration::Mapping(tokens, change), TextObjectDef::Configuration(mappings)) => {
-                change_mappings(mappings, tokens, change, names)?.into_iter().for_each(|notice| self.notice("NOTICE", "00000", notice));
+                change_mappings(mappings, tokens, change, names)?
+                    .into_iter()
+                    .for_each(|notice| self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, notice));
             }
             (Alteration::Options(_) | Alteration::Mapping(..), _) => return Err(SqlError::internal("a text object is of another kind")),
         }
@@ -127,12 +134,18 @@ impl StatementContext {
     ) -> Result<Vec<u32>, SqlError> {
         let mut oids = vec![];
         for name in written {
-            let builtin =
-                || SqlError::new("2BP01", format!("cannot drop {} {name} because it is required by the database system", kind.name()));
+            let builtin = || {
+                SqlError::new(
+                    sqlstate::DEPENDENT_OBJECTS_STILL_EXIST,
+                    format!("cannot drop {} {name} because it is required by the database system", kind.name()),
+                )
+            };
             match self.owned_text_object(kind, name, names) {
-                Err(error) if if_exists && matches!(error.code, "42704" | "3F000") => {
-                    self.notice("NOTICE", "00000", format!("{} \"{}\" does not exist, skipping", kind.name(), split(name)?.1))
-                }
+                Err(error) if if_exists && matches!(error.code, sqlstate::UNDEFINED_OBJECT | sqlstate::INVALID_SCHEMA_NAME) => self.notice(
+                    "NOTICE",
+                    sqlstate::SUCCESSFUL_COMPLETION,
+                    format!("{} \"{}\" does not exist, skipping", kind.name(), split(name)?.1),
+                ),
                 found => oids.push(found?.ok_or_else(builtin)?.oid),
             }
         }
@@ -208,7 +221,11 @@ fn check_name(object: &TextObject, catalog: &Catalog) -> Result<(), SqlError> {
     if catalog.text_object_named(kind, object.schema, &object.name).is_none_or(|other| other.oid == object.oid) {
         return Ok(());
     }
-    let code = if kind == TextObjectKind::Collation || catalog.text_object(object.oid).is_some() { "42710" } else { "23505" };
+    let code = if kind == TextObjectKind::Collation || catalog.text_object(object.oid).is_some() {
+        sqlstate::DUPLICATE_OBJECT
+    } else {
+        sqlstate::UNIQUE_VIOLATION
+    };
     Err(SqlError::new(code, format!("{} \"{}\" already exists", kind.name(), object.name)))
 }
 

@@ -6,6 +6,7 @@ use datafusion::sql::sqlparser::ast::{Ident, ObjectName, Truncate};
 use quire_binder::stored::Site;
 use quire_binder::tree::HiddenColumn;
 use quire_binder::updatable::as_table;
+use quire_error::sqlstate;
 use quire_types::{
     Catalog, CatalogChange, ColumnId, FunctionDef, FunctionId, FunctionType, Rights, RightsTarget, TableDef, TableId, TriggerChange,
     TriggerDef, TriggerEnabled, TriggerEvents, TriggerTiming,
@@ -40,14 +41,18 @@ impl StatementContext {
                 self.put_trigger("ALTER TRIGGER", Some(was), Some(now), transaction)
             }
             TriggerStatement::Drop { name, table, if_exists } => {
-                let missing = |error: &SqlError| ["42P01", "42704", "3F000"].contains(&error.code);
+                let missing = |error: &SqlError| {
+                    [sqlstate::UNDEFINED_TABLE, sqlstate::UNDEFINED_OBJECT, sqlstate::INVALID_SCHEMA_NAME].contains(&error.code)
+                };
                 match self.owned_trigger(name, table, transaction) {
                     Err(error) if *if_exists && missing(&error) => {
                         let message = match error.code {
-                            "42704" => format!("trigger \"{}\" for relation \"{}\" does not exist, skipping", fold(name), split(table)?.1),
+                            sqlstate::UNDEFINED_OBJECT => {
+                                format!("trigger \"{}\" for relation \"{}\" does not exist, skipping", fold(name), split(table)?.1)
+                            }
                             _ => format!("{}, skipping", error.message),
                         };
-                        self.notice("NOTICE", "00000", message);
+                        self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, message);
                         Ok(Response::Complete("DROP TRIGGER".into()))
                     }
                     was => self.put_trigger("DROP TRIGGER", Some(was?), None, transaction),
@@ -73,7 +78,7 @@ impl StatementContext {
         let (id, table, _) = self.triggered(table, Rights::OWNERSHIP, transaction)?;
         let name = fold(name);
         let found = transaction.catalog().triggers_on(id).find(|trigger| trigger.name == name).cloned();
-        found.ok_or_else(|| SqlError::new("42704", format!("trigger \"{name}\" for table \"{table}\" does not exist")))
+        found.ok_or_else(|| SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("trigger \"{name}\" for table \"{table}\" does not exist")))
     }
 
     /// The function that a trigger calls: it takes nothing and returns `trigger`.
@@ -84,11 +89,11 @@ impl StatementContext {
         let shown = || split(name).map(|(_, name)| name).unwrap_or_default();
         match found {
             Some(function) if function.returns == FunctionType::TRIGGER => Ok(function.id),
-            Some(_) => Err(SqlError::new("42P17", format!("function {} must return type trigger", shown()))),
+            Some(_) => Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, format!("function {} must return type trigger", shown()))),
             None => {
                 let is_there = shown() != MODDATETIME || transaction.catalog().extension(MODDATETIME).is_some();
                 let builtin = builtin_functions::trigger_function(&shown()).filter(|_| is_there);
-                builtin.ok_or_else(|| SqlError::new("42883", format!("function {}() does not exist", shown())))
+                builtin.ok_or_else(|| SqlError::new(sqlstate::UNDEFINED_FUNCTION, format!("function {}() does not exist", shown())))
             }
         }
     }
@@ -107,7 +112,9 @@ impl StatementContext {
         let column = |name: &Ident| {
             let name = fold(name);
             let found = def.and_then(|def| def.columns.iter().find(|column| column.name == name)).map(|column| column.id);
-            found.ok_or_else(|| SqlError::new("42703", format!("column \"{name}\" of relation \"{table_name}\" does not exist")))
+            found.ok_or_else(|| {
+                SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column \"{name}\" of relation \"{table_name}\" does not exist"))
+            })
         };
         let columns = create.columns.iter().map(column).collect::<Result<Vec<_>, _>>()?;
         let rows = def.map(|def| def.as_ref().clone()).or_else(|| catalog.views.get(&table).map(|view| as_table(view)));
@@ -189,7 +196,10 @@ impl StatementContext {
         let chosen: Vec<_> = triggers.into_iter().filter(|trigger| is_all || trigger.name == fold(name)).collect();
         if chosen.is_empty() && !is_all {
             let table = transaction.catalog().tables.get(&table).map(|table| table.name.clone()).unwrap_or_default();
-            return Err(SqlError::new("42704", format!("trigger \"{}\" for table \"{table}\" does not exist", fold(name))));
+            return Err(SqlError::new(
+                sqlstate::UNDEFINED_OBJECT,
+                format!("trigger \"{}\" for table \"{table}\" does not exist", fold(name)),
+            ));
         }
         for was in chosen.into_iter().filter(|trigger| trigger.enabled != enabled) {
             // ALTER TABLE gives the table a new version itself.
@@ -201,18 +211,18 @@ impl StatementContext {
 }
 
 fn unsupported(message: &str) -> Result<(), SqlError> {
-    Err(SqlError::new("0A000", message))
+    Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message))
 }
 
 fn invalid(message: &str) -> Result<(), SqlError> {
-    Err(SqlError::new("42P17", message))
+    Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, message))
 }
 
 /// What tables and views can have.
 fn check_kind(create: &CreateTrigger, table: &str, is_view: bool) -> Result<(), SqlError> {
     let wrong = |detail: &str| {
         let kind = if is_view { "view" } else { "table" };
-        Err(SqlError::new("42809", format!("\"{table}\" is a {kind}")).with_detail(detail))
+        Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("\"{table}\" is a {kind}")).with_detail(detail))
     };
     let is_instead = create.timing == TriggerTiming::InsteadOf;
     if !is_view && is_instead {
@@ -243,7 +253,7 @@ fn check_transition_tables(create: &CreateTrigger, table: &str, is_view: bool) -
     }
     let TriggerEvents { insert, update, delete, truncate } = create.events;
     if is_view {
-        let error = SqlError::new("42809", format!("\"{table}\" is a view"));
+        let error = SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("\"{table}\" is a view"));
         return Err(error.with_detail("Triggers on views cannot have transition tables."));
     }
     if create.timing != TriggerTiming::After {
@@ -301,7 +311,7 @@ fn check_rows(create: &CreateTrigger, old: bool, new: bool) -> Result<(), SqlErr
 /// 42710.
 fn taken(name: &str, table: &ObjectName) -> SqlError {
     let table = split(table).map(|(_, name)| name).unwrap_or_default();
-    SqlError::new("42710", format!("trigger \"{name}\" for relation \"{table}\" already exists"))
+    SqlError::new(sqlstate::DUPLICATE_OBJECT, format!("trigger \"{name}\" for relation \"{table}\" already exists"))
 }
 
 /// The conditions of a table's triggers follow a column to its new name.

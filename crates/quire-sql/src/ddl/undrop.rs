@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{ObjectName, Statement};
 use quire_client::PastPoint;
+use quire_error::sqlstate;
 use quire_functions::quoted;
 use quire_types::{Catalog, ConstraintKind, Event, Lsn, Rights, RightsTarget, TableDef, TableId};
 
@@ -30,7 +31,7 @@ impl StatementContext {
         let (then, now) = (all.catalog.of_database(self.cell.database()), transaction.catalog().clone());
         let table = then.tables.get(&drop.table).ok_or_else(|| SqlError::internal("a table was not there before its drop"))?;
         if then.views.values().any(|view| view.rows_in() == Some(table.id)) {
-            return Err(SqlError::new("42809", format!("\"{}\" was a materialized view", table.name)));
+            return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("\"{}\" was a materialized view", table.name)));
         }
         let schema = self.resolver(transaction, &[]).target_schema(Some(&schema_name(&then, table.schema)))?.id;
         self.require(RightsTarget::Schema(schema), Rights::CREATE, transaction)?;
@@ -59,7 +60,7 @@ impl StatementContext {
     }
 
     fn warn(&mut self, message: String) {
-        self.notice("WARNING", "01000", message);
+        self.notice("WARNING", sqlstate::WARNING, message);
     }
 
     /// The newest drop of a table with this name, in the first schema of the search path that had one.
@@ -69,7 +70,7 @@ impl StatementContext {
         let in_schema = |schema: &String| drops.iter().rfind(|drop| drop.dropped.as_ref().is_some_and(|dropped| dropped.schema == *schema));
         let found = schema.as_ref().map_or_else(|| self.search_path().iter().find_map(in_schema), in_schema);
         found.cloned().ok_or_else(|| {
-            SqlError::new("42P01", format!("no table \"{name}\" has been dropped within the history"))
+            SqlError::new(sqlstate::UNDEFINED_TABLE, format!("no table \"{name}\" has been dropped within the history"))
                 .with_hint("The view quire_history lists the dropped tables.")
         })
     }
@@ -107,7 +108,7 @@ impl StatementContext {
                 let definition = foreign_key_definition(&columns, key, &keys, &qualified(&parent));
                 let sql = format!("ALTER TABLE {} ADD CONSTRAINT {} {definition}", qualified(&table), quoted(&key.name));
                 let mut refusal = self.try_to_alter(&sql, transaction).await?;
-                if refusal.as_ref().is_some_and(|error| error.code == "23503") {
+                if refusal.as_ref().is_some_and(|error| error.code == sqlstate::FOREIGN_KEY_VIOLATION) {
                     self.warn(format!("rows violate foreign key \"{}\", so it is NOT VALID", key.name));
                     refusal = self.try_to_alter(&format!("{sql} NOT VALID"), transaction).await?;
                 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use datafusion::sql::sqlparser::ast::{
     AlterType, AlterTypeAddValue, AlterTypeAddValuePosition, AlterTypeOperation, Ident, ObjectName, UserDefinedTypeRepresentation,
 };
+use quire_error::sqlstate;
 use quire_types::{CatalogChange, RangeOver, Rights, RightsTarget, SqlType, TypeChange, TypeDef, TypeId, TypeKind};
 
 use crate::SqlError;
@@ -46,8 +47,11 @@ impl StatementContext {
         for label in &labels {
             let label = checked_label(label)?;
             if kept.contains(&label) {
-                return Err(SqlError::new("23505", "duplicate key value violates unique constraint \"pg_enum_typid_label_index\"")
-                    .with_detail(format!("The label \"{label}\" is there twice.")));
+                return Err(SqlError::new(
+                    sqlstate::UNIQUE_VIOLATION,
+                    "duplicate key value violates unique constraint \"pg_enum_typid_label_index\"",
+                )
+                .with_detail(format!("The label \"{label}\" is there twice.")));
             }
             kept.push(label);
         }
@@ -94,10 +98,10 @@ impl StatementContext {
                 let labels = labels_of(&mut now)?;
                 if labels.contains(&label) {
                     if add.if_not_exists {
-                        self.notice("NOTICE", "42710", format!("enum label \"{label}\" already exists, skipping"));
+                        self.notice("NOTICE", sqlstate::DUPLICATE_OBJECT, format!("enum label \"{label}\" already exists, skipping"));
                         return Ok(done);
                     }
-                    return Err(SqlError::new("42710", format!("enum label \"{label}\" already exists")));
+                    return Err(SqlError::new(sqlstate::DUPLICATE_OBJECT, format!("enum label \"{label}\" already exists")));
                 }
                 let at = place_of_new(labels, &add)?;
                 labels.insert(at, label);
@@ -107,7 +111,7 @@ impl StatementContext {
                 let labels = labels_of(&mut now)?;
                 let place = place_of(labels, &from)?;
                 if labels.contains(&to) {
-                    return Err(SqlError::new("42710", format!("enum label \"{to}\" already exists")));
+                    return Err(SqlError::new(sqlstate::DUPLICATE_OBJECT, format!("enum label \"{to}\" already exists")));
                 }
                 labels[place] = to.clone();
                 // Their rows keep the label in a text.
@@ -174,7 +178,7 @@ impl StatementContext {
         for name in names {
             let path = self.search_path();
             if if_exists && self.resolver(transaction, &path).find_type(name)?.is_none() {
-                self.notice("NOTICE", "00000", format!("type \"{}\" does not exist, skipping", split(name)?.1));
+                self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("type \"{}\" does not exist, skipping", split(name)?.1));
                 continue;
             }
             types.push(self.owned_type(name, transaction)?);
@@ -208,7 +212,7 @@ impl StatementContext {
         {
             let range = transaction.catalog().types.get(range).map(|range| format!("type {}", shown(transaction.catalog(), &path, range)));
             let range = range.unwrap_or_default();
-            return Err(SqlError::new("2BP01", format!("cannot drop {what} because {range} requires it"))
+            return Err(SqlError::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, format!("cannot drop {what} because {range} requires it"))
                 .with_hint(format!("You can drop {range} instead.")));
         }
         let mut dropped = self.drop_users_of(Used::Type(ty.id), &what, cascade, transaction).await?;
@@ -231,7 +235,7 @@ pub(super) fn check_type_name(transaction: &Transaction, schema: quire_types::Sc
     }
     let is_row = catalog.table_by_name(schema, name).is_some() || catalog.view_by_name(schema, name).is_some();
     match is_row || catalog.types.named(schema, name).is_some() {
-        true => Err(SqlError::new("42710", format!("type \"{name}\" already exists"))),
+        true => Err(SqlError::new(sqlstate::DUPLICATE_OBJECT, format!("type \"{name}\" already exists"))),
         false => Ok(()),
     }
 }
@@ -242,7 +246,7 @@ fn checked_label(label: &Ident) -> Result<String, SqlError> {
         return Err(SqlError::syntax(format!("syntax error at or near \"{label}\"")).at_span(label.span));
     }
     if label.value.is_empty() || label.value.len() > LABEL_BYTES_MAX {
-        return Err(SqlError::new("42602", format!("invalid enum label \"{}\"", label.value))
+        return Err(SqlError::new(sqlstate::INVALID_NAME, format!("invalid enum label \"{}\"", label.value))
             .with_detail(format!("Labels must be {LABEL_BYTES_MAX} bytes or less.")));
     }
     Ok(label.value.clone())
@@ -252,14 +256,14 @@ fn labels_of(ty: &mut TypeDef) -> Result<&mut Vec<String>, SqlError> {
     match &mut ty.kind {
         TypeKind::Enum(labels) => Ok(labels),
         TypeKind::Domain(_) | TypeKind::Composite(_) | TypeKind::Range(_) | TypeKind::Multirange(_) => {
-            Err(SqlError::new("42809", format!("{} is not an enum", ty.name)))
+            Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("{} is not an enum", ty.name)))
         }
     }
 }
 
 fn place_of(labels: &[String], label: &str) -> Result<usize, SqlError> {
     let place = labels.iter().position(|known| known == label);
-    place.ok_or_else(|| SqlError::new("22023", format!("\"{label}\" is not an existing enum label")))
+    place.ok_or_else(|| SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("\"{label}\" is not an existing enum label")))
 }
 
 /// BEFORE and AFTER; at the end when nothing is said.

@@ -8,6 +8,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 use quire_binder::updatable::base_relation;
 use quire_binder::{deparse, stored};
+use quire_error::sqlstate;
 use quire_types::{CatalogChange, Rights, RightsTarget, TriggerChange, ViewCheck, ViewDef, ViewOptions};
 
 use crate::SqlError;
@@ -60,17 +61,20 @@ fn set(options: &mut ViewOptions, name: &Ident, value: Option<&str>) -> Result<(
                 Some("cascaded") => Some(ViewCheck::Cascaded),
                 other => {
                     let message = format!("invalid value for enum option \"check_option\": {}", other.unwrap_or("true"));
-                    return Err(SqlError::new("22023", message).with_detail("Valid values are \"local\" and \"cascaded\"."));
+                    return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message)
+                        .with_detail("Valid values are \"local\" and \"cascaded\"."));
                 }
             };
             return Ok(());
         }
-        other => return Err(SqlError::new("22023", format!("unrecognized parameter \"{other}\""))),
+        other => return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("unrecognized parameter \"{other}\""))),
     };
     *switch = match value.map(str::to_lowercase).as_deref() {
         None | Some("true" | "on" | "yes" | "1" | "t" | "y") => true,
         Some("false" | "off" | "no" | "0" | "f" | "n") => false,
-        Some(other) => return Err(SqlError::new("22023", format!("invalid value for boolean option \"{folded}\": {other}"))),
+        Some(other) => {
+            return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("invalid value for boolean option \"{folded}\": {other}")));
+        }
     };
     Ok(())
 }
@@ -90,9 +94,10 @@ pub(crate) fn check_options(view: &ViewDef, cell: &ScopeCell) -> Result<(), SqlE
     if view.options.check.is_none() {
         return Ok(());
     }
-    base_relation(&query)
-        .map(drop)
-        .map_err(|why| SqlError::new("0A000", "WITH CHECK OPTION is supported only on automatically updatable views").with_hint(why))
+    base_relation(&query).map(drop).map_err(|why| {
+        SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "WITH CHECK OPTION is supported only on automatically updatable views")
+            .with_hint(why)
+    })
 }
 
 impl StatementContext {
@@ -111,7 +116,7 @@ impl StatementContext {
             Some(_) => return Err(not_a(if alter.is_materialized { "a materialized view" } else { "a view" }, &alter.view)),
             None if alter.if_exists => {
                 let name = split(&alter.view)?.1;
-                self.notice("NOTICE", "00000", format!("relation \"{name}\" does not exist, skipping"));
+                self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("relation \"{name}\" does not exist, skipping"));
             }
             None => return Err(resolver.missing(&alter.view)),
         }
@@ -163,9 +168,9 @@ impl StatementContext {
 /// The query that a view has says its columns' names.
 fn rename_column(cell: &ScopeCell, view: &mut ViewDef, column: &str, to: &str) -> Result<(), SqlError> {
     let place = view.columns.iter().position(|(name, _)| name == column);
-    let place = place.ok_or_else(|| SqlError::new("42703", format!("column \"{column}\" does not exist")))?;
+    let place = place.ok_or_else(|| SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column \"{column}\" does not exist")))?;
     if view.columns.iter().any(|(name, _)| name == to) {
-        return Err(SqlError::new("42701", format!("column \"{to}\" of relation \"{}\" already exists", view.name)));
+        return Err(SqlError::new(sqlstate::DUPLICATE_COLUMN, format!("column \"{to}\" of relation \"{}\" already exists", view.name)));
     }
     let env = SessionEnvironment::new(cell);
     let (query, _) = stored::view(&env, view)?;
