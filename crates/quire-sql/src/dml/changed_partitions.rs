@@ -15,6 +15,7 @@ use datafusion::logical_expr::LogicalPlan;
 use quire_binder::Type;
 use quire_binder::tree::walk::replacing;
 use quire_binder::tree::{Action, Change, Column, Defined, Id, MergeClause, Relation, Source};
+use quire_error::sqlstate;
 use quire_types::{Catalog, ColumnDef, TableDef, TableId};
 use quire_walk::PlanWalk;
 
@@ -283,7 +284,7 @@ fn of_part(whole: &Change, part: &Arc<TableDef>, catalog: &Catalog) -> Result<Ar
             None => conflict.partition_arbiters.iter().find(|(id, _)| *id == part.id).map(|(_, arbiter)| *arbiter),
         };
         let message = "there is no unique or exclusion constraint matching the ON CONFLICT specification";
-        conflict.arbiter = Some(own.ok_or_else(|| SqlError::new("42P10", message))?);
+        conflict.arbiter = Some(own.ok_or_else(|| SqlError::new(sqlstate::INVALID_COLUMN_REFERENCE, message))?);
     }
     Ok(Arc::new(change))
 }

@@ -10,6 +10,7 @@ use datafusion::sql::sqlparser::ast::{Expr, Ident, Statement};
 use futures::stream::{self, StreamExt};
 use quire_binder::updatable::{as_table, has_instead};
 use quire_binder::{Binder, Clause, Options};
+use quire_error::sqlstate;
 use quire_types::{PolicyCommand, TableDef};
 
 use crate::SqlError;
@@ -33,7 +34,7 @@ impl StatementContext {
     /// What a COPY says of its data.
     pub(crate) fn copy_options(&self, copy: &CopyStatement) -> Result<CopyOptions, SqlError> {
         if !copy.is_clients {
-            let error = SqlError::new("0A000", "COPY from or to a file or program of the server is not supported");
+            let error = SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "COPY from or to a file or program of the server is not supported");
             return Err(error.with_hint("Use COPY FROM STDIN or TO STDOUT; psql's \\copy command does so for a file of the client."));
         }
         let mut options = options(&copy.options)?;
@@ -47,7 +48,7 @@ impl StatementContext {
             options.encoding = Some(client.name().to_string());
         }
         if !copy.is_from && options.header == Header::Match {
-            return Err(SqlError::new("0A000", "cannot use \"match\" with HEADER in COPY TO"));
+            return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "cannot use \"match\" with HEADER in COPY TO"));
         }
         Ok(options)
     }
@@ -61,14 +62,13 @@ impl StatementContext {
             Some(view) if has_instead(view.id, PolicyCommand::Insert, transaction.catalog()) => Arc::new(as_table(&view)),
             Some(view) => {
                 let hint = "To enable copying to a view, provide an INSTEAD OF INSERT trigger.";
-                return Err(SqlError::new("42809", format!("cannot copy to view \"{}\"", view.name)).with_hint(hint));
+                return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("cannot copy to view \"{}\"", view.name)).with_hint(hint));
             }
             None => resolver.table(name)?,
         };
         if self.cell.is_restricted(&table) {
-            return Err(
-                SqlError::new("0A000", "COPY FROM not supported with row-level security").with_hint("Use INSERT statements instead.")
-            );
+            return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "COPY FROM not supported with row-level security")
+                .with_hint("Use INSERT statements instead."));
         }
         let targets = copy_columns(&table, columns)?;
         let binary = options.format.is_binary();
@@ -112,9 +112,9 @@ impl StatementContext {
                     Statement::Query(_) | Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => {
                         Ok(statement.as_ref().clone())
                     }
-                    Statement::Merge(_) => Err(SqlError::new("0A000", "MERGE not supported in COPY")),
-                    Statement::CreateTable(_) => Err(SqlError::new("0A000", "COPY (SELECT INTO) is not supported")),
-                    _ => Err(SqlError::new("0A000", "COPY query must not be a utility command")),
+                    Statement::Merge(_) => Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "MERGE not supported in COPY")),
+                    Statement::CreateTable(_) => Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "COPY (SELECT INTO) is not supported")),
+                    _ => Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "COPY query must not be a utility command")),
                 };
             }
             Copied::Table { name, columns } => (name, columns),
@@ -122,12 +122,12 @@ impl StatementContext {
         let path = self.search_path();
         let resolver = self.resolver(transaction, &path);
         if resolver.find_view(name)?.is_some() {
-            let error = SqlError::new("42809", format!("cannot copy from view \"{}\"", split(name)?.1));
+            let error = SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("cannot copy from view \"{}\"", split(name)?.1));
             return Err(error.with_hint("Try the COPY (SELECT ...) TO variant."));
         }
         let table = resolver.table(name)?;
         if table.is_partitioned() {
-            return Err(SqlError::new("42809", format!("cannot copy from partitioned table \"{}\"", table.name))
+            return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("cannot copy from partitioned table \"{}\"", table.name))
                 .with_hint("Try the COPY (SELECT ...) TO variant."));
         }
         let quoted = |name: &String| format!("\"{}\"", name.replace('"', "\"\""));
@@ -198,15 +198,16 @@ fn copy_columns(table: &TableDef, columns: &[Ident]) -> Result<Vec<usize>, SqlEr
     }
     let mut positions = vec![];
     for name in columns.iter().map(fold) {
-        let missing = || SqlError::new("42703", format!("column \"{name}\" of relation \"{}\" does not exist", table.name));
+        let missing =
+            || SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column \"{name}\" of relation \"{}\" does not exist", table.name));
         let position = table.column_index(&name).ok_or_else(missing)?;
         if positions.contains(&position) {
-            return Err(SqlError::new("42701", format!("column \"{name}\" specified more than once")));
+            return Err(SqlError::new(sqlstate::DUPLICATE_COLUMN, format!("column \"{name}\" specified more than once")));
         }
         positions.push(position);
     }
     match positions.iter().map(|&position| &table.columns[position]).find(|column| stored_expression(column).is_some()) {
-        Some(column) => Err(SqlError::new("42P10", format!("column \"{}\" is a generated column", column.name))
+        Some(column) => Err(SqlError::new(sqlstate::INVALID_COLUMN_REFERENCE, format!("column \"{}\" is a generated column", column.name))
             .with_detail("Generated columns cannot be used in COPY.")),
         None => Ok(positions),
     }
@@ -219,7 +220,7 @@ fn format_of(name: &str) -> Result<CopyFormat, SqlError> {
         "binary" => Ok(CopyFormat::Binary),
         "json" | "jsonl" => Ok(CopyFormat::Json),
         "parquet" => Ok(CopyFormat::Parquet),
-        other => Err(SqlError::new("22023", format!("COPY format \"{other}\" not recognized"))),
+        other => Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("COPY format \"{other}\" not recognized"))),
     }
 }
 
@@ -268,7 +269,7 @@ impl CopyOption {
         let mut characters = text.chars();
         match (characters.next(), characters.next()) {
             (Some(character), None) => Ok(character),
-            _ => Err(SqlError::new("0A000", format!("COPY {} must be a single one-byte character", self.name))),
+            _ => Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("COPY {} must be a single one-byte character", self.name))),
         }
     }
 
@@ -301,7 +302,10 @@ impl CopyOption {
         match &self.value {
             CopyValue::List(columns) => Ok(columns.clone()),
             CopyValue::All if self.name == "force_quote" => Ok(vec!["*".into()]),
-            _ => Err(SqlError::new("22023", format!("argument to option \"{}\" must be a list of column names", self.name))),
+            _ => Err(SqlError::new(
+                sqlstate::INVALID_PARAMETER_VALUE,
+                format!("argument to option \"{}\" must be a list of column names", self.name),
+            )),
         }
     }
 }

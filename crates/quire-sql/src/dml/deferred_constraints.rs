@@ -12,6 +12,7 @@ use arrow::compute::{concat_batches, filter_record_batch};
 use arrow::record_batch::RecordBatch;
 use datafusion::sql::sqlparser::ast::ObjectName;
 use quire_client::{IfLocked, WantedLock};
+use quire_error::sqlstate;
 use quire_types::{Catalog, ConstraintKind, Deferrable, LockMode, TableDef};
 
 use crate::SqlError;
@@ -118,7 +119,9 @@ impl StatementContext {
     /// Before a table's definition changes, nothing of it may wait: keys have the types of its columns. 55006; but for a unique key only when
     /// two rows have the same now, as Postgres waits for no other.
     pub(crate) async fn check_settled(&mut self, table: &Arc<TableDef>, transaction: &mut Transaction) -> Result<(), SqlError> {
-        let pending = || SqlError::new("55006", format!("cannot ALTER TABLE \"{}\" because it has pending trigger events", table.name));
+        let pending = || {
+            SqlError::new(sqlstate::OBJECT_IN_USE, format!("cannot ALTER TABLE \"{}\" because it has pending trigger events", table.name))
+        };
         if transaction.deferred.will_fire_on(table.id) {
             return Err(pending());
         }
@@ -129,7 +132,7 @@ impl StatementContext {
                 return Err(pending());
             }
             match self.check_distinct(table, &constraint.name, &waiting.added, transaction).await {
-                Err(error) if error.code == "23505" => return Err(pending()),
+                Err(error) if error.code == sqlstate::UNIQUE_VIOLATION => return Err(pending()),
                 checked => checked?,
             }
         }
@@ -198,7 +201,7 @@ fn constraints_named(catalog: &Catalog, path: &[String], name: &ObjectName) -> R
         Some(schema) => vec![schema],
         None => catalog.schemas.get(&TEMP_SCHEMA).map(|temp| temp.name.clone()).into_iter().chain(path.iter().cloned()).collect(),
     };
-    let not_deferrable = || SqlError::new("42809", format!("constraint \"{name}\" is not deferrable"));
+    let not_deferrable = || SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("constraint \"{name}\" is not deferrable"));
     for schema in schemas.iter().filter_map(|schema| catalog.schema_by_name(schema)) {
         let mut found = vec![];
         for table in catalog.tables.values().filter(|table| table.schema == schema.id) {
@@ -222,5 +225,5 @@ fn constraints_named(catalog: &Catalog, path: &[String], name: &ObjectName) -> R
             return Ok(found);
         }
     }
-    Err(SqlError::new("42704", format!("constraint \"{name}\" does not exist")))
+    Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("constraint \"{name}\" does not exist")))
 }

@@ -3,6 +3,7 @@
 //! A key is shown to a role that may select all of its columns. A failing row shows the columns that the role may select, and those to
 //! which the statement gave values. Where policies apply to the role, no value is shown.
 
+use quire_error::sqlstate;
 use quire_functions::RowValues;
 use quire_types::{Catalog, ColumnDef, ColumnId, ConstraintKind, KeyPart, Need, Rights, RightsTarget, RoleId, TableDef, TableId};
 
@@ -86,10 +87,10 @@ impl Reader<'_> {
         let is_new_constraint = error.message.starts_with("could not create");
         match (error.code, is_new_constraint) {
             // `Key (id)=(1) is still referenced from table "t".`
-            ("23503", _) => detail.rfind(") is ").map(|at| format!("Key{}", &detail[at + 1..])),
-            ("23505", true) => Some("Duplicate keys exist.".into()),
-            ("23P01", true) => Some("Key conflicts exist.".into()),
-            ("23P01", false) => Some("Key conflicts with existing key.".into()),
+            (sqlstate::FOREIGN_KEY_VIOLATION, _) => detail.rfind(") is ").map(|at| format!("Key{}", &detail[at + 1..])),
+            (sqlstate::UNIQUE_VIOLATION, true) => Some("Duplicate keys exist.".into()),
+            (sqlstate::EXCLUSION_VIOLATION, true) => Some("Key conflicts exist.".into()),
+            (sqlstate::EXCLUSION_VIOLATION, false) => Some("Key conflicts with existing key.".into()),
             _ => None,
         }
     }

@@ -14,6 +14,7 @@ use futures::StreamExt;
 use quire_binder::tree::{Column, Distinct, Expr, ExprKind, HiddenColumn, Position, Query, Relation, Select, Test};
 use quire_binder::{Binder, BoundIndex, Type};
 use quire_client::WantedLock;
+use quire_error::sqlstate;
 use quire_types::{ColumnDef, ColumnId, ConstraintDef, IndexForm, IndexKey, KeyAssert, KeyPart, LockMode, LockName, SqlType, TableDef};
 use roaring::RoaringTreemap;
 
@@ -181,7 +182,7 @@ impl StatementContext {
                     format!("Key ({names})=({new}) conflicts with existing key ({names})=({old})."),
                 ),
             };
-            return Err(SqlError::new("23P01", message).with_detail(detail).on_table(table).on_constraint(name));
+            return Err(SqlError::new(sqlstate::EXCLUSION_VIOLATION, message).with_detail(detail).on_table(table).on_constraint(name));
         }
         Ok(())
     }
@@ -327,12 +328,12 @@ pub(crate) fn check_operators(table: &TableDef, form: &IndexForm) -> Result<(), 
     for (key, operator) in form.keys.iter().zip(&form.excluded) {
         let name = type_of(table, key).map(|ty| ty.name()).unwrap_or_default();
         if !COMMUTATIVE.contains(&operator.as_str()) {
-            return Err(SqlError::new("42809", format!("operator {operator}({name},{name}) is not commutative"))
+            return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("operator {operator}({name},{name}) is not commutative"))
                 .with_detail("Only commutative operators can be used in exclusion constraints."));
         }
         if operator != "=" && form.method.is_ordered() {
             return Err(SqlError::new(
-                "42809",
+                sqlstate::WRONG_OBJECT_TYPE,
                 format!("operator {operator}({name},{name}) is not a member of operator family \"{name}_ops\""),
             )
             .with_detail("The exclusion operator must be related to the index operator class for the constraint."));

@@ -13,6 +13,7 @@ use arrow::datatypes::{Field, Schema};
 use arrow::record_batch::RecordBatch;
 use futures::future::BoxFuture;
 use quire_client::IfLocked;
+use quire_error::sqlstate;
 use quire_types::{ColumnDef, ColumnId, ConstraintKind, LockMode, Lsn, ReferentialAction, RightsTarget, TableDef, TableId};
 
 use crate::dml::foreign_key_values::as_values_of;
@@ -263,7 +264,7 @@ impl StatementContext {
             format!("{} is still referenced from table \"{}\".", key_text(table, referenced, &row, &self.statement_home())?, child.name);
         let message =
             format!("update or delete on table \"{}\" violates foreign key constraint \"{name}\" on table \"{}\"", table.name, child.name);
-        Err(SqlError::new("23503", message).with_detail(detail).on_table(&child).on_constraint(name))
+        Err(SqlError::new(sqlstate::FOREIGN_KEY_VIOLATION, message).with_detail(detail).on_table(&child).on_constraint(name))
     }
 
     /// Locks a row that references the key FOR KEY SHARE, as PostgreSQL does before it reports the row: another transaction may be deleting

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use quire_client::{IfLocked, View, WantedLock};
+use quire_error::sqlstate;
 use quire_scan::OWN_SEGMENT_ROWS;
 use quire_types::{LockMode, LockName, Outcome, RowId};
 
@@ -212,7 +213,7 @@ impl StatementContext {
         let has_misread = scope.reads_of(table.id).is_some_and(|reads| reads.has_read())
             && duplicate(value, &mut value.key.cursor(&scope.view, transaction.own().get(&table.id), None).await?).await?.is_none();
         match Box::pin(self.check_distinct(table, &value.key.key().name, &[value.to_batch()?], transaction)).await {
-            Err(error) if has_misread && error.code == "23505" => {
+            Err(error) if has_misread && error.code == sqlstate::UNIQUE_VIOLATION => {
                 Err(outcome_error(&Outcome::ReadConflict { table: table.id }, |_| Some(table.clone())))
             }
             checked => checked,

@@ -8,6 +8,7 @@ use arrow::array::{Array, BooleanArray};
 use arrow::compute::{concat_batches, filter_record_batch};
 use arrow::record_batch::RecordBatch;
 use arrow::row::{RowConverter, SortField};
+use quire_error::sqlstate;
 use quire_types::{ColumnId, ConstraintDef, ConstraintKind, TableDef};
 
 use crate::SqlError;
@@ -190,7 +191,7 @@ pub(crate) const MIXED: &str = "MATCH FULL does not allow mixing of null and non
 /// 23503 for rows of a table.
 pub(crate) fn foreign_key_violated(table: &TableDef, constraint: &str) -> SqlError {
     let message = format!("insert or update on table \"{}\" violates foreign key constraint \"{constraint}\"", table.name);
-    SqlError::new("23503", message).on_table(table).on_constraint(constraint)
+    SqlError::new(sqlstate::FOREIGN_KEY_VIOLATION, message).on_table(table).on_constraint(constraint)
 }
 
 /// Keys that were there before a statement, each once.

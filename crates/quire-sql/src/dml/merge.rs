@@ -8,6 +8,7 @@ use arrow::datatypes::Int64Type;
 use arrow::record_batch::RecordBatch;
 use futures::StreamExt;
 use quire_binder::tree::{Action, Change, CheckKind, MergeAction, MergeClause};
+use quire_error::sqlstate;
 use quire_types::TableDef;
 
 use crate::SqlError;
@@ -175,6 +176,6 @@ struct Merging {
 }
 
 pub(super) fn merged_twice() -> SqlError {
-    SqlError::new("21000", "MERGE command cannot affect row a second time")
+    SqlError::new(sqlstate::CARDINALITY_VIOLATION, "MERGE command cannot affect row a second time")
         .with_hint("Ensure that not more than one source row matches any one target row.")
 }

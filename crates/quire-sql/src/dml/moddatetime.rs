@@ -2,6 +2,7 @@
 
 use arrow::array::{RecordBatch, UInt32Array};
 use arrow::compute::take;
+use quire_error::sqlstate;
 use quire_types::{SqlType, TableDef, TriggerDef, TriggerTiming};
 
 use crate::values::TimeContext;
@@ -15,7 +16,7 @@ pub(super) fn stamped(
     home: &TimeContext<'_>,
 ) -> Result<RecordBatch, SqlError> {
     // PostgreSQL reports these as internal errors.
-    let misused = |why: &str| Err(SqlError::new("39P01", format!("moddatetime: {why}")));
+    let misused = |why: &str| Err(SqlError::new(sqlstate::TRIGGER_PROTOCOL_VIOLATED, format!("moddatetime: {why}")));
     let (new, name) = match (old, new, trigger.arguments.as_slice()) {
         _ if !trigger.for_each_row => return misused("must be fired for row"),
         _ if trigger.timing != TriggerTiming::Before => return misused("must be fired before event"),
@@ -24,11 +25,15 @@ pub(super) fn stamped(
         (_, Some(new), [name]) => (new, name),
         _ => return misused("a single argument was expected"),
     };
-    let place =
-        table.column_index(name).ok_or_else(|| SqlError::new("09000", format!("\"{}\" has no attribute \"{name}\"", table.name)))?;
+    let place = table
+        .column_index(name)
+        .ok_or_else(|| SqlError::new(sqlstate::TRIGGERED_ACTION_EXCEPTION, format!("\"{}\" has no attribute \"{name}\"", table.name)))?;
     let ty = table.columns[place].ty;
     if !matches!(ty, SqlType::Timestamp | SqlType::Timestamptz) {
-        return Err(SqlError::new("09000", format!("attribute \"{name}\" of \"{}\" must be type TIMESTAMP or TIMESTAMPTZ", table.name)));
+        return Err(SqlError::new(
+            sqlstate::TRIGGERED_ACTION_EXCEPTION,
+            format!("attribute \"{name}\" of \"{}\" must be type TIMESTAMP or TIMESTAMPTZ", table.name),
+        ));
     }
     let (now, mut columns) = (values::parse_text(ty, "now", home)?, new.columns().to_vec());
     let internal = |error: arrow::error::ArrowError| SqlError::internal(error.to_string());

@@ -13,6 +13,7 @@ use arrow::array::{AsArray, BooleanArray};
 use arrow::compute::{concat_batches, filter_record_batch};
 use arrow::record_batch::RecordBatch;
 use quire_binder::tree::{Action, Change, CheckKind};
+use quire_error::sqlstate;
 use quire_types::{Deferrable, LockMode, Lsn, TableDef};
 use roaring::RoaringTreemap;
 
@@ -54,7 +55,8 @@ struct LateDuplicates {
 
 impl LateDuplicates {
     fn explain(&self, error: SqlError, transaction: &Transaction) -> SqlError {
-        let is_of_arbiter = error.code == "23505" && self.keys.iter().any(|key| error.object.constraint.as_deref() == Some(key.as_str()));
+        let is_of_arbiter = error.code == sqlstate::UNIQUE_VIOLATION
+            && self.keys.iter().any(|key| error.object.constraint.as_deref() == Some(key.as_str()));
         let has_newer_view = self.looked_at.is_some_and(|lsn| transaction.locks().newest(lsn).is_some());
         if is_of_arbiter && has_newer_view { concurrent("update") } else { error }
     }
@@ -369,7 +371,7 @@ fn check_immediate(table: &TableDef, ordinal: usize) -> Result<(), SqlError> {
         return Ok(());
     }
     let message = "ON CONFLICT does not support deferrable unique constraints/exclusion constraints as arbiters";
-    Err(SqlError::new("55000", message).on_table(table).on_constraint(&constraint.name))
+    Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message).on_table(table).on_constraint(&constraint.name))
 }
 
 /// Takes the rows that a batch of [`StatementContext::meet`] found and WHERE accepts: the numbers of the new rows, and the changes.
@@ -402,6 +404,6 @@ fn change_met(
 }
 
 pub(super) fn twice() -> SqlError {
-    SqlError::new("21000", "ON CONFLICT DO UPDATE command cannot affect row a second time")
+    SqlError::new(sqlstate::CARDINALITY_VIOLATION, "ON CONFLICT DO UPDATE command cannot affect row a second time")
         .with_hint("Ensure that no rows proposed for insertion within the same command have duplicate constrained values.")
 }

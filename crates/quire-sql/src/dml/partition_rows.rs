@@ -7,6 +7,7 @@ use arrow::compute::{cast, take_record_batch};
 use arrow::record_batch::RecordBatch;
 use datafusion::physical_expr::PhysicalExpr;
 use quire_binder::Clause;
+use quire_error::sqlstate;
 use quire_functions::quoted;
 use quire_types::{Catalog, KeyPart, SqlType, TableDef, TableId};
 
@@ -156,5 +157,7 @@ fn no_partition(table: &TableDef, keys: &[ArrayRef], row: usize, home: &TimeCont
         });
     }
     let detail = format!("Partition key of the failing row contains ({}) = ({}).", names.join(", "), shown.join(", "));
-    SqlError::new("23514", format!("no partition of relation \"{}\" found for row", table.name)).with_detail(detail).on_table(table)
+    SqlError::new(sqlstate::CHECK_VIOLATION, format!("no partition of relation \"{}\" found for row", table.name))
+        .with_detail(detail)
+        .on_table(table)
 }

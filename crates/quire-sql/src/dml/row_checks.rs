@@ -5,6 +5,7 @@ use arrow::datatypes::Int64Type;
 use arrow::record_batch::RecordBatch;
 use quire_binder::Type;
 use quire_binder::tree::{Change, CheckKind, Expr, HiddenColumn, Query, RowCheck};
+use quire_error::sqlstate;
 use quire_types::TableDef;
 
 use crate::SqlError;
@@ -33,11 +34,17 @@ impl StatementContext {
             CheckKind::Conflicting => ("new", " (USING expression)"),
             CheckKind::MergeUpdate | CheckKind::MergeDelete => ("target", " (USING expression)"),
             CheckKind::View => {
-                return SqlError::new("44000", format!("new row violates check option for view \"{}\"", check.relation))
-                    .with_failing_row(table.id, failing_row(table, rows, row, &self.statement_home()));
+                return SqlError::new(
+                    sqlstate::WITH_CHECK_OPTION_VIOLATION,
+                    format!("new row violates check option for view \"{}\"", check.relation),
+                )
+                .with_failing_row(table.id, failing_row(table, rows, row, &self.statement_home()));
             }
         };
-        SqlError::new("42501", format!("{which} row violates row-level security policy{name}{using} for table \"{}\"", check.relation))
+        SqlError::new(
+            sqlstate::INSUFFICIENT_PRIVILEGE,
+            format!("{which} row violates row-level security policy{name}{using} for table \"{}\"", check.relation),
+        )
     }
 
     /// The first row of which a condition is not true.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use quire_binder::tree::CheckKind;
 use quire_client::{View, WantedLock};
+use quire_error::sqlstate;
 use quire_kit::cancel;
 use quire_scan::{OWN_BATCH_ROWS, OWN_SEGMENT_ROWS, OwnRows};
 use quire_types::{LockMode, LockName, RowId};
@@ -147,7 +148,7 @@ impl<'a> Run<'a> {
                     let mode = self.update_mode(update);
                     let is_unchanged = self.plan.lock_rows(&[(met.id, &met.values)], mode, &found_in, self.cx, self.transaction).await;
                     // A key that the row's holder has given up is free, also for a transaction with one snapshot.
-                    if scope.is_repeatable && is_unchanged.as_ref().is_err_and(|error| error.code == "40001") {
+                    if scope.is_repeatable && is_unchanged.as_ref().is_err_and(|error| error.code == sqlstate::SERIALIZATION_FAILURE) {
                         let newest = scope.newest_rows(def.id)?;
                         if self.look_up(upsert, row, &newest).await?.is_none() {
                             continue;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use arrow::array::BooleanArray;
 use arrow::compute::{and, not};
 use arrow::record_batch::RecordBatch;
+use quire_error::sqlstate;
 use quire_kit::cancel;
 
 use quire_types::{ConstraintDef, Deferrable, LockMode, TableDef};
@@ -383,10 +384,16 @@ fn replace_true(mask: &BooleanArray, values: &BooleanArray, other: bool) -> Bool
 }
 
 pub(super) fn modified_by_trigger(verb: &str) -> SqlError {
-    SqlError::new("27000", format!("tuple to be {verb} was already modified by an operation triggered by the current command"))
-        .with_hint("Consider using an AFTER trigger instead of a BEFORE trigger to propagate changes to other rows.")
+    SqlError::new(
+        sqlstate::TRIGGERED_DATA_CHANGE_VIOLATION,
+        format!("tuple to be {verb} was already modified by an operation triggered by the current command"),
+    )
+    .with_hint("Consider using an AFTER trigger instead of a BEFORE trigger to propagate changes to other rows.")
 }
 
 pub(super) fn in_use(command: &str, table: &TableDef) -> SqlError {
-    SqlError::new("55006", format!("cannot {command} \"{}\" because it is being used by active queries in this session", table.name))
+    SqlError::new(
+        sqlstate::OBJECT_IN_USE,
+        format!("cannot {command} \"{}\" because it is being used by active queries in this session", table.name),
+    )
 }

@@ -9,6 +9,7 @@ use arrow::datatypes::SchemaRef;
 use arrow::record_batch::RecordBatch;
 use datafusion::physical_expr::PhysicalExpr;
 use quire_client::StorageClient;
+use quire_error::sqlstate;
 use quire_kit::task;
 use quire_types::{ColumnDef, ConstraintDef, LockMode, Lsn, Outcome, RowId, SEGMENT_ROWS, SegmentMeta, TableDef, TableView, bytes_of_rows};
 use roaring::RoaringTreemap;
@@ -470,7 +471,10 @@ fn check_constraints(target: &WriteTarget, rows: &RecordBatch) -> Result<(), Sql
     for check in &target.checks.constraints {
         let result = check.expr.evaluate(rows).and_then(|v| v.into_array(rows.num_rows())).map_err(datafusion_error)?;
         let Some(result) = result.as_boolean_opt() else {
-            return Err(SqlError::new("42804", format!("argument of CHECK must be type boolean: constraint \"{}\"", check.name)));
+            return Err(SqlError::new(
+                sqlstate::DATATYPE_MISMATCH,
+                format!("argument of CHECK must be type boolean: constraint \"{}\"", check.name),
+            ));
         };
         if let Some(row) = (0..result.len()).find(|&i| result.is_valid(i) && !result.value(i)) {
             let table = &target.table;
@@ -489,9 +493,12 @@ pub(super) fn check_places(
 ) -> Result<(), SqlError> {
     for place in places {
         if let Some(row) = place.fits(rows)?.iter().position(|fits| fits != Some(true)) {
-            return Err(SqlError::new("23514", format!("new row for relation \"{}\" violates partition constraint", table.name))
-                .with_failing_row(table.id, failing_row(table, rows, row, &home()))
-                .on_table(table));
+            return Err(SqlError::new(
+                sqlstate::CHECK_VIOLATION,
+                format!("new row for relation \"{}\" violates partition constraint", table.name),
+            )
+            .with_failing_row(table.id, failing_row(table, rows, row, &home()))
+            .on_table(table));
         }
     }
     Ok(())
@@ -499,12 +506,12 @@ pub(super) fn check_places(
 
 pub(super) fn null_violated(table: &TableDef, column: &ColumnDef, row: Vec<String>) -> SqlError {
     let message = format!("null value in column \"{}\" of relation \"{}\" violates not-null constraint", column.name, table.name);
-    SqlError::new("23502", message).with_failing_row(table.id, row).on_table(table).on_column(&column.name)
+    SqlError::new(sqlstate::NOT_NULL_VIOLATION, message).with_failing_row(table.id, row).on_table(table).on_column(&column.name)
 }
 
 pub(super) fn check_violated(table: &TableDef, check: &str, row: Vec<String>) -> SqlError {
     let message = format!("new row for relation \"{}\" violates check constraint \"{check}\"", table.name);
-    SqlError::new("23514", message).with_failing_row(table.id, row).on_table(table).on_constraint(check)
+    SqlError::new(sqlstate::CHECK_VIOLATION, message).with_failing_row(table.id, row).on_table(table).on_constraint(check)
 }
 
 /// A row's values as text, by column.

@@ -12,6 +12,7 @@ use arrow::compute::{concat_batches, filter_record_batch, prep_null_mask_filter}
 use arrow::record_batch::RecordBatch;
 use quire_binder::Type;
 use quire_binder::tree::{Expr, Position};
+use quire_error::sqlstate;
 use quire_types::{Catalog, ColumnId, SqlType, TableDef, TriggerDef, TriggerEnabled, TriggerEvents, TriggerTiming};
 
 use crate::SqlError;
@@ -409,11 +410,11 @@ impl StatementContext {
         // The column that is made, the configuration, and the columns that it is made of.
         let [target, configuration, sources @ ..] = trigger.arguments.as_slice() else {
             let message = "tsvector_update_trigger: arguments must be tsvector_field, ts_config, text_field1, ...)";
-            return Err(SqlError::new("39P01", message));
+            return Err(SqlError::new(sqlstate::TRIGGER_PROTOCOL_VIOLATED, message));
         };
         let position = |name: &String| {
             let found = table.column_index(name);
-            found.ok_or_else(|| SqlError::new("42703", format!("column \"{name}\" does not exist")))
+            found.ok_or_else(|| SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist")))
         };
         let target = position(target)?;
         let bind = || {

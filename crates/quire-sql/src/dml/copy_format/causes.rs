@@ -1,5 +1,6 @@
 //! Why data that people saved cannot be read, where the data itself tells: hints for errors.
 
+use quire_error::sqlstate;
 use quire_types::ColumnDef;
 
 use crate::dml::copy_format::options::Dialect;
@@ -46,7 +47,7 @@ impl Clues<'_> {
 
     /// What may have caused an error in the line at the front of `data`.
     pub(super) fn hint(&self, error: &ValueError, line: &[u8], data: &[u8]) -> Option<String> {
-        if error.code == "22021" {
+        if error.code == sqlstate::CHARACTER_NOT_IN_REPERTOIRE {
             // An escape may have made it, too.
             let is_other = std::str::from_utf8(line).is_err();
             return is_other.then(|| "If it is written in another encoding, name that, as in ENCODING 'WIN1252'.".into());

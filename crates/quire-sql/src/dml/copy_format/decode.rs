@@ -5,6 +5,7 @@ use std::sync::Arc;
 use arrow::array::ArrayRef;
 use arrow::datatypes::{Schema, SchemaRef};
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
+use quire_error::sqlstate;
 use quire_types::ColumnDef;
 
 use crate::SqlError;
@@ -129,7 +130,8 @@ impl CopyDecoder {
 
 /// 22P04 for a name in the data that no column has.
 pub(super) fn unknown_column(name: &str) -> ValueError {
-    let mut error = ValueError::new("22P04", format!("the data has a column \"{}\", which COPY does not expect", shorten(name)));
+    let mut error =
+        ValueError::new(sqlstate::BAD_COPY_FILE_FORMAT, format!("the data has a column \"{}\", which COPY does not expect", shorten(name)));
     error.hint = Some("List the columns to copy after the table's name: COPY then skips the others.".into());
     error
 }

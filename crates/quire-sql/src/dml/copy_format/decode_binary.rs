@@ -1,6 +1,7 @@
 //! Postgres' binary format to columns.
 
 use bytes::{Buf, BytesMut};
+use quire_error::sqlstate;
 
 use crate::dml::copy_format::decode::{Decoded, LINE_BYTES_MAX};
 use crate::dml::copy_format::options::CopyError;
@@ -32,7 +33,7 @@ enum Next {
 }
 
 fn bad(message: impl Into<String>) -> ValueError {
-    ValueError::new("22P04", message)
+    ValueError::new(sqlstate::BAD_COPY_FILE_FORMAT, message)
 }
 
 impl BinaryDecoder {

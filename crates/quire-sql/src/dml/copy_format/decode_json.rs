@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use quire_error::sqlstate;
 use quire_functions::functions::input_text;
 use quire_types::json::{Kind, kind, members, plain};
 use quire_types::{ColumnDef, SqlType};
@@ -41,7 +42,8 @@ impl JsonDecoder {
         for piece in text.split_inclusive(|byte| *byte == b'\n').chain(is_complete.then_some(&b"\n"[..])) {
             self.line.extend_from_slice(piece);
             if self.line.len() > LINE_BYTES_MAX {
-                return Err(rows.in_file(ValueError::new("54000", format!("a line is longer than {LINE_BYTES_MAX} bytes"))));
+                return Err(rows
+                    .in_file(ValueError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, format!("a line is longer than {LINE_BYTES_MAX} bytes"))));
             }
             if piece.ends_with(b"\n") {
                 rows.line += 1;
@@ -78,7 +80,7 @@ impl Keys {
     /// The JSON text of each column's value.
     fn values<'a>(&self, line: &'a str) -> Result<Vec<&'a str>, ValueError> {
         if kind(line) != Kind::Object || !line.ends_with('}') {
-            return Err(ValueError::new("22P04", "each line must be one whole JSON object"));
+            return Err(ValueError::new(sqlstate::BAD_COPY_FILE_FORMAT, "each line must be one whole JSON object"));
         }
         normalize_text(SqlType::Json, line)?;
         let mut values = vec![None; self.positions.len()];
@@ -86,7 +88,7 @@ impl Keys {
             let key = plain(key);
             match self.positions.get(key.as_ref()).or_else(|| self.positions.get(&key.to_lowercase())) {
                 Some(at) if values[*at].replace(value).is_some() => {
-                    return Err(ValueError::new("22P04", format!("the object has two values for \"{key}\"")));
+                    return Err(ValueError::new(sqlstate::BAD_COPY_FILE_FORMAT, format!("the object has two values for \"{key}\"")));
                 }
                 None if !self.skips_others => return Err(unknown_column(&key)),
                 _ => {}

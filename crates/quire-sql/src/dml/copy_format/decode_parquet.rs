@@ -6,6 +6,7 @@ use std::io::Write;
 use arrow::array::{Array, ArrayRef, RecordBatch, RecordBatchOptions, UInt32Array};
 use arrow::compute::take;
 use arrow::error::ArrowError;
+use quire_error::sqlstate;
 use quire_types::{ColumnDef, bytes_of, compact};
 
 use crate::SqlError;
@@ -27,7 +28,7 @@ pub(super) struct ParquetDecoder {
 }
 
 fn spool_error(error: std::io::Error) -> ValueError {
-    let code = if error.kind() == std::io::ErrorKind::StorageFull { "53100" } else { "58030" };
+    let code = if error.kind() == std::io::ErrorKind::StorageFull { sqlstate::DISK_FULL } else { sqlstate::IO_ERROR };
     ValueError::new(code, format!("could not write the Parquet data to a temporary file: {error}"))
 }
 
@@ -47,7 +48,10 @@ impl ParquetDecoder {
         }
         self.bytes += data.len() as u64;
         if self.bytes > FILE_BYTES_MAX {
-            return Err(ValueError::new("54000", format!("a Parquet file has at most {} GiB", FILE_BYTES_MAX >> 30)));
+            return Err(ValueError::new(
+                sqlstate::PROGRAM_LIMIT_EXCEEDED,
+                format!("a Parquet file has at most {} GiB", FILE_BYTES_MAX >> 30),
+            ));
         }
         self.file.write_all(data).map_err(spool_error)
     }
@@ -98,9 +102,11 @@ fn position(names: &[&String], wanted: &str) -> Result<usize, ValueError> {
     let mut found = (0..names.len()).filter(|at| if is_exact { names[*at] == wanted } else { names[*at].to_lowercase() == lower });
     match (found.next(), found.next()) {
         (Some(at), None) => Ok(at),
-        (Some(_), Some(_)) => Err(ValueError::new("42702", format!("the Parquet file has several columns \"{wanted}\""))),
+        (Some(_), Some(_)) => {
+            Err(ValueError::new(sqlstate::AMBIGUOUS_COLUMN, format!("the Parquet file has several columns \"{wanted}\"")))
+        }
         (None, _) => {
-            let mut error = ValueError::new("22P04", format!("the Parquet file has no column \"{wanted}\""));
+            let mut error = ValueError::new(sqlstate::BAD_COPY_FILE_FORMAT, format!("the Parquet file has no column \"{wanted}\""));
             error.hint = Some("List the columns to copy after the table's name: the others get their defaults.".into());
             Err(error)
         }

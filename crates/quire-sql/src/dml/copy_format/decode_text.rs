@@ -1,6 +1,7 @@
 //! The text formats, tab-separated and CSV, to columns.
 
 use bytes::{Buf, BytesMut};
+use quire_error::sqlstate;
 use quire_types::ColumnDef;
 
 use crate::SqlError;
@@ -93,7 +94,10 @@ impl Lines {
             return Err(self.explained(failure, rows));
         }
         if self.input.len() > LINE_BYTES_MAX {
-            return Err(rows.at_line(ValueError::new("54000", format!("a line is longer than {LINE_BYTES_MAX} bytes")), None));
+            return Err(rows.at_line(
+                ValueError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, format!("a line is longer than {LINE_BYTES_MAX} bytes")),
+                None,
+            ));
         }
         Ok(())
     }
@@ -157,7 +161,7 @@ impl Lines {
         let line = &data[..length];
         let split = fields(line, &self.dialect, &mut self.fields, &mut self.scratch);
         if let Err(message) = split {
-            return Err(rows.at_line(ValueError::new("22P04", message), Some(line)));
+            return Err(rows.at_line(ValueError::new(sqlstate::BAD_COPY_FILE_FORMAT, message), Some(line)));
         }
         let header = std::mem::replace(&mut self.header, Header::Absent);
         if header != Header::Absent {
@@ -170,7 +174,7 @@ impl Lines {
         }
         if self.is_misplaced_header(line, rows) {
             let message = format!("the names of the columns are in line {} of the data, not in its first", rows.line);
-            return Err(rows.at_line(ValueError::new("22P04", message), Some(line)));
+            return Err(rows.at_line(ValueError::new(sqlstate::BAD_COPY_FILE_FORMAT, message), Some(line)));
         }
         self.row(data, length, rows)
     }
@@ -192,7 +196,8 @@ impl Lines {
         let line = self.input[..].split(|byte| matches!(byte, b'\n' | b'\r')).next().unwrap_or_default();
         if line.contains(&0) {
             // Nothing else that is said of such a line would be of use.
-            error = rows.at_line(ValueError::new("22021", "invalid byte sequence for encoding \"UTF8\": 0x00"), None);
+            error = rows
+                .at_line(ValueError::new(sqlstate::CHARACTER_NOT_IN_REPERTOIRE, "invalid byte sequence for encoding \"UTF8\": 0x00"), None);
             error.error.hint = is_utf16(line).then(|| UNMARKED_UTF16.into());
         } else if error.error.hint.is_none() {
             error.error.hint = self.clues(rows).hint(&error.error, line, &self.input);
@@ -214,19 +219,19 @@ impl Lines {
                 Some(format!("column name mismatch in header line field {}: got {got}, expected \"{}\"", i + 1, column.name))
             })
         };
-        message.map_or(Ok(()), |message| Err(rows.at_line(ValueError::new("22P04", message), Some(line))))
+        message.map_or(Ok(()), |message| Err(rows.at_line(ValueError::new(sqlstate::BAD_COPY_FILE_FORMAT, message), Some(line))))
     }
 
     /// Appends a row.
     fn row(&self, data: &[u8], length: usize, rows: &mut Decoded) -> Result<(), CopyError> {
         let line = &data[..length];
         if self.fields.len() > rows.columns.len() {
-            return Err(rows.at_line(ValueError::new("22P04", "extra data after last expected column"), Some(line)));
+            return Err(rows.at_line(ValueError::new(sqlstate::BAD_COPY_FILE_FORMAT, "extra data after last expected column"), Some(line)));
         }
         for i in 0..rows.columns.len() {
             let Some(field) = self.fields.get(i) else {
                 let message = format!("missing data for column \"{}\"", rows.columns[i].name);
-                return Err(rows.at_line(ValueError::new("22P04", message), Some(line)));
+                return Err(rows.at_line(ValueError::new(sqlstate::BAD_COPY_FILE_FORMAT, message), Some(line)));
             };
             let value = match field {
                 Field::Null if self.force_not_null[i] => Some(&self.dialect.null[..]),
@@ -261,5 +266,5 @@ pub(super) fn invalid_utf8(bytes: &[u8]) -> ValueError {
         _ => 1,
     };
     let shown: Vec<String> = bad.iter().take(promised).map(|byte| format!("0x{byte:02x}")).collect();
-    ValueError::new("22021", format!("invalid byte sequence for encoding \"UTF8\": {}", shown.join(" ")))
+    ValueError::new(sqlstate::CHARACTER_NOT_IN_REPERTOIRE, format!("invalid byte sequence for encoding \"UTF8\": {}", shown.join(" ")))
 }

@@ -3,6 +3,7 @@
 use arrow::array::{Array, ArrayRef};
 use arrow::datatypes::{DataType, Field, Schema};
 use arrow::record_batch::RecordBatch;
+use quire_error::sqlstate;
 use quire_functions::encodings::Encoding;
 use quire_functions::functions::as_json;
 use quire_kit::cancel;
@@ -48,7 +49,7 @@ impl CopyEncoder {
         let columns: Vec<ColumnDef> = names.iter().zip(&types).map(|(name, ty)| ColumnDef::new(ColumnId(0), name, *ty)).collect();
         let has_names = matches!(options.format, CopyFormat::Json | CopyFormat::Parquet);
         if let Some(at) = (0..names.len()).find(|at| has_names && names[..*at].contains(&names[*at])) {
-            return Err(SqlError::new("42701", format!("column \"{}\" specified more than once", names[at])));
+            return Err(SqlError::new(sqlstate::DUPLICATE_COLUMN, format!("column \"{}\" specified more than once", names[at])));
         }
         let parquet = (options.format == CopyFormat::Parquet).then(|| ParquetEncoder::new(&names, &types).map(Box::new)).transpose()?;
         let dialect = Dialect::new(&options)?;

@@ -12,6 +12,7 @@ use parquet::basic::{Compression, LogicalType, Repetition};
 use parquet::errors::ParquetError;
 use parquet::file::properties::WriterProperties;
 use parquet::schema::types::{SchemaDescriptor, Type, TypePtr};
+use quire_error::sqlstate;
 use quire_types::{ROW_GROUP_ROWS, SqlType, list_items};
 
 use crate::SqlError;
@@ -34,7 +35,7 @@ fn parquet_error(error: ParquetError) -> SqlError {
 impl ParquetEncoder {
     pub(super) fn new(names: &[String], types: &[SqlType]) -> Result<ParquetEncoder, SqlError> {
         if names.is_empty() {
-            return Err(SqlError::new("0A000", "a Parquet file needs a column"));
+            return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "a Parquet file needs a column"));
         }
         let schema =
             Arc::new(Schema::new(names.iter().zip(types).map(|(name, ty)| Field::new(name, file_type(*ty), true)).collect::<Vec<_>>()));
@@ -109,9 +110,8 @@ fn in_file(values: &ArrayRef, ty: SqlType) -> Result<ArrayRef, SqlError> {
         (DataType::List(field), SqlType::Array(element)) => {
             let arrays = Arrays::of(values.as_list());
             if !arrays.are_plain() {
-                return Err(
-                    SqlError::new("0A000", "a list in Parquet has one dimension, and begins at 1").with_hint("Cast the array to text.")
-                );
+                return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "a list in Parquet has one dimension, and begins at 1")
+                    .with_hint("Cast the array to text."));
             }
             let (offsets, items) =
                 (OffsetBuffer::from_lengths(arrays.lists.offsets().lengths()), in_file(&list_items(&arrays.lists), element.ty())?);

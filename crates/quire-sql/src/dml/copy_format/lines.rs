@@ -1,6 +1,7 @@
 //! Where lines end. The end of the first says how all are written, as in PostgreSQL: data that mixes newlines and carriage returns is refused.
 
 use memchr::{memchr, memchr_iter, memchr2, memchr3};
+use quire_error::sqlstate;
 
 use crate::dml::copy_format::options::Dialect;
 use crate::values::ValueError;
@@ -159,9 +160,11 @@ impl LineReader {
 
     /// Whether the backslash at a position begins the `\.` that ends the data; `None` when more data is needed.
     fn ends_data(&self, data: &[u8], at: usize, is_complete: bool) -> Result<Option<bool>, ValueError> {
-        let other_style = || Err(ValueError::new("22P04", "end-of-copy marker does not match previous newline style"));
+        let other_style =
+            || Err(ValueError::new(sqlstate::BAD_COPY_FILE_FORMAT, "end-of-copy marker does not match previous newline style"));
         // A CSV line may begin like that.
-        let no_marker = || if self.csv { Ok(Some(false)) } else { Err(ValueError::new("22P04", "end-of-copy marker corrupt")) };
+        let no_marker =
+            || if self.csv { Ok(Some(false)) } else { Err(ValueError::new(sqlstate::BAD_COPY_FILE_FORMAT, "end-of-copy marker corrupt")) };
         let byte = |ahead: usize| data.get(at + ahead).copied();
         if !is_complete && byte(1).is_none() {
             return Ok(None);
@@ -186,7 +189,7 @@ impl LineReader {
             true => ("unquoted", format!("Use quoted CSV field to represent {what}.")),
             false => ("literal", format!("Use \"{escaped}\" to represent {what}.")),
         };
-        let mut error = ValueError::new("22P04", format!("{kind} {what} found in data"));
+        let mut error = ValueError::new(sqlstate::BAD_COPY_FILE_FORMAT, format!("{kind} {what} found in data"));
         error.hint = Some(hint);
         error
     }

@@ -1,5 +1,6 @@
 //! What a COPY statement says of its format, and errors in what it reads.
 
+use quire_error::sqlstate;
 use quire_functions::encodings::Encoding;
 use quire_types::ColumnDef;
 
@@ -75,7 +76,7 @@ impl CopyOptions {
 
     /// What ENCODING names.
     pub(super) fn encoding(&self) -> Result<Option<Encoding>, SqlError> {
-        let invalid = || SqlError::new("22023", "argument to option \"encoding\" must be a valid encoding name");
+        let invalid = || SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "argument to option \"encoding\" must be a valid encoding name");
         self.encoding.as_deref().map(|name| Encoding::named(name).ok_or_else(invalid)).transpose()
     }
 }
@@ -96,10 +97,14 @@ impl Dialect {
         let byte = |given: Option<char>, default: u8, what: &str| match given {
             None => Ok(default),
             Some(c) if c.is_ascii() && c != '\n' && c != '\r' => Ok(c as u8),
-            Some(_) => Err(SqlError::new("0A000", format!("COPY {what} must be a single one-byte character"))),
+            Some(_) => Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("COPY {what} must be a single one-byte character"))),
         };
         let only_csv = |given: bool, what: &str| {
-            if given && !csv { Err(SqlError::new("0A000", format!("COPY {what} available only in CSV mode"))) } else { Ok(()) }
+            if given && !csv {
+                Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("COPY {what} available only in CSV mode")))
+            } else {
+                Ok(())
+            }
         };
         if !csv
             && options.format != CopyFormat::Text
@@ -117,17 +122,17 @@ impl Dialect {
         let quote = byte(options.quote, b'"', "quote")?;
         let escape = byte(options.escape, quote, "escape")?;
         if csv && delimiter == quote {
-            return Err(SqlError::new("22023", "COPY delimiter and quote must be different"));
+            return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "COPY delimiter and quote must be different"));
         }
         if !csv && b"\\.abcdefghijklmnopqrstuvwxyz0123456789".contains(&delimiter) {
-            return Err(SqlError::new("22023", format!("COPY delimiter cannot be \"{}\"", delimiter as char)));
+            return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("COPY delimiter cannot be \"{}\"", delimiter as char)));
         }
         let null = options.null.clone().unwrap_or_else(|| if csv { String::new() } else { "\\N".into() }).into_bytes();
         if null.contains(&b'\n') || null.contains(&b'\r') {
-            return Err(SqlError::new("22023", "COPY null representation cannot use newline or carriage return"));
+            return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "COPY null representation cannot use newline or carriage return"));
         }
         if null.contains(&delimiter) {
-            return Err(SqlError::new("0A000", "COPY delimiter must not appear in the NULL specification"));
+            return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "COPY delimiter must not appear in the NULL specification"));
         }
         Ok(Dialect { csv, delimiter, null, quote, escape })
     }
@@ -151,7 +156,7 @@ impl From<CopyError> for SqlError {
 pub(super) fn positions(names: &[String], columns: &[ColumnDef]) -> Result<Vec<bool>, SqlError> {
     for name in names.iter().filter(|n| *n != "*") {
         if !columns.iter().any(|c| c.name == *name) {
-            return Err(SqlError::new("42703", format!("column \"{name}\" does not exist")));
+            return Err(SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist")));
         }
     }
     Ok(columns.iter().map(|c| names.iter().any(|n| *n == c.name || n == "*")).collect())

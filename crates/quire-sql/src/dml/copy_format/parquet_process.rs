@@ -10,6 +10,7 @@ use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
 use arrow::error::ArrowError;
 use arrow::ipc::reader::StreamReader;
+use quire_error::sqlstate;
 use quire_types::ColumnDef;
 
 use crate::values::ValueError;
@@ -25,11 +26,11 @@ pub(super) struct ParquetProcess {
 struct KilledOnDrop(Child);
 
 pub(super) fn invalid(reason: impl std::fmt::Display) -> ValueError {
-    ValueError::new("22P04", format!("invalid Parquet file: {reason}"))
+    ValueError::new(sqlstate::BAD_COPY_FILE_FORMAT, format!("invalid Parquet file: {reason}"))
 }
 
 fn process_error(error: std::io::Error) -> ValueError {
-    ValueError::new("58000", format!("could not run the process that reads Parquet: {error}"))
+    ValueError::new(sqlstate::SYSTEM_ERROR, format!("could not run the process that reads Parquet: {error}"))
 }
 
 impl ParquetProcess {

@@ -12,6 +12,7 @@ use arrow::datatypes::{
 use arrow::error::ArrowError;
 use arrow::json::writer::{Encoder, EncoderFactory, EncoderOptions, NullableEncoder, make_encoder};
 use bytes::Buf;
+use quire_error::sqlstate;
 use quire_functions::functions::{as_json, input_text};
 use quire_types::json::quoted;
 use quire_types::{ColumnDef, SqlType, list_items};
@@ -25,7 +26,7 @@ const UUID_BYTES: i32 = 16;
 const DAYS: (i64, i64) = (-2_440_588, 2_145_042_905);
 
 fn unfit(error: impl ToString) -> ValueError {
-    ValueError::new("22000", error.to_string())
+    ValueError::new(sqlstate::DATA_EXCEPTION, error.to_string())
 }
 
 fn strict(values: &dyn Array, to: &DataType) -> Result<ArrayRef, ValueError> {
@@ -95,7 +96,7 @@ fn scalars(values: &ArrayRef, to: SqlType) -> Result<ArrayRef, ValueError> {
             if all_within(&narrow.values()[..], -greatest..=greatest) { Ok(wide) } else { scalars(&wide, to) }
         }
         DataType::Utf8View if values.as_string_view().bytes_iter().any(|text| memchr::memchr(0, text).is_some()) => {
-            Err(ValueError::new("22021", "invalid byte sequence for encoding \"UTF8\": 0x00"))
+            Err(ValueError::new(sqlstate::CHARACTER_NOT_IN_REPERTOIRE, "invalid byte sequence for encoding \"UTF8\": 0x00"))
         }
         DataType::FixedSizeBinary(UUID_BYTES) if to != SqlType::Bytea => {
             Ok(Arc::new(values.as_fixed_size_binary().iter().map(|bytes| bytes.map(uuid)).collect::<StringViewArray>()))
@@ -119,7 +120,8 @@ fn scalars(values: &ArrayRef, to: SqlType) -> Result<ArrayRef, ValueError> {
         DataType::Decimal256(..) => strict(values, &DataType::Utf8View),
         DataType::Duration(_) => strict(&strict(values, &DataType::Duration(TimeUnit::Microsecond))?, &SqlType::Interval.arrow()),
         other => {
-            let ty = SqlType::of_arrow(other).ok_or_else(|| ValueError::new("0A000", format!("the type {other} is not supported")))?;
+            let ty = SqlType::of_arrow(other)
+                .ok_or_else(|| ValueError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("the type {other} is not supported")))?;
             in_range(strict(values, &ty.arrow())?, ty)
         }
     }
@@ -134,7 +136,7 @@ fn in_range(values: ArrayRef, ty: SqlType) -> Result<ArrayRef, ValueError> {
     let (range, infinity) = match ty {
         SqlType::Numeric { precision, .. } => {
             let fits = values.as_primitive::<Decimal128Type>().validate_decimal_precision(precision);
-            return fits.map(|()| values).map_err(|_| ValueError::new("22003", "numeric field overflow"));
+            return fits.map(|()| values).map_err(|_| ValueError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "numeric field overflow"));
         }
         SqlType::Date => (DAYS.0..=DAYS.1, Some(i64::from(i32::MAX))),
         SqlType::Timestamp | SqlType::Timestamptz => (DAYS.0 * DAY_MICROS..=i64::MAX, Some(i64::MAX)),
@@ -145,7 +147,7 @@ fn in_range(values: ArrayRef, ty: SqlType) -> Result<ArrayRef, ValueError> {
     let checked = numbers.as_primitive::<Int64Type>().try_unary::<_, Int64Type, _>(|number| match infinity {
         _ if range.contains(&number) || infinity == Some(number) => Ok(number),
         Some(infinity) if number <= -infinity => Ok(-infinity - 1),
-        _ => Err(ValueError::new("22008", format!("{} out of range", ty.name()))),
+        _ => Err(ValueError::new(sqlstate::DATETIME_FIELD_OVERFLOW, format!("{} out of range", ty.name()))),
     })?;
     strict(&checked, &ty.arrow())
 }
@@ -238,8 +240,8 @@ mod tests {
         let texts = |last: &str| -> ArrayRef { Arc::new(StringViewArray::from(vec![Some("a"), None, Some(last)])) };
         assert_eq!(coded("éé", 1), Ok(texts("éé")));
         assert_eq!(coded("abc", 0), Ok(texts("a")));
-        assert_eq!(coded("abc", 1), Err("22001"));
-        assert_eq!(coded("\0", 1), Err("22021"));
+        assert_eq!(coded("abc", 1), Err(sqlstate::STRING_DATA_RIGHT_TRUNCATION));
+        assert_eq!(coded("\0", 1), Err(sqlstate::CHARACTER_NOT_IN_REPERTOIRE));
     }
 
     #[test]
@@ -247,6 +249,6 @@ mod tests {
         let ty = SqlType::Numeric { precision: 3, scale: 1 };
         let narrow = |value: i64| read(Arc::new(Decimal64Array::from(vec![value]).with_precision_and_scale(3, 1).unwrap()), ty);
         assert_eq!(narrow(-999).unwrap().as_primitive::<Decimal128Type>().value(0), -999);
-        assert_eq!(narrow(-1000), Err("22003"));
+        assert_eq!(narrow(-1000), Err(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE));
     }
 }

@@ -1,5 +1,6 @@
 //! The encoding of COPY's data: its ENCODING option, or a byte order mark.
 
+use quire_error::sqlstate;
 use quire_functions::encodings::{Decoder, Encoding};
 
 use crate::values::ValueError;
@@ -56,7 +57,9 @@ impl Source {
         self.has_lines = self.has_lines || self.text.iter().any(|byte| matches!(byte, b'\n' | b'\r'));
         // What psql leaves of such a file is half a line, and would be taken for a header without rows.
         if self.is_utf16 && (decoded.is_err() || is_complete && !self.has_lines) {
-            let mut error = decoded.err().unwrap_or_else(|| ValueError::new("22P04", "the data is UTF-16 and ends in its first line"));
+            let mut error = decoded
+                .err()
+                .unwrap_or_else(|| ValueError::new(sqlstate::BAD_COPY_FILE_FORMAT, "the data is UTF-16 and ends in its first line"));
             error.hint = Some("psql cuts such data off where a byte is zero: save it as UTF-8.".into());
             return Err(error);
         }
@@ -69,7 +72,7 @@ impl Source {
         if let Some(declared) = self.declared.take_if(|declared| !declared.is_utf8()) {
             if beginning.starts_with(UTF8_MARK) {
                 let message = format!("the data begins with the byte order mark of UTF8, and is said to be {}", declared.name());
-                let mut error = ValueError::new("22P04", message);
+                let mut error = ValueError::new(sqlstate::BAD_COPY_FILE_FORMAT, message);
                 error.hint = Some("Leave ENCODING out.".into());
                 return Err(error);
             }
@@ -78,7 +81,7 @@ impl Source {
         }
         match beginning {
             [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => {
-                let mut error = ValueError::new("0A000", "data in UTF-32 is not supported");
+                let mut error = ValueError::new(sqlstate::FEATURE_NOT_SUPPORTED, "data in UTF-32 is not supported");
                 error.hint = Some("Save it as UTF-8.".into());
                 Err(error)
             }
@@ -88,13 +91,13 @@ impl Source {
                 Ok(2)
             }
             [0, 1..=255, 0, 1..=255, ..] | [1..=255, 0, 1..=255, 0, ..] => {
-                let mut error = ValueError::new("22021", "invalid byte sequence for encoding \"UTF8\": 0x00");
+                let mut error = ValueError::new(sqlstate::CHARACTER_NOT_IN_REPERTOIRE, "invalid byte sequence for encoding \"UTF8\": 0x00");
                 error.hint = Some(UNMARKED_UTF16.into());
                 Err(error)
             }
             // The magic number, and the beginning of a page's header.
             [b'P', b'A', b'R', b'1', 0x15, ..] => {
-                let mut error = ValueError::new("22P04", "the data is a Parquet file");
+                let mut error = ValueError::new(sqlstate::BAD_COPY_FILE_FORMAT, "the data is a Parquet file");
                 error.hint = Some("Say (FORMAT parquet).".into());
                 Err(error)
             }
