@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use quire_client::{AdvisoryLock, ClientError, PastPoint, View};
+use quire_error::sqlstate;
 use quire_types::{Isolation, Lsn};
 
 use crate::SqlError;
@@ -42,7 +43,7 @@ impl Session {
         let database = self.statement.cell.database();
         if now.catalog.databases.contains_key(&database) && !past.catalog.databases.contains_key(&database) {
             return Err(SqlError::new(
-                "3D000",
+                sqlstate::INVALID_CATALOG_NAME,
                 format!("database \"{}\" did not exist at LSN {}", now.catalog.database_name(database), past.lsn),
             ));
         }
@@ -53,7 +54,9 @@ impl Session {
     /// A block reads at one point: which, is said before it reads.
     pub(crate) fn check_point(&self) -> Result<(), SqlError> {
         match &self.block {
-            Block::Open(transaction) if transaction.queried => Err(SqlError::new("25001", format!("{AS_OF} must be set before any query"))),
+            Block::Open(transaction) if transaction.queried => {
+                Err(SqlError::new(sqlstate::ACTIVE_SQL_TRANSACTION, format!("{AS_OF} must be set before any query")))
+            }
             Block::Open(_) | Block::None | Block::Failed => Ok(()),
         }
     }
@@ -62,12 +65,15 @@ impl Session {
     pub(crate) fn import_snapshot(&mut self, name: &str) -> Result<(), SqlError> {
         match &self.block {
             Block::Open(transaction) if transaction.queried => {
-                Err(SqlError::new("25001", "SET TRANSACTION SNAPSHOT must be called before any query"))
+                Err(SqlError::new(sqlstate::ACTIVE_SQL_TRANSACTION, "SET TRANSACTION SNAPSHOT must be called before any query"))
             }
             Block::Open(transaction) if transaction.isolation != Isolation::ReadCommitted => {
                 self.assign(AS_OF, Some(&setting(imported(name)?)), true)
             }
-            _ => Err(SqlError::new("0A000", "a snapshot-importing transaction must have isolation level SERIALIZABLE or REPEATABLE READ")),
+            _ => Err(SqlError::new(
+                sqlstate::FEATURE_NOT_SUPPORTED,
+                "a snapshot-importing transaction must have isolation level SERIALIZABLE or REPEATABLE READ",
+            )),
         }
     }
 

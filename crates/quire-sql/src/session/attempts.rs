@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::Statement;
 use quire_client::{IfLocked, View, WantedLock};
+use quire_error::sqlstate;
 use quire_types::{LockMode, LockName, Lsn};
 use smallvec::SmallVec;
 
@@ -108,7 +109,9 @@ impl Session {
 
 /// Whether an error may come of definitions that have changed since a view: types, unlike tables, have no locks.
 fn may_be_outdated(error: &SqlError) -> bool {
-    error.code.starts_with("22") || error.code.starts_with("42") || matches!(error.code, "23502" | "23514")
+    error.code.starts_with("22")
+        || error.code.starts_with("42")
+        || matches!(error.code, sqlstate::NOT_NULL_VIOLATION | sqlstate::CHECK_VIOLATION)
 }
 
 /// The table's lock and the rows'. The transaction takes note of those that are new, to release them if the rows are not there.

@@ -8,6 +8,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use quire_binder::Type;
 use quire_client::View;
+use quire_error::sqlstate;
 use quire_kit::{clock, threads};
 use quire_types::Catalog;
 
@@ -192,7 +193,7 @@ impl Session {
     pub fn parse(&mut self, sql: Arc<str>) -> BoxFuture<'_, Result<Vec<Parsed>, SqlError>> {
         let cut = long_names::cut(&sql);
         for (name, cut) in cut.iter().flat_map(|(_, names)| names) {
-            self.statement.notice("NOTICE", "42622", format!("identifier \"{name}\" will be truncated to \"{cut}\""));
+            self.statement.notice("NOTICE", sqlstate::NAME_TOO_LONG, format!("identifier \"{name}\" will be truncated to \"{cut}\""));
         }
         let sql = cut.map_or(sql, |(text, _)| text.into());
         let database = self.statement.cell.database();

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use quire_error::sqlstate;
 
 use crate::SqlError;
 
@@ -78,6 +79,6 @@ impl CopyIn {
     /// CopyFail or a lost client: 57014 'COPY from stdin failed: …'.
     pub fn abort(self, session: &mut Session, reason: &str) -> SqlError {
         session.fail();
-        SqlError::new("57014", format!("COPY from stdin failed: {reason}"))
+        SqlError::new(sqlstate::QUERY_CANCELED, format!("COPY from stdin failed: {reason}"))
     }
 }

@@ -6,6 +6,7 @@ use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::sql::sqlparser::ast::{CloseCursor, Declare, FetchDirection, Ident, Statement, Value, ValueWithSpan};
 use futures::stream::StreamExt;
 use quire_binder::tree::Query;
+use quire_error::sqlstate;
 use tokio::sync::Mutex;
 
 use crate::SqlError;
@@ -37,7 +38,10 @@ impl Session {
         };
         let (bound, locks_rows) = self.statement.bind_and_admit(&Statement::Query(query), transaction).await?;
         if changes_rows(&bound.statement) {
-            return Err(SqlError::new("0A000", "DECLARE CURSOR must not contain data-modifying statements in WITH"));
+            return Err(SqlError::new(
+                sqlstate::FEATURE_NOT_SUPPORTED,
+                "DECLARE CURSOR must not contain data-modifying statements in WITH",
+            ));
         }
         let query = bound.into_query()?;
         for (given, what, detail) in [
@@ -48,14 +52,14 @@ impl Session {
                 && let Some((lock, _)) = query.locks.first()
             {
                 let message = format!("{what} ... FOR {} is not supported", lock.strength());
-                return Err(SqlError::new("0A000", message).with_detail(detail));
+                return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message).with_detail(detail));
             }
         }
         if self.statement.cursors.lock().contains_key(&name) {
-            return Err(SqlError::new("42P03", format!("cursor \"{name}\" already exists")));
+            return Err(SqlError::new(sqlstate::DUPLICATE_CURSOR, format!("cursor \"{name}\" already exists")));
         }
         if self.statement.cursors.lock().len() >= CURSORS_MAX {
-            return Err(SqlError::new("53400", format!("a session has at most {CURSORS_MAX} cursors")));
+            return Err(SqlError::new(sqlstate::CONFIGURATION_LIMIT_EXCEEDED, format!("a session has at most {CURSORS_MAX} cursors")));
         }
         let may_run_ahead = self.procedural.depth > 0 && !locks_rows && query.locks.is_empty();
         let few = if may_run_ahead { self.few_rows(query.clone(), transaction).await? } else { None };
@@ -108,7 +112,12 @@ impl Session {
     }
 
     pub(crate) fn cursor(&self, name: &str) -> Result<Cursor, SqlError> {
-        self.statement.cursors.lock().get(name).cloned().ok_or_else(|| SqlError::new("34000", format!("cursor \"{name}\" does not exist")))
+        self.statement
+            .cursors
+            .lock()
+            .get(name)
+            .cloned()
+            .ok_or_else(|| SqlError::new(sqlstate::INVALID_CURSOR_NAME, format!("cursor \"{name}\" does not exist")))
     }
 
     /// The columns of a cursor that DECLARE has made, for clients that describe it as a portal.
@@ -230,7 +239,9 @@ fn wanted(direction: &FetchDirection) -> Result<Wanted, SqlError> {
     let number = |limit: &ValueWithSpan| -> Result<i64, SqlError> {
         let Value::Number(digits, _) = &limit.value else { return Err(SqlError::syntax("FETCH needs a number")) };
         let number = digits.parse::<i32>().map(i64::from);
-        number.map_err(|_| SqlError::new("22003", format!("value \"{digits}\" is out of range for type integer")))
+        number.map_err(|_| {
+            SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, format!("value \"{digits}\" is out of range for type integer"))
+        })
     };
     let towards = |count: i64| match count {
         0.. => Wanted::Forward(count as usize),

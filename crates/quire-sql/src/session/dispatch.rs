@@ -5,6 +5,7 @@ use std::sync::Arc;
 use datafusion::sql::sqlparser::ast::{ResetStatement, Statement};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use quire_error::sqlstate;
 use quire_kit::cancel;
 
 use crate::SqlError;
@@ -89,7 +90,7 @@ impl Session {
             }
             Statement::Deallocate { name, .. } => self.deallocate(name),
             Statement::Declare { stmts } if !self.is_in_block() && stmts.iter().all(|declare| declare.hold != Some(true)) => {
-                Err(SqlError::new("25P01", "DECLARE CURSOR can only be used in transaction blocks"))
+                Err(SqlError::new(sqlstate::NO_ACTIVE_SQL_TRANSACTION, "DECLARE CURSOR can only be used in transaction blocks"))
             }
             Statement::Fetch { name, direction, into: None, .. } => self.fetch(name, direction),
             Statement::Fetch { .. } => Err(SqlError::syntax("syntax error at or near \"INTO\"")),
@@ -98,7 +99,9 @@ impl Session {
             Statement::UNLISTEN { .. } if matches!(self.block, Block::None) && self.statement.cell.inbox.channels().is_empty() => {
                 Ok(Response::Complete("UNLISTEN".into()))
             }
-            Statement::Lock(_) if !self.is_in_block() => Err(SqlError::new("25P01", "LOCK TABLE can only be used in transaction blocks")),
+            Statement::Lock(_) if !self.is_in_block() => {
+                Err(SqlError::new(sqlstate::NO_ACTIVE_SQL_TRANSACTION, "LOCK TABLE can only be used in transaction blocks"))
+            }
             Statement::ShowVariable { variable } => show::variable(self, variable),
             other => {
                 let source = changes_policies(other).then(|| self.source.clone());
@@ -142,7 +145,11 @@ impl Session {
                 return Ok(Response::Complete(if *resets { "RESET" } else { "SET" }.into()));
             }
             PgStatement::SetConstraints { .. } if !self.is_in_block() => {
-                self.statement.notice("WARNING", "25P01", "SET CONSTRAINTS can only be used in transaction blocks");
+                self.statement.notice(
+                    "WARNING",
+                    sqlstate::NO_ACTIVE_SQL_TRANSACTION,
+                    "SET CONSTRAINTS can only be used in transaction blocks",
+                );
                 if matches!(self.block, Block::None) {
                     return Ok(Response::Complete("SET CONSTRAINTS".into()));
                 }
@@ -262,7 +269,7 @@ impl Session {
         let rows = match self.run_once_only(&statement, transaction).await? {
             Response::Rows(rows) => rows,
             Response::Values(values) => self.statement.streamed(values)?,
-            _ => return Err(SqlError::new("0A000", "COPY query must have a RETURNING clause")),
+            _ => return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "COPY query must have a RETURNING clause")),
         };
         copied_out(rows, options, progress, self.statement.statement_home()).map(Response::CopyOut)
     }

@@ -20,6 +20,7 @@ use parking_lot::RwLock;
 use quire_cache::{CacheOptions, PageCache};
 use quire_client::{Peers, StorageClient, View};
 use quire_distributed::{Node, TaskPort};
+use quire_error::sqlstate;
 use quire_functions::functions::{Functions, register_moments};
 use quire_kit::{task, threads};
 use quire_optimizer::OptimizerOptions;
@@ -76,7 +77,7 @@ impl Engine {
             let pages = Arc::new(client.clone());
             let cache = threads::serve("open the page cache", PageCache::open(cache, pages)).await;
             let cache = cache.map_err(|e| SqlError::internal(format!("opening the page cache failed: {e}")))?;
-            let cache = cache.map_err(|e| SqlError::new("58030", format!("cannot open the page cache: {e}")))?;
+            let cache = cache.map_err(|e| SqlError::new(sqlstate::IO_ERROR, format!("cannot open the page cache: {e}")))?;
             let source = PageColumns::new(cache.clone(), client.clone());
             let budget =
                 Budget::new(options.memory_limit_bytes as usize, options.cache_memory_bytes as usize, options.target_partitions, cache);
@@ -157,24 +158,24 @@ impl Engine {
     pub fn session(self: &Arc<Self>, options: SessionOptions) -> Result<Session, SqlError> {
         let refuse = |code, message| Err(SqlError::new(code, message));
         let Some(role) = options.login.as_ref().and_then(|login| login.role.as_ref()) else {
-            return refuse("28000", format!("role \"{}\" does not exist", options.user));
+            return refuse(sqlstate::INVALID_AUTHORIZATION_SPECIFICATION, format!("role \"{}\" does not exist", options.user));
         };
         if !role.logs_in {
-            return refuse("28000", format!("role \"{}\" is not permitted to log in", role.name));
+            return refuse(sqlstate::INVALID_AUTHORIZATION_SPECIFICATION, format!("role \"{}\" is not permitted to log in", role.name));
         }
         let database = self.database(&options.database)?;
         let is_full = |limit| self.open_sessions.all().iter().filter(|session| session.role == Some(role.id)).count() >= limit as usize;
         if !role.superuser && role.connection_limit.is_some_and(is_full) {
-            return refuse("53300", format!("too many connections for role \"{}\"", role.name));
+            return refuse(sqlstate::TOO_MANY_CONNECTIONS, format!("too many connections for role \"{}\"", role.name));
         }
         let is_full = |limit| self.open_sessions.all().iter().filter(|session| session.database == database.name).count() >= limit as usize;
         if !role.superuser && database.connection_limit.is_some_and(is_full) {
-            return refuse("53300", format!("too many connections for database \"{}\"", database.name));
+            return refuse(sqlstate::TOO_MANY_CONNECTIONS, format!("too many connections for database \"{}\"", database.name));
         }
         let connects = Need { role: role.id, on: RightsTarget::Database(database.id), any_of: Rights::CONNECT };
         let known = self.client.known_view();
         if known.is_some_and(|view| view.catalog.access.roles.contains_key(&role.id) && !view.catalog.allows(&connects)) {
-            return Err(SqlError::new("42501", format!("permission denied for database \"{}\"", database.name))
+            return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, format!("permission denied for database \"{}\"", database.name))
                 .with_detail("User does not have CONNECT privilege."));
         }
         Session::open(self.clone(), options)

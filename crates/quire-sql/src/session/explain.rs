@@ -6,6 +6,7 @@ use datafusion::sql::sqlparser::ast::{Statement, UtilityOption};
 use futures::StreamExt;
 use quire_binder::tree;
 use quire_distributed::{local_plan, shown_plan};
+use quire_error::sqlstate;
 use quire_kit::clock;
 
 use crate::SqlError;
@@ -53,11 +54,17 @@ impl Asked {
                     asked.timing = if name == "timing" { is_on } else { asked.timing };
                     of_a_run = is_on.then(|| name.to_uppercase()).or(of_a_run);
                 }
-                _ => return Err(SqlError::new("42601", format!("unrecognized EXPLAIN option \"{name}\"")).at_span(option.name.span)),
+                _ => {
+                    return Err(
+                        SqlError::new(sqlstate::SYNTAX_ERROR, format!("unrecognized EXPLAIN option \"{name}\"")).at_span(option.name.span)
+                    );
+                }
             }
         }
         match of_a_run {
-            Some(option) if !asked.analyze => Err(SqlError::new("22023", format!("EXPLAIN option {option} requires ANALYZE"))),
+            Some(option) if !asked.analyze => {
+                Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("EXPLAIN option {option} requires ANALYZE")))
+            }
             _ => Ok(Asked { summary: summary.unwrap_or(asked.analyze), ..asked }),
         }
     }
@@ -71,7 +78,7 @@ fn switch(option: &UtilityOption, name: &str) -> Result<bool, SqlError> {
     match value(option).map(|value| value.to_lowercase()).as_deref() {
         None | Some("true" | "on" | "1") => Ok(true),
         Some("false" | "off" | "0") => Ok(false),
-        Some(_) => Err(SqlError::new("42601", format!("{name} requires a Boolean value"))),
+        Some(_) => Err(SqlError::new(sqlstate::SYNTAX_ERROR, format!("{name} requires a Boolean value"))),
     }
 }
 

@@ -1,5 +1,6 @@
 //! EXPLAIN's formats for programs: a tree of named values as JSON, YAML or XML.
 
+use quire_error::sqlstate;
 use quire_types::SqlType;
 
 use crate::SqlError;
@@ -38,7 +39,10 @@ impl Format {
             "json" => Ok(Format::Json),
             "yaml" => Ok(Format::Yaml),
             "xml" => Ok(Format::Xml),
-            _ => Err(SqlError::new("22023", format!("unrecognized value for EXPLAIN option \"format\": \"{name}\""))),
+            _ => Err(SqlError::new(
+                sqlstate::INVALID_PARAMETER_VALUE,
+                format!("unrecognized value for EXPLAIN option \"format\": \"{name}\""),
+            )),
         }
     }
 

@@ -10,6 +10,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use quire_binder::Type;
+use quire_error::sqlstate;
 use quire_kit::cancel;
 use quire_types::{FIRST_ROLE, FunctionDef, FunctionType, Need, Rights, RightsTarget, RoleId};
 
@@ -116,7 +117,7 @@ impl Session {
 
     fn below(mut statement: StatementContext, depth: usize) -> Result<Session, SqlError> {
         if depth > DEPTH_MAX {
-            return Err(SqlError::new("54001", "stack depth limit exceeded")
+            return Err(SqlError::new(sqlstate::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded")
                 .with_hint(format!("Functions may call each other up to {DEPTH_MAX} deep.")));
         }
         statement.depth = depth;
@@ -249,7 +250,7 @@ impl Session {
         let need = Need { role, on: RightsTarget::Function(function.id), any_of: Rights::EXECUTE };
         match !catalog.has_target(need.on) || catalog.allows(&need) {
             true => Ok(()),
-            false => Err(SqlError::new("42501", catalog.denial(&need))),
+            false => Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, catalog.denial(&need))),
         }
     }
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use quire_client::IfLocked;
+use quire_error::sqlstate;
 use quire_kit::clock;
 use quire_types::Outcome;
 
@@ -92,7 +93,7 @@ impl Session {
         let response = match self.step(job, &mut offer.transaction).await {
             Ok(response) if self.can_be_joined(&offer.transaction) => response,
             Ok(_) => return Ok(None),
-            Err(error) if error.code == "57014" => return Err(error),
+            Err(error) if error.code == sqlstate::QUERY_CANCELED => return Err(error),
             Err(error) => {
                 tracing::debug!(%error, "statement failed on rows that are not committed, trying again alone");
                 return Ok(None);

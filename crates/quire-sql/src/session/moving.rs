@@ -11,6 +11,7 @@ use datafusion::sql::sqlparser::ast::Statement;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_binder::Type;
+use quire_error::sqlstate;
 use quire_types::{DatabaseId, RoleId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -83,7 +84,7 @@ pub fn statement_text(value: &[u8]) -> Option<String> {
 
 /// 40001.
 pub fn lost_transaction() -> SqlError {
-    SqlError::new("40001", "the transaction was rolled back because its compute node was lost")
+    SqlError::new(sqlstate::SERIALIZATION_FAILURE, "the transaction was rolled back because its compute node was lost")
         .with_hint("The transaction might succeed if retried.")
 }
 
@@ -92,7 +93,8 @@ fn encoded(key: &str, value: &impl Serialize) -> StateEntry {
 }
 
 fn decoded<T: DeserializeOwned>((key, value): &StateEntry) -> Result<T, SqlError> {
-    serde_json::from_slice(value).map_err(|error| SqlError::new("08P01", format!("the session's {key} cannot be read: {error}")))
+    serde_json::from_slice(value)
+        .map_err(|error| SqlError::new(sqlstate::PROTOCOL_VIOLATION, format!("the session's {key} cannot be read: {error}")))
 }
 
 fn oids(prepared: &Prepared) -> (Vec<u32>, Option<Vec<u32>>) {
@@ -106,12 +108,14 @@ impl Engine {
         async move {
             let identity = state.iter().find(|(key, _)| key == IDENTITY);
             let IdentityState { role, database, began } =
-                decoded(identity.ok_or_else(|| SqlError::new("08P01", "the session has no role"))?)?;
+                decoded(identity.ok_or_else(|| SqlError::new(sqlstate::PROTOCOL_VIOLATION, "the session has no role"))?)?;
             let catalog = self.newest_view().await?.catalog.clone();
-            let dropped = || SqlError::new("42704", format!("role with OID {role} was concurrently dropped"));
+            let dropped = || SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("role with OID {role} was concurrently dropped"));
             let user = catalog.access.roles.get(&role).ok_or_else(dropped)?.name.clone();
-            let database =
-                catalog.databases.get(&database).ok_or_else(|| SqlError::new("3D000", "the session's database has been dropped"))?;
+            let database = catalog
+                .databases
+                .get(&database)
+                .ok_or_else(|| SqlError::new(sqlstate::INVALID_CATALOG_NAME, "the session's database has been dropped"))?;
             let login = Some(Login::new(&user, &catalog.access));
             let options = SessionOptions { login, user, database: database.name.clone(), began: Some(began), ..options };
             let mut session = Session::open(self.clone(), options)?;
@@ -150,7 +154,12 @@ impl Session {
                 self.statement.cell.listed.statements.lock().extend((!name.is_empty()).then(|| (name.to_string(), listed)));
                 mobility.dormant.insert(name.to_string(), state);
             }
-            (other, None) => return Err(SqlError::new("0A000", format!("this version of Quire cannot take over a session's {other}"))),
+            (other, None) => {
+                return Err(SqlError::new(
+                    sqlstate::FEATURE_NOT_SUPPORTED,
+                    format!("this version of Quire cannot take over a session's {other}"),
+                ));
+            }
         }
         Ok(())
     }
@@ -248,7 +257,7 @@ impl Session {
                     made = Box::pin(self.analyse(name, statement, given)).await?;
                 }
                 if oids(&made).1 != state.columns && !state.is_by_sql {
-                    return Err(SqlError::new("0A000", CHANGED_RESULT));
+                    return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, CHANGED_RESULT));
                 }
                 prepared = Some(made);
             }

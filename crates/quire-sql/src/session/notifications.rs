@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{Ident, Statement};
+use quire_error::sqlstate;
 use quire_types::{Lsn, Notification};
 
 use crate::SqlError;
@@ -52,7 +53,7 @@ impl Session {
         let before = inbox.begin(self.statement.cell.database(), &said, since);
         if listens && let Err(missed) = self.statement.engine.listeners.enter(&self.statement.engine.client, inbox) {
             inbox.settle(before, &said, false);
-            return Err(SqlError::new("58030", missed.to_string()));
+            return Err(SqlError::new(sqlstate::IO_ERROR, missed.to_string()));
         }
         Ok(Listens { said, before })
     }

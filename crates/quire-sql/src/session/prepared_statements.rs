@@ -5,6 +5,7 @@ use std::sync::Arc;
 use datafusion::sql::sqlparser::ast::{self, DataType, Expr, Ident, Statement};
 use quire_binder::tree::{self, CastContext};
 use quire_binder::{Binder, Clause, Options, Type};
+use quire_error::sqlstate;
 
 use crate::SqlError;
 use crate::base::constants;
@@ -32,7 +33,7 @@ impl Session {
     pub fn statement_named(&self, name: &str) -> Result<Option<Arc<Prepared>>, SqlError> {
         let missing = || {
             let shown = if name.is_empty() { "unnamed prepared statement".into() } else { format!("prepared statement \"{name}\"") };
-            SqlError::new("26000", format!("{shown} does not exist"))
+            SqlError::new(sqlstate::INVALID_SQL_STATEMENT_NAME, format!("{shown} does not exist"))
         };
         self.statements.get(name).cloned().ok_or_else(missing)
     }
@@ -40,10 +41,13 @@ impl Session {
     /// Whether a statement of that name may be made: 42P05 when it exists (the unnamed one is replaced), 53400 when there are too many.
     pub fn check_statement_name(&self, name: &str) -> Result<(), SqlError> {
         if !name.is_empty() && (self.statements.contains_key(name) || self.is_dormant(name)) {
-            return Err(SqlError::new("42P05", format!("prepared statement \"{name}\" already exists")));
+            return Err(SqlError::new(sqlstate::DUPLICATE_PREPARED_STATEMENT, format!("prepared statement \"{name}\" already exists")));
         }
         if self.statements.len() + self.dormant_names().len() >= STATEMENTS_MAX {
-            return Err(SqlError::new("53400", format!("a session has at most {STATEMENTS_MAX} prepared statements")));
+            return Err(SqlError::new(
+                sqlstate::CONFIGURATION_LIMIT_EXCEEDED,
+                format!("a session has at most {STATEMENTS_MAX} prepared statements"),
+            ));
         }
         Ok(())
     }
@@ -172,7 +176,10 @@ fn bind_arguments(binder: &mut Binder<'_>, prepared: &Prepared, given: &[Expr]) 
         let (ty, at) = (value.ty, value.at);
         let Some(value) = binder.coerce_assigned(value, parameter.bound)? else {
             let (number, ty, expected) = (values.len() + 1, binder.shown(ty), binder.shown(parameter.bound));
-            let error = at.error("42804", format!("parameter ${number} of type {ty} cannot be coerced to the expected type {expected}"));
+            let error = at.error(
+                sqlstate::DATATYPE_MISMATCH,
+                format!("parameter ${number} of type {ty} cannot be coerced to the expected type {expected}"),
+            );
             return Err(error.with_hint("You will need to rewrite or cast the expression."));
         };
         values.push(value);

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::Ident;
+use quire_error::sqlstate;
 use quire_types::Isolation;
 
 use crate::SqlError;
@@ -30,7 +31,10 @@ impl Session {
     pub(crate) async fn set_savepoint(&mut self, name: String) -> Result<(), SqlError> {
         let Block::Open(transaction) = &self.block else { return Err(SqlError::aborted_block()) };
         if self.savepoints.len() >= SAVEPOINTS_MAX {
-            return Err(SqlError::new("53400", format!("a transaction block has at most {SAVEPOINTS_MAX} savepoints")));
+            return Err(SqlError::new(
+                sqlstate::CONFIGURATION_LIMIT_EXCEEDED,
+                format!("a transaction block has at most {SAVEPOINTS_MAX} savepoints"),
+            ));
         }
         let mut transaction = transaction.as_ref().clone();
         if transaction.isolation != Isolation::ReadCommitted && !transaction.queried {
@@ -84,7 +88,7 @@ impl Session {
     /// 25P01 outside a block, and where only a query string of several statements makes one.
     fn in_explicit_block(&self, what: &str) -> Result<(), SqlError> {
         if self.implicit || matches!(self.block, Block::None) {
-            return Err(SqlError::new("25P01", format!("{what} can only be used in transaction blocks")));
+            return Err(SqlError::new(sqlstate::NO_ACTIVE_SQL_TRANSACTION, format!("{what} can only be used in transaction blocks")));
         }
         Ok(())
     }
@@ -92,6 +96,6 @@ impl Session {
     fn savepoint_named(&self, name: &Ident) -> Result<usize, SqlError> {
         let name = fold(name);
         let found = self.savepoints.iter().rposition(|savepoint| savepoint.name == name);
-        found.ok_or_else(|| SqlError::new("3B001", format!("savepoint \"{name}\" does not exist")))
+        found.ok_or_else(|| SqlError::new(sqlstate::INVALID_SAVEPOINT_SPECIFICATION, format!("savepoint \"{name}\" does not exist")))
     }
 }

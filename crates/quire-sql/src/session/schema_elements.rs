@@ -1,6 +1,7 @@
 //! CREATE SCHEMA with what it is to hold: each is made in it, by its owner.
 
 use datafusion::sql::sqlparser::ast::{ObjectName, SchemaName, Statement};
+use quire_error::sqlstate;
 use quire_functions::quoted;
 use quire_types::{RightsTarget, SchemaId};
 
@@ -20,7 +21,7 @@ impl Session {
             return Err(SqlError::syntax("only a schema can be made with what it holds"));
         };
         if *if_not_exists {
-            return Err(SqlError::new("0A000", "CREATE SCHEMA IF NOT EXISTS cannot include schema elements"));
+            return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "CREATE SCHEMA IF NOT EXISTS cannot include schema elements"));
         }
         let known: Vec<SchemaId> = transaction.catalog().schemas.keys().copied().collect();
         let response = Box::pin(self.run_statement(create, transaction)).await?;
@@ -80,9 +81,10 @@ fn check_schema(element: &Command, schema: &str) -> Result<(), SqlError> {
         },
     };
     match name.map(split).transpose()? {
-        Some((Some(other), _)) if other != schema => {
-            Err(SqlError::new("42P15", format!("CREATE specifies a schema ({other}) different from the one being created ({schema})")))
-        }
+        Some((Some(other), _)) if other != schema => Err(SqlError::new(
+            sqlstate::INVALID_SCHEMA_DEFINITION,
+            format!("CREATE specifies a schema ({other}) different from the one being created ({schema})"),
+        )),
         _ => Ok(()),
     }
 }

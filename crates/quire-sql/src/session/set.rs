@@ -7,6 +7,7 @@ use datafusion::sql::sqlparser::ast::{
     ContextModifier, DiscardObject, Expr, Ident, ObjectName, Reset, Set, TransactionAccessMode, TransactionIsolationLevel, TransactionMode,
 };
 use quire_binder::text_objects::TextNames;
+use quire_error::sqlstate;
 use quire_functions::encodings::Encoding;
 use quire_functions::functions::InStyle;
 use quire_kit::clock;
@@ -124,8 +125,10 @@ impl Session {
         }
         let set = self.statement.in_force();
         let (limit, code, what) = match self.block {
-            Block::None => (set.idle_timeout, "57P05", "idle-session"),
-            Block::Open(_) | Block::Failed => (set.idle_in_transaction_timeout, "25P03", "idle-in-transaction"),
+            Block::None => (set.idle_timeout, sqlstate::IDLE_SESSION_TIMEOUT, "idle-session"),
+            Block::Open(_) | Block::Failed => {
+                (set.idle_in_transaction_timeout, sqlstate::IDLE_IN_TRANSACTION_SESSION_TIMEOUT, "idle-in-transaction")
+            }
         };
         Some((limit?, SqlError::new(code, format!("terminating connection due to {what} timeout"))))
     }
@@ -174,9 +177,12 @@ impl Session {
                 let (catalog, path) = (self.current_roles().await?, self.statement.search_path());
                 let found = object_name(&value)
                     .and_then(|name| TextNames { catalog: &catalog, path: &path }.oid(TextObjectKind::Configuration, &name));
-                found
-                    .map(|_| None)
-                    .map_err(|_| SqlError::new("22023", format!("invalid value for parameter \"{TEXT_SEARCH_CONFIG}\": \"{value}\"")))
+                found.map(|_| None).map_err(|_| {
+                    SqlError::new(
+                        sqlstate::INVALID_PARAMETER_VALUE,
+                        format!("invalid value for parameter \"{TEXT_SEARCH_CONFIG}\": \"{value}\""),
+                    )
+                })
             }
             Set::SetTransaction { snapshot: Some(name), .. } => {
                 self.check_import(&name.clone().into_string().unwrap_or_default()).await.map(|()| None)
@@ -252,7 +258,7 @@ impl Session {
     pub(super) fn assign(&mut self, name: &str, value: Option<&str>, local: bool) -> Result<(), SqlError> {
         let in_block = matches!(self.block, Block::Open(_));
         if local && !self.is_in_block() {
-            self.statement.notice("WARNING", "25P01", "SET LOCAL can only be used in transaction blocks");
+            self.statement.notice("WARNING", sqlstate::NO_ACTIVE_SQL_TRANSACTION, "SET LOCAL can only be used in transaction blocks");
         }
         if local && !in_block {
             return Ok(());
@@ -306,7 +312,7 @@ impl Session {
     pub(crate) fn discard(&mut self, what: &DiscardObject) -> Result<Response, SqlError> {
         if matches!(what, DiscardObject::ALL) {
             if !matches!(self.block, Block::None) {
-                return Err(SqlError::new("25001", "DISCARD ALL cannot run inside a transaction block"));
+                return Err(SqlError::new(sqlstate::ACTIVE_SQL_TRANSACTION, "DISCARD ALL cannot run inside a transaction block"));
             }
             self.close_statements();
             self.close_cursors();

@@ -7,6 +7,7 @@ use arrow::datatypes::{DataType, Field, Schema};
 use arrow::record_batch::RecordBatch;
 use datafusion::sql::sqlparser::ast::{Expr, Ident, UnaryOperator, Value};
 use futures::stream::{self, StreamExt};
+use quire_error::sqlstate;
 use quire_functions::quoted;
 use quire_types::SqlType;
 
@@ -48,7 +49,7 @@ pub(crate) fn setting_value(name: &str, values: &[Expr]) -> Result<Option<String
         }
         [one] => Ok(Some(setting_text(one))),
         values if parameter.is_none_or(Parameter::is_list) => Ok(Some(values.iter().map(setting_text).collect::<Vec<String>>().join(", "))),
-        _ => Err(SqlError::new("22023", format!("SET {name} takes only one argument"))),
+        _ => Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("SET {name} takes only one argument"))),
     }
 }
 

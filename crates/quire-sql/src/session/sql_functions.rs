@@ -8,6 +8,7 @@ use arrow::compute::concat;
 use arrow::datatypes::{DataType, Field, FieldRef};
 use arrow::record_batch::RecordBatch;
 use futures::TryStreamExt;
+use quire_error::sqlstate;
 use quire_types::{ColumnDef, ColumnId, FunctionDef, FunctionType, SqlType, TypeId, is_range};
 
 use crate::base::result::{OutputColumn, ValueResult};
@@ -40,7 +41,7 @@ impl Session {
         for (place, statement) in statements.iter().enumerate() {
             if let Some(control) = statement.parsed.command.sql().filter(|sql| is_transaction_control(sql)) {
                 let word = control.to_string().split_whitespace().next().unwrap_or_default().to_string();
-                return Err(SqlError::new("0A000", format!("{word} is not allowed in an SQL function")));
+                return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("{word} is not allowed in an SQL function")));
             }
             let is_result = has_result && place + 1 == statements.len();
             let job = Job { statement, values: arguments, rows_max: (is_result && !function.returns_set).then_some(1) };

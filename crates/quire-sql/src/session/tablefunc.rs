@@ -10,6 +10,7 @@ use arrow::datatypes::{DataType, FieldRef, Fields};
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::sql::sqlparser::ast::Statement;
 use futures::TryStreamExt;
+use quire_error::sqlstate;
 use quire_kit::cancel;
 use quire_types::SqlType;
 
@@ -115,7 +116,8 @@ impl<'a> Tree<'a> {
 impl Session {
     /// Runs the one of these functions that takes such arguments. `gives` is a list of the records that the call's column definitions describe.
     pub(super) async fn run_tablefunc(&mut self, arguments: &[RowValue], gives: &FieldRef) -> Result<RowValue, SqlError> {
-        let no_columns = || SqlError::new("0A000", "function returning record called in context that cannot accept type record");
+        let no_columns =
+            || SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "function returning record called in context that cannot accept type record");
         let DataType::List(item) = gives.data_type() else { return Err(no_columns()) };
         let DataType::Struct(fields) = item.data_type() else { return Err(no_columns()) };
         let mut result = self.text_table(fields.iter().map(|field| SqlType::of_field(field).unwrap_or(SqlType::Text)).collect());
@@ -142,7 +144,7 @@ impl Session {
         let mut table = self.text_table(vec![]);
         for parsed in parse::split(&Arc::<str>::from(sql).into()).map_err(SqlError::without_place)? {
             if !matches!(parsed.command.sql(), Some(Statement::Query(_))) {
-                return Err(SqlError::new("0A000", "only a query is allowed in a non-volatile function"));
+                return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "only a query is allowed in a non-volatile function"));
             }
             let statement = KeptStatement::new(Arc::new(parsed), Parameters::default());
             let mut rows = match self.run_nested(Job::new(&statement, &[])).await.map_err(SqlError::without_place)? {
@@ -166,7 +168,7 @@ impl Session {
             let key = row[0].clone().unwrap_or_default();
             branch.truncate(level);
             if branch.contains(&key) {
-                return Err(SqlError::new("42P19", "infinite recursion detected"));
+                return Err(SqlError::new(sqlstate::INVALID_RECURSION, "infinite recursion detected"));
             }
             if tree.depth_max <= 0 || (level as i64) < tree.depth_max {
                 let children = self.query_texts(&tree.children_query(&key)).await?;
@@ -240,7 +242,7 @@ fn places_of(categories: &TextTable) -> Result<HashMap<&str, usize>, SqlError> {
         let [category] = row.as_slice() else { return Err(invalid_categories()) };
         let category = category.as_deref().ok_or_else(|| SqlError::syntax("provided \"categories\" SQL must not return NULL values"))?;
         if places.insert(category, place).is_some() {
-            return Err(SqlError::new("42710", "duplicate category name"));
+            return Err(SqlError::new(sqlstate::DUPLICATE_OBJECT, "duplicate category name"));
         }
     }
     Ok(places)
@@ -252,11 +254,11 @@ fn is_same(one: SqlType, other: SqlType) -> bool {
 }
 
 fn invalid_result(detail: &str) -> SqlError {
-    SqlError::new("42804", "invalid return type").with_detail(detail)
+    SqlError::new(sqlstate::DATATYPE_MISMATCH, "invalid return type").with_detail(detail)
 }
 
 fn invalid_source() -> SqlError {
-    SqlError::new("22023", "invalid source data SQL statement")
+    SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "invalid source data SQL statement")
         .with_detail("The provided SQL must return 3 columns: rowid, category, and values.")
 }
 

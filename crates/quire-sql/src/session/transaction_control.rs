@@ -6,6 +6,7 @@
 use datafusion::sql::sqlparser::ast::{DiscardObject, Statement, TransactionAccessMode, TransactionIsolationLevel, TransactionMode};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use quire_error::sqlstate;
 use quire_types::Isolation;
 
 use crate::SqlError;
@@ -88,11 +89,13 @@ impl Session {
 
     pub(crate) fn check_outside(&self, what: &str) -> Result<(), SqlError> {
         if self.is_in_block() || self.shared == Some(Shared::QueryString) {
-            return Err(SqlError::new("25001", format!("{what} cannot run inside a transaction block")));
+            return Err(SqlError::new(sqlstate::ACTIVE_SQL_TRANSACTION, format!("{what} cannot run inside a transaction block")));
         }
         match self.block {
             Block::None => Ok(()),
-            Block::Open(_) | Block::Failed => Err(SqlError::new("25001", format!("{what} cannot be executed within a pipeline"))),
+            Block::Open(_) | Block::Failed => {
+                Err(SqlError::new(sqlstate::ACTIVE_SQL_TRANSACTION, format!("{what} cannot be executed within a pipeline")))
+            }
         }
     }
 
@@ -106,7 +109,7 @@ impl Session {
             return Ok(Response::Complete(tag.into()));
         }
         if !self.implicit {
-            self.statement.notice("WARNING", "25001", "there is already a transaction in progress");
+            self.statement.notice("WARNING", sqlstate::ACTIVE_SQL_TRANSACTION, "there is already a transaction in progress");
         }
         if let Block::Open(transaction) = &mut self.block {
             apply_modes(transaction, modes, !self.savepoints.is_empty())?;
@@ -133,7 +136,7 @@ impl Session {
 
     pub(crate) fn set_modes(&mut self, modes: &[TransactionMode]) -> Result<(), SqlError> {
         if !self.is_in_block() {
-            self.statement.notice("WARNING", "25P01", "SET TRANSACTION can only be used in transaction blocks");
+            self.statement.notice("WARNING", sqlstate::NO_ACTIVE_SQL_TRANSACTION, "SET TRANSACTION can only be used in transaction blocks");
         }
         match &mut self.block {
             Block::Open(transaction) => apply_modes(transaction, modes, !self.savepoints.is_empty()),
@@ -146,9 +149,12 @@ impl Session {
         if self.implicit || matches!(self.block, Block::None) {
             if chain {
                 let word = if commit { "COMMIT" } else { "ROLLBACK" };
-                return Err(SqlError::new("25P01", format!("{word} AND CHAIN can only be used in transaction blocks")));
+                return Err(SqlError::new(
+                    sqlstate::NO_ACTIVE_SQL_TRANSACTION,
+                    format!("{word} AND CHAIN can only be used in transaction blocks"),
+                ));
             }
-            self.statement.notice("WARNING", "25P01", "there is no transaction in progress");
+            self.statement.notice("WARNING", sqlstate::NO_ACTIVE_SQL_TRANSACTION, "there is no transaction in progress");
         }
         let modes = match &self.block {
             Block::Open(transaction) => Some(transaction.modes()),
@@ -216,7 +222,7 @@ impl Session {
 
 /// Changes a transaction's modes. What it has read cannot be certified afterwards, so they are said before it reads.
 fn apply_modes(transaction: &mut Transaction, modes: &[TransactionMode], in_savepoint: bool) -> Result<(), SqlError> {
-    let too_late = |message: &str| Err(SqlError::new("25001", message));
+    let too_late = |message: &str| Err(SqlError::new(sqlstate::ACTIVE_SQL_TRANSACTION, message));
     for mode in modes {
         match mode {
             TransactionMode::IsolationLevel(TransactionIsolationLevel::Snapshot) => {
@@ -241,7 +247,10 @@ fn apply_modes(transaction: &mut Transaction, modes: &[TransactionMode], in_save
             TransactionMode::AccessMode(mode) => {
                 let read_only = *mode == TransactionAccessMode::ReadOnly;
                 if !read_only && transaction.as_of.is_some() {
-                    return Err(SqlError::new("25006", format!("cannot set transaction read-write mode while {AS_OF} is set")));
+                    return Err(SqlError::new(
+                        sqlstate::READ_ONLY_SQL_TRANSACTION,
+                        format!("cannot set transaction read-write mode while {AS_OF} is set"),
+                    ));
                 }
                 if transaction.read_only && !read_only && in_savepoint {
                     return too_late("cannot set transaction read-write mode inside a read-only transaction");

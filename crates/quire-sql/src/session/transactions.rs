@@ -6,6 +6,7 @@ use datafusion::sql::sqlparser::ast::Statement;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_client::{PastPoint, View};
+use quire_error::sqlstate;
 use quire_types::{Catalog, Isolation, TEMPLATE_DATABASE};
 
 use crate::SqlError;
@@ -150,7 +151,17 @@ impl Session {
             // Its functions may have left some open.
             self.end_cursors(result.is_ok());
             match result {
-                Err(error) if is_early && !matches!(error.code, "08007" | "53100" | "58030" | "55P03" | "40P01") => {
+                Err(error)
+                    if is_early
+                        && !matches!(
+                            error.code,
+                            sqlstate::TRANSACTION_RESOLUTION_UNKNOWN
+                                | sqlstate::DISK_FULL
+                                | sqlstate::IO_ERROR
+                                | sqlstate::LOCK_NOT_AVAILABLE
+                                | sqlstate::DEADLOCK_DETECTED
+                        ) =>
+                {
                     tracing::debug!(%error, "statement failed on the latest snapshot, trying again on a fresh one");
                     self.statement.notices.clear();
                 }
@@ -168,7 +179,7 @@ impl Session {
     /// Whether a statement that is a transaction of its own may run again after this error. The victim of a deadlock may, because its locks
     /// are released. Advisory locks may outlast the transaction, so a session that holds one would close the same cycle again.
     pub(super) fn may_retry(&self, error: &SqlError) -> bool {
-        is_retryable(error) || error.code == "40P01" && !self.advisory_locks.are_held()
+        is_retryable(error) || error.code == sqlstate::DEADLOCK_DETECTED && !self.advisory_locks.are_held()
     }
 
     /// Makes segments of the rows of many small statements. A function's session does not: the statement that has called the function

@@ -1,5 +1,7 @@
 //! Two-phase commit, which is switched off as it is in PostgreSQL unless somebody asks for it.
 
+use quire_error::sqlstate;
+
 use crate::SqlError;
 use crate::dml::response::Response;
 use crate::session::connection::Session;
@@ -20,13 +22,13 @@ impl Session {
             return Err(SqlError::aborted_block());
         }
         self.check_outside(what)?;
-        Err(SqlError::new("42704", format!("prepared transaction with identifier \"{name}\" does not exist")))
+        Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("prepared transaction with identifier \"{name}\" does not exist")))
     }
 
     /// Refused as with `max_prepared_transactions = 0`. The transaction is over all the same: its client takes it for ended, and would go on in it.
     async fn prepare_transaction(&mut self, name: &str) -> Result<Response, SqlError> {
         if self.implicit || matches!(self.block, Block::None) {
-            self.statement.notice("WARNING", "25P01", "there is no transaction in progress");
+            self.statement.notice("WARNING", sqlstate::NO_ACTIVE_SQL_TRANSACTION, "there is no transaction in progress");
         }
         let checked = match std::mem::replace(&mut self.block, Block::None) {
             Block::Open(mut transaction) => {
@@ -46,9 +48,9 @@ impl Session {
         self.finish(false).await?;
         checked?;
         if name.len() > NAME_BYTES_MAX {
-            return Err(SqlError::new("22023", format!("transaction identifier \"{name}\" is too long")));
+            return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("transaction identifier \"{name}\" is too long")));
         }
-        let disabled = SqlError::new("55000", "prepared transactions are disabled");
+        let disabled = SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, "prepared transactions are disabled");
         Err(disabled.with_hint("Set max_prepared_transactions to a nonzero value."))
     }
 }

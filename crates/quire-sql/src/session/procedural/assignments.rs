@@ -3,6 +3,7 @@
 use datafusion::sql::sqlparser::ast::{self, AccessExpr, Ident, Subscript};
 use quire_binder::tree::{CastContext, Expr};
 use quire_binder::{Binder, Type};
+use quire_error::sqlstate;
 use quire_functions::scalar::ScalarForm;
 use quire_plpgsql::{Datum, Part, Query, Value};
 use quire_types::SqlType;
@@ -49,7 +50,9 @@ impl SessionHost<'_> {
         };
         for part in parts {
             chain.push(match part {
-                Part::Index(at) if at.is_null() => return Err(SqlError::new("22004", "array subscript in assignment must not be null")),
+                Part::Index(at) if at.is_null() => {
+                    return Err(SqlError::new(sqlstate::NULL_VALUE_NOT_ALLOWED, "array subscript in assignment must not be null"));
+                }
                 Part::Index(at) => AccessExpr::Subscript(Subscript::Index { index: given(at) }),
                 Part::Slice(from, to) => {
                     let (lower_bound, upper_bound) = (from.as_ref().map(&mut given), to.as_ref().map(&mut given));

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use quire_error::sqlstate;
 use quire_functions::character_position;
 use quire_plpgsql::{Call, Error, Function, Returned, Signature};
 
@@ -31,9 +32,12 @@ impl Session {
             match block.language.as_deref() {
                 None | Some("plpgsql") => {}
                 Some(other @ ("sql" | "c" | "internal")) => {
-                    return Err(SqlError::new("0A000", format!("language \"{other}\" does not support inline code execution")));
+                    return Err(SqlError::new(
+                        sqlstate::FEATURE_NOT_SUPPORTED,
+                        format!("language \"{other}\" does not support inline code execution"),
+                    ));
                 }
-                Some(other) => return Err(SqlError::new("42704", format!("language \"{other}\" does not exist"))),
+                Some(other) => return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("language \"{other}\" does not exist"))),
             }
             self.enter_scope().await?;
             let checks = self.statement.settings.lock().get("check_function_bodies")? == "on";
@@ -123,7 +127,7 @@ impl Session {
     /// Runs a function in the open transaction.
     pub(super) async fn call_plpgsql(&mut self, function: &Function, call: Call<'_>) -> Result<Returned, SqlError> {
         if self.procedural.depth >= DEPTH_MAX {
-            let error = SqlError::new("54001", "stack depth limit exceeded");
+            let error = SqlError::new(sqlstate::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded");
             return Err(error.with_hint(format!("Functions call each other at most {DEPTH_MAX} deep.")));
         }
         self.procedural.depth += 1;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use arrow::datatypes::{DataType, Field, FieldRef};
 use quire_binder::Type;
+use quire_error::sqlstate;
 use quire_plpgsql::{Argument, Call, Datum, Kind, Mode, Returned, Signature, Value};
 use quire_types::{ArgumentMode, FunctionBody, FunctionDef, FunctionKind, FunctionType, SqlType, is_range};
 
@@ -80,7 +81,9 @@ impl Session {
                 rows.into_iter().map(|row| host.result(row, &form)).collect::<Result<_, _>>().map(RowValue::list)
             }
             (Returned::Rows(_), _) => Err(SqlError::internal("a set is a list")),
-            (Returned::Row(_), _) => Err(SqlError::new("0A000", "trigger functions can only be called as triggers")),
+            (Returned::Row(_), _) => {
+                Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "trigger functions can only be called as triggers"))
+            }
         }
     }
 }
@@ -120,7 +123,8 @@ impl SessionHost<'_> {
             (ResultForm::Fields(types), Datum::Row(row)) => {
                 let (given, expected) = (row.fields.len(), types.len());
                 let detail = format!("Number of returned columns ({given}) does not match expected column count ({expected}).");
-                Err(SqlError::new("42804", "returned record type does not match expected record type").with_detail(detail))
+                Err(SqlError::new(sqlstate::DATATYPE_MISMATCH, "returned record type does not match expected record type")
+                    .with_detail(detail))
             }
         };
         fields.map(RowValue::list)

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use quire_error::sqlstate;
 use quire_plpgsql::{
     Computed, Conflict, Direction, Error, Host, Mention, Notice, Outcome, Part, Prepared, Query, RowSource, Severity, Sql, Value,
 };
@@ -134,7 +135,7 @@ impl Host for SessionHost<'_> {
                 Response::Values(result) => {
                     Ok(Box::new(Listed { columns: variant.columns(&result.columns), rows: result.rows, taken: 0 }) as Box<dyn RowSource>)
                 }
-                _ => Err(Error::new("42P11", "cannot open non-SELECT query as cursor")),
+                _ => Err(Error::new(sqlstate::INVALID_CURSOR_DEFINITION, "cannot open non-SELECT query as cursor")),
             }
         }
         .boxed()
@@ -236,11 +237,14 @@ impl Host for SessionHost<'_> {
     fn end_transaction(&mut self, commits: bool, chains: bool) -> BoxFuture<'_, Result<(), Error>> {
         async move {
             if !self.session.procedural.may_commit {
-                return Err(Error::new("2D000", "invalid transaction termination"));
+                return Err(Error::new(sqlstate::INVALID_TRANSACTION_TERMINATION, "invalid transaction termination"));
             }
             if !self.begun.is_empty() {
                 let what = if commits { "commit" } else { "roll back" };
-                return Err(Error::new("2D000", format!("cannot {what} while a subtransaction is active")));
+                return Err(Error::new(
+                    sqlstate::INVALID_TRANSACTION_TERMINATION,
+                    format!("cannot {what} while a subtransaction is active"),
+                ));
             }
             self.session.take_postponed_locks().await.map_err(inner)?;
             self.session.end_shared_snapshots();

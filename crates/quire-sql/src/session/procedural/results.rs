@@ -6,6 +6,7 @@ use arrow::record_batch::RecordBatch;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, StreamExt};
+use quire_error::sqlstate;
 use quire_kit::threads;
 use quire_plpgsql::{Column, Columns, Direction, Error, Outcome, RowSource, Value};
 use quire_types::Catalog;
@@ -69,7 +70,9 @@ pub(super) fn outcome_without_rows(response: &Response) -> Result<Outcome, Error
     let count = match response {
         Response::Count(_, count) => *count,
         Response::Complete(tag) => tag.rsplit(' ').next().and_then(|count| count.parse().ok()).unwrap_or(0),
-        Response::CopyIn(_) | Response::CopyOut(_) => return Err(Error::new("0A000", "cannot COPY to/from client in PL/pgSQL")),
+        Response::CopyIn(_) | Response::CopyOut(_) => {
+            return Err(Error::new(sqlstate::FEATURE_NOT_SUPPORTED, "cannot COPY to/from client in PL/pgSQL"));
+        }
         _ => 0,
     };
     Ok(Outcome { count, ..Outcome::default() })

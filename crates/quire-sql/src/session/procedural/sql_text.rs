@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{Declare, DeclareType, Ident, Statement};
 use quire_binder::{Type, VariableConflict};
+use quire_error::sqlstate;
 use quire_plpgsql::{Conflict, Error, Mention, Sql};
 
 use crate::SqlError;
@@ -67,7 +68,7 @@ impl Text {
             is_transaction_control(sql) || matches!(sql, Statement::Savepoint { .. } | Statement::ReleaseSavepoint { .. })
         };
         if self.parsed.command.sql().is_some_and(is_refused) {
-            return Err(Error::new("0A000", "unsupported transaction command in PL/pgSQL"));
+            return Err(Error::new(sqlstate::FEATURE_NOT_SUPPORTED, "unsupported transaction command in PL/pgSQL"));
         }
         Ok(self)
     }
@@ -86,7 +87,7 @@ impl Text {
     /// DECLARE of the query.
     pub(crate) fn declared_as(&self, name: &str, scroll: Option<bool>) -> Result<Arc<Parsed>, Error> {
         let Some(Statement::Query(query)) = self.parsed.command.sql() else {
-            return Err(Error::new("42P11", "cannot open non-SELECT query as cursor"));
+            return Err(Error::new(sqlstate::INVALID_CURSOR_DEFINITION, "cannot open non-SELECT query as cursor"));
         };
         let declare = Declare {
             names: vec![Ident::with_quote('"', name)],

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use arrow::array::{ArrayRef, BooleanArray};
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
+use quire_error::sqlstate;
 use quire_plpgsql::{Call, Datum, Function, Returned, Row, RowType, TriggerCall, Value};
 use quire_types::{SqlType, TableDef, TriggerTiming, TypeId};
 
@@ -54,7 +55,10 @@ impl Session {
     /// A row that a trigger has returned, in the table's columns.
     fn table_row(&mut self, row: &Row, table: &TableDef) -> Result<Vec<RowValue>, SqlError> {
         if row.fields.len() != table.columns.len() {
-            return Err(SqlError::new("42804", "returned row structure does not match the structure of the triggering table"));
+            return Err(SqlError::new(
+                sqlstate::DATATYPE_MISMATCH,
+                "returned row structure does not match the structure of the triggering table",
+            ));
         }
         let mut host = SessionHost::new(self);
         row.fields.iter().zip(&table.columns).map(|((_, value), column)| host.stored(value, column.ty)).collect()

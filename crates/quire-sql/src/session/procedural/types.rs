@@ -5,6 +5,7 @@ use std::sync::Arc;
 use datafusion::sql::sqlparser::ast::{DataType, Expr, SelectItem, SetExpr, Statement};
 use quire_binder::Type as BoundType;
 use quire_binder::text_objects::TextNames;
+use quire_error::sqlstate;
 use quire_plpgsql::{CollationSource, Conflict, Error, Known, Mention, RowType, Scalar, Sql, Type};
 use quire_types::{Catalog, Collation, SqlType, TypeId};
 
@@ -54,7 +55,7 @@ impl StatementContext {
         };
         let name = object_name(name.trim())?;
         match kind.trim().to_lowercase().as_str() {
-            "type" if name.0.len() < 2 => Err(SqlError::new("42704", format!("type \"{name}%TYPE\" does not exist"))),
+            "type" if name.0.len() < 2 => Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("type \"{name}%TYPE\" does not exist"))),
             "type" => {
                 let (ty, mut relation) = (described(type_of_column(&name, &resolver)?, &catalog, &path), name);
                 let column = relation.0.pop().and_then(|part| part.as_ident().map(fold)).unwrap_or_default();
@@ -62,7 +63,7 @@ impl StatementContext {
             }
             "rowtype" => {
                 let row = row_type(TypeId(type_of_rows(&name, &resolver)?.oid), &catalog, &path);
-                row.map(Type::Row).ok_or_else(|| SqlError::new("42809", format!("type {name} is not composite")))
+                row.map(Type::Row).ok_or_else(|| SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("type {name} is not composite")))
             }
             _ => Err(SqlError::syntax("syntax error at or near \"%\"")),
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use arrow::array::{Array, ArrayRef, AsArray, ListArray};
 use arrow::buffer::OffsetBuffer;
 use arrow::datatypes::Field;
+use quire_error::sqlstate;
 use quire_plpgsql::{Datum, RowType, Value};
 use quire_types::{Catalog, SqlType, TypeId};
 
@@ -44,7 +45,10 @@ pub(super) fn expanded(row: &RowValue, declared: Option<&Arc<RowType>>, catalog:
 /// What FOREACH goes through: the elements of an array, or its slices of so many dimensions.
 pub(super) fn items(value: &Value, slice: usize) -> Result<Vec<Value>, SqlError> {
     let Some((element, array)) = value.ty.element().zip(value.datum.as_single()) else {
-        return Err(SqlError::new("42804", format!("FOREACH expression must yield an array, not type {}", value.ty.unbounded_name())));
+        return Err(SqlError::new(
+            sqlstate::DATATYPE_MISMATCH,
+            format!("FOREACH expression must yield an array, not type {}", value.ty.unbounded_name()),
+        ));
     };
     if slice == 0 {
         return Ok(array.elements(element).iter().map(|item| Value::of(element, item.clone())).collect());
@@ -52,7 +56,10 @@ pub(super) fn items(value: &Value, slice: usize) -> Result<Vec<Value>, SqlError>
     let (shape, elements) = Shape::split(&array.to_array(value.ty)?.as_list::<i32>().value(0));
     let dimensions = shape.dimensions();
     if slice > dimensions.len() {
-        return Err(SqlError::new("2202E", format!("slice dimension ({slice}) is out of the valid range 0..{}", dimensions.len())));
+        return Err(SqlError::new(
+            sqlstate::ARRAY_SUBSCRIPT_ERROR,
+            format!("slice dimension ({slice}) is out of the valid range 0..{}", dimensions.len()),
+        ));
     }
     let (shape, field) =
         (Shape::new(&dimensions[dimensions.len() - slice..])?, Arc::new(Field::new_list_field(elements.data_type().clone(), true)));

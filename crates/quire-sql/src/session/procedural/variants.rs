@@ -7,6 +7,7 @@ use arrow::array::{Array, ArrayRef, new_null_array};
 use arrow::datatypes::DataType;
 use parking_lot::Mutex;
 use quire_binder::Type;
+use quire_error::sqlstate;
 use quire_plpgsql::{Columns, Datum, Query, Sqlstate};
 use quire_types::SqlType;
 
@@ -146,7 +147,9 @@ impl Shape {
     fn of(ty: SqlType, datum: &Datum, (place, depth): (usize, usize), parameters: &mut Parameters) -> Result<Shape, SqlError> {
         parameters.types[place] = Type::of(ty);
         let row = match datum {
-            Datum::Row(_) if depth >= NESTING_MAX => return Err(SqlError::new("54001", "stack depth limit exceeded")),
+            Datum::Row(_) if depth >= NESTING_MAX => {
+                return Err(SqlError::new(sqlstate::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded"));
+            }
             Datum::Row(row) => row,
             _ if ty.element().unwrap_or(ty) != RECORD => return Ok(Shape::Single(ty)),
             Datum::Single(value) => return Ok(Shape::Anonymous(ty, value.to_array(ty)?.data_type().clone())),
