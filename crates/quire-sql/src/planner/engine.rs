@@ -7,6 +7,7 @@ use datafusion::execution::memory_pool::MemoryPool;
 use datafusion::execution::runtime_env::RuntimeEnv;
 use datafusion::prelude::SessionContext;
 use quire_client::{Peers, StorageClient};
+use quire_error::sqlstate;
 use quire_functions::functions::Functions;
 use quire_types::{Catalog, DatabaseDef};
 
@@ -67,7 +68,7 @@ impl Engine {
     /// A database by its name, as of the newest snapshot here. 3D000 where there is none.
     pub(crate) fn database(&self, name: &str) -> Result<Arc<DatabaseDef>, SqlError> {
         let found = self.known_catalog().database_named(name).cloned();
-        found.ok_or_else(|| SqlError::new("3D000", format!("database \"{name}\" does not exist")))
+        found.ok_or_else(|| SqlError::new(sqlstate::INVALID_CATALOG_NAME, format!("database \"{name}\" does not exist")))
     }
 
     /// The newest catalog that the node knows.

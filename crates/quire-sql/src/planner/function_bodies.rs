@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast;
 use quire_binder::{Binder, FunctionArguments, Options, Type};
+use quire_error::sqlstate;
 use quire_types::{FunctionBody, FunctionDef, FunctionKind, FunctionType};
 
 use crate::SqlError;
@@ -36,7 +37,7 @@ impl StatementContext {
             };
             returned = match FunctionArguments(function).bind(&env, statement, false) {
                 // Unlike in PostgreSQL, a statement may use the table that an earlier one creates.
-                Err(error) if has_utility && error.code == "42P01" => return Ok(()),
+                Err(error) if has_utility && error.code == sqlstate::UNDEFINED_TABLE => return Ok(()),
                 bound => {
                     bound.map_err(SqlError::without_place)?.0.columns().map(|all| all.iter().map(|column| column.ty).collect::<Vec<_>>())
                 }
@@ -53,7 +54,8 @@ impl StatementContext {
     /// 42P13
     pub(crate) fn return_type_mismatch(&self, function: &FunctionDef, detail: &str) -> SqlError {
         let returns = shown_type(&self.cell.catalog(), &self.search_path(), function.returns);
-        SqlError::new("42P13", format!("return type mismatch in function declared to return {returns}")).with_detail(detail)
+        SqlError::new(sqlstate::INVALID_FUNCTION_DEFINITION, format!("return type mismatch in function declared to return {returns}"))
+            .with_detail(detail)
     }
 }
 

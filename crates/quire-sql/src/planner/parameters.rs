@@ -7,6 +7,7 @@ use arrow::datatypes::{DataType, Field};
 use quire_binder::tree::walk::{VisitMut, replacing};
 use quire_binder::tree::{CastContext, Constant, Expr, ExprKind, Position, Query, Statement, Step};
 use quire_binder::{Binder, Environment, FunctionArguments, Options, Type, VariableConflict, Variables};
+use quire_error::sqlstate;
 use quire_types::{Catalog, Collation, FunctionDef, SqlType};
 
 use crate::SqlError;
@@ -99,7 +100,7 @@ impl Variables for Parameters {
         else {
             return match (&self.sender, name) {
                 (Sender::Procedural(..), [number]) if number.starts_with('$') => {
-                    Err(at.error("42P02", format!("there is no parameter {number}")))
+                    Err(at.error(sqlstate::UNDEFINED_PARAMETER, format!("there is no parameter {number}")))
                 }
                 _ => Ok(None),
             };

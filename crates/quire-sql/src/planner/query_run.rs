@@ -23,6 +23,7 @@ use datafusion::physical_plan::{ExecutionPlan, SendableRecordBatchStream};
 use datafusion::prelude::SessionContext;
 use futures::{StreamExt, TryStreamExt, stream};
 use quire_distributed::local_plan;
+use quire_error::sqlstate;
 use quire_kit::{clock, threads};
 use quire_optimizer::contains_expression;
 
@@ -285,7 +286,7 @@ pub(crate) fn prefer_sorting_joins(options: &mut ConfigOptions) {
 /// Whoever has run out: a join that just fits leaves nothing for the functions above it.
 fn is_out_of_memory(error: &DataFusionError) -> bool {
     match error.find_root() {
-        DataFusionError::External(error) => error.downcast_ref::<SqlError>().is_some_and(|error| error.code == "53200"),
+        DataFusionError::External(error) => error.downcast_ref::<SqlError>().is_some_and(|error| error.code == sqlstate::OUT_OF_MEMORY),
         root => matches!(root, DataFusionError::ResourcesExhausted(_)),
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::Statement;
 use quire_binder::{Columns, Findings, Privilege};
+use quire_error::sqlstate;
 use quire_types::{Catalog, FIRST_ROLE, FunctionDef, Isolation, Need, Rights, RightsTarget, RoleId, TableId};
 
 use crate::SqlError;
@@ -229,7 +230,7 @@ impl StatementContext {
 }
 
 fn denied(message: String) -> SqlError {
-    SqlError::new("42501", message)
+    SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, message)
 }
 
 impl Checker<'_> {

@@ -12,6 +12,7 @@ use futures::{StreamExt, TryStreamExt};
 use quire_binder::Type;
 use quire_binder::tree::{Expr, Query};
 use quire_client::View;
+use quire_error::sqlstate;
 use quire_types::TableDef;
 
 use crate::SqlError;
@@ -165,7 +166,7 @@ impl StatementContext {
     pub(crate) fn check_unblocked(&self, what: &str) -> Result<(), SqlError> {
         match self.is_in_block {
             false => Ok(()),
-            true => Err(SqlError::new("25001", format!("{what} cannot run inside a transaction block"))),
+            true => Err(SqlError::new(sqlstate::ACTIVE_SQL_TRANSACTION, format!("{what} cannot run inside a transaction block"))),
         }
     }
 

@@ -27,6 +27,7 @@ use datafusion::physical_plan::collect;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use quire_error::sqlstate;
 use quire_functions::functions::sql_error;
 use quire_types::{concatenated, with_few_buffers};
 
@@ -361,9 +362,10 @@ impl Apply {
                 Ok(ScalarValue::Boolean((!unknown).then_some(negated)))
             }
             Kind::Rows { keeps_all } => self.rows(batches, keeps_all),
-            Kind::Value if rows > 1 => {
-                Err(sql_error(SqlError::new("21000", "more than one row returned by a subquery used as an expression")))
-            }
+            Kind::Value if rows > 1 => Err(sql_error(SqlError::new(
+                sqlstate::CARDINALITY_VIOLATION,
+                "more than one row returned by a subquery used as an expression",
+            ))),
             Kind::Value => match batches.iter().find(|b| b.num_rows() > 0) {
                 Some(batch) => ScalarValue::try_from_array(&cast(batch.column(0), self.returns.data_type())?, 0),
                 None => ScalarValue::try_from(self.returns.data_type()),
