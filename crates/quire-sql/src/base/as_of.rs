@@ -3,6 +3,7 @@
 use arrow::array::AsArray;
 use arrow::datatypes::{IntervalMonthDayNanoType, TimestampMicrosecondType};
 use quire_client::PastPoint;
+use quire_error::sqlstate;
 use quire_functions::values::{DAY_MICROS, TimeContext, parse_text, write_timestamp_in};
 use quire_types::{DatabaseId, LogTime, Lsn, SqlType};
 
@@ -44,7 +45,7 @@ pub(crate) fn of_clause(text: &str, home: &TimeContext<'_>, now: i64) -> Result<
         Some(PastPoint::Time(LogTime(u64::try_from(now + micros).ok()?)))
     };
     let invalid = || {
-        SqlError::new("22023", format!("invalid value for AS OF: \"{text}\""))
+        SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("invalid value for AS OF: \"{text}\""))
             .with_hint("Give a timestamp, a negative interval such as '-5 min', or 'lsn 48213'.")
     };
     read(text.trim(), home).or_else(ago).ok_or_else(invalid)
@@ -63,7 +64,7 @@ pub(crate) fn imported(name: &str) -> Result<Lsn, SqlError> {
 
 /// 22023.
 pub(crate) fn invalid_snapshot(name: &str) -> SqlError {
-    SqlError::new("22023", format!("invalid snapshot identifier: \"{name}\""))
+    SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("invalid snapshot identifier: \"{name}\""))
 }
 
 /// The value of the setting for an LSN.

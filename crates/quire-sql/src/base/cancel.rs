@@ -12,6 +12,7 @@ use std::time::Duration;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
+use quire_error::sqlstate;
 use quire_kit::cancel::{self, Cancel};
 use quire_kit::clock::Instant;
 use quire_kit::task::JoinHandle;
@@ -92,7 +93,7 @@ impl Drop for Committing {
 }
 
 pub(crate) fn unknown_outcome() -> SqlError {
-    SqlError::new("08007", "the statement was stopped while its transaction was being committed")
+    SqlError::new(sqlstate::TRANSACTION_RESOLUTION_UNKNOWN, "the statement was stopped while its transaction was being committed")
         .with_hint("The transaction may or may not have been committed; look before running it again.")
 }
 
@@ -122,7 +123,7 @@ impl Stop {
 
     fn reason(&self) -> SqlError {
         match self.0.is_overdue.load(Ordering::Relaxed) {
-            true => SqlError::new("57014", "canceling statement due to statement timeout"),
+            true => SqlError::new(sqlstate::QUERY_CANCELED, "canceling statement due to statement timeout"),
             false => SqlError::cancelled(),
         }
     }
@@ -224,7 +225,9 @@ impl Lifetime {
             },
         };
         // What has seen that it is to stop cannot say why.
-        done.map_err(|error| if error.code == "57014" && self.stop.0.stopped.is_triggered() { self.stop.reason() } else { error })
+        done.map_err(
+            |error| if error.code == sqlstate::QUERY_CANCELED && self.stop.0.stopped.is_triggered() { self.stop.reason() } else { error },
+        )
     }
 
     /// What a stream gives, made on the threads for statements unless it is at hand; it ends with an error when the statement is stopped.

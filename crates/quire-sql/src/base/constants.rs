@@ -6,6 +6,7 @@ use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::datatypes::{DataType, Int16Type, Int32Type, Int64Type};
 use quire_binder::Type;
 use quire_binder::tree::Constant;
+use quire_error::sqlstate;
 use quire_types::{Catalog, Reg, SqlType};
 
 use crate::SqlError;
@@ -36,7 +37,8 @@ fn is_plain_decimal(text: &str) -> bool {
 /// Reads a literal by its type's input function.
 pub(crate) fn read(text: &str, ty: Type, catalog: &Arc<Catalog>, home: &TimeContext<'_>) -> Result<Constant, SqlError> {
     let held = ty.plain().sql_type(catalog);
-    let held = held.ok_or_else(|| SqlError::new("0A000", format!("cannot accept a value of type {}", ty.name(catalog))))?;
+    let held =
+        held.ok_or_else(|| SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("cannot accept a value of type {}", ty.name(catalog))))?;
     let value = match ty.plain() {
         Type::INTERVAL if ty.modifier >= 0 => return read_interval(text, ty),
         Type::INT2VECTOR | Type::OIDVECTOR if !text.starts_with('{') => {

@@ -4,6 +4,7 @@ use arrow::error::ArrowError;
 use datafusion::error::DataFusionError;
 use datafusion::sql::sqlparser::parser::ParserError;
 use quire_client::ClientError;
+use quire_error::sqlstate;
 use quire_scan::ScanError;
 use quire_types::{Outcome, PageError, TableDef};
 
@@ -15,9 +16,9 @@ pub(crate) fn scan_error(error: ScanError) -> SqlError {
         ScanError::Page(page) => page_error(&page),
         ScanError::SnapshotTooOld { .. } => snapshot_too_old(&error),
         ScanError::Delta { .. } | ScanError::Manifest { .. } => {
-            SqlError::new("58030", error.to_string()).with_hint("Retry; the storage nodes may be electing a leader.")
+            SqlError::new(sqlstate::IO_ERROR, error.to_string()).with_hint("Retry; the storage nodes may be electing a leader.")
         }
-        ScanError::Decode { .. } => SqlError::new("XX001", error.to_string()),
+        ScanError::Decode { .. } => SqlError::new(sqlstate::DATA_CORRUPTED, error.to_string()),
         ScanError::Expression(error) => datafusion_error(error),
         ScanError::Arrow(error) => datafusion_error(DataFusionError::ArrowError(Box::new(error), None)),
     }
@@ -25,15 +26,15 @@ pub(crate) fn scan_error(error: ScanError) -> SqlError {
 
 /// 72000.
 fn snapshot_too_old(error: &ScanError) -> SqlError {
-    SqlError::new("72000", "snapshot too old").with_detail(error.to_string()).with_hint("Begin the transaction again.")
+    SqlError::new(sqlstate::SNAPSHOT_TOO_OLD, "snapshot too old").with_detail(error.to_string()).with_hint("Begin the transaction again.")
 }
 
 fn page_error(error: &PageError) -> SqlError {
     match error {
-        PageError::Corrupt { .. } => SqlError::new("XX001", error.to_string()),
-        PageError::Missing { .. } => SqlError::new("58P01", error.to_string()),
+        PageError::Corrupt { .. } => SqlError::new(sqlstate::DATA_CORRUPTED, error.to_string()),
+        PageError::Missing { .. } => SqlError::new(sqlstate::UNDEFINED_FILE, error.to_string()),
         PageError::Unavailable { .. } => {
-            SqlError::new("58030", error.to_string()).with_hint("Check that the storage nodes are running and reachable.")
+            SqlError::new(sqlstate::IO_ERROR, error.to_string()).with_hint("Check that the storage nodes are running and reachable.")
         }
     }
 }
@@ -42,18 +43,18 @@ fn page_error(error: &PageError) -> SqlError {
 pub(crate) fn client_error(error: ClientError) -> SqlError {
     let message = error.to_string();
     match error {
-        ClientError::Unknown(_) => {
-            SqlError::new("08007", message).with_hint("The transaction may or may not have been committed; look before running it again.")
-        }
-        ClientError::NotYet { .. } => {
-            SqlError::new("55000", message).with_hint("\"quire admin status\" shows which node is to be upgraded.")
-        }
+        ClientError::Unknown(_) => SqlError::new(sqlstate::TRANSACTION_RESOLUTION_UNKNOWN, message)
+            .with_hint("The transaction may or may not have been committed; look before running it again."),
+        ClientError::NotYet { .. } => SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+            .with_hint("\"quire admin status\" shows which node is to be upgraded."),
         ClientError::Unreadable { reason } => {
-            SqlError::new("72000", "the database cannot be read as of that point").with_detail(sentence(&reason))
+            SqlError::new(sqlstate::SNAPSHOT_TOO_OLD, "the database cannot be read as of that point").with_detail(sentence(&reason))
         }
-        ClientError::TooLarge { .. } => SqlError::new("54000", message),
-        ClientError::Full { .. } => SqlError::new("53100", message).with_hint("Free space on the storage nodes or in the object store."),
-        _ => SqlError::new("58030", message).with_hint("Check that a majority of the storage nodes is running and reachable."),
+        ClientError::TooLarge { .. } => SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message),
+        ClientError::Full { .. } => {
+            SqlError::new(sqlstate::DISK_FULL, message).with_hint("Free space on the storage nodes or in the object store.")
+        }
+        _ => SqlError::new(sqlstate::IO_ERROR, message).with_hint("Check that a majority of the storage nodes is running and reachable."),
     }
 }
 
@@ -68,8 +69,11 @@ fn sentence(text: &str) -> String {
 pub(crate) fn outcome_error(outcome: &Outcome, tables: impl Fn(quire_types::TableId) -> Option<std::sync::Arc<TableDef>>) -> SqlError {
     let retry = "The transaction might succeed if retried.";
     let name = |id| tables(id).map_or_else(|| "?".to_string(), |t| t.name.clone());
-    let conflict =
-        |detail: String| SqlError::new("40001", "could not serialize access due to concurrent update").with_detail(detail).with_hint(retry);
+    let conflict = |detail: String| {
+        SqlError::new(sqlstate::SERIALIZATION_FAILURE, "could not serialize access due to concurrent update")
+            .with_detail(detail)
+            .with_hint(retry)
+    };
     match outcome {
         Outcome::Committed(_) => SqlError::internal("a committed transaction was reported as failed"),
         Outcome::RowConflict { table, row } => {
@@ -77,7 +81,7 @@ pub(crate) fn outcome_error(outcome: &Outcome, tables: impl Fn(quire_types::Tabl
         }
         Outcome::KeyConflict { table, .. } => conflict(format!("A key of table \"{}\" was written by another transaction.", name(*table))),
         Outcome::ReadConflict { table } => {
-            SqlError::new("40001", "could not serialize access due to read/write dependencies among transactions")
+            SqlError::new(sqlstate::SERIALIZATION_FAILURE, "could not serialize access due to read/write dependencies among transactions")
                 .with_detail(format!("What was read of table \"{}\" was written by another transaction.", name(*table)))
                 .with_hint(retry)
         }
@@ -90,7 +94,7 @@ pub(crate) fn outcome_error(outcome: &Outcome, tables: impl Fn(quire_types::Tabl
             conflict("The transaction has lost its locks, because the storage nodes have elected another leader.".to_string())
         }
         Outcome::FutureSnapshot => SqlError::internal("the snapshot is not in the log's past"),
-        Outcome::Denied(why) => SqlError::new("42501", why.clone()),
+        Outcome::Denied(why) => SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, why.clone()),
         Outcome::Refused(why) => SqlError::internal(format!("the log refused the transaction: {why}")),
         Outcome::Stale => SqlError::internal("a transaction was answered as if it were a seal"),
     }
@@ -98,7 +102,7 @@ pub(crate) fn outcome_error(outcome: &Outcome, tables: impl Fn(quire_types::Tabl
 
 /// True when a fresh snapshot may help.
 pub(crate) fn is_retryable(error: &SqlError) -> bool {
-    error.code == "40001"
+    error.code == sqlstate::SERIALIZATION_FAILURE
 }
 
 /// 42601, with the position in the text that was parsed.
@@ -175,10 +179,10 @@ fn shared_error(error: &DataFusionError) -> SqlError {
             ArrowError::IoError(_, error) if let Some(error) = within_io_error(error) => error,
             error => arrow_message(&error.to_string()),
         },
-        DataFusionError::ResourcesExhausted(message) => {
-            SqlError::new("53200", "out of memory").with_detail(message.clone()).with_hint("Raise --memory-limit, or ask for less at once.")
-        }
-        DataFusionError::NotImplemented(message) => SqlError::new("0A000", strip(message)),
+        DataFusionError::ResourcesExhausted(message) => SqlError::new(sqlstate::OUT_OF_MEMORY, "out of memory")
+            .with_detail(message.clone())
+            .with_hint("Raise --memory-limit, or ask for less at once."),
+        DataFusionError::NotImplemented(message) => SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, strip(message)),
         // Operators that evaluate expressions by themselves cannot wait for what runs a plan.
         DataFusionError::Internal(message) if message.starts_with("async functions should not be called directly") => {
             SqlError::unsupported("a subquery in this place that has to run for each row")
@@ -189,9 +193,9 @@ fn shared_error(error: &DataFusionError) -> SqlError {
             None => match error.downcast_ref::<ScanError>() {
                 Some(ScanError::Page(page)) => page_error(page),
                 Some(error @ ScanError::SnapshotTooOld { .. }) => snapshot_too_old(error),
-                Some(error @ ScanError::Decode { .. }) => SqlError::new("XX001", error.to_string()),
+                Some(error @ ScanError::Decode { .. }) => SqlError::new(sqlstate::DATA_CORRUPTED, error.to_string()),
                 Some(ScanError::Expression(error)) => shared_error(error),
-                Some(error) => SqlError::new("58030", error.to_string()),
+                Some(error) => SqlError::new(sqlstate::IO_ERROR, error.to_string()),
                 None => arrow_message(&error.to_string()),
             },
         },
@@ -210,13 +214,13 @@ fn strip(message: &str) -> String {
 
 /// Errors about values that only DataFusion's wording tells apart: a part of its message in lower case, and PostgreSQL's error.
 const VALUE_ERRORS: &[(&str, &str, &str)] = &[
-    ("limit must be >= 0", "2201W", "LIMIT must not be negative"),
-    ("offset must be >=0", "2201X", "OFFSET must not be negative"),
-    ("negative count not allowed", "22011", "negative substring length not allowed"),
-    ("negative substring length", "22011", "negative substring length not allowed"),
-    ("field position must not be zero", "22023", "field position must not be zero"),
-    ("like pattern: compiled regex exceeds", "54001", "LIKE pattern is too complex"),
-    ("square root of a negative", "2201F", "cannot take square root of a negative number"),
+    ("limit must be >= 0", sqlstate::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE, "LIMIT must not be negative"),
+    ("offset must be >=0", sqlstate::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE, "OFFSET must not be negative"),
+    ("negative count not allowed", sqlstate::SUBSTRING_ERROR, "negative substring length not allowed"),
+    ("negative substring length", sqlstate::SUBSTRING_ERROR, "negative substring length not allowed"),
+    ("field position must not be zero", sqlstate::INVALID_PARAMETER_VALUE, "field position must not be zero"),
+    ("like pattern: compiled regex exceeds", sqlstate::STATEMENT_TOO_COMPLEX, "LIKE pattern is too complex"),
+    ("square root of a negative", sqlstate::INVALID_ARGUMENT_FOR_POWER_FUNCTION, "cannot take square root of a negative number"),
 ];
 
 fn value_error(message: &str) -> Option<SqlError> {
@@ -244,7 +248,7 @@ fn cast_message(text: &str) -> Option<SqlError> {
     };
     if let Some((_, rest)) = text.split_once("Can't cast value ") {
         let (_, ty) = rest.rsplit_once(" to type ")?;
-        return Some(SqlError::new("22003", format!("{} out of range", type_name(ty.trim())?)));
+        return Some(SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, format!("{} out of range", type_name(ty.trim())?)));
     }
     let (_, rest) = text.split_once("Cannot cast string '")?;
     let (value, ty) = rest.rsplit_once("' to value of ")?;
@@ -252,16 +256,23 @@ fn cast_message(text: &str) -> Option<SqlError> {
     let whole = matches!(ty, "smallint" | "integer" | "bigint");
     let digits = value.trim().trim_start_matches(['-', '+']);
     if whole && !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit()) {
-        return Some(SqlError::new("22003", format!("value \"{value}\" is out of range for type {ty}")));
+        return Some(SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, format!("value \"{value}\" is out of range for type {ty}")));
     }
-    let code = if matches!(ty, "date" | "time" | "timestamp" | "interval") { "22007" } else { "22P02" };
+    let code = if matches!(ty, "date" | "time" | "timestamp" | "interval") {
+        sqlstate::INVALID_DATETIME_FORMAT
+    } else {
+        sqlstate::INVALID_TEXT_REPRESENTATION
+    };
     // A date of the right form that the calendar lacks.
-    let code = if code == "22007" && value.len() >= 8 && value.bytes().all(|b| b.is_ascii_digit() || b"-: .".contains(&b)) {
-        "22008"
+    let code = if code == sqlstate::INVALID_DATETIME_FORMAT
+        && value.len() >= 8
+        && value.bytes().all(|b| b.is_ascii_digit() || b"-: .".contains(&b))
+    {
+        sqlstate::DATETIME_FIELD_OVERFLOW
     } else {
         code
     };
-    if code == "22008" {
+    if code == sqlstate::DATETIME_FIELD_OVERFLOW {
         return Some(SqlError::new(code, format!("date/time field value out of range: \"{value}\"")));
     }
     Some(SqlError::new(code, format!("invalid input syntax for type {ty}: \"{value}\"")))
@@ -282,33 +293,33 @@ fn arrow_message(message: &str) -> SqlError {
     }
     let lower = text.to_lowercase();
     if lower.contains("divide by zero") || lower.contains("division by zero") {
-        return SqlError::new("22012", "division by zero");
+        return SqlError::new(sqlstate::DIVISION_BY_ZERO, "division by zero");
     }
     if lower.contains(" to store in a decimal") {
-        return SqlError::new("22003", "numeric field overflow").with_detail(text);
+        return SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "numeric field overflow").with_detail(text);
     }
     if lower.contains("overflow") || lower.contains("out of range") || lower.contains("too large to store") {
-        return SqlError::new("22003", "numeric value out of range").with_detail(text);
+        return SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "numeric value out of range").with_detail(text);
     }
     if lower.contains("cannot cast string")
         || lower.contains("cast error")
         || lower.contains("error parsing")
         || lower.contains("parser error")
     {
-        return SqlError::new("22P02", text);
+        return SqlError::new(sqlstate::INVALID_TEXT_REPRESENTATION, text);
     }
     if lower.contains("resources exhausted") {
-        return SqlError::new("53200", "out of memory").with_detail(text);
+        return SqlError::new(sqlstate::OUT_OF_MEMORY, "out of memory").with_detail(text);
     }
     if lower.contains("no space left") {
-        return SqlError::new("53100", "disk full").with_detail(text);
+        return SqlError::new(sqlstate::DISK_FULL, "disk full").with_detail(text);
     }
     if lower.contains("more than one row") || lower.contains("returned more than") {
-        return SqlError::new("21000", "more than one row returned by a subquery used as an expression");
+        return SqlError::new(sqlstate::CARDINALITY_VIOLATION, "more than one row returned by a subquery used as an expression");
     }
     SqlError::internal(text)
 }
 
 pub(crate) fn too_deep() -> SqlError {
-    SqlError::new("54001", "stack depth limit exceeded")
+    SqlError::new(sqlstate::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded")
 }

@@ -1,5 +1,6 @@
 //! A run-time parameter: what values it takes, when it may be set, and how its values are shown.
 
+use quire_error::sqlstate;
 use quire_functions::encodings::Encoding;
 use quire_types::text_search::builtin_configurations;
 
@@ -125,7 +126,7 @@ impl Parameter {
 
     /// 22023.
     pub(crate) fn invalid(&self, value: &str) -> SqlError {
-        SqlError::new("22023", format!("invalid value for parameter \"{}\": \"{value}\"", self.shown_name()))
+        SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("invalid value for parameter \"{}\": \"{value}\"", self.shown_name()))
     }
 
     /// Whether it is a list, which SET takes with commas.
@@ -142,7 +143,7 @@ impl Parameter {
             Context::Sighup => "cannot be changed now",
             Context::SuperuserBackend | Context::Backend => "cannot be set after connection start",
         };
-        Err(SqlError::new("55P02", format!("parameter \"{}\" {why}", self.name)))
+        Err(SqlError::new(sqlstate::CANT_CHANGE_RUNTIME_PARAM, format!("parameter \"{}\" {why}", self.name)))
     }
 
     /// A value as it is kept: numbers in the parameter's unit, words as they are spelled here. 22023 for one that it does not take. Those that
@@ -150,7 +151,10 @@ impl Parameter {
     pub(crate) fn check(&self, value: &str) -> Result<String, SqlError> {
         let value = self.normalized(value)?;
         if self.support == Support::DefaultOnly && !value.eq_ignore_ascii_case(self.default) {
-            let error = SqlError::new("0A000", format!("value \"{value}\" of parameter \"{}\" is not supported", self.name));
+            let error = SqlError::new(
+                sqlstate::FEATURE_NOT_SUPPORTED,
+                format!("value \"{value}\" of parameter \"{}\" is not supported", self.name),
+            );
             return Err(error.with_hint("Quire supports only the default of this parameter."));
         }
         Ok(value)
@@ -167,7 +171,7 @@ impl Parameter {
             Kind::Bool => self.switch(value).map(str::to_string),
             Kind::Off(why) => match self.switch(value)? {
                 "off" => Ok("off".into()),
-                _ => Err(SqlError::new("0A000", *why)),
+                _ => Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, *why)),
             },
             Kind::Int(min, max, unit) => self.whole(value, *min, *max, *unit).map(|number| number.to_string()),
             Kind::Real(min, max, unit) => {
@@ -201,7 +205,7 @@ impl Parameter {
         match truth(value.trim()) {
             Some(true) => Ok("on"),
             Some(false) => Ok("off"),
-            None => Err(SqlError::new("22023", format!("parameter \"{}\" requires a Boolean value", self.name))),
+            None => Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("parameter \"{}\" requires a Boolean value", self.name))),
         }
     }
 
@@ -210,7 +214,10 @@ impl Parameter {
             return Ok(());
         }
         let number = if unit.is_empty() { number.to_string() } else { format!("{number} {unit}") };
-        Err(SqlError::new("22023", format!("{number} is outside the valid range for parameter \"{}\" ({min} .. {max})", self.name)))
+        Err(SqlError::new(
+            sqlstate::INVALID_PARAMETER_VALUE,
+            format!("{number} is outside the valid range for parameter \"{}\" ({min} .. {max})", self.name),
+        ))
     }
 
     /// A number with or without a unit, in the parameter's unit.

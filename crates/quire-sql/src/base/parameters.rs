@@ -1,5 +1,6 @@
 //! The run-time parameters that exist: those that Quire implements, and all others of PostgreSQL 15.
 
+use quire_error::sqlstate;
 use quire_functions::functions::SERVER_VERSION;
 
 use crate::SqlError;
@@ -258,7 +259,7 @@ pub(crate) fn superusers_parameter(name: &str) -> Option<&'static Parameter> {
 
 /// 42704.
 pub(crate) fn unknown(name: &str) -> SqlError {
-    SqlError::new("42704", format!("unrecognized configuration parameter \"{name}\""))
+    SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("unrecognized configuration parameter \"{name}\""))
 }
 
 #[cfg(test)]
@@ -282,34 +283,34 @@ mod tests {
             ("work_mem", "64MB", "64MB"),
             ("work_mem", "65536", "64MB"),
             ("work_mem", "1.5 GB", "1536MB"),
-            ("work_mem", "1", "22023"),
-            ("work_mem", "1zb", "22023"),
+            ("work_mem", "1", sqlstate::INVALID_PARAMETER_VALUE),
+            ("work_mem", "1zb", sqlstate::INVALID_PARAMETER_VALUE),
             ("temp_buffers", "1001", "8008kB"),
             ("effective_cache_size", "4GB", "4GB"),
             ("statement_timeout", "1.5s", "1500ms"),
             ("statement_timeout", "5min", "5min"),
             ("statement_timeout", "0", "0"),
-            ("statement_timeout", "-1", "22023"),
-            ("statement_timeout", "5sec", "22023"),
+            ("statement_timeout", "-1", sqlstate::INVALID_PARAMETER_VALUE),
+            ("statement_timeout", "5sec", sqlstate::INVALID_PARAMETER_VALUE),
             ("tcp_keepalives_idle", "1min", "60"),
             ("jit", "tr", "on"),
-            ("jit", "o", "22023"),
+            ("jit", "o", sqlstate::INVALID_PARAMETER_VALUE),
             ("extra_float_digits", "-15", "-15"),
-            ("extra_float_digits", "4", "22023"),
+            ("extra_float_digits", "4", sqlstate::INVALID_PARAMETER_VALUE),
             ("client_min_messages", "DEBUG", "debug2"),
             ("client_encoding", "utf-8", "UTF8"),
             ("client_encoding", "latin1", "LATIN1"),
-            ("client_encoding", "euc_tw", "0A000"),
+            ("client_encoding", "euc_tw", sqlstate::FEATURE_NOT_SUPPORTED),
             ("application_name", "aé", "a??"),
-            ("search_path", "a,", "22023"),
-            ("server_version", "1", "55P02"),
+            ("search_path", "a,", sqlstate::INVALID_PARAMETER_VALUE),
+            ("server_version", "1", sqlstate::CANT_CHANGE_RUNTIME_PARAM),
             ("random_page_cost", "1.1", "1.1"),
             ("vacuum_cost_delay", "0.01s", "10ms"),
             ("vacuum_cost_delay", "500us", "500us"),
             ("log_parameter_max_length", "2048", "2kB"),
-            ("wal_level", "logical", "55P02"),
+            ("wal_level", "logical", sqlstate::CANT_CHANGE_RUNTIME_PARAM),
             ("array_nulls", "true", "on"),
-            ("array_nulls", "off", "0A000"),
+            ("array_nulls", "off", sqlstate::FEATURE_NOT_SUPPORTED),
         ] {
             assert_eq!(set(name, value), shown, "{name} = {value}");
         }

@@ -7,6 +7,7 @@ use arrow::array::{Array, ArrayRef};
 use arrow::record_batch::RecordBatch;
 use futures::stream::{BoxStream, StreamExt};
 use quire_binder::tree::Column;
+use quire_error::sqlstate;
 use quire_types::{Catalog, ColumnDef, ColumnId, SqlType, TypeId};
 
 use crate::SqlError;
@@ -72,7 +73,10 @@ impl OutputColumn {
         let field = |ty: SqlType| ty.field("", true).with_data_type(values.data_type().clone());
         if ty.element().unwrap_or(ty) == SqlType::Composite(TypeId::RECORD) && *values.data_type() == ty.arrow() {
             return match is_binary && values.null_count() < values.len() {
-                true => Err(ValueError::new("0A000", "the binary format of a record without a column definition list is not supported")),
+                true => Err(ValueError::new(
+                    sqlstate::FEATURE_NOT_SUPPORTED,
+                    "the binary format of a record without a column definition list is not supported",
+                )),
                 false => Ok(values.clone()),
             };
         }

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use datafusion::config::ConfigNonZeroUsize;
 use quire_client::PastPoint;
+use quire_error::sqlstate;
 use quire_functions::encodings::Encoding;
 use quire_functions::values::{BytesForm, IntervalForm, Style, TimeContext};
 use quire_kit::clock;
@@ -340,9 +341,10 @@ impl Settings {
     /// 42501 for a change of the role within a security-restricted operation.
     fn check_unrestricted(&self, parameter: &Parameter) -> Result<(), SqlError> {
         match self.owner.is_some() && IDENTITY.contains(&parameter.name) {
-            true => {
-                Err(SqlError::new("42501", format!("cannot set parameter \"{}\" within security-restricted operation", parameter.name)))
-            }
+            true => Err(SqlError::new(
+                sqlstate::INSUFFICIENT_PRIVILEGE,
+                format!("cannot set parameter \"{}\" within security-restricted operation", parameter.name),
+            )),
             false => Ok(()),
         }
     }
@@ -494,7 +496,7 @@ impl Settings {
         let Some(parameter) = parameter(name) else {
             let name = custom_name(name)?;
             if is_of_extension(&name) {
-                self.warn_once("01000", format!("parameter \"{name}\" has no effect in Quire"));
+                self.warn_once(sqlstate::WARNING, format!("parameter \"{name}\" has no effect in Quire"));
             }
             self.local.remove(&name);
             self.custom.insert(name, value.to_string());
@@ -531,7 +533,7 @@ impl Settings {
 
     fn tell_idle(&mut self, parameter: &Parameter) {
         let message = format!("parameter \"{}\" makes no difference in Quire", parameter.shown_name());
-        self.tell_once(Notice { severity: "NOTICE", code: "00000", message, detail: None, hint: None });
+        self.tell_once(Notice { severity: "NOTICE", code: sqlstate::SUCCESSFUL_COMPLETION, message, detail: None, hint: None });
     }
 
     fn warn_once(&mut self, code: &'static str, message: String) {
@@ -550,16 +552,16 @@ impl Settings {
     pub(crate) fn deny(&mut self, parameter: &Parameter) -> Result<(), SqlError> {
         let message = format!("permission denied to set parameter \"{}\"", parameter.name);
         if !is_of_extension(parameter.name) {
-            return Err(SqlError::new("42501", message));
+            return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, message));
         }
-        self.warn_once("42501", message);
+        self.warn_once(sqlstate::INSUFFICIENT_PRIVILEGE, message);
         Ok(())
     }
 
     /// What a function has to say beside its result.
     pub(crate) fn warn(&mut self, message: String) {
         if self.tells("WARNING") {
-            self.notices.push(Notice { severity: "WARNING", code: "01000", message, detail: None, hint: None });
+            self.notices.push(Notice { severity: "WARNING", code: sqlstate::WARNING, message, detail: None, hint: None });
         }
     }
 
@@ -724,7 +726,7 @@ fn custom_name(name: &str) -> Result<String, SqlError> {
     if lower.split('.').all(is_identifier) {
         return Ok(lower);
     }
-    Err(SqlError::new("42602", format!("invalid configuration parameter name \"{name}\""))
+    Err(SqlError::new(sqlstate::INVALID_NAME, format!("invalid configuration parameter name \"{name}\""))
         .with_detail("Custom parameter names must be two or more simple identifiers separated by dots."))
 }
 
@@ -736,10 +738,10 @@ mod tests {
     #[test]
     fn what_cannot_be_set_says_why() {
         let mut settings = Settings::new("quire", &[]).unwrap();
-        assert_eq!(settings.set("no_such_thing", "1").unwrap_err().code, "42704");
-        assert_eq!(settings.set("statement_timeout", "soon").unwrap_err().code, "22023");
-        assert_eq!(settings.set("server_version", "1").unwrap_err().code, "55P02");
-        assert_eq!(settings.set("my.own thing", "1").unwrap_err().code, "42602");
+        assert_eq!(settings.set("no_such_thing", "1").unwrap_err().code, sqlstate::UNDEFINED_OBJECT);
+        assert_eq!(settings.set("statement_timeout", "soon").unwrap_err().code, sqlstate::INVALID_PARAMETER_VALUE);
+        assert_eq!(settings.set("server_version", "1").unwrap_err().code, sqlstate::CANT_CHANGE_RUNTIME_PARAM);
+        assert_eq!(settings.set("my.own thing", "1").unwrap_err().code, sqlstate::INVALID_NAME);
         settings.set("my.own", "x").unwrap();
         assert_eq!(settings.get("my.own").unwrap(), "x");
     }

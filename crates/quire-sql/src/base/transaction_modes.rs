@@ -3,6 +3,7 @@
 //! They are of the transaction, not of the session: they begin as `default_transaction_…`, end with it, and go back with a savepoint. The session
 //! shares them before each statement with the functions that read settings; what a function makes of them, the session takes up before the next one.
 
+use quire_error::sqlstate;
 use quire_types::Isolation;
 
 use crate::SqlError;
@@ -50,7 +51,7 @@ impl Modes {
             "transaction_deferrable" => "SET TRANSACTION [NOT] DEFERRABLE must be called before any query",
             _ => "SET TRANSACTION ISOLATION LEVEL must be called before any query",
         };
-        Err(SqlError::new("25001", message))
+        Err(SqlError::new(sqlstate::ACTIVE_SQL_TRANSACTION, message))
     }
 
     /// Whether a function has made the transaction read-only.

@@ -8,6 +8,7 @@ use arrow::datatypes::{DataType, Field, Schema, TimestampMicrosecondType};
 use arrow::error::ArrowError;
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use arrow::util::display::{ArrayFormatter, FormatOptions};
+use quire_error::sqlstate;
 use quire_types::{ColumnDef, ColumnId, SqlType, TypeId};
 
 use crate::SqlError;
@@ -76,7 +77,7 @@ fn converted(array: &ArrayRef, ty: SqlType, home: &TimeContext<'_>) -> Result<Ar
 }
 
 fn cast_error(error: ArrowError) -> SqlError {
-    SqlError::new("22003", format!("a result cannot be shown: {error}"))
+    SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, format!("a result cannot be shown: {error}"))
 }
 
 fn as_text(array: &ArrayRef) -> Result<ArrayRef, SqlError> {

@@ -16,6 +16,7 @@ use bytes::Bytes;
 use datafusion::common::DataFusionError;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryLimit, MemoryPool, MemoryReservation};
 use parking_lot::Mutex;
+use quire_error::sqlstate;
 use quire_types::{bytes_of_rows, compact};
 
 use crate::SqlError;
@@ -98,7 +99,7 @@ impl HeldRows {
         }
         let detail = format!("The temporary tables of all sessions of this node may take {} MiB.", self.temporary_bytes_max >> 20);
         let hint = "Drop temporary tables, use an ordinary table, or raise --memory-limit.";
-        Err(SqlError::new("53200", "out of memory").with_detail(detail).with_hint(hint))
+        Err(SqlError::new(sqlstate::OUT_OF_MEMORY, "out of memory").with_detail(detail).with_hint(hint))
     }
 
     /// Counts memory that is in no batch, such as a hash table of keys. `None` for so little that it is not counted.

@@ -15,6 +15,7 @@ use datafusion::execution::disk_manager::DiskManager;
 use datafusion::execution::runtime_env::RuntimeEnv;
 use datafusion::execution::spill_file::{SpillFile, SpillWriter, TempFileFactory};
 use futures::Stream;
+use quire_error::sqlstate;
 
 use crate::SqlError;
 use crate::base::settings::TempFileLimit;
@@ -22,15 +23,23 @@ use crate::base::settings::TempFileLimit;
 /// The runtime of a node, whose own disk manager has no limit.
 pub(crate) fn with_node_limit(runtime: &RuntimeEnv, bytes_max: u64) -> RuntimeEnv {
     let exceeded = |bytes_max| {
-        SqlError::new("53400", format!("the temporary files of this node's queries exceed --spill-limit ({}kB)", bytes_max / 1024))
-            .with_hint("Raise --spill-limit or --memory-limit, or run fewer large queries at once.")
+        SqlError::new(
+            sqlstate::CONFIGURATION_LIMIT_EXCEEDED,
+            format!("the temporary files of this node's queries exceed --spill-limit ({}kB)", bytes_max / 1024),
+        )
+        .with_hint("Raise --spill-limit or --memory-limit, or run fewer large queries at once.")
     };
     limited(runtime, Quota { bytes_max, used: Arc::default(), exceeded }, u64::MAX)
 }
 
 /// The runtime of a session's query. Its disk manager reports the limit, which a distributed query sends to the other nodes.
 pub(crate) fn with_session_limit(runtime: &RuntimeEnv, bytes_max: u64, used: Arc<AtomicU64>) -> RuntimeEnv {
-    let exceeded = |bytes_max| SqlError::new("53400", format!("temporary file size exceeds temp_file_limit ({}kB)", bytes_max / 1024));
+    let exceeded = |bytes_max| {
+        SqlError::new(
+            sqlstate::CONFIGURATION_LIMIT_EXCEEDED,
+            format!("temporary file size exceeds temp_file_limit ({}kB)", bytes_max / 1024),
+        )
+    };
     limited(runtime, Quota { bytes_max, used, exceeded }, bytes_max)
 }
 

@@ -13,6 +13,7 @@ use datafusion::execution::SessionState;
 use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility};
 use datafusion::physical_expr::PhysicalExpr;
 use quire_binder::{Result, SqlError, Type};
+use quire_error::sqlstate;
 use quire_functions::functions::{home_of, sql_error};
 use quire_functions::values::{self, Shape};
 use quire_types::TypeId;
@@ -72,14 +73,16 @@ impl Rule {
                 checks.iter().zip(rows.as_struct().columns()).try_for_each(|(checks, column)| checks.check(column))
             }
             Rule::NotNull { .. } if values.logical_null_count() == 0 => Ok(()),
-            Rule::NotNull { domain } => Err(SqlError::new("23502", format!("domain \"{domain}\" does not allow null values"))),
+            Rule::NotNull { domain } => {
+                Err(SqlError::new(sqlstate::NOT_NULL_VIOLATION, format!("domain \"{domain}\" does not allow null values")))
+            }
             Rule::Check { domain, name, condition, schema, .. } => {
                 let rows = RecordBatch::try_new(schema.clone(), vec![values.clone()]).map_err(arrow_error)?;
                 let truths = condition.evaluate(&rows).and_then(|truths| truths.into_array(values.len())).map_err(datafusion_error)?;
                 if truths.as_boolean().false_count() == 0 {
                     return Ok(());
                 }
-                Err(SqlError::new("23514", format!("value for domain \"{domain}\" violates check constraint \"{name}\""))
+                Err(SqlError::new(sqlstate::CHECK_VIOLATION, format!("value for domain \"{domain}\" violates check constraint \"{name}\""))
                     .on_constraint(name))
             }
         }
@@ -144,7 +147,7 @@ struct Nested;
 impl Nested {
     fn enter() -> Result<Nested> {
         let (depth, nested) = (NESTING.replace(NESTING.get() + 1), Nested);
-        if depth < NESTING_MAX { Ok(nested) } else { Err(SqlError::new("54001", "stack depth limit exceeded")) }
+        if depth < NESTING_MAX { Ok(nested) } else { Err(SqlError::new(sqlstate::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded")) }
     }
 }
 

@@ -23,6 +23,7 @@ use std::sync::Arc;
 
 use datafusion::execution::SessionState;
 pub(crate) use quire_binder::Result;
+use quire_error::sqlstate;
 use quire_functions::functions::home_of;
 use quire_types::Catalog;
 pub(crate) use value::Value;
@@ -51,6 +52,6 @@ impl<'a> Lowering<'a> {
 
 /// 54001 for a statement whose plan would have too many copies of one of its parts.
 fn too_many_copies(part: &str) -> SqlError {
-    SqlError::new("54001", format!("statement is too complex: its plan repeats {part} too often"))
+    SqlError::new(sqlstate::STATEMENT_TOO_COMPLEX, format!("statement is too complex: its plan repeats {part} too often"))
         .with_hint("Store intermediate results in a temporary table.")
 }

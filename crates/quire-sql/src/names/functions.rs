@@ -6,6 +6,7 @@ use arrow::datatypes::{DataType, Field};
 use datafusion::sql::sqlparser::ast::ObjectName;
 use quire_binder::Type;
 use quire_binder::builtins::{Signature, functions_named, type_info};
+use quire_error::sqlstate;
 use quire_functions::functions::{MULTIRANGE_CONSTRUCTORS, RANGE_CONSTRUCTORS};
 use quire_types::{Catalog, FunctionBody, FunctionDef, FunctionKind, FunctionType, SchemaDef, SqlType, TypeId};
 
@@ -60,7 +61,7 @@ pub(crate) fn type_of_column(name: &ObjectName, resolver: &Resolver<'_>) -> Resu
     let (mut columns, (_, shown)) =
         (type_of_rows(&relation, resolver)?.attributes(resolver.catalog).into_iter().flatten(), split(&relation)?);
     let found = columns.find_map(|(known, ty)| (known == column).then_some(ty));
-    found.ok_or_else(|| SqlError::new("42703", format!("column \"{column}\" of relation \"{shown}\" does not exist")))
+    found.ok_or_else(|| SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column \"{column}\" of relation \"{shown}\" does not exist")))
 }
 
 /// `t%ROWTYPE`
@@ -106,7 +107,7 @@ pub(crate) fn check_result(function: &FunctionDef) -> Result<(), SqlError> {
             .filter_map(|argument| polymorphic_name(argument.ty))
             .any(|given| wanted.split([',', ' ']).any(|ty| ty == given))
         {
-            return Err(SqlError::new("42P13", "cannot determine result data type")
+            return Err(SqlError::new(sqlstate::INVALID_FUNCTION_DEFINITION, "cannot determine result data type")
                 .with_detail(format!("A result of type {name} requires at least one input of type {wanted}.")));
         }
     }
@@ -178,8 +179,11 @@ impl Resolver<'_> {
             return match found.as_slice() {
                 [] => Ok(None),
                 [one] => Ok(Some(one.clone())),
-                _ => Err(SqlError::new("42725", format!("{} name \"{}\" is not unique", routine.kind.name(), split(&routine.name)?.1))
-                    .with_hint(format!("Specify the argument list to select the {} unambiguously.", routine.kind.name()))),
+                _ => Err(SqlError::new(
+                    sqlstate::AMBIGUOUS_FUNCTION,
+                    format!("{} name \"{}\" is not unique", routine.kind.name(), split(&routine.name)?.1),
+                )
+                .with_hint(format!("Specify the argument list to select the {} unambiguously.", routine.kind.name()))),
             };
         };
         let types = |all: bool| {
@@ -198,7 +202,7 @@ impl Resolver<'_> {
         if !is_of(routine.kind, &found) {
             let shown = signature_of(self, routine)?;
             let article = if routine.kind == RoutineKind::Aggregate { "an" } else { "a" };
-            return Err(SqlError::new("42809", format!("{shown} is not {article} {}", routine.kind.name())));
+            return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("{shown} is not {article} {}", routine.kind.name())));
         }
         Ok(Some(found))
     }
@@ -235,8 +239,8 @@ pub(crate) fn missing_routine(resolver: &Resolver<'_>, routine: &RoutineName) ->
         return SqlError::unsupported(format!("a {kind} that is built in, in this statement"));
     }
     let shown = match (&routine.arguments, split(&routine.name)) {
-        (None, Ok((_, name))) => return SqlError::new("42883", format!("could not find a {kind} named \"{name}\"")),
+        (None, Ok((_, name))) => return SqlError::new(sqlstate::UNDEFINED_FUNCTION, format!("could not find a {kind} named \"{name}\"")),
         _ => signature_of(resolver, routine),
     };
-    shown.map_or_else(|error| error, |shown| SqlError::new("42883", format!("{kind} {shown} does not exist")))
+    shown.map_or_else(|error| error, |shown| SqlError::new(sqlstate::UNDEFINED_FUNCTION, format!("{kind} {shown} does not exist")))
 }

@@ -5,6 +5,7 @@ use datafusion::sql::sqlparser::ast::{
     Statement, TableConstraint,
 };
 use quire_binder::{Columns, Privilege, Type};
+use quire_error::sqlstate;
 use quire_types::{ConstraintKind, Rights, RightsTarget, SqlType, TableDef, TableId};
 
 use crate::SqlError;
@@ -198,5 +199,5 @@ pub(crate) fn secrets_refusal(name: &str) -> Option<SqlError> {
         "pg_shadow" => "view",
         _ => return None,
     };
-    Some(SqlError::new("42501", format!("permission denied for {kind} {name}")))
+    Some(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, format!("permission denied for {kind} {name}")))
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::ObjectName;
 use quire_binder::text_objects::TextNames;
+use quire_error::sqlstate;
 use quire_types::{Catalog, Collation, SchemaDef, SequenceDef, SqlType, TableDef, TypeDef, ViewDef};
 
 use crate::SqlError;
@@ -22,16 +23,16 @@ impl Resolver<'_> {
     pub(crate) fn target_schema(&self, schema: Option<&str>) -> Result<Arc<SchemaDef>, SqlError> {
         match schema {
             Some(name @ ("pg_catalog" | "information_schema")) => {
-                Err(SqlError::new("42501", format!("permission denied for schema {name}"))
+                Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, format!("permission denied for schema {name}"))
                     .with_detail("System catalogs cannot be changed."))
             }
             Some(name) => {
                 let found = self.schemas(schema).pop();
-                found.ok_or_else(|| SqlError::new("3F000", format!("schema \"{name}\" does not exist")))
+                found.ok_or_else(|| SqlError::new(sqlstate::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist")))
             }
             None => {
                 let found = self.search_path.iter().find_map(|s| self.catalog.schema_by_name(s)).cloned();
-                found.ok_or_else(|| SqlError::new("3F000", "no schema has been selected to create in"))
+                found.ok_or_else(|| SqlError::new(sqlstate::INVALID_SCHEMA_NAME, "no schema has been selected to create in"))
             }
         }
     }
@@ -45,7 +46,10 @@ impl Resolver<'_> {
     pub(crate) fn collation(&self, name: &ObjectName, ty: SqlType) -> Result<Option<Collation>, SqlError> {
         let collation = self.text_names().collation(name)?;
         if !ty.is_collatable() {
-            return Err(SqlError::new("42804", format!("collations are not supported by type {}", ty.unbounded_name())));
+            return Err(SqlError::new(
+                sqlstate::DATATYPE_MISMATCH,
+                format!("collations are not supported by type {}", ty.unbounded_name()),
+            ));
         }
         Ok(Some(collation).filter(|collation| collation.oid != Collation::DEFAULT_OID))
     }
@@ -106,7 +110,7 @@ impl Resolver<'_> {
     /// 42P01, or 3F000 when even the schema is not there, as statements say it that define something.
     pub(crate) fn missing(&self, name: &ObjectName) -> SqlError {
         match self.missing_schema(name) {
-            Some(schema) => SqlError::new("3F000", format!("schema \"{schema}\" does not exist")),
+            Some(schema) => SqlError::new(sqlstate::INVALID_SCHEMA_NAME, format!("schema \"{schema}\" does not exist")),
             None => missing_relation(name),
         }
     }
@@ -126,7 +130,9 @@ impl Resolver<'_> {
             None => {}
         }
         if self.find_view(name)?.is_some() {
-            return Err(SqlError::new("42809", format!("\"{}\" is not a table", split(name)?.1)).with_detail("It is a view."));
+            return Err(
+                SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("\"{}\" is not a table", split(name)?.1)).with_detail("It is a view.")
+            );
         }
         Err(missing_relation(name))
     }

@@ -11,6 +11,7 @@ use arrow::compute::{filter, take};
 use arrow::datatypes::FieldRef;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use quire_error::sqlstate;
 use quire_kit::threads;
 use quire_types::{FunctionDef, FunctionVolatility};
 use tokio::sync::{mpsc, oneshot};
@@ -76,7 +77,7 @@ impl Calls {
         let served = self.served.lock().clone().filter(|_| call.function.volatility == FunctionVolatility::Volatile);
         if let Some(served) = served {
             let (answer, answered) = oneshot::channel();
-            let gone = || SqlError::new("57014", "canceling statement due to user request");
+            let gone = || SqlError::new(sqlstate::QUERY_CANCELED, "canceling statement due to user request");
             served.send(Waiting { call, answer }).map_err(|_| gone())?;
             return threads::wait(answered).unwrap_or_else(|_| Err(gone()));
         }

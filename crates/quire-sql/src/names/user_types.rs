@@ -3,6 +3,7 @@
 use datafusion::sql::sqlparser::ast::ObjectName;
 use quire_binder::Type;
 use quire_binder::names::split;
+use quire_error::sqlstate;
 use quire_functions::ErrorFields;
 use quire_types::{Catalog, TypeDef, TypeId, UserTypes, row_types_named_in};
 
@@ -27,7 +28,7 @@ pub(crate) fn missing_type(name: &ObjectName) -> SqlError {
         Ok((None, name)) => name,
         Err(error) => return error,
     };
-    SqlError::new("42704", format!("type \"{shown}\" does not exist"))
+    SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("type \"{shown}\" does not exist"))
 }
 
 /// A text with the names of types where it has their ids.

@@ -7,6 +7,7 @@ use arrow::compute::cast;
 use arrow::datatypes::{DataType, Int64Type};
 use datafusion::common::ScalarValue;
 use datafusion::prelude::SessionContext;
+use quire_error::sqlstate;
 use quire_functions::quoted;
 use quire_types::{
     Access, Catalog, ColumnId, FunctionId, Grant, ObjectKind, PUBLIC, Reg, Rights, RightsTarget, RoleDef, RoleId, SchemaId, TableId,
@@ -295,7 +296,7 @@ pub(super) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
                 Name::Oid(id) => Ok(database_of_oid(id).filter(|id| seen.catalog.databases.contains_key(id)).map(RightsTarget::Database)),
                 Name::Text(name) => match seen.catalog.database_named(&name) {
                     Some(database) => Ok(Some(RightsTarget::Database(database.id))),
-                    None => Err(SqlError::new("3D000", format!("database \"{name}\" does not exist"))),
+                    None => Err(SqlError::new(sqlstate::INVALID_CATALOG_NAME, format!("database \"{name}\" does not exist"))),
                 },
             })
         }),
@@ -369,7 +370,7 @@ fn role_of(access: &Access, name: &Name) -> Result<RoleId, SqlError> {
         Name::Text(name) if name == "public" => Ok(PUBLIC),
         Name::Text(name) => {
             let role = access.role_named(name).map(|role| role.id);
-            role.ok_or_else(|| SqlError::new("42704", format!("role \"{name}\" does not exist")))
+            role.ok_or_else(|| SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("role \"{name}\" does not exist")))
         }
     }
 }
@@ -382,7 +383,7 @@ fn asked(text: &str, kind: ObjectKind) -> Result<Vec<(Rights, bool)>, SqlError> 
         let name = if name == "TEMP" { "TEMPORARY" } else { name };
         let right = Rights::ALL.into_iter().find(|(right, _, called)| *called == name && kind.rights().contains(*right));
         let right = right.map(|(right, ..)| (right, grantable));
-        right.ok_or_else(|| SqlError::new("22023", format!("unrecognized privilege type: \"{}\"", text.trim())))
+        right.ok_or_else(|| SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("unrecognized privilege type: \"{}\"", text.trim())))
     };
     text.split(',').map(one).collect()
 }
@@ -413,7 +414,7 @@ fn asked_roles<'a>(
             let roles = names(&args[0])?.into_iter().map(|name| name.map(|name| role_of(access, &name)).transpose());
             Ok((roles.collect::<Result<_, _>>()?, &args[1..]))
         }
-        n => Err(SqlError::new("42883", format!("a function about rights does not take {n} arguments"))),
+        n => Err(SqlError::new(sqlstate::UNDEFINED_FUNCTION, format!("a function about rights does not take {n} arguments"))),
     }
 }
 
@@ -503,7 +504,10 @@ fn on_columns(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<ArrayR
                 Name::Oid(_) => None,
                 Name::Text(name) => {
                     let table = seen.catalog.called(RightsTarget::Relation(id)).1;
-                    return Err(SqlError::new("42703", format!("column \"{name}\" of relation \"{table}\" does not exist")));
+                    return Err(SqlError::new(
+                        sqlstate::UNDEFINED_COLUMN,
+                        format!("column \"{name}\" of relation \"{table}\" does not exist"),
+                    ));
                 }
             });
             continue;
@@ -542,7 +546,7 @@ fn has_role(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<ArrayRef
             "USAGE" => access.has_rights_of(role, of),
             "MEMBER" => access.is_member(role, of),
             _ if upper.ends_with("WITH GRANT OPTION") || upper.ends_with("WITH ADMIN OPTION") => is_admin(),
-            _ => return Err(SqlError::new("22023", format!("unrecognized privilege type: \"{wanted}\""))),
+            _ => return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("unrecognized privilege type: \"{wanted}\""))),
         }));
     }
     Ok(Arc::new(BooleanArray::from(out)))

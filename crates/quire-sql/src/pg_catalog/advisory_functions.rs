@@ -7,6 +7,7 @@ use arrow::datatypes::{DataType, Int64Type};
 use datafusion::prelude::SessionContext;
 use futures::FutureExt;
 use quire_client::AdvisoryLock;
+use quire_error::sqlstate;
 use quire_kit::threads;
 use quire_types::SqlType;
 
@@ -77,7 +78,7 @@ fn unlock(cell: &ScopeCell, args: &[ArrayRef], mode: Mode) -> Result<ArrayRef, S
 
 fn unlock_all(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<ArrayRef, SqlError> {
     if !args.is_empty() {
-        return Err(SqlError::new("42883", "function pg_advisory_unlock_all does not exist with arguments"));
+        return Err(SqlError::new(sqlstate::UNDEFINED_FUNCTION, "function pg_advisory_unlock_all does not exist with arguments"));
     }
     if rows > 0 {
         cell.require_locks()?;
@@ -110,5 +111,6 @@ fn integers(given: &ArrayRef) -> Result<Vec<Option<i64>>, SqlError> {
 }
 
 fn wrong_keys() -> SqlError {
-    SqlError::new("42883", "no function of advisory locks takes arguments of these types").with_hint("A key is a bigint, or two integers.")
+    SqlError::new(sqlstate::UNDEFINED_FUNCTION, "no function of advisory locks takes arguments of these types")
+        .with_hint("A key is a bigint, or two integers.")
 }

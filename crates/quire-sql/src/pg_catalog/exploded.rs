@@ -6,6 +6,7 @@ use arrow::array::{ArrayBuilder, ArrayRef, AsArray, BooleanBuilder, Int64Builder
 use arrow::compute::cast;
 use arrow::datatypes::DataType;
 use datafusion::prelude::SessionContext;
+use quire_error::sqlstate;
 use quire_types::{PUBLIC, Rights};
 
 use crate::SqlError;
@@ -69,7 +70,7 @@ struct Right {
 
 /// Those of `role=rights/grantor`, where a star follows what may be given to others.
 fn rights(cell: &ScopeCell, item: &str) -> Result<Vec<Right>, SqlError> {
-    let malformed = || SqlError::new("22P02", format!("malformed ACL item: \"{item}\""));
+    let malformed = || SqlError::new(sqlstate::INVALID_TEXT_REPRESENTATION, format!("malformed ACL item: \"{item}\""));
     let (to, rest) = before(item, '=').ok_or_else(malformed)?;
     let (letters, by) = before(rest, '/').ok_or_else(malformed)?;
     let catalog = cell.catalog();
@@ -77,7 +78,7 @@ fn rights(cell: &ScopeCell, item: &str) -> Result<Vec<Right>, SqlError> {
         let name =
             name.strip_prefix('"').and_then(|name| name.strip_suffix('"')).map_or(name.to_string(), |name| name.replace("\"\"", "\""));
         let id = if name.is_empty() { Some(PUBLIC) } else { super::access::role_of_name(&catalog.access, &name) };
-        id.map(|id| i64::from(id.0)).ok_or_else(|| SqlError::new("42704", format!("role \"{name}\" does not exist")))
+        id.map(|id| i64::from(id.0)).ok_or_else(|| SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("role \"{name}\" does not exist")))
     };
     let (to, by) = (role(to)?, role(by)?);
     let right = |(_, letter, name): (Rights, char, &'static str)| {

@@ -8,6 +8,7 @@ use arrow::datatypes::DataType;
 use datafusion::prelude::SessionContext;
 use datafusion::sql::sqlparser::parser::Parser;
 use quire_binder::Type;
+use quire_error::sqlstate;
 use quire_functions::quoted;
 use quire_types::{Catalog, FunctionId, Reg, RoleId, TextObjectKind};
 
@@ -45,7 +46,7 @@ fn found(of: Reg, cell: &ScopeCell, args: &[ArrayRef]) -> Result<ArrayRef, SqlEr
     let (scope, path) = (cell.get(), cell.settings().lock().search_path());
     let seen = Seen::of(cell, &scope, &path);
     let oids = args[0].as_string_view().iter().map(|name| match name.map(|name| oid_of(&seen, of, name)).transpose() {
-        Err(error) if error.code.starts_with("42") || error.code == "3F000" => Ok(None),
+        Err(error) if error.code.starts_with("42") || error.code == sqlstate::INVALID_SCHEMA_NAME => Ok(None),
         found => found,
     });
     Ok(Arc::new(oids.collect::<Result<Int64Array, _>>()?))
@@ -78,10 +79,10 @@ impl ObjectNames for SessionNames {
 }
 
 pub(super) fn oid_of(seen: &Seen<'_>, of: Reg, name: &str) -> Result<i64, SqlError> {
-    let missing = |what: &str, name: &str| SqlError::new("42704", format!("{what} \"{name}\" does not exist"));
+    let missing = |what: &str, name: &str| SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("{what} \"{name}\" does not exist"));
     let unqualified = || match split(&object_name(name)?)? {
         (None, name) => Ok(name),
-        (Some(_), _) => Err(SqlError::new("42602", "invalid name syntax")),
+        (Some(_), _) => Err(SqlError::new(sqlstate::INVALID_NAME, "invalid name syntax")),
     };
     match of {
         _ if name == "-" => Ok(0),
@@ -104,7 +105,7 @@ pub(super) fn oid_of(seen: &Seen<'_>, of: Reg, name: &str) -> Result<i64, SqlErr
 pub(super) fn schema_oid(name: &str, catalog: &Catalog) -> Result<i64, SqlError> {
     let system = SYSTEM_SCHEMAS.iter().find(|(_, system)| *system == name).map(|(id, _)| id.0.into());
     let oid = system.or_else(|| catalog.schema_by_name(name).map(|schema| schema.id.0.into())).or_else(|| name.parse().ok());
-    oid.ok_or_else(|| SqlError::new("3F000", format!("schema \"{name}\" does not exist")))
+    oid.ok_or_else(|| SqlError::new(sqlstate::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist")))
 }
 
 fn type_oid(seen: &Seen<'_>, name: &str) -> Option<i64> {
@@ -116,10 +117,10 @@ fn type_oid(seen: &Seen<'_>, name: &str) -> Option<i64> {
 }
 
 fn function_oid(seen: &Seen<'_>, of: Reg, name: &str) -> Result<i64, SqlError> {
-    let missing = || SqlError::new("42883", format!("function \"{name}\" does not exist"));
+    let missing = || SqlError::new(sqlstate::UNDEFINED_FUNCTION, format!("function \"{name}\" does not exist"));
     let (bare, arguments) = match (name.split_once('('), of) {
         (Some(_), Reg::Proc) => return Err(missing()),
-        (None, Reg::Procedure) => return Err(SqlError::new("22P02", "expected a left parenthesis")),
+        (None, Reg::Procedure) => return Err(SqlError::new(sqlstate::INVALID_TEXT_REPRESENTATION, "expected a left parenthesis")),
         (Some((bare, rest)), _) => (bare, Some(rest.trim_end().trim_end_matches(')'))),
         (None, _) => (name, None),
     };

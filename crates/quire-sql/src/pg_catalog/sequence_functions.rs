@@ -6,6 +6,7 @@ use arrow::array::{Array, ArrayRef, AsArray, Int64Array, StringArray};
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Int64Type};
 use datafusion::prelude::SessionContext;
+use quire_error::sqlstate;
 use quire_functions::quoted;
 use quire_kit::task;
 use quire_types::{Rights, RightsTarget, SqlType, TableId};
@@ -112,7 +113,8 @@ fn serial_sequence(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<Arra
         };
         let table = resolver.table(&object_name(table)?)?;
         let found = table.columns.iter().find(|c| c.name == column);
-        let missing = || SqlError::new("42703", format!("column \"{column}\" of relation \"{}\" does not exist", table.name));
+        let missing =
+            || SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column \"{column}\" of relation \"{}\" does not exist", table.name));
         let column = found.ok_or_else(missing)?;
         let sequence = catalog.sequences.values().find(|s| s.owner == Some((table.id, column.id)));
         out.push(sequence.map(|s| {

@@ -16,6 +16,7 @@ use datafusion::error::DataFusionError;
 use datafusion::logical_expr::async_udf::{AsyncScalarUDF, AsyncScalarUDFImpl};
 use datafusion::logical_expr::{ColumnarValue, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDFImpl, Signature, Volatility};
 use datafusion::prelude::SessionContext;
+use quire_error::sqlstate;
 use quire_kit::{cancel, clock, task};
 use quire_types::SqlType;
 
@@ -37,7 +38,7 @@ const AWAITED_SLEEP: &str = "quire_sleep";
 
 pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
     register_function(context, cell, "pg_sleep", DataType::Utf8View, |cell, args, _| {
-        let [given] = args else { return Err(SqlError::new("42883", "pg_sleep has one argument")) };
+        let [given] = args else { return Err(SqlError::new(sqlstate::UNDEFINED_FUNCTION, "pg_sleep has one argument")) };
         let pauses = pauses(given)?;
         quire_kit::task::wait(cell.get().locks.take_postponed())?;
         let _waiting = cell.own_session().map(|session| session.waits_for(Wait::Sleep));
@@ -59,7 +60,8 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
     });
     register_function(context, cell, "pg_terminate_backend", DataType::Boolean, |cell, args, _| {
         each_session(args, |pid, timeout| {
-            let timeout = u64::try_from(timeout).map_err(|_| SqlError::new("22003", "\"timeout\" must not be negative"))?;
+            let timeout = u64::try_from(timeout)
+                .map_err(|_| SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "\"timeout\" must not be negative"))?;
             let Some(session) = find(cell, pid) else { return Ok(not_there(cell, pid)) };
             may_signal(cell, &session, "terminate process")?;
             signal(cell, &session, Question::Terminate(pid));
@@ -90,7 +92,7 @@ fn may_signal(cell: &ScopeCell, session: &SeenSession, what: &str) -> Result<(),
     let (role, catalog) = (cell.identity()?.current, cell.catalog());
     let access = &catalog.access;
     let user = session.role(access);
-    let denied = |who: &str| Err(SqlError::new("42501", format!("must be {who}")));
+    let denied = |who: &str| Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, format!("must be {who}")));
     // A role that is not known may be a superuser.
     if user.is_none_or(|user| access.is_superuser(user)) && !access.is_superuser(role) {
         return denied(&format!("a superuser to {what} of a superuser"));

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use arrow::array::{ArrayRef, AsArray, Float64Array, Int32Array, Int64Array, ListBuilder, StringArray, StringBuilder};
 use arrow::datatypes::{DataType, Field};
 use datafusion::prelude::SessionContext;
+use quire_error::sqlstate;
 use quire_types::Notification;
 
 use crate::SqlError;
@@ -28,7 +29,7 @@ pub(crate) fn notification(cell: &ScopeCell, channel: String, payload: String) -
         (_, PAYLOAD_BYTES..) => "payload string too long",
         _ => return Ok(Notification { database: cell.database(), channel, payload, pid: cell.backend_pid() }),
     };
-    Err(SqlError::new("22023", wrong))
+    Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, wrong))
 }
 
 fn notify(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<ArrayRef, SqlError> {

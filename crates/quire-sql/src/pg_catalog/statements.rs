@@ -7,6 +7,7 @@ use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Int64Type};
 use datafusion::common::ScalarValue;
 use datafusion::prelude::SessionContext;
+use quire_error::sqlstate;
 use quire_kit::task;
 use quire_types::RoleId;
 
@@ -24,7 +25,7 @@ pub(super) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
     register_function(context, cell, "pg_stat_statements_reset", DataType::Utf8, |cell, args, rows| {
         let identity = cell.identity()?;
         if !cell.catalog().access.is_superuser(identity.current) {
-            return Err(SqlError::new("42501", "permission denied for function pg_stat_statements_reset"));
+            return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, "permission denied for function pg_stat_statements_reset"));
         }
         let mut given = [0; 3];
         for (given, arg) in given.iter_mut().zip(args) {

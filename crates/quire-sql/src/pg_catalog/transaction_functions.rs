@@ -13,6 +13,7 @@ use datafusion::prelude::SessionContext;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_client::StorageClient;
+use quire_error::sqlstate;
 use quire_scan::OWN_BATCH_ROWS;
 use quire_types::{RowId, TableId, TxnId};
 
@@ -51,7 +52,8 @@ fn current_of(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<ArrayR
 /// The row of a table on which a cursor stands.
 fn row_under(cell: &ScopeCell, cursor: &str, table: TableId) -> Result<Option<u64>, SqlError> {
     let listed = cell.listed.cursors.lock();
-    let found = listed.get(cursor).ok_or_else(|| SqlError::new("34000", format!("cursor \"{cursor}\" does not exist")))?;
+    let found =
+        listed.get(cursor).ok_or_else(|| SqlError::new(sqlstate::INVALID_CURSOR_NAME, format!("cursor \"{cursor}\" does not exist")))?;
     let Some(place) = &found.place else {
         return Err(SqlError::unsupported("WHERE CURRENT OF a cursor without FOR UPDATE").with_hint("Declare it FOR UPDATE."));
     };
@@ -59,11 +61,14 @@ fn row_under(cell: &ScopeCell, cursor: &str, table: TableId) -> Result<Option<u6
     let called = scope.catalog.tables.get(&table).map(|table| table.name.clone()).unwrap_or_default();
     let rows = place.rows.lock().clone();
     let of_table: Vec<u64> = rows.iter().filter(|(of, _)| *of == table).map(|(_, id)| *id).collect();
-    let wrong = |what: &str| Err(SqlError::new("24000", format!("cursor \"{cursor}\" {what} to table \"{called}\"")));
+    let wrong =
+        |what: &str| Err(SqlError::new(sqlstate::INVALID_CURSOR_STATE, format!("cursor \"{cursor}\" {what} to table \"{called}\"")));
     let root = |id: &TableId| scope.catalog.tables.get(id).map(|table| scope.catalog.ancestors(table).last().map_or(*id, |top| top.id));
     let id = match of_table.as_slice() {
         [id] => *id,
-        [] if rows.is_empty() => return Err(SqlError::new("24000", format!("cursor \"{cursor}\" is not positioned on a row"))),
+        [] if rows.is_empty() => {
+            return Err(SqlError::new(sqlstate::INVALID_CURSOR_STATE, format!("cursor \"{cursor}\" is not positioned on a row")));
+        }
         // The cursor stands on a row of another partition.
         [] if rows.iter().any(|(of, _)| root(of) == root(&table)) => return Ok(None),
         [] => return wrong("does not have a FOR UPDATE/SHARE reference"),
@@ -91,7 +96,7 @@ struct TransactionStatus {
 
 impl TransactionStatus {
     async fn status(&self, id: &str) -> Result<&'static str, SqlError> {
-        let malformed = || SqlError::new("22P02", format!("invalid transaction id: \"{id}\""));
+        let malformed = || SqlError::new(sqlstate::INVALID_TEXT_REPRESENTATION, format!("invalid transaction id: \"{id}\""));
         if id.len() != 32 || !id.bytes().all(|c| c.is_ascii_hexdigit()) {
             return Err(malformed());
         }

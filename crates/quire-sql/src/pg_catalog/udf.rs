@@ -12,6 +12,7 @@ use datafusion::error::DataFusionError;
 
 use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility};
 use datafusion::prelude::SessionContext;
+use quire_error::sqlstate;
 use quire_types::SqlType;
 
 use crate::SqlError;
@@ -60,7 +61,7 @@ pub(crate) fn truths(values: Vec<bool>) -> ArrayRef {
 }
 
 pub(crate) fn wrong_argument(error: arrow::error::ArrowError) -> SqlError {
-    SqlError::new("42883", error.to_string())
+    SqlError::new(sqlstate::UNDEFINED_FUNCTION, error.to_string())
 }
 
 pub(crate) fn text_of(array: &ArrayRef) -> Result<ArrayRef, SqlError> {
@@ -68,7 +69,7 @@ pub(crate) fn text_of(array: &ArrayRef) -> Result<ArrayRef, SqlError> {
 }
 
 pub(crate) fn argument(args: &[ArrayRef], position: usize) -> Result<&ArrayRef, SqlError> {
-    args.get(position).ok_or_else(|| SqlError::new("42883", "an argument is missing"))
+    args.get(position).ok_or_else(|| SqlError::new(sqlstate::UNDEFINED_FUNCTION, "an argument is missing"))
 }
 
 /// A function of a number.
@@ -79,8 +80,10 @@ pub(crate) fn describe(args: &[ArrayRef], of: impl Fn(i64) -> Option<String>) ->
 
 /// An argument in the type that it is to have: a constant in quotes comes as a text.
 pub(crate) fn read_as(given: &ArrayRef, ty: SqlType) -> Result<ArrayRef, SqlError> {
-    cast_with_options(given, &ty.arrow(), &CastOptions { safe: false, ..CastOptions::default() })
-        .map_err(|error| SqlError::new("22P02", format!("invalid input syntax for type {}", ty.name())).with_detail(error.to_string()))
+    cast_with_options(given, &ty.arrow(), &CastOptions { safe: false, ..CastOptions::default() }).map_err(|error| {
+        SqlError::new(sqlstate::INVALID_TEXT_REPRESENTATION, format!("invalid input syntax for type {}", ty.name()))
+            .with_detail(error.to_string())
+    })
 }
 
 /// Whether an argument is there and true, by the row.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use arrow::array::Int64Array;
 use arrow::datatypes::DataType;
 use datafusion::prelude::SessionContext;
+use quire_error::sqlstate;
 use quire_types::{Catalog, TableDef, TableId};
 
 use crate::SqlError;
@@ -38,7 +39,7 @@ pub(super) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
     register_function(context, cell, "pg_stat_reset", DataType::Utf8View, |cell, _, rows| {
         let catalog = cell.catalog();
         if !catalog.access.is_superuser(cell.identity()?.current) {
-            return Err(SqlError::new("42501", "permission denied for function pg_stat_reset"));
+            return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, "permission denied for function pg_stat_reset"));
         }
         cell.source().usage.forget(|table| catalog.tables.contains_key(&table));
         Ok(nothing(std::iter::repeat_n(true, rows)))

@@ -1,5 +1,6 @@
 //! PostgreSQL's storage parameters of tables, columns and indexes: their names and the values that they take. None has an effect in Quire.
 
+use quire_error::sqlstate;
 use quire_types::IndexMethod;
 
 use crate::SqlError;
@@ -38,7 +39,7 @@ pub(crate) fn check(owner: Owner, given: &[(String, String)]) -> Result<(), SqlE
         };
         check_value(name, value, values.ok_or_else(|| invalid(format!("unrecognized parameter \"{name}\"")))?)?;
         if name == "oids" && truth(value) == Some(true) {
-            return Err(SqlError::new("0A000", "tables declared WITH OIDS are not supported"));
+            return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "tables declared WITH OIDS are not supported"));
         }
         // The list is short: every name before this one is known, and differs from the others.
         if given[..at].iter().any(|(earlier, _)| earlier == qualified) {
@@ -126,5 +127,5 @@ fn check_value(name: &str, value: &str, values: Values) -> Result<(), SqlError> 
 }
 
 fn invalid(message: String) -> SqlError {
-    SqlError::new("22023", message)
+    SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message)
 }

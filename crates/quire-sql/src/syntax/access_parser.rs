@@ -2,6 +2,7 @@
 
 use datafusion::sql::sqlparser::ast::Ident;
 use datafusion::sql::sqlparser::tokenizer::{Span, Token, TokenWithSpan};
+use quire_error::sqlstate;
 use quire_types::{ObjectKind, Rights};
 
 use crate::SqlError;
@@ -425,7 +426,7 @@ impl Reader<'_> {
         let option = revokes && self.words(&["GRANT", "OPTION", "FOR"]);
         let (rights, columns) = self.rights()?;
         if !columns.is_empty() || rights.iter().flatten().any(|(_, columns)| !columns.is_empty()) {
-            return Err(SqlError::new("0LP01", "default privileges cannot be set for columns"));
+            return Err(SqlError::new(sqlstate::INVALID_GRANT_OPERATION, "default privileges cannot be set for columns"));
         }
         self.expect(&["ON"])?;
         const KINDS: [(&str, ObjectKind); 6] = [

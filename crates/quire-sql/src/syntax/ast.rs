@@ -2,6 +2,7 @@
 
 use datafusion::sql::sqlparser::ast::ObjectName;
 use datafusion::sql::sqlparser::parser::Parser;
+use quire_error::sqlstate;
 
 use crate::SqlError;
 use crate::syntax::dialect::PgDialect;
@@ -9,5 +10,5 @@ use crate::syntax::dialect::PgDialect;
 /// `a.b`, as it is written in a string.
 pub(crate) fn object_name(text: &str) -> Result<ObjectName, SqlError> {
     let parsed = Parser::new(&PgDialect).try_with_sql(text).and_then(|mut p| p.parse_object_name(false));
-    parsed.map_err(|_| SqlError::new("42602", "invalid name syntax"))
+    parsed.map_err(|_| SqlError::new(sqlstate::INVALID_NAME, "invalid name syntax"))
 }

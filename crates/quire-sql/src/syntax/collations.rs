@@ -2,6 +2,7 @@
 
 use datafusion::sql::sqlparser::ast::{Expr, ObjectName};
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use quire_error::sqlstate;
 use quire_types::Collation;
 
 use crate::SqlError;
@@ -48,7 +49,9 @@ pub(crate) fn check(collation: &ObjectName) -> Result<(), SqlError> {
     let refusal = match Collation::builtin(&name).filter(|_| schema.is_none_or(|schema| schema == "pg_catalog")) {
         Some(known) if !known.is_linguistic() => return Ok(()),
         Some(_) => SqlError::unsupported(format!("collation \"{name}\" in a composite or range type")),
-        None => SqlError::new("42704", format!("collation \"{name}\" for encoding \"UTF8\" does not exist in pg_catalog")),
+        None => {
+            SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("collation \"{name}\" for encoding \"UTF8\" does not exist in pg_catalog"))
+        }
     };
     Err(refusal.with_hint("Composite values and ranges are compared by their bytes, as COLLATE \"C\" says."))
 }

@@ -6,6 +6,7 @@
 
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use quire_error::sqlstate;
 
 use crate::SqlError;
 use crate::base::errors::too_deep;
@@ -34,7 +35,7 @@ const TARGETS_MAX: usize = 1664;
 
 /// 54011.
 fn too_many_targets() -> SqlError {
-    SqlError::new("54011", format!("target lists can have at most {TARGETS_MAX} entries"))
+    SqlError::new(sqlstate::TOO_MANY_COLUMNS, format!("target lists can have at most {TARGETS_MAX} entries"))
 }
 
 /// Levels that the parser, which has a bound of its own, may need for what passes here.

@@ -2,6 +2,7 @@
 
 use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
 use datafusion::sql::sqlparser::tokenizer::Token;
+use quire_error::sqlstate;
 
 use crate::SqlError;
 use crate::base::parameter::truth;
@@ -150,7 +151,7 @@ fn options(reader: &mut Reader<'_>, statement: &str, known: &[&'static str]) -> 
             "parallel" if matches!(value.parse::<u16>(), Ok(0..=1024)) => Ok(None),
             "parallel" => Err(refused("parallel workers for vacuum must be between 0 and 1024".into())),
             "buffer_usage_limit" if value.starts_with(|c: char| c.is_ascii_digit()) => Ok(None),
-            "buffer_usage_limit" => Err(SqlError::new("22023", "BUFFER_USAGE_LIMIT option must be a size")),
+            "buffer_usage_limit" => Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "BUFFER_USAGE_LIMIT option must be a size")),
             "index_cleanup" if value.eq_ignore_ascii_case("auto") => Ok(None),
             _ => truth(&value).map(|is_on| is_on.then_some(name)).ok_or_else(|| refused(format!("{name} requires a Boolean value"))),
         }

@@ -3,6 +3,7 @@
 use datafusion::sql::sqlparser::ast::{Expr, Ident, ObjectName};
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
+use quire_error::sqlstate;
 use quire_types::{ArgumentMode, FunctionVolatility};
 
 use crate::SqlError;
@@ -268,7 +269,7 @@ impl Reader<'_> {
                 let given = if linked { BodySyntax::Linked } else { BodySyntax::Text(text) };
                 self.once(body.replace(given).is_none())?;
             } else if body.is_some() && (self.is("RETURN") || self.is("BEGIN")) {
-                return Err(SqlError::new("42P13", "duplicate function body specified"));
+                return Err(SqlError::new(sqlstate::INVALID_FUNCTION_DEFINITION, "duplicate function body specified"));
             } else if self.word("RETURN") {
                 let value = &self.tokens[self.at..];
                 expression(value)?;
@@ -379,7 +380,7 @@ impl Reader<'_> {
         self.at += 1;
         match !negative && number > 0.0 {
             true => Ok(number),
-            false => Err(SqlError::new("22023", format!("{what} must be positive"))),
+            false => Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("{what} must be positive"))),
         }
     }
 
@@ -444,7 +445,7 @@ impl Reader<'_> {
                 other => return Err(SqlError::unsupported(format!("aggregate attribute \"{other}\""))),
             }
         }
-        let missing = |what: &str| SqlError::new("42P13", format!("aggregate {what} must be specified"));
+        let missing = |what: &str| SqlError::new(sqlstate::INVALID_FUNCTION_DEFINITION, format!("aggregate {what} must be specified"));
         let transition = transition.ok_or_else(|| missing("sfunc"))?;
         let state = state.ok_or_else(|| missing("stype"))?;
         let create = CreateAggregate { or_replace, name, arguments, transition, state, finish, initial };

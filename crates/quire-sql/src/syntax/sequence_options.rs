@@ -4,6 +4,7 @@ use datafusion::sql::sqlparser::ast::{self, DataType, Expr, ObjectName};
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use quire_error::sqlstate;
 use quire_types::{SchemaId, SequenceDef, SequencePosition, SqlType, TableId};
 
 use crate::SqlError;
@@ -97,7 +98,8 @@ fn set<T>(option: &mut Option<T>, value: T) -> Result<(), SqlError> {
 
 fn whole(expr: &Expr) -> Result<i64, SqlError> {
     let text = expr.to_string().replace(' ', "");
-    text.parse().map_err(|_| SqlError::new("22003", format!("value \"{text}\" is out of range for type bigint")))
+    text.parse()
+        .map_err(|_| SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, format!("value \"{text}\" is out of range for type bigint")))
 }
 
 fn number(parser: &mut Parser<'_>) -> Result<Result<i64, SqlError>, ParserError> {
@@ -254,7 +256,7 @@ impl SequenceOptions {
 
     /// Increment, bounds, cache and cycle, checked.
     fn bounded(&self, mut sequence: SequenceDef) -> Result<SequenceDef, SqlError> {
-        let refuse = |message: String| Err(SqlError::new("22023", message));
+        let refuse = |message: String| Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message));
         let (low, high) = type_bounds(sequence.ty)?;
         if sequence.increment == 0 {
             return refuse("INCREMENT must not be zero".into());
@@ -293,16 +295,22 @@ fn type_bounds(ty: SqlType) -> Result<(i64, i64), SqlError> {
         SqlType::Int2 => Ok((i16::MIN.into(), i16::MAX.into())),
         SqlType::Int4 => Ok((i32::MIN.into(), i32::MAX.into())),
         SqlType::Int8 => Ok((i64::MIN, i64::MAX)),
-        _ => Err(SqlError::new("22023", "sequence type must be smallint, integer, or bigint")),
+        _ => Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "sequence type must be smallint, integer, or bigint")),
     }
 }
 
 fn check_inside(word: &str, value: i64, sequence: &SequenceDef) -> Result<(), SqlError> {
     if value < sequence.min {
-        return Err(SqlError::new("22023", format!("{word} value ({value}) cannot be less than MINVALUE ({})", sequence.min)));
+        return Err(SqlError::new(
+            sqlstate::INVALID_PARAMETER_VALUE,
+            format!("{word} value ({value}) cannot be less than MINVALUE ({})", sequence.min),
+        ));
     }
     if value > sequence.max {
-        return Err(SqlError::new("22023", format!("{word} value ({value}) cannot be greater than MAXVALUE ({})", sequence.max)));
+        return Err(SqlError::new(
+            sqlstate::INVALID_PARAMETER_VALUE,
+            format!("{word} value ({value}) cannot be greater than MAXVALUE ({})", sequence.max),
+        ));
     }
     Ok(())
 }

@@ -2,6 +2,7 @@
 
 use datafusion::sql::sqlparser::ast::{Expr, FunctionArg, FunctionArgExpr, FunctionArguments, IndexColumn};
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use quire_error::sqlstate;
 use quire_types::IndexMethod;
 
 use crate::SqlError;
@@ -114,7 +115,7 @@ pub(super) fn statistics_target(reader: &mut Reader<'_>) -> Result<(), SqlError>
     let begin = reader.at;
     match option_value(reader)?.parse::<i32>() {
         Ok(-1..) => Ok(()),
-        Ok(target) => Err(SqlError::new("22023", format!("statistics target {target} is too low"))),
+        Ok(target) => Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("statistics target {target} is too low"))),
         Err(_) => Reader { tokens: reader.tokens, at: begin }.unexpected(),
     }
 }
@@ -123,7 +124,7 @@ pub(super) fn statistics_target(reader: &mut Reader<'_>) -> Result<(), SqlError>
 pub(super) fn choice(reader: &mut Reader<'_>, choices: &[&str], what: &str) -> Result<(), SqlError> {
     match fold(&reader.ident()?) {
         chosen if chosen == "default" || choices.contains(&chosen.to_lowercase().as_str()) => Ok(()),
-        chosen => Err(SqlError::new("22023", format!("invalid {what} \"{chosen}\""))),
+        chosen => Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("invalid {what} \"{chosen}\""))),
     }
 }
 
@@ -210,7 +211,7 @@ pub(crate) fn key_and_included(columns: &[IndexColumn]) -> (Vec<&Expr>, Vec<&Exp
 pub(super) fn tablespace(reader: &mut Reader<'_>) -> Result<(), SqlError> {
     match fold(&reader.ident()?).as_str() {
         "pg_default" => Ok(()),
-        other => Err(SqlError::new("42704", format!("tablespace \"{other}\" does not exist"))),
+        other => Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("tablespace \"{other}\" does not exist"))),
     }
 }
 
@@ -218,7 +219,7 @@ pub(super) fn tablespace(reader: &mut Reader<'_>) -> Result<(), SqlError> {
 pub(super) fn access_method(reader: &mut Reader<'_>) -> Result<(), SqlError> {
     match fold(&reader.ident()?).as_str() {
         "heap" => Ok(()),
-        other => Err(SqlError::new("42704", format!("access method \"{other}\" does not exist"))),
+        other => Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("access method \"{other}\" does not exist"))),
     }
 }
 

@@ -3,6 +3,7 @@
 use std::vec::IntoIter;
 
 use datafusion::sql::sqlparser::tokenizer::{Span, Token, TokenWithSpan, Tokenizer, TokenizerError, Whitespace};
+use quire_error::sqlstate;
 
 use crate::SqlError;
 use crate::syntax::dialect::PgDialect;
@@ -203,6 +204,6 @@ pub(crate) fn check(sql: &str, expected: &str) {
 mod tests {
     #[test]
     fn strings_on_one_line_are_not_joined() {
-        assert_eq!(super::tokens("SELECT 'a' 'b'").unwrap_err().code, "42601");
+        assert_eq!(super::tokens("SELECT 'a' 'b'").unwrap_err().code, sqlstate::SYNTAX_ERROR);
     }
 }

@@ -3,6 +3,7 @@
 use datafusion::sql::sqlparser::ast::{ForeignKeyConstraint, Ident};
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use quire_error::sqlstate;
 
 use crate::SqlError;
 use crate::syntax::words::{at, closing, is, keyword};
@@ -22,7 +23,7 @@ pub(super) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpa
             {
                 if event == Keyword::UPDATE {
                     let message = format!("a column list with SET {value:?} is only supported for ON DELETE actions");
-                    return Err(SqlError::new("0A000", message).at_span(tokens[next].span));
+                    return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message).at_span(tokens[next].span));
                 }
                 if let Some(references) = references.take() {
                     move_list(&mut tokens, references, next + 4);

@@ -2,6 +2,7 @@
 
 use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use quire_error::sqlstate;
 use quire_types::{Deferrable, TriggerEvents, TriggerTiming};
 
 use crate::SqlError;
@@ -109,8 +110,11 @@ fn create(reader: &mut Reader<'_>, or_replace: bool, is_constraint: bool) -> Res
                 () if reader.words(&["OLD", "TABLE"]) => &mut old_table,
                 () if reader.words(&["NEW", "TABLE"]) => &mut new_table,
                 () if reader.is("OLD") || reader.is("NEW") => {
-                    return Err(SqlError::new("0A000", "ROW variable naming in the REFERENCING clause is not supported")
-                        .with_hint("Use OLD TABLE or NEW TABLE for naming transition tables."));
+                    return Err(SqlError::new(
+                        sqlstate::FEATURE_NOT_SUPPORTED,
+                        "ROW variable naming in the REFERENCING clause is not supported",
+                    )
+                    .with_hint("Use OLD TABLE or NEW TABLE for naming transition tables."));
                 }
                 () => break,
             };

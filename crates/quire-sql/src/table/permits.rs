@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use quire_error::sqlstate;
 use quire_types::{Catalog, ColumnId, Need, PUBLIC, Rights, RightsTarget, TableDef, TableId};
 
 use crate::SqlError;
@@ -143,5 +144,8 @@ impl Permits {
 }
 
 fn refusal(relation: TableId, catalog: &Catalog) -> SqlError {
-    SqlError::new("42501", catalog.denial(&Need { role: PUBLIC, on: RightsTarget::Relation(relation), any_of: Rights::SELECT }))
+    SqlError::new(
+        sqlstate::INSUFFICIENT_PRIVILEGE,
+        catalog.denial(&Need { role: PUBLIC, on: RightsTarget::Relation(relation), any_of: Rights::SELECT }),
+    )
 }

@@ -11,6 +11,7 @@ use datafusion::logical_expr::{
 };
 use datafusion::physical_expr::expressions::{BinaryExpr, Column, InListExpr, Literal, lit};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
+use quire_error::sqlstate;
 use quire_functions::functions::sql_error;
 use quire_functions::values::{tid_of_place, tid_place};
 use quire_scan::{OWN_BATCH_ROWS, OWN_SEGMENT_ROWS};
@@ -162,7 +163,7 @@ impl ScalarUDFImpl for RowPlace {
 }
 
 fn no_place() -> SqlError {
-    SqlError::new("54000", "the table has had more rows than ctid can number")
+    SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, "the table has had more rows than ctid can number")
 }
 
 #[cfg(test)]

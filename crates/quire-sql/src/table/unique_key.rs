@@ -11,6 +11,7 @@ use arrow::compute::kernels::cmp;
 use arrow::datatypes::{DataType, Schema};
 use arrow::record_batch::RecordBatch;
 use arrow::row::{RowConverter, Rows, SortField};
+use quire_error::sqlstate;
 use quire_functions::collation;
 use quire_functions::functions::{canonical_array, compared_keys, has_equal_keys, key_type};
 use quire_types::{Collation, ColumnId, KeyAssert, SqlType, TableDef};
@@ -186,7 +187,7 @@ impl UniqueKey {
 
     /// 23505.
     pub(crate) fn violation(&self, table: &TableDef, detail: String) -> SqlError {
-        SqlError::new("23505", format!("duplicate key value violates unique constraint \"{}\"", self.name))
+        SqlError::new(sqlstate::UNIQUE_VIOLATION, format!("duplicate key value violates unique constraint \"{}\"", self.name))
             .with_detail(detail)
             .on_table(table)
             .on_constraint(&self.name)

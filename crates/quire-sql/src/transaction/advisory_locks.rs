@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use quire_client::{AdvisoryLock, ClientError, LockOutcome, SessionLocks};
+use quire_error::sqlstate;
 use quire_kit::{cancel, clock};
 use quire_types::LockName;
 use tokio::sync::Notify;
@@ -264,7 +265,7 @@ impl AdvisoryLocks {
             if let Some(set) = waits.filter(|_| matches!(asked, Ok(LockOutcome::Busy))) {
                 let _shown = locker.show_wait(LockName::Advisory { database: lock.database, key: lock.key, is_pair: lock.is_pair });
                 let taking = open.take(lock, set.deadlock_timeout);
-                let late = |_| SqlError::new("55P03", "canceling statement due to lock timeout");
+                let late = |_| SqlError::new(sqlstate::LOCK_NOT_AVAILABLE, "canceling statement due to lock timeout");
                 asked = match set.lock_timeout {
                     Some(limit) => clock::timeout(limit, taking).await.map_err(late)?,
                     None => taking.await,
@@ -288,7 +289,8 @@ impl AdvisoryLocks {
             LockOutcome::Busy => Ok(Grant::Busy),
             LockOutcome::Deadlock => Err(deadlock(&[])),
             LockOutcome::Full => {
-                Err(SqlError::new("53200", "out of shared memory").with_hint("A session has at most 10,000 advisory locks."))
+                Err(SqlError::new(sqlstate::OUT_OF_MEMORY, "out of shared memory")
+                    .with_hint("A session has at most 10,000 advisory locks."))
             }
         }
     }
@@ -322,5 +324,5 @@ impl AdvisoryLocks {
 }
 
 fn lost_locks() -> SqlError {
-    SqlError::new("57P01", "terminating connection because its advisory locks were lost")
+    SqlError::new(sqlstate::ADMIN_SHUTDOWN, "terminating connection because its advisory locks were lost")
 }

@@ -7,6 +7,7 @@ use arrow::compute::interleave_record_batch;
 use arrow::record_batch::RecordBatch;
 use datafusion::execution::memory_pool::MemoryReservation;
 use futures::stream::{self, BoxStream, StreamExt};
+use quire_error::sqlstate;
 use quire_types::bytes_of_rows;
 use tokio::sync::Mutex;
 
@@ -162,7 +163,7 @@ impl ScrolledRows {
     /// Reads some more; false at the end.
     async fn read_on(&mut self) -> Result<bool, SqlError> {
         if std::mem::replace(&mut self.is_broken, true) {
-            return Err(SqlError::new("55000", "cursor cannot be run again after it has failed"));
+            return Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, "cursor cannot be run again after it has failed"));
         }
         while let Some(rows) = self.to_come.next().await {
             let rows = rows?;
@@ -272,10 +273,8 @@ impl ScrolledRows {
         match &self.behind {
             Behind::All(_) => Ok(()),
             Behind::Few if self.forgotten == 0 => Ok(()),
-            Behind::Few | Behind::None => {
-                Err(SqlError::new("55000", "cursor can only scan forward")
-                    .with_hint("Declare it with SCROLL option to enable backward scan."))
-            }
+            Behind::Few | Behind::None => Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, "cursor can only scan forward")
+                .with_hint("Declare it with SCROLL option to enable backward scan.")),
         }
     }
 }
@@ -352,8 +351,8 @@ mod tests {
         assert_eq!(fetch(&mut rows, Wanted::Forward(3)).await, Ok(vec![1, 2, 3]));
         assert_eq!(rows.read.len(), 1);
         assert_eq!(fetch(&mut rows, Wanted::Relative(0)).await, Ok(vec![3]));
-        assert_eq!(fetch(&mut rows, Wanted::Backward(1)).await, Err("55000"));
-        assert_eq!(fetch(&mut rows, Wanted::Absolute(1)).await, Err("55000"));
+        assert_eq!(fetch(&mut rows, Wanted::Backward(1)).await, Err(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE));
+        assert_eq!(fetch(&mut rows, Wanted::Absolute(1)).await, Err(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE));
         assert_eq!(fetch(&mut rows, Wanted::Absolute(5)).await, Ok(vec![5]));
         assert_eq!(fetch(&mut rows, Wanted::Forward(1)).await, Ok(vec![]));
     }

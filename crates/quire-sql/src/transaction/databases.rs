@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use quire_client::View;
+use quire_error::sqlstate;
 use quire_types::{Catalog, DatabaseId};
 
 use crate::SqlError;
@@ -18,9 +19,8 @@ impl DatabaseViews {
     pub(crate) fn view(&self, id: DatabaseId, view: &View) -> Result<Arc<View>, SqlError> {
         if !view.catalog.databases.contains_key(&id) {
             self.0.lock().remove(&id);
-            return Err(
-                SqlError::new("3D000", "the database of this session does not exist").with_detail("It seems to have just been dropped.")
-            );
+            return Err(SqlError::new(sqlstate::INVALID_CATALOG_NAME, "the database of this session does not exist")
+                .with_detail("It seems to have just been dropped."));
         }
         let known = self.0.lock().get(&id).cloned();
         let catalog = match known {

@@ -5,6 +5,7 @@
 //! may also bring back what its maker owned at the point and has not given away since.
 
 use quire_client::PastPoint;
+use quire_error::sqlstate;
 use quire_types::{Access, Catalog, ColumnId, FunctionDef, Need, PUBLIC, Rights, RightsTarget, RoleId, TableId};
 
 use crate::SqlError;
@@ -20,7 +21,7 @@ pub(crate) fn reads_history(access: &Access, role: RoleId) -> bool {
 
 /// 42501 for a role that may not.
 pub(crate) fn history_denied() -> SqlError {
-    SqlError::new("42501", "permission denied to read an earlier point")
+    SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, "permission denied to read an earlier point")
         .with_detail(format!("Only superusers and members of the role \"{HISTORY_ROLE}\" may use \"quire.as_of\"."))
 }
 
@@ -48,7 +49,7 @@ impl ScopeCell {
 /// 42501 for a policy with a subquery or a user's function. At an earlier point such a policy would see other tables as they were, and
 /// so admit a role that has been shut out since.
 pub(crate) fn querying_policy_denied(table: &str) -> SqlError {
-    SqlError::new("42501", format!("permission denied for table {table}"))
+    SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, format!("permission denied for table {table}"))
         .with_detail("A policy with a subquery or a user-defined function cannot be applied at an earlier point.")
 }
 
@@ -93,6 +94,6 @@ pub(crate) fn check_function(function: &FunctionDef, then: &Catalog, now: &Catal
 }
 
 pub(crate) fn redefined(on: RightsTarget, then: &Catalog) -> SqlError {
-    SqlError::new("42501", then.denial(&Need { role: PUBLIC, on, any_of: Rights::SELECT }))
+    SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, then.denial(&Need { role: PUBLIC, on, any_of: Rights::SELECT }))
         .with_detail("Only superusers may use what has been dropped or redefined since the point that is read.")
 }

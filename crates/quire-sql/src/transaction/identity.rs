@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quire_error::sqlstate;
 use quire_types::{Access, AccessChange, CatalogChange, FIRST_ROLE, Grant, Need, Rights, RightsTarget, RoleId, TableId};
 
 use crate::SqlError;
@@ -24,18 +25,18 @@ impl Identity {
     pub(crate) fn of(access: &Access, login: Option<RoleId>, set: &InForce) -> Result<Identity, SqlError> {
         let login = login.unwrap_or(FIRST_ROLE.0);
         if !access.roles.contains_key(&login) {
-            return Err(SqlError::new("42704", format!("role with OID {login} was concurrently dropped")));
+            return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("role with OID {login} was concurrently dropped")));
         }
         let named = |NamedRole { name, id }: &NamedRole| {
             let role = id.map_or_else(|| access.role_named(name), |id| access.roles.get(&id)).map(|role| role.id);
-            role.ok_or_else(|| SqlError::new("22023", format!("role \"{name}\" does not exist")))
+            role.ok_or_else(|| SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("role \"{name}\" does not exist")))
         };
         let session = match &set.session_authorization {
             None => login,
             Some(name) => named(name)?,
         };
         if session != login && !access.is_superuser(login) {
-            return Err(SqlError::new("42501", "permission denied to set session authorization"));
+            return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, "permission denied to set session authorization"));
         }
         if let Some(current) = set.owner {
             return Ok(Identity { session, current });
@@ -45,7 +46,10 @@ impl Identity {
             Some(name) => named(name)?,
         };
         if !access.is_member(session, current) {
-            return Err(SqlError::new("42501", format!("permission denied to set role \"{}\"", access.name_of(current))));
+            return Err(SqlError::new(
+                sqlstate::INSUFFICIENT_PRIVILEGE,
+                format!("permission denied to set role \"{}\"", access.name_of(current)),
+            ));
         }
         Ok(Identity { session, current })
     }
@@ -87,7 +91,7 @@ impl ScopeCell {
     /// 42501 within a security-restricted operation, for an action whose effect would outlast the operation.
     pub(crate) fn check_unrestricted(&self, action: &str) -> Result<(), SqlError> {
         match self.is_in_restricted_operation() {
-            true => Err(SqlError::new("42501", format!("cannot {action} within security-restricted operation"))),
+            true => Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, format!("cannot {action} within security-restricted operation"))),
             false => Ok(()),
         }
     }
@@ -102,7 +106,11 @@ impl ScopeCell {
     pub(crate) fn check_right(&self, on: RightsTarget, any_of: Rights) -> Result<(), SqlError> {
         let role = self.identity()?.current;
         let (catalog, need) = (self.catalog(), Need { role, on, any_of });
-        if role == FIRST_ROLE.0 || catalog.allows(&need) { Ok(()) } else { Err(SqlError::new("42501", catalog.denial(&need))) }
+        if role == FIRST_ROLE.0 || catalog.allows(&need) {
+            Ok(())
+        } else {
+            Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, catalog.denial(&need)))
+        }
     }
 }
 

@@ -12,6 +12,7 @@ use arrow::record_batch::RecordBatch;
 use foldhash::HashSet;
 use parking_lot::{Mutex, MutexGuard};
 use quire_client::{IfLocked, ListedLock, LockError, LockSession, Patience, StorageClient, Taken, TransactionLocks, View, WantedLock};
+use quire_error::sqlstate;
 use quire_kit::clock::{self, Instant};
 use quire_types::{LockMode, LockName, Lsn, RowSet, TableId};
 
@@ -190,13 +191,12 @@ impl Held {
         match error {
             LockError::Busy(name) if if_locked == IfLocked::Fail => {
                 let row = if matches!(name, LockName::Table(_)) { "" } else { "row in " };
-                SqlError::new("55P03", format!("could not obtain lock on {row}relation \"{}\"", self.relation(name)))
+                SqlError::new(sqlstate::LOCK_NOT_AVAILABLE, format!("could not obtain lock on {row}relation \"{}\"", self.relation(name)))
             }
-            LockError::Busy(_) => SqlError::new("55P03", "canceling statement due to lock timeout"),
+            LockError::Busy(_) => SqlError::new(sqlstate::LOCK_NOT_AVAILABLE, "canceling statement due to lock timeout"),
             LockError::Deadlock(cycle) => deadlock(&cycle),
-            LockError::Full => {
-                SqlError::new("53200", "out of shared memory").with_hint("A transaction locks at most 524,288 rows with SKIP LOCKED.")
-            }
+            LockError::Full => SqlError::new(sqlstate::OUT_OF_MEMORY, "out of shared memory")
+                .with_hint("A transaction locks at most 524,288 rows with SKIP LOCKED."),
             LockError::Client(error) => client_error(error),
         }
     }
@@ -214,7 +214,7 @@ pub(crate) fn deadlock(cycle: &[ListedLock]) -> SqlError {
         let blocker = wait.blockers.first().copied().unwrap_or_default();
         format!("Process {} waits for {} on {on}; blocked by process {blocker}.", wait.pid, wait.mode.name())
     };
-    let error = SqlError::new("40P01", "deadlock detected");
+    let error = SqlError::new(sqlstate::DEADLOCK_DETECTED, "deadlock detected");
     if cycle.is_empty() { error } else { error.with_detail(cycle.iter().map(line).collect::<Vec<_>>().join("\n")) }
 }
 
@@ -295,7 +295,7 @@ impl Locks {
         let answer = held.ask_with_view(Request::Named(&wanted), IfLocked::Fail, None).await;
         self.release(probes.iter().map(|lock| (lock.name, lock.mode)).collect());
         let are_free = match answer {
-            Err(error) if error.code == "55P03" => false,
+            Err(error) if error.code == sqlstate::LOCK_NOT_AVAILABLE => false,
             taken => taken.map(|_| true)?,
         };
         let State { postponed, newest, .. } = &mut *held.state.lock();
@@ -373,7 +373,7 @@ impl Locks {
 
     /// Whether an error of the statement under way asks for a restart.
     pub(crate) fn is_restart(&self, error: &SqlError) -> bool {
-        error.code == "40001" && self.state().is_some_and(|state| state.restarts)
+        error.code == sqlstate::SERIALIZATION_FAILURE && self.state().is_some_and(|state| state.restarts)
     }
 
     /// A statement begins, or begins again. `is_outermost`: it is no statement of a function, and this is its first attempt.

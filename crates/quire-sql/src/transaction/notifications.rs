@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quire_client::{Listening, Missed, StorageClient};
+use quire_error::sqlstate;
 use quire_kit::{clock, threads};
 use quire_types::{DatabaseId, Lsn, Notification};
 use tokio::sync::{Notify, watch};
@@ -234,7 +235,7 @@ impl Inbox {
 
     fn end(&self, why: &'static str) {
         let mut state = self.state.lock();
-        *state = Waiting { end: Some(SqlError::new("57P01", why)), ..Waiting::default() };
+        *state = Waiting { end: Some(SqlError::new(sqlstate::ADMIN_SHUTDOWN, why)), ..Waiting::default() };
         drop(state);
         self.arrived.notify_one();
     }

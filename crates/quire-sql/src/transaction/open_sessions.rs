@@ -13,6 +13,7 @@ use std::time::Duration;
 use datafusion::physical_plan::ExecutionPlan;
 use parking_lot::Mutex;
 use quire_client::{Peers, is_same_secret};
+use quire_error::sqlstate;
 use quire_kit::{Shutdown, clock};
 use quire_types::{Lsn, RoleId};
 use tokio::sync::Notify;
@@ -375,7 +376,7 @@ impl OpenSession {
 
 /// 57P01.
 pub fn terminated() -> SqlError {
-    SqlError::new("57P01", "terminating connection due to administrator command")
+    SqlError::new(sqlstate::ADMIN_SHUTDOWN, "terminating connection due to administrator command")
 }
 
 /// A session's place in the list.

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use foldhash::HashSet;
 use quire_client::{View, WantedLock};
+use quire_error::sqlstate;
 use quire_types::{LockMode, LockName, TableId};
 
 use crate::SqlError;
@@ -187,7 +188,7 @@ impl Postponed {
 
 /// The error that ends a statement which has to run again. `EXCEPTION WHEN OTHERS` does not catch its code, and no client sees it.
 pub(super) fn unwinding() -> SqlError {
-    SqlError::new("57014", "canceling statement because another transaction has used its rows")
+    SqlError::new(sqlstate::QUERY_CANCELED, "canceling statement because another transaction has used its rows")
 }
 
 /// Keeps a session whose locks are contended from running its statements twice.

@@ -11,6 +11,7 @@ use arrow::array::BooleanArray;
 use arrow::compute::filter_record_batch;
 use arrow::record_batch::RecordBatch;
 use quire_client::{IfLocked, WantedLock};
+use quire_error::sqlstate;
 use quire_scan::{OWN_SEGMENT_ROWS, OwnRows};
 use quire_types::{ConstraintKind, LockMode, LockName, RowId, RowSet, TableDef, TableId};
 use smallvec::SmallVec;
@@ -319,7 +320,7 @@ impl FoundRows<'_> {
 
 /// 40001 for a row that another transaction has updated or deleted.
 pub(crate) fn concurrent(change: &str) -> SqlError {
-    SqlError::new("40001", format!("could not serialize access due to concurrent {change}"))
+    SqlError::new(sqlstate::SERIALIZATION_FAILURE, format!("could not serialize access due to concurrent {change}"))
 }
 
 impl Locks {

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use quire_error::sqlstate;
 use quire_types::{Catalog, Need, PUBLIC, PolicyDef, Rights, RightsTarget, RoleId, TableDef, TableId};
 
 use crate::SqlError;
@@ -29,8 +30,10 @@ impl ScopeCell {
             return Ok(None);
         }
         if !self.settings().lock().in_force().row_security {
-            let error =
-                SqlError::new("42501", format!("query would be affected by row-level security policy for table \"{}\"", table.name));
+            let error = SqlError::new(
+                sqlstate::INSUFFICIENT_PRIVILEGE,
+                format!("query would be affected by row-level security policy for table \"{}\"", table.name),
+            );
             return Err(match catalog.access.has_rights_of(role, catalog.owner_of(on)) {
                 true => error.with_hint("To disable the policy for the table's owner, use ALTER TABLE NO FORCE ROW LEVEL SECURITY."),
                 false => error,

@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use quire_client::{IfLocked, StorageClient, WantedLock};
+use quire_error::sqlstate;
 use quire_kit::task;
 use quire_types::{CatalogChange, Isolation, LockMode, LockName, Outcome, SequenceDef, SequencePosition, TableId};
 
@@ -80,7 +81,7 @@ impl Sequences {
         for _ in 0..ATTEMPTS_MAX {
             let view = self.client.snapshot().await.map_err(client_error)?;
             let Some(sequence) = view.catalog.sequences.get(&seen.id).filter(|now| identity(now) == identity(seen)).cloned() else {
-                return Err(SqlError::new("42P01", format!("relation \"{}\" does not exist", seen.name)));
+                return Err(SqlError::new(sqlstate::UNDEFINED_TABLE, format!("relation \"{}\" does not exist", seen.name)));
             };
             self.blocks.lock().forget_dropped(&view.catalog);
             let Some((first, taken, to)) = sequence.take(wanted(&sequence)) else { return Err(exhausted(&sequence)) };
@@ -92,7 +93,8 @@ impl Sequences {
                 other => return Err(outcome_error(&other, |_| None)),
             }
         }
-        Err(SqlError::new("40001", format!("sequence \"{}\" is in too much demand", seen.name)).with_hint("Give it a larger CACHE."))
+        Err(SqlError::new(sqlstate::SERIALIZATION_FAILURE, format!("sequence \"{}\" is in too much demand", seen.name))
+            .with_hint("Give it a larger CACHE."))
     }
 
     /// `setval`: a log entry of its own, which makes void what nodes have taken.
@@ -100,7 +102,7 @@ impl Sequences {
         for _ in 0..ATTEMPTS_MAX {
             let view = self.client.snapshot().await.map_err(client_error)?;
             let Some(old) = view.catalog.sequences.get(&seen.id).filter(|now| identity(now) == identity(seen)).cloned() else {
-                return Err(SqlError::new("42P01", format!("relation \"{}\" does not exist", seen.name)));
+                return Err(SqlError::new(sqlstate::UNDEFINED_TABLE, format!("relation \"{}\" does not exist", seen.name)));
             };
             check_settable(&old, position.last)?;
             let sequence = SequenceDef { position, epoch: old.epoch + 1, ..old.as_ref().clone() };
@@ -116,14 +118,17 @@ impl Sequences {
                 other => return Err(outcome_error(&other, |_| None)),
             }
         }
-        Err(SqlError::new("40001", format!("sequence \"{}\" is in too much demand", seen.name)))
+        Err(SqlError::new(sqlstate::SERIALIZATION_FAILURE, format!("sequence \"{}\" is in too much demand", seen.name)))
     }
 }
 
 fn check_settable(sequence: &SequenceDef, value: i64) -> Result<(), SqlError> {
     if value < sequence.min || value > sequence.max {
         let bounds = format!("({}..{})", sequence.min, sequence.max);
-        return Err(SqlError::new("22003", format!("setval: value {value} is out of bounds for sequence \"{}\" {bounds}", sequence.name)));
+        return Err(SqlError::new(
+            sqlstate::NUMERIC_VALUE_OUT_OF_RANGE,
+            format!("setval: value {value} is out of bounds for sequence \"{}\" {bounds}", sequence.name),
+        ));
     }
     Ok(())
 }
@@ -131,13 +136,16 @@ fn check_settable(sequence: &SequenceDef, value: i64) -> Result<(), SqlError> {
 /// 2200H.
 fn exhausted(sequence: &SequenceDef) -> SqlError {
     let (end, bound) = if sequence.increment > 0 { ("maximum", sequence.max) } else { ("minimum", sequence.min) };
-    SqlError::new("2200H", format!("nextval: reached {end} value of sequence \"{}\" ({bound})", sequence.name))
+    SqlError::new(
+        sqlstate::SEQUENCE_GENERATOR_LIMIT_EXCEEDED,
+        format!("nextval: reached {end} value of sequence \"{}\" ({bound})", sequence.name),
+    )
 }
 
 impl Scope {
     /// The sequence as the statement sees it, and whether it is committed just so.
     fn sequence(&self, id: TableId) -> Result<(Arc<SequenceDef>, bool), SqlError> {
-        let missing = || SqlError::new("42P01", format!("could not open relation with OID {id}"));
+        let missing = || SqlError::new(sqlstate::UNDEFINED_TABLE, format!("could not open relation with OID {id}"));
         let sequence = self.catalog.sequences.get(&id).cloned().ok_or_else(missing)?;
         let committed = self.view.catalog.sequences.get(&id).is_some_and(|c| c.epoch == sequence.epoch && c.name == sequence.name);
         Ok((sequence, committed))
@@ -170,7 +178,10 @@ impl ScopeCell {
     pub(crate) fn check_movable(&self, id: TableId, function: &str) -> Result<(), SqlError> {
         let only_reads = self.settings().lock().only_reads();
         if only_reads && self.catalog().sequences.get(&id).is_none_or(|sequence| sequence.schema != TEMP_SCHEMA) {
-            return Err(SqlError::new("25006", format!("cannot execute {function}() in a read-only transaction")));
+            return Err(SqlError::new(
+                sqlstate::READ_ONLY_SQL_TRANSACTION,
+                format!("cannot execute {function}() in a read-only transaction"),
+            ));
         }
         Ok(())
     }
@@ -239,14 +250,19 @@ impl ScopeCell {
     pub(crate) fn current_value(&self, id: TableId) -> Result<i64, SqlError> {
         let (sequence, _) = self.get().sequence(id)?;
         let value = self.own_sequences().lock().values.get(&identity(&sequence)).copied();
-        value.ok_or_else(|| SqlError::new("55000", format!("currval of sequence \"{}\" is not yet defined in this session", sequence.name)))
+        value.ok_or_else(|| {
+            SqlError::new(
+                sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                format!("currval of sequence \"{}\" is not yet defined in this session", sequence.name),
+            )
+        })
     }
 
     /// `lastval`.
     pub(crate) fn last_value(&self) -> Result<i64, SqlError> {
         let own = self.own_sequences().lock();
         let value = own.last.and_then(|id| own.values.get(&id).copied());
-        value.ok_or_else(|| SqlError::new("55000", "lastval is not yet defined in this session"))
+        value.ok_or_else(|| SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, "lastval is not yet defined in this session"))
     }
 
     /// Where a sequence is: what `SELECT last_value, is_called FROM s` shows.

@@ -1,5 +1,7 @@
 //! The functions of settings and of the transaction that plans and row programs share.
 
+use quire_error::sqlstate;
+
 use crate::SqlError;
 use crate::transaction::restricted_settings::needs_superuser;
 use crate::transaction::scope::ScopeCell;
@@ -20,7 +22,7 @@ pub(crate) fn setting(cell: &ScopeCell, name: Option<&str>, may_be_missing: bool
 
 /// `set_config(name, value, is_local)`.
 pub(crate) fn change_setting(cell: &ScopeCell, name: Option<&str>, value: Option<&str>, is_local: bool) -> Result<String, SqlError> {
-    let Some(name) = name else { return Err(SqlError::new("22004", "SET requires parameter name")) };
+    let Some(name) = name else { return Err(SqlError::new(sqlstate::NULL_VALUE_NOT_ALLOWED, "SET requires parameter name")) };
     let catalog = cell.catalog();
     if !needs_superuser(name).map_or(Ok(true), |parameter| cell.may_set(parameter, &catalog.access))? {
         return cell.settings().lock().shown(name);

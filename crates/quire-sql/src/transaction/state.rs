@@ -7,6 +7,7 @@ use datafusion::sql::sqlparser::ast::OnCommit;
 use imbl::{OrdMap, Vector};
 use parking_lot::Mutex;
 use quire_client::{PastPoint, SessionLocks, View};
+use quire_error::sqlstate;
 
 use quire_types::{
     AccessChange, Catalog, CatalogChange, CommentTarget, EarlierVersions, FIRST_ROLE, Grant, Isolation, KeyAssert, LockMode, Lsn, Need,
@@ -430,7 +431,7 @@ impl Transaction {
 
     pub(crate) fn check_writable(&self, what: &str) -> Result<(), SqlError> {
         if self.read_only || self.roles_only || self.as_of.is_some() {
-            return Err(SqlError::new("25006", format!("cannot execute {what} in a read-only transaction")));
+            return Err(SqlError::new(sqlstate::READ_ONLY_SQL_TRANSACTION, format!("cannot execute {what} in a read-only transaction")));
         }
         Ok(())
     }

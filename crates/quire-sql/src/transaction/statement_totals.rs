@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 
 use parking_lot::Mutex;
+use quire_error::sqlstate;
 use quire_types::{DatabaseId, RoleId};
 use serde::{Deserialize, Serialize};
 
@@ -59,7 +60,7 @@ impl Total {
 
     pub(crate) fn add_failure(&mut self, code: &str) {
         self.errors += 1;
-        self.serialization_failures += u64::from(code == "40001");
+        self.serialization_failures += u64::from(code == sqlstate::SERIALIZATION_FAILURE);
     }
 
     /// Adds the statements of the same shape, database and role on another node.

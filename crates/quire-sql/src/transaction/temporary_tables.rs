@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::OnCommit;
+use quire_error::sqlstate;
 use quire_types::{
     Catalog, CatalogChange, CommentTarget, ConstraintKind, FunctionId, Grant, RightsTarget, RoleId, SchemaDef, SequenceDef, TableDef,
     TableId, TriggerDef, ViewDef,
@@ -148,7 +149,10 @@ pub(crate) fn check_references(def: &TableDef, catalog: &Catalog) -> Result<(), 
             && (parent.schema == TEMP_SCHEMA) != (def.schema == TEMP_SCHEMA)
         {
             let kind = if def.schema == TEMP_SCHEMA { "temporary" } else { "permanent" };
-            return Err(SqlError::new("42P16", format!("constraints on {kind} tables may reference only {kind} tables")));
+            return Err(SqlError::new(
+                sqlstate::INVALID_TABLE_DEFINITION,
+                format!("constraints on {kind} tables may reference only {kind} tables"),
+            ));
         }
     }
     Ok(())

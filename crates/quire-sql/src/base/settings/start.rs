@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use quire_error::sqlstate;
 use quire_types::{Catalog, DatabaseDef, ICEBERG_SETTING, RightsTarget};
 
 use super::Settings;
@@ -129,7 +130,7 @@ pub(crate) fn has_effect(parameter: &Parameter) -> bool {
 fn unchecked(parameter: &Parameter) -> Notice {
     Notice {
         severity: "WARNING",
-        code: "42501",
+        code: sqlstate::INSUFFICIENT_PRIVILEGE,
         message: format!("the stored value of parameter \"{}\" is ignored", parameter.name),
         detail: Some("An earlier version of Quire has stored it without checking the right to set it.".into()),
         hint: Some("A superuser can store it again, or reset it, with ALTER ROLE or ALTER DATABASE.".into()),

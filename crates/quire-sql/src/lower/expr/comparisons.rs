@@ -5,6 +5,7 @@ use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, Operator, binary_expr};
 use quire_binder::{Result, SqlError, Type, builtins, tree};
+use quire_error::sqlstate;
 use quire_functions::functions::{CEILING_BOUND, DAYS_OFF, EXACT_BOUND, FLOOR_BOUND};
 use quire_functions::values::DAY_MICROS;
 use quire_types::SqlType;
@@ -163,8 +164,12 @@ impl Lowering<'_> {
     pub(super) fn row_comparison(&mut self, pairs: &[(&'static builtins::Operator, [tree::Expr; 2])]) -> Result<Expr> {
         let mut lowered = vec![];
         for (operator, [left, right]) in pairs {
-            let unordered =
-                || SqlError::new("0A000", format!("could not determine interpretation of row comparison operator {}", operator.name));
+            let unordered = || {
+                SqlError::new(
+                    sqlstate::FEATURE_NOT_SUPPORTED,
+                    format!("could not determine interpretation of row comparison operator {}", operator.name),
+                )
+            };
             lowered.push((comparison_of(operator).ok_or_else(unordered)?, self.reusable(left)?, self.reusable(right)?));
         }
         let (op, left, right) = lowered.pop().expect("compared rows have a field");

@@ -12,6 +12,7 @@ mod representations;
 use datafusion::logical_expr::{Expr, Operator, binary_expr, lit};
 use quire_binder::tree::{self, ExprKind, Test};
 use quire_binder::{Result, SqlError, Type};
+use quire_error::sqlstate;
 use quire_walk::Walk;
 
 use crate::lower::numeric::without_scale;
@@ -46,7 +47,9 @@ impl Lowering<'_> {
         let ty = expr.ty;
         match &expr.kind {
             ExprKind::Constant(constant) => self.constant(constant, ty),
-            ExprKind::Parameter(number) => Err(expr.at.error("42P02", format!("there is no parameter ${}", number + 1))),
+            ExprKind::Parameter(number) => {
+                Err(expr.at.error(sqlstate::UNDEFINED_PARAMETER, format!("there is no parameter ${}", number + 1)))
+            }
             ExprKind::Column(id) => self.column(*id),
             ExprKind::Call(call) => self.call(call, ty),
             ExprKind::Operator(operator, operands) => self.exprs(operands).and_then(|operands| self.operator(operator, operands, ty)),

@@ -9,6 +9,7 @@ use datafusion::common::ScalarValue;
 use datafusion::logical_expr::lit;
 use quire_binder::tree::{self, Step};
 use quire_binder::{Result, SqlError, Type};
+use quire_error::sqlstate;
 use quire_functions::functions::{ARRAY, ATTRIBUTE, RECORD, SET_ATTRIBUTE, STACKED, element_field};
 use quire_functions::values::Arrays;
 use quire_types::{FIELD_CATALOG_TYPE, FIELD_SQL_TYPE, SqlType, is_catalog_vector};
@@ -64,7 +65,9 @@ impl Lowering<'_> {
     pub(crate) fn field(&self, row: Value, place: usize, ty: Type) -> Result<Value> {
         let field = match row.data_type() {
             _ if row.is_null() => return Value::null(ty, self.field_of(ty)?),
-            DataType::Struct(fields) => fields.get(place).cloned().ok_or_else(|| SqlError::new("42804", "a row has too few fields"))?,
+            DataType::Struct(fields) => {
+                fields.get(place).cloned().ok_or_else(|| SqlError::new(sqlstate::DATATYPE_MISMATCH, "a row has too few fields"))?
+            }
             _ => self.field_of(ty)?,
         };
         Ok(match arguments_of(RECORD, &row) {

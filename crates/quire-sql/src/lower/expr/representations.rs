@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use arrow::datatypes::{DataType, Field, FieldRef, Fields};
 use quire_binder::{Result, SqlError, Type};
+use quire_error::sqlstate;
 use quire_functions::functions::{REPRESENT, element_field, has_blanks};
 use quire_types::SqlType;
 
@@ -98,7 +99,7 @@ impl Lowering<'_> {
         }
         if let Some((left, right)) = self.row_fields(left)?.zip(self.row_fields(right)?) {
             if left.len() != right.len() {
-                return Err(SqlError::new("42804", "cannot compare record types with different numbers of columns"));
+                return Err(SqlError::new(sqlstate::DATATYPE_MISMATCH, "cannot compare record types with different numbers of columns"));
             }
             let fields =
                 left.iter().zip(&right).map(|(left, right)| Ok(Arc::unwrap_or_clone(self.merged(left, right)?).with_name(left.name())));
@@ -112,7 +113,10 @@ impl Lowering<'_> {
             _ if one.is_number() && other.is_number() => Type::NUMERIC,
             (one, other) => {
                 let (one, other) = (one.name(&self.catalog), other.name(&self.catalog));
-                return Err(SqlError::new("42804", format!("cannot compare dissimilar column types {one} and {other}")));
+                return Err(SqlError::new(
+                    sqlstate::DATATYPE_MISMATCH,
+                    format!("cannot compare dissimilar column types {one} and {other}"),
+                ));
             }
         })
     }

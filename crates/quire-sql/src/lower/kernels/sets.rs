@@ -8,6 +8,7 @@ use datafusion::logical_expr::Expr;
 use quire_binder::builtins::Signature;
 use quire_binder::tree::{Call, CastContext, Function};
 use quire_binder::{Result, SqlError, Type};
+use quire_error::sqlstate;
 use quire_functions::functions::series_table;
 use quire_types::SqlType;
 
@@ -70,7 +71,8 @@ impl Lowering<'_> {
         ty: Type,
     ) -> Result<Value> {
         if ty.is(Type::RECORD) && columns.is_empty() {
-            let error = SqlError::new("0A000", format!("could not determine row type for result of {}", signature.name));
+            let error =
+                SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("could not determine row type for result of {}", signature.name));
             return Err(error.with_hint("Call the function in the FROM clause using a column definition list."));
         }
         // PostgreSQL ignores the third argument of `json_populate_record`.

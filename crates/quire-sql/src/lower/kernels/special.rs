@@ -9,6 +9,7 @@ use datafusion::common::utils::SingleRowListArrayBuilder;
 use datafusion::logical_expr::{Expr, when};
 use quire_binder::tree::Constant;
 use quire_binder::{Result, SqlError, Type, builtins};
+use quire_error::sqlstate;
 use quire_functions::functions::{FIELD_UNIFORM_SCALE, FINITE_PART, MULTIRANGE_CONSTRUCTORS, Typed, range_constructor};
 use quire_types::{RangeOver, SqlType};
 
@@ -98,7 +99,9 @@ pub(super) fn collation_for(this: &mut Lowering<'_>, _: &str, args: Vec<Value>, 
         Type::UNKNOWN => this.constant(&Constant::Null, ty),
         Type::NAME => Ok(Value::text("\"C\"")),
         given if given.is_collatable(&this.catalog) => Ok(Value::text("\"default\"")),
-        given => Err(SqlError::new("42804", format!("collations are not supported by type {}", given.name(&this.catalog)))),
+        given => {
+            Err(SqlError::new(sqlstate::DATATYPE_MISMATCH, format!("collations are not supported by type {}", given.name(&this.catalog))))
+        }
     }
 }
 

@@ -14,6 +14,7 @@ use datafusion::logical_expr::{
 };
 use quire_binder::tree::{self, CastContext, ExprKind, Frame, FrameBound, FrameUnits, SortKey, Window};
 use quire_binder::{Type, builtins};
+use quire_error::sqlstate;
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
@@ -81,7 +82,9 @@ impl Lowering<'_> {
         let Some(expr) = distance_of(bound) else { return Ok(None) };
         let distance = self.evaluate(expr)?.ok_or_else(|| SqlError::unsupported("a frame distance that is no constant"))?;
         let is_valid = match &distance {
-            _ if distance.is_null() => return Err(SqlError::new("22004", format!("frame {which} offset must not be null"))),
+            _ if distance.is_null() => {
+                return Err(SqlError::new(sqlstate::NULL_VALUE_NOT_ALLOWED, format!("frame {which} offset must not be null")));
+            }
             ScalarValue::IntervalMonthDayNano(Some(interval)) => micros(*interval) >= 0,
             _ => matches!(self.evaluate(&cast_to(expr.clone(), Type::FLOAT8))?, Some(ScalarValue::Float64(Some(number))) if number >= 0.0),
         };
@@ -89,7 +92,7 @@ impl Lowering<'_> {
             _ if is_valid && expr.ty.is(Type::NUMERIC) => Ok(narrowed(Value::scalar(distance, expr.ty)).as_literal().cloned()),
             _ if is_valid => Ok(Some(distance)),
             FrameUnits::Range => Err(negative_range()),
-            _ => Err(SqlError::new("22013", format!("frame {which} offset must not be negative"))),
+            _ => Err(SqlError::new(sqlstate::INVALID_PRECEDING_OR_FOLLOWING_SIZE, format!("frame {which} offset must not be negative"))),
         }
     }
 
@@ -178,7 +181,7 @@ fn cast_to(expr: tree::Expr, ty: Type) -> tree::Expr {
 }
 
 fn negative_range() -> SqlError {
-    SqlError::new("22013", "invalid preceding or following size in window function")
+    SqlError::new(sqlstate::INVALID_PRECEDING_OR_FOLLOWING_SIZE, "invalid preceding or following size in window function")
 }
 
 fn distance_of(bound: &FrameBound) -> Option<&tree::Expr> {

@@ -11,6 +11,7 @@ use datafusion::functions_window::rank::rank_udwf;
 use datafusion::functions_window::row_number::row_number_udwf;
 use datafusion::logical_expr::{ColumnarValue, Expr, JoinType, Limit, LogicalPlan, SortExpr, Volatility, create_udf, lit};
 use quire_binder::{Type, tree};
+use quire_error::sqlstate;
 use quire_functions::functions::sql_error;
 use quire_optimizer::guarded;
 
@@ -35,11 +36,16 @@ impl Clause {
     fn checked(self, count: Option<i64>) -> Result<i64> {
         match (self, count) {
             (_, Some(count @ 0..)) => Ok(count.min(COUNT_MAX)),
-            (Clause::Offset, Some(_)) => Err(SqlError::new("2201X", "OFFSET must not be negative")),
-            (_, Some(_)) => Err(SqlError::new("2201W", "LIMIT must not be negative")),
+            (Clause::Offset, Some(_)) => {
+                Err(SqlError::new(sqlstate::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE, "OFFSET must not be negative"))
+            }
+            (_, Some(_)) => Err(SqlError::new(sqlstate::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE, "LIMIT must not be negative")),
             (Clause::Offset, None) => Ok(0),
             (Clause::Limit, None) => Ok(COUNT_MAX),
-            (Clause::WithTies, None) => Err(SqlError::new("2201W", "row count cannot be null in FETCH FIRST ... WITH TIES clause")),
+            (Clause::WithTies, None) => Err(SqlError::new(
+                sqlstate::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE,
+                "row count cannot be null in FETCH FIRST ... WITH TIES clause",
+            )),
         }
     }
 

@@ -10,6 +10,7 @@ use datafusion::common::{Column, TableReference};
 use datafusion::logical_expr::{self as df, Case, LogicalPlan, ScalarUDF, cast, lit};
 use quire_binder::Type;
 use quire_binder::tree::{Expr, HiddenColumn, Id, Relation, Sample, Source, Table};
+use quire_error::sqlstate;
 use quire_functions::functions::IN_SAMPLE;
 use quire_optimizer::guarded;
 use quire_scan::OWN_SEGMENT_ROWS;
@@ -153,7 +154,7 @@ impl Lowering<'_> {
         let number = match &sample.seed {
             Some(seed) => {
                 if self.evaluate(seed)?.is_some_and(|seed| seed.is_null()) {
-                    return Err(SqlError::new("2202G", "TABLESAMPLE REPEATABLE parameter cannot be null"));
+                    return Err(SqlError::new(sqlstate::INVALID_TABLESAMPLE_REPEAT, "TABLESAMPLE REPEATABLE parameter cannot be null"));
                 }
                 let mut hash = Value::scalar(0i64.into(), Type::INT8);
                 for part in [seed, &relation.hidden(HiddenColumn::WholeRow)] {

@@ -5,6 +5,7 @@ use std::ops::BitOr;
 
 use futures::future::BoxFuture;
 use quire_binder::Result;
+use quire_error::sqlstate;
 use quire_functions::scalar::{Comparison, ScalarForm};
 use smallvec::SmallVec;
 
@@ -159,7 +160,7 @@ impl Node {
     #[cold]
     fn missing(&self) -> SqlError {
         match self.kind {
-            Kind::Parameter(place) => SqlError::new("42P02", format!("there is no parameter ${}", place + 1)),
+            Kind::Parameter(place) => SqlError::new(sqlstate::UNDEFINED_PARAMETER, format!("there is no parameter ${}", place + 1)),
             _ => SqlError::internal("a subquery is evaluated without its program"),
         }
     }

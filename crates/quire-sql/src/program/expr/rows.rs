@@ -2,6 +2,7 @@
 
 use quire_binder::tree::{Expr, ExprKind, Step};
 use quire_binder::{Result, Type};
+use quire_error::sqlstate;
 use quire_functions::scalar::ScalarForm;
 use quire_types::SqlType;
 
@@ -44,7 +45,7 @@ impl Compiler<'_> {
         }
         let (held, catalog) = (self.held(row.ty)?, self.catalog.clone());
         Ok(Node::direct(vec![self.node(row)?], move |values, _| match values[0].fields(held, &catalog)?.into_iter().nth(place) {
-            None if !values[0].is_null() => Err(SqlError::new("42804", "a row has too few fields")),
+            None if !values[0].is_null() => Err(SqlError::new(sqlstate::DATATYPE_MISMATCH, "a row has too few fields")),
             field => Ok(field.unwrap_or_default()),
         }))
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use arrow::datatypes::FieldRef;
 use quire_binder::tree::{Call, Constant, Expr, ExprKind};
 use quire_binder::{Result, Type, builtins};
+use quire_error::sqlstate;
 use quire_types::{Catalog, SqlType};
 
 use crate::SqlError;
@@ -153,7 +154,7 @@ impl Stepping {
 }
 
 fn zero_step() -> SqlError {
-    SqlError::new("22023", "step size cannot equal zero")
+    SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "step size cannot equal zero")
 }
 
 fn series(bounds: &[RowValue], rows_max: usize) -> Result<Option<Vec<RowValue>>> {

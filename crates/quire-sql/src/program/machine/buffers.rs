@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use foldhash::HashMap;
 use quire_binder::tree::{Quantifier, SortKey};
+use quire_error::sqlstate;
 use smallvec::SmallVec;
 
 use super::{Flow, Machine, Result, bytes_of};
@@ -243,7 +244,10 @@ impl Machine<'_> {
     fn fold(&mut self, fold: Fold, value: Slot, result: Slot, buffer: usize) -> Result<bool> {
         match fold {
             Fold::Only if !self.buffers[buffer].rows.is_empty() => {
-                return Err(SqlError::new("21000", "more than one row returned by a subquery used as an expression"));
+                return Err(SqlError::new(
+                    sqlstate::CARDINALITY_VIOLATION,
+                    "more than one row returned by a subquery used as an expression",
+                ));
             }
             Fold::Only | Fold::Array => self.save(buffer)?,
             Fold::Quantified(quantifier) if self.slots[value] == RowValue::Bool(quantifier == Quantifier::All) => return Ok(true),

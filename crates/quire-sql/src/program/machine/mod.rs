@@ -12,6 +12,7 @@ use std::time::Duration;
 use arrow::record_batch::RecordBatch;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use quire_error::sqlstate;
 use quire_kit::{cancel, clock};
 
 use self::buffers::Buffer;
@@ -295,7 +296,10 @@ impl<'a> Machine<'a> {
 
     /// Replaces NULL counts, and says whether any row is wanted.
     fn check_counts(&mut self, [offset, limit]: [Slot; 2]) -> Result<bool> {
-        for (slot, absent, code, clause) in [(offset, 0, "2201X", "OFFSET"), (limit, i64::MAX, "2201W", "LIMIT")] {
+        for (slot, absent, code, clause) in [
+            (offset, 0, sqlstate::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE, "OFFSET"),
+            (limit, i64::MAX, sqlstate::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE, "LIMIT"),
+        ] {
             match self.slots[slot].as_int() {
                 None => self.slots[slot] = RowValue::Int(absent),
                 Some(..0) => return Err(SqlError::new(code, format!("{clause} must not be negative"))),

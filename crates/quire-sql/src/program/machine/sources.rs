@@ -2,6 +2,7 @@
 
 use arrow::record_batch::RecordBatch;
 use datafusion::datasource::MemTable;
+use quire_error::sqlstate;
 use quire_types::SqlType;
 
 use super::{Flow, Machine, Result};
@@ -37,7 +38,8 @@ impl Machine<'_> {
             };
             let Some(values) = function.rows(self, rows_max).await? else {
                 self.expect_work(u64::MAX)?;
-                return Err(SqlError::new("53200", "out of memory").with_detail("The rows of a function do not fit in the memory limit."));
+                return Err(SqlError::new(sqlstate::OUT_OF_MEMORY, "out of memory")
+                    .with_detail("The rows of a function do not fit in the memory limit."));
             };
             results.push((values.into_iter(), *width));
         }

@@ -6,6 +6,7 @@ use datafusion::sql::sqlparser::ast::{
     FunctionArguments, Interval, NullTreatment, OrderByExpr, OrderByOptions, Subscript, TypedString, Value, WindowFrame, WindowSpec,
     WindowType,
 };
+use quire_error::sqlstate;
 
 use crate::SqlError;
 use crate::syntax::clauses::{refuse, syntax_error};
@@ -76,7 +77,9 @@ pub(super) fn expression(expr: &Expr) -> Result<(), SqlError> {
         Expr::Interval(constant) => interval(constant),
         Expr::Ceil { expr: _, field } | Expr::Floor { expr: _, field } => match field {
             CeilFloorKind::DateTimeField(field) => refuse(&[(*field != DateTimeField::NoDateTime, "TO")]),
-            CeilFloorKind::Scale(_) => Err(SqlError::new("42883", "functions ceil and floor with two arguments do not exist")),
+            CeilFloorKind::Scale(_) => {
+                Err(SqlError::new(sqlstate::UNDEFINED_FUNCTION, "functions ceil and floor with two arguments do not exist"))
+            }
         },
         Expr::Convert { is_try: _, expr: _, data_type: _, charset: _, target_before_value: _, styles: _ } => {
             Err(SqlError::unsupported("CONVERT"))
@@ -122,7 +125,7 @@ fn call(function: &Function) -> Result<(), SqlError> {
         FunctionArguments::None | FunctionArguments::Subquery(_) => {}
         FunctionArguments::List(FunctionArgumentList { duplicate_treatment, args, clauses }) => {
             if picks_row && *duplicate_treatment == Some(DuplicateTreatment::Distinct) {
-                return Err(SqlError::new("0A000", "DISTINCT is not implemented for window functions"));
+                return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "DISTINCT is not implemented for window functions"));
             }
             args.iter().try_for_each(argument)?;
             clauses.iter().try_for_each(argument_clause)?;
@@ -190,9 +193,11 @@ pub(super) fn data_type(mut ty: &DataType) -> Result<(), SqlError> {
     }
     if let T::Float(precision) = ty {
         return match precision {
-            ExactNumberInfo::Precision(0) => Err(SqlError::new("22023", "precision for type float must be at least 1 bit")),
+            ExactNumberInfo::Precision(0) => {
+                Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "precision for type float must be at least 1 bit"))
+            }
             ExactNumberInfo::Precision(bits) if *bits > 53 => {
-                Err(SqlError::new("22023", "precision for type float must be less than 54 bits"))
+                Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "precision for type float must be less than 54 bits"))
             }
             ExactNumberInfo::None | ExactNumberInfo::Precision(_) => Ok(()),
             ExactNumberInfo::PrecisionAndScale(_, _) => Err(syntax_error(",")),

@@ -6,6 +6,7 @@ use datafusion::sql::sqlparser::ast::{
     ForeignKeyConstraint, HiveDistributionStyle, IndexColumn, IndexOption, IndexType, KeyOrIndexDisplay, OrderByExpr, OrderByOptions,
     PrimaryKeyConstraint, RenameTableNameKind, TableConstraint, UniqueConstraint, ViewColumnDef,
 };
+use quire_error::sqlstate;
 
 use crate::SqlError;
 use crate::syntax::clauses::{expressions, refuse, syntax_error};
@@ -260,10 +261,10 @@ fn alter_action(action: &AlterTableOperation) -> Result<(), SqlError> {
             column(column_def)
         }
         Action::AddConstraint { constraint: TableConstraint::PrimaryKeyUsingIndex(_), not_valid: true } => {
-            Err(SqlError::new("0A000", "PRIMARY KEY constraints cannot be marked NOT VALID"))
+            Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "PRIMARY KEY constraints cannot be marked NOT VALID"))
         }
         Action::AddConstraint { constraint: TableConstraint::UniqueUsingIndex(_), not_valid: true } => {
-            Err(SqlError::new("0A000", "UNIQUE constraints cannot be marked NOT VALID"))
+            Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "UNIQUE constraints cannot be marked NOT VALID"))
         }
         Action::AddConstraint { constraint: added, not_valid: _ } => constraint(added),
         Action::AlterColumn { column_name: _, op } => match op {
