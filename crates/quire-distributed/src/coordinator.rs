@@ -15,6 +15,7 @@ use datafusion_distributed::{DistributedExt, RouteTasksEvent, RouteTasksEventRes
 use futures::{StreamExt, stream};
 use parking_lot::Mutex;
 use quire_client::Peer;
+use quire_error::sqlstate;
 use quire_functions::functions::sql_error;
 use quire_kit::Shutdown;
 use url::Url;
@@ -133,7 +134,7 @@ impl Run {
                 Some("refused")
             }
             // The plan for one node can wait for memory, and has joins that spill to fall back on.
-            Failure::Sql { code, .. } => (code == "53200").then_some("memory"),
+            Failure::Sql { code, .. } => (code == sqlstate::OUT_OF_MEMORY).then_some("memory"),
         };
         let Some(cause) = cause.filter(|_| !self.has_given_rows) else { return Err(sql_error(failure.into_sql(name))) };
         metrics::counter!("quire_distributed_fallbacks_total", "cause" => cause).increment(1);

@@ -1,6 +1,7 @@
 //! Errors on their way from a task to the coordinator. The library keeps only an error's text, so the text is JSON.
 
 use datafusion::common::DataFusionError;
+use quire_error::sqlstate;
 use quire_functions::{SqlError, lasting};
 use serde::{Deserialize, Serialize};
 
@@ -27,7 +28,9 @@ impl Failure {
     /// The error of a call to a node.
     pub(crate) fn of_call(node: u64, error: &DataFusionError) -> Failure {
         Failure::of(error).unwrap_or_else(|| match error.find_root() {
-            DataFusionError::ResourcesExhausted(reason) => SqlError::new("53200", "out of memory").with_detail(reason.clone()).into(),
+            DataFusionError::ResourcesExhausted(reason) => {
+                SqlError::new(sqlstate::OUT_OF_MEMORY, "out of memory").with_detail(reason.clone()).into()
+            }
             DataFusionError::External(status) if status.is::<tonic::Status>() => Failure::Lost { node, reason: status.to_string() },
             root => Failure::Refused { node, reason: root.to_string() },
         })
@@ -44,9 +47,11 @@ impl Failure {
             Failure::Refused { node, reason } => {
                 SqlError::internal(format!("compute node \"{}\" has refused a task of the query: {reason}", name(node)))
             }
-            Failure::Lost { node, reason } => SqlError::new("40001", format!("compute node \"{}\" was lost during the query", name(node)))
-                .with_detail(reason)
-                .with_hint("The result is incomplete. Run the query again."),
+            Failure::Lost { node, reason } => {
+                SqlError::new(sqlstate::SERIALIZATION_FAILURE, format!("compute node \"{}\" was lost during the query", name(node)))
+                    .with_detail(reason)
+                    .with_hint("The result is incomplete. Run the query again.")
+            }
         }
     }
 }

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use pgwire::messages::PgWireBackendMessage as Out;
 use pgwire::messages::startup::Authentication;
 use quire_client::is_same_secret;
+use quire_error::sqlstate;
 use quire_kit::{Shutdown, clock, task};
 use quire_sql::password::Verifier;
 use quire_sql::{Login, SqlError};
@@ -156,10 +157,15 @@ impl Access {
         let (verifier, is_mock) = self.verifier(caller.role, login);
         match self.method(&caller, login)? {
             Method::Reject => return Err(rejected(&caller)),
-            Method::Certificate => return Err(SqlError::new("28000", "connection requires a valid client certificate")),
+            Method::Certificate => {
+                return Err(SqlError::new(sqlstate::INVALID_AUTHORIZATION_SPECIFICATION, "connection requires a valid client certificate"));
+            }
             Method::Trust if may_trust => return Ok(()),
             Method::Trust if is_mock => {
-                return Err(SqlError::new("28000", "without a password the console can be used on its own machine only"));
+                return Err(SqlError::new(
+                    sqlstate::INVALID_AUTHORIZATION_SPECIFICATION,
+                    "without a password the console can be used on its own machine only",
+                ));
             }
             Method::Trust | Method::Password => {}
         }
@@ -185,7 +191,8 @@ impl Access {
     }
 
     fn method(&self, caller: &Caller<'_>, login: &Login) -> Result<Method, SqlError> {
-        let missing = || SqlError::new("28000", format!("no pg_hba.conf entry for {}", described(caller)));
+        let missing =
+            || SqlError::new(sqlstate::INVALID_AUTHORIZATION_SPECIFICATION, format!("no pg_hba.conf entry for {}", described(caller)));
         match &self.rules {
             Some(rules) => rules.current().method(caller).ok_or_else(missing),
             None if self.password.is_some() || login.is_guarded() => Ok(Method::Password),
@@ -225,7 +232,7 @@ impl Access {
     ) -> Result<T, SqlError> {
         let Some((counted, wait)) = self.attempts.count(from, role, clock::now()) else {
             tracing::info!(role, %from, "too many attempts to log in");
-            return Err(SqlError::new("53300", format!("too many attempts to log in as user \"{role}\"")));
+            return Err(SqlError::new(sqlstate::TOO_MANY_CONNECTIONS, format!("too many attempts to log in as user \"{role}\"")));
         };
         if !wait.is_zero() {
             clock::sleep(wait).await;
@@ -237,7 +244,7 @@ impl Access {
         metrics::counter!("quire_pg_wrong_passwords_total").increment(1);
         tracing::info!(role, %from, exists = login.is_known(), has_password = !is_mock, "wrong password");
         clock::sleep(PAUSE).await;
-        Err(SqlError::new("28P01", format!("password authentication failed for user \"{role}\"")))
+        Err(SqlError::new(sqlstate::INVALID_PASSWORD, format!("password authentication failed for user \"{role}\"")))
     }
 }
 
@@ -256,7 +263,7 @@ impl AdminPassword {
 }
 
 fn rejected(caller: &Caller<'_>) -> SqlError {
-    SqlError::new("28000", format!("pg_hba.conf rejects connection for {}", described(caller)))
+    SqlError::new(sqlstate::INVALID_AUTHORIZATION_SPECIFICATION, format!("pg_hba.conf rejects connection for {}", described(caller)))
 }
 
 fn open(options: AccessOptions) -> Result<Access, String> {
@@ -304,7 +311,7 @@ async fn talk<'a>(wire: &mut Wire, verifier: &'a Verifier, certificate: Option<&
 
 /// 28000.
 fn refused(message: String) -> WireError {
-    WireError::Protocol(SqlError::new("28000", message))
+    WireError::Protocol(SqlError::new(sqlstate::INVALID_AUTHORIZATION_SPECIFICATION, message))
 }
 
 fn described(caller: &Caller<'_>) -> String {

@@ -11,6 +11,7 @@ use futures::{FutureExt, StreamExt};
 use pgwire::messages::response::{CommandComplete, EmptyQueryResponse, NotificationResponse, ReadyForQuery, TransactionStatus as Status};
 use pgwire::messages::startup::ParameterStatus;
 use pgwire::messages::{PgWireBackendMessage as Out, PgWireFrontendMessage as In};
+use quire_error::sqlstate;
 use quire_kit::{Shutdown, clock};
 use quire_sql::{Inbox, Parsed, Request, Response, Session, Shared, SqlError, TransactionStatus};
 
@@ -431,7 +432,7 @@ impl Connection {
 
     /// A session that is ended has its statement cancelled, which may be done first. Its client is told of the end only.
     fn unless_ended<T>(&mut self, result: Result<T, SqlError>) -> Result<Result<T, SqlError>, WireError> {
-        let is_cancelled = result.as_ref().is_err_and(|error| error.code == "57014");
+        let is_cancelled = result.as_ref().is_err_and(|error| error.code == sqlstate::QUERY_CANCELED);
         match is_cancelled.then(|| (&mut self.is_to_end).now_or_never()).flatten() {
             Some(error) => Err(WireError::Protocol(error)),
             None => Ok(result),
@@ -520,14 +521,14 @@ impl Connection {
         let statements = &self.door.statements;
         let counter = match outcome {
             Ok(_) => &statements.ok,
-            Err(error) if error.code == "57014" => &statements.cancelled,
+            Err(error) if error.code == sqlstate::QUERY_CANCELED => &statements.cancelled,
             Err(_) => &statements.error,
         };
         counter.increment(1);
         statements.seconds.record(seconds);
         let milliseconds = seconds * 1e3;
         let (tag, rows, sqlstate, error) = match outcome {
-            Ok(done) => (done.tag.as_deref(), done.rows, "00000", None),
+            Ok(done) => (done.tag.as_deref(), done.rows, sqlstate::SUCCESSFUL_COMPLETION, None),
             Err(error) => (None, 0, error.code, Some(error)),
         };
         let work = self.session.take_work(seconds, outcome.map(Done::all_rows));

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use bytes::{Buf, BufMut};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use quire_error::sqlstate;
 use quire_sql::{DEFAULT_GROUP, Login, SessionOptions, SqlError};
 use serde::Serialize;
 
@@ -136,11 +137,17 @@ impl Server {
     ) -> BoxFuture<'a, Result<Outcome, Failure>> {
         async move {
             if sql.contains('\0') {
-                return Err(SqlError::new("22021", "invalid byte sequence for encoding \"UTF8\": 0x00").into());
+                return Err(
+                    SqlError::new(sqlstate::CHARACTER_NOT_IN_REPERTOIRE, "invalid byte sequence for encoding \"UTF8\": 0x00").into()
+                );
             }
             let mut upstream = self.open(visitor, browser, rows_max.is_none()).await?;
-            let lost =
-                |error| Failure::from(SqlError::new("08007", format!("the compute node was lost while it ran the statement: {error}")));
+            let lost = |error| {
+                Failure::from(SqlError::new(
+                    sqlstate::TRANSACTION_RESOLUTION_UNKNOWN,
+                    format!("the compute node was lost while it ran the statement: {error}"),
+                ))
+            };
             if let Some(error) = read(&mut upstream.pipe, 0).await.map_err(lost)?.error {
                 return Err(error);
             }
@@ -158,7 +165,7 @@ impl Server {
         let door = &self.0;
         let login = door.engine.login(&visitor.user).await?;
         if self.credentials(&visitor.user, &login) != visitor.credentials {
-            return Err(SqlError::new("28000", "the role has changed since the login").into());
+            return Err(SqlError::new(sqlstate::INVALID_AUTHORIZATION_SPECIFICATION, "the role has changed since the login").into());
         }
         let mut parameters = vec![("application_name", "Quire console"), ("client_encoding", "UTF8")];
         if is_monitor {

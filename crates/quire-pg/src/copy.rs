@@ -4,6 +4,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use pgwire::messages::copy::{CopyData, CopyDone, CopyInResponse, CopyOutResponse};
 use pgwire::messages::{PgWireBackendMessage as Out, PgWireFrontendMessage as In};
+use quire_error::sqlstate;
 use quire_kit::Shutdown;
 use quire_sql::{CopyIn, CopyOut, SqlError};
 
@@ -76,7 +77,7 @@ pub(crate) async fn copy_in(connection: &mut Connection, mut copy: Box<CopyIn>) 
             In::Terminate(_) => return Err(WireError::Io(std::io::ErrorKind::ConnectionAborted.into())),
             _ => {
                 let message = format!("unexpected message type 0x{:02X} during COPY from stdin", incoming.kind);
-                return Ok(Err(SqlError::new("08P01", message)));
+                return Ok(Err(SqlError::new(sqlstate::PROTOCOL_VIOLATION, message)));
             }
         }
     }
@@ -127,7 +128,7 @@ pub(crate) async fn copy_out(connection: &mut Connection, mut copy: CopyOut) -> 
 }
 
 fn columns(count: usize) -> Result<i16, SqlError> {
-    i16::try_from(count).map_err(|_| SqlError::new("54011", format!("a COPY has at most {} columns", i16::MAX)))
+    i16::try_from(count).map_err(|_| SqlError::new(sqlstate::TOO_MANY_COLUMNS, format!("a COPY has at most {} columns", i16::MAX)))
 }
 
 /// The work, or 57014 when a cancel request comes first.

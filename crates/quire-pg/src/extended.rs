@@ -11,6 +11,7 @@ use pgwire::messages::extendedquery::{
     TARGET_TYPE_BYTE_STATEMENT,
 };
 use pgwire::messages::response::EmptyQueryResponse;
+use quire_error::sqlstate;
 use quire_kit::clock;
 use quire_sql::{
     CHANGED_RESULT, OutputColumn, PortalCommand, Prepared, Request, Response, RowValue, Rows, Shared, SqlError, TransactionStatus,
@@ -68,7 +69,7 @@ impl Extended {
 }
 
 fn no_portal(name: &str) -> SqlError {
-    SqlError::new("34000", format!("portal \"{name}\" does not exist"))
+    SqlError::new(sqlstate::INVALID_CURSOR_NAME, format!("portal \"{name}\" does not exist"))
 }
 
 impl Connection {
@@ -151,10 +152,10 @@ impl Connection {
     fn portal(&self, bind: &Bind) -> Result<Portal, SqlError> {
         let name = bind.portal_name.as_deref().unwrap_or_default();
         if !name.is_empty() && self.extended.portals.contains_key(name) {
-            return Err(SqlError::new("42P03", format!("cursor \"{name}\" already exists")));
+            return Err(SqlError::new(sqlstate::DUPLICATE_CURSOR, format!("cursor \"{name}\" already exists")));
         }
         if self.extended.portals.len() >= NAMES_MAX {
-            return Err(SqlError::new("53400", format!("a session has at most {NAMES_MAX} portals")));
+            return Err(SqlError::new(sqlstate::CONFIGURATION_LIMIT_EXCEEDED, format!("a session has at most {NAMES_MAX} portals")));
         }
         let prepared = self.session.statement_named(bind.statement_name.as_deref().unwrap_or_default())?;
         let types = prepared.as_ref().map(|p| p.parameters.as_slice()).unwrap_or_default();
@@ -169,7 +170,7 @@ impl Connection {
     pub(crate) fn describe(&mut self, describe: &Describe) -> Result<(), WireError> {
         let name = describe.name.clone().unwrap_or_default();
         if !matches!(describe.target_type, TARGET_TYPE_BYTE_STATEMENT | TARGET_TYPE_BYTE_PORTAL) {
-            self.reject(&SqlError::new("08P01", format!("invalid DESCRIBE message subtype {}", describe.target_type)));
+            self.reject(&SqlError::new(sqlstate::PROTOCOL_VIOLATION, format!("invalid DESCRIBE message subtype {}", describe.target_type)));
             return Ok(());
         }
         if describe.target_type == TARGET_TYPE_BYTE_PORTAL
@@ -215,7 +216,7 @@ impl Connection {
                 Some(_) => {}
                 None => self.session.forget_cursor(name),
             },
-            other => return self.reject(&SqlError::new("08P01", format!("invalid CLOSE message subtype {other}"))),
+            other => return self.reject(&SqlError::new(sqlstate::PROTOCOL_VIOLATION, format!("invalid CLOSE message subtype {other}"))),
         }
         self.tell_proxy();
         self.wire.send(Out::CloseComplete(CloseComplete::new()));
@@ -266,7 +267,7 @@ impl Connection {
             return Ok(Ok(Done { tag: Some("CLOSE CURSOR".into()), rows: 0 }));
         };
         let Some(columns) = portal.prepared.as_ref().and_then(|prepared| prepared.columns.clone()) else {
-            return Ok(Err(SqlError::new("55000", format!("portal \"{name}\" gives no rows"))));
+            return Ok(Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("portal \"{name}\" gives no rows"))));
         };
         if matches!(portal.progress, Progress::Bound)
             && let Err(error) = self.start(&mut portal).await?
@@ -350,7 +351,7 @@ impl Connection {
             Ok(Response::Rows(Rows { columns, .. }) | Response::Values(ValueResult { columns, .. }))
                 if !same_shape(portal.prepared.as_deref(), &columns) =>
             {
-                Ok(Err(SqlError::new("0A000", CHANGED_RESULT)))
+                Ok(Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, CHANGED_RESULT)))
             }
             Ok(Response::Rows(rows)) => {
                 portal.progress = Progress::Rows(Results::new(rows, portal.formats.clone(), self.wire.encoding.clone()));
@@ -389,7 +390,9 @@ impl Connection {
         let results = match &mut portal.progress {
             Progress::Rows(results) => results,
             Progress::Exhausted(tag) => return Ok(Ok(Done { tag: Some(tag_of(*tag, 0)), rows: 0 })),
-            Progress::Bound | Progress::Done => return Ok(Err(SqlError::new("55000", "portal cannot be run again"))),
+            Progress::Bound | Progress::Done => {
+                return Ok(Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, "portal cannot be run again")));
+            }
         };
         match self.send_rows(results, limit).await? {
             // The tag counts the rows of this Execute, as in Postgres.

@@ -1,13 +1,14 @@
 //! Errors and notices as message fields.
 
 use pgwire::messages::response::{ErrorResponse, NoticeResponse};
+use quire_error::sqlstate;
 use quire_sql::{CHANGED_RESULT, Notice, SqlError};
 
 /// PostgreSQL's function that reports an error, by which drivers know that they are to prepare a statement anew.
 fn routine(error: &SqlError) -> Option<String> {
     match error.code {
-        "0A000" if error.message == CHANGED_RESULT => Some("RevalidateCachedQuery".into()),
-        "26000" => Some("FetchPreparedStatement".into()),
+        sqlstate::FEATURE_NOT_SUPPORTED if error.message == CHANGED_RESULT => Some("RevalidateCachedQuery".into()),
+        sqlstate::INVALID_SQL_STATEMENT_NAME => Some("FetchPreparedStatement".into()),
         _ => None,
     }
 }

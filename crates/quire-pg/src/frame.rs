@@ -5,6 +5,7 @@
 
 use bytes::{Buf, Bytes, BytesMut};
 use pgwire::messages::{PgWireFrontendMessage, copy, extendedquery, simplequery, startup, terminate};
+use quire_error::sqlstate;
 use quire_sql::{Encoding, SqlError};
 
 use crate::encoding::decoded;
@@ -65,7 +66,7 @@ pub(crate) fn split(buffer: &mut BytesMut, bytes_max: usize, encoding: Option<&E
         | copy::MESSAGE_TYPE_BYTE_COPY_DONE
         | copy::MESSAGE_TYPE_BYTE_COPY_FAIL
         | startup::MESSAGE_TYPE_BYTE_PASSWORD_MESSAGE_FAMILY => SMALL_MESSAGE_BYTES_MAX,
-        other => return Err(SqlError::new("08P01", format!("invalid frontend message type {other}"))),
+        other => return Err(SqlError::new(sqlstate::PROTOCOL_VIOLATION, format!("invalid frontend message type {other}"))),
     };
     Ok(cut(buffer, bytes_max)?.map(|body| Incoming { kind, message: decode(kind, Fields(body, encoding)) }))
 }
@@ -79,7 +80,7 @@ pub(crate) fn cut(buffer: &mut BytesMut, bytes_max: usize) -> Result<Option<Byte
     let length = usize::try_from(length).ok().filter(|l| (4..=bytes_max).contains(l));
     let Some(length) = length else {
         let limit = format!("A message of this kind has at most {bytes_max} bytes.");
-        return Err(SqlError::new("08P01", "invalid message length").with_detail(limit));
+        return Err(SqlError::new(sqlstate::PROTOCOL_VIOLATION, "invalid message length").with_detail(limit));
     };
     if buffer.len() < 1 + length {
         return Ok(None);
@@ -98,7 +99,7 @@ impl LoginMessage {
         match buffer.first() {
             None => Ok(None),
             Some(&startup::MESSAGE_TYPE_BYTE_PASSWORD_MESSAGE_FAMILY) => Ok(cut(buffer, SMALL_MESSAGE_BYTES_MAX)?.map(LoginMessage)),
-            Some(other) => Err(SqlError::new("08P01", format!("expected SASL response, got message type {other}"))),
+            Some(other) => Err(SqlError::new(sqlstate::PROTOCOL_VIOLATION, format!("expected SASL response, got message type {other}"))),
         }
     }
 
@@ -108,7 +109,7 @@ impl LoginMessage {
         let (mechanism, message) = (body.text()?, body.value()?);
         match message {
             Some(message) if body.0.is_empty() => Ok((mechanism, message)),
-            _ => Err(SqlError::new("08P01", "invalid message format")),
+            _ => Err(SqlError::new(sqlstate::PROTOCOL_VIOLATION, "invalid message format")),
         }
     }
 }
@@ -148,9 +149,9 @@ fn decode(kind: u8, mut body: Fields<'_>) -> Result<PgWireFrontendMessage, SqlEr
         copy::MESSAGE_TYPE_BYTE_COPY_DONE => PgWireFrontendMessage::CopyDone(copy::CopyDone::new()),
         copy::MESSAGE_TYPE_BYTE_COPY_FAIL => PgWireFrontendMessage::CopyFail(copy::CopyFail::new(body.text()?)),
         FUNCTION_CALL => return Err(SqlError::unsupported("a function call message")),
-        other => return Err(SqlError::new("08P01", format!("message type {other} was not expected"))),
+        other => return Err(SqlError::new(sqlstate::PROTOCOL_VIOLATION, format!("message type {other} was not expected"))),
     };
-    if body.0.is_empty() { Ok(request) } else { Err(SqlError::new("08P01", "invalid message format")) }
+    if body.0.is_empty() { Ok(request) } else { Err(SqlError::new(sqlstate::PROTOCOL_VIOLATION, "invalid message format")) }
 }
 
 fn parse(body: &mut Fields<'_>) -> Result<extendedquery::Parse, SqlError> {
@@ -174,7 +175,7 @@ struct Fields<'a>(Bytes, Option<&'a Encoding>);
 
 impl Fields<'_> {
     fn need(&self, bytes: usize) -> Result<(), SqlError> {
-        if self.0.len() < bytes { Err(SqlError::new("08P01", "insufficient data left in message")) } else { Ok(()) }
+        if self.0.len() < bytes { Err(SqlError::new(sqlstate::PROTOCOL_VIOLATION, "insufficient data left in message")) } else { Ok(()) }
     }
 
     fn u8(&mut self) -> Result<u8, SqlError> {
@@ -208,7 +209,7 @@ impl Fields<'_> {
     /// Text up to a NUL.
     fn text(&mut self) -> Result<String, SqlError> {
         let end = self.0.iter().position(|b| *b == 0);
-        let end = end.ok_or_else(|| SqlError::new("08P01", "invalid string in message"))?;
+        let end = end.ok_or_else(|| SqlError::new(sqlstate::PROTOCOL_VIOLATION, "invalid string in message"))?;
         let text = decoded(&self.0[..end], self.1)?.into_owned();
         self.0.advance(end + 1);
         Ok(text)
@@ -220,7 +221,7 @@ pub(crate) fn utf8(bytes: &[u8]) -> Result<&str, SqlError> {
     std::str::from_utf8(bytes).map_err(|e| {
         let bad = &bytes[e.valid_up_to()..];
         let shown: Vec<String> = bad.iter().take(e.error_len().unwrap_or(bad.len()).min(4)).map(|b| format!("0x{b:02x}")).collect();
-        SqlError::new("22021", format!("invalid byte sequence for encoding \"UTF8\": {}", shown.join(" ")))
+        SqlError::new(sqlstate::CHARACTER_NOT_IN_REPERTOIRE, format!("invalid byte sequence for encoding \"UTF8\": {}", shown.join(" ")))
     })
 }
 
@@ -289,7 +290,7 @@ mod tests {
             for length in 5..whole.len() {
                 let mut cut = BytesMut::from(&whole[..length]);
                 cut[1..5].copy_from_slice(&(length as i32 - 1).to_be_bytes());
-                assert_eq!(decoded(cut).unwrap_err().code, "08P01");
+                assert_eq!(decoded(cut).unwrap_err().code, sqlstate::PROTOCOL_VIOLATION);
             }
         }
     }
@@ -307,7 +308,10 @@ mod tests {
     #[test]
     fn text_that_is_no_utf8_has_its_own_code() {
         let error = decoded(BytesMut::from(&b"Q\x00\x00\x00\x07\xc3\x28\x00"[..])).unwrap_err();
-        assert_eq!((error.code, error.message.as_str()), ("22021", "invalid byte sequence for encoding \"UTF8\": 0xc3"));
+        assert_eq!(
+            (error.code, error.message.as_str()),
+            (sqlstate::CHARACTER_NOT_IN_REPERTOIRE, "invalid byte sequence for encoding \"UTF8\": 0xc3")
+        );
     }
 
     #[test]

@@ -1,17 +1,18 @@
 //! What the log shows of a statement and of its error: nothing that may be a password.
 
+use quire_error::sqlstate;
 use quire_sql::SqlError;
 
 const NOT_LOGGED: &str = "(not logged: it may hold a password)";
 
 /// A statement's text and its error's message, as they may be logged.
 pub(crate) fn without_passwords(mut sql: String, error: Option<&SqlError>) -> (String, Option<&str>) {
-    let is_misread = error.is_some_and(|error| matches!(error.code, "42601" | "0A000"));
+    let is_misread = error.is_some_and(|error| matches!(error.code, sqlstate::SYNTAX_ERROR | sqlstate::FEATURE_NOT_SUPPORTED));
     if mentions_password(&sql) || is_misread && defines_role(&sql) {
         return (NOT_LOGGED.into(), None);
     }
     let Some(error) = error else { return (sql, None) };
-    if error.code != "42601" {
+    if error.code != sqlstate::SYNTAX_ERROR {
         return (sql, Some(&error.message));
     }
     // Any word of a text that does not parse may be mistyped, so any constant in it may be a password.

@@ -8,6 +8,7 @@ use arrow::buffer::OffsetBuffer;
 use arrow::compute::concat;
 use arrow::datatypes::Field;
 use bytes::Bytes;
+use quire_error::sqlstate;
 use quire_sql::values::{self, Arrays, Shape, TimeContext};
 use quire_sql::{Encoding, RowValue, Session, SqlError, WireType};
 use quire_types::SqlType;
@@ -25,10 +26,13 @@ pub(crate) fn decode(
 ) -> Result<Vec<RowValue>, SqlError> {
     if given.len() != types.len() {
         let message = format!("bind message supplies {} parameters, but prepared statement requires {}", given.len(), types.len());
-        return Err(SqlError::new("08P01", message));
+        return Err(SqlError::new(sqlstate::PROTOCOL_VIOLATION, message));
     }
     if codes.len() > 1 && codes.len() != given.len() {
-        return Err(SqlError::new("08P01", format!("bind message has {} parameter formats but {} parameters", codes.len(), given.len())));
+        return Err(SqlError::new(
+            sqlstate::PROTOCOL_VIOLATION,
+            format!("bind message has {} parameter formats but {} parameters", codes.len(), given.len()),
+        ));
     }
     let format = |i: usize| codes.get(if codes.len() == 1 { 0 } else { i }).copied().unwrap_or(0);
     let (mut out, home) = (Vec::with_capacity(given.len()), LazyCell::new(|| session.home()));
@@ -42,8 +46,8 @@ pub(crate) fn decode(
             (Some(bytes), 1) if let Some(value) = ty.read_plain_binary(bytes).filter(|_| encoding.is_none()) => Ok(value),
             (Some(bytes), 1) => binary(*ty, bytes, encoding, &home)
                 .map(|array| ty.value_of(&array))
-                .map_err(|e| if e.code == "22P03" && e.message == INCORRECT { incorrect(i) } else { e }),
-            (Some(_), other) => Err(SqlError::new("22023", format!("unsupported format code: {other}"))),
+                .map_err(|e| if e.code == sqlstate::INVALID_BINARY_REPRESENTATION && e.message == INCORRECT { incorrect(i) } else { e }),
+            (Some(_), other) => Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("unsupported format code: {other}"))),
         };
         out.push(decoded.map_err(|e: SqlError| e.with_context(format!("unnamed portal parameter ${}", i + 1)))?);
     }
@@ -52,7 +56,7 @@ pub(crate) fn decode(
 
 fn text(ty: WireType, text: &str, home: &TimeContext<'_>) -> Result<ArrayRef, SqlError> {
     if text.contains('\0') {
-        return Err(SqlError::new("22021", "invalid byte sequence for encoding \"UTF8\": 0x00"));
+        return Err(SqlError::new(sqlstate::CHARACTER_NOT_IN_REPERTOIRE, "invalid byte sequence for encoding \"UTF8\": 0x00"));
     }
     let stored = ty.stored();
     match stored.element().unwrap_or(stored) {
@@ -86,7 +90,7 @@ fn scalar(ty: SqlType, bytes: &[u8], encoding: Option<&Encoding>, home: &TimeCon
 const INCORRECT: &str = "incorrect binary data format";
 
 fn incorrect(parameter: usize) -> SqlError {
-    SqlError::new("22P03", format!("{INCORRECT} in bind parameter {}", parameter + 1))
+    SqlError::new(sqlstate::INVALID_BINARY_REPRESENTATION, format!("{INCORRECT} in bind parameter {}", parameter + 1))
 }
 
 type Item = Option<Result<ArrayRef, SqlError>>;

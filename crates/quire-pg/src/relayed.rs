@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use bytes::{BufMut, Bytes};
 use quire_client::is_same_secret;
+use quire_error::sqlstate;
 use quire_kit::clock;
 use quire_sql::{Encryption, Login, Session, SessionOptions, SqlError, StateEntry};
 use serde::{Deserialize, Serialize};
@@ -172,7 +173,10 @@ async fn open(door: &Arc<Door>, wire: &mut Wire) -> Result<(Session, Option<Plac
     let mut session = if state.is_empty() {
         let login = door.engine.login(&options.user).await.map_err(WireError::Protocol)?;
         if hello.role.is_some_and(|role| Some(role) != login.role_id()) {
-            return Err(WireError::Protocol(SqlError::new("28000", "the role has changed since the login")));
+            return Err(WireError::Protocol(SqlError::new(
+                sqlstate::INVALID_AUTHORIZATION_SPECIFICATION,
+                "the role has changed since the login",
+            )));
         }
         options.login = Some(login);
         open_session(door, options)?
@@ -190,15 +194,15 @@ async fn open(door: &Arc<Door>, wire: &mut Wire) -> Result<(Session, Option<Plac
 fn check(door: &Door, hello: &Hello) -> Result<(), SqlError> {
     if !is_same_secret(hello.token.as_bytes(), door.node.token.as_bytes()) {
         // A node that has taken the address of another may get that one's sessions for a moment.
-        return Err(SqlError::new("57P03", "the token is not this node's"));
+        return Err(SqlError::new(sqlstate::CANNOT_CONNECT_NOW, "the token is not this node's"));
     }
     let ((has_password, has_rules), (asks_password, asks_rules)) = (hello.checks, door.access.checks());
     if asks_password && !has_password || asks_rules && !has_rules {
-        return Err(SqlError::new("28000", "the proxy checks less than the compute node asks for")
+        return Err(SqlError::new(sqlstate::INVALID_AUTHORIZATION_SPECIFICATION, "the proxy checks less than the compute node asks for")
             .with_hint("Give the proxy the --admin-password-file and --hba-file that compute nodes have."));
     }
     if door.proxy.is_none() && door.stop.drain.is_triggered() {
-        return Err(SqlError::new("57P03", shutting_down().into_fields().message));
+        return Err(SqlError::new(sqlstate::CANNOT_CONNECT_NOW, shutting_down().into_fields().message));
     }
     Ok(())
 }

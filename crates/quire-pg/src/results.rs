@@ -6,6 +6,7 @@ use arrow::record_batch::RecordBatch;
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
 use pgwire::messages::data::MESSAGE_TYPE_BYTE_DATA_ROW;
+use quire_error::sqlstate;
 use quire_kit::cancel;
 use quire_sql::values::{Output, Style};
 use quire_sql::{OutputColumn, Rows, Session, SqlError, ValueResult};
@@ -45,8 +46,8 @@ impl Results {
             bytes.extend_from_slice(&[MESSAGE_TYPE_BYTE_DATA_ROW, 0, 0, 0, 0]);
             bytes.extend_from_slice(&(formats.len() as i16).to_be_bytes());
             printer.write(row, &mut bytes)?;
-            let length =
-                i32::try_from(bytes.len() - start - 1).map_err(|_| SqlError::new("54000", "a row is larger than a message may be"))?;
+            let length = i32::try_from(bytes.len() - start - 1)
+                .map_err(|_| SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, "a row is larger than a message may be"))?;
             bytes[start + 1..start + Output::HEADER_BYTES].copy_from_slice(&length.to_be_bytes());
             ends.push(bytes.len());
         }

@@ -5,6 +5,7 @@ use arrow::datatypes::{DataType, TimeUnit};
 use arrow::record_batch::RecordBatch;
 use bytes::{BufMut, BytesMut};
 use pgwire::messages::data::{MESSAGE_TYPE_BYTE_DATA_ROW, MESSAGE_TYPE_BYTE_ROW_DESCRITION};
+use quire_error::sqlstate;
 use quire_sql::values::{Output, Printer, Shape, Style};
 use quire_sql::{Encoding, OutputColumn, SqlError, WireType, values};
 use quire_types::{SqlType, TypeId};
@@ -25,7 +26,7 @@ impl Formats {
         let binary = |code: i16| match code {
             0 => Ok(false),
             1 => Ok(true),
-            other => Err(SqlError::new("22023", format!("unsupported format code: {other}"))),
+            other => Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("unsupported format code: {other}"))),
         };
         Ok(Formats(match codes {
             [] => vec![false; columns],
@@ -33,7 +34,7 @@ impl Formats {
             codes if codes.len() == columns => codes.iter().map(|c| binary(*c)).collect::<Result<_, _>>()?,
             codes => {
                 return Err(SqlError::new(
-                    "08P01",
+                    sqlstate::PROTOCOL_VIOLATION,
                     format!("bind message has {} result formats but query has {columns} columns", codes.len()),
                 ));
             }
@@ -56,7 +57,7 @@ impl Formats {
 /// Writes a RowDescription into an empty buffer.
 pub(crate) fn row_description(columns: &[OutputColumn], formats: Option<&Formats>, out: &mut BytesMut) -> Result<(), SqlError> {
     if columns.len() > COLUMNS_MAX {
-        return Err(SqlError::new("54011", format!("a result has at most {COLUMNS_MAX} columns")));
+        return Err(SqlError::new(sqlstate::TOO_MANY_COLUMNS, format!("a result has at most {COLUMNS_MAX} columns")));
     }
     out.put_slice(&[MESSAGE_TYPE_BYTE_ROW_DESCRITION, 0, 0, 0, 0]);
     out.put_u16(columns.len() as u16);

@@ -1,6 +1,7 @@
 //! SCRAM-SHA-256 and SCRAM-SHA-256-PLUS, the server's side (RFC 5802 and 7677): text in, text out.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use quire_error::sqlstate;
 use quire_kit::random;
 use quire_sql::SqlError;
 use quire_sql::password::{Key, Verifier, hash, sign};
@@ -16,7 +17,7 @@ const BINDING_FLAG: &str = "p=tls-server-end-point";
 const NONCE_BYTES: usize = 18;
 
 fn malformed(detail: &str) -> SqlError {
-    SqlError::new("08P01", "malformed SCRAM message").with_detail(detail)
+    SqlError::new(sqlstate::PROTOCOL_VIOLATION, "malformed SCRAM message").with_detail(detail)
 }
 
 /// What is new in the server's nonce.
@@ -52,10 +53,10 @@ impl<'a> Exchange<'a> {
         let (flag, (identity, client_first)) = parts.ok_or_else(|| malformed("It has no header."))?;
         let bound_to = bound_to(mechanism, flag, certificate)?;
         if !identity.is_empty() {
-            return Err(SqlError::new("0A000", "client uses authorization identity, but it is not supported"));
+            return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "client uses authorization identity, but it is not supported"));
         }
         if client_first.starts_with("m=") {
-            return Err(SqlError::new("0A000", "client requires an unsupported SCRAM extension"));
+            return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "client requires an unsupported SCRAM extension"));
         }
         // The name is not looked at, as in PostgreSQL: the startup packet has the role.
         let theirs = client_first.strip_prefix("n=").and_then(|rest| rest.split(',').nth(1)?.strip_prefix("r="));
@@ -81,12 +82,12 @@ impl<'a> Exchange<'a> {
         let nonce = attributes.next().and_then(|a| a.strip_prefix("r=")).ok_or_else(|| malformed("It has no nonce."))?;
         if channel != self.channel {
             return Err(match self.is_bound {
-                true => SqlError::new("28000", "SCRAM channel binding check failed"),
-                false => SqlError::new("08P01", "unexpected SCRAM channel-binding attribute in client-final-message"),
+                true => SqlError::new(sqlstate::INVALID_AUTHORIZATION_SPECIFICATION, "SCRAM channel binding check failed"),
+                false => SqlError::new(sqlstate::PROTOCOL_VIOLATION, "unexpected SCRAM channel-binding attribute in client-final-message"),
             });
         }
         if nonce != self.nonce {
-            return Err(SqlError::new("08P01", "invalid SCRAM response").with_detail("Nonce does not match."));
+            return Err(SqlError::new(sqlstate::PROTOCOL_VIOLATION, "invalid SCRAM response").with_detail("Nonce does not match."));
         }
         let proof = BASE64_STANDARD.decode(proof).ok().and_then(|proof| Key::try_from(proof).ok());
         let mut client_key = proof.ok_or_else(|| malformed("Its proof has another length."))?;
@@ -103,19 +104,25 @@ impl<'a> Exchange<'a> {
 fn bound_to<'a>(mechanism: &str, flag: &str, certificate: Option<&'a [u8]>) -> Result<Option<&'a [u8]>, SqlError> {
     match (mechanism, flag, certificate) {
         (MECHANISM_PLUS, BINDING_FLAG, Some(_)) => Ok(certificate),
-        (MECHANISM_PLUS, flag, Some(_)) if flag.starts_with("p=") => Err(SqlError::new("08P01", "unsupported SCRAM channel-binding type")),
+        (MECHANISM_PLUS, flag, Some(_)) if flag.starts_with("p=") => {
+            Err(SqlError::new(sqlstate::PROTOCOL_VIOLATION, "unsupported SCRAM channel-binding type"))
+        }
         (MECHANISM_PLUS, _, Some(_)) => {
             Err(malformed("The client selected SCRAM-SHA-256-PLUS, but the SCRAM message does not include channel binding data."))
         }
         (MECHANISM, "n", _) | (MECHANISM, "y", None) => Ok(None),
-        (MECHANISM, "y", Some(_)) => Err(SqlError::new("28000", "SCRAM channel binding negotiation error").with_detail(
+        (MECHANISM, "y", Some(_)) => Err(SqlError::new(
+            sqlstate::INVALID_AUTHORIZATION_SPECIFICATION,
+            "SCRAM channel binding negotiation error",
+        )
+        .with_detail(
             "The client supports SCRAM channel binding but thinks the server does not.  However, this server does support channel binding.",
         )),
         (MECHANISM, flag, _) if flag.starts_with("p=") => Err(malformed(
             "The client selected SCRAM-SHA-256 without channel binding, but the SCRAM message includes channel binding data.",
         )),
         (MECHANISM, _, _) => Err(malformed("It does not say whether it is bound to the channel.")),
-        _ => Err(SqlError::new("08P01", "client selected an invalid SASL authentication mechanism")),
+        _ => Err(SqlError::new(sqlstate::PROTOCOL_VIOLATION, "client selected an invalid SASL authentication mechanism")),
     }
 }
 

@@ -9,6 +9,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use metrics::{Counter, Histogram};
 use quire_client::Peer;
+use quire_error::sqlstate;
 use quire_kit::{Shutdown, clock, task};
 use quire_sql::{DEFAULT_GROUP, Engine, SessionOptions, SqlError};
 use tokio::net::TcpListener;
@@ -122,7 +123,7 @@ impl Door {
     /// A place for one more session; 53300 when all are taken.
     pub(crate) fn place(self: &Arc<Door>) -> Result<Place, WireError> {
         let open = |open: usize| (open < self.options.connections_max).then_some(open + 1);
-        let full = |_| WireError::Protocol(SqlError::new("53300", "sorry, too many clients already"));
+        let full = |_| WireError::Protocol(SqlError::new(sqlstate::TOO_MANY_CONNECTIONS, "sorry, too many clients already"));
         self.sessions_open.fetch_update(Ordering::Relaxed, Ordering::Relaxed, open).map_err(full)?;
         metrics::gauge!("quire_pg_connections").increment(1.0);
         Ok(Place(self.clone()))
@@ -146,10 +147,11 @@ impl Door {
         let own = &self.node.group;
         match self.engine.chosen_group(options)? {
             chosen if self.proxy.is_some() => Ok(chosen.unwrap_or_else(|| DEFAULT_GROUP.to_string())),
-            Some(chosen) if chosen != *own => {
-                Err(SqlError::new("08004", format!("this compute node is in group \"{own}\", not in \"{chosen}\""))
-                    .with_hint("Connect through a proxy, or to a node of that group."))
-            }
+            Some(chosen) if chosen != *own => Err(SqlError::new(
+                sqlstate::SQLSERVER_REJECTED_ESTABLISHMENT_OF_SQLCONNECTION,
+                format!("this compute node is in group \"{own}\", not in \"{chosen}\""),
+            )
+            .with_hint("Connect through a proxy, or to a node of that group.")),
             _ => Ok(own.clone()),
         }
     }

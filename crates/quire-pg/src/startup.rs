@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use pgwire::messages::startup::{Authentication, BackendKeyData, NegotiateProtocolVersion, ParameterStatus, SecretKey, Startup};
 use pgwire::messages::{PgWireBackendMessage as Out, PgWireFrontendMessage as In, ProtocolVersion};
+use quire_error::sqlstate;
 use quire_kit::clock;
 use quire_sql::{Session, SessionOptions, SqlError};
 use tokio::net::TcpStream;
@@ -58,7 +59,7 @@ pub(crate) async fn greet(door: &Arc<Door>, stream: TcpStream, peer: SocketAddr,
     drop(starting);
     let opened = match opening {
         Ok(opened) => opened,
-        Err(_) => Err(WireError::Protocol(SqlError::new("08P01", "no startup packet in time"))),
+        Err(_) => Err(WireError::Protocol(SqlError::new(sqlstate::PROTOCOL_VIOLATION, "no startup packet in time"))),
     };
     let Admitted { options, place } = match opened {
         Ok(Some(admitted)) => admitted,
@@ -124,12 +125,12 @@ pub(crate) async fn refuse(mut wire: Wire, error: WireError) {
 
 /// 53300, for a connection that has waited longest without saying who it is.
 fn too_many_arrivals() -> SqlError {
-    SqlError::new("53300", "too many connections that have not sent a startup packet")
+    SqlError::new(sqlstate::TOO_MANY_CONNECTIONS, "too many connections that have not sent a startup packet")
 }
 
 /// 57P01.
 pub(crate) fn shutting_down() -> SqlError {
-    SqlError::new("57P01", "terminating connection due to administrator command")
+    SqlError::new(sqlstate::ADMIN_SHUTDOWN, "terminating connection due to administrator command")
 }
 
 async fn open(
@@ -198,7 +199,7 @@ async fn start(
             "unsupported frontend protocol {}.{}: server supports 3.0",
             startup.protocol_number_major, startup.protocol_number_minor
         );
-        return Err(WireError::Protocol(SqlError::new("0A000", message)));
+        return Err(WireError::Protocol(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message)));
     }
     // 3.1 was never in use: a client that offers it understands 3.0.
     let version = if startup.protocol_number_minor >= 2 { ProtocolVersion::PROTOCOL3_2 } else { ProtocolVersion::PROTOCOL3_0 };
@@ -211,7 +212,10 @@ async fn start(
         return Err(WireError::Protocol(SqlError::unsupported("a replication connection")));
     }
     let Some(user) = startup.parameters.get("user").filter(|u| !u.is_empty()) else {
-        return Err(WireError::Protocol(SqlError::new("28000", "no PostgreSQL user name specified in startup packet")));
+        return Err(WireError::Protocol(SqlError::new(
+            sqlstate::INVALID_AUTHORIZATION_SPECIFICATION,
+            "no PostgreSQL user name specified in startup packet",
+        )));
     };
     let database = startup.parameters.get("database").filter(|d| !d.is_empty()).unwrap_or(user);
     // Who listens on [::] sees an IPv4 address within an IPv6 one.
@@ -224,7 +228,7 @@ async fn start(
     // Only now: who does not get in takes nobody's place.
     let place = door.place()?;
     if door.stop.drain.is_triggered() {
-        return Err(WireError::Protocol(SqlError::new("57P03", "the database system is shutting down")));
+        return Err(WireError::Protocol(SqlError::new(sqlstate::CANNOT_CONNECT_NOW, "the database system is shutting down")));
     }
     let mut options = SessionOptions {
         login: Some(login),

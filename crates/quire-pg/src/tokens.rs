@@ -6,6 +6,7 @@ use std::time::Duration;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine as _};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use quire_error::sqlstate;
 use quire_kit::clock;
 use quire_sql::SqlError;
 use quire_sql::password::sign;
@@ -51,7 +52,7 @@ impl Server {
         may_trust: bool,
     ) -> BoxFuture<'a, Result<Visitor, Failure>> {
         async move {
-            let invalid = || SqlError::new("28000", "the token is invalid or has expired");
+            let invalid = || SqlError::new(sqlstate::INVALID_AUTHORIZATION_SPECIFICATION, "the token is invalid or has expired");
             // Twice the lifetime allows for another node's clock.
             let valid = clock::wall().as_secs()..(clock::wall() + 2 * TOKEN_LIFETIME).as_secs();
             let (user, expires, signature) = parts(token).filter(|(_, expires, _)| valid.contains(expires)).ok_or_else(invalid)?;

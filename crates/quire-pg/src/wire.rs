@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 
 use bytes::{Buf, Bytes, BytesMut};
 use pgwire::messages::{DecodeContext, PgWireBackendMessage, PgWireFrontendMessage, ProtocolVersion};
+use quire_error::sqlstate;
 use quire_link::Duplex;
 use quire_sql::{Keepalive, OutputColumn, SqlError};
 
@@ -45,7 +46,7 @@ impl From<io::Error> for WireError {
 }
 
 pub(crate) fn protocol_violation(message: impl Into<String>) -> WireError {
-    WireError::Protocol(SqlError::new("08P01", message))
+    WireError::Protocol(SqlError::new(sqlstate::PROTOCOL_VIOLATION, message))
 }
 
 /// One connection's socket and buffers.
@@ -222,7 +223,9 @@ impl Wire {
         self.input.advance(8);
         if !self.input.is_empty() {
             let detail = "This could be either a client-software bug or evidence of an attempted man-in-the-middle attack.";
-            return Err(WireError::Protocol(SqlError::new("08P01", "received unencrypted data after SSL request").with_detail(detail)));
+            return Err(WireError::Protocol(
+                SqlError::new(sqlstate::PROTOCOL_VIOLATION, "received unencrypted data after SSL request").with_detail(detail),
+            ));
         }
         self.stream.write(b"S").await?;
         Ok(())

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use quire_error::sqlstate;
+
 /// Five characters that say what kind of error one is.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Sqlstate([u8; 5]);
@@ -90,7 +92,7 @@ impl Error {
 
     /// 42601.
     pub fn syntax(message: impl Into<String>) -> Error {
-        Error::new("42601", message)
+        Error::new(sqlstate::SYNTAX_ERROR, message)
     }
 
     /// At a byte of the body.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 
+use quire_error::sqlstate;
 use quire_functions::scalar::RowValue;
 use quire_types::{Collation, SqlType, TypeId};
 
@@ -43,7 +44,7 @@ pub struct Notice {
 impl Notice {
     /// The code of messages that have none.
     pub fn no_code() -> Sqlstate {
-        Sqlstate::of("00000")
+        Sqlstate::of(sqlstate::SUCCESSFUL_COMPLETION)
     }
 }
 

@@ -11,6 +11,8 @@ mod tests;
 
 use std::sync::Arc;
 
+use quire_error::sqlstate;
+
 use crate::error::{Error, Sqlstate};
 use crate::keywords::is_reserved;
 use crate::scanner::{Kind, Token, tokens};
@@ -231,7 +233,7 @@ impl Parser<'_> {
                 prints = match self.name()?.as_str() {
                     "on" => true,
                     "off" => false,
-                    other => return Err(Error::new("XX000", format!("unrecognized print_strict_params option {other}"))),
+                    other => return Err(Error::new(sqlstate::INTERNAL_ERROR, format!("unrecognized print_strict_params option {other}"))),
                 };
             } else {
                 return Err(self.unexpected());
@@ -254,7 +256,7 @@ impl Parser<'_> {
         self.depth += 1;
         match self.depth > DEPTH_MAX {
             true => {
-                let error = Error::new("54001", "stack depth limit exceeded").at(self.start());
+                let error = Error::new(sqlstate::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded").at(self.start());
                 Err(error.with_hint(format!("A function has at most {DEPTH_MAX} statements within each other.")))
             }
             false => Ok(()),
@@ -332,7 +334,7 @@ impl Parser<'_> {
         }
         let codes = crate::conditions::codes(&name);
         match codes.is_empty() {
-            true => Err(Error::new("42704", format!("unrecognized exception condition \"{name}\"")).at(at)),
+            true => Err(Error::new(sqlstate::UNDEFINED_OBJECT, format!("unrecognized exception condition \"{name}\"")).at(at)),
             false => Ok(codes.into_iter().map(Condition::Code).collect()),
         }
     }

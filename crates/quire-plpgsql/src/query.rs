@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quire_error::sqlstate;
 use quire_types::SqlType;
 
 use crate::error::Error;
@@ -66,7 +67,7 @@ impl<'a> Variables<'a> {
                 declared.fields.iter().find(|(own, _)| **own == *field).map(|(_, scalar)| (&scalar.ty, &Datum::Null))
             }
         };
-        found.ok_or_else(|| Box::new(Error::new("42703", format!("record \"{name}\" has no field \"{field}\""))))
+        found.ok_or_else(|| Box::new(Error::new(sqlstate::UNDEFINED_COLUMN, format!("record \"{name}\" has no field \"{field}\""))))
     }
 
     /// The fields that a variable has even while it is NULL.
@@ -79,6 +80,6 @@ impl<'a> Variables<'a> {
 }
 
 pub(crate) fn unassigned(name: &str) -> Error {
-    let error = Error::new("55000", format!("record \"{name}\" is not assigned yet"));
+    let error = Error::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("record \"{name}\" is not assigned yet"));
     error.with_detail("The tuple structure of a not-yet-assigned record is indeterminate.")
 }

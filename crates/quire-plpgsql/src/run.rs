@@ -14,6 +14,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use quire_error::sqlstate;
 use quire_types::SqlType;
 
 use crate::error::Error;
@@ -151,7 +152,8 @@ impl<'f> Frame<'f, '_> {
     fn leave(&mut self, flow: &Flow) -> Result<Returned, Error> {
         if *flow != Flow::Return {
             let what = if matches!(self.function.kind, Kind::Trigger | Kind::EventTrigger) { "trigger procedure" } else { "function" };
-            let error = Error::new("2F005", format!("control reached end of {what} without RETURN"));
+            let error =
+                Error::new(sqlstate::FUNCTION_EXECUTED_NO_RETURN_STATEMENT, format!("control reached end of {what} without RETURN"));
             return Err(self.located(error, None, Some("")));
         }
         let finished = self.finished();

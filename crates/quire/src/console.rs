@@ -15,6 +15,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use parking_lot::Mutex;
+use quire_error::sqlstate;
 use quire_kit::clock::{self, Instant};
 use quire_pg::{Access, Browser, Failure, Server, Visitor};
 use quire_sql::SqlError;
@@ -102,8 +103,10 @@ async fn call(
     body: Result<Json<Call>, axum::extract::rejection::JsonRejection>,
 ) -> Response {
     let answer = match body {
-        _ if !is_same_origin(&headers) => Err(SqlError::new("42501", "the console answers only its own pages").into()),
-        Err(rejection) => Err(SqlError::new("08P01", rejection.body_text()).into()),
+        _ if !is_same_origin(&headers) => {
+            Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, "the console answers only its own pages").into())
+        }
+        Err(rejection) => Err(SqlError::new(sqlstate::PROTOCOL_VIOLATION, rejection.body_text()).into()),
         Ok(Json(call)) if name == "login" => console.log_in(call, browser, &headers).await,
         Ok(Json(call)) => console.answer(&name, call, browser, &headers).await,
     };
@@ -116,10 +119,10 @@ async fn call(
 
 pub(crate) fn status_of(sqlstate: &str) -> StatusCode {
     match sqlstate {
-        "28000" | "28P01" => StatusCode::UNAUTHORIZED,
-        "42501" => StatusCode::FORBIDDEN,
-        "53300" => StatusCode::TOO_MANY_REQUESTS,
-        "08P01" => StatusCode::BAD_REQUEST,
+        sqlstate::INVALID_AUTHORIZATION_SPECIFICATION | sqlstate::INVALID_PASSWORD => StatusCode::UNAUTHORIZED,
+        sqlstate::INSUFFICIENT_PRIVILEGE => StatusCode::FORBIDDEN,
+        sqlstate::TOO_MANY_CONNECTIONS => StatusCode::TOO_MANY_REQUESTS,
+        sqlstate::PROTOCOL_VIOLATION => StatusCode::BAD_REQUEST,
         _ if ["08", "5", "XX"].iter().any(|class| sqlstate.starts_with(class)) => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::BAD_REQUEST,
     }
@@ -146,7 +149,7 @@ pub(crate) fn is_local(browser: Browser, headers: &HeaderMap) -> bool {
 
 fn number(value: &Value) -> Result<u32, SqlError> {
     let number = value.as_str().map_or_else(|| value.as_u64().and_then(|number| number.try_into().ok()), |text| text.parse().ok());
-    number.ok_or_else(|| SqlError::new("22023", "an id is a whole number"))
+    number.ok_or_else(|| SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "an id is a whole number"))
 }
 
 fn view(name: &str, id: &Value) -> Result<String, SqlError> {
@@ -161,14 +164,18 @@ fn view(name: &str, id: &Value) -> Result<String, SqlError> {
              WHERE attrelid = {} AND attnum > 0 AND NOT attisdropped ORDER BY attnum",
             number(id)?
         ),
-        _ => return Err(SqlError::new("42P01", "there is no such view")),
+        _ => return Err(SqlError::new(sqlstate::UNDEFINED_TABLE, "there is no such view")),
     })
 }
 
 impl Console {
     async fn log_in(&self, call: Call, browser: Browser, headers: &HeaderMap) -> Result<Value, Failure> {
         if self.access.https().is_some() && !browser.is_encrypted && !browser.from.ip().to_canonical().is_loopback() {
-            return Err(SqlError::new("28000", "this node has a certificate: open the console with https://").into());
+            return Err(SqlError::new(
+                sqlstate::INVALID_AUTHORIZATION_SPECIFICATION,
+                "this node has a certificate: open the console with https://",
+            )
+            .into());
         }
         let Call { user, password, database, .. } = call;
         let database = if database.is_empty() { user.clone() } else { database };
@@ -189,7 +196,7 @@ impl Console {
     fn visitor(&self, token: &str) -> Result<Visitor, SqlError> {
         let mut logins = self.logins.lock();
         let login = logins.get_mut(token).filter(|(.., used)| clock::since(*used) < IDLE_MAX);
-        let (_, visitor, used) = login.ok_or_else(|| SqlError::new("28000", "log in first"))?;
+        let (_, visitor, used) = login.ok_or_else(|| SqlError::new(sqlstate::INVALID_AUTHORIZATION_SPECIFICATION, "log in first"))?;
         *used = clock::now();
         Ok(visitor.clone())
     }
@@ -210,7 +217,7 @@ impl Console {
             }
             "view" => view(&call.name, &call.id)?,
             "cancel" => format!("SELECT pg_cancel_backend({})", number(&call.pid)?),
-            _ => return Err(SqlError::new("42883", "there is no such call").into()),
+            _ => return Err(SqlError::new(sqlstate::UNDEFINED_FUNCTION, "there is no such call").into()),
         };
         let mut outcome = self.server.run(&visitor, browser, &sql, None).await?;
         outcome.error.map_or_else(|| Ok(json!(outcome.results.pop())), Err)

@@ -10,6 +10,7 @@ use std::task::{Context, Poll};
 use bytes::{Buf, Bytes, BytesMut};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use quire_error::sqlstate;
 use quire_kit::{Shutdown, clock, task};
 use quire_sql::{SqlError, terminated};
 
@@ -196,7 +197,7 @@ impl Relay<'_> {
                     let _late = clock::timeout(FAREWELL, stay.upstream.pipe.drain()).await;
                     return Err(End(None));
                 }
-                Event::InvalidLength => return Err(SqlError::new("08P01", "invalid message length").into()),
+                Event::InvalidLength => return Err(SqlError::new(sqlstate::PROTOCOL_VIOLATION, "invalid message length").into()),
                 Event::AtRest | Event::NeedsCompute if terminate.is_triggered() => return Err(terminated().into()),
                 Event::AtRest if is_draining => return Err(shutting_down().into()),
                 Event::AtRest => self.rebalance(stay).await,
@@ -272,7 +273,7 @@ impl Relay<'_> {
         metrics::counter!("quire_proxy_lost_sessions_total").increment(1);
         lost.upstream.seat.iter().for_each(|seat| seat.avoid_node());
         let ended = |reason: String| match lost.requests.are_answered() {
-            true => SqlError::new("57P01", "terminating connection because its compute node is gone").with_detail(reason),
+            true => SqlError::new(sqlstate::ADMIN_SHUTDOWN, "terminating connection because its compute node is gone").with_detail(reason),
             false => unknown_outcome().with_detail(reason),
         };
         let Some(status) = self.status else { return Err(ended("The session was just being opened.".into()).into()) };

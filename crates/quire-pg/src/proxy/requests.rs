@@ -3,6 +3,7 @@
 use std::collections::{HashMap, VecDeque};
 
 use bytes::Bytes;
+use quire_error::sqlstate;
 use quire_sql::{STATEMENT_KEY, SqlError, StatementKind, is_short, lost_transaction, statement_kinds, statement_text};
 
 use crate::frame::HEADER_BYTES;
@@ -35,7 +36,7 @@ pub(super) struct Loss {
 
 /// 08007.
 pub(super) fn unknown_outcome() -> SqlError {
-    SqlError::new("08007", "the compute node was lost while it ran the statement")
+    SqlError::new(sqlstate::TRANSACTION_RESOLUTION_UNKNOWN, "the compute node was lost while it ran the statement")
         .with_hint("The transaction may or may not have been committed; look before running it again.")
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use pgwire::messages::PgWireBackendMessage as Out;
 use quire_client::Peer;
+use quire_error::sqlstate;
 use quire_kit::clock;
 use quire_sql::SqlError;
 
@@ -81,7 +82,7 @@ impl Upstream {
 }
 
 fn unreachable_node(node: &Peer, reason: impl ToString) -> SqlError {
-    SqlError::new("57P03", format!("compute node \"{}\" cannot be reached: {}", node.name, reason.to_string()))
+    SqlError::new(sqlstate::CANNOT_CONNECT_NOW, format!("compute node \"{}\" cannot be reached: {}", node.name, reason.to_string()))
 }
 
 async fn open(door: &Door, node: &Peer, hello: &Hello, state: &State) -> Result<Pipe, Refusal> {
@@ -103,7 +104,10 @@ async fn open(door: &Door, node: &Peer, hello: &Hello, state: &State) -> Result<
     let message = answer.await.map_err(|error| unreachable_node(node, error))?.map_err(|error| unreachable_node(node, error))?;
     match (message[0], message.get(HEADER_BYTES)) {
         (CONTROL, Some(&ACCEPTED)) => Ok(pipe),
-        (b'E', _) => Err(Refusal { is_of_node: matches!(field(&message, b'C').as_deref(), Some("57P03" | "53300")), message }),
+        (b'E', _) => Err(Refusal {
+            is_of_node: matches!(field(&message, b'C').as_deref(), Some(sqlstate::CANNOT_CONNECT_NOW | sqlstate::TOO_MANY_CONNECTIONS)),
+            message,
+        }),
         _ => Err(unreachable_node(node, "it speaks another protocol").into()),
     }
 }
@@ -113,7 +117,10 @@ impl Proxy {
     pub(crate) fn check_group(&self, group: &str) -> Result<(), SqlError> {
         match self.balancer.knows(group) {
             true => Ok(()),
-            false => Err(SqlError::new("08004", format!("there is no group of compute nodes named \"{group}\""))),
+            false => Err(SqlError::new(
+                sqlstate::SQLSERVER_REJECTED_ESTABLISHMENT_OF_SQLCONNECTION,
+                format!("there is no group of compute nodes named \"{group}\""),
+            )),
         }
     }
 
@@ -125,7 +132,9 @@ impl Proxy {
             match Upstream::on(door, seat, hello, state).await {
                 Ok(upstream) => return Ok(Some(upstream)),
                 Err(refusal) if !refusal.is_of_node => return Err(refusal),
-                Err(refusal) if state.entries().is_empty() && field(&refusal.message, b'C').as_deref() == Some("53300") => {
+                Err(refusal)
+                    if state.entries().is_empty() && field(&refusal.message, b'C').as_deref() == Some(sqlstate::TOO_MANY_CONNECTIONS) =>
+                {
                     full = Some(refusal)
                 }
                 Err(_) => {}
@@ -142,13 +151,14 @@ impl Proxy {
                 return Ok(Ok(upstream));
             }
             if let Some(Err(reason)) = self.scaler.as_ref().map(|scaler| scaler.wake(group)) {
-                return Ok(Err(SqlError::new("57P03", format!("group \"{group}\" could not be woken")).with_detail(reason)));
+                return Ok(Err(
+                    SqlError::new(sqlstate::CANNOT_CONNECT_NOW, format!("group \"{group}\" could not be woken")).with_detail(reason)
+                ));
             }
             if clock::since(began) >= self.wake_timeout {
                 let message = format!("no compute node of group \"{group}\" has taken the session within {:?}", self.wake_timeout);
-                return Ok(Err(
-                    SqlError::new("57P03", message).with_hint("The proxy's log says why nodes have refused it, if there are any.")
-                ));
+                return Ok(Err(SqlError::new(sqlstate::CANNOT_CONNECT_NOW, message)
+                    .with_hint("The proxy's log says why nodes have refused it, if there are any.")));
             }
             let _unchanged = clock::timeout(LOOK_EVERY, changes.changed()).await;
         }

@@ -1,5 +1,7 @@
 //! OPEN, FETCH, MOVE and CLOSE.
 
+use quire_error::sqlstate;
+
 use super::{Parser, Sql};
 use crate::error::Error;
 use crate::host::Direction;
@@ -23,14 +25,14 @@ impl Parser<'_> {
         let variable = &self.variables[found.variable.0];
         let after = &self.tokens[(self.at + tokens).min(self.tokens.len() - 1)];
         let Type::Scalar(scalar) = &variable.ty else {
-            return Err(Error::new("42804", "cursor variable must be a simple variable").at(self.start()));
+            return Err(Error::new(sqlstate::DATATYPE_MISMATCH, "cursor variable must be a simple variable").at(self.start()));
         };
         if after.kind == Kind::Sign && self.shown(after) == "[" {
-            return Err(Error::new("42804", "cursor variable must be a simple variable").at(self.start()));
+            return Err(Error::new(sqlstate::DATATYPE_MISMATCH, "cursor variable must be a simple variable").at(self.start()));
         }
         if !scalar.is_cursor() {
             let message = format!("variable \"{}\" must be of type cursor or refcursor", variable.name);
-            return Err(Error::new("42804", message).at(self.start()));
+            return Err(Error::new(sqlstate::DATATYPE_MISMATCH, message).at(self.start()));
         }
         self.at += tokens;
         Ok(found.variable)
@@ -118,7 +120,7 @@ impl Parser<'_> {
         };
         self.expect_sign(";")?;
         if gives_many && !is_move {
-            return Err(Error::new("0A000", "FETCH statement cannot return multiple rows").at(at));
+            return Err(Error::new(sqlstate::FEATURE_NOT_SUPPORTED, "FETCH statement cannot return multiple rows").at(at));
         }
         Ok(Step::Fetch { cursor, direction, count, into })
     }

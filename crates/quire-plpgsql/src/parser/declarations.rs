@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
+use quire_error::sqlstate;
 use quire_types::SqlType;
 
 use super::{Parser, Sql};
@@ -37,7 +38,10 @@ impl Parser<'_> {
             let id = self.declare(&number, argument.ty.clone(), 0);
             if let Some(name) = &argument.name {
                 if self.scope.declares(name) {
-                    return Err(Error::new("42P13", format!("parameter name \"{name}\" used more than once")));
+                    return Err(Error::new(
+                        sqlstate::INVALID_FUNCTION_DEFINITION,
+                        format!("parameter name \"{name}\" used more than once"),
+                    ));
                 }
                 self.variables[id.0].name = Arc::from(name.as_str());
                 self.name_variable(name, id, argument.ty.is_row());
@@ -148,7 +152,7 @@ impl Parser<'_> {
         };
         if is_not_null && default.is_none() {
             let message = format!("variable \"{name}\" must have a default value, since it's declared NOT NULL");
-            return Err(Error::new("22004", message).at(not_null_at));
+            return Err(Error::new(sqlstate::NULL_VALUE_NOT_ALLOWED, message).at(not_null_at));
         }
         let id = self.declare(&name, ty, line);
         let variable = &mut self.variables[id.0];
@@ -186,7 +190,7 @@ impl Parser<'_> {
             }
         };
         let Some(found) = found.filter(|found| found.field.is_none()) else {
-            return Err(Error::new("42704", format!("variable \"{shown}\" does not exist")).at(at));
+            return Err(Error::new(sqlstate::UNDEFINED_OBJECT, format!("variable \"{shown}\" does not exist")).at(at));
         };
         let is_row = self.variables[found.variable.0].ty.is_row();
         self.name_variable(name, found.variable, is_row);
@@ -242,7 +246,10 @@ impl Parser<'_> {
         let text = &self.text[at..self.tokens[self.at - 1].end];
         let ty = self.known.type_named(text).map_err(|error| Error { at: Some(at), ..error })?;
         match ty {
-            Type::Void => Err(Error::new("0A000", format!("variable \"{}\" has pseudo-type void", self.shown(&self.tokens[first - 1])))),
+            Type::Void => Err(Error::new(
+                sqlstate::FEATURE_NOT_SUPPORTED,
+                format!("variable \"{}\" has pseudo-type void", self.shown(&self.tokens[first - 1])),
+            )),
             ty => Ok(ty),
         }
     }
@@ -293,7 +300,7 @@ impl Parser<'_> {
     pub(super) fn check_assignable(&self, variable: VariableId, at: usize) -> Result<(), Error> {
         let variable = &self.variables[variable.0];
         match variable.is_constant {
-            true => Err(Error::new("22005", format!("variable \"{}\" is declared CONSTANT", variable.name)).at(at)),
+            true => Err(Error::new(sqlstate::ERROR_IN_ASSIGNMENT, format!("variable \"{}\" is declared CONSTANT", variable.name)).at(at)),
             false => Ok(()),
         }
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quire_error::sqlstate;
 use quire_types::SqlType;
 
 use super::{Parser, Sql};
@@ -59,7 +60,7 @@ impl Parser<'_> {
             let before = self.at;
             let target = match self.target() {
                 Ok(target) => Some(target),
-                Err(error) if error.code.as_str() == "22005" && tokens == 1 => {
+                Err(error) if error.code.as_str() == sqlstate::ERROR_IN_ASSIGNMENT && tokens == 1 => {
                     self.at = before + tokens;
                     None
                 }

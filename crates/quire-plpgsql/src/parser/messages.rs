@@ -1,5 +1,7 @@
 //! RAISE, ASSERT and GET DIAGNOSTICS.
 
+use quire_error::sqlstate;
+
 use super::Parser;
 use crate::error::{Error, Sqlstate};
 use crate::host::Severity;
@@ -75,7 +77,8 @@ impl Parser<'_> {
         }
         let name = self.name()?;
         let code = crate::conditions::codes(&name).first().copied();
-        let code = code.ok_or_else(|| Error::new("42704", format!("unrecognized exception condition \"{name}\"")).at(at))?;
+        let code =
+            code.ok_or_else(|| Error::new(sqlstate::UNDEFINED_OBJECT, format!("unrecognized exception condition \"{name}\"")).at(at))?;
         Ok((name, code))
     }
 

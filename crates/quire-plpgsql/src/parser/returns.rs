@@ -1,5 +1,7 @@
 //! RETURN, RETURN NEXT and RETURN QUERY.
 
+use quire_error::sqlstate;
+
 use super::Parser;
 use crate::error::Error;
 use crate::scope::VariableId;
@@ -21,14 +23,16 @@ impl Parser<'_> {
         }
         let refusal = match self.signature.kind {
             Kind::SetOf => {
-                let error = Error::new("42804", "RETURN cannot have a parameter in function returning set");
+                let error = Error::new(sqlstate::DATATYPE_MISMATCH, "RETURN cannot have a parameter in function returning set");
                 Some(error.with_hint("Use RETURN NEXT or RETURN QUERY."))
             }
             Kind::Procedure => Some(Error::syntax("RETURN cannot have a parameter in a procedure")),
             _ if self.signature.returns == Type::Void => {
-                Some(Error::new("42804", "RETURN cannot have a parameter in function returning void"))
+                Some(Error::new(sqlstate::DATATYPE_MISMATCH, "RETURN cannot have a parameter in function returning void"))
             }
-            _ if !self.returned.is_empty() => Some(Error::new("42804", "RETURN cannot have a parameter in function with OUT parameters")),
+            _ if !self.returned.is_empty() => {
+                Some(Error::new(sqlstate::DATATYPE_MISMATCH, "RETURN cannot have a parameter in function with OUT parameters"))
+            }
             _ => None,
         };
         if let Some(error) = refusal {
@@ -54,13 +58,14 @@ impl Parser<'_> {
 
     fn return_next(&mut self, at: usize) -> Result<Step, Error> {
         if self.signature.kind != Kind::SetOf {
-            return Err(Error::new("42804", "cannot use RETURN NEXT in a non-SETOF function").at(at));
+            return Err(Error::new(sqlstate::DATATYPE_MISMATCH, "cannot use RETURN NEXT in a non-SETOF function").at(at));
         }
         if !self.returned.is_empty() {
             return match self.sign(";") {
                 true => Ok(Step::ReturnNext(None)),
                 false => {
-                    let error = Error::new("42804", "RETURN NEXT cannot have a parameter in function with OUT parameters");
+                    let error =
+                        Error::new(sqlstate::DATATYPE_MISMATCH, "RETURN NEXT cannot have a parameter in function with OUT parameters");
                     Err(error.at(self.start()))
                 }
             };
@@ -73,7 +78,7 @@ impl Parser<'_> {
 
     fn return_query(&mut self, at: usize) -> Result<Step, Error> {
         if self.signature.kind != Kind::SetOf {
-            return Err(Error::new("42804", "cannot use RETURN QUERY in a non-SETOF function").at(at));
+            return Err(Error::new(sqlstate::DATATYPE_MISMATCH, "cannot use RETURN QUERY in a non-SETOF function").at(at));
         }
         if !self.word("execute") {
             return Ok(Step::ReturnQuery(Source::Query(self.statement_until_end()?)));

@@ -2,6 +2,8 @@
 
 use std::sync::{Arc, OnceLock};
 
+use quire_error::sqlstate;
+
 use super::{Parser, Sql};
 use crate::error::Error;
 use crate::scanner::Kind;
@@ -153,7 +155,7 @@ impl Parser<'_> {
             }
             places.push(Place { variable: found.variable, field: found.field });
             if places.len() > TARGETS_MAX {
-                return Err(Error::new("54000", "too many INTO variables specified").at(at));
+                return Err(Error::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, "too many INTO variables specified").at(at));
             }
             if !self.sign(",") {
                 return Ok(Target::List(places));

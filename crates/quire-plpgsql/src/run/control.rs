@@ -1,5 +1,6 @@
 //! Blocks, conditions and loops.
 
+use quire_error::sqlstate;
 use quire_types::SqlType;
 
 use super::{Flow, Frame};
@@ -29,7 +30,7 @@ impl Condition {
     /// Whether a handler with this condition takes an error. OTHERS does not take what was asked for from outside, nor failed assertions.
     fn takes(&self, code: Sqlstate) -> bool {
         match self {
-            Condition::Others => !matches!(code.as_str(), "57014" | "P0004"),
+            Condition::Others => !matches!(code.as_str(), sqlstate::QUERY_CANCELED | sqlstate::ASSERT_FAILURE),
             Condition::Code(wanted) => wanted.covers(code),
         }
     }
@@ -110,7 +111,7 @@ impl<'f> Frame<'f, '_> {
         }
         match &case.otherwise {
             Some(otherwise) => self.body(otherwise).await,
-            None => Err(Error::new("20000", "case not found").with_hint("CASE statement is missing ELSE part.")),
+            None => Err(Error::new(sqlstate::CASE_NOT_FOUND, "case not found").with_hint("CASE statement is missing ELSE part.")),
         }
     }
 
@@ -157,8 +158,8 @@ impl<'f> Frame<'f, '_> {
     async fn bound(&mut self, expression: &'f Expression, what: &str) -> Result<i32, Error> {
         let value = self.value(expression).await?;
         match self.cast_plain(value, SqlType::Int4)?.as_integer() {
-            Some(number) => i32::try_from(number).map_err(|_| Error::new("22003", "integer out of range")),
-            _ => Err(Error::new("22004", format!("{what} of FOR loop cannot be null"))),
+            Some(number) => i32::try_from(number).map_err(|_| Error::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "integer out of range")),
+            _ => Err(Error::new(sqlstate::NULL_VALUE_NOT_ALLOWED, format!("{what} of FOR loop cannot be null"))),
         }
     }
 
@@ -170,7 +171,7 @@ impl<'f> Frame<'f, '_> {
             None => 1,
         };
         if by <= 0 {
-            return Err(Error::new("22023", "BY value of FOR loop must be greater than zero"));
+            return Err(Error::new(sqlstate::INVALID_PARAMETER_VALUE, "BY value of FOR loop must be greater than zero"));
         }
         let mut has_run = false;
         let mut left = Flow::Next;
@@ -262,7 +263,7 @@ impl<'f> Frame<'f, '_> {
     ) -> Result<Flow, Error> {
         let array = self.value(array).await?;
         if array.is_null() {
-            return Err(Error::new("22004", "FOREACH expression must not be null"));
+            return Err(Error::new(sqlstate::NULL_VALUE_NOT_ALLOWED, "FOREACH expression must not be null"));
         }
         let items = self.host.items(&array, slice)?;
         if let Target::List(places) = target
@@ -270,8 +271,10 @@ impl<'f> Frame<'f, '_> {
             && let (Type::Scalar(scalar), None) = (&self.function.variables[place.variable.0].ty, &place.field)
         {
             match (scalar.ty.element().is_some(), slice) {
-                (false, 1..) => return Err(Error::new("42804", "FOREACH ... SLICE loop variable must be of an array type")),
-                (true, 0) => return Err(Error::new("42804", "FOREACH loop variable must not be of an array type")),
+                (false, 1..) => {
+                    return Err(Error::new(sqlstate::DATATYPE_MISMATCH, "FOREACH ... SLICE loop variable must be of an array type"));
+                }
+                (true, 0) => return Err(Error::new(sqlstate::DATATYPE_MISMATCH, "FOREACH loop variable must not be of an array type")),
                 _ => {}
             }
         }
@@ -284,7 +287,7 @@ impl<'f> Frame<'f, '_> {
                 Target::List(places) if places.len() == 1 => self.store_at(&places[0], item)?,
                 Target::List(_) => {
                     let Datum::Row(row) = self.expanded(item)?.datum else {
-                        return Err(Error::new("42804", "cannot assign non-composite value to a row variable"));
+                        return Err(Error::new(sqlstate::DATATYPE_MISMATCH, "cannot assign non-composite value to a row variable"));
                     };
                     let values = row.fields.iter().map(|(_, value)| value.clone()).collect();
                     self.store_row(target, &Columns::default(), Some(values))?;

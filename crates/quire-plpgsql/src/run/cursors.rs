@@ -1,5 +1,6 @@
 //! Cursors.
 
+use quire_error::sqlstate;
 use quire_types::SqlType;
 
 use super::evaluate::{shown_in, shown_in_text};
@@ -20,10 +21,12 @@ impl<'f> Frame<'f, '_> {
     /// The cursor that a variable means. 22004, 34000.
     fn open_one(&self, id: VariableId) -> Result<String, Error> {
         let variable = &self.function.variables[id.0].name;
-        let name = self.cursor_name(id).ok_or_else(|| Error::new("22004", format!("cursor variable \"{variable}\" is null")))?;
+        let name = self
+            .cursor_name(id)
+            .ok_or_else(|| Error::new(sqlstate::NULL_VALUE_NOT_ALLOWED, format!("cursor variable \"{variable}\" is null")))?;
         match self.host.is_open(&name) {
             true => Ok(name),
-            false => Err(Error::new("34000", format!("cursor \"{name}\" does not exist"))),
+            false => Err(Error::new(sqlstate::INVALID_CURSOR_NAME, format!("cursor \"{name}\" does not exist"))),
         }
     }
 
@@ -36,7 +39,7 @@ impl<'f> Frame<'f, '_> {
     pub(super) async fn open_cursor(&mut self, id: VariableId, scroll: Option<bool>, source: &'f Source) -> Result<String, Error> {
         let name = self.cursor_name(id);
         if let Some(name) = name.as_ref().filter(|name| self.host.is_open(name)) {
-            return Err(Error::new("42P03", format!("cursor \"{name}\" already in use")));
+            return Err(Error::new(sqlstate::DUPLICATE_CURSOR, format!("cursor \"{name}\" already in use")));
         }
         let (query, scroll) = match source {
             Source::Query(query) => (query, scroll),
@@ -47,7 +50,7 @@ impl<'f> Frame<'f, '_> {
             }
             Source::Cursor { variable, arguments } => {
                 let bound = self.function.variables[variable.0].cursor.as_ref();
-                let bound = bound.ok_or_else(|| Error::new("XX000", "the cursor has no query"))?;
+                let bound = bound.ok_or_else(|| Error::new(sqlstate::INTERNAL_ERROR, "the cursor has no query"))?;
                 for (argument, value) in bound.arguments.iter().zip(arguments) {
                     let value = self.value(value).await?;
                     self.store(*argument, value)?;
@@ -79,7 +82,7 @@ impl<'f> Frame<'f, '_> {
             Some(count) => {
                 let value = self.value(count).await?;
                 let Some(count) = self.cast_plain(value, SqlType::Int4)?.as_integer() else {
-                    return Err(Error::new("22004", "relative or absolute cursor position is null"));
+                    return Err(Error::new(sqlstate::NULL_VALUE_NOT_ALLOWED, "relative or absolute cursor position is null"));
                 };
                 match direction {
                     Direction::Backward(_) | Direction::BackwardAll => Direction::Backward(count),

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
+use quire_error::sqlstate;
 use quire_functions::scalar::RowValue;
 use quire_types::SqlType;
 
@@ -130,7 +131,7 @@ impl<'f> Frame<'f, '_> {
 
 fn only_value(outcome: Outcome) -> Result<Value, Error> {
     match outcome.columns.as_deref().unwrap_or_default() {
-        [_] if outcome.count > 1 => Err(Error::new("21000", "query returned more than one row")),
+        [_] if outcome.count > 1 => Err(Error::new(sqlstate::CARDINALITY_VIOLATION, "query returned more than one row")),
         [column] => Ok(outcome.row.and_then(|mut row| row.pop()).unwrap_or(Value::null(column.ty))),
         columns => Err(Error::syntax(format!("query returned {} columns", columns.len()))),
     }

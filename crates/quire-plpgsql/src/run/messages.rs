@@ -1,5 +1,7 @@
 //! RAISE, ASSERT and GET DIAGNOSTICS.
 
+use quire_error::sqlstate;
+
 use super::{Flow, Frame};
 use crate::conditions::codes;
 use crate::error::{Error, Sqlstate};
@@ -24,7 +26,7 @@ fn filled(message: &str, parameters: &[String]) -> String {
 /// What ERRCODE says: a code, or a condition's name.
 fn code_named(text: &str) -> Result<Sqlstate, Error> {
     let code = Sqlstate::parse(text).or_else(|| codes(text).first().copied());
-    code.ok_or_else(|| Error::new("42704", format!("unrecognized exception condition \"{text}\"")))
+    code.ok_or_else(|| Error::new(sqlstate::UNDEFINED_OBJECT, format!("unrecognized exception condition \"{text}\"")))
 }
 
 impl<'f> Frame<'f, '_> {
@@ -32,7 +34,10 @@ impl<'f> Frame<'f, '_> {
         let says_nothing = raise.condition.is_none() && raise.message.is_none() && raise.options.is_empty();
         if says_nothing && raise.severity == Severity::Exception {
             let Some(error) = self.errors.last().cloned() else {
-                return Err(Error::new("0Z002", "RAISE without parameters cannot be used outside an exception handler"));
+                return Err(Error::new(
+                    sqlstate::STACKED_DIAGNOSTICS_ACCESSED_WITHOUT_ACTIVE_HANDLER,
+                    "RAISE without parameters cannot be used outside an exception handler",
+                ));
             };
             // It says already where it was.
             self.is_located = true;
@@ -44,10 +49,10 @@ impl<'f> Frame<'f, '_> {
             parameters.push(self.text(parameter).await?.unwrap_or_else(|| "<NULL>".into()));
         }
         let mut message = raise.message.as_ref().map(|message| filled(message, &parameters));
-        let mut error = Error::new("P0001", "");
+        let mut error = Error::new(sqlstate::RAISE_EXCEPTION, "");
         for (option, value) in &raise.options {
             let text = self.text(value).await?;
-            let text = text.ok_or_else(|| Error::new("22004", "RAISE statement option cannot be null"))?;
+            let text = text.ok_or_else(|| Error::new(sqlstate::NULL_VALUE_NOT_ALLOWED, "RAISE statement option cannot be null"))?;
             let name = RaiseOption::ALL.iter().find(|(_, other)| other == option).map_or("", |(name, _)| *name);
             let twice = || Error::syntax(format!("RAISE option already specified: {}", name.to_uppercase()));
             let field = match option {
@@ -70,7 +75,7 @@ impl<'f> Frame<'f, '_> {
             }
         }
         let condition = raise.condition.as_ref().map(|(name, _)| name.clone());
-        let none = if raise.severity == Severity::Exception { Sqlstate::of("P0001") } else { Notice::no_code() };
+        let none = if raise.severity == Severity::Exception { Sqlstate::of(sqlstate::RAISE_EXCEPTION) } else { Notice::no_code() };
         error.code = code.unwrap_or(none);
         error.message = message.or(condition).unwrap_or_else(|| error.code.as_str().to_string());
         if raise.severity == Severity::Exception {
@@ -88,12 +93,17 @@ impl<'f> Frame<'f, '_> {
             Some(message) => self.text(message).await?,
             None => None,
         };
-        Err(Error::new("P0004", message.unwrap_or_else(|| "assertion failed".into())))
+        Err(Error::new(sqlstate::ASSERT_FAILURE, message.unwrap_or_else(|| "assertion failed".into())))
     }
 
     pub(super) fn diagnostics(&mut self, is_stacked: bool, items: &'f [(Place, Item)], line: usize) -> Result<Flow, Error> {
         let error = match (is_stacked, self.errors.last()) {
-            (true, None) => return Err(Error::new("0Z002", "GET STACKED DIAGNOSTICS cannot be used outside an exception handler")),
+            (true, None) => {
+                return Err(Error::new(
+                    sqlstate::STACKED_DIAGNOSTICS_ACCESSED_WITHOUT_ACTIVE_HANDLER,
+                    "GET STACKED DIAGNOSTICS cannot be used outside an exception handler",
+                ));
+            }
             (_, error) => error.cloned(),
         };
         for (place, item) in items {

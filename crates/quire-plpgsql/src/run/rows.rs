@@ -1,5 +1,6 @@
 //! SQL statements, and what a function returns.
 
+use quire_error::sqlstate;
 use quire_types::SqlType;
 
 use super::evaluate::{shown_in, shown_in_text};
@@ -15,7 +16,7 @@ impl<'f> Frame<'f, '_> {
     /// The text of EXECUTE and its kind, with the values for its parameters.
     pub(super) async fn put_together(&mut self, text: &'f Expression, using: &'f [Expression]) -> Result<(String, Vec<Value>), Error> {
         let text = self.text(text).await?;
-        let text = text.ok_or_else(|| Error::new("22004", "query string argument of EXECUTE is null"))?;
+        let text = text.ok_or_else(|| Error::new(sqlstate::NULL_VALUE_NOT_ALLOWED, "query string argument of EXECUTE is null"))?;
         let mut values = vec![];
         for value in using {
             values.push(self.value(value).await?);
@@ -85,10 +86,10 @@ impl<'f> Frame<'f, '_> {
             return Err(Error::syntax("INTO used with a command that cannot return data"));
         };
         if outcome.row.is_none() && into.is_strict {
-            return Err(with_parameters(Error::new("P0002", "query returned no rows")));
+            return Err(with_parameters(Error::new(sqlstate::NO_DATA_FOUND, "query returned no rows")));
         }
         if outcome.count > 1 && (into.is_strict || changes_rows) {
-            let error = Error::new("P0003", "query returned more than one row");
+            let error = Error::new(sqlstate::TOO_MANY_ROWS, "query returned more than one row");
             return Err(with_parameters(error).with_hint("Make sure the query returns a single row, or use LIMIT 1."));
         }
         self.store_row(&into.target, &columns, outcome.row)
@@ -178,7 +179,7 @@ impl<'f> Frame<'f, '_> {
                 let rows = host.rows(sql).await;
                 rows.map_err(|error| shown_in(error, query))?
             }
-            Source::Cursor { .. } => return Err(Error::new("XX000", "RETURN QUERY has no cursor")),
+            Source::Cursor { .. } => return Err(Error::new(sqlstate::INTERNAL_ERROR, "RETURN QUERY has no cursor")),
         };
         let columns = rows.columns();
         let mut count = 0;
@@ -236,7 +237,9 @@ fn check_structure(returns: &Type, row: &[Value]) -> Result<(), Error> {
         Type::Row(row) => row.fields.iter().map(|(_, scalar)| (scalar.ty, scalar.name.to_string())).collect(),
         Type::Record | Type::Void => return Ok(()),
     };
-    let error = |detail: String| Error::new("42804", "structure of query does not match function result type").with_detail(detail);
+    let error = |detail: String| {
+        Error::new(sqlstate::DATATYPE_MISMATCH, "structure of query does not match function result type").with_detail(detail)
+    };
     if fields.len() != row.len() {
         let detail = format!("Number of returned columns ({}) does not match expected column count ({}).", row.len(), fields.len());
         return Err(error(detail));

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quire_error::sqlstate;
 use quire_functions::scalar::{RowValue, ScalarForm};
 use quire_types::{SqlType, TypeId};
 
@@ -33,7 +34,7 @@ pub(super) fn nulls(row: &Arc<RowType>) -> Value {
 }
 
 pub(super) fn no_composite() -> Error {
-    Error::new("42804", "cannot return non-composite value from function returning composite type")
+    Error::new(sqlstate::DATATYPE_MISMATCH, "cannot return non-composite value from function returning composite type")
 }
 
 /// Whether a value is one of another type as it is.
@@ -51,7 +52,7 @@ impl<'f> Frame<'f, '_> {
         let variable = &self.function.variables[id.0];
         if variable.is_not_null && value.is_null() {
             let message = format!("null value cannot be assigned to variable \"{}\" declared NOT NULL", variable.name);
-            return Err(Error::new("22004", message));
+            return Err(Error::new(sqlstate::NULL_VALUE_NOT_ALLOWED, message));
         }
         let (added, freed) = (value.bytes(), self.values[id.0].bytes());
         self.values[id.0] = value;
@@ -125,7 +126,7 @@ impl<'f> Frame<'f, '_> {
                 let value = self.cast_plain(value, SqlType::Composite(row.id))?;
                 self.converted(value, ty)?
             }
-            _ => return Err(Error::new("42804", "cannot assign non-composite value to a record variable")),
+            _ => return Err(Error::new(sqlstate::DATATYPE_MISMATCH, "cannot assign non-composite value to a record variable")),
         };
         self.keep(id, value)
     }
@@ -180,7 +181,7 @@ impl<'f> Frame<'f, '_> {
             Computed::Value(value) => self.store_at(place, value),
             Computed::Appended(element) => match self.set_element(place, None, element)? {
                 true => Ok(()),
-                false => Err(Error::new("54000", quire_functions::values::too_many_items().message)),
+                false => Err(Error::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, quire_functions::values::too_many_items().message)),
             },
             Computed::NeedsQuery => return Ok(false),
         };
@@ -236,7 +237,10 @@ impl<'f> Frame<'f, '_> {
             }
             (_, Some(field)) => self.variables().field(place.variable, field).map(Value::from).map_err(|error| *error)?,
             _ if self.function.variables[place.variable.0].ty.is_row() => {
-                return Err(Error::new("42804", "cannot subscript type record because it does not support subscripting"));
+                return Err(Error::new(
+                    sqlstate::DATATYPE_MISMATCH,
+                    "cannot subscript type record because it does not support subscripting",
+                ));
             }
             _ => self.values[place.variable.0].clone(),
         };
@@ -251,5 +255,9 @@ fn in_assignment(mut error: Error, expression: &Expression) -> Error {
     if is_literal && error.code.as_str().starts_with("22P") && error.inner.is_none() {
         error.inner = Some((expression.text.clone(), 1));
     }
-    if expression.is_constant() || matches!(error.code.as_str(), "42703" | "55000") { shown_in(error, expression) } else { error }
+    if expression.is_constant() || matches!(error.code.as_str(), sqlstate::UNDEFINED_COLUMN | sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE) {
+        shown_in(error, expression)
+    } else {
+        error
+    }
 }
