@@ -41,7 +41,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: quire
-          image: "your-registry.invalid/quire:0.1.0"
+          image: "your-registry.invalid/quire:0.4.0"
           imagePullPolicy: IfNotPresent
           resources:
             limits:

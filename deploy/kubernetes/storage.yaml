@@ -121,7 +121,7 @@ spec:
                   app.kubernetes.io/component: storage
       containers:
         - name: quire
-          image: "your-registry.invalid/quire:0.1.0"
+          image: "your-registry.invalid/quire:0.4.0"
           imagePullPolicy: IfNotPresent
           resources:
             limits:
