@@ -17,7 +17,7 @@ use quire_types::{
 use crate::SqlError;
 use crate::base::errors::{client_error, scan_error};
 use crate::ddl::renumbering::Renumbering;
-use crate::dml::new_segments::{SEGMENT_BYTES_MAX, take_rows, upload};
+use crate::dml::batches::new_segments::{SEGMENT_BYTES_MAX, take_rows, upload};
 use crate::planner::statement_context::StatementContext;
 use crate::table::permits::Permit;
 use crate::table::unique_key::arrow_error;

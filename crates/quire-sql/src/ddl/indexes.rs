@@ -19,7 +19,7 @@ use crate::ddl::index_forms::{has_class, no_class, type_of};
 use crate::ddl::index_options::{index_options, named_values};
 use crate::ddl::partitions::check_not_inherited;
 use crate::ddl::table_builder::{TableBuilder, constraint_exists};
-use crate::dml::exclusions::check_operators;
+use crate::dml::constraints::exclusions::check_operators;
 use crate::dml::response::Response;
 use crate::lower::definitions::collation_of;
 use crate::names::dependencies;

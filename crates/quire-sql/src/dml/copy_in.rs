@@ -11,8 +11,8 @@ use quire_types::TableDef;
 use crate::SqlError;
 
 use crate::base::errors::datafusion_error;
+use crate::dml::batches::row_sink::RowSink;
 use crate::dml::copy_format::{CopyDecoder, CopyError};
-use crate::dml::row_sink::RowSink;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::progress::{Done, Progress, Work};
 use crate::transaction::state::Transaction;

@@ -20,7 +20,7 @@ use crate::dml::copy_in::{CopyIn, TakenRows};
 use crate::dml::generated_columns::stored_expression;
 use crate::dml::own_queries::spelled_out;
 use crate::dml::response::Response;
-use crate::dml::triggers::has_triggers;
+use crate::dml::triggers::firing::has_triggers;
 use crate::lower::environment::SessionEnvironment;
 use crate::planner::statement_context::StatementContext;
 use crate::syntax::copy::{Copied, CopyOption, CopyStatement, CopyValue};

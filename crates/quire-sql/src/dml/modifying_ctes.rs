@@ -10,12 +10,12 @@ use quire_binder::tree::walk::Node;
 use quire_binder::tree::{Action, Body, Change, Column, Cte, Expr, Id, Query, Select, Source, Statement};
 
 use crate::SqlError;
-use crate::dml::changed_partitions::has_parts;
-use crate::dml::found_rows::Found;
+use crate::dml::batches::changed_partitions::has_parts;
+use crate::dml::batches::found_rows::Found;
+use crate::dml::batches::varying_queries::{count_nodes, varies};
 use crate::dml::own_queries::redirecting;
 use crate::dml::response::Response;
 use crate::dml::returning::Written;
-use crate::dml::varying_queries::{count_nodes, varies};
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
 
@@ -30,7 +30,7 @@ pub(crate) struct OutlinePart {
 }
 
 /// The parts of a statement that have not run yet.
-pub(super) struct Remaining {
+pub(crate) struct Remaining {
     pub(super) parts: VecDeque<Cte>,
     pub(super) main: Statement,
 }

@@ -265,7 +265,7 @@ pub(super) fn columns_read(exprs: &[Expr], from: &[FromItem]) -> Vec<Column> {
 }
 
 /// A query that is built from the inside out.
-pub(super) struct Layers {
+pub(crate) struct Layers {
     pub(super) from: Vec<FromItem>,
     pub(super) conditions: Vec<Expr>,
     /// The expressions that outer layers compute, the innermost first.

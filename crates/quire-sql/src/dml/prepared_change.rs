@@ -1,6 +1,6 @@
 //! The entry for all statements that change rows. A statement is prepared once, with its parameters, and then runs any number of times.
 //!
-//! Few rows are written as values ([`row_change`](super::row_change)). For many rows, and for what only their writer can do, constants
+//! Few rows are written as values ([`row_change`](super::rows::row_change)). For many rows, and for what only their writer can do, constants
 //! replace the parameters and the statement runs over batches ([`modifying_ctes`](super::modifying_ctes)).
 
 use std::sync::Arc;
@@ -14,14 +14,14 @@ use crate::base::result::{OutputColumn, ValueResult, output_columns};
 use crate::base::row_value::RowValue;
 use crate::base::value_rows::ValueRows;
 use crate::base::wire_values::as_stored;
-use crate::dml::found_rows::{Found, as_batch, stored_types};
+use crate::dml::batches::found_rows::{Found, as_batch, stored_types};
 use crate::dml::modifying_ctes::Remaining;
-use crate::dml::named_rows::NamedRows;
 use crate::dml::own_queries::{batch_of, redirecting};
 use crate::dml::response::Response;
 use crate::dml::returning::Written;
-use crate::dml::row_change::RowChange;
-use crate::dml::row_run::Ran;
+use crate::dml::rows::named_rows::NamedRows;
+use crate::dml::rows::row_change::RowChange;
+use crate::dml::rows::row_run::Ran;
 use crate::planner::binding::has_expression;
 use crate::planner::parameters::substitute_values_in;
 use crate::planner::statement_context::StatementContext;

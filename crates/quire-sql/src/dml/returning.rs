@@ -12,7 +12,7 @@ use quire_types::SqlType;
 
 use crate::SqlError;
 use crate::base::result::output_columns;
-use crate::dml::change_queries::joined_columns;
+use crate::dml::batches::change_queries::joined_columns;
 use crate::dml::own_queries::{
     batch_of, columns_of, evaluate, needs_plan, numbered, numbered_rows, select, spelled_out, unnamed_column, with_integers,
 };

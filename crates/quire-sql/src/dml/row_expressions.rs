@@ -8,8 +8,8 @@ use quire_types::{SqlType, TableDef};
 
 use crate::SqlError;
 use crate::base::row_value::RowValue;
+use crate::dml::batches::varying_queries::{count_nodes, varies};
 use crate::dml::own_queries::{batch_of, columns_of, evaluate, select};
-use crate::dml::varying_queries::{count_nodes, varies};
 use crate::lower::definitions::BoundRow;
 use crate::planner::statement_context::StatementContext;
 use crate::program::expr::{Frame, RowExpr};
@@ -44,7 +44,7 @@ pub(super) async fn value_of(
 }
 
 /// An expression of a statement over one row.
-pub(super) enum Computed {
+pub(crate) enum Computed {
     Expr(RowExpr),
     /// `SELECT expression`, for one with subqueries. The row's values come before the statement's parameters.
     Query(Box<PreparedQuery>),

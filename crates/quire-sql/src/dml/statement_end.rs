@@ -12,8 +12,8 @@ use parking_lot::Mutex;
 use quire_types::{TableDef, TableId};
 
 use crate::SqlError;
-use crate::dml::key_effects::KeyEffects;
-use crate::dml::triggers::Triggers;
+use crate::dml::constraints::key_effects::KeyEffects;
+use crate::dml::triggers::firing::Triggers;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::row_events::Operation;
 use crate::transaction::state::Transaction;

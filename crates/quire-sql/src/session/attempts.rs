@@ -9,8 +9,8 @@ use quire_types::{LockMode, LockName, Lsn};
 use smallvec::SmallVec;
 
 use crate::SqlError;
-use crate::dml::named_rows::NamedRows;
 use crate::dml::response::Response;
+use crate::dml::rows::named_rows::NamedRows;
 use crate::session::connection::Session;
 use crate::session::prepared::Job;
 use crate::transaction::locks::Locks;

@@ -5,7 +5,7 @@ use quire_types::Outcome;
 
 use crate::SqlError;
 use crate::base::errors::{client_error, outcome_error};
-use crate::dml::new_segments::Before;
+use crate::dml::batches::new_segments::Before;
 use crate::session::connection::Session;
 use crate::transaction::state::Transaction;
 

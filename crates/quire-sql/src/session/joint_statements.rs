@@ -10,9 +10,9 @@ use quire_types::Outcome;
 
 use crate::SqlError;
 use crate::base::errors::is_retryable;
-use crate::dml::named_rows::NamedRows;
 use crate::dml::prepared_change::PreparedChange;
 use crate::dml::response::Response;
+use crate::dml::rows::named_rows::NamedRows;
 use crate::session::attempts::wanted_ahead;
 use crate::session::commit::send;
 use crate::session::connection::Session;

@@ -10,7 +10,7 @@ use quire_error::sqlstate;
 use quire_types::Isolation;
 
 use crate::SqlError;
-use crate::dml::new_segments::Before;
+use crate::dml::batches::new_segments::Before;
 use crate::dml::response::Response;
 use crate::session::connection::Session;
 use crate::session::transaction_block::{Block, Savepoint};

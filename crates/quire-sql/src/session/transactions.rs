@@ -11,7 +11,7 @@ use quire_types::{Catalog, Isolation, TEMPLATE_DATABASE};
 
 use crate::SqlError;
 use crate::base::errors::{client_error, is_retryable};
-use crate::dml::new_segments::Before;
+use crate::dml::batches::new_segments::Before;
 use crate::dml::response::Response;
 use crate::session::connection::Session;
 use crate::session::executable::Executable;

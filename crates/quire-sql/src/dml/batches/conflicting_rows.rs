@@ -1,0 +1,93 @@
+//! Finds the rows that a batch of new rows meets in ON CONFLICT, by a join.
+
+use arrow::record_batch::RecordBatch;
+use futures::StreamExt;
+use quire_binder::Type;
+use quire_binder::tree::{Action, Change, Column, Expr, Id, Query};
+
+use crate::SqlError;
+use crate::base::errors::datafusion_error;
+use crate::dml::constraints::index_keys::same_key;
+use crate::dml::own_queries::{Layers, from_item, guarded, id_and_columns, new_columns, numbered, numbered_rows, spelled_out};
+use crate::planner::query;
+use crate::planner::statement_context::StatementContext;
+use crate::table::unique_key::UniqueKey;
+use crate::transaction::state::Transaction;
+
+/// More new rows are worth a plan.
+const PROGRAM_ROWS_MAX: usize = 1024;
+
+/// What is wanted of the rows that are met.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Met {
+    Rows,
+    /// Also whether DO UPDATE's condition holds, and then SET's values.
+    WithValues,
+}
+
+/// Expressions over a row that is met and the new row.
+#[derive(Default)]
+struct Computed {
+    excluded: Vec<Column>,
+    /// The ids under which the first of the values are computed once for the others.
+    shared: Vec<Id>,
+    values: Vec<Expr>,
+}
+
+impl Computed {
+    fn of(change: &Change, wanted: Met) -> Computed {
+        let Action::Insert(_, Some(conflict)) = &change.action else { return Computed::default() };
+        let Some(update) = conflict.update.as_ref().filter(|_| wanted == Met::WithValues) else { return Computed::default() };
+        let (mut condition, mut shared) = (update.filter.clone().unwrap_or_else(|| Expr::boolean(true)), vec![]);
+        if condition.is_volatile() || condition.has_subquery() {
+            shared.push((change.next_id, std::mem::replace(&mut condition, Expr::column(change.next_id, Type::BOOL))));
+        }
+        // The condition guards the values: `SET a = t.a / excluded.b WHERE excluded.b <> 0`.
+        shared.extend(update.set.subqueries.iter().map(|(id, subquery)| (*id, guarded(&condition, subquery))));
+        let (shared, mut values): (Vec<Id>, Vec<Expr>) = shared.into_iter().unzip();
+        values.push(condition.clone());
+        values.extend(update.set.values.iter().map(|value| guarded(&condition, value)));
+        let whole_rows = spelled_out(&change.target).into_iter().chain(spelled_out(&update.excluded)).collect();
+        let values = values.iter().map(|value| value.with_columns(&whole_rows)).collect();
+        Computed { excluded: update.excluded.columns.clone(), shared, values }
+    }
+}
+
+impl StatementContext {
+    /// The target's rows that have a new row's key: the new row's number, the row id, the target's columns, and what else is wanted.
+    pub(crate) async fn meet(
+        &mut self,
+        change: &Change,
+        rows: &RecordBatch,
+        key: &UniqueKey,
+        wanted: Met,
+    ) -> Result<Vec<RecordBatch>, SqlError> {
+        let computed = Computed::of(change, wanted);
+        let (target, staged) = (&change.target, self.stage(&numbered(std::slice::from_ref(rows))?)?);
+        let query = self.compose_after(change.next_id, |binder| {
+            let Computed { mut excluded, shared, mut values } = computed;
+            if excluded.is_empty() {
+                excluded = new_columns(binder, target.columns.iter().map(|column| column.ty));
+            }
+            let (excluded, number) = numbered_rows(binder, &staged, excluded);
+            let conditions = same_key(binder, &change.table(), key, [target, &excluded])?;
+            values.splice(shared.len()..shared.len(), std::iter::once(number).chain(id_and_columns(target)));
+            let layers = Layers { from: vec![from_item(target.clone()), from_item(excluded)], conditions, later: values.into() };
+            Ok(Query { with: change.with.clone(), ..layers.finish(binder, shared) })
+        })?;
+        // The statement's writer has the table's own rows, so functions may only read.
+        let mut reading = Box::new(Transaction::reading(&self.cell.get()));
+        if rows.num_rows() <= PROGRAM_ROWS_MAX
+            && let Some(rows) = Box::pin(self.program_rows(query.clone(), &mut reading)).await?
+        {
+            return Ok(Vec::from_iter((rows.num_rows() > 0).then_some(rows)));
+        }
+        let planned = query::plan(&self.context, &self.cell, query).await?;
+        let (_, mut stream) = query::start(&self.context, &planned).await?;
+        let mut found = vec![];
+        while let Some(batch) = stream.next().await {
+            self.engine.held_rows.push(&mut found, batch.map_err(datafusion_error)?)?;
+        }
+        Ok(found)
+    }
+}

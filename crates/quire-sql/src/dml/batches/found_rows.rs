@@ -1,0 +1,78 @@
+//! The rows of a change's query as batches, from a program where one gives them and otherwise from a plan.
+
+use std::sync::Arc;
+
+use arrow::record_batch::RecordBatch;
+use datafusion::error::DataFusionError;
+use futures::stream::{self, BoxStream, StreamExt};
+use quire_binder::Type;
+use quire_binder::tree::{Change, Column, Query};
+use quire_types::{Catalog, SqlType};
+
+use crate::SqlError;
+use crate::base::row_value::RowValue;
+use crate::base::value_rows::ValueRows;
+use crate::dml::own_queries::batch_of;
+use crate::planner::parameters::is_anonymous;
+use crate::planner::query;
+use crate::planner::statement_context::StatementContext;
+use crate::program::prepared_query::{Inputs, PreparedQuery};
+use crate::transaction::state::Transaction;
+
+pub(crate) type Batches = BoxStream<'static, Result<RecordBatch, DataFusionError>>;
+
+/// What is known of a change's query when its rows are to be written in batches.
+pub(crate) enum Found {
+    Nothing,
+    /// No program gives the rows.
+    NeedsPlan,
+    /// The query has run.
+    Rows(RecordBatch),
+}
+
+/// How the values of columns are held; `None` if only a plan knows that.
+pub(crate) fn stored_types(columns: &[Column], catalog: &Catalog) -> Option<Vec<SqlType>> {
+    columns.iter().map(|column| column.ty.sql_type(catalog).filter(|_| !is_anonymous(column.ty) && column.ty != Type::UNKNOWN)).collect()
+}
+
+/// Rows of values as one batch.
+pub(crate) fn as_batch(rows: &ValueRows, types: impl IntoIterator<Item = SqlType>) -> Result<RecordBatch, SqlError> {
+    let column =
+        |(at, ty): (usize, SqlType)| Ok((Arc::new(ty.field("value", true)), RowValue::array_of(rows.iter().map(|row| &row[at]), ty)?));
+    batch_of(types.into_iter().enumerate().map(column).collect::<Result<_, SqlError>>()?, rows.len())
+}
+
+impl StatementContext {
+    /// The rows of a query without parameters, if a program gives them.
+    pub(super) async fn program_rows(&mut self, query: Query, transaction: &mut Transaction) -> Result<Option<RecordBatch>, SqlError> {
+        let Some(types) = stored_types(&query.columns, transaction.catalog()) else { return Ok(None) };
+        let query = Box::new(PreparedQuery::new(self, query));
+        let rows = Box::pin(query.try_values(self, transaction, Inputs { parameters: &[], rows_max: None, staged: &[] })).await?;
+        rows.map(|rows| as_batch(&rows, types)).transpose()
+    }
+
+    /// The rows of a change's query; `None` if they take a plan.
+    pub(super) async fn unplanned_rows(
+        &mut self,
+        change: &Change,
+        found: Found,
+        transaction: &mut Transaction,
+    ) -> Result<Option<RecordBatch>, SqlError> {
+        match found {
+            Found::Nothing => Box::pin(self.program_rows(self.change_query(change)?, transaction)).await,
+            Found::NeedsPlan => Ok(None),
+            Found::Rows(rows) => Ok(Some(rows)),
+        }
+    }
+
+    /// Starts the query of an UPDATE, a DELETE or a MERGE.
+    pub(super) async fn find_rows(&mut self, change: &Change, found: Found, transaction: &mut Transaction) -> Result<Batches, SqlError> {
+        if let Some(rows) = self.unplanned_rows(change, found, transaction).await? {
+            return Ok(stream::iter((rows.num_rows() > 0).then_some(Ok(rows))).boxed());
+        }
+        let planned = query::plan(&self.context, &self.cell, self.change_query(change)?).await?;
+        let (plan, rows) = self.start(&planned, transaction).await?;
+        self.work.plan = Some(plan);
+        Ok(rows.boxed())
+    }
+}

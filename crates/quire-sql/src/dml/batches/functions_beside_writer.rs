@@ -1,0 +1,62 @@
+//! Defaults and checks that call volatile functions of users while a writer has the table open.
+//!
+//! Such a function runs in the statement's transaction, so it may change rows. It may not change the open table: the writer began with
+//! what the transaction had written there, and would overwrite the change.
+
+use std::sync::Arc;
+
+use arrow::record_batch::RecordBatch;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use futures::stream;
+use quire_functions::functions::sql_error;
+use quire_types::TableDef;
+
+use crate::SqlError;
+use crate::dml::batches::table_writer::TableWriter;
+use crate::planner::statement_context::StatementContext;
+use crate::transaction::state::Transaction;
+
+impl StatementContext {
+    /// As [`StatementContext::complete_in`], for rows that go to an open writer.
+    pub(crate) async fn complete_beside_writer(
+        &mut self,
+        table: &Arc<TableDef>,
+        targets: &[usize],
+        batch: &RecordBatch,
+        transaction: &mut Transaction,
+    ) -> Result<RecordBatch, SqlError> {
+        let before = write_marks(table, transaction);
+        let rows = self.complete_in(table, targets, batch, transaction).await?;
+        if before == write_marks(table, transaction) { Ok(rows) } else { Err(changes_open_table("default", table)) }
+    }
+
+    /// Checks the rows that a writer gets next, if a check needs the transaction. Otherwise the writer checks them itself.
+    pub(super) async fn check_beside_writer(
+        &mut self,
+        writer: &mut TableWriter,
+        rows: &RecordBatch,
+        transaction: &mut Transaction,
+    ) -> Result<(), SqlError> {
+        if !writer.target().checks.are_volatile || rows.num_rows() == 0 {
+            return Ok(());
+        }
+        let (target, rows) = (writer.target().clone(), rows.clone());
+        let (table, schema, served) = (target.table.clone(), rows.schema(), self.cell.calls.serve());
+        let whole = transaction.catalog().ancestors(&table).pop().filter(|_| table.is_partition()).unwrap_or(table);
+        let before = write_marks(&whole, transaction);
+        let checked = stream::once(async move { target.check(&rows).map(|()| rows).map_err(sql_error) });
+        Box::pin(self.with_functions(served, Box::pin(RecordBatchStreamAdapter::new(schema, checked)), transaction)).await.map(drop)?;
+        writer.has_checked_next = true;
+        if before == write_marks(&whole, transaction) { Ok(()) } else { Err(changes_open_table("check", &whole)) }
+    }
+}
+
+/// Changes whenever the transaction writes to a table or to one of its partitions.
+fn write_marks(table: &Arc<TableDef>, transaction: &Transaction) -> Vec<(u64, usize, usize, u64, bool)> {
+    let parts = if table.is_partitioned() { transaction.catalog().with_rows(table) } else { vec![table.clone()] };
+    parts.iter().map(|part| transaction.write_mark(part.id)).collect()
+}
+
+fn changes_open_table(what: &str, table: &TableDef) -> SqlError {
+    SqlError::unsupported(format!("a {what} of table \"{}\" whose function changes that table", table.name))
+}

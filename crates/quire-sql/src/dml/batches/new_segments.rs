@@ -1,0 +1,159 @@
+//! Makes segments of a transaction's new rows: of those of one large statement, and of those that many small statements have left.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef};
+use arrow::compute::concat;
+use arrow::error::ArrowError;
+use arrow::record_batch::{RecordBatch, RecordBatchOptions};
+use bytes::Bytes;
+use quire_client::StorageClient;
+use quire_kit::{cancel, task};
+use quire_segment::{EncodeOptions, EncodedRun, EncodedSegment, Encoder, RUN_ROWS_MIN, sort_by_clustering};
+use quire_types::{SEGMENT_ROWS, SegmentId, SegmentMeta, TableDef};
+
+use crate::SqlError;
+use crate::base::errors::client_error;
+use crate::table::run_forms::Forms;
+use crate::table::unique_key::UniqueKey;
+use crate::transaction::state::Transaction;
+
+/// Rows of one table that travel in the log rather than as a segment: a segment is worth an upload from about here.
+pub(super) const LOG_ROWS_MAX: usize = 16_384;
+/// The bytes of such rows; well below what one log entry may have.
+pub(super) const LOG_BYTES_MAX: usize = 4 << 20;
+/// Rows waiting to become a segment may take this much memory, whatever their number.
+pub(crate) const SEGMENT_BYTES_MAX: usize = 256 << 20;
+/// Threads that encode one segment. One thread parses the rows of a load, and cannot keep more of them busy.
+const ENCODING_THREADS_MAX: usize = 4;
+
+/// What a transaction is about to do when its rows are written out.
+#[derive(Clone, Copy)]
+pub(crate) enum Before {
+    Statement,
+    Savepoint,
+    Commit,
+}
+
+impl Before {
+    /// The rows and the bytes of a table that may stay in memory.
+    ///
+    /// ROLLBACK TO undoes an upload that came after the savepoint. A statement waits for twice as many rows as a savepoint, so that
+    /// the same rows are not uploaded again for each small statement that is rolled back.
+    fn limits(self) -> (usize, usize) {
+        match self {
+            Before::Statement => (2 * LOG_ROWS_MAX, 2 * LOG_BYTES_MAX),
+            Before::Savepoint | Before::Commit => (LOG_ROWS_MAX, LOG_BYTES_MAX),
+        }
+    }
+}
+
+impl Transaction {
+    /// Whether [`Transaction::write_out`] has anything to do.
+    pub(crate) fn has_rows_to_write_out(&self, before: Before) -> bool {
+        self.tables_above(before.limits()).next().is_some()
+    }
+
+    /// Makes segments of the rows that small statements have left, in the tables that have too many for the log.
+    ///
+    /// The rows get new ids, so no statement of the transaction may be under way. Their keys were checked and claimed when they came.
+    pub(crate) async fn write_out(&mut self, before: Before, client: &StorageClient) -> Result<(), SqlError> {
+        let tables: Vec<Arc<TableDef>> = self.tables_above(before.limits()).cloned().collect();
+        for table in tables {
+            let write = self.written_to(table.id).ok_or_else(|| SqlError::internal("a table has lost its new rows"))?;
+            let mut waiting = VecDeque::from(write.take_batches()?);
+            while !waiting.is_empty() {
+                let rows = take_rows(&mut waiting, SEGMENT_ROWS, SEGMENT_BYTES_MAX);
+                write.add_segment(upload(table.clone(), rows, client).await?);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Takes batches from the front until they have `rows_max` rows, or at least `bytes_max` bytes.
+pub(crate) fn take_rows(waiting: &mut VecDeque<RecordBatch>, rows_max: usize, bytes_max: usize) -> Vec<RecordBatch> {
+    let (mut taken, mut rows, mut bytes) = (vec![], 0, 0);
+    while rows < rows_max
+        && bytes < bytes_max
+        && let Some(mut batch) = waiting.pop_front()
+    {
+        let room = rows_max - rows;
+        if batch.num_rows() > room {
+            waiting.push_front(batch.slice(room, batch.num_rows() - room));
+            batch = batch.slice(0, room);
+        }
+        rows += batch.num_rows();
+        bytes += batch.get_array_memory_size();
+        taken.push(batch);
+    }
+    taken
+}
+
+/// Sorts and encodes rows as one segment, and puts it into the object store.
+pub(crate) async fn upload(table: Arc<TableDef>, batches: Vec<RecordBatch>, client: &StorageClient) -> Result<SegmentMeta, SqlError> {
+    let (segment, _) = encode(table, batches, Arc::default(), Forms::default()).await?;
+    put(segment, client).await
+}
+
+/// Sorts and encodes at least one batch as a segment. Also returns the rows' values of each key, in the segment's order.
+pub(crate) async fn encode(
+    table: Arc<TableDef>,
+    batches: Vec<RecordBatch>,
+    keys: Arc<Vec<UniqueKey>>,
+    forms: Forms,
+) -> Result<(EncodedSegment<Vec<Bytes>>, Vec<RecordBatch>), SqlError> {
+    let id = SegmentId(quire_kit::random::u64());
+    let cancel = cancel::current().unwrap_or_default();
+    let (table, encoder, keys) = task::blocking(move || -> Result<_, SqlError> {
+        let (rows, _) = sort_by_clustering(&table, concatenated(&table, batches).map_err(encode_error)?).map_err(encode_error)?;
+        let keys = keys.iter().map(|key| key.columns(&rows)).collect::<Result<Vec<_>, _>>()?;
+        let runs = cancel.within(|| computed_runs(&table, &rows, &forms))?;
+        let encoder = Encoder::new(&table, rows, EncodeOptions { row_ids: false }).map_err(encode_error)?.with_runs(runs);
+        Ok((table, Arc::new(encoder), keys))
+    })
+    .await?;
+    let mut threads = vec![];
+    for _ in 0..std::thread::available_parallelism().map_or(1, usize::from).min(ENCODING_THREADS_MAX) {
+        let encoder = encoder.clone();
+        threads.push(task::blocking(move || encoder.encode_columns().map_err(encode_error)));
+    }
+    futures::future::try_join_all(threads).await?;
+    Ok((task::blocking(move || encoder.finish_in_parts(&table, id).map_err(encode_error)).await?, keys))
+}
+
+/// The runs that the encoder cannot make by itself.
+fn computed_runs(table: &TableDef, rows: &RecordBatch, forms: &Forms) -> Result<Vec<EncodedRun>, SqlError> {
+    let mut runs: Vec<EncodedRun> = vec![];
+    for form in forms.iter().filter(|form| form.id.is_computed() && rows.num_rows() as u64 >= RUN_ROWS_MIN) {
+        if runs.iter().all(|run| run.id != form.id) {
+            let places = form.reads.iter().filter_map(|id| table.columns.iter().position(|column| column.id == *id));
+            let mut run = form.builder();
+            form.add(&mut run, &places.map(|at| rows.column(at).clone()).collect::<Vec<_>>(), 0..rows.num_rows() as u32)?;
+            runs.push(run.finish(form.id));
+        }
+    }
+    Ok(runs)
+}
+
+/// Puts a segment into the object store.
+pub(crate) async fn put(segment: EncodedSegment<Vec<Bytes>>, client: &StorageClient) -> Result<SegmentMeta, SqlError> {
+    let EncodedSegment { bytes, meta } = segment;
+    let term = client.upload(meta.table, meta.id, bytes).await.map_err(client_error)?;
+    Ok(SegmentMeta { term, ..meta })
+}
+
+/// Frees the parts of each column as soon as they are copied, so that the rows are never in memory twice.
+fn concatenated(table: &TableDef, batches: Vec<RecordBatch>) -> Result<RecordBatch, ArrowError> {
+    let options = RecordBatchOptions::new().with_row_count(Some(batches.iter().map(RecordBatch::num_rows).sum()));
+    let parts: Vec<Vec<ArrayRef>> =
+        (0..table.columns.len()).map(|at| batches.iter().map(|rows| rows.column(at).clone()).collect()).collect();
+    drop(batches);
+    let columns = parts.into_iter().map(|parts| concat(&parts.iter().map(AsRef::as_ref).collect::<Vec<&dyn Array>>()));
+    RecordBatch::try_new_with_options(table.arrow_schema(), columns.collect::<Result<_, _>>()?, &options)
+}
+
+fn encode_error(error: impl std::fmt::Display) -> SqlError {
+    SqlError::internal(format!("cannot encode a segment: {error}"))
+}

@@ -1,0 +1,85 @@
+//! Where new rows go: into the table that a statement names, or each into the partition to which it belongs.
+
+use std::sync::Arc;
+
+use arrow::record_batch::RecordBatch;
+use quire_types::TableDef;
+
+use crate::SqlError;
+use crate::dml::batches::table_writer::TableWriter;
+use crate::planner::statement_context::StatementContext;
+use crate::transaction::state::Transaction;
+
+/// Rows of all partitions may wait in this much memory; then those of the partition with the most are written.
+const WAITING_BYTES_MAX: usize = 256 << 20;
+
+/// Takes a statement's new rows, batch by batch.
+pub(crate) struct RowSink {
+    table: Arc<TableDef>,
+    what: String,
+    writers: Vec<(Arc<TableDef>, TableWriter)>,
+    /// What the writers of partitions begin with; `None` where the table has its rows itself.
+    begun: Option<Box<Transaction>>,
+}
+
+impl RowSink {
+    /// Takes rows in the table's schema. Waits while others are being written.
+    pub(crate) async fn push(
+        &mut self,
+        session: &mut StatementContext,
+        rows: RecordBatch,
+        transaction: &mut Transaction,
+    ) -> Result<(), SqlError> {
+        let Some(begun) = &mut self.begun else {
+            let (_, writer) = self.writers.first_mut().ok_or_else(|| SqlError::internal("a table has no writer"))?;
+            session.check_beside_writer(writer, &rows, transaction).await?;
+            return writer.push(rows).await;
+        };
+        let catalog = begun.catalog().clone();
+        for spread in session.spread(&self.table, &rows, &catalog)? {
+            let known = self.writers.iter().position(|(table, _)| table.id == spread.table.id);
+            let place = match known {
+                Some(place) => place,
+                None => {
+                    let writer = session.writer(&spread.table, &self.what, begun).await?;
+                    self.writers.push((spread.table.clone(), writer));
+                    self.writers.len() - 1
+                }
+            };
+            let writer = &mut self.writers[place].1;
+            session.check_beside_writer(writer, &spread.rows, transaction).await?;
+            writer.push(spread.rows).await?;
+        }
+        let waiting = |(_, writer): &(_, TableWriter)| writer.waiting_bytes();
+        if self.writers.iter().map(waiting).sum::<usize>() > WAITING_BYTES_MAX
+            && let Some((_, writer)) = self.writers.iter_mut().max_by_key(|(_, writer)| writer.waiting_bytes())
+        {
+            writer.write_waiting().await?;
+        }
+        Ok(())
+    }
+}
+
+impl StatementContext {
+    /// A sink for the new rows of a statement.
+    pub(crate) async fn row_sink(&self, table: &Arc<TableDef>, what: &str, transaction: &mut Transaction) -> Result<RowSink, SqlError> {
+        let (mut writers, mut begun) = (vec![], None);
+        match table.is_partitioned() {
+            true => {
+                transaction.check_writable(what)?;
+                begun = Some(Box::new(transaction.clone()));
+            }
+            false => writers.push((table.clone(), self.writer(table, what, transaction).await?)),
+        }
+        Ok(RowSink { table: table.clone(), what: what.to_string(), writers, begun })
+    }
+
+    /// Gives the transaction what has come; how many rows it was.
+    pub(crate) async fn finish_rows(&mut self, sink: RowSink, transaction: &mut Transaction) -> Result<u64, SqlError> {
+        let mut rows = 0;
+        for (table, writer) in sink.writers {
+            rows += self.finish_write(&table, writer, &sink.what, transaction).await?;
+        }
+        Ok(rows)
+    }
+}

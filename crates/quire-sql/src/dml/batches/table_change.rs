@@ -1,0 +1,399 @@
+//! The change that one statement makes to one table: rows pass its BEFORE triggers, are written, and are recorded for AFTER triggers.
+//!
+//! INSERT, UPDATE, DELETE and MERGE all write through a [`TableChange`]. In batches, one writer takes all rows and the transaction gets
+//! them at the end. Row by row ([`crate::dml::batches::change_start`]), each row has a writer of its own, since triggers run in between.
+
+use std::sync::Arc;
+
+use arrow::array::BooleanArray;
+use arrow::compute::{and, not};
+use arrow::record_batch::RecordBatch;
+use quire_error::sqlstate;
+use quire_kit::cancel;
+
+use quire_types::{ConstraintDef, Deferrable, LockMode, TableDef};
+use roaring::RoaringTreemap;
+
+use crate::SqlError;
+use crate::dml::batches::change_start::{Begun, Intent, RowByRow, WriteMode};
+use crate::dml::batches::partition_rows::as_rows_of;
+use crate::dml::batches::table_writer::{TableWriter, WriteTarget};
+use crate::dml::generated_columns::stored_positions;
+use crate::dml::statement_end::UncheckedKeys;
+use crate::dml::triggers::firing::{Triggers, chosen};
+use crate::planner::statement_context::StatementContext;
+use crate::table::unique_key::arrow_error;
+use crate::transaction::row_events::Operation;
+use crate::transaction::state::Transaction;
+
+/// One statement's change of one table, under way.
+pub(crate) struct TableChange {
+    table: Arc<TableDef>,
+    what: &'static str,
+    triggers: Option<Triggers>,
+    mode: WriteMode,
+    /// Row by row, this writer gets no rows: it has the table's checks, and collects what foreign keys need.
+    writer: TableWriter,
+    /// Row by row: the ids of the rows that the statement itself has deleted or replaced.
+    replaced: RoaringTreemap,
+    unchecked_keys: UncheckedKeys,
+    /// The statement locks rows as it finds them. Otherwise they are locked before their triggers fire.
+    pub(crate) locks_as_found: bool,
+}
+
+/// Rows that a statement is about to delete or replace.
+pub(crate) struct ChangedRows {
+    /// The ids by which the statement's query found the rows.
+    pub(crate) ids: Vec<u64>,
+    pub(crate) before: RecordBatch,
+    /// `None` for a deletion.
+    pub(crate) after: Option<RecordBatch>,
+}
+
+impl ChangedRows {
+    fn operation(&self) -> Operation {
+        if self.after.is_some() { Operation::Update } else { Operation::Delete }
+    }
+
+    fn chosen(&self, wanted: &BooleanArray) -> Result<ChangedRows, SqlError> {
+        let after = self.after.as_ref().map(|rows| chosen(rows, wanted)).transpose()?;
+        Ok(ChangedRows { ids: chosen_numbers(&self.ids, wanted), before: chosen(&self.before, wanted)?, after })
+    }
+}
+
+/// The numbers that belong to the wanted rows.
+pub(crate) fn chosen_numbers(numbers: &[u64], wanted: &BooleanArray) -> Vec<u64> {
+    numbers.iter().zip(wanted).filter(|(_, wanted)| *wanted == Some(true)).map(|(number, _)| *number).collect()
+}
+
+impl TableChange {
+    pub(crate) fn mode(&self) -> &WriteMode {
+        &self.mode
+    }
+
+    pub(crate) fn target(&self) -> &Arc<WriteTarget> {
+        self.writer.target()
+    }
+
+    pub(crate) fn has_triggers(&self) -> bool {
+        self.triggers.is_some()
+    }
+
+    /// How many rows may pass the triggers before they are written.
+    pub(crate) fn rows_at_once(&self) -> usize {
+        if self.mode.is_row_by_row() { 1 } else { usize::MAX }
+    }
+
+    /// 23502 or 23514 for a row that NOT NULL, a CHECK or a domain refuses.
+    pub(crate) fn check(&self, rows: &RecordBatch) -> Result<(), SqlError> {
+        self.target().check(rows)
+    }
+
+    /// Takes a row that the query found, to delete or replace it. False when the statement has done so already, in any of its parts;
+    /// 27000 when a trigger has.
+    pub(crate) fn take(&mut self, id: u64, operation: Operation, transaction: &Transaction) -> Result<bool, SqlError> {
+        let Some(row_by_row) = &self.mode.row_by_row else {
+            return Ok(self.writer.delete([id]) == 1);
+        };
+        if self.replaced.contains(id) || row_by_row.start.own().has_deleted(self.table.id, id) {
+            return Ok(false);
+        }
+        // PostgreSQL fetches the row for a BEFORE trigger with one message, whatever the operation.
+        let verb = if self.comes_before(operation) { "updated" } else { self.verb(operation) };
+        if transaction.own().has_deleted(self.table.id, id) { Err(modified_by_trigger(verb)) } else { Ok(true) }
+    }
+
+    fn verb(&self, operation: Operation) -> &'static str {
+        match operation {
+            _ if self.what == "MERGE" => "updated or deleted",
+            Operation::Delete => "deleted",
+            _ => "updated",
+        }
+    }
+
+    fn comes_before(&self, operation: Operation) -> bool {
+        self.triggers.as_ref().is_some_and(|triggers| triggers.come_before(operation))
+    }
+
+    /// Gives back the rows that were taken and that a trigger has skipped.
+    fn give_back(&mut self, ids: &[u64], stays: &BooleanArray) {
+        let skipped = ids.iter().zip(stays).filter(|(_, stays)| *stays != Some(true));
+        self.writer.keep(skipped.map(|(id, _)| *id));
+    }
+
+    fn note(&mut self, operation: Operation, old: Option<&RecordBatch>, new: Option<&RecordBatch>) -> Result<(), SqlError> {
+        match &mut self.triggers {
+            Some(triggers) => triggers.note(operation, old, new, &self.writer.target().held_rows),
+            None => Ok(()),
+        }
+    }
+
+    /// Which of the updated rows belong to another partition now; `None` when none does.
+    fn moving(&self, rows: &ChangedRows) -> Result<Option<BooleanArray>, SqlError> {
+        let Some(after) = rows.after.as_ref().filter(|_| self.mode.moves_within.is_some()) else { return Ok(None) };
+        let mut stays = BooleanArray::from(vec![true; after.num_rows()]);
+        for place in &self.writer.target().checks.places {
+            stays = and(&stays, &place.fits(after)?).map_err(arrow_error)?;
+        }
+        (stays.false_count() > 0).then(|| not(&stays)).transpose().map_err(arrow_error)
+    }
+
+    /// Writes one row at once: deletes the old version with its id, adds the new one, or both.
+    async fn write_row(
+        &mut self,
+        row_by_row: &RowByRow,
+        old: Option<(u64, &RecordBatch, Operation)>,
+        new: Option<&RecordBatch>,
+        transaction: &mut Transaction,
+    ) -> Result<(), SqlError> {
+        let (table, target) = (self.table.clone(), self.writer.target().clone());
+        if transaction.catalog().tables.get(&table.id).is_none_or(|now| now.version != table.version) {
+            return Err(in_use("ALTER TABLE", &table));
+        }
+        let write = transaction.write(self.what, table.id, table.version)?.clone();
+        if old.is_some() && !write.is_pinned_by(&row_by_row.pin) {
+            return Err(in_use("TRUNCATE", &table));
+        }
+        let mut writer = TableWriter::new(target.clone(), write);
+        writer.has_checked_next = new.is_some() && std::mem::take(&mut self.writer.has_checked_next);
+        if let Some((id, before, operation)) = old {
+            if transaction.own().has_deleted(table.id, id) {
+                return Err(modified_by_trigger(self.verb(operation)));
+            }
+            let differs = |position: &usize| new.is_some_and(|new| new.column(*position) != before.column(*position));
+            writer = writer.replacing(&(0..table.columns.len()).filter(differs).collect::<Vec<_>>());
+            writer.delete([id]);
+            self.replaced.insert(id);
+        }
+        let checks_later = |constraint: &ConstraintDef| !row_by_row.checks_each_key || constraint.deferrable != Deferrable::Not;
+        let mut writer = writer.leaving(checks_later).with_effects(std::mem::take(&mut self.writer.effects));
+        if let Some(new) = new {
+            writer.push(new.clone()).await?;
+        }
+        let finished = writer.finish().await?;
+        target.source.usage.written(table.id, finished.rows, u64::from(old.is_some()));
+        *transaction.write(self.what, table.id, table.version)? = finished.write;
+        self.writer.effects = finished.effects;
+        finished.waiting.into_iter().for_each(|(name, keys)| self.unchecked_keys.entry(name).or_default().extend(keys));
+        Ok(())
+    }
+}
+
+impl StatementContext {
+    /// Opens the table of a change that has [begun](StatementContext::begin_change).
+    pub(crate) async fn table_change(
+        &self,
+        intent: &Intent<'_>,
+        begun: Begun,
+        transaction: &mut Transaction,
+    ) -> Result<TableChange, SqlError> {
+        let (&Intent { what, table, operations, set, finds_rows, .. }, Begun { triggers, mode }) = (intent, begun);
+        let mut writer = self.writer(table, what, transaction).await?;
+        writer.effects.rows_may_move = mode.moves_within.is_some();
+        let may_set_any_column = triggers.as_ref().is_some_and(|triggers| triggers.come_before(Operation::Update));
+        let writer = match operations {
+            _ if !finds_rows => writer,
+            [Operation::Delete] => writer.replacing(&[]),
+            [Operation::Update] if !may_set_any_column => {
+                writer.replacing(&set.iter().copied().chain(stored_positions(table)).collect::<Vec<_>>())
+            }
+            _ => writer.deferring(),
+        };
+        let (replaced, unchecked_keys) = Default::default();
+        Ok(TableChange { table: table.clone(), what, triggers, mode, writer, replaced, unchecked_keys, locks_as_found: false })
+    }
+
+    /// Fires the BEFORE ROW triggers: which rows stay, and the new versions of those. `None` where there is no such trigger.
+    async fn fire_before(
+        &mut self,
+        change: &TableChange,
+        operation: Operation,
+        (old, new): (Option<&RecordBatch>, Option<&RecordBatch>),
+        transaction: &mut Transaction,
+    ) -> Result<Option<(BooleanArray, Option<RecordBatch>)>, SqlError> {
+        cancel::check()?;
+        let has_rows = old.or(new).is_some_and(|rows| rows.num_rows() > 0);
+        let Some(triggers) = change.triggers.as_ref().filter(|triggers| has_rows && triggers.come_before(operation)) else {
+            return Ok(None);
+        };
+        let mark = transaction.write_mark(change.table.id);
+        let fired = Box::pin(self.before_rows(triggers, operation, (old.cloned(), new.cloned()), transaction)).await?;
+        // The batch's writer would overwrite the trigger's change.
+        if !change.mode.is_row_by_row() && mark != transaction.write_mark(change.table.id) {
+            let table = &change.table.name;
+            return Err(SqlError::unsupported(format!("a trigger that changes table \"{table}\" without naming the function that does")));
+        }
+        Ok(Some(fired))
+    }
+
+    /// New rows as BEFORE triggers leave them, and which of the given rows those are.
+    pub(crate) async fn before_insert(
+        &mut self,
+        change: &TableChange,
+        rows: RecordBatch,
+        transaction: &mut Transaction,
+    ) -> Result<(RecordBatch, Option<BooleanArray>), SqlError> {
+        Ok(match self.fire_before(change, Operation::Insert, (None, Some(&rows)), transaction).await? {
+            Some((stays, made)) => (made.unwrap_or(rows), Some(stays)),
+            None => (rows, None),
+        })
+    }
+
+    /// Writes rows that have passed [`StatementContext::before_insert`].
+    pub(crate) async fn write_new(
+        &mut self,
+        change: &mut TableChange,
+        rows: &RecordBatch,
+        transaction: &mut Transaction,
+    ) -> Result<(), SqlError> {
+        if rows.num_rows() == 0 {
+            return Ok(());
+        }
+        self.check_beside_writer(&mut change.writer, rows, transaction).await?;
+        change.note(Operation::Insert, None, Some(rows))?;
+        match change.mode.row_by_row.clone() {
+            Some(row_by_row) => Box::pin(change.write_row(&row_by_row, None, Some(rows), transaction)).await,
+            None => change.writer.push(rows.clone()).await,
+        }
+    }
+
+    /// Rows that were [taken](TableChange::take) as BEFORE triggers leave them, and which of the given rows those are.
+    pub(crate) async fn before_change(
+        &mut self,
+        change: &mut TableChange,
+        mut rows: ChangedRows,
+        transaction: &mut Transaction,
+    ) -> Result<(ChangedRows, Option<BooleanArray>), SqlError> {
+        if !change.locks_as_found {
+            let mode = if rows.after.is_some() { LockMode::Update } else { LockMode::Delete };
+            self.lock_found(change.target(), (&rows.ids, &rows.before), mode, transaction).await?;
+        }
+        if !change.has_triggers() {
+            return Ok((rows, None));
+        }
+        let (ids, mut stays) = (rows.ids.clone(), BooleanArray::from(vec![true; rows.ids.len()]));
+        let both = (Some(&rows.before), rows.after.as_ref());
+        if let Some((passed, after)) = self.fire_before(change, rows.operation(), both, transaction).await? {
+            rows = ChangedRows { ids: chosen_numbers(&ids, &passed), before: chosen(&rows.before, &passed)?, after };
+            stays = passed;
+        }
+        if let Some(moving) = change.moving(&rows)? {
+            let leaving = chosen(&rows.before, &moving)?;
+            if let Some((passed, _)) = self.fire_before(change, Operation::Delete, (Some(&leaving), None), transaction).await? {
+                let passed = replace_true(&moving, &passed, true);
+                (rows, stays) = (rows.chosen(&passed)?, replace_true(&stays, &passed, false));
+            }
+        }
+        change.give_back(&ids, &stays);
+        Ok((rows, Some(stays)))
+    }
+
+    /// Writes rows that have passed [`StatementContext::before_change`]. Gives the new versions, or the deleted rows. There is no new
+    /// version of a row that moves to a partition whose trigger skips it.
+    pub(crate) async fn write_changed(
+        &mut self,
+        change: &mut TableChange,
+        rows: ChangedRows,
+        transaction: &mut Transaction,
+    ) -> Result<RecordBatch, SqlError> {
+        if rows.ids.is_empty() {
+            return Ok(rows.before);
+        }
+        self.lock_leaving_keys(change.target(), &rows).await?;
+        change.writer.effects.changed(&rows.before, rows.after.as_ref())?;
+        if let Some(moving) = change.moving(&rows)? {
+            if let Some(after) = &rows.after {
+                change.writer.effects.moved(&chosen(&rows.before, &moving)?, &chosen(after, &moving)?)?;
+            }
+            return Box::pin(self.write_moving(change, rows, &moving, transaction)).await;
+        }
+        let operation = rows.operation();
+        let ChangedRows { ids, before, after } = rows;
+        if let Some(after) = &after {
+            self.check_beside_writer(&mut change.writer, after, transaction).await?;
+        }
+        change.note(operation, Some(&before), after.as_ref())?;
+        match (change.mode.row_by_row.clone(), &after) {
+            (Some(row_by_row), _) => {
+                Box::pin(change.write_row(&row_by_row, Some((ids[0], &before, operation)), after.as_ref(), transaction)).await?;
+            }
+            (None, Some(after)) => change.writer.push_updated(&before, after.clone()).await?,
+            (None, None) => {}
+        }
+        Ok(after.unwrap_or(before))
+    }
+
+    /// Writes updated rows of which some move. To row triggers a move is a deletion here and an insertion there.
+    async fn write_moving(
+        &mut self,
+        change: &mut TableChange,
+        rows: ChangedRows,
+        moving: &BooleanArray,
+        transaction: &mut Transaction,
+    ) -> Result<RecordBatch, SqlError> {
+        let (Some(after), Some(whole)) = (&rows.after, change.mode.moves_within.clone()) else {
+            return Err(SqlError::internal("a row moves that is not updated"));
+        };
+        let Some(row_by_row) = change.mode.row_by_row.clone() else {
+            let staying = not(moving).map_err(arrow_error)?;
+            let kept = chosen(after, &staying)?;
+            change.note(Operation::Update, Some(&chosen(&rows.before, &staying)?), Some(&kept))?;
+            change.note(Operation::Delete, Some(&chosen(&rows.before, moving)?), None)?;
+            self.check_beside_writer(&mut change.writer, &kept, transaction).await?;
+            change.writer.push(kept).await?;
+            self.astray.push((change.table.clone(), chosen(after, moving)?));
+            return Ok(after.clone());
+        };
+        change.note(Operation::Delete, Some(&rows.before), None)?;
+        change.write_row(&row_by_row, Some((rows.ids[0], &rows.before, Operation::Delete)), None, transaction).await?;
+        // AFTER triggers fire in the order of the events: the deletion comes before the insertion.
+        let so_far = change.triggers.as_mut().map(Triggers::take_events);
+        self.end_triggers(so_far, &[], transaction).await?;
+        let moved = vec![as_rows_of(after, &change.table, &whole)?];
+        let written = Box::pin(self.insert_in_parts(&whole, moved, (change.what, &change.mode), None, transaction)).await?;
+        match written.iter().find(|rows| rows.num_rows() > 0) {
+            Some(row) => as_rows_of(row, &whole, &change.table),
+            None => Ok(after.slice(0, 0)),
+        }
+    }
+
+    /// Ends the change: the transaction has its rows, constraints hold, and AFTER triggers have run or are queued.
+    pub(crate) async fn end_change(
+        &mut self,
+        change: TableChange,
+        operations: &[Operation],
+        transaction: &mut Transaction,
+    ) -> Result<(), SqlError> {
+        let TableChange { table, what, triggers, mode, mut writer, unchecked_keys, .. } = change;
+        if mode.is_row_by_row() {
+            Box::pin(self.end_unique_keys(&table, unchecked_keys, transaction)).await?;
+            let mut effects = std::mem::take(&mut writer.effects);
+            effects.may_be_outdated();
+            self.end_foreign_keys(&table, effects, what, transaction).await?;
+        } else {
+            self.finish_write(&table, writer, what, transaction).await?;
+        }
+        self.end_triggers(triggers, operations, transaction).await
+    }
+}
+
+/// Puts `values` in the places where `mask` is true, in order, and `other` in the remaining places.
+fn replace_true(mask: &BooleanArray, values: &BooleanArray, other: bool) -> BooleanArray {
+    let mut values = values.iter();
+    mask.iter().map(|chosen| if chosen == Some(true) { values.next().flatten() } else { Some(other) }).collect()
+}
+
+pub(crate) fn modified_by_trigger(verb: &str) -> SqlError {
+    SqlError::new(
+        sqlstate::TRIGGERED_DATA_CHANGE_VIOLATION,
+        format!("tuple to be {verb} was already modified by an operation triggered by the current command"),
+    )
+    .with_hint("Consider using an AFTER trigger instead of a BEFORE trigger to propagate changes to other rows.")
+}
+
+pub(crate) fn in_use(command: &str, table: &TableDef) -> SqlError {
+    SqlError::new(
+        sqlstate::OBJECT_IN_USE,
+        format!("cannot {command} \"{}\" because it is being used by active queries in this session", table.name),
+    )
+}

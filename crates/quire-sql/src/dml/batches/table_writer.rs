@@ -1,0 +1,521 @@
+//! Rows on their way into a table: checked, and either kept for the commit or made into segments at once.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, AsArray};
+use arrow::compute::concat_batches;
+use arrow::datatypes::SchemaRef;
+use arrow::record_batch::RecordBatch;
+use datafusion::physical_expr::PhysicalExpr;
+use quire_client::StorageClient;
+use quire_error::sqlstate;
+use quire_kit::task;
+use quire_types::{ColumnDef, ConstraintDef, LockMode, Lsn, Outcome, RowId, SEGMENT_ROWS, SegmentMeta, TableDef, TableView, bytes_of_rows};
+use roaring::RoaringTreemap;
+use tokio::sync::oneshot;
+
+use crate::base::builtin::TEMP_SCHEMA;
+use crate::base::errors::{datafusion_error, outcome_error, scan_error};
+use crate::dml::batches::new_segments::{LOG_BYTES_MAX, LOG_ROWS_MAX, SEGMENT_BYTES_MAX, encode, put, take_rows};
+use crate::dml::batches::partition_rows::Place;
+use crate::dml::constraints::key_effects::KeyEffects;
+use crate::execution::held_rows::HeldRows;
+use crate::lower::domain_checks::DomainChecks;
+use crate::table::page_reader::PageColumns;
+use crate::table::permits::Permit;
+use crate::table::read_set::ReadsOf;
+use crate::table::run_forms::Forms;
+use crate::table::stored_keys::KeyRows;
+use crate::table::unique_key::{UniqueKey, arrow_error};
+use crate::transaction::key_locks::{KEY_LOCKS_MAX, KeyValues};
+use crate::transaction::pending_write::{PILED_BYTES_MAX, PendingWrite};
+use crate::transaction::scope::Scope;
+use crate::values::TimeContext;
+use crate::{SqlError, values};
+
+/// Once rows have piled up beyond [`PILED_BYTES_MAX`], a statement of more than this uploads its own rows.
+pub(crate) const PILED_STATEMENT_BYTES_MAX: usize = 256 << 10;
+/// The size of a batch that stays in memory. A check of keys visits each batch.
+const BATCH_ROWS_MAX: usize = 1 << 20;
+const BATCH_BYTES_MAX: usize = 16 << 20;
+/// What the hash set that finds duplicates takes for a key, beside the key's own bytes.
+const KEY_OVERHEAD_BYTES: usize = 64;
+
+/// A CHECK constraint, ready to evaluate over the table's schema.
+pub(crate) struct Check {
+    pub(crate) name: String,
+    pub(crate) expr: Arc<dyn PhysicalExpr>,
+}
+
+/// What a table asks of each row.
+pub(crate) struct Checks {
+    pub(crate) constraints: Vec<Check>,
+    /// Of domains, by the positions of their columns.
+    pub(crate) domains: Vec<(usize, DomainChecks)>,
+    /// Of a partition: where its rows have to belong.
+    pub(crate) places: Vec<Place>,
+    /// A constraint or a domain calls a volatile function of a user.
+    pub(crate) are_volatile: bool,
+}
+
+/// Where rows go and what they are checked against.
+pub(crate) struct WriteTarget {
+    pub(crate) table: Arc<TableDef>,
+    pub(crate) checks: Checks,
+    /// What no two rows may have in common.
+    pub(crate) keys: Arc<Vec<UniqueKey>>,
+    /// The indexes of which new segments get runs.
+    pub(crate) forms: Forms,
+    /// Committed rows at the statement's snapshot.
+    pub(crate) committed: Arc<TableView>,
+    /// That snapshot, and the transaction's locks.
+    pub(crate) scope: Scope,
+    pub(crate) client: StorageClient,
+    pub(crate) source: Arc<PageColumns>,
+    pub(crate) held_rows: Arc<HeldRows>,
+    /// Where to say what was read, when it is certified.
+    pub(crate) reads: Option<ReadsOf>,
+    /// The time zone and styles in which errors show values.
+    pub(crate) home: TimeContext<'static>,
+}
+
+impl WriteTarget {
+    /// 23502 or 23514 for a row that NOT NULL, a CHECK or a domain refuses.
+    pub(crate) fn check(&self, rows: &RecordBatch) -> Result<(), SqlError> {
+        check_not_null(self, rows)?;
+        check_constraints(self, rows)
+    }
+}
+
+/// Takes a statement's rows, batch by batch.
+pub(crate) struct TableWriter {
+    target: Arc<WriteTarget>,
+    keys: Arc<Vec<UniqueKey>>,
+    schema: SchemaRef,
+    /// What the transaction has written before this statement, and now writes.
+    write: PendingWrite,
+    waiting: VecDeque<RecordBatch>,
+    waiting_rows: usize,
+    waiting_bytes: usize,
+    /// At most two segments, the older first: one is uploaded while the next is encoded.
+    in_flight: VecDeque<task::JoinHandle<Result<SegmentMeta, SqlError>>>,
+    /// The newest of them sends its rows' keys here when it is encoded, one batch for each unique key.
+    encoded_keys: Option<oneshot::Receiver<Vec<RecordBatch>>>,
+    rows: u64,
+    /// Rows that the statement deletes (an UPDATE's old ones).
+    gone: RoaringTreemap,
+    /// By unique key: its columns are not changed, so what was unique stays so.
+    unchanged: Vec<bool>,
+    /// By unique key: a row has got a value that it did not have before. Only such keys are locked for insertion.
+    has_new_values: Vec<bool>,
+    /// What foreign keys will have to look at.
+    pub(crate) effects: KeyEffects,
+    /// Whether keys are checked at the end, when all of `gone` is known. (index of the key, its values, sorted, segments before them)
+    deferred: Option<Vec<(usize, RecordBatch, bool, usize)>>,
+    /// By unique key: the new rows' keys, when it is checked at the end of the transaction.
+    unchecked: Vec<Option<Vec<RecordBatch>>>,
+    /// The rows that come next have passed [`WriteTarget::check`] already.
+    pub(crate) has_checked_next: bool,
+}
+
+/// What a statement has written.
+pub(crate) struct Finished {
+    /// The transaction's, with it.
+    pub(crate) write: PendingWrite,
+    /// Rows taken.
+    pub(crate) rows: u64,
+    /// What is left to foreign keys.
+    pub(crate) effects: KeyEffects,
+    /// What is left to unique keys that are checked at the end of the transaction: their names, and new rows' keys.
+    pub(crate) waiting: Vec<(String, Vec<RecordBatch>)>,
+}
+
+impl TableWriter {
+    pub(crate) fn new(target: Arc<WriteTarget>, write: PendingWrite) -> TableWriter {
+        TableWriter {
+            unchanged: vec![false; target.keys.len()],
+            has_new_values: vec![false; target.keys.len()],
+            unchecked: vec![None; target.keys.len()],
+            keys: target.keys.clone(),
+            schema: target.table.arrow_schema(),
+            gone: RoaringTreemap::new(),
+            effects: KeyEffects::default(),
+            deferred: None,
+            target,
+            write,
+            waiting: VecDeque::new(),
+            waiting_rows: 0,
+            waiting_bytes: 0,
+            in_flight: VecDeque::new(),
+            encoded_keys: None,
+            rows: 0,
+            has_checked_next: false,
+        }
+    }
+
+    /// For an UPDATE that sets these columns (positions in the table): the old rows' keys do not stand in the new ones' way.
+    pub(crate) fn replacing(mut self, set: &[usize]) -> TableWriter {
+        self.unchanged = self.keys.iter().map(|key| !key.positions.iter().any(|p| set.contains(p))).collect();
+        self.deferred = Some(vec![]);
+        if !set.is_empty() {
+            self.effects.setting(set);
+        }
+        self
+    }
+
+    /// For a statement that both inserts rows and deletes others: keys are checked when all is known.
+    pub(crate) fn deferring(mut self) -> TableWriter {
+        self.deferred = Some(vec![]);
+        self
+    }
+
+    /// The statement deletes rows, by the ids that a scan of the transaction's scope gave; how many of them it had not deleted before,
+    /// in another of its parts either.
+    pub(crate) fn delete(&mut self, ids: impl IntoIterator<Item = u64>) -> u64 {
+        ids.into_iter().filter(|id| !self.write.own.deleted.contains(RowId(*id)) && self.gone.insert(*id)).count() as u64
+    }
+
+    /// How many rows the statement deletes or replaces.
+    pub(crate) fn removed(&self) -> u64 {
+        self.gone.len()
+    }
+
+    /// Rows that the statement was to delete stay.
+    pub(crate) fn keep(&mut self, ids: impl IntoIterator<Item = u64>) {
+        ids.into_iter().for_each(|id| {
+            self.gone.remove(id);
+        });
+    }
+
+    /// Takes rows in the table's schema. Waits while an earlier segment is being written.
+    pub(crate) async fn push(&mut self, rows: RecordBatch) -> Result<(), SqlError> {
+        self.has_new_values.fill(true);
+        self.add(rows).await
+    }
+
+    /// Like [`TableWriter::push`], for the new versions of the rows `before`.
+    pub(crate) async fn push_updated(&mut self, before: &RecordBatch, rows: RecordBatch) -> Result<(), SqlError> {
+        for (key, has_new_values) in self.keys.iter().zip(&mut self.has_new_values) {
+            *has_new_values |= key.positions.iter().any(|position| !same(before.column(*position), rows.column(*position)));
+        }
+        self.add(rows).await
+    }
+
+    async fn add(&mut self, rows: RecordBatch) -> Result<(), SqlError> {
+        if rows.num_rows() == 0 {
+            return Ok(());
+        }
+        if !std::mem::take(&mut self.has_checked_next) {
+            self.target.check(&rows)?;
+        }
+        check_places(&self.target.table, &self.target.checks.places, &rows, &|| self.target.home.clone())?;
+        let rows = RecordBatch::try_new(self.schema.clone(), rows.columns().to_vec());
+        let rows = rows.map_err(|e| SqlError::internal(e.to_string()))?;
+        let rows = if self.is_temporary() { self.target.held_rows.count(rows)? } else { rows };
+        self.effects.added(&rows)?;
+        self.rows += rows.num_rows() as u64;
+        self.waiting_rows += rows.num_rows();
+        self.waiting_bytes += rows.get_array_memory_size();
+        self.waiting.push_back(rows);
+        if self.is_temporary() {
+            return self.target.held_rows.check_temporary(self.write.batch_bytes + self.waiting_bytes);
+        }
+        while self.waiting_rows >= SEGMENT_ROWS || self.waiting_bytes >= SEGMENT_BYTES_MAX {
+            self.write_segment().await?;
+        }
+        Ok(())
+    }
+
+    /// Where the rows go, and what they are checked against.
+    pub(crate) fn target(&self) -> &Arc<WriteTarget> {
+        &self.target
+    }
+
+    /// Memory of the rows that wait to be written.
+    pub(crate) fn waiting_bytes(&self) -> usize {
+        self.waiting_bytes
+    }
+
+    /// Makes segments of the rows that wait.
+    pub(crate) async fn write_waiting(&mut self) -> Result<(), SqlError> {
+        while self.waiting_rows > 0 && !self.is_temporary() {
+            self.write_segment().await?;
+        }
+        Ok(())
+    }
+
+    /// With what foreign keys of the table, and onto it, will have to look at.
+    pub(crate) fn with_effects(mut self, effects: KeyEffects) -> TableWriter {
+        self.effects = effects;
+        self
+    }
+
+    /// With unique keys that are checked at the end of the transaction, where `deferred` says so.
+    pub(crate) fn leaving(mut self, deferred: impl Fn(&ConstraintDef) -> bool) -> TableWriter {
+        let table = &self.target.table;
+        self.unchecked = self.keys.iter().map(|key| deferred(&table.constraints[key.ordinal as usize]).then(Vec::new)).collect();
+        self
+    }
+
+    /// Checks and keeps what is left.
+    pub(crate) async fn finish(mut self) -> Result<Finished, SqlError> {
+        let has_piled_up = self.write.batch_bytes > PILED_BYTES_MAX;
+        let bytes_max = if has_piled_up { PILED_STATEMENT_BYTES_MAX } else { LOG_BYTES_MAX };
+        let small =
+            self.is_temporary() || self.waiting_rows <= LOG_ROWS_MAX && self.waiting.iter().map(bytes_of_rows).sum::<usize>() <= bytes_max;
+        let held_rows = (self.is_temporary() || has_piled_up).then(|| self.target.held_rows.clone());
+        while self.waiting_rows > 0 && !small {
+            self.write_segment().await?;
+        }
+        self.settle().await?;
+        self.await_uploads(0).await?;
+        self.write.delete(&self.gone)?;
+        for (i, keys, sorted, segments) in self.deferred.take().unwrap_or_default() {
+            self.check_and_claim(i, &keys, sorted, segments).await?;
+        }
+        if self.waiting_rows > 0 {
+            self.check_waiting_keys().await?;
+        }
+        while !self.waiting.is_empty() {
+            let batches = take_rows(&mut self.waiting, BATCH_ROWS_MAX, BATCH_BYTES_MAX);
+            let rows = concat_batches(&self.schema, &batches).map_err(arrow_error)?;
+            drop(batches);
+            self.write.push(rows, held_rows.as_ref())?;
+        }
+        let waiting = std::mem::take(&mut self.unchecked).into_iter().zip(self.keys.iter());
+        let waiting = waiting.filter_map(|(keys, key)| Some((key.name.clone(), keys.filter(|keys| !keys.is_empty())?)));
+        Ok(Finished {
+            waiting: waiting.collect(),
+            write: std::mem::take(&mut self.write),
+            rows: self.rows,
+            effects: std::mem::take(&mut self.effects),
+        })
+    }
+
+    /// Checks and claims the unique keys of the rows that stay in memory.
+    async fn check_waiting_keys(&mut self) -> Result<(), SqlError> {
+        self.lock_waiting_keys().await?;
+        for i in (0..self.keys.len()).filter(|&i| !self.unchanged[i]).collect::<Vec<_>>() {
+            let parts = self.waiting.iter().map(|rows| self.keys[i].columns(rows)).collect::<Result<Vec<_>, _>>()?;
+            let Some(schema) = parts.first().map(RecordBatch::schema) else { continue };
+            let key_bytes: usize = parts.iter().map(bytes_of_rows).sum();
+            let _hash_set = self.target.held_rows.reserve(2 * key_bytes + KEY_OVERHEAD_BYTES * self.waiting_rows)?;
+            let keys = concat_batches(&schema, &parts).map_err(arrow_error)?;
+            if let Some(unchecked) = &mut self.unchecked[i] {
+                unchecked.push(keys);
+                continue;
+            }
+            self.check_and_claim(i, &keys, false, self.write.own.segments.len()).await?;
+        }
+        Ok(())
+    }
+
+    /// Locks those of the keys that are checked now, in one request. The keys of rows in segments are not locked.
+    async fn lock_waiting_keys(&self) -> Result<(), SqlError> {
+        let (table, scope) = (self.target.table.id, &self.target.scope);
+        let is_locked = |i: usize| !self.unchanged[i] && self.has_new_values[i] && self.unchecked[i].is_none();
+        let keys = || self.keys.iter().enumerate().filter(|(i, _)| is_locked(*i)).map(|(_, key)| key);
+        if !scope.locks_keys(table, keys().count() * self.waiting_rows, KEY_LOCKS_MAX) {
+            return Ok(());
+        }
+        let mut wanted = vec![];
+        for key in keys() {
+            for rows in &self.waiting {
+                wanted.push(KeyValues { key, values: key.columns(rows)?, modes: &[LockMode::Insert] });
+            }
+        }
+        scope.lock_values(&self.target.table, &wanted, KEY_LOCKS_MAX, &self.target.source).await.map(drop)
+    }
+
+    /// Sends the first waiting rows on their way to the object store, after the segment before them is encoded.
+    async fn write_segment(&mut self) -> Result<(), SqlError> {
+        self.settle().await?;
+        let taken = take_rows(&mut self.waiting, SEGMENT_ROWS, SEGMENT_BYTES_MAX);
+        self.waiting_rows -= taken.iter().map(RecordBatch::num_rows).sum::<usize>();
+        self.waiting_bytes = self.waiting.iter().map(RecordBatch::get_array_memory_size).sum();
+        let (target, keys) = (self.target.clone(), self.keys.clone());
+        let (sender, receiver) = oneshot::channel();
+        self.encoded_keys = Some(receiver);
+        self.in_flight.push_back(task::spawn("segment write", async move {
+            let (segment, keys) = encode(target.table.clone(), taken, keys, target.forms.clone()).await?;
+            sender.send(keys).map_err(|_| SqlError::cancelled())?;
+            put(segment, &target.client).await
+        }));
+        // Rows that are there already may be taken for a second without a wait; what was just spawned would begin after that, since no other
+        // worker takes what this one spawned last. With the two side by side, loads take three quarters of the time.
+        tokio::task::yield_now().await;
+        Ok(())
+    }
+
+    /// Gives the transaction the oldest segments as they arrive, until only `left` are under way.
+    async fn await_uploads(&mut self, left: usize) -> Result<(), SqlError> {
+        while self.in_flight.len() > left
+            && let Some(upload) = self.in_flight.pop_front()
+        {
+            let segment = upload.await.map_err(|e| SqlError::internal(format!("writing a segment failed: {e}")))??;
+            self.write.add_segment(segment);
+        }
+        Ok(())
+    }
+
+    /// Waits until the newest segment, if any, is encoded and all earlier ones have arrived, and checks its keys.
+    async fn settle(&mut self) -> Result<(), SqlError> {
+        let Some(encoded_keys) = self.encoded_keys.take() else { return Ok(()) };
+        let Ok(encoded_keys) = encoded_keys.await else {
+            // The segment's task has the error.
+            self.await_uploads(0).await?;
+            return Err(SqlError::internal("a segment was written without its keys"));
+        };
+        self.await_uploads(1).await?;
+        for (i, keys) in encoded_keys.iter().enumerate() {
+            let sorted = self.keys[i].form.is_none()
+                && self
+                    .target
+                    .table
+                    .clustering
+                    .iter()
+                    .map(Some)
+                    .eq(self.keys[i].positions.iter().map(|&p| self.target.table.columns.get(p).map(|c| &c.id)));
+            if self.unchanged[i] {
+                continue;
+            }
+            if let Some(unchecked) = &mut self.unchecked[i] {
+                unchecked.push(keys.clone());
+                continue;
+            }
+            let segments = self.write.own.segments.len();
+            match &mut self.deferred {
+                Some(deferred) => deferred.push((i, keys.clone(), sorted, segments)),
+                None => self.check_and_claim(i, keys, sorted, segments).await?,
+            }
+        }
+        Ok(())
+    }
+
+    /// New keys must differ from each other, from the transaction's own rows (in the first `segments` of its segments), and from the newest
+    /// committed ones. The commit claims them as of that view.
+    async fn check_and_claim(&mut self, index: usize, keys: &RecordBatch, sorted: bool, segments: usize) -> Result<(), SqlError> {
+        let target = self.target.clone();
+        let (view, seen) = (target.scope.newest_view([target.table.id])?, target.scope.view.lsn);
+        let committed = match view.lsn == seen {
+            true => target.committed.clone(),
+            false => target.source.rows(&view, Permit::for_constraint(&target.table)).await.map_err(scan_error)?,
+        };
+        let checked = self.find_duplicate((index, keys), sorted, segments, (&committed, view.lsn)).await;
+        if let (Err(_), Some(reads)) = (&checked, &target.reads) {
+            // A transaction that has read the table, and whose snapshot does not have the key, may have inserted it for that reason.
+            if reads.has_read() && self.find_duplicate((index, keys), sorted, segments, (&target.committed, seen)).await.is_ok() {
+                return Err(outcome_error(&Outcome::ReadConflict { table: target.table.id }, |_| Some(target.table.clone())));
+            }
+            // The transaction may go on from a savepoint, and knows now that a row has the key.
+            reads.note_whole();
+        }
+        checked?;
+        if self.is_temporary() { Ok(()) } else { self.write.claim_keys(&self.keys[index], keys, view.lsn) }
+    }
+
+    async fn find_duplicate(
+        &self,
+        (index, keys): (usize, &RecordBatch),
+        sorted: bool,
+        segments: usize,
+        (committed, lsn): (&Arc<TableView>, Lsn),
+    ) -> Result<(), SqlError> {
+        let (key, table, home) = (&self.keys[index], &self.target.table, &self.target.home);
+        if let Some(row) = key.duplicate_within(keys, sorted)? {
+            return Err(key.violation(table, key.describe(table, keys, row, home)));
+        }
+        let mut rows = KeyRows { table: table.clone(), committed: committed.clone(), own: self.write.own.clone(), lsn };
+        rows.own.segments.truncate(segments);
+        let found = key.first_present(keys, &rows, &self.target.source).await?;
+        found.map_or(Ok(()), |row| Err(key.violation(table, key.describe(table, keys, row, home))))
+    }
+
+    /// Of a temporary table, whose rows stay in memory and which nobody else writes.
+    fn is_temporary(&self) -> bool {
+        self.target.table.schema == TEMP_SCHEMA
+    }
+}
+
+/// Whether two columns have the same values.
+pub(crate) fn same(one: &arrow::array::ArrayRef, other: &arrow::array::ArrayRef) -> bool {
+    Arc::ptr_eq(one, other) || one == other
+}
+
+impl Drop for TableWriter {
+    fn drop(&mut self) {
+        for segment in &self.in_flight {
+            segment.abort();
+        }
+    }
+}
+
+/// 23502.
+fn check_not_null(target: &WriteTarget, rows: &RecordBatch) -> Result<(), SqlError> {
+    let table = &target.table;
+    for (column, array) in table.columns.iter().zip(rows.columns()) {
+        if !column.nullable && array.null_count() > 0 {
+            let row = (0..array.len()).find(|&i| array.is_null(i)).unwrap_or_default();
+            return Err(null_violated(table, column, failing_row(table, rows, row, &target.home)));
+        }
+    }
+    Ok(())
+}
+
+/// 23514.
+fn check_constraints(target: &WriteTarget, rows: &RecordBatch) -> Result<(), SqlError> {
+    for (position, domain) in &target.checks.domains {
+        domain.check(rows.column(*position))?;
+    }
+    for check in &target.checks.constraints {
+        let result = check.expr.evaluate(rows).and_then(|v| v.into_array(rows.num_rows())).map_err(datafusion_error)?;
+        let Some(result) = result.as_boolean_opt() else {
+            return Err(SqlError::new(
+                sqlstate::DATATYPE_MISMATCH,
+                format!("argument of CHECK must be type boolean: constraint \"{}\"", check.name),
+            ));
+        };
+        if let Some(row) = (0..result.len()).find(|&i| result.is_valid(i) && !result.value(i)) {
+            let table = &target.table;
+            return Err(check_violated(table, &check.name, failing_row(table, rows, row, &target.home)));
+        }
+    }
+    Ok(())
+}
+
+/// 23514.
+pub(crate) fn check_places(
+    table: &TableDef,
+    places: &[Place],
+    rows: &RecordBatch,
+    home: &dyn Fn() -> TimeContext<'static>,
+) -> Result<(), SqlError> {
+    for place in places {
+        if let Some(row) = place.fits(rows)?.iter().position(|fits| fits != Some(true)) {
+            return Err(SqlError::new(
+                sqlstate::CHECK_VIOLATION,
+                format!("new row for relation \"{}\" violates partition constraint", table.name),
+            )
+            .with_failing_row(table.id, failing_row(table, rows, row, &home()))
+            .on_table(table));
+        }
+    }
+    Ok(())
+}
+
+pub(crate) fn null_violated(table: &TableDef, column: &ColumnDef, row: Vec<String>) -> SqlError {
+    let message = format!("null value in column \"{}\" of relation \"{}\" violates not-null constraint", column.name, table.name);
+    SqlError::new(sqlstate::NOT_NULL_VIOLATION, message).with_failing_row(table.id, row).on_table(table).on_column(&column.name)
+}
+
+pub(crate) fn check_violated(table: &TableDef, check: &str, row: Vec<String>) -> SqlError {
+    let message = format!("new row for relation \"{}\" violates check constraint \"{check}\"", table.name);
+    SqlError::new(sqlstate::CHECK_VIOLATION, message).with_failing_row(table.id, row).on_table(table).on_constraint(check)
+}
+
+/// A row's values as text, by column.
+pub(crate) fn failing_row(table: &TableDef, rows: &RecordBatch, row: usize, home: &TimeContext<'_>) -> Vec<String> {
+    let shown = |array: &ArrayRef, ty| if array.is_null(row) { "null".to_string() } else { values::shown_text(array, row, ty, home) };
+    table.columns.iter().zip(rows.columns()).map(|(column, array)| shown(array, column.ty)).collect()
+}

@@ -1,0 +1,74 @@
+//! The locks of INSERT … ON CONFLICT. It locks the keys of its new rows, looks at the table's newest rows, and then keeps for each new row
+//! either the key, because it inserts the row, or the lock on the row that it has met, or nothing.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use arrow::array::Array;
+use arrow::record_batch::RecordBatch;
+use quire_types::{LockMode, LockName, TableDef};
+use roaring::RoaringTreemap;
+
+use crate::SqlError;
+use crate::planner::statement_context::StatementContext;
+use crate::table::unique_key::UniqueKey;
+use crate::transaction::key_locks::{KeyValues, key_names};
+use crate::transaction::locks::Locks;
+use crate::transaction::row_locks::row_key;
+use crate::transaction::state::Transaction;
+
+/// A transaction that would hold more locks takes none for its upserts. It gets 40001 if another one inserts such a key before its commit.
+pub(crate) const LOCKS_MAX: usize = 1 << 18;
+/// So many rows of a DO UPDATE lock the rows that they may meet together with the keys, which spares a round trip and a restart.
+const AHEAD_ROWS_MAX: usize = 64;
+
+/// The locks on the keys of new rows.
+pub(crate) struct UpsertLocks {
+    /// Each row's position, and the name of one of its keys.
+    names: Vec<(u64, LockName)>,
+    /// The names that the statement has locked to insert them.
+    new: Vec<LockName>,
+}
+
+impl StatementContext {
+    pub(super) async fn lock_arbiters(
+        &self,
+        (table, keys): (&Arc<TableDef>, &[Arc<UniqueKey>]),
+        rows: &RecordBatch,
+        updates: bool,
+        transaction: &Transaction,
+    ) -> Result<UpsertLocks, SqlError> {
+        let (scope, mut names, mut wanted) = (self.cell.get(), vec![], vec![]);
+        for key in keys.iter().filter(|_| scope.locks_keys(table.id, rows.num_rows(), LOCKS_MAX)) {
+            let values = key.of_new(rows)?;
+            let is_complete = |row: &usize| values.columns().iter().all(|column| column.is_valid(*row));
+            let of_key: Vec<(usize, LockName)> =
+                key_names(table.id, key, &values)?.into_iter().enumerate().filter(|(row, _)| is_complete(row)).collect();
+            let locks_rows = updates && row_key(table) == Some(key.ordinal) && rows.num_rows() <= AHEAD_ROWS_MAX;
+            // A row that is there and that the transaction has locked stays there.
+            if locks_rows
+                && of_key.iter().all(|(_, name)| scope.locks.holds(*name, LockMode::Update))
+                && !self.present(table, key, &key.distinct(&key.columns(rows)?)?, transaction).await?.contains(&false)
+            {
+                continue;
+            }
+            names.extend(of_key.into_iter().map(|(row, name)| (row as u64, name)));
+            let modes: &[LockMode] = if locks_rows { &[LockMode::Update, LockMode::Insert] } else { &[LockMode::Insert] };
+            wanted.push(KeyValues { key, values: key.columns(rows)?, modes });
+        }
+        let new = scope.lock_values(table, &wanted, LOCKS_MAX, &self.engine.source).await?;
+        let (to_insert, to_update): (Vec<_>, Vec<_>) = new.into_iter().partition(|lock| lock.mode == LockMode::Insert);
+        scope.locks.note_ahead(to_update.into_iter().map(|lock| (lock.name, lock.mode)));
+        Ok(UpsertLocks { names, new: to_insert.into_iter().map(|lock| lock.name).collect() })
+    }
+}
+
+impl UpsertLocks {
+    /// Releases the keys of the rows that are not inserted.
+    pub(super) fn release_met(&self, met: &RoaringTreemap, locks: &Locks) {
+        if !met.is_empty() {
+            let inserted: HashSet<LockName> = self.names.iter().filter(|(row, _)| !met.contains(*row)).map(|(_, name)| *name).collect();
+            locks.release(self.new.iter().filter(|name| !inserted.contains(name)).map(|name| (*name, LockMode::Insert)).collect());
+        }
+    }
+}

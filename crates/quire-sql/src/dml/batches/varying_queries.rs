@@ -1,0 +1,118 @@
+//! Queries within a change that might give other rows the next time, because they lock rows or call a volatile function.
+//!
+//! Each change of a WITH runs a query of its own, and so does each partition of an UPDATE. All of them are to read the same rows, so such
+//! a query runs once, to its end, and its rows are kept in memory.
+
+use quire_binder::tree::walk::{Node, NodeMut, Visit};
+use quire_binder::tree::{Change, Column, Cte, ExprKind, HiddenColumn, Id, Query, Source, Volatility};
+
+use crate::SqlError;
+use crate::dml::own_queries::{column_ids, from_item, new_columns, select, staged_rows};
+use crate::planner::statement_context::StatementContext;
+use crate::transaction::ephemeral_relations::EphemeralRelation;
+use crate::transaction::state::Transaction;
+
+impl StatementContext {
+    /// Runs a WITH query, which may read those before it.
+    pub(crate) async fn run_cte(
+        &mut self,
+        cte: &Cte,
+        before: &[Cte],
+        transaction: &mut Transaction,
+    ) -> Result<EphemeralRelation, SqlError> {
+        let with: Vec<Cte> = before.iter().chain([cte]).cloned().collect();
+        let query = self.compose_after(last_id(&with), |binder| {
+            let columns = cte.statement.columns().unwrap_or_default().iter().map(|column| (column.name.clone(), column.ty)).collect();
+            let rows = binder.new_relation(&cte.name, columns, Source::Cte(cte.id));
+
+            Ok(Query { with, ..select(binder, rows.columns.iter().map(Column::expr).collect(), vec![rows], None) })
+        })?;
+        let rows = Box::pin(self.hold_rows(query, transaction)).await?;
+        self.stage(&rows)
+    }
+
+    /// Runs the varying subqueries of a change that are not correlated, and puts their rows in their places. The rows last as long as the
+    /// result. RETURNING runs once anyway.
+    pub(crate) async fn run_varying_subqueries(
+        &mut self,
+        change: &mut Change,
+        transaction: &mut Transaction,
+    ) -> Result<Vec<EphemeralRelation>, SqlError> {
+        let (with, returning, mut kept) = (std::mem::take(&mut change.with), change.returning.take(), vec![]);
+        for subquery in varying_subqueries(change) {
+            let query = Query { with: [with.as_slice(), subquery.with.as_slice()].concat(), ..subquery.clone() };
+            let rows = Box::pin(self.hold_rows(query, transaction)).await?;
+            let staged = self.stage(&rows)?;
+            let (reading, next_id) = self.compose_after(change.next_id, |binder| {
+                let columns = new_columns(binder, subquery.columns.iter().map(|column| column.ty));
+                let rows = staged_rows(binder, &staged, columns);
+                Ok((select(binder, rows.columns.iter().map(Column::expr).collect(), vec![rows], None), binder.new_id()))
+            })?;
+            change.next_id = next_id;
+            change.walk_mut(&mut |node| {
+                if let NodeMut::Query(query) = node
+                    && *query == subquery
+                {
+                    *query = Query { columns: subquery.columns.clone(), ..reading.clone() };
+                }
+                true
+            });
+            kept.push(staged);
+        }
+        (change.with, change.returning) = (with, returning);
+        Ok(kept)
+    }
+}
+
+/// The greatest id of the relations and columns of WITH queries.
+fn last_id(with: &[Cte]) -> Id {
+    let mut last = with.iter().map(|cte| cte.id).max();
+    for cte in with {
+        cte.walk(&mut |node| {
+            last = last.max(match node {
+                Node::Expr(expr) => expr.as_column(),
+                Node::Query(query) => query.columns.iter().map(|column| column.id).max(),
+                Node::Relation(rows) => {
+                    rows.columns.iter().map(|column| column.id).chain(HiddenColumn::ALL.map(|column| column.id(rows.id))).max()
+                }
+                Node::Aggregate(_) => None,
+            });
+            true
+        });
+    }
+    last.unwrap_or(Id(0))
+}
+
+/// The outermost subqueries that vary and read no column of the change's relations.
+fn varying_subqueries(change: &Change) -> Vec<Query> {
+    let (mut outer, mut found) = (column_ids(&change.from), vec![]);
+    outer.extend(column_ids(&[from_item(change.target.clone())]));
+    let is_outer = |node: Node<'_>| matches!(node, Node::Expr(expr) if expr.as_column().is_some_and(|id| outer.contains(&id)));
+    change.walk(&mut |node| {
+        let Node::Query(query) = node else { return true };
+        if count_nodes(&|visit| query.walk(visit), &varies) > 0 && count_nodes(&|visit| query.walk(visit), &is_outer) == 0 {
+            found.push(query.clone());
+        }
+        false
+    });
+    found
+}
+
+/// Whether a node locks rows or calls a volatile function.
+pub(crate) fn varies(node: Node<'_>) -> bool {
+    match node {
+        Node::Expr(expr) => matches!(&expr.kind, ExprKind::Call(call) if call.function.volatility() == Volatility::Volatile),
+        Node::Relation(relation) => matches!(&relation.source, Source::Table(table) if table.lock.is_some()),
+        Node::Query(_) | Node::Aggregate(_) => false,
+    }
+}
+
+/// How many nodes of a walk pass a test.
+pub(crate) fn count_nodes(walk: &dyn Fn(&mut Visit<'_>), test: &dyn Fn(Node<'_>) -> bool) -> usize {
+    let mut count = 0;
+    walk(&mut |node| {
+        count += usize::from(test(node));
+        true
+    });
+    count
+}

@@ -1,0 +1,343 @@
+//! EXCLUDE: no two rows have keys for which all of the constraint's operators are true.
+//!
+//! A query looks for rows beside which a statement's new ones may not be. What others write meanwhile, the log finds: a new row claims the keys that
+//! are compared by `=`, as UNIQUE has it, or the whole constraint where there are none. So of two transactions that may exclude each other the
+//! second gets 40001, on whatever nodes they were planned.
+
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, AsArray, make_comparator, new_null_array};
+use arrow::compute::{SortOptions, concat_batches, filter_record_batch, is_not_null};
+use arrow::datatypes::{Int64Type, Schema};
+use arrow::record_batch::RecordBatch;
+use futures::StreamExt;
+use quire_binder::tree::{Column, Distinct, Expr, ExprKind, HiddenColumn, Position, Query, Relation, Select, Test};
+use quire_binder::{Binder, BoundIndex, Type};
+use quire_client::WantedLock;
+use quire_error::sqlstate;
+use quire_types::{ColumnDef, ColumnId, ConstraintDef, IndexForm, IndexKey, KeyAssert, KeyPart, LockMode, LockName, SqlType, TableDef};
+use roaring::RoaringTreemap;
+
+use crate::base::builtin::TEMP_SCHEMA;
+use crate::base::errors::datafusion_error;
+use crate::dml::constraints::key_effects::{Excluding, distinct};
+use crate::dml::own_queries::{
+    binary, columns_of, derived, equality_key, exists, from_item, new_columns, not_distinct, numbered, numbered_rows, query_of, select,
+    stored_rows,
+};
+use crate::pg_catalog::indexes::shown_keys;
+use crate::planner::query;
+use crate::planner::statement_context::StatementContext;
+use crate::table::key_form::KeyForm;
+use crate::table::unique_key::{UniqueKey, arrow_error};
+use crate::transaction::deferred_checks::Waiting;
+use crate::transaction::ephemeral_relations::EphemeralRelation;
+use crate::transaction::key_locks::KEY_LOCKS_MAX;
+use crate::transaction::state::Transaction;
+use crate::{SqlError, values};
+
+/// The rows of which none may have another beside it.
+#[derive(Clone, Copy)]
+enum Looked<'a> {
+    /// All of the table.
+    All,
+    /// Just written: what they have in the columns that the constraint reads.
+    New(&'a RecordBatch),
+    /// Written some time ago, likewise: what is in the table now counts.
+    Written(&'a RecordBatch),
+}
+
+impl StatementContext {
+    /// Of a statement's new rows, which the transaction has already; 23P01.
+    pub(crate) async fn exclude(
+        &mut self,
+        table: &Arc<TableDef>,
+        excluding: Excluding,
+        what: &str,
+        transaction: &mut Transaction,
+    ) -> Result<(), SqlError> {
+        let constraint = &table.constraints[excluding.constraint];
+        let (Some(form), Some(first)) = (constraint.kind.exclusion(), excluding.added.first()) else { return Ok(()) };
+        let rows = concat_batches(&first.schema(), &excluding.added).map_err(arrow_error)?;
+        let keys = self.lock_excluded(table, excluding.constraint, &rows).await?;
+        let scope = transaction.scope().at_newest([table.id])?;
+        if table.schema != TEMP_SCHEMA {
+            transaction.write(what, table.id, table.version)?.claim_hashes(keys, scope.view.lsn)?;
+        }
+        transaction.note_checked(table.id, &constraint.name, Waiting { added: vec![rows.clone()], ..Waiting::default() });
+        // At the commit the expressions of a restricted operation's owner would run as the session's role.
+        if transaction.deferred.is_deferred(table.id, constraint) && !self.cell.is_in_restricted_operation() {
+            transaction.deferred.added(table.id, &constraint.name, vec![rows]);
+            return Ok(());
+        }
+        if excluding.may_be_outdated {
+            return self.exclude_waiting(table, constraint, &[rows], transaction).await;
+        }
+        self.cell.set(scope);
+        self.check_excluded(table, &constraint.name, form, Looked::New(&rows)).await
+    }
+
+    /// Of rows that a constraint has waited for until now.
+    pub(crate) async fn exclude_waiting(
+        &mut self,
+        table: &Arc<TableDef>,
+        constraint: &ConstraintDef,
+        added: &[RecordBatch],
+        transaction: &Transaction,
+    ) -> Result<(), SqlError> {
+        let (Some(form), Some(first)) = (constraint.kind.exclusion(), added.first()) else { return Ok(()) };
+        let rows = distinct(&concat_batches(&first.schema(), added).map_err(arrow_error)?)?;
+        self.cell.set(transaction.scope().at_newest([table.id])?);
+        self.check_excluded(table, &constraint.name, form, Looked::Written(&rows)).await
+    }
+
+    /// Of all rows, for a new constraint.
+    pub(crate) async fn exclude_stored(&mut self, table: &TableDef, constraint: &ConstraintDef) -> Result<(), SqlError> {
+        let Some(form) = constraint.kind.exclusion() else { return Ok(()) };
+        self.check_excluded(table, &constraint.name, form, Looked::All).await
+    }
+
+    /// Locks what others could exclude new rows by, and gives it as the keys that the commit has to claim.
+    pub(crate) async fn lock_excluded(
+        &self,
+        table: &Arc<TableDef>,
+        constraint: usize,
+        rows: &RecordBatch,
+    ) -> Result<Vec<KeyAssert>, SqlError> {
+        let keys = self.excluding_keys(table, (constraint as u32, &table.constraints[constraint]), rows)?;
+        let wanted: Vec<_> = keys.iter().map(|key| WantedLock::new(LockName::of_key(table.id, *key), LockMode::Insert)).collect();
+        self.cell.get().lock_keys(table.id, &wanted, KEY_LOCKS_MAX).await?;
+        Ok(keys)
+    }
+
+    /// The values that the constraint compares for equality. Without such a part any row may exclude any other, so all have the same key.
+    fn excluding_keys(
+        &self,
+        table: &Arc<TableDef>,
+        (ordinal, constraint): (u32, &ConstraintDef),
+        rows: &RecordBatch,
+    ) -> Result<Vec<KeyAssert>, SqlError> {
+        let Some(form) = constraint.kind.exclusion().filter(|_| table.schema != TEMP_SCHEMA) else { return Ok(vec![]) };
+        let equal = form.keys.iter().zip(&form.excluded).filter(|(_, operator)| *operator == "=");
+        let keys: Vec<_> = equal.map(|(key, _)| key.clone()).collect();
+        if keys.is_empty() {
+            return Ok(vec![KeyAssert { constraint: ordinal, hash: 0 }]);
+        }
+        let form = self.key_form(table, &IndexForm { keys, predicate: form.predicate.clone(), ..IndexForm::over(&[]) })?;
+        let column = |id| table.column(id).and_then(|column| rows.column_by_name(&column.name)).cloned();
+        let read: Vec<ArrayRef> = form.reads.iter().filter_map(|id| column(*id)).collect();
+        let keys = form.of_rows(read, rows.num_rows())?;
+        let complete = is_not_null(&keys).map_err(arrow_error)?;
+        let keys = RecordBatch::try_new(Arc::new(Schema::new(vec![KeyForm::field()])), vec![keys]).map_err(arrow_error)?;
+        let keys = filter_record_batch(&keys, &complete).map_err(arrow_error)?;
+        let key = UniqueKey::computed(table, (ordinal, &constraint.name), form)?;
+        key.asserts(&keys)
+    }
+
+    /// What new rows of a table meet by a constraint: each with the number of an earlier one, or `None` for a row that is there already.
+    pub(crate) async fn excluded_rows(
+        &mut self,
+        table: &TableDef,
+        constraint: usize,
+        rows: &RecordBatch,
+    ) -> Result<Vec<(u64, Option<u64>)>, SqlError> {
+        let Some(form) = table.constraints[constraint].kind.exclusion() else { return Ok(vec![]) };
+        let (comparison, staged) = (Comparison::new(table, form), self.stage(&numbered(std::slice::from_ref(rows))?)?);
+        let [with_stored, with_earlier] = self.compose(|binder| comparison.conflicts(binder, &staged))?;
+        let mut met = vec![];
+        for batch in self.all_rows(with_stored).await? {
+            met.extend(batch.column(0).as_primitive::<Int64Type>().values().iter().map(|new| (*new as u64, None)));
+        }
+        for batch in self.all_rows(with_earlier).await? {
+            let [new, old] = [0, 1].map(|at| batch.column(at).as_primitive::<Int64Type>().values());
+            met.extend(new.iter().zip(old).map(|(new, old)| (*new as u64, Some(*old as u64))));
+        }
+        Ok(met)
+    }
+
+    /// 23P01 where a row is beside one of those that are looked at.
+    async fn check_excluded(&mut self, table: &TableDef, name: &str, form: &IndexForm, looked: Looked<'_>) -> Result<(), SqlError> {
+        let staged = match looked {
+            Looked::All => None,
+            Looked::New(rows) | Looked::Written(rows) => Some(self.stage(&numbered(&[with_all_columns(rows, table)?])?)?),
+        };
+        let query = self.compose(|binder| Comparison::new(table, form).pairs(binder, looked, staged.as_ref()))?;
+        let planned = query::plan(&self.context, &self.cell, query).await?;
+        let (_, mut pairs) = query::start(&self.context, &planned).await?;
+        let mut seen = RoaringTreemap::new();
+        while let Some(pairs) = pairs.next().await {
+            let pairs = pairs.map_err(datafusion_error)?;
+            let Some(pair) = excluding_pair(&pairs, &mut seen)? else { continue };
+            let names = shown_keys(&self.cell, table, form, true).join(", ");
+            let texts = self.texts(&pairs.slice(pair, 1))?;
+            let (new, old) = texts[2..].split_at(form.keys.len());
+            let (new, old) = (new.join(", "), old.join(", "));
+            let (message, detail) = match looked {
+                Looked::All => (
+                    format!("could not create exclusion constraint \"{name}\""),
+                    format!("Key ({names})=({new}) conflicts with key ({names})=({old})."),
+                ),
+                _ => (
+                    format!("conflicting key value violates exclusion constraint \"{name}\""),
+                    format!("Key ({names})=({new}) conflicts with existing key ({names})=({old})."),
+                ),
+            };
+            return Err(SqlError::new(sqlstate::EXCLUSION_VIOLATION, message).with_detail(detail).on_table(table).on_constraint(name));
+        }
+        Ok(())
+    }
+
+    /// A row's values as text.
+    fn texts(&self, row: &RecordBatch) -> Result<Vec<String>, SqlError> {
+        let (column, home, mut texts) = (ColumnDef::new(ColumnId(0), "key", SqlType::Text), self.statement_home(), vec![]);
+        for (field, value) in columns_of(row) {
+            let text = values::coerce(value, &field, &column, "", &home)?;
+            texts.push(if text.is_null(0) { "null" } else { text.as_string_view().value(0) }.to_string());
+        }
+        Ok(texts)
+    }
+}
+
+/// The first pair of rows that may not be beside each other. A pair is a new row's number, whether the row would exclude itself, and both rows'
+/// keys. Most new rows do, and are among the old ones: `seen` are those that have met one with their own keys, which was they themselves.
+fn excluding_pair(pairs: &RecordBatch, seen: &mut RoaringTreemap) -> Result<Option<usize>, SqlError> {
+    let (numbers, excludes_itself) = (pairs.column(0).as_primitive::<Int64Type>(), pairs.column(1).as_boolean());
+    let (new, old) = pairs.columns()[2..].split_at((pairs.num_columns() - 2) / 2);
+    let compared = new.iter().zip(old).map(|(new, old)| make_comparator(new, old, SortOptions::default()));
+    let compared = compared.collect::<Result<Vec<_>, _>>().map_err(arrow_error)?;
+    let may_be_itself = |pair: usize| {
+        excludes_itself.is_valid(pair) && excludes_itself.value(pair) && compared.iter().all(|compare| compare(pair, pair).is_eq())
+    };
+    Ok((0..pairs.num_rows()).find(|pair| !may_be_itself(*pair) || !seen.insert(numbers.value(*pair) as u64)))
+}
+
+/// Builds the queries that compare rows by a constraint.
+struct Comparison<'a> {
+    table: Arc<TableDef>,
+    form: &'a IndexForm,
+}
+
+impl<'a> Comparison<'a> {
+    fn new(table: &TableDef, form: &'a IndexForm) -> Comparison<'a> {
+        Comparison { table: Arc::new(table.clone()), form }
+    }
+
+    /// The queries for the numbers of the staged rows that conflict with a stored row, and of the staged pairs that conflict.
+    fn conflicts(&self, binder: &mut Binder<'_>, staged: &EphemeralRelation) -> Result<[Query; 2], SqlError> {
+        let (new, earlier, stored) = (self.staged_keys(binder, staged)?, self.staged_keys(binder, staged)?, self.stored_keys(binder)?);
+        let (number, earlier_number) = (new.columns[0].expr(), earlier.columns[0].expr());
+        let (filter, from) = (Some(self.excludes(binder, &new, &stored)?), vec![from_item(new.clone()), from_item(stored)]);
+        let with_stored = Select { from, filter, targets: vec![number.clone()], distinct: Some(Distinct::Rows), ..Select::default() };
+        let filter = Expr::and(vec![binary(binder, earlier_number.clone(), "<", number.clone())?, self.excludes(binder, &new, &earlier)?]);
+        Ok([query_of(binder, with_stored), select(binder, vec![number, earlier_number], vec![new, earlier], Some(filter))])
+    }
+
+    /// The query for the pairs that [`excluding_pair`] reads.
+    fn pairs(&self, binder: &mut Binder<'_>, looked: Looked<'_>, staged: Option<&EphemeralRelation>) -> Result<Query, SqlError> {
+        let new = match (looked, staged) {
+            (Looked::New(_), Some(staged)) => self.staged_keys(binder, staged)?,
+            (Looked::Written(rows), Some(staged)) => {
+                let (stored, (written, _)) = (stored_rows(binder, &self.table), self.staged(binder, staged));
+                let positions = rows.schema_ref().fields().iter().filter_map(|field| self.table.column_index(field.name()));
+                // A type without equality chooses no rows, so more of them are checked.
+                let same =
+                    positions.filter_map(|at| not_distinct(binder, written.columns[at].expr(), stored.columns[at].expr()).ok()).collect();
+                let was_written = exists(binder, written, Expr::and(same));
+                self.keys_of(binder, stored.hidden(HiddenColumn::RowId), stored, Some(was_written))?
+            }
+            _ => self.stored_keys(binder)?,
+        };
+        let old = self.stored_keys(binder)?;
+        let mut targets = vec![new.columns[0].expr(), self.excludes(binder, &new, &new)?];
+        targets.extend([&new, &old].iter().flat_map(|rows| &rows.columns[1..=self.form.keys.len()]).map(Column::expr));
+        let filter = self.excludes(binder, &new, &old)?;
+        Ok(select(binder, targets, vec![new, old], Some(filter)))
+    }
+
+    fn staged(&self, binder: &mut Binder<'_>, staged: &EphemeralRelation) -> (Relation, Expr) {
+        let catalog = binder.catalog();
+        let columns = new_columns(binder, self.table.columns.iter().map(|column| Type::of_column(column, catalog)));
+        numbered_rows(binder, staged, columns)
+    }
+
+    fn staged_keys(&self, binder: &mut Binder<'_>, staged: &EphemeralRelation) -> Result<Relation, SqlError> {
+        let (rows, number) = self.staged(binder, staged);
+        self.keys_of(binder, number, rows, None)
+    }
+
+    fn stored_keys(&self, binder: &mut Binder<'_>) -> Result<Relation, SqlError> {
+        let rows = stored_rows(binder, &self.table);
+        self.keys_of(binder, rows.hidden(HiddenColumn::RowId), rows, None)
+    }
+
+    /// The rows that the constraint is about: a number, the keys, and the two bounds of each range that must not overlap. A join can
+    /// search by those bounds.
+    fn keys_of(&self, binder: &mut Binder<'_>, number: Expr, rows: Relation, filter: Option<Expr>) -> Result<Relation, SqlError> {
+        let BoundIndex { keys, predicate } = binder.index_over(&self.table, self.form, &rows)?;
+        let mut targets = [vec![number], keys].concat();
+        for (place, key) in self.form.keys.iter().enumerate() {
+            if self.form.excluded[place] == "&&" && matches!(type_of(&self.table, key), Some(SqlType::Range(_))) {
+                for bound in ["lower", "upper"] {
+                    targets.push(binder.call(bound, vec![targets[1 + place].clone()], Position::default())?);
+                }
+            }
+        }
+        let query = select(binder, targets, vec![rows], Some(Expr::and(predicate.into_iter().chain(filter).collect())));
+        Ok(derived(binder, query, None))
+    }
+
+    /// The condition that rows of two relations of [`Comparison::keys_of`] conflict.
+    fn excludes(&self, binder: &mut Binder<'_>, one: &Relation, other: &Relation) -> Result<Expr, SqlError> {
+        let mut conditions = vec![];
+        for lower in (1 + self.form.keys.len()..one.columns.len()).step_by(2) {
+            for (one, other) in [(one, other), (other, one)] {
+                let reaches = binary(binder, one.columns[lower].expr(), "<=", other.columns[lower + 1].expr())?;
+                conditions.push(Expr::new(ExprKind::Is(Box::new(reaches), Test::NotFalse), Type::BOOL));
+            }
+        }
+        for (place, operator) in self.form.excluded.iter().enumerate() {
+            let operator = if operator == "!=" { "<>" } else { operator };
+            let collation = self.form.keys[place].equality_collation(&self.table);
+            let [one, other] = [one, other].map(|rows| equality_key(binder, rows.columns[1 + place].expr(), collation));
+            conditions.push(binary(binder, one, operator, other)?);
+        }
+        Ok(Expr::and(conditions))
+    }
+}
+
+/// Rows with some of a table's columns, with NULL in the others.
+fn with_all_columns(rows: &RecordBatch, table: &TableDef) -> Result<RecordBatch, SqlError> {
+    let values = |column: &ColumnDef| {
+        rows.column_by_name(&column.name).cloned().unwrap_or_else(|| new_null_array(&column.ty.arrow(), rows.num_rows()))
+    };
+    RecordBatch::try_new(table.arrow_schema_nullable(), table.columns.iter().map(values).collect()).map_err(arrow_error)
+}
+
+/// Operators by which it makes no difference which row is the first.
+const COMMUTATIVE: [&str; 6] = ["=", "<>", "!=", "&&", "-|-", "~="];
+
+fn type_of(table: &TableDef, key: &IndexKey) -> Option<SqlType> {
+    match &key.part {
+        KeyPart::Column(id) => table.column(*id).map(|column| column.ty),
+        KeyPart::Expression { ty, .. } => Some(*ty),
+    }
+}
+
+/// Refuses operators that an exclusion constraint cannot be by.
+pub(crate) fn check_operators(table: &TableDef, form: &IndexForm) -> Result<(), SqlError> {
+    for (key, operator) in form.keys.iter().zip(&form.excluded) {
+        let name = type_of(table, key).map(|ty| ty.name()).unwrap_or_default();
+        if !COMMUTATIVE.contains(&operator.as_str()) {
+            return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("operator {operator}({name},{name}) is not commutative"))
+                .with_detail("Only commutative operators can be used in exclusion constraints."));
+        }
+        if operator != "=" && form.method.is_ordered() {
+            return Err(SqlError::new(
+                sqlstate::WRONG_OBJECT_TYPE,
+                format!("operator {operator}({name},{name}) is not a member of operator family \"{name}_ops\""),
+            )
+            .with_detail("The exclusion operator must be related to the index operator class for the constraint."));
+        }
+    }
+    Ok(())
+}

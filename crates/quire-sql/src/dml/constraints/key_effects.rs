@@ -1,0 +1,273 @@
+//! What a statement's rows do to keys: where they point, what pointed at those that went, and what exclusion constraints compare. It is gathered
+//! while rows are written, and looked at when all are ([`crate::dml::constraints::foreign_keys`], [`crate::dml::constraints::exclusions`]).
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use arrow::array::{Array, BooleanArray};
+use arrow::compute::{concat_batches, filter_record_batch};
+use arrow::record_batch::RecordBatch;
+use arrow::row::{RowConverter, SortField};
+use quire_error::sqlstate;
+use quire_types::{ColumnId, ConstraintDef, ConstraintKind, TableDef};
+
+use crate::SqlError;
+use crate::lower::definitions::columns_read;
+use crate::table::unique_key::arrow_error;
+use crate::transaction::scope::ScopeCell;
+
+/// The keys of foreign keys, and what exclusion constraints compare, that one statement's rows have to do with.
+#[derive(Clone, Default)]
+pub(crate) struct KeyEffects {
+    /// The table is a partition that updated rows may leave, so its referenced keys can go although they are not set.
+    pub(crate) rows_may_move: bool,
+    pub(crate) outgoing: Vec<Outgoing>,
+    pub(crate) incoming: Vec<Incoming>,
+    pub(crate) excluding: Vec<Excluding>,
+}
+
+/// A foreign key of the table, and where its new rows point.
+#[derive(Clone)]
+pub(crate) struct Outgoing {
+    pub(crate) constraint: usize,
+    pub(crate) positions: Vec<usize>,
+    pub(crate) pointed: Vec<RecordBatch>,
+    /// See [`KeyEffects::may_be_outdated`].
+    pub(crate) may_be_outdated: bool,
+    /// With MATCH FULL, what a row meets that has NULL in some of the columns.
+    mixed: Option<SqlError>,
+}
+
+/// Columns of the table that foreign keys point at, and the keys of rows that went or changed there.
+#[derive(Clone)]
+pub(crate) struct Incoming {
+    pub(crate) columns: Vec<ColumnId>,
+    pub(crate) positions: Vec<usize>,
+    /// (before, after); after an UPDATE there is an after.
+    pub(crate) changed: Vec<(RecordBatch, Option<RecordBatch>)>,
+}
+
+impl KeyEffects {
+    /// Nothing yet, for a statement on the table. `pointing` are the foreign keys that point there.
+    pub(crate) fn of(table: &TableDef, pointing: Vec<(Arc<TableDef>, ConstraintDef)>, cell: &ScopeCell) -> Result<KeyEffects, SqlError> {
+        let positions =
+            |ids: &[ColumnId]| -> Vec<usize> { ids.iter().filter_map(|id| table.columns.iter().position(|c| c.id == *id)).collect() };
+        let mut effects = KeyEffects { excluding: Excluding::all_of(table, cell)?, ..KeyEffects::default() };
+        for (constraint, def) in table.constraints.iter().enumerate() {
+            if let ConstraintKind::ForeignKey { columns, full, .. } = &def.kind
+                && !def.has_disabled_triggers
+            {
+                let mixed = full.then(|| foreign_key_violated(table, &def.name).with_detail(MIXED));
+                effects.outgoing.push(Outgoing {
+                    constraint,
+                    positions: positions(columns),
+                    pointed: vec![],
+                    may_be_outdated: false,
+                    mixed,
+                });
+            }
+        }
+        for (_, constraint) in pointing {
+            if let ConstraintKind::ForeignKey { referenced, .. } = constraint.kind
+                && !effects.incoming.iter().any(|i| i.columns == referenced)
+                && table.key_over(&referenced).is_none_or(|(ordinal, _)| !table.constraints[ordinal as usize].has_disabled_triggers)
+            {
+                effects.incoming.push(Incoming { positions: positions(&referenced), columns: referenced, changed: vec![] });
+            }
+        }
+        Ok(effects)
+    }
+
+    /// True when none of them has to do with the statement.
+    #[inline]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.outgoing.is_empty() && self.incoming.is_empty() && self.excluding.is_empty()
+    }
+
+    /// Says that a trigger or another part of the statement may have changed or deleted the new rows since. Only what is left counts then.
+    pub(crate) fn may_be_outdated(&mut self) {
+        self.outgoing.iter_mut().for_each(|outgoing| outgoing.may_be_outdated = true);
+        self.excluding.iter_mut().for_each(|excluding| excluding.may_be_outdated = true);
+    }
+
+    /// For an UPDATE that sets these columns: the other ones' keys stay.
+    pub(crate) fn setting(&mut self, set: &[usize]) {
+        let sets = |positions: &[usize]| positions.iter().any(|p| set.contains(p));
+        self.outgoing.retain(|o| sets(&o.positions));
+        self.incoming.retain(|i| self.rows_may_move || sets(&i.positions));
+        self.excluding.retain(|excluding| excluding.reads(set));
+    }
+
+    /// New rows of the table.
+    pub(crate) fn added(&mut self, rows: &RecordBatch) -> Result<(), SqlError> {
+        for excluding in &mut self.excluding {
+            excluding.added(rows)?;
+        }
+        for outgoing in &mut self.outgoing {
+            let keys = rows.project(&outgoing.positions).map_err(arrow_error)?;
+            if let Some(mixed) = &outgoing.mixed
+                && (0..keys.num_rows()).any(|row| keys.columns().iter().any(|c| c.is_null(row) != keys.column(0).is_null(row)))
+            {
+                return Err(mixed.clone());
+            }
+            let present: BooleanArray = (0..keys.num_rows()).map(|row| Some(keys.columns().iter().all(|c| c.is_valid(row)))).collect();
+            let keys =
+                if present.true_count() == keys.num_rows() { keys } else { filter_record_batch(&keys, &present).map_err(arrow_error)? };
+            if keys.num_rows() > 0 {
+                outgoing.pointed.push(keys);
+            }
+        }
+        Ok(())
+    }
+
+    /// Rows of the table that went, or became others.
+    pub(crate) fn changed(&mut self, before: &RecordBatch, after: Option<&RecordBatch>) -> Result<(), SqlError> {
+        for incoming in &mut self.incoming {
+            let old = before.project(&incoming.positions).map_err(arrow_error)?;
+            let new = after.map(|rows| rows.project(&incoming.positions)).transpose().map_err(arrow_error)?;
+            incoming.changed.push((old, new));
+        }
+        Ok(())
+    }
+
+    /// Updated rows that leave this partition. A key that the update has not changed leaves with its row, so it counts as deleted.
+    pub(crate) fn moved(&mut self, before: &RecordBatch, after: &RecordBatch) -> Result<(), SqlError> {
+        for incoming in &mut self.incoming {
+            let keys = |rows: &RecordBatch| rows.project(&incoming.positions).map_err(arrow_error);
+            let (old, new) = (keys(before)?, keys(after)?);
+            let converter = converter(&old)?;
+            let comparable = |keys: &RecordBatch| converter.convert_columns(keys.columns()).map_err(arrow_error);
+            let (old_rows, new_rows) = (comparable(&old)?, comparable(&new)?);
+            let is_unchanged: BooleanArray = old_rows.iter().zip(new_rows.iter()).map(|(old, new)| Some(old == new)).collect();
+            if is_unchanged.true_count() > 0 {
+                incoming.changed.push((filter_record_batch(&old, &is_unchanged).map_err(arrow_error)?, None));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// An exclusion constraint of a table, and what its new rows have in the columns that it reads.
+#[derive(Clone)]
+pub(crate) struct Excluding {
+    /// Its ordinal.
+    pub(crate) constraint: usize,
+    pub(crate) positions: Vec<usize>,
+    pub(crate) added: Vec<RecordBatch>,
+    /// See [`KeyEffects::may_be_outdated`].
+    pub(crate) may_be_outdated: bool,
+}
+
+impl Excluding {
+    /// The exclusion constraints of a table, for a statement that has written nothing yet.
+    fn all_of(table: &TableDef, cell: &ScopeCell) -> Result<Vec<Excluding>, SqlError> {
+        let mut all = vec![];
+        for (constraint, def) in table.constraints.iter().enumerate() {
+            let Some(form) = def.kind.exclusion() else { continue };
+            let mut read: Vec<ColumnId> = form.columns().collect();
+            for sql in form.texts() {
+                read.extend(columns_read(cell, table, sql)?);
+            }
+            let positions = (0..table.columns.len()).filter(|at| read.contains(&table.columns[*at].id)).collect();
+            all.push(Excluding { constraint, positions, added: vec![], may_be_outdated: false });
+        }
+        Ok(all)
+    }
+
+    /// Whether an UPDATE of these columns can make a difference.
+    fn reads(&self, set: &[usize]) -> bool {
+        self.positions.iter().any(|position| set.contains(position))
+    }
+
+    fn added(&mut self, rows: &RecordBatch) -> Result<(), SqlError> {
+        self.added.push(rows.project(&self.positions).map_err(arrow_error)?);
+        Ok(())
+    }
+}
+
+/// What PostgreSQL says of a row that MATCH FULL refuses.
+pub(crate) const MIXED: &str = "MATCH FULL does not allow mixing of null and nonnull key values.";
+
+/// 23503 for rows of a table.
+pub(crate) fn foreign_key_violated(table: &TableDef, constraint: &str) -> SqlError {
+    let message = format!("insert or update on table \"{}\" violates foreign key constraint \"{constraint}\"", table.name);
+    SqlError::new(sqlstate::FOREIGN_KEY_VIOLATION, message).on_table(table).on_constraint(constraint)
+}
+
+/// Keys that were there before a statement, each once.
+pub(crate) struct Gone {
+    pub(crate) keys: RecordBatch,
+    /// What each became, after an UPDATE.
+    pub(crate) after: Option<RecordBatch>,
+    pub(crate) updated: bool,
+}
+
+impl Gone {
+    /// One of the keys.
+    pub(crate) fn row(&self, row: usize) -> Gone {
+        Gone { keys: self.keys.slice(row, 1), after: self.after.as_ref().map(|after| after.slice(row, 1)), updated: self.updated }
+    }
+
+    /// The wanted ones of the keys.
+    pub(crate) fn chosen(&self, wanted: &BooleanArray) -> Result<Gone, SqlError> {
+        let chosen = |rows: &RecordBatch| filter_record_batch(rows, wanted).map_err(arrow_error);
+        Ok(Gone { keys: chosen(&self.keys)?, after: self.after.as_ref().map(chosen).transpose()?, updated: self.updated })
+    }
+
+    /// Whether a row has got the key that another row has lost.
+    pub(crate) fn has_reused_key(&self) -> Result<bool, SqlError> {
+        let Some(after) = &self.after else { return Ok(false) };
+        let converter = converter(&self.keys)?;
+        let old = converter.convert_columns(self.keys.columns()).map_err(arrow_error)?;
+        let old: HashSet<_> = old.iter().collect();
+        Ok(converter.convert_columns(after.columns()).map_err(arrow_error)?.iter().any(|key| old.contains(&key)))
+    }
+}
+
+/// The keys that the deleted rows, or the updated ones, had and have no more; `None` when there are none. A MERGE has rows of both kinds.
+/// Keys with a NULL are pointed at by nobody.
+pub(crate) fn gone_keys(incoming: &Incoming, updated: bool) -> Result<Option<Gone>, SqlError> {
+    let changed: Vec<_> = incoming.changed.iter().filter(|(_, after)| after.is_some() == updated).collect();
+    let Some((first, after)) = changed.first() else { return Ok(None) };
+    let before: Vec<&RecordBatch> = changed.iter().map(|(before, _)| before).collect();
+    let keys = concat_batches(&first.schema(), before).map_err(arrow_error)?;
+    let after = match after {
+        None => None,
+        Some(one) => {
+            let after: Vec<&RecordBatch> = changed.iter().filter_map(|(_, after)| after.as_ref()).collect();
+            Some(concat_batches(&one.schema(), after).map_err(arrow_error)?)
+        }
+    };
+    let converter = converter(&keys)?;
+    let old = converter.convert_columns(keys.columns()).map_err(arrow_error)?;
+    let new = after.as_ref().map(|rows| converter.convert_columns(rows.columns())).transpose().map_err(arrow_error)?;
+    let gone: BooleanArray = (0..keys.num_rows())
+        .map(|row| {
+            let complete = keys.columns().iter().all(|c| c.is_valid(row));
+            Some(complete && new.as_ref().is_none_or(|new| new.row(row) != old.row(row)))
+        })
+        .collect();
+    if gone.true_count() == 0 {
+        return Ok(None);
+    }
+    Ok(Some(Gone {
+        keys: filter_record_batch(&keys, &gone).map_err(arrow_error)?,
+        updated: after.is_some(),
+        after: after.map(|rows| filter_record_batch(&rows, &gone)).transpose().map_err(arrow_error)?,
+    }))
+}
+
+fn converter(keys: &RecordBatch) -> Result<RowConverter, SqlError> {
+    RowConverter::new(keys.columns().iter().map(|c| SortField::new(c.data_type().clone())).collect()).map_err(arrow_error)
+}
+
+/// Each key once.
+pub(crate) fn distinct(keys: &RecordBatch) -> Result<RecordBatch, SqlError> {
+    if keys.num_rows() < 2 {
+        return Ok(keys.clone());
+    }
+    let rows = converter(keys)?.convert_columns(keys.columns()).map_err(arrow_error)?;
+    let mut seen = HashSet::with_capacity(rows.num_rows());
+    let first: BooleanArray = rows.iter().map(|row| Some(seen.insert(row))).collect();
+    filter_record_batch(keys, &first).map_err(arrow_error)
+}

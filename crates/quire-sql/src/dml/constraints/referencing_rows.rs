@@ -1,0 +1,236 @@
+//! The queries and changes for the rows whose foreign key has one of some values.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef};
+use arrow::compute::cast;
+use arrow::record_batch::RecordBatch;
+use quire_binder::tree::{Action, Assignments, Change, Expr, ExprKind, Quantifier, Query, Relation, Source};
+use quire_binder::{Binder, Type, builtins};
+use quire_types::{Catalog, Collation, ColumnId, ConstraintKind, ReferentialAction, SqlType, TableDef};
+
+use crate::base::row_value::RowValue;
+use crate::dml::batches::found_rows::Found;
+use crate::dml::batches::update_delete::row_ids;
+use crate::dml::own_queries::{
+    batch_of, binary, columns_of, equality_key, exists, from_item, new_columns, numbered, numbered_rows, own_rows, redirecting, select,
+    stored_rows,
+};
+use crate::dml::rows::row_change::RowChange;
+use crate::dml::rows::row_run::Ran;
+use crate::planner::statement_context::StatementContext;
+use crate::program::prepared_query::{Inputs, PreparedQuery, STAGED};
+use crate::table::unique_key::arrow_error;
+use crate::transaction::ephemeral_relations::EphemeralRelation;
+use crate::transaction::state::Transaction;
+use crate::{SqlError, values};
+
+/// So many keys are also listed as constants. For more, a scan of the referencing table costs less than a lookup of each.
+const LISTED_MAX: usize = 1000;
+
+/// For so many keys a query or an action is prepared once.
+const PREPARED_KEYS_MAX: usize = 64;
+
+/// What a foreign key does when referenced keys go.
+#[derive(Debug)]
+pub(crate) struct KeyAction {
+    pub(crate) kind: ReferentialAction,
+    /// The referencing columns that it sets, unless it deletes the rows.
+    pub(crate) set: Vec<ColumnId>,
+}
+
+/// Values of a foreign key that queries can read: the keys, what an update has made of them, and their numbers.
+pub(crate) struct StagedKeys {
+    child: Arc<TableDef>,
+    /// The foreign key's columns in the child.
+    positions: Vec<usize>,
+    /// The nondeterministic collations of the referenced columns, which decide what is equal.
+    collations: Vec<Option<Collation>>,
+    /// The keys, where a query is to list them as constants too.
+    listed: Option<RecordBatch>,
+    types: Vec<Type>,
+    batches: Vec<RecordBatch>,
+    rows: EphemeralRelation,
+}
+
+/// The staged keys beside the child's rows.
+pub(crate) struct JoinedKeys {
+    pub(crate) keys: Relation,
+    number: Expr,
+    pub(crate) condition: Expr,
+}
+
+impl StatementContext {
+    /// The keys have the types of the child's columns, or those of the referenced ones.
+    pub(super) fn stage_keys(
+        &self,
+        child: &Arc<TableDef>,
+        columns: &[ColumnId],
+        keys: &RecordBatch,
+        after: Option<&RecordBatch>,
+    ) -> Result<StagedKeys, SqlError> {
+        let positions: Vec<usize> = columns.iter().filter_map(|id| child.columns.iter().position(|column| column.id == *id)).collect();
+        let (mut types, mut staged) = (vec![], vec![]);
+        for ((field, array), position) in std::iter::once(keys).chain(after).flat_map(|rows| columns_of(rows).zip(&positions)) {
+            // Values that are held as the child's are compared as the child's, so that its column needs no cast.
+            let own = child.columns[*position].ty;
+            let ty = if *array.data_type() == own.arrow() { own } else { SqlType::of_field(&field).unwrap_or(own) };
+            types.push(Type::of(ty));
+            staged.push((Arc::new(ty.field("key", true)), array));
+        }
+        let batches = numbered(&[batch_of(staged, keys.num_rows())?])?;
+        let collations = referenced_collations(&self.cell.catalog(), child, columns);
+        Ok(StagedKeys {
+            child: child.clone(),
+            positions,
+            collations,
+            listed: Some(keys.clone()),
+            types,
+            rows: self.stage(&batches)?,
+            batches,
+        })
+    }
+
+    /// The number of a staged key that a row of the child references.
+    pub(super) async fn first_referenced(&mut self, mut keys: StagedKeys) -> Result<Option<usize>, SqlError> {
+        if let Some(listed) = keys.listed.take_if(|listed| listed.num_rows() <= PREPARED_KEYS_MAX) {
+            let query = self.prepared_for(&keys.child, &keys.shape(), || {
+                let mut query = self.compose(|binder| keys.referenced(binder))?;
+                query.walk_mut(&mut redirecting(&Source::Ephemeral(keys.rows.number), &Source::Ephemeral(STAGED)));
+                Ok(PreparedQuery::new(self, query))
+            })?;
+            let mut reading = Transaction::reading(&self.cell.get());
+            if let Some(found) =
+                query.try_values(self, &mut reading, Inputs { parameters: &[], rows_max: Some(1), staged: &[&keys.batches] }).await?
+            {
+                return Ok(found.values().first().and_then(RowValue::as_int).map(|number| number as usize));
+            }
+            keys.listed = Some(listed);
+        }
+        let query = self.compose(|binder| keys.referenced(binder))?;
+        Ok(Box::pin(self.first_row(query)).await?.map(|found| row_ids(&found, 0)[0] as usize))
+    }
+
+    /// Runs a foreign key's action for the rows that reference the staged keys.
+    pub(super) async fn run_action(
+        &mut self,
+        mut keys: StagedKeys,
+        action: &KeyAction,
+        transaction: &mut Transaction,
+    ) -> Result<(), SqlError> {
+        let (mut found, _pin) = (Found::Nothing, transaction.pin_ids(Some(keys.child.id)));
+        if let Some(listed) = keys.listed.take_if(|listed| listed.num_rows() <= PREPARED_KEYS_MAX) {
+            let prepared = self.prepared_for(&keys.child, &format!("{} {action:?}", keys.shape()), || {
+                let mut change = self.compose(|binder| keys.action(binder, action))?;
+                change.walk_mut(&mut redirecting(&Source::Ephemeral(keys.rows.number), &Source::Ephemeral(STAGED)));
+                Ok(RowChange::new(self, &change))
+            })?;
+            if let Some(change) = prepared.as_ref() {
+                match Box::pin(change.run(self, transaction, Inputs { parameters: &[], rows_max: None, staged: &[&keys.batches] })).await? {
+                    Ran::Done(..) => return Ok(()),
+                    Ran::Left(left) => found = left,
+                }
+            }
+            keys.listed = Some(listed);
+        }
+        let change = Arc::new(self.compose(|binder| keys.action(binder, action))?);
+        Box::pin(self.change_rows(change, found, None, transaction)).await.map(drop)
+    }
+}
+
+impl StagedKeys {
+    /// What a prepared query over the keys depends on, beside the child's definition.
+    fn shape(&self) -> String {
+        format!("{:?} {:?} {:?}", self.positions, self.types, self.collations)
+    }
+
+    pub(super) fn joined_with(&self, binder: &mut Binder<'_>, child: &Relation) -> Result<JoinedKeys, SqlError> {
+        let columns = new_columns(binder, self.types.iter().copied());
+        let ((keys, number), mut conditions) = (numbered_rows(binder, &self.rows, columns), vec![]);
+        for (place, position) in self.positions.iter().enumerate() {
+            let column = child.columns[*position].expr();
+            let (def, collation) = (&self.child.columns[*position], self.collations.get(place).and_then(Option::as_ref));
+            let [own, key] = [column.clone(), keys.columns[place].expr()].map(|value| equality_key(binder, value, collation));
+            conditions.push(binary(binder, own, "=", key)?);
+
+            if let Some(listed) = self.listed.as_ref().filter(|_| collation.is_none()) {
+                conditions.extend(is_among(binder, column, def.ty, listed.column(place))?);
+            }
+        }
+        Ok(JoinedKeys { keys, number, condition: Expr::and(conditions) })
+    }
+
+    /// The query for the numbers of the keys that a row of the child references.
+    pub(crate) fn referenced(&self, binder: &mut Binder<'_>) -> Result<Query, SqlError> {
+        let rows = stored_rows(binder, &self.child);
+        let JoinedKeys { keys, number, condition } = self.joined_with(binder, &rows)?;
+        let is_referenced = exists(binder, rows, condition);
+        Ok(select(binder, vec![number], vec![keys], Some(is_referenced)))
+    }
+
+    /// CASCADE, SET NULL or SET DEFAULT as a change of the child.
+    fn action(&self, binder: &mut Binder<'_>, action: &KeyAction) -> Result<Change, SqlError> {
+        let target = own_rows(binder, &self.child);
+        let JoinedKeys { keys, condition, .. } = self.joined_with(binder, &target)?;
+        let set: Vec<usize> =
+            self.positions.iter().copied().filter(|position| action.set.contains(&self.child.columns[*position].id)).collect();
+        let (columns, catalog) = (set.iter().map(|position| &self.child.columns[*position]), binder.catalog());
+        let values: Vec<Expr> = match action.kind {
+            ReferentialAction::SetNull => columns.map(|column| Expr::null(Type::of(column.ty))).collect(),
+            ReferentialAction::SetDefault => columns.map(|column| binder.default_or_null(column)).collect::<Result<_, _>>()?,
+            // Deleted keys have no new values.
+            _ => {
+                let new = keys.columns[self.positions.len()..self.types.len()].iter().zip(columns);
+                new.map(|(key, column)| binder.assign(key.expr(), Type::of_column(column, catalog), &column.name))
+                    .collect::<Result<_, _>>()?
+            }
+        };
+        let action = match values.is_empty() {
+            true => Action::Delete,
+            false => Action::Update(Assignments { columns: set, values, subqueries: vec![] }),
+        };
+        Ok(Change { from: vec![from_item(keys)], filter: Some(condition), next_id: binder.new_id(), ..Change::new(target, action) })
+    }
+}
+
+/// `column IN (constants)`, by which a scan can look up rows. The join with the keys decides, so this condition may be absent.
+fn is_among(binder: &mut Binder<'_>, column: Expr, held: SqlType, keys: &ArrayRef) -> Result<Option<Expr>, SqlError> {
+    let is_listed = match held {
+        SqlType::Int2 | SqlType::Int4 | SqlType::Int8 | SqlType::Numeric { .. } => {
+            keys.data_type().is_numeric() && !keys.data_type().is_floating()
+        }
+        SqlType::Text | SqlType::Varchar(_) | SqlType::Uuid | SqlType::Date | SqlType::Timestamp => *keys.data_type() == held.arrow(),
+        _ => false,
+    };
+    if !is_listed || keys.len() > LISTED_MAX {
+        return Ok(None);
+    }
+    let ExprKind::Operator(equal, mut operands) = binary(binder, column.clone(), "=", column)?.kind else { return Ok(None) };
+    // A key that the column's type cannot hold becomes NULL. No row references it.
+    let (keys, ty) = (cast(keys, &held.arrow()).map_err(arrow_error)?, equal.operands[1]);
+    let (mut seen, mut constants) = (HashSet::new(), vec![]);
+    for row in (0..keys.len()).filter(|row| keys.is_valid(*row)) {
+        let mut bytes = vec![];
+        values::write_text(&keys, row, held, &mut bytes);
+        let text = String::from_utf8_lossy(&bytes).into_owned();
+        if seen.insert(bytes) {
+            let integer = text.parse::<i64>().ok().filter(|_| ty.is_integer());
+            constants.push(integer.map_or_else(|| Expr::text(&text, ty), |integer| Expr::integer(integer, ty)));
+        }
+    }
+    let Some(array) = builtins::type_info(ty.oid).and_then(|info| info.array).filter(|_| !constants.is_empty()) else { return Ok(None) };
+    let operands = Box::new([operands[0].take(), Expr::new(ExprKind::Array(constants), array)]);
+    Ok(Some(Expr::new(ExprKind::Quantified(equal, Quantifier::Any, operands), Type::BOOL)))
+}
+
+/// See [`StagedKeys::collations`]. Empty if bytes decide for all these columns of a foreign key.
+fn referenced_collations(catalog: &Catalog, child: &TableDef, key: &[ColumnId]) -> Vec<Option<Collation>> {
+    let of_constraint = |kind: &ConstraintKind| {
+        let ConstraintKind::ForeignKey { columns, references, referenced, .. } = kind else { return None };
+        let parent =
+            catalog.tables.get(references).filter(|parent| columns == key && parent.collations().any(|own| !own.is_deterministic))?;
+        Some(referenced.iter().map(|id| parent.column(*id)?.equality_collation().cloned()).collect())
+    };
+    child.constraints.iter().find_map(|constraint| of_constraint(&constraint.kind)).unwrap_or_default()
+}

@@ -1,0 +1,92 @@
+//! The rows that a statement names by their keys. It locks them with the request for its snapshot, and needs no snapshot if it holds them.
+
+use quire_binder::tree::{Action, LockWait};
+use quire_types::{LockMode, LockName, TableId};
+use smallvec::{SmallVec, smallvec};
+
+use crate::base::row_value::RowValue;
+use crate::dml::rows::row_change::{RowChange, RowSource};
+use crate::planner::statement_context::StatementContext;
+use crate::program::expr::{Frame, RowExpr};
+use crate::program::prepared_query::PreparedQuery;
+use crate::transaction::locks::Locks;
+use crate::transaction::row_keys::{KeyParts, RowKey};
+
+/// Rows of a table, and the mode in which a statement needs them.
+pub(crate) struct NamedRows {
+    pub(crate) table: TableId,
+    /// In the statement's order; at least one.
+    pub(crate) names: SmallVec<[LockName; 1]>,
+    pub(crate) mode: LockMode,
+}
+
+impl NamedRows {
+    /// The mode of the lock on their table.
+    pub(crate) fn table_mode(&self) -> LockMode {
+        if matches!(self.mode, LockMode::Update | LockMode::Delete) { LockMode::RowExclusive } else { LockMode::RowShare }
+    }
+
+    /// Whether the transaction holds them so that nobody else can have changed them since.
+    pub(crate) fn are_held(&self, locks: &Locks) -> bool {
+        self.names.iter().all(|name| locks.holds(*name, self.mode.max(LockMode::ForShare)))
+    }
+}
+
+/// Names the one row that a query reads.
+pub(crate) struct RowNamer {
+    key: RowKey,
+    /// The query waits for the row's lock, and nothing but the key decides whether it takes that lock.
+    pub(crate) locks_ahead: bool,
+}
+
+impl RowNamer {
+    pub(crate) fn of(query: &PreparedQuery) -> Option<RowNamer> {
+        let row = query.keyed_row().filter(|row| !row.table.row_security.enabled)?;
+        let locks_ahead = !row.has_filter && row.lock.is_some_and(|lock| lock.wait == LockWait::Wait);
+        Some(RowNamer { key: RowKey::locking(&row.table).ok()??, locks_ahead })
+    }
+
+    /// `None` if the key is NULL or wrong: the query says so when it runs.
+    pub(crate) fn rows(&self, query: &PreparedQuery, cx: &StatementContext, parameters: &[RowValue]) -> Option<NamedRows> {
+        let row = query.keyed_row()?;
+        let name = self.key.lock_name(row.table.id, &row.key(cx, parameters)?).ok()?;
+        Some(NamedRows { table: row.table.id, names: smallvec![name], mode: row.lock.map_or(LockMode::ForShare, |lock| lock.mode) })
+    }
+}
+
+impl RowChange {
+    /// The mode in which the change locks rows that it names, if nothing but their keys decides that. Whether an UPDATE of a unique
+    /// column changes the key, and so needs the stronger mode, only the row can tell.
+    pub(crate) fn naming_mode(&self) -> Option<LockMode> {
+        let key = self.table.row_key.as_ref().filter(|_| !self.table.def.row_security.enabled)?.key();
+        match (&self.change.action, &self.source) {
+            (Action::Update(set), _) => (!set.columns.iter().any(|position| self.is_in_key(*position))).then_some(LockMode::Update),
+            (Action::Delete, _) => Some(LockMode::Delete),
+            (Action::Insert(insert, Some(conflict)), RowSource::Values(rows)) => {
+                let is_fixed =
+                    |at: usize| insert.rows.iter().zip(rows).all(|(row, compiled)| !row[at].is_volatile() && compiled[at].is_pure());
+                let is_given = |position: &usize| insert.columns.iter().position(|given| given == position).is_some_and(is_fixed);
+                let updates_by_key = conflict.update.is_some() && conflict.arbiter == Some(key.ordinal as usize);
+                (updates_by_key && self.trigger_access.is_none() && key.positions.iter().all(is_given)).then_some(LockMode::Update)
+            }
+            _ => None,
+        }
+    }
+
+    /// The rows of a change that has a [`RowChange::naming_mode`].
+    pub(crate) fn named_rows(&self, cx: &StatementContext, parameters: &[RowValue], mode: LockMode) -> Option<NamedRows> {
+        let (table, key) = (self.table.def.id, &self.table.row_key.as_ref()?.of_rows);
+        let (Action::Insert(insert, _), RowSource::Values(rows)) = (&self.change.action, &self.source) else {
+            let parts = self.query()?.keyed_row().filter(|row| !row.has_filter)?.key(cx, parameters)?;
+            return Some(NamedRows { table, names: smallvec![key.lock_name(table, &parts).ok()?], mode });
+        };
+        let frame = Frame::new(&cx.cell, &[], parameters);
+        let name = |row: &Vec<RowExpr>| {
+            let part = |position: &usize| {
+                row[insert.columns.iter().position(|given| given == position)?].evaluate(&frame).ok().filter(|part| !part.is_null())
+            };
+            key.lock_name(table, &key.key.positions.iter().map(part).collect::<Option<KeyParts>>()?).ok()
+        };
+        Some(NamedRows { table, names: rows.iter().map(name).collect::<Option<_>>()?, mode })
+    }
+}

@@ -1,0 +1,243 @@
+//! A table's defaults, generated columns and constraints, compiled once for rows that are values.
+
+use std::sync::Arc;
+
+use arrow::datatypes::SchemaRef;
+use arrow::record_batch::RecordBatch;
+use quire_binder::stored::{Site, sequence_of};
+use quire_binder::tree::{CastContext, Expr, ExprKind, Function, Id};
+use quire_binder::{Clause, Type};
+use quire_types::{Catalog, ColumnDef, ColumnId, ConstraintKind, SqlType, TableDef};
+
+use crate::SqlError;
+use crate::base::row_value::RowValue;
+use crate::dml::batches::partition_rows::Place;
+use crate::dml::batches::table_writer::{check_violated, failing_row, null_violated};
+use crate::dml::constraints::key_effects::KeyEffects;
+use crate::dml::generated_columns::stored_expression;
+use crate::dml::own_queries::unnamed_column;
+use crate::dml::row_expressions::{compile_over, value_of};
+use crate::lower::definitions::{BoundRow, bind_default, bind_over};
+use crate::lower::domain_checks::DomainChecks;
+use crate::lower::environment::SessionEnvironment;
+use crate::planner::statement_context::StatementContext;
+use crate::program::expr::{Frame, RowExpr};
+use crate::table::index_settings::IndexSettings;
+use crate::table::unique_key::{UniqueKey, arrow_error};
+use crate::transaction::row_keys::IndexedKey;
+use crate::transaction::row_locks::row_key;
+use crate::transaction::state::Transaction;
+
+pub(crate) struct PreparedTable {
+    pub(crate) def: Arc<TableDef>,
+    /// The schema of stored rows, and that of rows whose NOT NULL constraints are still to be checked.
+    pub(crate) schema: SchemaRef,
+    pub(crate) nullable_schema: SchemaRef,
+    pub(crate) all_columns: Arc<[usize]>,
+    /// Expressions by the positions of their columns. A domain's expression fails for a value that the domain refuses.
+    defaults: Vec<(usize, RowExpr)>,
+    generated: Vec<(usize, RowExpr)>,
+    domains: Vec<(usize, RowExpr)>,
+    /// By the ordinals of their constraints.
+    checks: Vec<(usize, RowExpr)>,
+    /// The positions of the columns whose defaults never give a value twice.
+    pub(crate) drawn: Vec<usize>,
+    pub(crate) keys: Vec<Arc<IndexedKey>>,
+    /// The key by which rows are locked.
+    pub(crate) row_key: Option<Arc<IndexedKey>>,
+    /// What foreign keys and exclusion constraints look at, before any row is written.
+    pub(crate) effects: KeyEffects,
+    /// One for each outgoing foreign key; `None` if the key is checked for batches only.
+    pub(crate) references: Vec<Option<Reference>>,
+    pub(crate) places: Vec<Place>,
+}
+
+/// A foreign key whose values can be looked up as they are, in one table.
+pub(crate) struct Reference {
+    pub(crate) parent: Arc<IndexedKey>,
+    /// The referencing columns, in the order of the parent's key.
+    pub(crate) positions: Vec<usize>,
+}
+
+impl StatementContext {
+    /// `None` for a table that is written in batches only. If its definition is wrong, the writer of batches says so.
+    pub(crate) fn prepared_table(&self, table: &Arc<TableDef>) -> Option<Arc<PreparedTable>> {
+        self.prepared_for(table, "", || PreparedTable::new(self, table)).ok()
+    }
+}
+
+impl PreparedTable {
+    fn new(cx: &StatementContext, def: &Arc<TableDef>) -> Result<PreparedTable, SqlError> {
+        let (catalog, access) = (cx.cell.catalog(), cx.engine.source.access(def));
+        let keys = cx.unique_keys(def)?.into_iter().map(|key| IndexedKey::new(&access, key)).collect::<Result<Vec<_>, _>>()?;
+        if keys.iter().filter_map(|key| key.key().form.as_ref()?.settings()).any(IndexSettings::has_explicit_reads) {
+            return Err(SqlError::unsupported("a prepared key that calls current_setting"));
+        }
+        let effects = KeyEffects::of(def, cx.engine.references.to(def.id, &catalog), &cx.cell)?;
+        let mut table = PreparedTable {
+            def: def.clone(),
+            schema: def.arrow_schema(),
+            nullable_schema: def.arrow_schema_nullable(),
+            all_columns: (0..def.columns.len()).collect(),
+            defaults: vec![],
+            generated: vec![],
+            domains: vec![],
+            checks: vec![],
+            drawn: vec![],
+            row_key: keys.iter().find(|key| Some(key.key().ordinal) == row_key(def)).cloned(),
+            keys,
+            references: effects.outgoing.iter().map(|key| Reference::of(cx, def, key.constraint, &key.positions)).collect(),
+            effects,
+            places: cx.places(def, &catalog)?,
+        };
+        for (position, column) in def.columns.iter().enumerate() {
+            table.add_column(cx, position, column, &catalog)?;
+        }
+        for (ordinal, constraint) in def.constraints.iter().enumerate() {
+            if let ConstraintKind::Check(sql) = &constraint.kind {
+                let bound = bind_over(&cx.cell, def, &[(sql, Clause::Check)])?;
+                table.checks.push((ordinal, compile_over(cx, &bound.exprs[0], &bound.columns)?));
+            }
+        }
+        Ok(table)
+    }
+
+    fn add_column(&mut self, cx: &StatementContext, position: usize, column: &ColumnDef, catalog: &Catalog) -> Result<(), SqlError> {
+        let (ty, held) = (Type::of_column(column, catalog), Type::of(column.ty));
+        if let Some(sql) = stored_expression(column) {
+            let bound = BoundRow::of(Site::Generated(&self.def, &column.name, ty).read(&SessionEnvironment::new(&cx.cell), sql)?);
+            self.generated.push((position, compile_over(cx, &bound.exprs[0], &bound.columns)?));
+        } else if let Some(default) = bind_default(&cx.cell, column)? {
+            self.drawn.extend(never_repeats(&default, catalog).then_some(position));
+            self.defaults.push((position, compile_over(cx, &default, &[])?));
+        }
+        if DomainChecks::of(&cx.context.state_ref().read(), &cx.cell, ty)?.is_empty() {
+            return Ok(());
+        }
+        if ty.oid == held.oid {
+            return Err(SqlError::unsupported("a check of single composite values with domains"));
+        }
+        let value = unnamed_column(Id(1), held);
+        let checked = Expr::new(ExprKind::Cast(Box::new(value.expr()), CastContext::Implicit), ty);
+        self.domains.push((position, compile_over(cx, &checked, &[value])?));
+        Ok(())
+    }
+
+    /// The expressions that a new version of a row passes; with the columns that an INSERT gives, also the defaults of the others.
+    pub(crate) fn expressions<'a>(&'a self, given: Option<&'a [usize]>) -> impl Iterator<Item = &'a RowExpr> {
+        let defaults = self.defaults.iter().filter(move |(position, _)| given.is_some_and(|given| !given.contains(position)));
+        defaults.chain(&self.generated).chain(&self.domains).chain(&self.checks).map(|(_, expr)| expr)
+    }
+
+    /// A new row with these values at these positions.
+    pub(crate) async fn complete(
+        &self,
+        cx: &mut StatementContext,
+        transaction: &mut Transaction,
+        given: &[usize],
+        values: &[RowValue],
+    ) -> Result<Vec<RowValue>, SqlError> {
+        let mut row = vec![RowValue::Null; self.all_columns.len()];
+        assign(&mut row, given, values);
+        for (position, default) in &self.defaults {
+            if !given.contains(position) {
+                row[*position] = value_of(default, cx, transaction, &[], &[]).await?;
+            }
+        }
+        self.generate(cx, transaction, &mut row).await?;
+        Ok(row)
+    }
+
+    /// Computes a row's generated columns.
+    pub(super) async fn generate(
+        &self,
+        cx: &mut StatementContext,
+        transaction: &mut Transaction,
+        row: &mut [RowValue],
+    ) -> Result<(), SqlError> {
+        for (position, expr) in &self.generated {
+            row[*position] = value_of(expr, cx, transaction, row, &[]).await?;
+        }
+        Ok(())
+    }
+
+    /// 23502 or 23514 for a row that NOT NULL, a domain or a CHECK refuses.
+    pub(crate) async fn check(&self, cx: &mut StatementContext, transaction: &mut Transaction, row: &[RowValue]) -> Result<(), SqlError> {
+        if let Some((column, _)) = self.def.columns.iter().zip(row).find(|(column, value)| value.is_null() && !column.nullable) {
+            return Err(null_violated(&self.def, column, self.shown(cx, row)?));
+        }
+        for (position, domain) in &self.domains {
+            domain.evaluate(&Frame::new(&cx.cell, &row[*position..], &[]))?;
+        }
+        for (ordinal, check) in &self.checks {
+            if let RowValue::Bool(false) = value_of(check, cx, transaction, row, &[]).await? {
+                return Err(check_violated(&self.def, &self.def.constraints[*ordinal].name, self.shown(cx, row)?));
+            }
+        }
+        Ok(())
+    }
+
+    fn shown(&self, cx: &StatementContext, row: &[RowValue]) -> Result<Vec<String>, SqlError> {
+        Ok(failing_row(&self.def, &self.batch(row, &self.nullable_schema)?, 0, &cx.statement_home()))
+    }
+
+    /// Values, row after row, as a batch in one of the table's schemas.
+    pub(crate) fn batch(&self, values: &[RowValue], schema: &SchemaRef) -> Result<RecordBatch, SqlError> {
+        let width = self.all_columns.len();
+        let mut columns = Vec::with_capacity(width);
+        for (position, column) in self.def.columns.iter().enumerate() {
+            columns.push(match values.len() == width {
+                true => values[position].to_array(column.ty)?,
+                false => RowValue::array_of(values.iter().skip(position).step_by(width), column.ty)?,
+            });
+        }
+        RecordBatch::try_new(schema.clone(), columns).map_err(arrow_error)
+    }
+
+    /// One row of a batch of the table.
+    pub(super) fn row_of(&self, rows: &RecordBatch, row: usize) -> Vec<RowValue> {
+        rows.columns().iter().zip(&self.def.columns).map(|(values, column)| RowValue::from_array(values, row, column.ty)).collect()
+    }
+}
+
+/// Puts values at positions of a row.
+#[inline]
+pub(crate) fn assign(row: &mut [RowValue], positions: &[usize], values: &[RowValue]) {
+    for (position, value) in positions.iter().zip(values) {
+        row[*position] = value.clone();
+    }
+}
+
+/// Whether a row's new version has another value at one of these positions. A row that comes or goes has.
+#[inline]
+pub(crate) fn differs(old: Option<&[RowValue]>, new: Option<&[RowValue]>, positions: &[usize]) -> bool {
+    old.zip(new).is_none_or(|(old, new)| positions.iter().any(|position| !old[*position].is_identical(&new[*position])))
+}
+
+/// Whether a default is a random UUID, or the next value of a sequence without CYCLE.
+fn never_repeats(default: &Expr, catalog: &Catalog) -> bool {
+    let is_random = matches!(&default.kind, ExprKind::Call(call) if matches!(call.function, Function::Builtin(known) if matches!(known.name, "gen_random_uuid" | "uuid_generate_v4")));
+    is_random || sequence_of(default).and_then(|id| catalog.sequences.get(&id)).is_some_and(|sequence| !sequence.cycle)
+}
+
+impl Reference {
+    fn of(cx: &StatementContext, table: &TableDef, constraint: usize, positions: &[usize]) -> Option<Reference> {
+        let ConstraintKind::ForeignKey { references, referenced, full, .. } = &table.constraints[constraint].kind else { return None };
+        let parent =
+            cx.cell.catalog().tables.get(references).filter(|parent| !parent.is_partitioned() && (!full || positions.len() == 1))?.clone();
+        let (ordinal, columns) = parent.key_over(referenced)?;
+        let position = |id: &ColumnId| {
+            let position = positions[referenced.iter().position(|other| other == id)?];
+            holds_all(parent.column(*id)?.ty, table.columns[position].ty).then_some(position)
+        };
+        let positions = columns.iter().map(position).collect::<Option<_>>()?;
+        let key = UniqueKey::over(&parent, ordinal, &parent.constraints[ordinal as usize].name, columns).ok()?;
+        Some(Reference { parent: IndexedKey::new(&cx.engine.source.access(&parent), key).ok()?, positions })
+    }
+}
+
+/// Whether each value of one type can be compared and hashed as a value of the key's type.
+fn holds_all(key: SqlType, given: SqlType) -> bool {
+    use SqlType::{Int2, Int4, Int8, Text, Varchar};
+    key == given || matches!((key, given), (Int8, Int4 | Int2) | (Int4, Int2) | (Text | Varchar(_), Text | Varchar(_)))
+}

@@ -1,0 +1,290 @@
+//! An INSERT, UPDATE, DELETE or MERGE, compiled once for few rows. [`row_run`](super::row_run) runs it.
+//!
+//! Its query is a program. Whatever a program does not give, or gives many rows of, is written in batches instead.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use quire_binder::Type;
+use quire_binder::tree::{Action, Change, Column, Expr, ExprKind, HiddenColumn, Insert, MergeAction, OnConflict, Source};
+use quire_types::Deferrable;
+
+use crate::dml::batches::change_queries::{joined_columns, merged_values};
+use crate::dml::batches::changed_partitions::has_parts;
+use crate::dml::batches::found_rows::stored_types;
+use crate::dml::batches::merge::merge_operations;
+use crate::dml::batches::on_conflict::conflict_operations;
+use crate::dml::own_queries::{spelled_out, unnamed_column};
+use crate::dml::row_expressions::{Computed, compile_over};
+use crate::dml::rows::prepared_table::PreparedTable;
+use crate::dml::triggers::firing::{Triggers, has_triggers};
+use crate::dml::triggers::trigger_access::{TableAccess, table_access};
+use crate::planner::statement_context::StatementContext;
+use crate::program::expr::RowExpr;
+use crate::program::prepared_query::PreparedQuery;
+use crate::transaction::row_events::Operation;
+use crate::transaction::row_keys::IndexedKey;
+
+/// From about so many rows on, batches make up for the time that their writer takes to set up.
+const ROWS_MAX: usize = 512;
+/// The same for rows that each cost a lookup or a call which a batch shares, and for constants, which a batch reads by columns.
+const COSTLY_ROWS_MAX: usize = 64;
+/// Rows whose triggers read tables are written one by one in any case. Their keys wait in memory that is not counted.
+const TRIGGERED_ROWS_MAX: usize = 65_536;
+/// The rows of VALUES that take no time.
+const BRIEF_ROWS_MAX: usize = 16;
+
+pub(crate) struct RowChange {
+    pub(crate) change: Arc<Change>,
+    pub(crate) table: Arc<PreparedTable>,
+    pub(crate) source: RowSource,
+    /// What becomes of a row of the source, and where in that row the assigned values are. A MERGE has one for each clause.
+    pub(crate) steps: Vec<(Step, Range<usize>)>,
+    pub(crate) upsert: Option<Upsert>,
+    /// One for each of the change's checks.
+    pub(crate) checks: Vec<Computed>,
+    /// Over the target's columns, then so many joined columns, then `xmax`.
+    pub(crate) returning: Option<(Vec<Computed>, usize)>,
+    pub(crate) operations: Vec<Operation>,
+    pub(crate) triggers: Option<Box<Triggers>>,
+    /// What the BEFORE ROW triggers may do to tables, if there are any.
+    pub(crate) trigger_access: Option<TableAccess>,
+    /// The omitted columns of an INSERT whose defaults never give a value twice.
+    pub(crate) drawn: Vec<usize>,
+}
+
+/// Gives the rows of [`StatementContext::change_query`].
+pub(crate) enum RowSource {
+    Values(Vec<Vec<RowExpr>>),
+    Query(Box<PreparedQuery>),
+}
+
+/// With the positions of the columns that get values.
+pub(crate) enum Step {
+    Insert(Vec<usize>),
+    Update(Vec<usize>),
+    Delete,
+    Nothing,
+}
+
+/// ON CONFLICT
+pub(crate) struct Upsert {
+    pub(crate) arbiters: Vec<Arc<IndexedKey>>,
+    pub(crate) update: Option<UpsertUpdate>,
+}
+
+/// DO UPDATE, over the row that is there and then the new row.
+pub(crate) struct UpsertUpdate {
+    pub(crate) filter: Option<Computed>,
+    pub(crate) set: Vec<(usize, Computed)>,
+}
+
+impl RowChange {
+    /// `None` for a change that is written in batches only.
+    pub(crate) fn new(cx: &StatementContext, change: &Change) -> Option<RowChange> {
+        let (Source::Table(target), catalog) = (&change.target.source, cx.cell.catalog()) else { return None };
+        let (def, (operations, set)) = (&target.def.0, operations_of(change));
+        let is_supported = match &change.action {
+            Action::Insert(_, conflict) => {
+                !def.is_partitioned() || conflict.is_none() && change.checks.is_empty() && !has_triggers(def, &catalog)
+            }
+            _ => !has_parts(change) && !def.is_partitioned() && !operations.is_empty(),
+        };
+        let triggers = Triggers::on(def, &set, &catalog, false).and_then(|triggers| triggers.fired_by(&operations)).map(Box::new);
+        if !is_supported || def.columns.is_empty() || triggers.iter().any(|triggers| !triggers.before_statement(&operations).is_empty()) {
+            return None;
+        }
+        let (source, table) = (RowSource::new(cx, change)?, cx.prepared_table(def)?);
+        let before = triggers.as_ref().map(|triggers| triggers.before_row(&operations)).filter(|before| !before.is_empty());
+        let (drawn, upsert) = match &change.action {
+            Action::Insert(insert, conflict) => (
+                table.drawn.iter().copied().filter(|position| !insert.columns.contains(position)).collect(),
+                conflict.as_ref().map_or(Some(None), |conflict| Upsert::new(cx, change, conflict, &table).map(Some))?,
+            ),
+            _ => (vec![], None),
+        };
+        Some(RowChange {
+            checks: change
+                .checks
+                .iter()
+                .map(|check| over_target(cx, change, &check.condition, &change.target.columns))
+                .collect::<Option<_>>()?,
+            returning: change.returning.as_ref().map_or(Some(None), |returning| returned(cx, change, &returning.values).map(Some))?,
+            steps: steps_of(change),
+            trigger_access: before.map(|before| table_access(&before, &catalog)),
+            change: Arc::new(change.clone()),
+            table,
+            source,
+            upsert,
+            operations,
+            triggers,
+            drawn,
+        })
+    }
+
+    /// More rows than this are written in batches.
+    pub(crate) fn rows_max(&self) -> usize {
+        match self.trigger_access {
+            Some(TableAccess::Reads | TableAccess::Writes) => TRIGGERED_ROWS_MAX,
+            None if self.upsert.is_none() && self.computed().all(Computed::is_simple) => ROWS_MAX,
+            _ => COSTLY_ROWS_MAX,
+        }
+    }
+
+    /// Whether keys are checked after each row instead of at the end.
+    pub(crate) fn checks_each_key(&self) -> bool {
+        let is_immediate = |key: &Arc<IndexedKey>| self.table.def.constraints[key.key().ordinal as usize].deferrable == Deferrable::Not;
+        self.trigger_access == Some(TableAccess::Writes)
+            && self.operations == [Operation::Insert]
+            && self.table.keys.iter().all(is_immediate)
+    }
+
+    fn computed(&self) -> impl Iterator<Item = &Computed> {
+        let updates = self.upsert.iter().flat_map(|upsert| &upsert.update);
+        let of_update = updates.flat_map(|update| update.filter.iter().chain(update.set.iter().map(|(_, value)| value)));
+        self.checks.iter().chain(self.returning.iter().flat_map(|(values, _)| values)).chain(of_update)
+    }
+
+    /// Whether VALUES, and the table's expressions that the change evaluates, all pass a test.
+    fn has_only(&self, test: fn(&RowExpr) -> bool) -> bool {
+        let of_step = |(step, _): &(Step, _)| match step {
+            Step::Insert(given) => self.table.expressions(Some(given)).all(test),
+            Step::Update(_) => self.table.expressions(None).all(test),
+            Step::Delete | Step::Nothing => true,
+        };
+        self.steps.iter().all(of_step) && !matches!(&self.source, RowSource::Values(rows) if !rows.iter().flatten().all(test))
+    }
+
+    /// Whether no trigger, no action of a foreign key and no exclusion constraint does work of its own for the change.
+    fn is_self_contained(&self) -> bool {
+        let ((operations, set), effects) = (operations_of(&self.change), &self.table.effects);
+        let takes_keys =
+            effects.incoming.iter().any(|key| operations.contains(&Operation::Delete) || key.positions.iter().any(|at| set.contains(at)));
+        self.triggers.is_none() && !takes_keys && effects.excluding.is_empty() && !self.table.def.is_partitioned()
+    }
+
+    /// Whether the statement itself has no trigger, subquery or call that could take long.
+    pub(crate) fn computes_little(&self) -> bool {
+        let is_source_brief = match &self.source {
+            RowSource::Values(rows) => rows.iter().flatten().all(RowExpr::is_cheap),
+            RowSource::Query(query) => query.is_brief(),
+        };
+        self.triggers.is_none() && is_source_brief && self.computed().all(Computed::is_simple)
+    }
+
+    /// Whether all but its query takes no time.
+    pub(crate) fn writes_briefly(&self) -> bool {
+        let has_many_rows = matches!(&self.source, RowSource::Values(rows) if rows.len() > BRIEF_ROWS_MAX);
+        !has_many_rows && self.is_self_contained() && self.has_only(RowExpr::is_cheap) && self.computed().all(Computed::is_brief)
+    }
+
+    /// Whether it reads nothing but its query's rows and keys that it locks. A sequence counts, for the sake of `setval`.
+    pub(crate) fn reads_only_keys(&self) -> bool {
+        let PreparedTable { def, references, .. } = self.table.as_ref();
+        let are_immediate =
+            def.constraints.iter().all(|constraint| constraint.deferrable == Deferrable::Not) && references.iter().all(Option::is_some);
+        let is_simple = self.has_only(|expr| expr.is_pure() && expr.is_cheap()) && self.computed().all(Computed::is_simple);
+        are_immediate && is_simple && self.is_self_contained() && !def.row_security.enabled && self.change.views.is_empty()
+    }
+
+    pub(crate) fn query(&self) -> Option<&PreparedQuery> {
+        if let RowSource::Query(query) = &self.source { Some(query) } else { None }
+    }
+}
+
+impl RowSource {
+    fn new(cx: &StatementContext, change: &Change) -> Option<RowSource> {
+        if let Action::Insert(Insert { rows, query: None, .. }, _) = &change.action {
+            let has_parameters = rows[0].iter().any(|value| value.any(&mut |expr| matches!(expr.kind, ExprKind::Parameter(_))));
+            if rows.len() > if has_parameters { ROWS_MAX } else { COSTLY_ROWS_MAX } {
+                return None;
+            }
+            if let Ok(rows) = rows.iter().map(|row| row.iter().map(|value| compile_over(cx, value, &[])).collect()).collect() {
+                return Some(RowSource::Values(rows));
+            }
+        }
+        let query = cx.change_query(change).ok()?;
+        stored_types(&query.columns, &cx.cell.catalog())?;
+        Some(RowSource::Query(Box::new(PreparedQuery::new(cx, query))))
+    }
+}
+
+impl Upsert {
+    fn new(cx: &StatementContext, change: &Change, conflict: &OnConflict, table: &PreparedTable) -> Option<Upsert> {
+        let decides = |ordinal: usize| conflict.arbiter.is_none_or(|chosen| chosen == ordinal);
+        let arbiters: Vec<_> = table.keys.iter().filter(|key| decides(key.key().ordinal as usize)).cloned().collect();
+        let is_deferrable = arbiters.iter().any(|key| table.def.constraints[key.key().ordinal as usize].deferrable != Deferrable::Not);
+        if is_deferrable || table.effects.excluding.iter().any(|excluding| decides(excluding.constraint)) {
+            return None;
+        }
+        let Some(update) = &conflict.update else { return Some(Upsert { arbiters, update: None }) };
+        if !update.set.subqueries.is_empty() {
+            return None;
+        }
+        let (columns, whole_row) = ([change.target.columns.as_slice(), &update.excluded.columns].concat(), spelled_out(&update.excluded));
+        let compile = |expr: &Expr| over_target(cx, change, &expr.with_columns(&whole_row), &columns);
+        let set = update
+            .set
+            .columns
+            .iter()
+            .zip(&update.set.values)
+            .map(|(position, value)| Some((*position, compile(value)?)))
+            .collect::<Option<_>>()?;
+        let filter = update.filter.as_ref().map_or(Some(None), |filter| compile(filter).map(Some))?;
+        Some(Upsert { arbiters, update: Some(UpsertUpdate { filter, set }) })
+    }
+}
+
+/// Compiles an expression that may read the target's whole row and its `tableoid`.
+fn over_target(cx: &StatementContext, change: &Change, expr: &Expr, columns: &[Column]) -> Option<Computed> {
+    let (target, table) = (&change.target, change.table());
+    let hidden = [HiddenColumn::WholeRow, HiddenColumn::TableOid].map(|column| column.id(target.id));
+    if !expr.any(&mut |expr| expr.as_column().is_some_and(|id| hidden.contains(&id))) {
+        return Computed::new(cx, change, expr, columns);
+    }
+    let mut values = spelled_out(target);
+    values.extend((!table.is_partitioned()).then(|| (hidden[1], Expr::integer(table.id.0.into(), Type::OID))));
+    Computed::new(cx, change, &expr.with_columns(&values), columns)
+}
+
+fn returned(cx: &StatementContext, change: &Change, values: &[Expr]) -> Option<(Vec<Computed>, usize)> {
+    stored_types(change.columns()?, &cx.cell.catalog())?;
+    let (joined, xmax) = (joined_columns(change), [unnamed_column(HiddenColumn::Xmax.id(change.target.id), Type::INT8)]);
+    let columns = [change.target.columns.as_slice(), &joined, &xmax].concat();
+    Some((values.iter().map(|value| over_target(cx, change, value, &columns)).collect::<Option<_>>()?, joined.len()))
+}
+
+/// What a change does to rows, and the positions of the columns that it sets.
+pub(super) fn operations_of(change: &Change) -> (Vec<Operation>, Vec<usize>) {
+    match &change.action {
+        Action::Insert(..) => {
+            let (operations, set) = conflict_operations(change);
+            (operations.to_vec(), set.to_vec())
+        }
+        Action::Update(set) => (vec![Operation::Update], set.columns.clone()),
+        Action::Delete => (vec![Operation::Delete], vec![]),
+        Action::Merge(clauses) => merge_operations(clauses),
+    }
+}
+
+fn steps_of(change: &Change) -> Vec<(Step, Range<usize>)> {
+    let first = 1 + change.target.columns.len();
+    let clauses = match &change.action {
+        Action::Insert(insert, _) => return vec![(Step::Insert(insert.columns.clone()), 0..insert.columns.len())],
+        Action::Update(set) => return vec![(Step::Update(set.columns.clone()), first..first + set.columns.len())],
+        Action::Delete => return vec![(Step::Delete, 0..0)],
+        Action::Merge(clauses) => clauses,
+    };
+    let (mut steps, mut values) = (vec![], 0..first + 1);
+    for clause in clauses {
+        values = values.end..values.end + merged_values(&clause.action).len();
+        let step = match &clause.action {
+            MergeAction::Insert(insert) => Step::Insert(insert.columns.clone()),
+            MergeAction::Update(set) => Step::Update(set.columns.clone()),
+            MergeAction::Delete => Step::Delete,
+            MergeAction::Nothing => Step::Nothing,
+        };
+        steps.push((step, values.clone()));
+    }
+    steps
+}

@@ -1,0 +1,220 @@
+//! ON CONFLICT for single rows: what [`on_conflict`](crate::dml::batches::on_conflict) does for batches.
+//!
+//! A new row meets the table's newest rows, whatever the statement's snapshot. It locks the row that it meets, or else its own keys, and
+//! looks again if the lock brings newer rows.
+
+use std::sync::Arc;
+
+use quire_binder::tree::CheckKind;
+use quire_client::{View, WantedLock};
+use quire_error::sqlstate;
+use quire_kit::cancel;
+use quire_scan::{OWN_BATCH_ROWS, OWN_SEGMENT_ROWS, OwnRows};
+use quire_types::{LockMode, LockName, RowId};
+
+use crate::SqlError;
+use crate::base::row_value::RowValue;
+use crate::base::value_rows::ValueRows;
+use crate::dml::batches::on_conflict::twice;
+use crate::dml::batches::upsert_locks::LOCKS_MAX;
+use crate::dml::constraints::key_checks::LockRequest;
+use crate::dml::rows::row_change::{Upsert, UpsertUpdate};
+use crate::dml::rows::row_run::Run;
+use crate::dml::triggers::trigger_access::TableAccess;
+use crate::transaction::pending_write::next_own_id;
+use crate::transaction::row_keys::{KeyValue, has_same_rows};
+
+/// A row that has passed its BEFORE triggers, with its values of the arbiters.
+struct NewRow {
+    values: Vec<RowValue>,
+    keys: Vec<KeyValue>,
+}
+
+/// The row that a new row meets. Only DO UPDATE reads its values.
+struct MetRow {
+    id: u64,
+    values: Vec<RowValue>,
+    /// The lock on the key that the two have in common.
+    key: LockName,
+}
+
+impl<'a> Run<'a> {
+    pub(super) async fn upsert_all(&mut self, upsert: &'a Upsert, given: &[usize], found: &ValueRows) -> Result<(), SqlError> {
+        (self.writer.arbiters, self.transaction.has_upserted) = (&upsert.arbiters, true);
+        let is_row_by_row = self.plan.trigger_access > Some(TableAccess::None);
+        // The keys that the statement has locked to insert them, and has not inserted.
+        let (mut rows, mut unused) = (vec![], vec![]);
+        for at in 0..found.len() {
+            if let Some(values) = self.new_row(given, found.row(at)).await? {
+                rows.push(NewRow { keys: self.keys_of(upsert, &values)?, values });
+            }
+            if !is_row_by_row && at + 1 < found.len() {
+                continue;
+            }
+            if rows.len() > 1 && !self.writer.scope.postpones_locks() {
+                Box::pin(self.lock_ahead(upsert, &rows, &mut unused)).await?;
+            }
+            for row in rows.drain(..) {
+                match (self.meet(upsert, &row, &mut unused).await?, &upsert.update) {
+                    (None, _) => self.insert(row.values).await?,
+                    (Some(met), Some(update)) => self.update_met(update, met, row.values).await?,
+                    (Some(_), None) => {}
+                }
+                self.writer.flush(self.cx, self.transaction)?;
+            }
+        }
+        self.writer.scope.locks.release(unused.into_iter().map(|name| (name, LockMode::Insert)).collect());
+        Ok(())
+    }
+
+    fn keys_of(&self, upsert: &Upsert, row: &[RowValue]) -> Result<Vec<KeyValue>, SqlError> {
+        let (table, mut keys) = (&self.plan.table, Vec::with_capacity(upsert.arbiters.len()));
+        for key in &upsert.arbiters {
+            keys.extend(match key.key().form {
+                None => key.value_at(row, &key.key().positions)?,
+                Some(_) => key.computed_values(&table.batch(row, &table.nullable_schema)?)?.pop().flatten(),
+            });
+        }
+        Ok(keys)
+    }
+
+    /// As in PostgreSQL, the columns that SET names decide the mode, not their values.
+    fn update_mode(&self, update: &UpsertUpdate) -> LockMode {
+        if update.set.iter().any(|(position, _)| self.plan.is_in_key(*position)) { LockMode::Delete } else { LockMode::Update }
+    }
+
+    /// Takes the locks that several rows are likely to need, in one request.
+    async fn lock_ahead(&self, upsert: &Upsert, rows: &[NewRow], unused: &mut Vec<LockName>) -> Result<(), SqlError> {
+        let (table, scope) = (&self.plan.table, self.writer.scope);
+        if !scope.locks_keys(table.def.id, rows.len(), LOCKS_MAX) {
+            return Ok(());
+        }
+        let (view, mut request) = (scope.newest_rows(table.def.id)?, LockRequest::new(scope));
+        for row in rows {
+            match (self.look_up(upsert, row, &view).await?, &upsert.update) {
+                (Some(met), _) if met.id >= OWN_SEGMENT_ROWS => {}
+                (Some(met), Some(update)) => {
+                    let key = table.row_key.as_ref().map_or(Ok(None), |key| key.value_at(&met.values, &key.key().positions))?;
+                    let name = key.map_or(LockName::of_row(table.def.id, RowId(met.id)), |key| key.lock_name());
+                    request.add(WantedLock { name, mode: self.update_mode(update), row: Some(RowId(met.id)) }, &view, None);
+                }
+                (met, _) => self.want_keys(&mut request, row, met.as_ref(), &view),
+            }
+        }
+        send(&request, unused).await
+    }
+
+    /// Asks for the keys of a row that is to be inserted. DO NOTHING locks the key of a row that it meets, to wait for whoever changes that row.
+    fn want_keys(&self, request: &mut LockRequest<'_>, row: &NewRow, met: Option<&MetRow>, view: &Arc<View>) {
+        let (table, scope) = (self.plan.table.def.id, self.writer.scope);
+        match met {
+            _ if !scope.locks_keys(table, row.keys.len(), LOCKS_MAX) => {}
+
+            Some(met) => request.add(WantedLock { name: met.key, mode: LockMode::Insert, row: Some(RowId(met.id)) }, view, None),
+            None => row.keys.iter().for_each(|key| request.add(WantedLock::new(key.lock_name(), LockMode::Insert), view, Some(key))),
+        }
+    }
+
+    async fn look_up(&self, upsert: &Upsert, row: &NewRow, view: &View) -> Result<Option<MetRow>, SqlError> {
+        let table = &self.plan.table;
+        for key in &row.keys {
+            let columns = upsert.update.as_ref().map(|_| &table.all_columns);
+            let mut cursor = key.key.cursor(view, self.transaction.own().get(&table.def.id), columns).await?;
+            key.seek(&mut cursor, 1)?;
+            let is_found = cursor.next().await?;
+            cursor.note_usage();
+            if is_found {
+                // The new row will stand behind these values.
+                let mut values = Vec::with_capacity(columns.map_or(0, |columns| 2 * columns.len()));
+                cursor.read(&mut values);
+                return Ok(Some(MetRow { id: cursor.id(), values, key: key.lock_name() }));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The row that a new row meets, which is locked for DO UPDATE. If there is none, the new row's keys are locked and claimed.
+    async fn meet(&mut self, upsert: &Upsert, row: &NewRow, unused: &mut Vec<LockName>) -> Result<Option<MetRow>, SqlError> {
+        let (def, scope) = (&self.plan.table.def, self.writer.scope);
+        loop {
+            cancel::check()?;
+            let view = scope.newest_rows(def.id)?;
+            let met = match (self.look_up(upsert, row, &view).await?, &upsert.update) {
+                (Some(met), _) if met.id >= OWN_SEGMENT_ROWS => return Ok(Some(met)),
+                (Some(met), Some(update)) => {
+                    // The key goes before the row is waited for: the holder of the row may want its key.
+                    scope.locks.release(unused.extract_if(.., |name| *name == met.key).map(|name| (name, LockMode::Insert)).collect());
+                    let found_in = scope.clone().at_newest([def.id])?;
+                    let mode = self.update_mode(update);
+                    let is_unchanged = self.plan.lock_rows(&[(met.id, &met.values)], mode, &found_in, self.cx, self.transaction).await;
+                    // A key that the row's holder has given up is free, also for a transaction with one snapshot.
+                    if scope.is_repeatable && is_unchanged.as_ref().is_err_and(|error| error.code == sqlstate::SERIALIZATION_FAILURE) {
+                        let newest = scope.newest_rows(def.id)?;
+                        if self.look_up(upsert, row, &newest).await?.is_none() {
+                            continue;
+                        }
+                    }
+                    if is_unchanged? {
+                        return Ok(Some(met));
+                    }
+                    continue;
+                }
+                (met, _) => met,
+            };
+            let mut request = LockRequest::new(scope);
+            self.want_keys(&mut request, row, met.as_ref(), &view);
+            send(&request, unused).await?;
+            let newest = scope.newest_rows(def.id)?;
+            if !has_same_rows(&view, &newest, def.id) {
+                continue;
+            }
+            if let Some(met) = met {
+                return self.transaction.check_visible(def.id, &[met.id]).map(|()| Some(met));
+            }
+            for key in &row.keys {
+                unused.retain(|name| *name != key.lock_name());
+                scope.locks.confirm(&[WantedLock::new(key.lock_name(), LockMode::Update)]);
+                self.transaction.write("INSERT", def.id, def.version)?.keys.add_one(key.claim(), newest.lsn);
+            }
+            return Ok(None);
+        }
+    }
+
+    async fn update_met(
+        &mut self,
+        update: &UpsertUpdate,
+        MetRow { id, values: mut both, .. }: MetRow,
+        excluded: Vec<RowValue>,
+    ) -> Result<(), SqlError> {
+        if !is_earlier_row(self.writer.scope.own.get(&self.plan.table.def.id), id) {
+            return Err(twice());
+        }
+        // Before anything is computed of the row: what policies hide would show in an error.
+        self.enforce(CheckKind::Conflicting, &both).await?;
+        let mut new = both.clone();
+        both.extend(excluded);
+        if let Some(filter) = &update.filter
+            && !filter.value(self.cx, self.transaction, &both, self.parameters).await?.is_true()
+        {
+            return Ok(());
+        }
+        for (position, value) in &update.set {
+            new[*position] = value.value(self.cx, self.transaction, &both, self.parameters).await?;
+        }
+        self.replace((id, &both[..new.len()]), Some(new), &[]).await.map(drop)
+    }
+}
+
+/// Whether a row is committed, or was among the transaction's own rows when the statement began.
+fn is_earlier_row(own: Option<&OwnRows>, id: u64) -> bool {
+    match id {
+        ..OWN_SEGMENT_ROWS => true,
+        OWN_SEGMENT_ROWS..OWN_BATCH_ROWS => own.and_then(|own| own.segments.last()).is_some_and(|last| id <= last.row_id_max.0),
+        _ => id < next_own_id(own),
+    }
+}
+
+async fn send(request: &LockRequest<'_>, unused: &mut Vec<LockName>) -> Result<(), SqlError> {
+    unused.extend(request.wanted.iter().filter(|lock| lock.mode == LockMode::Insert).map(|lock| lock.name));
+    request.send().await
+}

@@ -1,0 +1,339 @@
+//! Writes a statement's rows one by one, as values: what [`table_change`](crate::dml::batches::table_change) does for batches.
+//!
+//! Rows wait here until a trigger or a lookup has to see them, and then go to the transaction as one batch. Keys are checked at the end.
+
+use std::sync::Arc;
+
+use arrow::record_batch::RecordBatch;
+use quire_scan::OWN_SEGMENT_ROWS;
+use smallvec::SmallVec;
+
+use crate::SqlError;
+use crate::base::builtin::TEMP_SCHEMA;
+use crate::base::row_value::RowValue;
+use crate::dml::batches::table_change::in_use;
+use crate::dml::batches::table_writer::check_places;
+use crate::dml::batches::update_delete::table_rows;
+use crate::dml::constraints::key_checks::KeyChecks;
+use crate::dml::rows::prepared_table::{PreparedTable, Reference, differs};
+use crate::dml::triggers::firing::Triggers;
+use crate::planner::statement_context::StatementContext;
+
+use crate::transaction::pending_write::PILED_BYTES_MAX;
+use crate::transaction::pinned_ids::IdPin;
+use crate::transaction::row_events::{Operation, RowEvents};
+use crate::transaction::row_keys::{IndexedKey, KeyValue};
+use crate::transaction::scope::Scope;
+use crate::transaction::state::Transaction;
+
+/// A row that is there: its id and its values.
+pub(crate) type OldRow<'a> = (u64, &'a [RowValue]);
+
+pub(crate) struct RowWriter<'a> {
+    table: &'a PreparedTable,
+    what: &'static str,
+    /// The statement's scope, which has none of its rows.
+    pub(crate) scope: &'a Scope,
+    triggers: Option<Box<Triggers>>,
+    /// The positions of the columns that defaults draw for the new rows.
+    pub(crate) drawn: &'a [usize],
+    /// The keys that ON CONFLICT has locked, checked and claimed for the new rows.
+    pub(crate) arbiters: &'a [Arc<IndexedKey>],
+    waiting: Waiting,
+    keys: KeyChecks,
+    /// What has been written, for a table with foreign keys or exclusion constraints.
+    written: Vec<RowEvents>,
+    /// The positions of the columns of those constraints that have changed in a row.
+    changed: Vec<usize>,
+    /// One of those constraints has to be enforced as for batches.
+    has_effects: bool,
+}
+
+/// Rows of one operation that the transaction does not have yet.
+#[derive(Default)]
+struct Waiting {
+    operation: Option<Operation>,
+    ids: SmallVec<[u64; 2]>,
+    /// Row after row. The old versions are kept only if something may ask for them.
+    old: Vec<RowValue>,
+    new: Vec<RowValue>,
+    changes_computed_key: bool,
+}
+
+impl<'a> RowWriter<'a> {
+    pub(crate) fn new(table: &'a PreparedTable, what: &'static str, scope: &'a Scope, triggers: Option<Box<Triggers>>) -> RowWriter<'a> {
+        let (waiting, keys) = Default::default();
+        RowWriter {
+            table,
+            what,
+            scope,
+            triggers,
+            drawn: &[],
+            arbiters: &[],
+            waiting,
+            keys,
+            written: vec![],
+            changed: vec![],
+            has_effects: false,
+        }
+    }
+
+    #[inline]
+    pub(super) fn has_before_triggers(&self, operation: Operation) -> bool {
+        self.triggers.as_ref().is_some_and(|triggers| triggers.come_before(operation))
+    }
+
+    /// Fires the BEFORE ROW triggers, which see all earlier rows and may change the new one. False if one of them skips the row.
+    pub(crate) async fn fire_before(
+        &mut self,
+        cx: &mut StatementContext,
+        transaction: &mut Transaction,
+        old: Option<&[RowValue]>,
+        new: Option<&mut Vec<RowValue>>,
+    ) -> Result<bool, SqlError> {
+        self.flush(cx, transaction)?;
+        let (Some(triggers), table, mut pin) = (&self.triggers, self.table, IdPin::default()) else { return Ok(true) };
+        if old.is_some() {
+            transaction.write(self.what, table.def.id, table.def.version)?.pin_ids(&mut pin);
+        }
+        let batch = |row: Option<&[RowValue]>| row.map(|row| table.batch(row, &table.nullable_schema)).transpose();
+        let events = RowEvents {
+            operation: operation_of(old.is_some(), new.is_some()),
+            old: batch(old)?,
+            new: batch(new.as_ref().map(|row| row.as_slice()))?,
+        };
+        let (stays, made) = cx.before_each(triggers, events, transaction).await?;
+        if stays.true_count() == 0 {
+            return Ok(false);
+        }
+        if transaction.catalog().tables.get(&table.def.id).is_none_or(|now| now.version != table.def.version) {
+            return Err(in_use("ALTER TABLE", &table.def));
+        }
+        if old.is_some() && !transaction.own().of(table.def.id).is_some_and(|write| write.is_pinned_by(&pin)) {
+            return Err(in_use("TRUNCATE", &table.def));
+        }
+        if let (Some(new), Some(made)) = (new, made) {
+            let given = std::mem::replace(new, table.row_of(&made, 0));
+            if differs(Some(&given), Some(new), self.drawn) {
+                self.drawn = &[];
+            }
+            table.generate(cx, transaction, new).await?;
+        }
+        Ok(true)
+    }
+
+    /// Inserts, replaces or deletes a row. The old version is locked, and the new one has passed [`PreparedTable::check`].
+    pub(crate) fn write(
+        &mut self,
+        cx: &StatementContext,
+        transaction: &mut Transaction,
+        old: Option<OldRow<'_>>,
+        new: Option<Vec<RowValue>>,
+    ) -> Result<(), SqlError> {
+        let (table, operation) = (self.table, Some(operation_of(old.is_some(), new.is_some())));
+        if self.waiting.operation != operation {
+            self.flush(cx, transaction)?;
+            self.waiting.operation = operation;
+        }
+        self.note_unique_keys(old, new.as_deref(), transaction)?;
+        if !table.effects.is_empty() {
+            self.note_foreign_keys(old.map(|(_, row)| row), new.as_deref(), transaction)?;
+        }
+        if let Some((id, row)) = old {
+            self.waiting.ids.push(id);
+            if self.triggers.is_some() || !table.effects.incoming.is_empty() || table.keys.iter().any(|key| key.key().form.is_some()) {
+                self.waiting.old.extend_from_slice(row);
+            }
+        }
+        match new {
+            Some(row) if self.waiting.new.is_empty() => self.waiting.new = row,
+            row => self.waiting.new.extend(row.into_iter().flatten()),
+        }
+        Ok(())
+    }
+
+    fn note_unique_keys(
+        &mut self,
+        old: Option<OldRow<'_>>,
+        new: Option<&[RowValue]>,
+        transaction: &mut Transaction,
+    ) -> Result<(), SqlError> {
+        let table = self.table;
+        for key in &table.keys {
+            let positions = &key.key().positions;
+            // The lock on a deleted row is the lock on this key, unless an earlier update has locked the row in a weaker mode.
+            let is_locked =
+                new.is_none() && old.is_some_and(|(id, _)| id < OWN_SEGMENT_ROWS) && table.row_key.iter().any(|own| Arc::ptr_eq(own, key));
+            if is_locked || !differs(old.map(|(_, row)| row), new, positions) || self.is_decided(key) {
+                continue;
+            }
+            if key.key().form.is_some() {
+                self.waiting.changes_computed_key = true;
+                continue;
+            }
+            let value = |row: Option<&[RowValue]>| row.map_or(Ok(None), |row| key.value_at(row, positions));
+            let is_drawn = old.is_none() && positions.iter().any(|position| self.drawn.contains(position));
+            self.note_key(value(old.map(|(_, row)| row))?, value(new)?, !is_drawn, transaction)?;
+        }
+        Ok(())
+    }
+
+    fn is_decided(&self, key: &Arc<IndexedKey>) -> bool {
+        self.waiting.operation == Some(Operation::Insert) && self.arbiters.iter().any(|arbiter| Arc::ptr_eq(arbiter, key))
+    }
+
+    /// A row loses one value of a key, and gets another.
+    fn note_key(
+        &mut self,
+        old: Option<KeyValue>,
+        new: Option<KeyValue>,
+        needs_lock: bool,
+        transaction: &mut Transaction,
+    ) -> Result<(), SqlError> {
+        if old.as_ref().zip(new.as_ref()).is_some_and(|(old, new)| old.is_same(new)) {
+            return Ok(());
+        }
+        self.keys.leaving.extend(old.filter(|old| new.as_ref().is_none_or(|new| new.hash != old.hash)).map(|old| old.lock_name()));
+        let (Some(new), def) = (new, &self.table.def) else { return Ok(()) };
+        let constraint = &def.constraints[new.key.key().ordinal as usize];
+        match transaction.deferred.is_deferred(def.id, constraint) {
+            true => transaction.deferred.added(def.id, &constraint.name, vec![new.to_batch()?]),
+            false => self.keys.added.push((new, needs_lock)),
+        }
+        Ok(())
+    }
+
+    fn note_foreign_keys(&mut self, old: Option<&[RowValue]>, new: Option<&[RowValue]>, transaction: &Transaction) -> Result<(), SqlError> {
+        let PreparedTable { def, effects, references, .. } = self.table;
+        let mut changes = |positions: &[usize]| {
+            let is_changed = differs(old, new, positions);
+            if is_changed && !positions.iter().all(|position| self.changed.contains(position)) {
+                self.changed.extend_from_slice(positions);
+            }
+            is_changed
+        };
+        for incoming in &effects.incoming {
+            self.has_effects |= old.is_some() && changes(&incoming.positions);
+        }
+        let Some(row) = new else { return Ok(()) };
+        for excluding in &effects.excluding {
+            self.has_effects |= changes(&excluding.positions);
+        }
+        for (outgoing, reference) in effects.outgoing.iter().zip(references).filter(|(outgoing, _)| changes(&outgoing.positions)) {
+            let is_immediate = !transaction.deferred.is_deferred(def.id, &def.constraints[outgoing.constraint]);
+            let Some(Reference { parent, positions }) = reference.as_ref().filter(|_| is_immediate) else {
+                self.has_effects = true;
+                continue;
+            };
+            let Some(value) = parent.value_at(row, positions)? else { continue };
+            let last = self.keys.referenced.iter().rev().take(references.len()).find(|last| Arc::ptr_eq(&last.key, parent));
+            if last.is_some_and(|last| last.is_same(&value)) {
+                continue;
+            }
+            self.keys.referenced.push(value);
+            if def.schema != TEMP_SCHEMA {
+                let values = outgoing.positions.iter().map(|position| row[*position].clone().into_owned()).collect();
+                transaction.locks().note_referenced((def.clone(), outgoing.constraint), values)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives the transaction the rows that wait.
+    pub(crate) fn flush(&mut self, cx: &StatementContext, transaction: &mut Transaction) -> Result<(), SqlError> {
+        let (Some(operation), table, held_rows) = (self.waiting.operation, self.table, &cx.engine.held_rows) else { return Ok(()) };
+
+        let new = (operation != Operation::Delete).then(|| table.batch(&self.waiting.new, &table.schema)).transpose()?;
+        if let Some(new) = new.as_ref().filter(|_| !table.places.is_empty()) {
+            check_places(&table.def, &table.places, new, &|| cx.statement_home())?;
+        }
+        if self.triggers.is_some() || !self.changed.is_empty() || self.waiting.changes_computed_key {
+            self.note_batch(cx, transaction, operation, new.as_ref())?;
+        }
+        let (ids, is_temporary) = (std::mem::take(&mut self.waiting).ids, table.def.schema == TEMP_SCHEMA);
+        cx.engine.source.usage.written(table.def.id, new.as_ref().map_or(0, RecordBatch::num_rows) as u64, ids.len() as u64);
+        let write = transaction.write(self.what, table.def.id, table.def.version)?;
+        if !ids.is_empty() {
+            write.delete(ids)?;
+        }
+        let Some(new) = new else { return Ok(()) };
+        write.push(new, (is_temporary || write.batch_bytes > PILED_BYTES_MAX).then_some(held_rows))?;
+        if is_temporary { held_rows.check_temporary(write.batch_bytes) } else { Ok(()) }
+    }
+
+    /// Shows the waiting rows to what needs them as batches: computed keys, AFTER triggers, foreign keys.
+    fn note_batch(
+        &mut self,
+        cx: &StatementContext,
+        transaction: &mut Transaction,
+        operation: Operation,
+        new: Option<&RecordBatch>,
+    ) -> Result<(), SqlError> {
+        let (table, has_triggers) = (self.table, self.triggers.as_ref().is_some_and(|triggers| triggers.come_after(operation)));
+        let needs_old = !self.waiting.old.is_empty() && (has_triggers || self.has_effects || self.waiting.changes_computed_key);
+        let old = needs_old.then(|| table.batch(&self.waiting.old, &table.nullable_schema)).transpose()?;
+        let new = new.map(|rows| table_rows(&table.nullable_schema, rows.columns().to_vec())).transpose()?;
+        let events = RowEvents { operation, old, new };
+        for key in &table.keys {
+            if self.waiting.changes_computed_key && key.key().form.is_some() && !self.is_decided(key) {
+                let old = events.old.as_ref().map_or_else(|| Ok(vec![None; events.rows()]), |rows| key.stored_values(rows))?;
+                let new = events.new.as_ref().map_or_else(|| Ok(vec![None; events.rows()]), |rows| key.computed_values(rows))?;
+                for (old, new) in old.into_iter().zip(new) {
+                    self.note_key(old, new, true, transaction)?;
+                }
+            }
+        }
+        if let Some(triggers) = &mut self.triggers {
+            triggers.note(operation, events.old.as_ref(), events.new.as_ref(), &cx.engine.held_rows)?;
+        }
+        self.written.extend((!self.changed.is_empty()).then_some(events));
+        Ok(())
+    }
+
+    /// Checks the keys of the rows so far; 23505.
+    pub(super) async fn check_keys(&mut self, cx: &mut StatementContext, transaction: &mut Transaction) -> Result<(), SqlError> {
+        self.flush(cx, transaction)?;
+        if !self.keys.is_empty() {
+            self.has_effects |= !Box::pin(std::mem::take(&mut self.keys).run(cx, transaction, (self.table, self.what), self.scope)).await?;
+        }
+        Ok(())
+    }
+
+    /// Whether [`RowWriter::end`] has anything to do.
+    #[inline]
+    pub(super) fn has_aftermath(&self) -> bool {
+        self.has_effects || self.triggers.is_some()
+    }
+
+    /// Enforces the constraints that [`RowWriter::check_keys`] has left, and fires or queues the AFTER triggers.
+    pub(crate) async fn end(
+        &mut self,
+        cx: &mut StatementContext,
+        transaction: &mut Transaction,
+        operations: &[Operation],
+    ) -> Result<(), SqlError> {
+        if self.has_effects {
+            transaction.require_snapshot()?;
+            let mut effects = self.table.effects.clone();
+            effects.setting(&self.changed);
+            for RowEvents { old, new, .. } in &self.written {
+                old.iter().try_for_each(|old| effects.changed(old, new.as_ref()))?;
+                new.iter().try_for_each(|new| effects.added(new))?;
+            }
+            if operations.iter().any(|operation| self.has_before_triggers(*operation)) {
+                effects.may_be_outdated();
+            }
+            cx.end_foreign_keys(&self.table.def, effects, self.what, transaction).await?;
+        }
+        cx.end_triggers(self.triggers.take().map(|triggers| *triggers), operations, transaction).await
+    }
+}
+
+#[inline]
+pub(super) fn operation_of(has_old: bool, has_new: bool) -> Operation {
+    match (has_old, has_new) {
+        (false, _) => Operation::Insert,
+        (true, true) => Operation::Update,
+        (true, false) => Operation::Delete,
+    }
+}

@@ -1,0 +1,454 @@
+//! Triggers: what a statement that changes rows calls before and after it.
+//!
+//! Who writes rows asks [`StatementContext::triggers`] once for a statement, and for most tables there are none. BEFORE triggers see each row before
+//! it is written and may change it or leave it out; INSTEAD OF triggers see it in its stead. What AFTER triggers are to see waits until the statement's
+//! rows are the transaction's ([`crate::dml::statement_end`]), and what deferred ones are, until its end ([`crate::dml::constraints::deferred_constraints`]).
+
+use std::sync::Arc;
+
+use arrow::array::{Array, AsArray, BooleanArray};
+use arrow::compute::kernels::zip::zip;
+use arrow::compute::{concat_batches, filter_record_batch, prep_null_mask_filter};
+use arrow::record_batch::RecordBatch;
+use quire_binder::Type;
+use quire_binder::tree::{Expr, Position};
+use quire_error::sqlstate;
+use quire_types::{Catalog, ColumnId, SqlType, TableDef, TriggerDef, TriggerEnabled, TriggerEvents, TriggerTiming};
+
+use crate::SqlError;
+
+use crate::execution::held_rows::HeldRows;
+use crate::lower::definitions::{BoundRow, trigger_condition};
+use crate::planner::function_service::FiredTrigger;
+use crate::planner::statement_context::StatementContext;
+use crate::postgres::builtin_functions::trigger_function_name;
+use crate::postgres::oids::schema_name;
+use crate::transaction::identity::ActingAs;
+use crate::transaction::row_events::{Operation, RowEvents, TransitionTable};
+use crate::transaction::state::Transaction;
+
+/// What a security-restricted operation refuses of a deferred trigger, and of a deferred foreign key, which is a trigger in PostgreSQL.
+pub(crate) const FIRE_DEFERRED: &str = "fire deferred trigger";
+
+/// The triggers of a table that a statement may have to fire, and what those after it will be told.
+#[derive(Clone)]
+pub(crate) struct Triggers {
+    table: Arc<TableDef>,
+    all: Vec<Arc<TriggerDef>>,
+    /// Columns that an UPDATE sets.
+    set: Vec<usize>,
+    /// When those fire that see a row first: of a view, in its stead.
+    first: TriggerTiming,
+    /// What has been written, in order.
+    changed: Vec<RowEvents>,
+}
+
+fn fires_for(events: TriggerEvents, operation: Operation) -> bool {
+    match operation {
+        Operation::Insert => events.insert,
+        Operation::Update => events.update,
+        Operation::Delete => events.delete,
+        Operation::Truncate => events.truncate,
+    }
+}
+
+impl Triggers {
+    /// The triggers of a table that are on for a session; `set` are the columns that an UPDATE sets.
+    pub(crate) fn on(table: &Arc<TableDef>, set: &[usize], catalog: &Catalog, replicates: bool) -> Option<Triggers> {
+        let mut all = enabled(catalog, table, replicates);
+        // Those for each row of a partitioned table are each partition's, too.
+        for above in catalog.ancestors(table).into_iter().filter(|_| table.is_partition()) {
+            let of_rows = enabled(catalog, &above, replicates).into_iter().filter(|trigger| trigger.for_each_row);
+            all.extend(of_rows.map(|trigger| of_partition(&trigger, &above, table)));
+        }
+        all.sort_by(|one, other| one.name.cmp(&other.name));
+        let first = if catalog.views.contains_key(&table.id) { TriggerTiming::InsteadOf } else { TriggerTiming::Before };
+        (!all.is_empty()).then(|| Triggers { table: table.clone(), all, set: set.to_vec(), first, changed: vec![] })
+    }
+
+    /// Without the triggers that none of these operations fires; `None` if no trigger is left.
+    pub(crate) fn fired_by(mut self, operations: &[Operation]) -> Option<Triggers> {
+        self.all = self.all.iter().filter(|trigger| operations.iter().any(|operation| self.fires(trigger, *operation))).cloned().collect();
+        (!self.all.is_empty()).then_some(self)
+    }
+
+    fn fires(&self, trigger: &TriggerDef, operation: Operation) -> bool {
+        // UPDATE OF: of one of these columns.
+        let is_set =
+            || trigger.columns.is_empty() || self.set.iter().any(|position| trigger.columns.contains(&self.table.columns[*position].id));
+        fires_for(trigger.events, operation) && (operation != Operation::Update || is_set())
+    }
+
+    fn of(&self, timing: TriggerTiming, for_each_row: bool, operation: Operation) -> Vec<Arc<TriggerDef>> {
+        self.all
+            .iter()
+            .filter(|trigger| (trigger.timing, trigger.for_each_row) == (timing, for_each_row) && self.fires(trigger, operation))
+            .cloned()
+            .collect()
+    }
+
+    /// Whether one may change rows before they are written, or leave some out.
+    pub(crate) fn come_before(&self, operation: Operation) -> bool {
+        self.all.iter().any(|trigger| trigger.timing == self.first && trigger.for_each_row && self.fires(trigger, operation))
+    }
+
+    /// Whether one may be told of the rows after they are written.
+    pub(crate) fn come_after(&self, operation: Operation) -> bool {
+        self.all.iter().any(|trigger| trigger.timing == TriggerTiming::After && fires_for(trigger.events, operation))
+    }
+
+    /// The triggers that fire before each row of these operations, or instead of it.
+    pub(crate) fn before_row(&self, operations: &[Operation]) -> Vec<Arc<TriggerDef>> {
+        operations.iter().flat_map(|operation| self.of(self.first, true, *operation)).collect()
+    }
+
+    /// Whether a trigger fires for each row of an operation, before or after it.
+    pub(crate) fn fire_for_rows(&self, operation: Operation) -> bool {
+        self.all.iter().any(|trigger| trigger.for_each_row && fires_for(trigger.events, operation))
+    }
+
+    /// The triggers that fire before a statement with these operations.
+    pub(crate) fn before_statement(&self, operations: &[Operation]) -> Vec<Arc<TriggerDef>> {
+        operations.iter().flat_map(|operation| self.of(TriggerTiming::Before, false, *operation)).collect()
+    }
+
+    /// The same triggers, with the rows that have been recorded so far. These triggers keep none of those rows.
+    pub(crate) fn take_events(&mut self) -> Triggers {
+        let changed = std::mem::take(&mut self.changed);
+        Triggers { table: self.table.clone(), all: self.all.clone(), set: self.set.clone(), first: self.first, changed }
+    }
+
+    /// Those for each row: a statement's own are of the table that it names.
+    pub(crate) fn of_rows(mut self) -> Triggers {
+        self.all.retain(|trigger| trigger.for_each_row);
+        self
+    }
+
+    /// Rows have been written: as they were, and as they are.
+    pub(crate) fn note(
+        &mut self,
+        operation: Operation,
+        old: Option<&RecordBatch>,
+        new: Option<&RecordBatch>,
+        held_rows: &Arc<HeldRows>,
+    ) -> Result<(), SqlError> {
+        if old.or(new).is_some_and(|rows| rows.num_rows() > 0) && self.come_after(operation) {
+            let collected = self.changed.len();
+            let counted = |rows: Option<&RecordBatch>| rows.map(|rows| held_rows.count_next(collected, rows.clone())).transpose();
+            self.changed.push(RowEvents { operation, old: counted(old)?, new: counted(new)? });
+        }
+        Ok(())
+    }
+
+    /// The rows of the whole statement, by the names that a trigger has for them.
+    fn transition_tables<'a>(&'a self, trigger: &'a TriggerDef, operation: Operation, changed: &[RowEvents]) -> Vec<TransitionTable<'a>> {
+        let of_operation = || changed.iter().filter(|events| events.operation == operation);
+        let old = trigger.old_table.as_deref().map(|name| (name, of_operation().filter_map(|events| events.old.clone()).collect()));
+        let new = trigger.new_table.as_deref().map(|name| (name, of_operation().filter_map(|events| events.new.clone()).collect()));
+        old.into_iter().chain(new).map(|(name, rows)| TransitionTable { name, table: &self.table, rows }).collect()
+    }
+}
+
+/// Joins runs of single rows with one operation, so that a trigger's function and its transition tables get them in batches.
+fn in_batches(changed: Vec<RowEvents>, table: &TableDef) -> Result<Vec<RowEvents>, SqlError> {
+    /// As many rows as a batch of a query has.
+    const ROWS_MAX: usize = 8192;
+    if changed.len() < 2 {
+        return Ok(changed);
+    }
+    let schema = table.arrow_schema_nullable();
+    let joined = |rows: Vec<&RecordBatch>| (!rows.is_empty()).then(|| concat_batches(&schema, rows)).transpose().map_err(internal);
+    let runs = changed.chunk_by(|one, next| one.operation == next.operation && one.rows() == 1 && next.rows() == 1);
+    let join = |run: &[RowEvents]| match run {
+        [events] => Ok(events.clone()),
+        _ => Ok(RowEvents {
+            operation: run[0].operation,
+            old: joined(run.iter().filter_map(|events| events.old.as_ref()).collect())?,
+            new: joined(run.iter().filter_map(|events| events.new.as_ref()).collect())?,
+        }),
+    };
+    runs.flat_map(|run| run.chunks(ROWS_MAX)).map(join).collect()
+}
+
+/// Triggers on a table that are on for a session.
+fn enabled(catalog: &Catalog, table: &TableDef, replicates: bool) -> Vec<Arc<TriggerDef>> {
+    let is_on = |trigger: &&Arc<TriggerDef>| match trigger.enabled {
+        TriggerEnabled::Always => true,
+        TriggerEnabled::Origin => !replicates,
+        TriggerEnabled::Replica => replicates,
+        TriggerEnabled::Disabled => false,
+    };
+    catalog.triggers_on(table.id).filter(is_on).cloned().collect()
+}
+
+fn internal(error: arrow::error::ArrowError) -> SqlError {
+    SqlError::internal(error.to_string())
+}
+
+/// A trigger of a table above, as if it were the partition's.
+fn of_partition(trigger: &TriggerDef, above: &TableDef, table: &TableDef) -> Arc<TriggerDef> {
+    let own = |id: &ColumnId| Some(table.columns[table.column_index(&above.column(*id)?.name)?].id);
+    Arc::new(TriggerDef { table: table.id, columns: trigger.columns.iter().filter_map(own).collect(), ..trigger.clone() })
+}
+
+/// Whether a change of a table's rows may have to fire triggers.
+pub(crate) fn has_triggers(table: &Arc<TableDef>, catalog: &Catalog) -> bool {
+    let is_on = |table: &Arc<TableDef>| catalog.triggers_on(table.id).next().is_some();
+    !catalog.triggers.is_empty() && (catalog.descendants(table).iter().any(is_on) || catalog.ancestors(table).iter().any(is_on))
+}
+
+impl StatementContext {
+    /// Whether the session writes what was checked elsewhere, without ordinary triggers and foreign keys.
+    pub(crate) fn replicates(&self) -> bool {
+        self.settings.lock().in_force().is_replica
+    }
+
+    /// The triggers that a change of a table's rows may fire; `set` are the columns that an UPDATE sets.
+    pub(crate) fn triggers(&self, table: &Arc<TableDef>, set: &[usize], transaction: &Transaction) -> Result<Option<Triggers>, SqlError> {
+        let catalog = transaction.catalog();
+        if catalog.triggers.is_empty() {
+            return Ok(None);
+        }
+        Ok(Triggers::on(table, set, catalog, self.replicates()))
+    }
+
+    /// Those FOR EACH STATEMENT before it.
+    pub(crate) async fn begin_triggers(
+        &mut self,
+        triggers: Option<&Triggers>,
+        operations: &[Operation],
+        transaction: &mut Transaction,
+    ) -> Result<(), SqlError> {
+        let Some(triggers) = triggers else { return Ok(()) };
+        for operation in operations {
+            for trigger in triggers.of(TriggerTiming::Before, false, *operation) {
+                Box::pin(self.fire(&triggers.table, &trigger, &of_statement(*operation), vec![], transaction)).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Those FOR EACH ROW before rows are written, or instead of that: which of the rows are, and as what.
+    pub(crate) async fn before_rows(
+        &mut self,
+        triggers: &Triggers,
+        operation: Operation,
+        (old, new): (Option<RecordBatch>, Option<RecordBatch>),
+        transaction: &mut Transaction,
+    ) -> Result<(BooleanArray, Option<RecordBatch>), SqlError> {
+        let events = RowEvents { operation, old, new };
+        let (stays, made) = if triggers.of(triggers.first, true, operation).len() < 2 || events.rows() < 2 {
+            self.before_each(triggers, events, transaction).await?
+        } else {
+            // Each row has met all of them before the next one meets any.
+            let (mut stay, mut made) = (vec![], vec![]);
+            for row in 0..events.rows() {
+                let (stays, row) = self.before_each(triggers, events.row(row), transaction).await?;
+                stay.push(stays.true_count() > 0);
+                made.extend(row);
+            }
+            (BooleanArray::from(stay), events.new.map(|rows| concat_batches(&rows.schema(), &made)).transpose().map_err(internal)?)
+        };
+        // What is computed of other columns is so of those that triggers have made.
+        Ok((stays, made.map(|rows| self.stored_columns(&triggers.table)?.fill(rows)).transpose()?))
+    }
+
+    /// Fires one trigger after the other for all the rows. Generated columns are left to the caller.
+    pub(crate) async fn before_each(
+        &mut self,
+        triggers: &Triggers,
+        mut events: RowEvents,
+        transaction: &mut Transaction,
+    ) -> Result<(BooleanArray, Option<RecordBatch>), SqlError> {
+        let mut kept: Vec<bool> = vec![true; events.rows()];
+        for trigger in &triggers.of(triggers.first, true, events.operation) {
+            if events.rows() == 0 {
+                break;
+            }
+            let fired = Box::pin(self.fire(&triggers.table, trigger, &events, vec![], transaction)).await?;
+            let Some((stays, changed)) = fired else { continue };
+            let mut left = stays.iter();
+            kept.iter_mut().filter(|kept| **kept).for_each(|kept| *kept = left.next().flatten() == Some(true));
+            events.new = events.new.map(|_| changed);
+            if stays.true_count() < stays.len() {
+                events = events.chosen(&stays)?;
+            }
+        }
+        Ok((BooleanArray::from(kept), events.new))
+    }
+
+    /// Those after it, of rows and of the statement. The transaction has its rows.
+    pub(crate) async fn fire_after(
+        &mut self,
+        mut triggers: Triggers,
+        operations: &[Operation],
+        transaction: &mut Transaction,
+    ) -> Result<(), SqlError> {
+        let _as_statement = ActingAs::outside_actions(&self.cell);
+        let changed = in_batches(std::mem::take(&mut triggers.changed), &triggers.table)?;
+        for events in &changed {
+            let (mut now, mut later) = (vec![], vec![]);
+            for trigger in triggers.of(TriggerTiming::After, true, events.operation) {
+                let waits = trigger.constraint.is_some_and(|(when, _)| transaction.deferred.waits(trigger.table, &trigger.name, when));
+                if waits { &mut later } else { &mut now }.push(trigger);
+            }
+            for trigger in later {
+                // Its condition is about what is there now.
+                let wanted = self.wanted(&trigger, &triggers.table, events)?;
+                let events = wanted.map_or_else(|| Ok(events.clone()), |wanted| events.chosen(&wanted))?;
+                if events.rows() > 0 {
+                    self.cell.check_unrestricted(FIRE_DEFERRED)?;
+                }
+                transaction.deferred.fires(&trigger, events);
+            }
+            let rows = if now.len() < 2 { 1 } else { events.rows() };
+            for row in 0..rows {
+                let events = if rows == 1 { events.clone() } else { events.row(row) };
+                for trigger in &now {
+                    let tables = triggers.transition_tables(trigger, events.operation, &changed);
+                    Box::pin(self.fire(&triggers.table, trigger, &events, tables, transaction)).await?;
+                }
+            }
+        }
+        for operation in operations.iter().rev() {
+            for trigger in triggers.of(TriggerTiming::After, false, *operation) {
+                let tables = triggers.transition_tables(&trigger, *operation, &changed);
+                Box::pin(self.fire(&triggers.table, &trigger, &of_statement(*operation), tables, transaction)).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Fires a trigger that has waited for the end of the transaction.
+    pub(crate) async fn fire_deferred(
+        &mut self,
+        trigger: &Arc<TriggerDef>,
+        events: &RowEvents,
+        transaction: &mut Transaction,
+    ) -> Result<(), SqlError> {
+        let Some(table) = transaction.catalog().tables.get(&trigger.table).cloned() else { return Ok(()) };
+        self.cell.set(transaction.scope());
+        let unconditional = Arc::new(TriggerDef { condition: None, ..trigger.as_ref().clone() });
+        Box::pin(self.fire(&table, &unconditional, events, vec![], transaction)).await.map(drop)
+    }
+
+    /// The rows for which a trigger's condition holds; `None` where it has none.
+    fn wanted(&self, trigger: &TriggerDef, table: &TableDef, events: &RowEvents) -> Result<Option<BooleanArray>, SqlError> {
+        trigger.condition.as_ref().map(|condition| self.holds(condition, table, events.old.as_ref(), events.new.as_ref())).transpose()
+    }
+
+    /// Calls a trigger's function for the rows for which its condition holds; for the statement where there are none. Of one that sees rows first:
+    /// which of them stay, and as what.
+    async fn fire(
+        &mut self,
+        table: &Arc<TableDef>,
+        trigger: &Arc<TriggerDef>,
+        events: &RowEvents,
+        transition_tables: Vec<TransitionTable<'_>>,
+        transaction: &mut Transaction,
+    ) -> Result<Option<(BooleanArray, RecordBatch)>, SqlError> {
+        let wanted = self.wanted(trigger, table, events)?;
+        if wanted.as_ref().is_some_and(|wanted| wanted.true_count() == 0) {
+            return Ok(None);
+        }
+        let RowEvents { operation, old, new } = events.clone();
+        let Some(name) = trigger_function_name(trigger.function) else {
+            let function = transaction.catalog().functions.get(trigger.function).cloned();
+            let function = function.ok_or_else(|| SqlError::internal("the function of a trigger is gone"))?;
+            let has_rows = old.as_ref().or(new.as_ref()).is_some();
+            let schema = schema_name(transaction.catalog(), table.schema);
+            let fired = FiredTrigger { trigger: trigger.clone(), function, table: table.clone(), schema, operation, old, new, wanted };
+            let shown = (!transition_tables.is_empty()).then(|| transaction.show(transition_tables, self.options.backend_pid));
+            let given = self.call_trigger(fired, transaction).await?;
+            shown.into_iter().for_each(|shown| transaction.hide(shown));
+            return Ok(given.filter(|_| has_rows && trigger.timing != TriggerTiming::After));
+        };
+        let as_it_was = new.clone();
+        let given = self.builtin_trigger(name, trigger, table, (old, new))?;
+        let (Some((stays, made)), Some(as_it_was)) = (given.filter(|_| trigger.timing == TriggerTiming::Before), as_it_was) else {
+            return Ok(None);
+        };
+        let Some(wanted) = wanted else { return Ok(Some((stays, made))) };
+        let stays = stays.iter().zip(wanted.iter()).map(|(stays, wanted)| Some(stays == Some(true) || wanted != Some(true))).collect();
+        let columns = made.columns().iter().zip(as_it_was.columns()).map(|(made, was)| zip(&wanted, made, was));
+        let columns = columns.collect::<Result<Vec<_>, _>>().map_err(internal)?;
+        Ok(Some((stays, RecordBatch::try_new(made.schema(), columns).map_err(internal)?)))
+    }
+
+    /// The rows for which WHEN holds. A condition reads no row that its event lacks, so any row can stand in for that.
+    fn holds(
+        &self,
+        condition: &str,
+        table: &TableDef,
+        old: Option<&RecordBatch>,
+        new: Option<&RecordBatch>,
+    ) -> Result<BooleanArray, SqlError> {
+        let sides = old.or(new).zip(new.or(old)).map(<[_; 2]>::from);
+        let bind = || trigger_condition(&self.cell, table, condition);
+        let truth = self.stored_values(table, (condition, SqlType::Bool), &bind, sides.as_slice().as_flattened())?;
+        Ok(if truth.null_count() == 0 { truth.as_boolean().clone() } else { prep_null_mask_filter(truth.as_boolean()) })
+    }
+
+    /// Functions of PostgreSQL's own.
+    fn builtin_trigger(
+        &self,
+        name: &str,
+        trigger: &TriggerDef,
+        table: &Arc<TableDef>,
+        (old, new): (Option<RecordBatch>, Option<RecordBatch>),
+    ) -> Result<Option<(BooleanArray, RecordBatch)>, SqlError> {
+        if name == crate::base::builtin::MODDATETIME {
+            let rows = super::moddatetime::stamped(trigger, table, (old.as_ref(), new.as_ref()), &self.statement_home())?;
+            return Ok(Some((BooleanArray::from(vec![true; rows.num_rows()]), rows)));
+        }
+        let Some(new) = new else { return Ok(None) };
+        if name == "suppress_redundant_updates_trigger" {
+            let Some(old) = old else { return Ok(None) };
+            let is_same = |row: usize| old.columns().iter().zip(new.columns()).all(|(old, new)| old.slice(row, 1) == new.slice(row, 1));
+            return Ok(Some(((0..new.num_rows()).map(|row| Some(!is_same(row))).collect(), new)));
+        }
+        // The column that is made, the configuration, and the columns that it is made of.
+        let [target, configuration, sources @ ..] = trigger.arguments.as_slice() else {
+            let message = "tsvector_update_trigger: arguments must be tsvector_field, ts_config, text_field1, ...)";
+            return Err(SqlError::new(sqlstate::TRIGGER_PROTOCOL_VIOLATED, message));
+        };
+        let position = |name: &String| {
+            let found = table.column_index(name);
+            found.ok_or_else(|| SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist")))
+        };
+        let target = position(target)?;
+        let bind = || {
+            self.compose(|binder| {
+                let (row, mut texts) = (binder.add_table(table, None), vec![Expr::text(" ", Type::TEXT), Expr::text("", Type::TEXT)]);
+                for name in sources {
+                    texts.push(row.columns[position(name)?].expr());
+                }
+                let text = binder.call("concat_ws", texts, Position::default())?;
+                let configuration = Expr::text(configuration.trim_start_matches("pg_catalog."), Type::UNKNOWN);
+                Ok(BoundRow {
+                    exprs: vec![binder.call("to_tsvector", vec![configuration, text], Position::default())?],
+                    columns: row.columns,
+                })
+            })
+        };
+        let made = self.stored_values(table, (&trigger.arguments.join("\0"), SqlType::Tsvector), &bind, &[&new])?;
+        let mut columns = new.columns().to_vec();
+        let wanted = table.columns[target].ty.arrow();
+        columns[target] = arrow::compute::cast(&made, &wanted).map_err(|error| SqlError::internal(error.to_string()))?;
+        let rows = RecordBatch::try_new(new.schema(), columns).map_err(|error| SqlError::internal(error.to_string()))?;
+        Ok(Some((BooleanArray::from(vec![true; rows.num_rows()]), rows)))
+    }
+}
+
+/// What a statement does as a whole.
+fn of_statement(operation: Operation) -> RowEvents {
+    RowEvents { operation, old: None, new: None }
+}
+
+/// The rows of a batch of which something holds.
+pub(crate) fn chosen(rows: &RecordBatch, wanted: &BooleanArray) -> Result<RecordBatch, SqlError> {
+    if wanted.true_count() == wanted.len() {
+        return Ok(rows.clone());
+    }
+    filter_record_batch(rows, wanted).map_err(|error| SqlError::internal(error.to_string()))
+}
