@@ -15,7 +15,7 @@ use quire_types::{ColumnId, ConstraintKind, LockMode, PartitionBound, Rights, Ri
 
 use crate::names::materialized_views::query_of;
 use crate::names::resolver::{Relation, Resolver};
-use crate::planner::table_locks::add_relation;
+use crate::planner::locks::table_locks::add_relation;
 use crate::syntax::alter_table::{FurtherAction, PlaceChange};
 use crate::syntax::identifiers::{fold, split};
 use crate::syntax::pg_statement::{IndexAction, PgStatement};

@@ -9,7 +9,7 @@ use crate::SqlError;
 use crate::base::errors::datafusion_error;
 use crate::pg_catalog::row_cache::{Place, system_relation};
 use crate::pg_catalog::visible_catalog::Seen;
-use crate::planner::index_forms::run_forms;
+use crate::planner::indexes::index_forms::run_forms;
 use crate::table::permits::Permit;
 use crate::table::run_forms::{Forms, lacking};
 

@@ -22,9 +22,10 @@ use crate::execution::cancellable_rules::unless_cancelled;
 use crate::lower::Lowering;
 use crate::lower::query::Lowered;
 use crate::lower::query::survey::Survey;
-use crate::planner::per_row_subqueries::{State, physical_plan};
+use crate::planner::open_relations;
+use crate::planner::passes::pipeline;
 use crate::planner::query_run;
-use crate::planner::{open_relations, passes};
+use crate::planner::subqueries::per_row_subqueries::{State, physical_plan};
 use crate::transaction::row_handles::HANDLE_COLUMN;
 use crate::transaction::scope::ScopeCell;
 
@@ -75,8 +76,8 @@ async fn lower(
     let survey = Survey::of(&mut query);
     let relations = open_relations::open(state, cell, &survey).boxed().await?;
     let Lowered { plan, schema, features } = Lowering::new(state, cell).statement(&query, survey.read, relations, is_cursor)?;
-    unless_cancelled(|| passes::check_types(&plan, state.config_options())).map_err(datafusion_error)?;
-    let mut plan = unless_cancelled(|| passes::before_optimizer(plan, features, session)).map_err(datafusion_error)?;
+    unless_cancelled(|| pipeline::check_types(&plan, state.config_options())).map_err(datafusion_error)?;
+    let mut plan = unless_cancelled(|| pipeline::before_optimizer(plan, features, session)).map_err(datafusion_error)?;
     // A schema that DataFusion has computed may lack the metadata of SQL types.
     if plan.schema().fields().iter().zip(schema.fields()).any(|(own, typed)| own.metadata() != typed.metadata()) {
         plan = LogicalPlan::Projection(Projection::new_from_schema(Arc::new(plan), schema));

@@ -38,11 +38,11 @@ use crate::execution::spill_limits::with_node_limit;
 
 use crate::planner::catalog_provider::{Database, Databases};
 
+use crate::planner::distributed::task_host::{TaskHost, around_cut};
 use crate::planner::engine::Engine;
-use crate::planner::passes;
+use crate::planner::passes::pipeline;
 use crate::planner::plan_cache::Plans;
 use crate::planner::query_run::Applicant;
-use crate::planner::task_host::{TaskHost, around_cut};
 use crate::session::connection::Session;
 use crate::session::memory_pool::Budget;
 use crate::table::aggregations::Aggregations;
@@ -219,7 +219,10 @@ impl Engine {
             .with_catalog_list(Arc::new(Databases(database.clone())));
         let applicant = Applicant { admission: self.admission.clone(), cell: Arc::downgrade(cell) };
         state.config().get_or_insert_default().set_extension(Arc::new(applicant));
-        state.config().get_or_insert_default().set_extension(Arc::new(crate::planner::index_forms::forms_for_scans(Arc::downgrade(cell))));
+        state
+            .config()
+            .get_or_insert_default()
+            .set_extension(Arc::new(crate::planner::indexes::index_forms::forms_for_scans(Arc::downgrade(cell))));
 
         let context = SessionContext::new_with_state(state.build());
         self.functions.register(&context);
@@ -243,7 +246,7 @@ fn config(options: &EngineOptions) -> SessionConfig {
         .with_default_catalog_and_schema(DATABASE, "public")
         .with_create_default_catalog_and_schema(false)
         .with_information_schema(false)
-        .with_extension(Arc::<crate::planner::index_forms::IndexScopes>::default())
+        .with_extension(Arc::<crate::planner::indexes::index_forms::IndexScopes>::default())
         .with_target_partitions(options.target_partitions.max(1));
     let inner = config.options_mut();
 
@@ -278,11 +281,11 @@ fn physical_plan<'a>(
     session: &'a dyn PlannerSession,
 ) -> BoxFuture<'a, Result<Arc<dyn ExecutionPlan>, DataFusionError>> {
     async move {
-        let plan = passes::after_optimizer(plan.clone(), session.config_options())?;
+        let plan = pipeline::after_optimizer(plan.clone(), session.config_options())?;
         DefaultPhysicalPlanner::with_extension_planners(vec![
             Arc::new(quire_optimizer::OncePlanner),
             Arc::new(quire_optimizer::GuardPlanner),
-            Arc::new(crate::planner::lock_rows_exec::LockRowsPlanner),
+            Arc::new(crate::planner::locks::lock_rows_exec::LockRowsPlanner),
         ])
         .create_physical_plan(&plan, session)
         .await

@@ -19,7 +19,7 @@ use quire_types::{Catalog, Manifest, RightsTarget, SegmentId, SegmentMeta, Table
 use crate::base::errors::client_error;
 use crate::base::named_role::NamedRole;
 use crate::base::settings::Settings;
-use crate::planner::index_forms::{IndexScopes, all_indexes};
+use crate::planner::indexes::index_forms::{IndexScopes, all_indexes};
 use crate::planner::statement_context::StatementContext;
 use crate::table::index_settings::SettingValues;
 use crate::table::run_form::RunForm;

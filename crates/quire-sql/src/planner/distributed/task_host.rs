@@ -1,0 +1,135 @@
+//! What this engine does for the tasks of distributed queries.
+
+use std::sync::Arc;
+
+use arrow::datatypes::Schema;
+use datafusion::common::{DataFusionError, Result, extensions_options, internal_datafusion_err};
+use datafusion::config::{ConfigExtension, ConfigOptions};
+use datafusion::execution::runtime_env::RuntimeEnv;
+use datafusion::execution::{SendableRecordBatchStream, SessionState, TaskContext};
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::prelude::SessionConfig;
+use quire_client::StorageClient;
+use quire_distributed::{Host, RowGroup, ScanRows};
+use quire_functions::functions::count_memory_in;
+use quire_optimizer::{PhysicalRule, rules_of_run};
+
+use crate::SqlError;
+use crate::base::errors::datafusion_error;
+use crate::execution::fresh_operators;
+use crate::execution::guarded_operators::union_order;
+use crate::execution::spill_limits::with_session_limit;
+use crate::table::page_reader::PageColumns;
+use crate::table::scan_exec::{ScanExec, begin_scans};
+
+type Plan = Arc<dyn ExecutionPlan>;
+type Filter = Arc<dyn PhysicalExpr>;
+
+/// These rules add and remove exchanges, and a task no longer knows what its inputs are like. So they run before a plan is cut.
+fn runs_before_cut(rule: &PhysicalRule) -> bool {
+    matches!(rule.name(), "SanityCheckPlan" | "OrderedGrouping")
+}
+
+extensions_options! {
+    /// Whether a plan is going to be cut into stages.
+    pub(crate) struct Cutting {
+        /// It is.
+        pub(crate) follows: bool, default = true
+    }
+}
+
+impl ConfigExtension for Cutting {
+    const PREFIX: &'static str = "quire_cut";
+}
+
+/// The rules, of which those that run on each task pass over a plan that is going to be cut.
+pub(crate) fn around_cut(rules: Vec<PhysicalRule>) -> Vec<PhysicalRule> {
+    let (before, of_run) = rules_of_run(&rules);
+    let of_run = of_run.iter().map(|rule| if runs_before_cut(rule) { rule.clone() } else { Arc::new(AfterCut(rule.clone())) });
+    before.iter().cloned().chain(of_run).collect()
+}
+
+#[derive(Debug)]
+struct AfterCut(PhysicalRule);
+
+impl PhysicalOptimizerRule for AfterCut {
+    fn optimize(&self, plan: Plan, options: &ConfigOptions) -> Result<Plan> {
+        if options.extensions.get::<Cutting>().is_some_and(|cutting| cutting.follows) { Ok(plan) } else { self.0.optimize(plan, options) }
+    }
+
+    fn name(&self) -> &str {
+        self.0.name()
+    }
+
+    fn schema_check(&self) -> bool {
+        self.0.schema_check()
+    }
+}
+
+pub(crate) struct TaskHost {
+    source: Arc<PageColumns>,
+    client: StorageClient,
+    config: SessionConfig,
+    rules: Vec<PhysicalRule>,
+}
+
+impl TaskHost {
+    /// `template` is the state that sessions begin with.
+    pub(crate) fn new(source: Arc<PageColumns>, client: StorageClient, template: &SessionState) -> TaskHost {
+        let mut config = template.config().clone();
+        count_memory_in(config.options_mut(), template.runtime_env().memory_pool.clone());
+        let rules = rules_of_run(template.physical_optimizers()).1.iter().filter(|rule| !runs_before_cut(rule)).cloned().collect();
+        TaskHost { source, client, config, rules }
+    }
+}
+
+fn scan(plan: &dyn ExecutionPlan) -> Result<&ScanExec> {
+    plan.downcast_ref().ok_or_else(|| internal_datafusion_err!("{} does not travel to other nodes", plan.name()))
+}
+
+/// The coordinator's task must share no filter with the operators that are encoded for the other nodes.
+fn copied(plan: &Plan) -> Result<Plan> {
+    let inputs = plan.children().into_iter().map(copied).collect::<Result<Vec<_>>>()?;
+    if inputs.is_empty() { Ok(plan.clone()) } else { fresh_operators::over(plan, inputs) }
+}
+
+impl Host for TaskHost {
+    fn scan_rows(&self, leaf: &dyn ExecutionPlan) -> Option<ScanRows> {
+        leaf.downcast_ref().and_then(ScanExec::shared_rows)
+    }
+
+    fn share(&self, whole: &dyn ExecutionPlan, row_groups: &[RowGroup], is_coordinators: bool) -> Result<Plan> {
+        Ok(Arc::new(scan(whole)?.share(row_groups, is_coordinators)))
+    }
+
+    fn encode_scan(&self, share: &dyn ExecutionPlan, filter: &dyn Fn(&Filter) -> Result<Vec<u8>>) -> Result<Vec<u8>> {
+        scan(share)?.encode(self.client.known_view().map(|view| view.lsn).unwrap_or_default(), filter)
+    }
+
+    fn decode_scan(&self, bytes: &[u8], filter: &dyn Fn(&[u8], &Schema) -> Result<Filter>) -> Result<Plan> {
+        Ok(Arc::new(ScanExec::decode(bytes, filter, &self.source, &self.client)?))
+    }
+
+    fn config(&self) -> SessionConfig {
+        self.config.clone()
+    }
+
+    fn with_temp_file_limit(&self, runtime: &RuntimeEnv, bytes_max: u64) -> RuntimeEnv {
+        with_session_limit(runtime, bytes_max, Arc::default())
+    }
+
+    fn finish(&self, plan: Plan, options: &ConfigOptions) -> Result<Plan> {
+        self.rules.iter().try_fold(copied(&plan)?, |plan, rule| rule.optimize(plan, options))
+    }
+
+    fn execute(&self, plan: Plan, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let rows = union_order::execute(plan.clone(), context)?;
+        begin_scans(&plan).map(|()| rows)
+    }
+
+    fn sql_error(&self, error: DataFusionError) -> SqlError {
+        datafusion_error(error)
+    }
+}

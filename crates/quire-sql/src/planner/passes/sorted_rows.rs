@@ -1,0 +1,89 @@
+//! The keys of a sort further down in a plan, for what is to take its rows in that order.
+
+use std::sync::Arc;
+
+use datafusion::common::tree_node::Transformed;
+use datafusion::common::{Column, JoinType, Result};
+use datafusion::logical_expr::expr::Sort as SortKey;
+use datafusion::logical_expr::{Expr, Join, LogicalPlan, LogicalPlanBuilder, SubqueryAlias};
+use quire_optimizer::is_guard;
+use quire_walk::Walk;
+
+/// What a key is called that a subquery sorts by and does not give.
+const KEY: &str = "quire:sorted_by_";
+
+/// A plan and the keys that give the order of its rows; `None` if there are no such keys.
+pub(crate) type Keyed = Option<(LogicalPlan, Vec<SortKey>)>;
+
+/// A plan that passes on the rows of a sort, and the sort's keys in its own columns: one that it does not give is added to them.
+pub(crate) fn sorted(plan: &LogicalPlan, added: &mut usize) -> Result<Keyed> {
+    carried(plan, added, |node| match node {
+        LogicalPlan::Sort(sort) if !sort.expr.iter().any(|key| key.expr.is_volatile()) => Ok(Some((node.clone(), sort.expr.clone()))),
+        _ => Ok(None),
+    })
+}
+
+/// Carries keys up to the top of a plan, from the first node for which `keys_of` has some.
+pub(super) fn carried(plan: &LogicalPlan, added: &mut usize, keys_of: fn(&LogicalPlan) -> Result<Keyed>) -> Result<Keyed> {
+    if let Some(found) = keys_of(plan)? {
+        return Ok(Some(found));
+    }
+    Ok(match plan {
+        _ if matches!(plan, LogicalPlan::Filter(_) | LogicalPlan::Limit(_)) || is_guard(plan) => {
+            let Some((input, keys)) = carried(plan.inputs()[0], added, keys_of)? else { return Ok(None) };
+            Some((plan.with_new_exprs(plan.expressions(), vec![input])?, keys))
+        }
+        LogicalPlan::SubqueryAlias(alias) => {
+            let Some((input, keys)) = carried(&alias.input, added, keys_of)? else { return Ok(None) };
+            let inner = input.schema().columns();
+            let plan = LogicalPlan::SubqueryAlias(SubqueryAlias::try_new(Arc::new(input), alias.alias.clone())?);
+            let outer = plan.schema().columns();
+            let renamed = |column: &Column| inner.iter().position(|inner| inner == column).map(|at| outer[at].clone());
+            let keys = keys.into_iter().map(|key| {
+                let expr = key.expr.transform_up(|expr| match &expr {
+                    Expr::Column(column) => Ok(renamed(column).map_or(Transformed::no(expr), |to| Transformed::yes(Expr::Column(to)))),
+                    _ => Ok(Transformed::no(expr)),
+                })?;
+                Ok(SortKey { expr: expr.data, ..key })
+            });
+            Some((plan, keys.collect::<Result<_>>()?))
+        }
+        LogicalPlan::Projection(projection) => {
+            let Some((input, keys)) = carried(&projection.input, added, keys_of)? else { return Ok(None) };
+            let mut given = projection.expr.clone();
+            let mut places = vec![];
+            for key in &keys {
+                let place = given.iter().position(|expr| expr.clone().unalias() == key.expr);
+                places.push(place.unwrap_or_else(|| {
+                    *added += 1;
+                    given.push(key.expr.clone().alias(format!("{KEY}{added}")));
+                    given.len() - 1
+                }));
+            }
+            let plan = LogicalPlanBuilder::from(input).project(given)?.build()?;
+            let columns = plan.schema().columns();
+            let keys = keys.into_iter().zip(places).map(|(key, at)| SortKey { expr: Expr::Column(columns[at].clone()), ..key }).collect();
+            Some((plan, keys))
+        }
+        LogicalPlan::Join(join) if follows_left(join) => {
+            let Some((left, keys)) = carried(&join.left, added, keys_of)? else { return Ok(None) };
+            Some((LogicalPlan::Join(Join { left: Arc::new(left), ..join.clone() }).recompute_schema()?, keys))
+        }
+        _ => None,
+    })
+}
+
+/// Whether its rows can be given the order of the left side's. A sort would mix up what the right side gives for each, if that has an order.
+fn follows_left(join: &Join) -> bool {
+    let mut right = join.right.as_ref();
+    while let (true, [input]) = (passes_rows_on(right) || matches!(right, LogicalPlan::Subquery(_)), &right.inputs()[..]) {
+        right = *input;
+    }
+    matches!(join.join_type, JoinType::Inner | JoinType::Left) && !matches!(right, LogicalPlan::Sort(_) | LogicalPlan::Unnest(_))
+}
+
+/// Whether its rows are its input's, or some of them, in their order.
+pub(super) fn passes_rows_on(node: &LogicalPlan) -> bool {
+    matches!(node, LogicalPlan::Projection(_) | LogicalPlan::Filter(_) | LogicalPlan::SubqueryAlias(_) | LogicalPlan::Limit(_))
+        || is_guard(node)
+}

@@ -1,0 +1,155 @@
+//! EXISTS and IN where a value is asked for: `SELECT id, EXISTS (SELECT …) FROM t`.
+//!
+//! The planner makes joins of them in a filter only. In a select list they are counts of rows, which it knows how to compute for all rows of
+//! the query around them at once.
+//!
+//! In a condition an EXISTS stays a join, which would read all rows of its query. Where these do not depend on the row around it, it gets one.
+
+use std::sync::Arc;
+
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion::common::{DFSchemaRef, Result, ScalarValue};
+use datafusion::functions_aggregate::count::count_udaf;
+use datafusion::logical_expr::expr::{AggregateFunction, Exists, InSubquery};
+use datafusion::logical_expr::logical_plan::{Distinct, FetchType, SkipType, Subquery};
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, lit, when};
+use quire_optimizer::{contains_node, has_expression};
+use quire_walk::PlanWalk;
+
+use crate::lower::query::correlation::{as_subquery, outer_references};
+use crate::planner::passes::node_expressions::{from_within, rewritten};
+
+/// What is selected of the row that shows that there is one.
+const FOUND: &str = "quire:found";
+
+/// The plan with counts for such expressions of its select lists.
+pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
+    if !has_any(&plan)? {
+        return Ok(plan);
+    }
+    let changed = plan.transform_up_throughout(|node| {
+        // In a filter the planner has joins for them.
+        if is_condition(&node) {
+            return rewritten(node, |expr, _| match expr {
+                Expr::Exists(Exists { subquery, negated }) if is_independent(&subquery) && can_be_counted(&subquery)? => {
+                    Ok(Transformed::yes(Expr::Exists(Exists { subquery: first_row(subquery)?, negated })))
+                }
+                other => Ok(Transformed::no(other)),
+            });
+        }
+        if !matches!(node, LogicalPlan::Projection(_)) {
+            return Ok(Transformed::no(node));
+        }
+        rewritten(node, |expr, inputs| match expr {
+            Expr::Exists(Exists { ref subquery, .. }) | Expr::InSubquery(InSubquery { ref subquery, .. }) if !can_be_counted(subquery)? => {
+                Ok(Transformed::no(expr))
+            }
+            Expr::Exists(Exists { subquery, negated }) => {
+                let exists = some(rows_of(&subquery)?)?;
+                Ok(Transformed::yes(if negated { !exists } else { exists }))
+            }
+            Expr::InSubquery(within) => Ok(Transformed::yes(is_among(within, inputs)?)),
+            other => Ok(Transformed::no(other)),
+        })
+    })?;
+    Ok(changed.data)
+}
+
+fn has_any(plan: &LogicalPlan) -> Result<bool> {
+    contains_node(plan, |node| {
+        let is_selected = matches!(node, LogicalPlan::Projection(_));
+        has_expression(node, |expr| match expr {
+            Expr::Exists(exists) => is_selected || is_condition(node) && is_independent(&exists.subquery),
+            Expr::InSubquery(_) => is_selected,
+            _ => false,
+        })
+    })
+}
+
+fn is_condition(node: &LogicalPlan) -> bool {
+    matches!(node, LogicalPlan::Filter(_) | LogicalPlan::Join(_))
+}
+
+fn is_independent(subquery: &Subquery) -> bool {
+    subquery.outer_ref_columns.is_empty()
+}
+
+/// A sub-query that gives one row if this gives any.
+fn first_row(subquery: Subquery) -> Result<Subquery> {
+    let plan = LogicalPlanBuilder::from(rows_of(&subquery)?).limit(0, Some(1))?.project([lit(true).alias(FOUND)])?.build()?;
+    Ok(Subquery { subquery: Arc::new(plan), ..subquery })
+}
+
+/// Whether a count of a sub-query's rows may stand for it. What is counted or numbered within it for the row around it, the planner would count
+/// for all of them at once, and then there is no row where nothing is found; and what is volatile must be asked as often as is written.
+fn can_be_counted(subquery: &Subquery) -> Result<bool> {
+    let plan = subquery.subquery.as_ref();
+    let depends = !plan.all_out_ref_exprs().is_empty();
+    let mut counts = true;
+    plan.apply_throughout(|node| {
+        let gathers = match node {
+            LogicalPlan::Aggregate(aggregate) => aggregate.group_expr.is_empty(),
+            LogicalPlan::Window(_) => true,
+            _ => false,
+        };
+        counts &= !(depends && gathers);
+        node.apply_own_expressions(|expr| {
+            counts &= !expr.is_volatile();
+            Ok(TreeNodeRecursion::Continue)
+        })?;
+        Ok(if counts { TreeNodeRecursion::Continue } else { TreeNodeRecursion::Stop })
+    })?;
+    Ok(counts)
+}
+
+/// A sub-query's rows, whatever is selected of them: in what order they come, and which come again, makes no difference to whether there is
+/// one, and would be in the way of a join.
+fn rows_of(subquery: &Subquery) -> Result<LogicalPlan> {
+    let mut plan = subquery.subquery.as_ref();
+    loop {
+        plan = match plan {
+            LogicalPlan::Projection(projection) if !projection.expr.iter().any(Expr::is_volatile) => projection.input.as_ref(),
+            LogicalPlan::Sort(sort) if sort.fetch.is_none() => sort.input.as_ref(),
+            LogicalPlan::Distinct(Distinct::All(input)) => input.as_ref(),
+            LogicalPlan::Limit(limit) => {
+                let skips = !matches!(limit.get_skip_type()?, SkipType::Literal(0));
+                match limit.get_fetch_type()? {
+                    FetchType::Literal(fetch) if !skips && fetch != Some(0) => limit.input.as_ref(),
+                    _ => return Ok(plan.clone()),
+                }
+            }
+            _ => return Ok(plan.clone()),
+        };
+    }
+}
+
+/// Whether a plan gives a row.
+fn some(plan: LogicalPlan) -> Result<Expr> {
+    // One row tells. Of a sub-query that depends on the row around it the planner can only count all.
+    let plan = match outer_references(&plan)?.is_empty() {
+        true => LogicalPlanBuilder::from(plan).limit(0, Some(1))?,
+        false => LogicalPlanBuilder::from(plan),
+    };
+    let count = AggregateFunction::new_udf(count_udaf(), vec![lit(1i64)], false, None, vec![], None);
+    let plan = plan.aggregate(Vec::<Expr>::new(), [Expr::AggregateFunction(count)])?.build()?;
+    let counted = plan.schema().columns().into_iter().map(|column| Expr::Column(column).gt(lit(0i64)));
+    let counted: Vec<Expr> = counted.collect();
+    let plan = LogicalPlanBuilder::from(plan).project(counted)?.build()?;
+    as_subquery(plan).map(Expr::ScalarSubquery)
+}
+
+/// `x IN (SELECT …)`: unknown when nothing is equal, but x or one of the values is NULL.
+fn is_among(within: InSubquery, inputs: &[DFSchemaRef]) -> Result<Expr> {
+    let InSubquery { expr, subquery, negated } = within;
+    let rows = subquery.subquery.as_ref().clone();
+    let Some(column) = rows.schema().columns().into_iter().next().map(Expr::Column) else {
+        return Ok(Expr::InSubquery(InSubquery { expr, subquery, negated }));
+    };
+    let filtered = |filter: Expr| LogicalPlanBuilder::from(rows.clone()).filter(filter)?.build();
+    let equal = some(filtered(column.clone().eq(from_within(expr.as_ref().clone(), inputs)?))?)?;
+    let null = some(filtered(column.is_null())?)?;
+    let unknown = Expr::Literal(ScalarValue::Boolean(None), None);
+    let among =
+        when(equal, lit(true)).when(!some(rows.clone())?, lit(false)).when(expr.is_null().or(null), unknown).otherwise(lit(false))?;
+    Ok(if negated { !among } else { among })
+}

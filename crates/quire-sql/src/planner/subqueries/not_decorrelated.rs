@@ -1,0 +1,316 @@
+//! Subqueries that DataFusion would turn into a join with another result than PostgreSQL's.
+//!
+//! - **IN is NULL** when nothing is equal and one side has a NULL. A join tells NULL from false only for an uncorrelated NOT IN that is a
+//!   condition by itself, and not for a constant.
+//! - **IN over a query with LIMIT, or over the outer row**: DataFusion has no join for it.
+//! - **An aggregate without GROUP BY** gives a row even if it has no input. A join finds a row only where there is input.
+//! - **OFFSET and LIMIT 0** are meant for each outer row, and so is **an aggregate over `random()`** and its like.
+//! - **Windows, ROLLUP, outer joins and EXCEPT** depend on all rows of the subquery. A join would filter the rows only above them.
+//! - **An expression that may fail** is computed only for the rows that an outer row selects. A join computes it for all: see [`failing`].
+//!
+//! Such a subquery runs once per outer row ([`crate::planner::subqueries::per_row_subqueries`]): slower, but right. An EXISTS that is always true
+//! becomes a constant. LIMIT, OFFSET and aggregates count for nothing in a subquery of its FROM that does not read the outer row.
+
+mod failing;
+
+use datafusion::common::tree_node::Transformed;
+use datafusion::common::{DFSchema, JoinType, Result};
+use datafusion::logical_expr::expr::{Exists, InSubquery};
+use datafusion::logical_expr::logical_plan::{Aggregate, Distinct, FetchType, Join, SkipType, Subquery};
+use datafusion::logical_expr::utils::split_conjunction;
+use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Filter, LogicalPlan, Operator, lit};
+use quire_functions::functions::sql_error;
+use quire_optimizer::{contains_node, has_expression, varies};
+use quire_walk::{PlanWalk, Walk};
+
+use crate::SqlError;
+use crate::lower::query::correlation::plan_varies;
+use crate::lower::query::lock_rows::locks_rows;
+use crate::planner::passes::node_expressions::{rewritten, with_plan};
+use crate::planner::subqueries::not_decorrelated::failing::{Asked, behind_correlation, fails_on_other_rows};
+use crate::planner::subqueries::per_row_subqueries::{State, as_call, calls_below, lateral_on_condition, lateral_subquery};
+use crate::planner::subqueries::scalar_subqueries::has_a_row;
+
+/// The plan with calls or constants for such subqueries.
+pub(crate) fn apply(plan: LogicalPlan, state: &State) -> Result<Transformed<LogicalPlan>> {
+    if !has_any(&plan)? {
+        return Ok(Transformed::no(plan));
+    }
+    plan.transform_up_throughout(|node| {
+        if let LogicalPlan::Join(join) = &node
+            && is_lateral_misread(join)
+        {
+            let refused = || sql_error(SqlError::unsupported("a sub-query in the condition of this LATERAL join"));
+            return lateral_on_condition(join, state)?.map(Transformed::yes).ok_or_else(refused);
+        }
+        let is_filter = matches!(node, LogicalPlan::Filter(_));
+        let certain = rewritten(node, |expr, around| match expr {
+            Expr::Exists(exists) if is_certain(&exists) => Ok(Transformed::yes(lit(!exists.negated))),
+            Expr::ScalarSubquery(ref subquery) if !is_filter && around.iter().any(|schema| is_value_misread(subquery, schema)) => {
+                as_call(expr, state)
+            }
+            Expr::Exists(_) | Expr::InSubquery(_) if is_filter => with_plan(expr, behind_correlation),
+
+            other => Ok(Transformed::no(other)),
+        })?;
+        certain.transform_data(|node| match node {
+            LogicalPlan::Filter(filter) if is_misread(&filter.predicate, Place::Alone, filter.input.schema()) => {
+                let Filter { predicate, input, .. } = filter;
+                let predicate = with_calls(predicate, Place::Alone, &input.schema().clone(), state)?;
+                calls_below(Filter::new(predicate, input)).map(Transformed::yes)
+            }
+            other => Ok(Transformed::no(other)),
+        })
+    })
+}
+
+fn has_any(plan: &LogicalPlan) -> Result<bool> {
+    contains_node(plan, |node| {
+        let is_one = match node {
+            LogicalPlan::Filter(filter) => is_misread(&filter.predicate, Place::Alone, filter.input.schema()),
+            LogicalPlan::Join(join) => is_lateral_misread(join),
+            _ => false,
+        };
+        let is_value_misread = |subquery: &Subquery| node.inputs().iter().any(|input| is_value_misread(subquery, input.schema()));
+        let has_one = |expr: &Expr| match expr {
+            Expr::Exists(exists) => is_certain(exists),
+            Expr::ScalarSubquery(subquery) => is_value_misread(subquery),
+
+            _ => false,
+        };
+        Ok(is_one || has_expression(node, has_one)?)
+    })
+}
+
+/// Where in a condition a part of it stands.
+#[derive(Clone, Copy, PartialEq)]
+enum Place {
+    /// One of those that must all be true.
+    Alone,
+    /// Below OR: whether it is false or NULL makes no difference yet.
+    Alternative,
+    /// Anywhere else.
+    Within,
+}
+
+impl Place {
+    fn below(self, op: Operator) -> Option<Place> {
+        match op {
+            Operator::And if self != Place::Within => Some(self),
+            Operator::Or if self != Place::Within => Some(Place::Alternative),
+            _ => None,
+        }
+    }
+}
+
+/// Whether a condition has a subquery that is to become a call.
+fn is_misread(expr: &Expr, place: Place, schema: &DFSchema) -> bool {
+    match expr {
+        Expr::BinaryExpr(BinaryExpr { left, op, right }) if let Some(below) = place.below(*op) => {
+            is_misread(left, below, schema) || is_misread(right, below, schema)
+        }
+        Expr::Not(inner) if let Expr::InSubquery(within) = inner.as_ref() => is_in_misread(within, !within.negated, place, schema),
+        Expr::InSubquery(within) => is_in_misread(within, within.negated, place, schema),
+        other => {
+            let is_misread = |expr: &Expr| match expr {
+                Expr::InSubquery(within) => is_in_misread(within, within.negated, Place::Within, schema),
+                Expr::Exists(exists) => is_of_each_row(&exists.subquery, false, schema),
+                Expr::ScalarSubquery(subquery) => is_value_misread(subquery, schema),
+                _ => false,
+            };
+            other.exists(|expr| Ok(is_misread(expr))).unwrap_or(false)
+        }
+    }
+}
+
+/// The condition with calls for those subqueries.
+fn with_calls(expr: Expr, place: Place, schema: &DFSchema, state: &State) -> Result<Expr> {
+    if !is_misread(&expr, place, schema) {
+        return Ok(expr);
+    }
+    match expr {
+        Expr::BinaryExpr(BinaryExpr { left, op, right }) if let Some(below) = place.below(op) => {
+            let (left, right) = (with_calls(*left, below, schema, state)?, with_calls(*right, below, schema, state)?);
+            Ok(Expr::BinaryExpr(BinaryExpr::new(Box::new(left), op, Box::new(right))))
+        }
+        other => {
+            let called = other.transform_up(|expr| match expr {
+                Expr::InSubquery(_) | Expr::Exists(_) | Expr::ScalarSubquery(_) => as_call(expr, state),
+                other => Ok(Transformed::no(other)),
+            })?;
+            Ok(called.data)
+        }
+    }
+}
+
+fn is_in_misread(within: &InSubquery, negated: bool, place: Place, schema: &DFSchema) -> bool {
+    let InSubquery { expr, subquery, .. } = within;
+    // Of NOT IN that depends on the row around it the planner makes no join at all.
+    if is_of_each_row(subquery, true, schema) || (negated && place == Place::Alone && is_correlated(subquery, schema)) {
+        return true;
+    }
+    // What is looked for goes into the join's condition, where nothing makes another join.
+    if expr.exists(|part| Ok(matches!(part, Expr::InSubquery(_) | Expr::Exists(_)))).unwrap_or(true) {
+        return true;
+    }
+    let of_rows = subquery.subquery.schema().fields().first().is_none_or(|field| field.is_nullable());
+    let may_be_null = of_rows || expr.nullable(schema).unwrap_or(true);
+    may_be_null
+        && match place {
+            Place::Alone => negated && expr.column_refs().is_empty(),
+            Place::Alternative => negated,
+            Place::Within => true,
+        }
+}
+
+/// Whether a subquery depends on the row around it, and on nothing further out.
+pub(super) fn is_correlated(subquery: &Subquery, schema: &DFSchema) -> bool {
+    let is_around = |expr: &Expr| matches!(expr, Expr::OuterReferenceColumn(_, column) if schema.has_column(column));
+    !subquery.outer_ref_columns.is_empty() && subquery.outer_ref_columns.iter().all(is_around)
+}
+
+/// Whether EXISTS is true whatever rows there are.
+fn is_certain(exists: &Exists) -> bool {
+    has_a_row(&exists.subquery.subquery)
+}
+
+/// Whether a subquery depends on the row around it and has something in it that is meant for all of its rows.
+fn is_of_each_row(subquery: &Subquery, of_values: bool, schema: &DFSchema) -> bool {
+    let plan = &subquery.subquery;
+    let asked = if of_values { Asked::In } else { Asked::Exists };
+    is_correlated(subquery, schema)
+        && (gathers(plan, of_values) || depends_on_choice(plan) || has_conditions_on_groups(plan) || fails_on_other_rows(plan, asked))
+}
+
+/// Whether it asks something of such groups: that there are more of them makes no difference otherwise.
+fn has_conditions_on_groups(plan: &LogicalPlan) -> bool {
+    let is_asked = |node: &LogicalPlan| matches!(node, LogicalPlan::Filter(filter) if matches!(filter.input.as_ref(), LogicalPlan::Aggregate(_)) && groups_unequal(&filter.input));
+    plan.exists(|node| Ok(is_asked(node))).unwrap_or(false)
+}
+
+/// The same of one that stands for a value. Its own aggregate is what the planner's join is made for.
+fn is_value_misread(subquery: &Subquery, schema: &DFSchema) -> bool {
+    is_correlated(subquery, schema) && (gives_other_rows(&subquery.subquery) || fails_on_other_rows(&subquery.subquery, Asked::Rows))
+}
+
+/// Whether a join would give other rows than a scalar or lateral subquery does.
+fn gives_other_rows(plan: &LogicalPlan) -> bool {
+    depends_on_choice(below_aggregate(plan)) || groups_unequal(plan) || gathers_varying(plan)
+}
+
+/// Whether an aggregate takes values that differ from call to call.
+fn gathers_varying(plan: &LogicalPlan) -> bool {
+    plan.exists(|node| Ok(matches!(node, LogicalPlan::Aggregate(_)) && plan_varies(node)?)).unwrap_or(true)
+}
+
+/// The same of LATERAL.
+fn is_lateral_misread(join: &Join) -> bool {
+    lateral_subquery(join).is_some_and(|(subquery, _)| {
+        let plan = &subquery.subquery;
+        // An inner join with USING cannot run for each row.
+        let fails = || (join.on.is_empty() || join.join_type == JoinType::Left) && fails_on_other_rows(plan, Asked::Rows);
+        is_correlated(subquery, join.left.schema())
+            && (gives_other_rows(plan) || makes_more_of_one_row(plan) || selects_varying(plan) || fails())
+    })
+}
+
+/// Whether rows that depend on the row around get values that differ from call to call. The planner's join would make those before it, once;
+/// or there is no join, and they would be made wherever they are named.
+fn selects_varying(plan: &LogicalPlan) -> bool {
+    let selects = |node: &LogicalPlan| matches!(node, LogicalPlan::Projection(list) if list.expr.iter().any(varies));
+    let is_one = |node: &LogicalPlan| selects(node) && !node.all_out_ref_exprs().is_empty();
+    plan.exists(|node| Ok(is_one(node))).unwrap_or(true)
+}
+
+/// Whether an aggregate without GROUP BY has more above it than a select list that reads it. For a row that finds nothing, the planner's join
+/// has NULL for the rest.
+fn makes_more_of_one_row(plan: &LogicalPlan) -> bool {
+    let is_one_row = |node: &LogicalPlan| matches!(node, LogicalPlan::Aggregate(aggregate) if aggregate.group_expr.is_empty());
+    match plan {
+        LogicalPlan::Projection(list) if is_one_row(&list.input) => !list.expr.iter().all(Expr::any_column_refs),
+        plan => !is_one_row(plan) && plan.exists(|node| Ok(is_one_row(node) && !node.all_out_ref_exprs().is_empty())).unwrap_or(true),
+    }
+}
+
+fn below_aggregate(plan: &LogicalPlan) -> &LogicalPlan {
+    match plan {
+        LogicalPlan::Projection(projection) => below_aggregate(&projection.input),
+        LogicalPlan::SubqueryAlias(alias) => below_aggregate(&alias.input),
+        LogicalPlan::Filter(filter) => below_aggregate(&filter.input),
+        LogicalPlan::Aggregate(aggregate) if !has_totals(aggregate) => &aggregate.input,
+        other => other,
+    }
+}
+
+/// With `of_values` it matters which rows there are, and what is selected of them.
+fn gathers(plan: &LogicalPlan, of_values: bool) -> bool {
+    match plan {
+        // The same for every row around: a table like any other.
+        LogicalPlan::SubqueryAlias(_) if plan.all_out_ref_exprs().is_empty() => false,
+        LogicalPlan::Projection(projection) => {
+            (of_values && projection.expr.iter().any(Expr::contains_outer)) || gathers(&projection.input, of_values)
+        }
+        LogicalPlan::SubqueryAlias(alias) => gathers(&alias.input, of_values),
+        LogicalPlan::Filter(filter) => gathers(&filter.input, true),
+        LogicalPlan::Sort(sort) => gathers(&sort.input, of_values),
+        LogicalPlan::Distinct(Distinct::All(input)) => gathers(input, of_values),
+        LogicalPlan::Aggregate(aggregate) => aggregate.group_expr.is_empty(),
+        LogicalPlan::Limit(limit) => {
+            let skips = !matches!(limit.get_skip_type(), Ok(SkipType::Literal(0)));
+            let may_be_empty = !matches!(limit.get_fetch_type(), Ok(FetchType::Literal(None | Some(1..))));
+            of_values || skips || may_be_empty || gathers(&limit.input, of_values)
+        }
+        _ => false,
+    }
+}
+
+/// Whether some operator is given only the rows that a condition on the row around has chosen, and would tell something else if it had all.
+fn depends_on_choice(plan: &LogicalPlan) -> bool {
+    let is_chosen = |input: &LogicalPlan| !input.all_out_ref_exprs().is_empty();
+    let depends = |node: &LogicalPlan| match node {
+        LogicalPlan::Window(window) => is_chosen(&window.input),
+        LogicalPlan::Unnest(unnest) => {
+            unnest.input.exists(|node| Ok(matches!(node, LogicalPlan::Filter(_)) && node.contains_outer_reference())).unwrap_or(true)
+        }
+        LogicalPlan::Distinct(Distinct::On(distinct)) => is_chosen(&distinct.input),
+        LogicalPlan::Aggregate(aggregate) => (aggregate.group_expr.is_empty() || has_totals(aggregate)) && is_chosen(&aggregate.input),
+        LogicalPlan::Join(join) => match join.join_type {
+            JoinType::Left => is_chosen(&join.right),
+            JoinType::Right => is_chosen(&join.left),
+            JoinType::Full => is_chosen(&join.left) || is_chosen(&join.right),
+            // EXCEPT and INTERSECT.
+            JoinType::LeftAnti | JoinType::LeftSemi | JoinType::LeftMark => is_chosen(&join.right),
+            JoinType::RightAnti | JoinType::RightSemi | JoinType::RightMark => is_chosen(&join.left),
+            JoinType::Inner => false,
+        },
+        other => locks_rows(other) && is_chosen(other),
+    };
+    plan.exists(|node| Ok(depends(node))).unwrap_or(false)
+}
+
+/// Whether rows are grouped that another condition than an equality has chosen for the row around: a join groups them by what is compared, too, and
+/// has a group for each of its values.
+fn groups_unequal(plan: &LogicalPlan) -> bool {
+    let is_grouped = |node: &LogicalPlan| match node {
+        LogicalPlan::Aggregate(aggregate) => !aggregate.group_expr.is_empty() && is_chosen_unequal(&aggregate.input),
+        LogicalPlan::Distinct(Distinct::All(input)) => is_chosen_unequal(input),
+        _ => false,
+    };
+    plan.exists(|node| Ok(is_grouped(node))).unwrap_or(false)
+}
+
+fn is_chosen_unequal(plan: &LogicalPlan) -> bool {
+    let is_equality = |condition: &Expr| matches!(condition, Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) if left.contains_outer() != right.contains_outer());
+    let chooses = |node: &LogicalPlan| match node {
+        LogicalPlan::Filter(filter) => {
+            split_conjunction(&filter.predicate).into_iter().any(|condition| condition.contains_outer() && !is_equality(condition))
+        }
+        _ => false,
+    };
+    plan.exists(|node| Ok(chooses(node))).unwrap_or(false)
+}
+
+/// Whether it groups by ROLLUP, CUBE or GROUPING SETS.
+fn has_totals(aggregate: &Aggregate) -> bool {
+    aggregate.group_expr.iter().any(|expr| matches!(expr, Expr::GroupingSet(_)))
+}

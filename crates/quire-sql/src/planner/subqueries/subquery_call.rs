@@ -1,0 +1,375 @@
+//! A correlated subquery as an asynchronous function of the columns around it: it puts their values into the subquery's plan and runs that, once
+//! for each distinct set of them, or for each row where the subquery calls what differs from call to call. Many runs are made at once where that
+//! can be done (`many_runs`), else one by one (`subquery_plans`). Which subqueries become such calls is decided in `per_row_subqueries`. An IN that
+//! reads nothing of the rows that it is asked for runs once (`subquery_values`).
+
+use std::collections::HashMap;
+use std::fmt;
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, ListArray, StructArray, make_comparator, new_empty_array};
+use arrow::buffer::OffsetBuffer;
+use arrow::compute::{SortOptions, cast};
+use arrow::datatypes::{DataType, Field, FieldRef};
+use arrow::record_batch::RecordBatch;
+use datafusion::common::cast::as_int32_array;
+use datafusion::common::{Column, Result, ScalarValue};
+use datafusion::error::DataFusionError;
+use datafusion::execution::SessionState;
+use datafusion::logical_expr::async_udf::{AsyncScalarUDF, AsyncScalarUDFImpl};
+use datafusion::logical_expr::expr::ScalarFunction;
+use datafusion::logical_expr::logical_plan::Subquery;
+use datafusion::logical_expr::{
+    ColumnarValue, Expr, LogicalPlan, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDFImpl, Signature, Volatility, lit,
+};
+use datafusion::physical_plan::collect;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use quire_error::sqlstate;
+use quire_functions::functions::sql_error;
+use quire_types::{concatenated, with_few_buffers};
+
+use crate::SqlError;
+use crate::execution::task_context::task_context;
+use crate::lower::query::correlation::{VARYING_CALL, outer_references, plan_varies};
+use crate::planner::passes::unneeded_sorts::unsorted;
+use crate::planner::subqueries::per_row_subqueries::{State, reads_catalog};
+use crate::planner::subqueries::subquery_plans::SubqueryPlans;
+use crate::planner::subqueries::subquery_values::SubqueryValues;
+use crate::planner::subqueries::{joined_subqueries, many_runs, open_values};
+
+/// The function that runs a subquery.
+const CALL: &str = "quire_apply";
+
+/// Answers are forgotten between two batches when they are more than this.
+const ANSWERS_BYTES_MAX: usize = 4 << 20;
+
+/// Of tables with fewer rows in all a run takes less time than to share it between processors.
+const SHARED_ROWS_MIN: u64 = 1 << 16;
+
+/// After so many batches of rows, many more are to be expected.
+const FIRST_BATCHES: usize = 3;
+
+/// Whether a row wants a call. Numbers, as the planner makes AND and OR of a CASE that gives booleans, and they look at all conditions.
+pub(super) const WANTED: i32 = 1;
+pub(super) const UNWANTED: i32 = 0;
+
+/// What is asked of the subquery's rows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Kind {
+    /// The value of its only row.
+    Value,
+    Exists {
+        negated: bool,
+    },
+    /// Whether the first argument is among them.
+    In {
+        negated: bool,
+    },
+    /// All of them, as a list; NULL for none when the row outside is to be kept.
+    Rows {
+        keeps_all: bool,
+    },
+}
+
+/// Whether a function of this name runs one.
+pub(super) fn runs_subquery(name: &str) -> bool {
+    name == CALL || name == VARYING_CALL
+}
+
+pub(crate) fn call(kind: Kind, subquery: &Subquery, operand: Option<Expr>, state: &State) -> Result<Expr> {
+    // Its answers are kept by its arguments, so it depends on nothing else.
+    let (plan, open) = open_values::as_columns(&subquery.subquery)?;
+    let plan = if matches!(kind, Kind::Exists { .. }) { Arc::new(unsorted(Arc::unwrap_or_clone(plan))?) } else { plan };
+    let columns: Vec<Column> = outer_references(&plan)?.into_iter().map(|(_, column)| column).collect();
+    let given = |column: &Column| {
+        open.iter().find(|(own, _)| own == column).map_or_else(|| Expr::Column(column.clone()), |(_, value)| value.clone())
+    };
+    // First whether the row wants it at all.
+    let args: Vec<Expr> = [lit(WANTED)].into_iter().chain(operand).chain(columns.iter().map(given)).collect();
+    let returned = |data_type| Field::new(CALL, data_type, true);
+    let returns = match kind {
+        // With what tells types apart that are one to Arrow.
+        Kind::Value => subquery.subquery.schema().field(0).as_ref().clone().with_name(CALL).with_nullable(true),
+        Kind::Exists { .. } | Kind::In { .. } => returned(DataType::Boolean),
+        Kind::Rows { .. } => {
+            // A column from around may be NULL behind an outer join, whatever it says.
+            let fields = subquery.subquery.schema().fields().iter().map(|field| field.as_ref().clone().with_nullable(true));
+            let row = DataType::Struct(fields.collect());
+            returned(DataType::List(Arc::new(Field::new_list_field(row, true))))
+        }
+    };
+    // Volatile, so that it stays where it is: joins and sorts cannot wait for it.
+    let signature = Signature::any(args.len(), Volatility::Volatile);
+    let name = if plan_varies(&plan)? { VARYING_CALL } else { CALL };
+    let function = Apply { name, kind, plan, columns, returns: Arc::new(returns), state: state.clone(), signature, kept: Mutex::default() };
+    let function = AsyncScalarUDF::new(Arc::new(function)).into_scalar_udf();
+    Ok(Expr::ScalarFunction(ScalarFunction::new_udf(Arc::new(function), args)))
+}
+
+/// What was found and planned for the rows so far. A join may give them a few at a time, and so do the runs of a subquery around this one.
+struct Kept {
+    session: SessionState,
+    plans: SubqueryPlans,
+    /// By the call's arguments; none of a subquery that gives something else each time.
+    answers: HashMap<Vec<ScalarValue>, ScalarValue>,
+    bytes: usize,
+    batches: usize,
+    /// Whether runs could not be made at once.
+    is_one_by_one: bool,
+    /// Of an IN that reads nothing of the rows, with the values that it reads.
+    values: Option<(Vec<ScalarValue>, SubqueryValues)>,
+}
+
+impl Kept {
+    fn remember(&mut self, given: Vec<ScalarValue>, answer: ScalarValue) {
+        self.bytes += answer.size() + ScalarValue::size_of_vec(&given);
+        self.answers.insert(given, answer);
+    }
+
+    /// The rows for these values.
+    async fn run(&mut self, outer: &[ScalarValue]) -> Result<Vec<RecordBatch>> {
+        let session = &self.session;
+        self.plans.run(session, outer, &|operators| collect(operators, task_context(session)).boxed()).await
+    }
+
+    /// For each value whether it is among the rows for these values, or `negated` is not.
+    async fn among(&mut self, outer: Vec<ScalarValue>, sought: &ArrayRef, negated: bool) -> Result<ArrayRef> {
+        let session = &self.session;
+        let values = match self.values.take().filter(|(read, _)| *read == outer) {
+            Some((_, values)) => values,
+            None => self.plans.run(session, &outer, &|operators| SubqueryValues::of(operators, sought, session).boxed()).await?,
+        };
+        let found = values.have(sought, negated)?;
+        self.values = Some((outer, values));
+        Ok(Arc::new(found))
+    }
+}
+
+impl fmt::Debug for Kept {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Kept").field("answers", &self.answers.len()).finish_non_exhaustive()
+    }
+}
+
+/// A subquery as a function of the columns around it.
+#[derive(Debug)]
+struct Apply {
+    name: &'static str,
+    kind: Kind,
+    plan: Arc<LogicalPlan>,
+    columns: Vec<Column>,
+    returns: FieldRef,
+    state: State,
+    signature: Signature,
+    /// One for each partition that has called; a plan with calls is for one statement only.
+    kept: Mutex<Vec<Kept>>,
+}
+
+impl PartialEq for Apply {
+    fn eq(&self, other: &Self) -> bool {
+        self.kind == other.kind && self.columns == other.columns && self.plan == other.plan
+    }
+}
+
+impl Eq for Apply {}
+
+impl Hash for Apply {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.kind.hash(state);
+        self.columns.hash(state);
+        self.plan.hash(state);
+    }
+}
+
+impl ScalarUDFImpl for Apply {
+    fn name(&self) -> &str {
+        self.name
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.signature
+    }
+
+    fn return_type(&self, _: &[DataType]) -> Result<DataType> {
+        Ok(self.returns.data_type().clone())
+    }
+
+    fn return_field_from_args(&self, _: ReturnFieldArgs<'_>) -> Result<FieldRef> {
+        Ok(self.returns.clone())
+    }
+
+    fn invoke_with_args(&self, _: ScalarFunctionArgs) -> Result<ColumnarValue> {
+        Err(DataFusionError::Internal("a subquery is run asynchronously".into()))
+    }
+}
+
+impl Apply {
+    fn answers(&self, args: ScalarFunctionArgs) -> BoxFuture<'_, Result<ColumnarValue>> {
+        async move {
+            let kept = self.kept.lock().pop();
+            let mut kept = kept.map_or_else(|| self.nothing_kept(), Ok)?;
+            let answers = self.of_rows(&args, &mut kept).await?;
+            kept.batches += 1;
+            if kept.bytes > ANSWERS_BYTES_MAX {
+                (kept.answers, kept.bytes) = Default::default();
+            }
+            self.kept.lock().push(kept);
+            Ok(ColumnarValue::Array(answers))
+        }
+        .boxed()
+    }
+
+    fn nothing_kept(&self) -> Result<Kept> {
+        let gone = || DataFusionError::Internal("the session of this query is gone".into());
+        let mut session = self.state.upgrade().ok_or_else(gone)?.read().clone();
+        // Only so do functions get the session's time zone and types.
+        session.mark_start_execution();
+        if many_runs::rows_of_tables(&self.plan)?.is_some_and(|rows| rows < SHARED_ROWS_MIN) {
+            session.config_mut().options_mut().execution.target_partitions = 1;
+        }
+        let plans = SubqueryPlans::new(&self.plan, &self.columns, matches!(self.kind, Kind::Exists { .. }), &self.state)?;
+        Ok(Kept { session, plans, answers: HashMap::new(), bytes: 0, batches: 0, is_one_by_one: false, values: None })
+    }
+
+    async fn of_rows(&self, args: &ScalarFunctionArgs, kept: &mut Kept) -> Result<ArrayRef> {
+        let arrays = args.args.iter().map(|a| Ok(with_few_buffers(&a.to_array(args.number_rows)?)?)).collect::<Result<Vec<_>>>()?;
+        let (wanted, arrays) = arrays.split_first().ok_or_else(|| DataFusionError::Internal("a subquery's call has arguments".into()))?;
+        let wanted = as_int32_array(wanted)?;
+        let is_same_each_time = kept.plans.is_same_each_time;
+        if self.kind == Kind::Value
+            && is_same_each_time
+            && wanted.values().iter().all(|wanted| *wanted == WANTED)
+            && reads_catalog(&self.plan)?
+            && let Some(values) = joined_subqueries::values(&kept.session, &self.plan, &outer_references(&self.plan)?, arrays).await?
+        {
+            return Ok(cast(&values, self.returns.data_type())?);
+        }
+        let of_all_rows = |value: &ColumnarValue| if let ColumnarValue::Scalar(value) = value { Some(value.clone()) } else { None };
+        if let Kind::In { negated } = self.kind
+            && is_same_each_time
+            && wanted.values().contains(&WANTED)
+            && let Some(outer) = self.outer(&args.args).iter().map(of_all_rows).collect()
+        {
+            return kept.among(outer, &arrays[0], negated).await;
+        }
+        let given = |row: usize| arrays.iter().map(|array| ScalarValue::try_from_array(array, row)).collect::<Result<Vec<_>>>();
+        let asked = (0..args.number_rows).map(|row| (wanted.value(row) == WANTED).then(|| given(row)).transpose());
+        let asked = asked.collect::<Result<Vec<_>>>()?;
+        if is_same_each_time {
+            self.find_answers(&asked, kept).await?;
+        }
+        let mut answers = Vec::with_capacity(args.number_rows);
+        for given in &asked {
+            answers.push(match given.as_ref().map(|given| (given, kept.answers.get(given))) {
+                None => ScalarValue::try_from(self.returns.data_type())?,
+                Some((_, Some(answer))) => answer.clone(),
+                Some((given, None)) => {
+                    let rows = kept.run(self.outer(given)).await?;
+                    self.answer(given, &rows)?
+                }
+            });
+        }
+        if answers.is_empty() {
+            return Ok(new_empty_array(self.returns.data_type()));
+        }
+        Ok(with_few_buffers(&ScalarValue::iter_to_array(answers)?)?)
+    }
+}
+
+impl AsyncScalarUDFImpl for Apply {
+    fn invoke_async_with_args<'s, 'f>(&'s self, args: ScalarFunctionArgs) -> BoxFuture<'f, Result<ColumnarValue>>
+    where
+        's: 'f,
+    {
+        self.answers(args)
+    }
+}
+
+impl Apply {
+    fn rows(&self, batches: &[RecordBatch], keeps_all: bool) -> Result<ScalarValue> {
+        let DataType::List(item) = self.returns.data_type() else { return Err(DataFusionError::Internal("rows are a list".into())) };
+        let DataType::Struct(fields) = item.data_type() else { return Err(DataFusionError::Internal("a row is a struct".into())) };
+        if keeps_all && batches.iter().all(|b| b.num_rows() == 0) {
+            return ScalarValue::try_from(self.returns.data_type());
+        }
+        let mut columns = vec![];
+        for (i, field) in fields.iter().enumerate() {
+            let parts = batches.iter().map(|b| cast(b.column(i), field.data_type())).collect::<std::result::Result<Vec<_>, _>>()?;
+            columns.push(if parts.is_empty() { new_empty_array(field.data_type()) } else { concatenated(&parts)? });
+        }
+        let rows = columns.first().map_or(0, |c| c.len());
+        let rows_of = StructArray::try_new(fields.clone(), columns, None)?;
+        let list = ListArray::try_new(item.clone(), OffsetBuffer::from_lengths([rows]), Arc::new(rows_of), None)?;
+        Ok(ScalarValue::List(Arc::new(list)))
+    }
+
+    /// The values of the query around it; before them there may be what IN looks for.
+    fn outer<'v, Value>(&self, given: &'v [Value]) -> &'v [Value] {
+        &given[given.len() - self.columns.len()..]
+    }
+
+    /// Finds the answers that are not known yet, of a subquery that gives the same for the same values.
+    async fn find_answers(&self, asked: &[Option<Vec<ScalarValue>>], kept: &mut Kept) -> Result<()> {
+        // IN may look for several values among the rows of one run.
+        let (mut runs, mut numbers): (Vec<Vec<&Vec<ScalarValue>>>, _) = (vec![], HashMap::new());
+        for given in asked.iter().flatten().filter(|given| !kept.answers.contains_key(*given)) {
+            let run = *numbers.entry(self.outer(given)).or_insert(runs.len());
+            runs.extend((run == runs.len()).then(Vec::new));
+            runs[run].push(given);
+        }
+        let mut at_once = None;
+        let are_planned = kept.batches < FIRST_BATCHES || kept.plans.plans_each_run();
+        if !kept.is_one_by_one && many_runs::is_worth_it(&self.plan, runs.len(), are_planned)? {
+            let outer = (0..self.columns.len()).map(|at| ScalarValue::iter_to_array(runs.iter().map(|run| self.outer(run[0])[at].clone())));
+            let any_row = matches!(self.kind, Kind::Exists { .. });
+            at_once = Box::pin(many_runs::rows(&kept.session, &self.plan, outer.collect::<Result<_>>()?, any_row)).await?;
+            kept.is_one_by_one = at_once.is_none();
+        }
+        for (number, run) in runs.into_iter().enumerate() {
+            let rows = match &at_once {
+                Some(rows) => vec![rows[number].clone()],
+                None => kept.run(self.outer(run[0])).await?,
+            };
+            for given in run {
+                if !kept.answers.contains_key(given) {
+                    // A part would hold the texts of all runs, and count as that much.
+                    kept.remember(given.clone(), self.answer(given, &rows)?.compacted());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// What is asked of the rows of a run.
+    fn answer(&self, given: &[ScalarValue], batches: &[RecordBatch]) -> Result<ScalarValue> {
+        let rows: usize = batches.iter().map(|b| b.num_rows()).sum();
+        match self.kind {
+            Kind::Exists { negated } => Ok(ScalarValue::Boolean(Some((rows > 0) != negated))),
+            Kind::In { negated } => {
+                let operand = &given[0];
+                let mut unknown = operand.is_null() && rows > 0;
+                for array in batches.iter().map(|b| b.column(0)) {
+                    let (sought, array) = (operand.to_array()?, cast(array, &operand.data_type())?);
+                    unknown |= array.null_count() > 0;
+                    let compare = make_comparator(&array, &sought, SortOptions::default())?;
+                    if !operand.is_null() && (0..array.len()).any(|row| compare(row, 0).is_eq()) {
+                        return Ok(ScalarValue::Boolean(Some(!negated)));
+                    }
+                }
+                Ok(ScalarValue::Boolean((!unknown).then_some(negated)))
+            }
+            Kind::Rows { keeps_all } => self.rows(batches, keeps_all),
+            Kind::Value if rows > 1 => Err(sql_error(SqlError::new(
+                sqlstate::CARDINALITY_VIOLATION,
+                "more than one row returned by a subquery used as an expression",
+            ))),
+            Kind::Value => match batches.iter().find(|b| b.num_rows() > 0) {
+                Some(batch) => ScalarValue::try_from_array(&cast(batch.column(0), self.returns.data_type())?, 0),
+                None => ScalarValue::try_from(self.returns.data_type()),
+            },
+        }
+    }
+}

@@ -1,0 +1,150 @@
+//! How a correlated subquery comes to its rows for one row around it.
+//!
+//! Its first runs are planned with their values for constants. Then there are operators for any values (`subquery_operators`), which spare a
+//! run its planning. They are used unless they read many more rows, as PostgreSQL chooses between custom and generic plans.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use datafusion::common::{Column, Result, ScalarValue};
+use datafusion::execution::SessionState;
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
+use datafusion::physical_plan::ExecutionPlan;
+use futures::future::{BoxFuture, FutureExt};
+use quire_kit::cancel;
+use quire_optimizer::contains_node;
+
+use crate::lower::query::correlation::plan_varies;
+use crate::planner::passes::pipeline;
+use crate::planner::plan_cache::plan_tables::table_of;
+use crate::planner::subqueries::many_runs::ROWS_PER_RUN;
+use crate::planner::subqueries::open_values::open;
+use crate::planner::subqueries::outer_values::substituted;
+use crate::planner::subqueries::per_row_subqueries::{State, of_optimized, physical_plan};
+use crate::planner::subqueries::subquery_operators::SubqueryOperators;
+use crate::table::scan_exec::rows_scanned;
+
+/// So many runs are planned before operators are made for all.
+const PLANNED_RUNS: u64 = 3;
+
+/// Plans that are kept for their values: some ten kilobytes each.
+const OPTIMIZED_MAX: usize = 256;
+
+/// What runs the operators.
+pub(crate) type Reader<'a, T> = &'a (dyn Fn(Arc<dyn ExecutionPlan>) -> BoxFuture<'a, Result<T>> + Sync);
+
+/// For one run after the other.
+pub(crate) struct SubqueryPlans {
+    plan: LogicalPlan,
+    /// Those of the query around it.
+    columns: Vec<Column>,
+    state: State,
+    /// Whether it gives the same for the same values.
+    pub(crate) is_same_each_time: bool,
+    planned: Tally,
+    open: Tally,
+    /// For any values, once that has been tried.
+    operators: Option<Option<SubqueryOperators>>,
+    /// By their values, of a subquery that runs again for the same ones.
+    optimized: HashMap<Vec<ScalarValue>, LogicalPlan>,
+}
+
+/// Runs, and the rows of tables that they have looked at.
+#[derive(Default)]
+struct Tally {
+    runs: u64,
+    rows: u64,
+}
+
+impl Tally {
+    fn add(&mut self, ended: &Arc<dyn ExecutionPlan>) {
+        self.runs += 1;
+        self.rows += rows_scanned(ended);
+    }
+
+    fn rows_per_run(&self) -> u64 {
+        self.rows / self.runs.max(1)
+    }
+}
+
+impl SubqueryPlans {
+    /// With `any_row` one row of a run is enough.
+    pub(crate) fn new(subquery: &LogicalPlan, columns: &[Column], any_row: bool, state: &State) -> Result<SubqueryPlans> {
+        let plan = LogicalPlanBuilder::from(subquery.clone());
+        // At SERIALIZABLE a scan says what it reads when it is planned.
+        let is_certified = |node: &LogicalPlan| {
+            Ok(matches!(node, LogicalPlan::TableScan(scan) if table_of(scan).is_some_and(|table| table.reads.is_some())))
+        };
+        Ok(SubqueryPlans {
+            plan: if any_row { plan.limit(0, Some(1))? } else { plan }.build()?,
+            columns: columns.to_vec(),
+            state: state.clone(),
+            is_same_each_time: !plan_varies(subquery)?,
+            planned: Tally::default(),
+            open: Tally::default(),
+            operators: contains_node(subquery, is_certified)?.then_some(None),
+            optimized: HashMap::new(),
+        })
+    }
+
+    /// Whether it is known by now that each run is planned.
+    pub(super) fn plans_each_run(&self) -> bool {
+        matches!(self.operators, Some(None)) || self.open.rows_per_run() > self.planned.rows_per_run() + ROWS_PER_RUN
+    }
+
+    /// What `read` makes of the rows for these values.
+    pub(crate) async fn run<T>(&mut self, session: &SessionState, outer: &[ScalarValue], read: Reader<'_, T>) -> Result<T> {
+        if self.planned.runs >= PLANNED_RUNS && self.operators.is_none() {
+            let operators = Box::pin(self.open_operators(session, outer)).await;
+            self.operators = Some(operators.inspect_err(|error| tracing::debug!(%error, "a subquery is planned for each run")).ok());
+        }
+        if !self.plans_each_run()
+            && let Some(Some(open)) = &mut self.operators
+        {
+            let error = match open.for_run(outer, session) {
+                Ok(operators) => match read(operators.clone()).await {
+                    // Some functions take only a constant. An error of the subquery's own comes again.
+                    Err(error) if self.is_same_each_time => error,
+                    rows => {
+                        self.open.add(&operators);
+                        return rows;
+                    }
+                },
+                Err(error) => error,
+            };
+            if cancel::check().is_err() {
+                return Err(error);
+            }
+            tracing::debug!(%error, "a subquery is planned for each run from now on");
+            self.operators = Some(None);
+        }
+        let operators = Box::pin(self.planned_operators(session, outer)).await?;
+        let rows = read(operators.clone()).await;
+        self.planned.add(&operators);
+        rows
+    }
+
+    async fn open_operators(&self, session: &SessionState, outer: &[ScalarValue]) -> Result<SubqueryOperators> {
+        let plan = self.with_values(outer.iter().enumerate().map(|(number, value)| open(number, value)))?;
+        let state = self.state.clone();
+        SubqueryOperators::of(session, |session| async move { Ok(physical_plan(&session, &plan, &state).await?.0) }.boxed()).await
+    }
+
+    async fn planned_operators(&mut self, session: &SessionState, outer: &[ScalarValue]) -> Result<Arc<dyn ExecutionPlan>> {
+        if let Some(optimized) = self.optimized.get(outer) {
+            return of_optimized(session, optimized).await;
+        }
+        let plan = self.with_values(outer.iter().map(|value| Expr::Literal(value.clone(), None)))?;
+        let (physical, optimized) = physical_plan(session, &plan, &self.state).await?;
+        if !self.is_same_each_time && self.optimized.len() < OPTIMIZED_MAX {
+            self.optimized.extend(optimized.map(|optimized| (outer.to_vec(), optimized)));
+        }
+        Ok(physical)
+    }
+
+    /// The subquery with values in the places of the columns around it.
+    fn with_values(&self, values: impl Iterator<Item = Expr>) -> Result<LogicalPlan> {
+        let values = self.columns.iter().cloned().zip(values).collect();
+        pipeline::before_run(substituted(self.plan.clone(), &values)?, &self.state)
+    }
+}
