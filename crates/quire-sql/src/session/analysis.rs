@@ -15,8 +15,9 @@ use crate::planner::binding::{Bind, Bound};
 use crate::planner::parameters::{Parameters, Sender};
 use crate::session::connection::Session;
 use crate::session::executable::Executable;
+use crate::session::explain::statement;
 use crate::session::prepared::{Analysed, KeptStatement, Prepared};
-use crate::session::{explain, show};
+use crate::session::show;
 use crate::syntax::identifiers::{fold, split};
 use crate::syntax::parse::Parsed;
 use crate::syntax::pg_statement::Command;
@@ -103,7 +104,7 @@ impl Session {
                 self.statement_named(&split(name)?.1)?.and_then(|prepared| prepared.columns.clone())
             }
             Statement::Fetch { name, into: None, .. } => Some(self.cursor(&fold(name))?.columns.clone()),
-            Statement::Explain { options, .. } => Some(Arc::new(explain::columns(options.as_deref())?)),
+            Statement::Explain { options, .. } => Some(Arc::new(statement::columns(options.as_deref())?)),
             _ => None,
         })
     }

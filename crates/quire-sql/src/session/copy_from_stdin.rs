@@ -9,7 +9,7 @@ use crate::SqlError;
 
 use crate::dml::copy_in::CopyIn;
 use crate::session::connection::Session;
-use crate::session::transaction_block::Block;
+use crate::session::transactions::transaction_block::Block;
 use crate::transaction::state::Transaction;
 
 impl Session {

@@ -17,7 +17,7 @@ use crate::planner::query;
 use crate::program::prepared_query::{Inputs, PreparedQuery};
 use crate::session::connection::Session;
 use crate::session::prepared::Request;
-use crate::session::transaction_block::Block;
+use crate::session::transactions::transaction_block::Block;
 use crate::syntax::identifiers::fold;
 use crate::syntax::pg_statement::{Command, PgStatement};
 use crate::transaction::cursor_places::CursorPlace;

@@ -14,9 +14,10 @@ use crate::dml::call_statement::call_in;
 use crate::dml::copy_statement::copied_out;
 use crate::dml::response::Response;
 use crate::session::connection::Session;
+use crate::session::explain::statement;
 use crate::session::prepared::Job;
-use crate::session::transaction_block::{Block, is_transaction_control, leaves_failure};
-use crate::session::{explain, show};
+use crate::session::show;
+use crate::session::transactions::transaction_block::{Block, is_transaction_control, leaves_failure};
 use crate::syntax::access::AccessStatement;
 use crate::syntax::copy::CopyStatement;
 use crate::syntax::pg_statement::{Command, PgStatement};
@@ -219,7 +220,7 @@ impl Session {
             _ => self.statement.fetch_rights(transaction).await?,
         }
         match statement {
-            Statement::Explain { .. } => explain::explain(self, statement, transaction).await,
+            Statement::Explain { .. } => statement::explain(self, statement, transaction).await,
             _ => self.run_once_only(&statement, transaction).await,
         }
     }

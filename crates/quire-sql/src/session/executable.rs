@@ -46,7 +46,7 @@ pub(crate) struct Executable {
     is_found_first: bool,
 }
 
-pub(super) enum Body {
+pub(crate) enum Body {
     Query { query: Box<PreparedQuery>, columns: Arc<Vec<OutputColumn>>, namer: Option<Box<RowNamer>> },
     Change(Box<PreparedChange>),
 }

@@ -18,7 +18,7 @@ use crate::names::resolver::Resolver;
 use crate::session::connection::Session;
 use crate::session::executable::Executable;
 use crate::session::prepared::{KeptStatement, Request};
-use crate::session::transaction_block::{Block, is_transaction_control};
+use crate::session::transactions::transaction_block::{Block, is_transaction_control};
 use crate::syntax::parse::Parsed;
 use crate::syntax::short_texts::is_short;
 

@@ -16,7 +16,7 @@ use crate::session::connection::Session;
 use crate::session::executable::Executable;
 use crate::session::prepared::{KeptStatement, Prepared, Request};
 use crate::session::text_cache::{TEXT_BYTES_MAX, TriedTemplate};
-use crate::session::transaction_block::is_transaction_control;
+use crate::session::transactions::transaction_block::is_transaction_control;
 use crate::syntax::long_names;
 use crate::syntax::parse::{self, Parsed};
 use crate::syntax::short_texts::is_short;

@@ -24,7 +24,7 @@ use crate::base::wire_type::WireType;
 use crate::planner::engine::Engine;
 use crate::session::connection::Session;
 use crate::session::prepared::Prepared;
-use crate::session::transaction_block::Block;
+use crate::session::transactions::transaction_block::Block;
 use crate::syntax::identifiers::{fold, split};
 use crate::syntax::parse::Parsed;
 use crate::syntax::pg_statement::Command;

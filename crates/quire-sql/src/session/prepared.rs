@@ -78,7 +78,7 @@ pub struct Prepared {
 
 /// All that the analysis of a text depends on.
 #[derive(PartialEq)]
-pub(super) struct Analysed {
+pub(crate) struct Analysed {
     pub(super) context: BindingContext,
     pub(super) given: Vec<Type>,
     pub(super) is_named: bool,

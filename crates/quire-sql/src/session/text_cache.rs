@@ -21,7 +21,7 @@ const SEEN_MAX: usize = 512;
 
 /// A session's caches.
 #[derive(Default)]
-pub(super) struct KnownTexts {
+pub(crate) struct KnownTexts {
     /// Of Parse messages.
     pub(super) prepared: TextCache<Arc<Prepared>>,
     /// Of query strings.
@@ -32,7 +32,7 @@ pub(super) struct KnownTexts {
 
 /// A template that has been compared with one of its texts.
 #[derive(Clone)]
-pub(super) struct TriedTemplate {
+pub(crate) struct TriedTemplate {
     pub(super) context: BindingContext,
     /// The types of the constants.
     pub(super) given: Vec<Type>,
@@ -40,7 +40,7 @@ pub(super) struct TriedTemplate {
     pub(super) prepared: Option<Arc<Prepared>>,
 }
 
-pub(super) struct TextCache<T> {
+pub(crate) struct TextCache<T> {
     entries: HashMap<Box<str>, T, RandomState>,
     bytes: usize,
     seen: Vec<u32>,

@@ -14,7 +14,7 @@ use crate::session::connection::Session;
 use crate::session::procedural::errors::outer;
 use crate::session::procedural::host::SessionHost;
 use crate::session::procedural::types::KnownTo;
-use crate::session::transaction_block::{Block, Shared};
+use crate::session::transactions::transaction_block::{Block, Shared};
 use crate::syntax::pg_statement::DoBlock;
 
 /// Calls within each other, each of which takes some of the stack.

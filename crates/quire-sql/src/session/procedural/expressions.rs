@@ -18,7 +18,7 @@ use crate::program::expr::{Frame, RowExpr};
 use crate::session::procedural::host::SessionHost;
 use crate::session::procedural::sql_text::Text;
 use crate::session::procedural::variants::Variant;
-use crate::session::transaction_block::Block;
+use crate::session::transactions::transaction_block::Block;
 use crate::transaction::scope::ScopeCell;
 
 /// Built-in functions that are volatile or ask the server, and yet need no snapshot and leave nothing for a statement's end.

@@ -27,7 +27,7 @@ use crate::session::procedural::results::{
 use crate::session::procedural::sql_text::Text;
 use crate::session::procedural::values::{expanded, items, shown};
 use crate::session::procedural::variants::Variant;
-use crate::session::transaction_block::Block;
+use crate::session::transactions::transaction_block::Block;
 use crate::syntax::parse::TextSource;
 use crate::transaction::cursor_rows::Wanted;
 use crate::transaction::open_sessions;

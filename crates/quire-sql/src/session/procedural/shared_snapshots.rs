@@ -10,7 +10,7 @@ use crate::SqlError;
 use crate::dml::response::Response;
 use crate::session::connection::Session;
 use crate::session::procedural::block::Work;
-use crate::session::transaction_block::Block;
+use crate::session::transactions::transaction_block::Block;
 
 /// At READ COMMITTED a statement gets a new snapshot if the last one is this old, so a loop that polls sees other transactions. A
 /// snapshot takes about a fiftieth of this time.

@@ -12,7 +12,7 @@ use crate::planner::parameters::{Parameters, Sender};
 use crate::planner::statement_context::StatementContext;
 use crate::session::procedural::errors::{inner, inner_in};
 use crate::session::procedural::variants::Variants;
-use crate::session::transaction_block::is_transaction_control;
+use crate::session::transactions::transaction_block::is_transaction_control;
 use crate::syntax::parse::{self, Parsed, TextSource};
 use crate::syntax::pg_statement::Command;
 use crate::syntax::source_text::SourceText;

@@ -17,7 +17,7 @@ const STATEMENTS: &str = "
     SELECT sum(n + 1.5), max(initcap(t)) FROM (VALUES (1, 'a')) AS v (n, t) WHERE n BETWEEN 1 AND 2::bigint AND now() > '2000-01-01';
     SELECT relname FROM pg_class WHERE oid = 1 ORDER BY 1 LIMIT 1";
 
-pub(super) fn warm_up(engine: &Arc<Engine>) -> Result<(), SqlError> {
+pub(crate) fn warm_up(engine: &Arc<Engine>) -> Result<(), SqlError> {
     let options = SessionOptions { database: FIRST_DATABASE.1.to_string(), ..SessionOptions::default() };
     let mut context = StatementContext::new(engine.clone(), options, Arc::default())?;
     context.applied = Some(context.in_force());

@@ -14,16 +14,16 @@ pub(crate) enum Format {
     Xml,
 }
 
-pub(super) enum Value {
+pub(crate) enum Value {
     Text(String),
     Number(String),
     Texts(Vec<String>),
     Nodes(Vec<Node>),
 }
 
-pub(super) type Node = Vec<(&'static str, Value)>;
+pub(crate) type Node = Vec<(&'static str, Value)>;
 
-pub(super) fn count(number: impl ToString) -> Value {
+pub(crate) fn count(number: impl ToString) -> Value {
     Value::Number(number.to_string())
 }
 
@@ -51,7 +51,7 @@ impl Format {
     }
 
     /// The whole answer, which is one row. Text is written from other things than a tree; here it is YAML.
-    pub(super) fn written(self, tree: Node) -> String {
+    pub(crate) fn written(self, tree: Node) -> String {
         let mut out = String::new();
         match self {
             Format::Json => json(&Value::Nodes(vec![tree]), 0, &mut out),

@@ -20,7 +20,7 @@ const FUNCTIONS_MAX: usize = 1024;
 const BODIES_MAX: usize = 8;
 
 #[derive(Default)]
-pub(super) struct SqlBodies(HashMap<FunctionId, Vec<Body>, foldhash::fast::RandomState>);
+pub(crate) struct SqlBodies(HashMap<FunctionId, Vec<Body>, foldhash::fast::RandomState>);
 
 struct Body {
     function: Arc<FunctionDef>,
@@ -29,7 +29,7 @@ struct Body {
 
 impl SqlBodies {
     /// The statements for a call with these arguments.
-    pub(super) fn of(
+    pub(crate) fn of(
         &mut self,
         function: &Arc<FunctionDef>,
         arguments: &[RowValue],

@@ -40,7 +40,7 @@ const OPERATORS: [(&str, &str); 16] = [
     ("quire_regex_imatch", "~*"),
 ];
 
-pub(super) fn written(expr: &Arc<dyn PhysicalExpr>) -> String {
+pub(crate) fn written(expr: &Arc<dyn PhysicalExpr>) -> String {
     let operand = || written(expr.children()[0]);
     if let Some(column) = expr.downcast_ref::<Column>() {
         without_ids(column.name())
@@ -82,7 +82,7 @@ pub(super) fn written(expr: &Arc<dyn PhysicalExpr>) -> String {
 }
 
 /// Conditions that all hold; `None` for none.
-pub(super) fn all_of(conditions: impl Iterator<Item = String>) -> Option<String> {
+pub(crate) fn all_of(conditions: impl Iterator<Item = String>) -> Option<String> {
     let mut conditions: Vec<String> = conditions.collect();
     if conditions.len() > 1 { Some(format!("({})", conditions.join(" AND "))) } else { conditions.pop() }
 }

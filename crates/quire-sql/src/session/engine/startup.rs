@@ -44,7 +44,7 @@ use crate::planner::passes::pipeline;
 use crate::planner::plan_cache::Plans;
 use crate::planner::query_run::Applicant;
 use crate::session::connection::Session;
-use crate::session::memory_pool::Budget;
+use crate::session::engine::memory_pool::Budget;
 use crate::table::aggregations::Aggregations;
 use crate::table::document_parts::DocumentParts;
 use crate::table::index_order::IndexOrder;
@@ -135,7 +135,7 @@ impl Engine {
         async move { Ok(Login::new(name, &self.newest_view().await?.catalog.access)) }.boxed()
     }
 
-    pub(super) async fn newest_view(&self) -> Result<Arc<View>, SqlError> {
+    pub(crate) async fn newest_view(&self) -> Result<Arc<View>, SqlError> {
         self.client.snapshot().await.or_else(|error| self.client.known_view().ok_or_else(|| client_error(error)))
     }
 

@@ -21,7 +21,7 @@ use quire_scan::ScanCounters;
 
 use crate::planner::plan_node::{PlanNode, VARYING_BYTES};
 use crate::planner::query_size::expected_rows;
-use crate::session::explain_expressions::{all_of, sort_key, without_ids, written};
+use crate::session::explain::expressions::{all_of, sort_key, without_ids, written};
 
 use crate::table::scan_exec::ScanExec;
 
@@ -43,7 +43,7 @@ const PLAIN: [(&str, &str); 13] = [
 ];
 
 /// The nodes of a plan.
-pub(super) fn nodes(plan: &Arc<dyn ExecutionPlan>) -> PlanNode {
+pub(crate) fn nodes(plan: &Arc<dyn ExecutionPlan>) -> PlanNode {
     node(plan, false)
 }
 

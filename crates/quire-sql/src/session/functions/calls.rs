@@ -31,7 +31,7 @@ use crate::planner::statement_context::StatementContext;
 use crate::session::connection::Session;
 use crate::session::procedural::block::Work;
 use crate::session::procedural::functions::read;
-use crate::session::transaction_block::Block;
+use crate::session::transactions::transaction_block::Block;
 use crate::transaction::scope::{Scope, ScopeCell};
 use crate::transaction::state::Transaction;
 

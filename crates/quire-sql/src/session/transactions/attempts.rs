@@ -29,7 +29,7 @@ impl Session {
     }
 
     /// Runs a statement, and again whenever its locks ask for that. In the first attempt its functions postpone their locks to its end.
-    pub(super) async fn attempts(&mut self, job: Job<'_>, transaction: &mut Transaction) -> Result<Response, SqlError> {
+    pub(crate) async fn attempts(&mut self, job: Job<'_>, transaction: &mut Transaction) -> Result<Response, SqlError> {
         let (may_restart, is_outermost) = (transaction.may_restart, !transaction.is_within_statement);
         // Functions that only read run beside the statement that calls them, and share its locks.
         let is_alone = may_restart || !transaction.read_only;

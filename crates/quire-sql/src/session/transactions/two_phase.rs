@@ -5,7 +5,7 @@ use quire_error::sqlstate;
 use crate::SqlError;
 use crate::dml::response::Response;
 use crate::session::connection::Session;
-use crate::session::transaction_block::Block;
+use crate::session::transactions::transaction_block::Block;
 use crate::syntax::pg_statement::TwoPhase;
 
 /// Bytes of a name that PostgreSQL has room for.

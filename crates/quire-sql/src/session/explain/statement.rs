@@ -20,9 +20,9 @@ use crate::planner::query;
 use crate::program::explain::Explained;
 use crate::program::prepared_query::Inputs;
 use crate::session::connection::Session;
-use crate::session::explain_expressions::with_moments_shown;
-use crate::session::explain_format::{Asked, Figure, Part};
-use crate::session::explain_markup::Format;
+use crate::session::explain::expressions::with_moments_shown;
+use crate::session::explain::format::{Asked, Figure, Part};
+use crate::session::explain::markup::Format;
 use crate::session::show::{setting_text, text_column, text_rows};
 use crate::transaction::state::Transaction;
 

@@ -7,9 +7,9 @@ use datafusion::physical_plan::ExecutionPlan;
 use quire_distributed::TaskFigures;
 
 use crate::planner::plan_node::{Detail, PlanNode};
-use crate::session::explain_markup::{Format, Node, Value, count, decimal};
-use crate::session::explain_nodes::nodes;
-use crate::session::explain_operators;
+use crate::session::explain::markup::{Format, Node, Value, count, decimal};
+use crate::session::explain::nodes::nodes;
+use crate::session::explain::operators;
 
 pub(super) const NOT_DISTRIBUTED: &str = "Not Distributed";
 
@@ -35,7 +35,7 @@ pub(crate) enum Part {
 
 impl Part {
     /// The rows that a statement gave or changed, if this part of its analysis has them.
-    pub(super) fn rows(&self) -> Option<u64> {
+    pub(crate) fn rows(&self) -> Option<u64> {
         match self {
             Part::Change { rows, .. } => *rows,
             Part::Program(node) => node.actual_rows.map(|rows| rows as u64),
@@ -52,14 +52,14 @@ pub(crate) enum Figure {
 }
 
 impl Figure {
-    pub(super) fn line(self, name: &str) -> String {
+    pub(crate) fn line(self, name: &str) -> String {
         match self {
             Figure::Count(count) => format!("{name}: {count}"),
             Figure::Time(time) => format!("{name}: {:.3} ms", time.as_secs_f64() * 1e3),
         }
     }
 
-    pub(super) fn value(self) -> Value {
+    pub(crate) fn value(self) -> Value {
         match self {
             Figure::Count(number) => count(number),
             Figure::Time(time) => decimal(time.as_secs_f64() * 1e3, 3),
@@ -90,7 +90,7 @@ impl Asked {
     /// The rows of the answer: a line each, or all in one.
     pub(crate) fn written(&self, parts: Vec<Part>) -> Vec<String> {
         if self.operators {
-            return explain_operators::written(parts, self);
+            return operators::written(parts, self);
         }
         let mut notes = vec![];
         let total = parts.iter().find_map(|part| if let Part::Total { rows, time } = part { Some((*rows, *time)) } else { None });

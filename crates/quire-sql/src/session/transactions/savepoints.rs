@@ -13,7 +13,7 @@ use crate::SqlError;
 use crate::dml::batches::new_segments::Before;
 use crate::dml::response::Response;
 use crate::session::connection::Session;
-use crate::session::transaction_block::{Block, Savepoint};
+use crate::session::transactions::transaction_block::{Block, Savepoint};
 use crate::syntax::identifiers::fold;
 
 /// Savepoints in one block. Drivers that set one before every statement keep them all: far more statements than a block should have.

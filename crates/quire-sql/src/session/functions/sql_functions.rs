@@ -19,7 +19,7 @@ use crate::names::functions::value_type;
 use crate::planner::function_bodies::NO_FINAL_ROWS;
 use crate::session::connection::Session;
 use crate::session::prepared::Job;
-use crate::session::transaction_block::is_transaction_control;
+use crate::session::transactions::transaction_block::is_transaction_control;
 use crate::table::unique_key::arrow_error;
 use crate::{SqlError, values};
 

@@ -7,14 +7,14 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::display::DisplayableExecutionPlan;
 
 use crate::planner::query_size::expected_rows;
-use crate::session::explain_format::{Asked, Figure, NOT_DISTRIBUTED, Part};
-use crate::session::explain_markup::{Format, Node, Value, count};
+use crate::session::explain::format::{Asked, Figure, NOT_DISTRIBUTED, Part};
+use crate::session::explain::markup::{Format, Node, Value, count};
 
 /// Stands for a change that has run without operators.
 const ROW_PROGRAM: &str = "Row Program";
 
 /// The rows of the answer: a line each, or all in one.
-pub(super) fn written(parts: Vec<Part>, asked: &Asked) -> Vec<String> {
+pub(crate) fn written(parts: Vec<Part>, asked: &Asked) -> Vec<String> {
     match asked.format {
         Format::Text => parts.iter().flat_map(|part| part.lines(asked)).collect(),
         format => vec![format.written(outline(parts, asked.costs))],

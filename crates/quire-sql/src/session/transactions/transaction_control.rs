@@ -11,24 +11,24 @@ use quire_types::Isolation;
 
 use crate::SqlError;
 use crate::dml::response::Response;
-use crate::session::as_of::AS_OF;
 use crate::session::connection::Session;
 use crate::session::moving::lost_transaction;
-use crate::session::transaction_block::{Block, Shared};
+use crate::session::transactions::as_of::AS_OF;
+use crate::session::transactions::transaction_block::{Block, Shared};
 use crate::syntax::parse::Parsed;
 use crate::syntax::respelled::is_deferrable;
 use crate::transaction::state::Transaction;
 
 /// A BEGIN without modes, or a COMMIT without a chain. These two are spared the large future of all other utility statements.
 #[derive(Clone, Copy)]
-pub(super) enum Control {
+pub(crate) enum Control {
     Begin,
     Commit,
 }
 
 impl Session {
     /// The statement as a [`Control`], if the session has nothing to check before it.
-    pub(super) fn plain_control(&self, statement: &Parsed) -> Option<Control> {
+    pub(crate) fn plain_control(&self, statement: &Parsed) -> Option<Control> {
         let control = match statement.command.sql()? {
             Statement::StartTransaction { modes, begin: true, .. } if modes.is_empty() => Control::Begin,
             Statement::Commit { chain: false, .. } => Control::Commit,
@@ -37,7 +37,7 @@ impl Session {
         (!matches!(self.block, Block::Failed)).then_some(control)
     }
 
-    pub(super) fn control(&mut self, control: Control) -> BoxFuture<'_, Result<Response, SqlError>> {
+    pub(crate) fn control(&mut self, control: Control) -> BoxFuture<'_, Result<Response, SqlError>> {
         match control {
             Control::Begin => self.begin(&[], "BEGIN").boxed(),
             Control::Commit => self.end(true, false).boxed(),

@@ -38,7 +38,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(3600);
 const BUILD_TIMEOUT: Duration = Duration::from_secs(1800);
 
 /// Starts the task, which ends with the engine.
-pub(super) fn start(engine: &Arc<Engine>) {
+pub(crate) fn start(engine: &Arc<Engine>) {
     let (for_scopes, for_task) = (Arc::downgrade(engine), Arc::downgrade(engine));
     let open = move |catalog: Arc<Catalog>, table: &TableDef, parameters: SettingValues| {
         index_scope(&for_scopes.upgrade().ok_or_else(SqlError::cancelled)?, catalog, table, parameters)

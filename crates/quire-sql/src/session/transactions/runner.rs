@@ -16,7 +16,7 @@ use crate::dml::response::Response;
 use crate::session::connection::Session;
 use crate::session::executable::Executable;
 use crate::session::prepared::Job;
-use crate::session::transaction_block::Block;
+use crate::session::transactions::transaction_block::Block;
 use crate::syntax::pg_statement::PgStatement;
 use crate::transaction::state::Transaction;
 
@@ -27,7 +27,7 @@ const ATTEMPTS_MAX: usize = 100;
 impl Session {
     /// Runs a statement in the open block, or in a transaction of its own that is retried while it loses to others.
     /// `expected` is its [forecast](crate::session::forecast), if the caller has one.
-    pub(super) fn in_transaction<'a>(
+    pub(crate) fn in_transaction<'a>(
         &'a mut self,
         job: Job<'a>,
         expected: Option<Arc<Executable>>,
@@ -178,7 +178,7 @@ impl Session {
 
     /// Whether a statement that is a transaction of its own may run again after this error. The victim of a deadlock may, because its locks
     /// are released. Advisory locks may outlast the transaction, so a session that holds one would close the same cycle again.
-    pub(super) fn may_retry(&self, error: &SqlError) -> bool {
+    pub(crate) fn may_retry(&self, error: &SqlError) -> bool {
         is_retryable(error) || error.code == sqlstate::DEADLOCK_DETECTED && !self.advisory_locks.are_held()
     }
 

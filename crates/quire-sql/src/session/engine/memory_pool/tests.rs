@@ -11,7 +11,7 @@ use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool, MemoryReser
 use quire_cache::{CacheOptions, PageCache};
 use quire_types::{ColumnId, PageError, PageId, PageRead, PageSource, SegmentId, TableId, Term, page_checksum};
 
-use crate::session::memory_pool::Budget;
+use crate::session::engine::memory_pool::Budget;
 
 const MIB: usize = 1 << 20;
 const LIMIT: usize = 64 * MIB;

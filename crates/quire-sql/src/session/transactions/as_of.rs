@@ -18,7 +18,7 @@ use crate::SqlError;
 use crate::base::as_of::{SNAPSHOT_LOCKS, imported, invalid_snapshot, setting};
 use crate::base::errors::client_error;
 use crate::session::connection::Session;
-use crate::session::transaction_block::Block;
+use crate::session::transactions::transaction_block::Block;
 use crate::transaction::earlier_rights::reads_history;
 use crate::transaction::state::Transaction;
 

@@ -89,6 +89,6 @@ impl Session {
 }
 
 /// What the log says to a transaction.
-pub(super) async fn send(client: &StorageClient, transaction: &Transaction) -> Result<Outcome, SqlError> {
+pub(crate) async fn send(client: &StorageClient, transaction: &Transaction) -> Result<Outcome, SqlError> {
     client.commit_holding(transaction.to_commit()?, transaction.locks().owner()).await.map_err(client_error)
 }

@@ -1,0 +1,8 @@
+//! EXPLAIN: turns a plan into the nodes and formats that PostgreSQL prints.
+
+pub(super) mod expressions;
+pub(crate) mod format;
+pub(super) mod markup;
+pub(super) mod nodes;
+pub(super) mod operators;
+pub(crate) mod statement;
