@@ -6,7 +6,7 @@ use quire_types::{CatalogChange, ColumnId, CommentTarget, DEFAULT_SCHEMA, Rights
 
 use crate::SqlError;
 use crate::ddl::databases;
-use crate::ddl::domains::not_a_domain;
+use crate::ddl::types::domains::not_a_domain;
 use crate::dml::response::Response;
 use crate::names::functions::missing_routine;
 use crate::names::resolver::{Relation, Resolver};

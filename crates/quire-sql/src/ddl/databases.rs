@@ -15,7 +15,7 @@ use crate::base::errors::client_error;
 use crate::base::locale::{self, Category};
 use crate::base::oids::new_oid;
 use crate::base::parameter::truth;
-use crate::ddl::roles::change;
+use crate::ddl::access::roles::change;
 use crate::ddl::stored_settings::Applied;
 use crate::ddl::text_objects;
 use crate::dml::response::Response;

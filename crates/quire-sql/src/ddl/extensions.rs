@@ -5,8 +5,8 @@ use quire_error::sqlstate;
 use quire_types::{Catalog, CatalogChange, Rights, RightsTarget, TriggerChange, TypeId};
 
 use crate::base::builtin::{EXTENSIONS, Extension, MODDATETIME, PLPGSQL, extension};
-use crate::ddl::alter_table::depended_on;
-use crate::ddl::used_objects::Used;
+use crate::ddl::dropping::used_objects::Used;
+use crate::ddl::tables::alter_table::depended_on;
 use crate::dml::response::Response;
 use crate::names::dependencies::described;
 use crate::names::extension_types;

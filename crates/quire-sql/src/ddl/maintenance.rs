@@ -8,7 +8,7 @@ use quire_error::sqlstate;
 use quire_types::{Catalog, LockMode, Rights, RightsTarget, TableDef};
 
 use crate::SqlError;
-use crate::ddl::lock_waits::{missing, release};
+use crate::ddl::locks::lock_waits::{missing, release};
 use crate::dml::response::Response;
 use crate::names::resolver::Relation;
 use crate::planner::statement_context::StatementContext;

@@ -16,9 +16,10 @@ use quire_types::{
 use crate::SqlError;
 use crate::base::builtin::{TEMP_ALIAS, TEMP_SCHEMA};
 use crate::base::oids;
-use crate::ddl::column_types::ColumnType;
-use crate::ddl::composite_types::check_column_type;
-use crate::ddl::{plain_table, table_builder, views};
+use crate::ddl::tables::column_types::ColumnType;
+use crate::ddl::tables::{plain_table, table_builder};
+use crate::ddl::types::composite_types::check_column_type;
+use crate::ddl::views;
 use crate::dml::modifying_ctes::changes_rows;
 use crate::dml::response::Response;
 use crate::lower::definitions::if_meaningful;
@@ -39,7 +40,7 @@ use crate::transaction::temporary_tables::check_references;
 const TABLE_AS: &str = "CREATE TABLE AS";
 
 /// The bound query of a new view.
-pub(super) struct NewView {
+pub(crate) struct NewView {
     pub(super) sql: String,
     pub(super) reads: Vec<ViewRead>,
     columns: Vec<(String, Type)>,

@@ -9,11 +9,11 @@ use quire_binder::{Environment, Type, deparse};
 use quire_types::{CatalogChange, FunctionChange, FunctionDef, TableDef, TriggerChange, TypeChange, TypeKind, ViewDef};
 
 use crate::SqlError;
-use crate::ddl::expressions::texts;
+use crate::ddl::tables::expressions::texts;
 use crate::lower::definitions::{bound_body, if_meaningful};
 
 /// A change of expressions.
-pub(super) struct Rewriting<'a> {
+pub(crate) struct Rewriting<'a> {
     /// Has the catalog under which the texts were stored.
     pub(super) env: &'a dyn Environment,
     /// Is called for each expression, and says whether it has changed that one.

@@ -11,7 +11,7 @@ use quire_types::{
 
 use crate::SqlError;
 use crate::base::builtin::{TEMP_ALIAS, TEMP_SCHEMA};
-use crate::ddl::alter_table::{check_free, depended_on};
+use crate::ddl::tables::alter_table::{check_free, depended_on};
 use crate::dml::response::Response;
 use crate::names::resolver::{Relation, Resolver};
 use crate::names::sequence_defaults::{not_a_sequence, sequences_of};

@@ -12,7 +12,7 @@ use crate::syntax::access::RoleSetting;
 
 /// When stored settings take effect.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Applied {
+pub(crate) enum Applied {
     /// At each login, with the rights of the role that has stored them.
     AtLogin,
     /// At each call of a function, with the rights of the role that the function runs as.

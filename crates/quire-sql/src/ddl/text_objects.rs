@@ -13,9 +13,9 @@ use quire_types::{
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::oids::new_oid;
-use crate::ddl::alter_table::depended_on;
+use crate::ddl::dropping::used_objects::Used;
+use crate::ddl::tables::alter_table::depended_on;
 use crate::ddl::text_object_options::{change_mappings, change_options, definition};
-use crate::ddl::used_objects::Used;
 use crate::dml::response::Response;
 use crate::planner::statement_context::StatementContext;
 use crate::syntax::identifiers::{fold, split};

@@ -15,7 +15,7 @@ use quire_types::{
 use crate::SqlError;
 use crate::base::builtin::MODDATETIME;
 use crate::base::oids::new_oid;
-use crate::ddl::expressions::renamed;
+use crate::ddl::tables::expressions::renamed;
 use crate::dml::response::Response;
 use crate::lower::environment::SessionEnvironment;
 use crate::names::resolver::Relation;

@@ -12,8 +12,8 @@ use quire_error::sqlstate;
 use quire_types::{CatalogChange, Rights, RightsTarget, TriggerChange, ViewCheck, ViewDef, ViewOptions};
 
 use crate::SqlError;
-use crate::ddl::alter_table::check_free;
-use crate::ddl::index_options::named_values;
+use crate::ddl::indexes::index_options::named_values;
+use crate::ddl::tables::alter_table::check_free;
 use crate::dml::response::Response;
 use crate::lower::environment::SessionEnvironment;
 use crate::names::resolver::Relation;
@@ -73,7 +73,10 @@ fn set(options: &mut ViewOptions, name: &Ident, value: Option<&str>) -> Result<(
         None | Some("true" | "on" | "yes" | "1" | "t" | "y") => true,
         Some("false" | "off" | "no" | "0" | "f" | "n") => false,
         Some(other) => {
-            return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("invalid value for boolean option \"{folded}\": {other}")));
+            return Err(SqlError::new(
+                sqlstate::INVALID_PARAMETER_VALUE,
+                format!("invalid value for boolean option \"{folded}\": {other}"),
+            ));
         }
     };
     Ok(())

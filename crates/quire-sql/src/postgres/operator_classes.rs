@@ -98,7 +98,7 @@ pub(crate) fn of_extension(name: &str) -> Vec<OperatorClass> {
             name: (*class).to_string(),
             method: method_oid(*method),
             input: *input,
-            // For PostgreSQL's types, an index that names no class has PostgreSQL's own; see [`crate::ddl::index_forms::has_class`].
+            // For PostgreSQL's types, an index that names no class has PostgreSQL's own; see [`crate::ddl::indexes::index_forms::has_class`].
             is_default: name == LTREE,
         })
         .collect()

@@ -8,7 +8,7 @@ use quire_binder::{Options, Type};
 use crate::SqlError;
 use crate::base::result::{OutputColumn, output_columns};
 use crate::base::wire_type::WireType;
-use crate::ddl::lock_waits::is_of_rows;
+use crate::ddl::locks::lock_waits::is_of_rows;
 use crate::dml::call_statement::{Procedure, call_in};
 use crate::lower::environment::{LiteralContext, SessionEnvironment};
 use crate::planner::binding::{Bind, Bound};

@@ -9,7 +9,7 @@ use quire_error::sqlstate;
 use quire_kit::cancel;
 
 use crate::SqlError;
-use crate::ddl::policies::changes_policies;
+use crate::ddl::access::policies::changes_policies;
 use crate::dml::call_statement::call_in;
 use crate::dml::copy_statement::copied_out;
 use crate::dml::response::Response;

@@ -13,7 +13,7 @@ use quire_types::Catalog;
 use quire_walk::{visit_expressions, visit_relations};
 
 use crate::base::row_printer::are_small;
-use crate::ddl::lock_waits::is_of_rows;
+use crate::ddl::locks::lock_waits::is_of_rows;
 use crate::names::resolver::Resolver;
 use crate::session::connection::Session;
 use crate::session::executable::Executable;

@@ -10,7 +10,7 @@ use quire_binder::Type;
 use crate::base::result::OutputColumn;
 use crate::base::row_value::RowValue;
 use crate::base::wire_type::WireType;
-use crate::ddl::lock_waits::is_of_rows;
+use crate::ddl::locks::lock_waits::is_of_rows;
 use crate::planner::binding_context::BindingContext;
 use crate::planner::parameters::Parameters;
 use crate::planner::statement_context::StatementContext;

@@ -10,7 +10,7 @@ use quire_error::sqlstate;
 use crate::SqlError;
 use crate::base::constants;
 use crate::base::row_value::RowValue;
-use crate::ddl::lock_waits::is_of_rows;
+use crate::ddl::locks::lock_waits::is_of_rows;
 use crate::dml::response::Response;
 use crate::lower::environment::SessionEnvironment;
 use crate::planner::binding::select_values;

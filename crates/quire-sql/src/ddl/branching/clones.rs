@@ -1,0 +1,173 @@
+//! CREATE TABLE … CLONE: a table of now or of an earlier point under another name, with its partitions and the sequences that it owns.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use quire_client::View;
+use quire_error::sqlstate;
+use quire_functions::values::cut_name;
+use quire_types::{
+    Catalog, CatalogChange, CommentTarget, ConstraintKind, Inheritance, Rights, RightsTarget, SchemaId, SequenceDef, SqlType, TableDef,
+    TypeId, TypeKind,
+};
+
+use crate::SqlError;
+use crate::base::builtin::TEMP_SCHEMA;
+use crate::ddl::branching::renumbering::Renumbering;
+use crate::ddl::relations::check_row_type;
+use crate::dml::response::Response;
+use crate::names::resolver::Resolver;
+use crate::planner::statement_context::StatementContext;
+use crate::syntax::identifiers::{relation_exists, split};
+use crate::syntax::pg_statement::CloneTable;
+use crate::transaction::earlier_rights::owns;
+use crate::transaction::state::Transaction;
+
+impl StatementContext {
+    pub(crate) async fn clone_table(&mut self, clone: &CloneTable, transaction: &mut Transaction) -> Result<Response, SqlError> {
+        const WHAT: &str = "CREATE TABLE";
+        transaction.check_writable(WHAT)?;
+        let (path, (schema, name)) = (self.search_path(), split(&clone.name)?);
+        let resolver = self.resolver(transaction, &path);
+        let (schema, present) = (resolver.target_schema(schema.as_deref())?.id, resolver.find_table(&clone.source)?);
+        if schema == TEMP_SCHEMA || present.as_ref().is_some_and(|table| table.schema == TEMP_SCHEMA) {
+            return Err(SqlError::unsupported("CLONE with a temporary table").with_hint("Use CREATE TABLE AS."));
+        }
+        self.require(RightsTarget::Schema(schema), Rights::CREATE, transaction)?;
+        if clone.if_not_exists && transaction.catalog().name_taken(schema, &name) {
+            self.notice("NOTICE", sqlstate::DUPLICATE_TABLE, format!("relation \"{name}\" already exists, skipping"));
+            return Ok(Response::Complete(WHAT.into()));
+        }
+        let (newest, all) = self.now_and_then(clone.as_of.as_deref()).await?;
+        let (then, now) = (all.catalog.of_database(self.cell.database()), transaction.catalog().clone());
+        // The name means the table that has it now, unless that one is newer than the point.
+        let source = match present.and_then(|table| then.tables.get(&table.id).cloned()) {
+            Some(table) => table,
+            None => Resolver { catalog: &then, search_path: &path }.table(&clone.source).map_err(|error| match &clone.as_of {
+                Some(_) => error.with_detail(format!("AS OF names LSN {}.", all.lsn)),
+                None => error,
+            })?,
+        };
+        if now.schemas.contains_key(&source.schema) {
+            self.require(RightsTarget::Schema(source.schema), Rights::USAGE, transaction)?;
+        }
+        let tables = if source.is_partitioned() { then.descendants(&source) } else { vec![source] };
+        let objects = self.placed(&tables, (schema, &name), &then, &now)?;
+        if clone.as_of.is_some() {
+            self.check_earlier_copy(&objects.objects().collect::<Vec<_>>(), &then, &newest).await?;
+        }
+        let ids = Renumbering::of(&objects);
+        definitions(&objects, &ids, &then, &now)?.into_iter().try_for_each(|change| transaction.change(WHAT, change))?;
+        self.clone_rows(&source_of(&all, objects), &ids, transaction).await?;
+        Ok(Response::Complete(WHAT.into()))
+    }
+
+    /// Tables of `then` with their sequences, without foreign keys and triggers, in one schema under names that are free. The first table
+    /// gets the given name, and the others are below it. 42501 unless the role owns them.
+    pub(super) fn placed(
+        &mut self,
+        tables: &[Arc<TableDef>],
+        (schema, name): (SchemaId, &str),
+        then: &Catalog,
+        now: &Catalog,
+    ) -> Result<Catalog, SqlError> {
+        let role = self.cell.identity()?.current;
+        if let Some(table) = tables.iter().find(|table| !owns(role, RightsTarget::Relation(table.id), then, now)) {
+            return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, format!("must be owner of table {}", table.name)));
+        }
+        if now.name_taken(schema, name) {
+            return Err(relation_exists(name));
+        }
+        check_row_type(now, schema, name)?;
+        let (first, mut taken) = (&tables[0].name, BTreeSet::new());
+        let mut renamed = |old: &str| {
+            let wanted = old
+                .strip_prefix(first)
+                .map_or_else(|| if first == name { old.into() } else { format!("{name}_{old}") }, |rest| format!("{name}{rest}"));
+            free_name(&wanted, |name| !now.name_taken(schema, name) && taken.insert(name.to_string()))
+        };
+        let mut objects = Catalog::default();
+        objects.comments = then.comments.clone();
+        for old in tables {
+            let mut table = TableDef { schema, name: renamed(&old.name), inheritance: among(old, tables), ..old.as_ref().clone() };
+            table.constraints.retain(|constraint| !matches!(constraint.kind, ConstraintKind::ForeignKey { .. }));
+            for index in table.constraints.iter_mut().filter(|constraint| constraint.kind.index_columns().is_some()) {
+                let new = renamed(&index.name);
+                for target in [CommentTarget::Constraint, CommentTarget::Index] {
+                    objects.comments.set(target(old.id, new.clone()), then.comments.get(&target(old.id, index.name.clone())).cloned());
+                }
+                index.name = new;
+            }
+            objects.tables.insert(old.id, Arc::new(table));
+            for sequence in then.sequences.values().filter(|sequence| sequence.owner.is_some_and(|(owner, _)| owner == old.id)) {
+                objects.sequences.insert(
+                    sequence.id,
+                    Arc::new(SequenceDef {
+                        schema,
+                        name: renamed(&sequence.name),
+                        position: self.cell.sequence_position(sequence),
+                        ..sequence.as_ref().clone()
+                    }),
+                );
+            }
+        }
+        self.take_rights(&mut objects, then, now);
+        Ok(objects)
+    }
+}
+
+/// The rows of these tables.
+pub(crate) fn source_of(all: &View, objects: Catalog) -> View {
+    View { lsn: all.lsn, catalog: Arc::new(objects), tables: all.tables.clone() }
+}
+
+/// The changes that make the copies. 55000 if what they need has been dropped or changed.
+pub(crate) fn definitions(objects: &Catalog, ids: &Renumbering, then: &Catalog, now: &Catalog) -> Result<Vec<CatalogChange>, SqlError> {
+    let changes = ids.definitions(objects);
+    let mut columns = objects.tables.values().flat_map(|table| &table.columns);
+    let changed = || columns.find_map(|column| changed_type(column.ty, column.domain, then, now)).map(RightsTarget::Type);
+    let Some(needed) = ids.take_missing(then, now).or_else(changed) else { return Ok(changes) };
+    let (kind, name) = then.called(needed);
+    Err(SqlError::new(
+        sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE,
+        format!("the table needs {kind} {name}, which has been dropped or changed since"),
+    )
+    .with_hint("CREATE DATABASE ... TEMPLATE ... AS OF brings back a whole database."))
+}
+
+/// A type whose values of then may be none now.
+fn changed_type(ty: SqlType, domain: Option<TypeId>, then: &Catalog, now: &Catalog) -> Option<TypeId> {
+    let id = domain.or(ty.of_user())?;
+    match (&then.types.get(id)?.kind, &now.types.get(id)?.kind) {
+        (TypeKind::Enum(old), TypeKind::Enum(new)) if old.iter().all(|label| new.contains(label)) => None,
+        (TypeKind::Composite(old), TypeKind::Composite(new)) if new.starts_with(old) => {
+            old.iter().find_map(|part| changed_type(part.ty, part.domain, then, now))
+        }
+        (TypeKind::Domain(old), TypeKind::Domain(new)) if (old.not_null, &old.checks) == (new.not_null, &new.checks) => {
+            changed_type(old.ty, old.over, then, now)
+        }
+        (old, new) => (old != new).then_some(id),
+    }
+}
+
+/// A table's parents and children as far as they are copied with it.
+fn among(table: &TableDef, tables: &[Arc<TableDef>]) -> Inheritance {
+    let mut inheritance = table.inheritance.clone();
+    [&mut inheritance.parents, &mut inheritance.children]
+        .into_iter()
+        .for_each(|ids| ids.retain(|id| tables.iter().any(|other| other.id == *id)));
+    match inheritance.parents.is_empty() {
+        true => Inheritance { children: inheritance.children, key: inheritance.key, ..Inheritance::default() },
+        false => inheritance,
+    }
+}
+
+/// The wanted name, with a number if that is taken.
+fn free_name(wanted: &str, mut take: impl FnMut(&str) -> bool) -> String {
+    let numbered = (1..).map(|number: u64| {
+        // The number counts for the length, and goes to the end.
+        let number = number.to_string();
+        format!("{}{number}", &cut_name(&format!("{number}{wanted}"))[number.len()..])
+    });
+    std::iter::once(cut_name(wanted).to_string()).chain(numbered).find(|name| take(name)).expect("the numbers do not end")
+}

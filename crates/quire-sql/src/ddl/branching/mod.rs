@@ -1,0 +1,8 @@
+//! Statements that copy or restore a database or a table without copying its segments: branches, CLONE, REWIND and UNDROP.
+
+pub(super) mod branches;
+pub(super) mod cloned_rows;
+pub(super) mod clones;
+pub(super) mod renumbering;
+pub(super) mod rewind;
+pub(super) mod undrop;

@@ -1,0 +1,333 @@
+//! The definitions that depend on a dropped type, function, text object or extension: RESTRICT and CASCADE.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use datafusion::sql::sqlparser::ast::Ident;
+use quire_types::{
+    Catalog, CatalogChange, ColumnDef, ColumnId, ConstraintDef, FunctionDef, FunctionId, FunctionType, Generated, IndexKey, KeyPart,
+    TableDef, TableId, TriggerChange, TriggerDef, TypeChange, TypeDef, TypeId, TypeKind, ViewDef,
+};
+
+use crate::SqlError;
+use crate::ddl::access::policies::{self, PolicyOf};
+use crate::ddl::dropping::used_objects::Used;
+use crate::ddl::tables::alter_table::{depended_on, drop_foreign_keys, foreign_keys_over};
+use crate::ddl::tables::altered_definition::Alteration;
+use crate::ddl::tables::expressions::columns_in_texts;
+use crate::lower::definitions::{columns_read, if_meaningful};
+use crate::names::dependencies::{described, read_by_body};
+use crate::names::functions::signature;
+use crate::names::materialized_views::relation_of;
+use crate::names::resolver::Resolver;
+use crate::names::user_types::shown;
+use crate::planner::statement_context::StatementContext;
+use crate::transaction::scope::ScopeCell;
+use crate::transaction::state::Transaction;
+
+const TAG: &str = "DROP";
+
+/// The definitions that use an object themselves.
+struct Dependents {
+    /// The tables of which a column, a default, a constraint, an index or the partition key uses the object.
+    tables: Vec<Arc<TableDef>>,
+    views: Vec<Arc<ViewDef>>,
+    triggers: Vec<Arc<TriggerDef>>,
+    policies: Vec<PolicyOf>,
+    types: Vec<Arc<TypeDef>>,
+    /// The types that stay, each with the names of the attributes or CHECKs that go.
+    parts_of_types: Vec<(Arc<TypeDef>, Vec<String>)>,
+    functions: Vec<Arc<FunctionDef>>,
+}
+
+impl Dependents {
+    /// `going` are functions that the statement drops anyway.
+    fn of(catalog: &Catalog, used: Used<'_>, going: &BTreeSet<FunctionId>) -> Dependents {
+        let uses_it = |table: &&Arc<TableDef>| {
+            table.columns.iter().any(|column| used.is_needed_by_column(column) || used.is_in_default(column))
+                || table.constraints.iter().any(|constraint| used.is_in_constraint(table, &constraint.kind))
+                || partition_keys(table).any(|key| used.is_in_key(key))
+        };
+        let fires_with_it = |trigger: &&Arc<TriggerDef>| {
+            used == Used::Function(trigger.function) || trigger.condition.as_ref().is_some_and(|sql| used.is_in(sql))
+        };
+        let policies_of = |table: &Arc<TableDef>| {
+            let using = table.row_security.policies.iter().filter(|policy| policy.exprs().any(|expr| used.is_in(&expr.sql)));
+            using.map(|policy| (table.id, policy.name.clone())).collect::<Vec<PolicyOf>>()
+        };
+        let parts_of = |ty: Arc<TypeDef>| {
+            let parts = used.parts_of(&ty);
+            (!parts.is_empty()).then_some((ty, parts))
+        };
+        let needs_it = |function: &&Arc<FunctionDef>| !going.contains(&function.id) && used.is_needed_by_function(function);
+        let (types, staying): (Vec<_>, Vec<_>) = catalog.types.0.values().cloned().partition(|ty| used.is_needed_by_type(ty));
+        Dependents {
+            tables: catalog.tables.values().filter(uses_it).cloned().collect(),
+            views: catalog.views.values().filter(|view| used.is_in(&view.sql)).cloned().collect(),
+            triggers: catalog.triggers.values().filter(fires_with_it).cloned().collect(),
+            policies: catalog.tables.values().flat_map(policies_of).collect(),
+            types,
+            parts_of_types: staying.into_iter().filter_map(parts_of).collect(),
+            functions: catalog.functions.0.values().filter(needs_it).cloned().collect(),
+        }
+    }
+
+    fn is_empty(&self) -> bool {
+        let Dependents { tables, views, triggers, policies, types, parts_of_types, functions } = self;
+        tables.len() + views.len() + triggers.len() + policies.len() + types.len() + parts_of_types.len() + functions.len() == 0
+    }
+
+    /// Each definition as messages call it.
+    fn described(&self, cell: &ScopeCell, catalog: &Catalog, path: &[String], used: Used<'_>) -> Result<Vec<String>, SqlError> {
+        let mut all = vec![];
+        for table in &self.tables {
+            all.extend(parts_described(cell, table, &described(catalog, path, table.id), used)?);
+        }
+        all.extend(self.views.iter().map(|view| described(catalog, path, view.id)));
+        all.extend(self.triggers.iter().map(|trigger| format!("trigger {} on {}", trigger.name, described(catalog, path, trigger.table))));
+        all.extend(self.policies.iter().map(|policy| policies::described(catalog, path, policy)));
+        all.extend(self.types.iter().map(|ty| format!("type {}", shown(catalog, path, ty))));
+        for (ty, parts) in &self.parts_of_types {
+            all.extend(parts.iter().map(|name| match ty.kind {
+                TypeKind::Domain(_) => format!("constraint {name}"),
+                _ => format!("column {name} of composite type {}", shown(catalog, path, ty)),
+            }));
+        }
+        all.extend(self.functions.iter().map(|function| format!("{} {}", function.kind_name(), signature(catalog, path, function))));
+        Ok(all)
+    }
+}
+
+fn partition_keys(table: &TableDef) -> impl Iterator<Item = &IndexKey> {
+    table.inheritance.key.iter().flat_map(|key| &key.parts)
+}
+
+/// Whether a table cannot exist without an object, because its partition key needs the object or a column that does.
+fn goes_whole(cell: &ScopeCell, table: &TableDef, used: Used<'_>) -> Result<bool, SqlError> {
+    for key in partition_keys(table) {
+        let read = match &key.part {
+            KeyPart::Column(id) => vec![*id],
+            KeyPart::Expression { sql, .. } => if_meaningful(columns_read(cell, table, sql))?.unwrap_or_default(),
+        };
+        if used.is_in_key(key) || read.iter().filter_map(|id| table.column(*id)).any(|column| used.is_needed_by_column(column)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// The columns that go with an object. Generated columns come before the columns that they read.
+fn going_columns<'t>(cell: &ScopeCell, table: &'t TableDef, used: Used<'_>) -> Result<Vec<&'t ColumnDef>, SqlError> {
+    let (mut generated, mut others) = (vec![], vec![]);
+    for column in &table.columns {
+        if let Some(Generated::Stored(sql)) = &column.generated {
+            let read = if_meaningful(columns_read(cell, table, sql))?.unwrap_or_default();
+            let mut sources = read.iter().filter_map(|id| table.column(*id)).chain([column]);
+            generated.extend(sources.any(|source| used.is_needed_by_column(source)).then_some(column));
+        } else if used.is_needed_by_column(column) {
+            others.push(column);
+        }
+    }
+    Ok([generated, others].concat())
+}
+
+/// What goes of a table, as messages call it. A constraint or an index over a column that goes is not mentioned.
+fn parts_described(cell: &ScopeCell, table: &TableDef, name: &str, used: Used<'_>) -> Result<Vec<String>, SqlError> {
+    if goes_whole(cell, table, used)? {
+        return Ok(vec![name.to_string()]);
+    }
+    let going: Vec<ColumnId> = going_columns(cell, table, used)?.iter().map(|column| column.id).collect();
+    let mut parts = vec![];
+    for column in &table.columns {
+        if going.contains(&column.id) {
+            parts.push(format!("column {} of {name}", column.name));
+        } else if used.is_in_default(column) {
+            parts.push(format!("default value for column {} of {name}", column.name));
+        }
+    }
+    for constraint in table.constraints.iter().filter(|constraint| used.is_in_constraint(table, &constraint.kind)) {
+        let mut read = if_meaningful(columns_in_texts(cell, table, &constraint.kind))?.unwrap_or_default();
+        read.extend(constraint.kind.index_form().into_iter().flat_map(|form| form.columns()));
+        if !read.iter().any(|id| going.contains(id)) {
+            parts.push(constraint_described(constraint, name));
+        }
+    }
+    Ok(parts)
+}
+
+fn constraint_described(constraint: &ConstraintDef, table: &str) -> String {
+    if constraint.is_constraint() { format!("constraint {} on {table}", constraint.name) } else { format!("index {}", constraint.name) }
+}
+
+/// Drops the attributes of a composite type that use an object, or such CHECKs and such a default of a domain.
+fn drop_parts_of_type(id: TypeId, used: Used<'_>, transaction: &mut Transaction) -> Result<(), SqlError> {
+    let Some(was) = transaction.catalog().types.get(id).cloned() else { return Ok(()) };
+    let (mut now, names) = (was.as_ref().clone(), used.parts_of(&was));
+    match &mut now.kind {
+        TypeKind::Composite(attributes) => {
+            attributes.iter_mut().for_each(|attribute| attribute.is_dropped |= names.contains(&attribute.name))
+        }
+        TypeKind::Domain(domain) => {
+            domain.checks.retain(|(name, _)| !names.contains(name));
+            domain.default.take_if(|sql| used.is_in(sql));
+        }
+        TypeKind::Enum(_) | TypeKind::Range(_) | TypeKind::Multirange(_) => {}
+    }
+    if now == *was {
+        return Ok(());
+    }
+    transaction.change(TAG, CatalogChange::Type(TypeChange { was: Some(was), now: Some(Arc::new(now)) }))
+}
+
+impl StatementContext {
+    /// Drops what uses a function; 2BP01 without CASCADE. `going` are functions that go as well. Gives what went, described.
+    pub(crate) async fn drop_users_of_function(
+        &mut self,
+        function: &Arc<FunctionDef>,
+        going: &BTreeSet<FunctionId>,
+        cascade: bool,
+        transaction: &mut Transaction,
+    ) -> Result<Vec<String>, SqlError> {
+        let what = format!("function {}", signature(transaction.catalog(), &self.search_path(), function));
+        self.drop_users(Used::Function(function.id), &what, going, cascade, transaction).await
+    }
+
+    /// Drops what uses an object, which messages call `what`; 2BP01 without CASCADE. Gives what went, described.
+    pub(crate) async fn drop_users_of(
+        &mut self,
+        used: Used<'_>,
+        what: &str,
+        cascade: bool,
+        transaction: &mut Transaction,
+    ) -> Result<Vec<String>, SqlError> {
+        Box::pin(self.drop_users(used, what, &BTreeSet::new(), cascade, transaction)).await
+    }
+
+    async fn drop_users(
+        &mut self,
+        used: Used<'_>,
+        what: &str,
+        going: &BTreeSet<FunctionId>,
+        cascade: bool,
+        transaction: &mut Transaction,
+    ) -> Result<Vec<String>, SqlError> {
+        let (path, catalog) = (self.search_path(), transaction.catalog().clone());
+        let dependents = Dependents::of(&catalog, used, going);
+        let mut users = dependents.described(&self.cell, &catalog, &path, used)?;
+        if !cascade && !users.is_empty() {
+            return Err(depended_on(what, &users.iter().map(|user| format!("{user} depends on {what}")).collect::<Vec<_>>()));
+        }
+        let Dependents { tables, views, triggers, policies, types, parts_of_types, functions } = dependents;
+        transaction.drop_policies(TAG, &path, &policies)?;
+        for trigger in triggers {
+            transaction.change(TAG, CatalogChange::Trigger(TriggerChange { was: Some(trigger), now: None }))?;
+        }
+        users.extend(self.drop_views_with_readers(&views, what, transaction)?);
+        // A domain that goes loses its default first: that default may call a function which needs the domain.
+        for ty in parts_of_types.iter().map(|(ty, _)| ty).chain(&types) {
+            drop_parts_of_type(ty.id, used, transaction)?;
+        }
+        Box::pin(self.drop_functions(&functions.iter().map(|function| function.id).collect(), true, transaction)).await?;
+        Box::pin(self.drop_together(types, true, transaction)).await?;
+        Box::pin(self.drop_parts_of_tables(&tables, used, transaction)).await?;
+        // The tables and views that went may have been the types of other things.
+        if !users.is_empty() {
+            Box::pin(self.drop_users_of_rows(&catalog, true, transaction)).await?;
+        }
+        Ok(users)
+    }
+
+    /// Gives the other views and the policies that went, described.
+    fn drop_views_with_readers(
+        &mut self,
+        views: &[Arc<ViewDef>],
+        what: &str,
+        transaction: &mut Transaction,
+    ) -> Result<Vec<String>, SqlError> {
+        let ids: BTreeSet<TableId> = views.iter().flat_map(|view| [view.id, relation_of(view)]).collect();
+        let readers = self.drop_dependent_views(&ids, what, true, transaction)?;
+        for id in ids {
+            let change = match transaction.catalog().tables.get(&id) {
+                Some(rows) => CatalogChange::DropTable { id, version: rows.version },
+                None => CatalogChange::DropView(id),
+            };
+            transaction.change(TAG, change)?;
+        }
+        Ok(readers)
+    }
+
+    /// Each step reads a table anew: an earlier one may have changed or dropped it.
+    async fn drop_parts_of_tables(
+        &mut self,
+        tables: &[Arc<TableDef>],
+        used: Used<'_>,
+        transaction: &mut Transaction,
+    ) -> Result<(), SqlError> {
+        for table in tables {
+            let Some(table) = transaction.catalog().tables.get(&table.id).cloned() else { continue };
+            if goes_whole(&self.cell, &table, used)? {
+                self.drop_found_tables(&[table], true, transaction)?;
+            } else {
+                // The columns of these keys go too, in whatever order the tables come.
+                let columns: Vec<ColumnId> = going_columns(&self.cell, &table, used)?.iter().map(|column| column.id).collect();
+                drop_foreign_keys(&foreign_keys_over(transaction, &table, &columns), transaction)?;
+            }
+        }
+        for table in tables {
+            if let Some(table) = transaction.catalog().tables.get(&table.id).cloned() {
+                self.drop_parts_of_table(&table, used, transaction).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn drop_parts_of_table(&mut self, table: &Arc<TableDef>, used: Used<'_>, transaction: &mut Transaction) -> Result<(), SqlError> {
+        let (path, catalog) = (self.search_path(), transaction.catalog().clone());
+        let resolver = Resolver { catalog: &catalog, search_path: &path };
+        let mut alteration = Alteration::new(table.clone(), &resolver, &self.cell);
+        let marked: Vec<bool> = table.constraints.iter().map(|constraint| used.is_in_constraint(table, &constraint.kind)).collect();
+        alteration.drop_constraints(&marked);
+        let going = going_columns(&self.cell, table, used)?;
+        for column in table.columns.iter().filter(|column| used.is_in_default(column) && !going.contains(column)) {
+            alteration.set_default(&Ident::with_quote('"', &column.name), None)?;
+        }
+        for column in going {
+            self.drop_column(&mut alteration, &Ident::with_quote('"', &column.name), false, true, transaction).await?;
+        }
+        self.carry_out(alteration, transaction).await
+    }
+
+    /// Drops what uses the rows of the relations that a DROP has taken from `before`; 2BP01 without CASCADE.
+    pub(crate) async fn drop_users_of_rows(
+        &mut self,
+        before: &Catalog,
+        cascade: bool,
+        transaction: &mut Transaction,
+    ) -> Result<(), SqlError> {
+        let (path, now) = (self.search_path(), transaction.catalog().clone());
+        let is_gone = |id: &TableId| before.schema_of(*id).is_some() && !now.tables.contains_key(id) && !now.views.contains_key(id);
+        let without_rows = |function: &Arc<FunctionDef>| {
+            let relation =
+                described(before, &path, function.types().filter_map(FunctionType::relation).chain(read_by_body(function)).find(is_gone)?);
+            Some((function.id, format!("{} {}", function.kind_name(), signature(before, &path, function)), relation))
+        };
+        let left: Vec<(FunctionId, String, String)> = now.functions.0.values().filter_map(without_rows).collect();
+        if let (false, Some((_, _, first))) = (cascade, left.first()) {
+            let lines: Vec<String> = left.iter().map(|(_, function, relation)| format!("{function} depends on {relation}")).collect();
+            return Err(depended_on(first, &lines));
+        }
+        self.drop_functions(&left.iter().map(|(id, ..)| *id).collect(), true, transaction).await?;
+        let mut dropped: Vec<String> = left.into_iter().map(|(_, function, _)| function).collect();
+        // Few catalogs have a cast to a row type, and one look spares a look for each dropped relation.
+        if !Dependents::of(transaction.catalog(), Used::RowTypes, &BTreeSet::new()).is_empty() {
+            let gone: Vec<TableId> = before.tables.keys().chain(before.views.keys()).copied().filter(is_gone).collect();
+            for id in gone {
+                dropped.extend(
+                    self.drop_users_of(Used::Type(TypeId::of_rows(id)), &described(before, &path, id), cascade, transaction).await?,
+                );
+            }
+        }
+        self.notice_cascade(&dropped);
+        Ok(())
+    }
+}

@@ -1,0 +1,195 @@
+//! Tells whether a definition uses an object that is about to be dropped.
+
+use std::sync::Arc;
+
+use datafusion::sql::sqlparser::tokenizer::{Token, Tokenizer};
+use quire_binder::builtins;
+use quire_types::{
+    Collation, ColumnDef, ConstraintKind, FunctionBody, FunctionDef, FunctionId, FunctionType, Generated, IndexKey, IndexMethod, KeyPart,
+    SqlType, TableDef, TypeDef, TypeId, TypeKind,
+};
+
+use crate::base::builtin::{BLOOM, BTREE_GIN, BTREE_GIST};
+use crate::ddl::indexes::index_forms::type_of;
+use crate::names::function_calls::calls;
+use crate::names::functions::makes_ranges;
+use crate::postgres::operator_classes::{class_named, default_class, method_oid};
+use crate::syntax::dialect::PgDialect;
+use crate::values;
+
+/// An object that definitions can use.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Used<'a> {
+    Function(FunctionId),
+    /// A collation, a text search configuration or a dictionary.
+    TextObject(u32),
+    Type(TypeId),
+    /// The row type of any relation.
+    RowTypes,
+    /// The functions, operator classes and access method of an extension.
+    Extension(&'a str),
+}
+
+impl Used<'_> {
+    /// Whether a stored text names the object.
+    pub(crate) fn is_in(self, sql: &str) -> bool {
+        match self {
+            Used::Function(id) => calls(sql, id),
+            Used::TextObject(oid) => quire_binder::text_objects::is_named_in(sql, oid),
+            Used::Type(id) => match values::sql_type_of_oid(id.0) {
+                Some(ty) => casts_to(sql, &ty.name()),
+                None => user_types_in(sql).any(|named| named == id),
+            },
+            Used::RowTypes => user_types_in(sql).any(|named| named.relation().is_some()),
+            Used::Extension(name) => calls_extension(sql, name),
+        }
+    }
+
+    fn is_collation(self, collation: Option<&Collation>) -> bool {
+        collation.is_some_and(|collation| self == Used::TextObject(collation.oid))
+    }
+
+    fn is_type(self, ty: SqlType, domain: Option<TypeId>) -> bool {
+        matches!(self, Used::Type(id) if domain == Some(id) || values::oid_of(ty.element().unwrap_or(ty)) == id.0)
+    }
+
+    /// Whether a column cannot exist without the object.
+    pub(super) fn is_needed_by_column(self, column: &ColumnDef) -> bool {
+        self.is_type(column.ty, column.domain)
+            || self.is_collation(column.collation.as_ref())
+            || matches!(&column.generated, Some(Generated::Stored(sql)) if self.is_in(sql))
+    }
+
+    pub(super) fn is_in_default(self, column: &ColumnDef) -> bool {
+        column.default.as_deref().is_some_and(|sql| self.is_in(sql))
+    }
+
+    /// Whether a CHECK, an index or an exclusion constraint of a table uses the object other than through a column.
+    pub(super) fn is_in_constraint(self, table: &TableDef, kind: &ConstraintKind) -> bool {
+        if let ConstraintKind::Check(sql) = kind {
+            return self.is_in(sql);
+        }
+        kind.index_form().is_some_and(|form| {
+            form.predicate.as_deref().is_some_and(|sql| self.is_in(sql))
+                || form.keys.iter().any(|key| self.is_in_key(key) || self.has_class_of(key, type_of(table, key), form.method))
+        })
+    }
+
+    /// Whether a key of an index or of a partitioned table uses the object other than through a column.
+    pub(super) fn is_in_key(self, key: &IndexKey) -> bool {
+        self.is_collation(key.collation.as_ref())
+            || matches!(&key.part, KeyPart::Expression { sql, ty } if self.is_in(sql) || self.is_type(*ty, None))
+    }
+
+    fn has_class_of(self, key: &IndexKey, ty: SqlType, method: IndexMethod) -> bool {
+        let Used::Extension(name) = self else { return false };
+        match (&key.class, method) {
+            (_, IndexMethod::Bloom) => name == BLOOM,
+            (Some(class), _) => class_named(method_oid(method), class, ty).is_some_and(|(class, _)| class.extension() == Some(name)),
+            (None, IndexMethod::Gin) => name == BTREE_GIN && default_class(method_oid(method), ty).is_none(),
+            (None, IndexMethod::Gist) => name == BTREE_GIST && default_class(method_oid(method), ty).is_none(),
+            (None, _) => false,
+        }
+    }
+
+    /// Whether a domain or a range cannot exist without the object. As in PostgreSQL, a domain needs what its default uses.
+    pub(super) fn is_needed_by_type(self, ty: &TypeDef) -> bool {
+        match &ty.kind {
+            _ if self == Used::Type(ty.id) => false,
+            TypeKind::Domain(domain) => {
+                self.is_type(domain.ty, domain.over)
+                    || self.is_collation(domain.collation.as_ref())
+                    || domain.default.as_deref().is_some_and(|sql| self.is_in(sql))
+            }
+            TypeKind::Range(range) => {
+                self.is_type(range.element, None) || range.difference.is_some_and(|function| self == Used::Function(FunctionId(function)))
+            }
+            TypeKind::Enum(_) | TypeKind::Composite(_) | TypeKind::Multirange(_) => false,
+        }
+    }
+
+    /// The names of the attributes of a composite type, or of the CHECKs of a domain, that use the object.
+    pub(super) fn parts_of(self, ty: &TypeDef) -> Vec<String> {
+        if let Some(domain) = ty.domain().filter(|_| self != Used::Type(ty.id)) {
+            return domain.checks.iter().filter(|(_, sql)| self.is_in(sql)).map(|(name, _)| name.clone()).collect();
+        }
+        let using = ty.attributes().iter().filter(|attribute| !attribute.is_dropped && self.is_type(attribute.ty, attribute.domain));
+        using.map(|attribute| attribute.name.clone()).collect()
+    }
+
+    /// Whether a function cannot exist without the object. A body in quotes needs nothing.
+    pub(super) fn is_needed_by_function(self, function: &FunctionDef) -> bool {
+        let is_it = |declared: FunctionType| match declared {
+            FunctionType::Value(_, Some(domain)) => self == Used::Type(domain),
+            FunctionType::Value(ty, None) => self.is_type(ty, None),
+            FunctionType::System(_) => false,
+        };
+        // The constructors of a range go with their type.
+        self != Used::Function(function.id)
+            && !makes_ranges(function)
+            && (function.types().any(is_it)
+                || matches!(&function.body, FunctionBody::Parsed { sql, .. } if self.is_in(sql))
+                || function.given().filter_map(|argument| argument.default.as_deref()).any(|sql| self.is_in(sql))
+                || function.calls().any(|called| self == Used::Function(called)))
+    }
+}
+
+/// The users' types that a stored text names, also as the elements of arrays.
+fn user_types_in(sql: &str) -> impl Iterator<Item = TypeId> {
+    sql.split('"').skip(1).filter_map(|name| {
+        let (kind, rest) = name.split_once(':')?;
+        let id = TypeId(rest.split(|letter: char| !letter.is_ascii_digit()).next()?.parse().ok()?);
+        match kind {
+            "enum" | "composite" | "domain" | "range" => Some(id),
+            "ranges" => Some(id.multirange()),
+            _ => None,
+        }
+    })
+}
+
+/// The tokens of a stored text, without blanks and comments.
+fn tokens(sql: &str) -> Vec<Token> {
+    let all = Tokenizer::new(&PgDialect, sql).tokenize().unwrap_or_default();
+    all.into_iter().filter(|token| !matches!(token, Token::Whitespace(_))).collect()
+}
+
+/// Whether a stored text has a cast to the type of an extension.
+fn casts_to(sql: &str, name: &str) -> bool {
+    let is_word = |token: &Token, wanted: &str| matches!(token, Token::Word(word) if word.value.eq_ignore_ascii_case(wanted));
+    let is_cast = |tokens: &[Token]| match tokens {
+        [Token::DoubleColon, ty, _] | [_, Token::DoubleColon, ty] if is_word(ty, name) => true,
+        [keyword, ty, Token::RParen | Token::LBracket] => is_word(keyword, "as") && is_word(ty, name),
+        _ => false,
+    };
+    sql.contains(name) && tokens(sql).windows(3).any(is_cast)
+}
+
+/// Whether a stored text calls a function that only an extension has.
+fn calls_extension(sql: &str, extension: &str) -> bool {
+    let is_its = |name: &str| {
+        let overloads = builtins::functions_named(name);
+        !overloads.is_empty() && overloads.iter().all(|function| function.extension == Some(extension))
+    };
+    let tokens = tokens(sql);
+    // The name of a user's function follows the function's id and a period.
+    let is_call = |at: usize| {
+        matches!(&tokens[at..], [Token::Word(name), Token::LParen, ..] if is_its(&name.value))
+            && tokens[..at].last() != Some(&Token::Period)
+    };
+    (0..tokens.len()).any(is_call)
+}
+
+/// Types in the order in which they can be dropped: each before those that it is made with, and multiranges, which go with their ranges, last.
+pub(crate) fn users_first(mut types: Vec<Arc<TypeDef>>) -> Vec<TypeId> {
+    let multiranges: Vec<_> = types.extract_if(.., |ty| matches!(ty.kind, TypeKind::Multirange(_))).collect();
+    let mut ordered = vec![];
+    loop {
+        let left = types.clone();
+        let is_used = |used: Used<'_>| left.iter().any(|ty| used.is_needed_by_type(ty) || !used.parts_of(ty).is_empty());
+        let before = ordered.len();
+        ordered.extend(types.extract_if(.., |ty| !is_used(Used::Type(ty.id))));
+        if ordered.len() == before {
+            return ordered.into_iter().chain(types).chain(multiranges).map(|ty| ty.id).collect();
+        }
+    }
+}

@@ -1,0 +1,52 @@
+//! Whether the keys of an index have operator classes.
+
+use quire_error::sqlstate;
+use quire_types::{Catalog, IndexKey, IndexMethod, KeyPart, SqlType, TableDef};
+
+use crate::SqlError;
+use crate::base::builtin::{BTREE_GIN, BTREE_GIST};
+use crate::postgres::operator_classes::{class_named, default_class, method_name, method_oid};
+
+/// Refuses the keys that no index can be over.
+pub(crate) fn check_indexes(table: &TableDef, catalog: &Catalog) -> Result<(), SqlError> {
+    let mut forms = table.constraints.iter().filter_map(|constraint| constraint.kind.index_form());
+    forms.try_for_each(|form| form.keys.iter().try_for_each(|key| check_class(table, key, form.method, catalog)))
+}
+
+pub(crate) fn type_of(table: &TableDef, key: &IndexKey) -> SqlType {
+    match &key.part {
+        KeyPart::Column(id) => table.column(*id).map_or(SqlType::Text, |column| column.ty),
+        KeyPart::Expression { ty, .. } => *ty,
+    }
+}
+
+/// Whether a key's values can be compared as the index asks.
+fn check_class(table: &TableDef, key: &IndexKey, method: IndexMethod, catalog: &Catalog) -> Result<(), SqlError> {
+    let ty = type_of(table, key);
+    match &key.class {
+        Some(class) if class_named(method_oid(method), class, ty).is_some_and(|(_, accepts)| !accepts) => {
+            Err(SqlError::new(sqlstate::DATATYPE_MISMATCH, format!("operator class \"{class}\" does not accept data type {}", ty.name())))
+        }
+        None if !has_class(method, ty, catalog) => Err(no_class(&ty.name(), method_name(method))),
+        _ => Ok(()),
+    }
+}
+
+/// Whether a method can index a type without more said. `btree_gin` and `btree_gist` bring classes for what B-trees sort, `bloom` two of its own.
+pub(crate) fn has_class(method: IndexMethod, ty: SqlType, catalog: &Catalog) -> bool {
+    let has_default = |method| default_class(method_oid(method), ty).is_some();
+    let is_there = |name: &str| catalog.extension(name).is_some();
+    has_default(method)
+        || match method {
+            IndexMethod::Gin => is_there(BTREE_GIN) && has_default(IndexMethod::Btree),
+            IndexMethod::Gist => is_there(BTREE_GIST) && has_default(IndexMethod::Btree),
+            IndexMethod::Bloom => matches!(ty, SqlType::Int4 | SqlType::Text | SqlType::Varchar(_)),
+            IndexMethod::Btree | IndexMethod::Hash | IndexMethod::Brin | IndexMethod::Spgist => false,
+        }
+}
+
+/// 42704.
+pub(crate) fn no_class(ty: &str, method: &str) -> SqlError {
+    SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("data type {ty} has no default operator class for access method \"{method}\""))
+        .with_hint("You must specify an operator class for the index or define a default operator class for the data type.")
+}

@@ -1,0 +1,41 @@
+//! WITH (…) of an index: PostgreSQL's parameters of storage. None makes a difference here; who asks the catalogs gets them back.
+
+use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, Ident, UnaryOperator, Value};
+use quire_types::IndexMethod;
+
+use crate::SqlError;
+use crate::postgres::storage_parameters::{self, Owner};
+use crate::syntax::identifiers::fold;
+
+/// Names and values, as they were written.
+pub(crate) fn index_options(method: IndexMethod, with: &[Expr]) -> Result<Vec<(String, String)>, SqlError> {
+    let option = |option: &Expr| {
+        Ok(match option {
+            Expr::Identifier(name) => (fold(name), "true".to_string()),
+            Expr::BinaryOp { left, op: BinaryOperator::Eq, right } => match left.as_ref() {
+                Expr::Identifier(name) => (fold(name), written(right)?),
+                other => return Err(SqlError::syntax(format!("syntax error at or near \"{other}\""))),
+            },
+            other => return Err(SqlError::syntax(format!("syntax error at or near \"{other}\""))),
+        })
+    };
+    let options = with.iter().map(option).collect::<Result<Vec<_>, SqlError>>()?;
+    storage_parameters::check(Owner::Index(method), &options).map(|()| options)
+}
+
+/// The parameters of an ALTER … SET (…). A parameter without a value is `true`.
+pub(crate) fn named_values(given: &[(Ident, Option<String>)]) -> Vec<(String, String)> {
+    given.iter().map(|(name, value)| (fold(name), value.clone().unwrap_or_else(|| "true".into()))).collect()
+}
+
+fn written(value: &Expr) -> Result<String, SqlError> {
+    match value {
+        Expr::Identifier(word) => Ok(fold(word)),
+        Expr::Value(value) => Ok(match &value.value {
+            Value::SingleQuotedString(text) => text.clone(),
+            other => other.to_string().to_lowercase(),
+        }),
+        Expr::UnaryOp { op: UnaryOperator::Minus, expr } => written(expr).map(|value| format!("-{value}")),
+        other => Err(SqlError::syntax(format!("syntax error at or near \"{other}\""))),
+    }
+}

@@ -1,0 +1,437 @@
+//! CREATE INDEX, DROP INDEX, ALTER INDEX.
+//!
+//! An index is kept among the constraints of its table. A unique one is a key as UNIQUE makes it, or one that is computed
+//! (`table/key_form.rs`); any other is a promise that its keys will be looked up, and lets compute nodes prepare for it. No rows are
+//! written for either.
+
+use datafusion::sql::sqlparser::ast::{CastKind, CreateIndex, Expr, Ident, IndexColumn, IndexType, ObjectName};
+use quire_binder::Clause;
+use quire_error::sqlstate;
+use quire_functions::terms::Scheme;
+use quire_types::{Collation, ColumnDef, ColumnId, ConstraintKind, IndexForm, IndexKey, IndexMethod, KeyPart, SqlType, TableDef, TableId};
+
+use crate::SqlError;
+use crate::base::builtin::BLOOM;
+use crate::ddl::indexes::index_forms::{has_class, no_class, type_of};
+use crate::ddl::indexes::index_options::{index_options, named_values};
+use crate::ddl::tables::alter_table::{ForeignKeyOf, check_free, depended_on, drop_foreign_keys, foreign_keys_onto, take_out};
+use crate::ddl::tables::altered_definition::Alteration;
+use crate::ddl::tables::expressions::{condition_text, key_part};
+use crate::ddl::tables::partitions::check_not_inherited;
+use crate::ddl::tables::table_builder::{TableBuilder, constraint_exists};
+use crate::dml::constraints::exclusions::check_operators;
+use crate::dml::response::Response;
+use crate::lower::definitions::collation_of;
+use crate::names::dependencies;
+use crate::names::inherited::constraint_below;
+use crate::names::resolver::{Relation, Resolver};
+use crate::planner::statement_context::StatementContext;
+use crate::postgres::operator_classes::{OperatorClass, class_named, default_class, method_name, method_oid};
+use crate::postgres::storage_parameters::{self, Owner};
+use crate::syntax::exclusions::Exclusion;
+use crate::syntax::identifiers::{fold, not_a, relation_exists, split};
+use crate::syntax::pg_statement::{DropIndexes, IndexAction};
+use crate::syntax::tokens_ddl::{ONLY, collation_and_class};
+use crate::transaction::progress::{Progress, Work};
+use crate::transaction::state::Transaction;
+
+/// Columns of an index, as in Postgres.
+const INDEX_COLUMNS_MAX: usize = 32;
+
+impl StatementContext {
+    pub(crate) async fn create_index(&mut self, create: CreateIndex, transaction: &mut Transaction) -> Result<Response, SqlError> {
+        let done = Response::Complete("CREATE INDEX".into());
+        if create.concurrently {
+            self.check_unblocked("CREATE INDEX CONCURRENTLY")?;
+        }
+        transaction.check_writable("CREATE INDEX")?;
+        let path = self.search_path();
+        let catalog = transaction.catalog().clone();
+        let resolver = Resolver { catalog: &catalog, search_path: &path };
+        let table = match resolver.find_relation(&create.table_name)? {
+            Some(Relation::Table(table) | Relation::MaterializedView(table)) => table,
+            Some(other) => {
+                let name = split(&create.table_name)?.1;
+                return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("cannot create index on relation \"{name}\""))
+                    .with_detail(format!("This operation is not supported for {}.", other.kind().1)));
+            }
+            None => return Err(resolver.missing(&create.table_name)),
+        };
+        if create.concurrently && table.is_partitioned() {
+            return Err(SqlError::new(
+                sqlstate::FEATURE_NOT_SUPPORTED,
+                format!("cannot create index on partitioned table \"{}\" concurrently", table.name),
+            ));
+        }
+        let mut alteration = Alteration::new(table.clone(), &resolver, &self.cell);
+        let form = asked_form(&create, &alteration.builder)?;
+        let (name, is_only) = match create.name.as_ref().map(split).transpose()? {
+            Some((Some(marker), name)) if marker == ONLY => (Some(name), true),
+            _ => (create.name.as_ref().map(bare).transpose()?, false),
+        };
+        if let Some(name) = &name
+            && catalog.name_taken(table.schema, name)
+        {
+            if create.if_not_exists {
+                self.notice("NOTICE", sqlstate::DUPLICATE_TABLE, format!("relation \"{name}\" already exists, skipping"));
+                return Ok(done);
+            }
+            return Err(relation_exists(name));
+        }
+        if !is_served(&form, &table) {
+            let method = method_name(form.method);
+            let message = format!("access method \"{method}\" makes no search of this kind faster yet: the index is only a definition");
+            self.notice("NOTICE", sqlstate::FEATURE_NOT_SUPPORTED, message);
+        }
+        alteration.builder.index(name, create.unique, form);
+        let work = if create.concurrently { Work::CreateIndexConcurrently } else { Work::CreateIndex };
+        let rows = self.cell.get().view.tables.get(&table.id).map_or(0, |rows| rows.row_count());
+        let _shown = self.cell.showing(Progress::new(work, Some(table.id), rows));
+        self.carry_out(alteration, transaction).await?;
+        if rows >= quire_segment::RUN_ROWS_MIN {
+            self.engine.source.runs.missed(table.id);
+        }
+        if create.concurrently && create.unique {
+            Box::pin(self.catch_up_with_writers(table.id, transaction)).await?;
+        }
+        if !table.inheritance.children.is_empty() && !is_only {
+            self.pass_on_constraints(&table, transaction).await?;
+        }
+        Ok(done)
+    }
+
+    pub(crate) fn drop_indexes(&mut self, drop: &DropIndexes, transaction: &mut Transaction) -> Result<Response, SqlError> {
+        let DropIndexes { names, is_concurrent, if_exists, cascade } = drop;
+        if *is_concurrent {
+            self.check_unblocked("DROP INDEX CONCURRENTLY")?;
+            if names.len() > 1 {
+                return Err(SqlError::new(
+                    sqlstate::FEATURE_NOT_SUPPORTED,
+                    "DROP INDEX CONCURRENTLY does not support dropping multiple objects",
+                ));
+            }
+            if *cascade {
+                return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "DROP INDEX CONCURRENTLY does not support CASCADE"));
+            }
+        }
+        let path = self.search_path();
+        let mut indexes: Vec<(TableId, u32, String)> = vec![];
+        for name in names {
+            let shown = split(name)?.1;
+            let resolver = self.resolver(transaction, &path);
+            match resolver.find_relation(name)? {
+                Some(Relation::Index(table, ordinal)) => {
+                    if table.constraints[ordinal as usize].is_constraint() {
+                        let constraint = format!("constraint {shown} on {}", dependencies::described(resolver.catalog, &path, table.id));
+                        return Err(SqlError::new(
+                            sqlstate::DEPENDENT_OBJECTS_STILL_EXIST,
+                            format!("cannot drop index {shown} because {constraint} requires it"),
+                        )
+                        .with_hint(format!("You can drop {constraint} instead.")));
+                    }
+                    check_not_inherited(transaction, &table, ordinal as usize)?;
+                    for part in
+                        transaction.catalog().descendants(&table).into_iter().filter(|_| table.is_partitioned()).chain([table.clone()])
+                    {
+                        let Some(own) = constraint_below(transaction.catalog(), &table, ordinal as usize, &part) else { continue };
+                        let index = part.constraints[own].name.clone();
+                        if !indexes.iter().any(|(id, _, known)| (*id, known) == (part.id, &index)) {
+                            indexes.push((part.id, own as u32, index));
+                        }
+                    }
+                }
+                Some(other) => return Err(other.not_dropped_as("an index", name)),
+                None => {
+                    let (code, missing) = match resolver.missing_schema(name) {
+                        Some(schema) => (sqlstate::INVALID_SCHEMA_NAME, format!("schema \"{schema}\" does not exist")),
+                        None => (sqlstate::UNDEFINED_OBJECT, format!("index \"{shown}\" does not exist")),
+                    };
+                    if !*if_exists {
+                        return Err(SqlError::new(code, missing));
+                    }
+                    self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("{missing}, skipping"));
+                }
+            }
+        }
+        let mut keys: Vec<ForeignKeyOf> = vec![];
+        let mut lines = vec![];
+        for (id, ordinal, index) in &indexes {
+            let Some(table) = transaction.catalog().tables.get(id).cloned() else { continue };
+            let Some(columns) = table.constraints[*ordinal as usize].kind.unique_columns() else { continue };
+            let dropped = |other: u32| indexes.iter().any(|(of, n, _)| (of, *n) == (id, other));
+            let same = |key: &[ColumnId]| key.len() == columns.len() && key.iter().all(|id| columns.contains(id));
+            if table.certain_keys().any(|(other, _, key)| !dropped(other) && same(key)) {
+                continue;
+            }
+            for (other, key) in foreign_keys_onto(transaction, &table, columns) {
+                if !keys.iter().any(|(of, name)| of.id == other.id && *name == key) {
+                    lines.push(format!("constraint {key} on table {} depends on index {index}", other.name));
+                    keys.push((other, key));
+                }
+            }
+        }
+        if !*cascade && !keys.is_empty() {
+            let what = match indexes.as_slice() {
+                [(_, _, index)] => format!("index {index}"),
+                _ => "desired object(s)".to_string(),
+            };
+            return Err(depended_on(&what, &lines));
+        }
+        transaction.check_writable("DROP INDEX")?;
+        let dropped = drop_foreign_keys(&keys, transaction)?;
+        for (table, _, index) in &indexes {
+            take_out(*table, index, transaction)?;
+        }
+        self.notice_cascade(&dropped);
+        Ok(Response::Complete("DROP INDEX".into()))
+    }
+
+    pub(crate) fn alter_index(
+        &mut self,
+        name: &ObjectName,
+        if_exists: bool,
+        action: &IndexAction,
+        transaction: &mut Transaction,
+    ) -> Result<Response, SqlError> {
+        let path = self.search_path();
+        let resolver = self.resolver(transaction, &path);
+        let (found, missing) = (resolver.find_relation(name)?, resolver.missing(name));
+        match found {
+            Some(Relation::Index(table, ordinal)) => match action {
+                IndexAction::RenameTo(to) => rename_index(&table, ordinal, fold(to), transaction)?,
+                IndexAction::Set(given) => change_options(&table, ordinal, given, &[], transaction)?,
+                IndexAction::Reset(names) => change_options(&table, ordinal, &[], names, transaction)?,
+                IndexAction::Storage => {}
+            },
+            Some(_) => return Err(not_a("an index", name)),
+            None if if_exists => {
+                let shown = split(name)?.1;
+                self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("relation \"{shown}\" does not exist, skipping"));
+            }
+            None => return Err(missing),
+        }
+        Ok(Response::Complete("ALTER INDEX".into()))
+    }
+}
+
+/// A constraint's index and the constraint have one name.
+pub(crate) fn rename_index(table: &TableDef, ordinal: u32, name: String, transaction: &mut Transaction) -> Result<(), SqlError> {
+    check_free(transaction, table.schema, &name)?;
+    if table.constraints.iter().any(|c| c.name == name) {
+        return Err(constraint_exists(&name, &table.name));
+    }
+    let mut def = table.clone();
+    let old = std::mem::replace(&mut def.constraints[ordinal as usize].name, name.clone());
+    transaction.deferred.renamed(table.id, &old, &name);
+    redefine(def, transaction)
+}
+
+/// Sets parameters and takes others back. The index of a constraint keeps none.
+fn change_options(
+    table: &TableDef,
+    ordinal: u32,
+    set: &[(Ident, Option<String>)],
+    reset: &[Ident],
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let mut def = table.clone();
+    let constraint = &mut def.constraints[ordinal as usize];
+    let method = constraint.kind.index_form().map_or(IndexMethod::Btree, |form| form.method);
+    let set = named_values(set);
+    storage_parameters::check(Owner::Index(method), &set)?;
+    let (false, ConstraintKind::Index { columns, unique, form }) = (constraint.is_constraint(), &constraint.kind) else { return Ok(()) };
+    let mut form = form.as_deref().cloned().unwrap_or_else(|| IndexForm::over(columns));
+    form.options.retain(|(name, _)| !set.iter().any(|(new, _)| new == name) && !reset.iter().any(|gone| fold(gone) == *name));
+    form.options.extend(set);
+    constraint.kind = ConstraintKind::index(*unique, form);
+    redefine(def, transaction)
+}
+
+/// A table's next definition, in which each constraint is what it was.
+fn redefine(mut def: TableDef, transaction: &mut Transaction) -> Result<(), SqlError> {
+    def.version += 1;
+    let ordinals: Vec<Option<u32>> = (0..def.constraints.len() as u32).map(Some).collect();
+    transaction.redefine("ALTER INDEX", def, &ordinals)
+}
+
+/// A name without a schema.
+fn bare(name: &ObjectName) -> Result<String, SqlError> {
+    match split(name)? {
+        (None, name) => Ok(name),
+        (Some(_), _) => Err(SqlError::syntax("syntax error at or near \".\"")),
+    }
+}
+
+impl TableBuilder<'_> {
+    /// EXCLUDE
+    pub(crate) fn exclude(&mut self, exclusion: &Exclusion) -> Result<(), SqlError> {
+        let form = asked_form(&exclusion.index, self)?;
+        let form = IndexForm { constraint: true, excluded: exclusion.operators.clone(), ..form };
+        check_operators(&self.def, &form)?;
+        self.constraint_index(exclusion.name.as_ref().map(fold), false, exclusion.deferrable, form);
+        Ok(())
+    }
+}
+
+/// Whether rows are found by an index.
+fn is_served(form: &IndexForm, table: &TableDef) -> bool {
+    let is_searched = |key: &IndexKey| Scheme::of(crate::table::partitions::part_type(table, &key.part), key.class.as_deref()).is_some();
+    form.method.is_ordered() || matches!(form.method, IndexMethod::Gin | IndexMethod::Gist) && form.keys.iter().any(is_searched)
+}
+
+/// The index that a statement describes.
+fn asked_form(create: &CreateIndex, builder: &TableBuilder<'_>) -> Result<IndexForm, SqlError> {
+    let method = match &create.using {
+        None => "btree".to_string(),
+        Some(IndexType::Custom(name)) => fold(name),
+        Some(other) => other.to_string().to_lowercase(),
+    };
+    let known = match method.as_str() {
+        "btree" => IndexMethod::Btree,
+        "hash" => IndexMethod::Hash,
+        "brin" => IndexMethod::Brin,
+        "gin" => IndexMethod::Gin,
+        "gist" => IndexMethod::Gist,
+        "spgist" => IndexMethod::Spgist,
+        BLOOM if builder.resolver.catalog.extension(BLOOM).is_some() => IndexMethod::Bloom,
+        _ => return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("access method \"{method}\" does not exist"))),
+    };
+    let lacks = |what: &str| SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("access method \"{method}\" does not support {what}"));
+    if known != IndexMethod::Btree {
+        if create.unique {
+            return Err(lacks("unique indexes"));
+        }
+        if !create.include.is_empty() && !matches!(known, IndexMethod::Gist | IndexMethod::Spgist) {
+            return Err(lacks("included columns"));
+        }
+    }
+    if matches!(known, IndexMethod::Hash | IndexMethod::Spgist) && create.columns.len() > 1 {
+        return Err(lacks("multicolumn indexes"));
+    }
+    if create.columns.len() + create.include.len() > INDEX_COLUMNS_MAX {
+        return Err(SqlError::new(sqlstate::TOO_MANY_COLUMNS, format!("cannot use more than {INDEX_COLUMNS_MAX} columns in an index")));
+    }
+    let mut keys: Vec<IndexKey> = vec![];
+    for column in &create.columns {
+        let key = key(column, builder, (known, &method))?;
+        if let KeyPart::Column(id) = &key.part
+            && keys.contains(&key)
+        {
+            let name = builder.def.column(*id).map_or("", |c| c.name.as_str());
+            return Err(SqlError::unsupported(format!("an index with column \"{name}\" twice")));
+        }
+        let options = &column.column.options;
+        if known != IndexMethod::Btree && options.asc.is_some() {
+            return Err(lacks("ASC/DESC options"));
+        }
+        if known != IndexMethod::Btree && options.nulls_first.is_some() {
+            return Err(lacks("NULLS FIRST/LAST options"));
+        }
+        keys.push(key);
+    }
+    let included = create.include.iter().map(|ident| column_named(ident, &builder.def).map(|c| c.id)).collect::<Result<Vec<_>, _>>()?;
+    Ok(IndexForm {
+        keys,
+        included,
+        predicate: create
+            .predicate
+            .as_ref()
+            .map(|predicate| condition_text(&builder.cell, &builder.def, Clause::IndexPredicate, predicate))
+            .transpose()?,
+        nulls_not_distinct: create.unique && create.nulls_distinct == Some(false),
+        method: known,
+        constraint: false,
+        excluded: vec![],
+        options: index_options(known, &create.with)?,
+    })
+}
+
+fn column_named<'a>(ident: &Ident, table: &'a TableDef) -> Result<&'a ColumnDef, SqlError> {
+    let name = fold(ident);
+    let found = table.columns.iter().find(|c| c.name == name);
+    found.ok_or_else(|| SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist")))
+}
+
+fn key(column: &IndexColumn, builder: &TableBuilder<'_>, (method, method_name): (IndexMethod, &str)) -> Result<IndexKey, SqlError> {
+    let expr = &column.column.expr;
+    let (collation, class) = collation_and_class(column.operator_class.as_ref())?;
+    let (part, ty) = match plain(expr) {
+        Some(ident) => {
+            let found = column_named(ident, &builder.def)?;
+            (KeyPart::Column(found.id), found.ty)
+        }
+        None if !stands_alone(expr) => return Err(SqlError::syntax(format!("syntax error at or near \"{expr}\""))),
+        None => {
+            let key = IndexKey::new(key_part(&builder.cell, &builder.def, Clause::IndexExpression, expr)?);
+            let ty = type_of(&builder.def, &key);
+            (key.part, ty)
+        }
+    };
+    let collation = key_collation(&part, ty, collation.as_ref(), builder)?;
+    let options = &column.column.options;
+    let descending = options.asc == Some(false);
+    let mut key = IndexKey { part, descending, nulls_first: options.nulls_first.unwrap_or(descending), class: None, collation };
+    if let Some(class) = class.as_ref().filter(|class| class.ends_with("pattern_ops") && key.equality_collation(&builder.def).is_some()) {
+        return Err(SqlError::new(
+            sqlstate::FEATURE_NOT_SUPPORTED,
+            format!("nondeterministic collations are not supported for operator class \"{class}\""),
+        ));
+    }
+    let oid = method_oid(method);
+    match class {
+        Some(given) => {
+            let is_there = |class: &OperatorClass| class.extension().is_none_or(|name| builder.resolver.catalog.extension(name).is_some());
+            let named = class_named(oid, &given, ty).filter(|(class, _)| is_there(class));
+            let Some((_, accepts)) = named else {
+                return Err(SqlError::new(
+                    sqlstate::UNDEFINED_OBJECT,
+                    format!("operator class \"{given}\" does not exist for access method \"{method_name}\""),
+                ));
+            };
+            if !accepts {
+                return Err(SqlError::new(
+                    sqlstate::DATATYPE_MISMATCH,
+                    format!("operator class \"{given}\" does not accept data type {}", ty.name()),
+                ));
+            }
+            let own = default_class(oid, ty).map(|class| class.name.as_str());
+            key.class = Some(given).filter(|given| own != Some(given));
+        }
+        None if !has_class(method, ty, builder.resolver.catalog) => return Err(no_class(&ty.name(), method_name)),
+        None => {}
+    }
+    Ok(key)
+}
+
+/// See [`IndexKey::collation`].
+fn key_collation(
+    part: &KeyPart,
+    ty: SqlType,
+    written: Option<&ObjectName>,
+    builder: &TableBuilder<'_>,
+) -> Result<Option<Collation>, SqlError> {
+    let derived = collation_of(&builder.cell, &builder.def, part)?;
+    let own = written.map_or_else(|| Ok(derived.clone()), |name| builder.resolver.collation(name, ty))?;
+    Ok(if own == derived {
+        own.filter(|_| matches!(part, KeyPart::Expression { .. }))
+    } else {
+        own.or_else(|| Collation::builtin("default").cloned())
+    })
+}
+
+/// The column that an expression is, with parentheses or without.
+fn plain(expr: &Expr) -> Option<&Ident> {
+    match expr {
+        Expr::Identifier(ident) => Some(ident),
+        Expr::Nested(inner) => plain(inner),
+        _ => None,
+    }
+}
+
+/// Whether an expression needs no parentheses in an index: a call.
+fn stands_alone(expr: &Expr) -> bool {
+    matches!(
+        expr,
+        Expr::Nested(_) | Expr::Cast { kind: CastKind::Cast, .. } | Expr::Function(_) | Expr::Extract { .. } | Expr::Substring { .. }
+    ) || matches!(expr, Expr::Trim { .. } | Expr::Position { .. } | Expr::Overlay { .. } | Expr::Ceil { .. } | Expr::Floor { .. })
+}

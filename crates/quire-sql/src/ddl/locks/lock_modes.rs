@@ -1,0 +1,360 @@
+//! Which tables a definition locks before it runs, and in which modes.
+//!
+//! The modes are PostgreSQL's, except where a statement gives a table a new version and PostgreSQL's mode would let in transactions whose
+//! commits that version fails. What a statement reaches only while it runs, as by CASCADE, `planner/table_locks.rs` locks afterwards.
+
+use std::sync::Arc;
+
+use datafusion::sql::sqlparser::ast::{
+    AlterColumnOperation, AlterTable, AlterTableOperation, ColumnDef, ColumnOption, CreateIndex, CreateTable, Ident, ObjectName,
+    ObjectType, Statement, TableConstraint,
+};
+use quire_binder::{Columns, Privilege};
+use quire_types::LockMode::{AccessExclusive, AccessShare, Exclusive, RowShare, ShareRowExclusive, ShareUpdateExclusive};
+use quire_types::{ColumnId, ConstraintKind, LockMode, PartitionBound, Rights, RightsTarget, TableDef, TableId};
+
+use crate::names::materialized_views::query_of;
+use crate::names::resolver::{Relation, Resolver};
+use crate::planner::locks::table_locks::add_relation;
+use crate::syntax::alter_table::{FurtherAction, PlaceChange};
+use crate::syntax::identifiers::{fold, split};
+use crate::syntax::pg_statement::{IndexAction, PgStatement};
+use crate::syntax::tokens_ddl::ONLY;
+use crate::syntax::tokens_like;
+use crate::syntax::trigger_parser::TriggerStatement;
+
+/// The locks of a definition.
+#[derive(Default)]
+pub(crate) struct DefinitionLocks {
+    /// In the order in which they are taken: a table comes before those below it.
+    pub(crate) tables: Vec<(TableId, LockMode)>,
+    /// The tables at the other end of foreign keys. Writers may lock these before `tables` or after.
+    pub(crate) linked: Vec<(TableId, LockMode)>,
+    /// A role without these rights takes no lock, and so holds up nobody before the statement refuses it.
+    pub(crate) wants: Vec<Privilege>,
+    /// The statement says CONCURRENTLY and needs a mode that excludes writers: they must not queue behind its request for long.
+    pub(crate) yields: bool,
+}
+
+/// Which tables below a named one are locked with it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Below {
+    Nothing,
+    Partitions,
+    All,
+}
+
+struct Collector<'a> {
+    resolver: &'a Resolver<'a>,
+    locks: DefinitionLocks,
+}
+
+/// The locks of a statement that the parser knows; none if it is no definition.
+pub(super) fn of_statement(statement: &Statement, resolver: &Resolver<'_>) -> DefinitionLocks {
+    let mut found = Collector { resolver, locks: DefinitionLocks::default() };
+    match statement {
+        Statement::CreateTable(create) => found.create_table(create),
+        Statement::AlterTable(alter) => found.alter_table(alter, &[]),
+        Statement::CreateIndex(create) => found.create_index(create),
+        Statement::CreateView(create) if !create.materialized && create.or_replace => {
+            found.owned(&create.name, AccessExclusive, Below::Nothing)
+        }
+        Statement::Drop { object_type: ObjectType::Table | ObjectType::View | ObjectType::MaterializedView, names, cascade, .. } => {
+            names.iter().for_each(|name| found.drop_relation(name, *cascade));
+        }
+        Statement::Truncate(truncate) => {
+            for target in &truncate.table_names {
+                found.named(&target.name, Rights::TRUNCATE, AccessExclusive, if target.only { Below::Nothing } else { Below::All });
+            }
+        }
+        Statement::CreatePolicy(policy) => found.owned(&policy.table_name, AccessExclusive, Below::Nothing),
+        Statement::AlterPolicy(policy) => found.owned(&policy.table_name, AccessExclusive, Below::Nothing),
+        Statement::DropPolicy(policy) => found.owned(&policy.table_name, AccessExclusive, Below::Nothing),
+        _ => {}
+    }
+    found.locks
+}
+
+/// The locks of a statement that the parser does not know. Those of `maintenance.rs` lock one table after the other by themselves.
+pub(crate) fn of_pg(statement: &PgStatement, resolver: &Resolver<'_>) -> DefinitionLocks {
+    let mut found = Collector { resolver, locks: DefinitionLocks::default() };
+    match statement {
+        PgStatement::CreateTable(table) => found.create_table(&table.create),
+        PgStatement::AlterTable(alter) => found.alter_table(&alter.known, &alter.further),
+        PgStatement::AlterView(alter) => found.owned(&alter.view, AccessExclusive, Below::Nothing),
+        PgStatement::AlterSequence(alter) => found.alter_sequence(&alter.name),
+        PgStatement::DropIndexes(drop) => {
+            drop.names.iter().for_each(|name| found.owned(name, AccessExclusive, Below::Partitions));
+            found.locks.yields = drop.is_concurrent;
+        }
+        // An index is a part of its table's definition.
+        PgStatement::AlterIndex { name, action, .. } => match action {
+            IndexAction::RenameTo(_) => found.owned(name, ShareRowExclusive, Below::Nothing),
+            IndexAction::Set(_) | IndexAction::Reset(_) => found.owned(name, AccessExclusive, Below::Nothing),
+            IndexAction::Storage => {}
+        },
+        PgStatement::Trigger(TriggerStatement::Create(create)) => {
+            found.named(&create.table, Rights::TRIGGER, ShareRowExclusive, Below::Partitions);
+        }
+        PgStatement::Trigger(TriggerStatement::Rename { name, table, .. } | TriggerStatement::Drop { name, table, .. }) => {
+            found.change_trigger(name, table);
+        }
+        PgStatement::Refresh(refresh) => {
+            found.owned(&refresh.view, if refresh.is_concurrent { Exclusive } else { AccessExclusive }, Below::Nothing);
+            let query = found.table(&refresh.view).and_then(|table| query_of(resolver.catalog, table.id));
+            found.read(query.into_iter().flat_map(|query| &query.reads).map(|read| read.id));
+        }
+        _ => {}
+    }
+    found.locks
+}
+
+/// The mode of an action of ALTER TABLE, and which tables below the altered one the action reaches.
+fn of_operation(operation: &AlterTableOperation) -> (LockMode, Below) {
+    use AlterTableOperation as Action;
+    match operation {
+        Action::ValidateConstraint { .. } => (ShareUpdateExclusive, Below::All),
+        Action::AddConstraint { constraint: TableConstraint::ForeignKey(_), .. }
+        | Action::DisableTrigger { .. }
+        | Action::EnableTrigger { .. }
+        | Action::EnableAlwaysTrigger { .. }
+        | Action::EnableReplicaTrigger { .. } => (ShareRowExclusive, Below::Partitions),
+        Action::RenameTable { .. }
+        | Action::OwnerTo { .. }
+        | Action::EnableRowLevelSecurity
+        | Action::DisableRowLevelSecurity
+        | Action::ForceRowLevelSecurity
+        | Action::NoForceRowLevelSecurity => (AccessExclusive, Below::Nothing),
+        _ => (AccessExclusive, Below::All),
+    }
+}
+
+/// Like [`of_operation`], for an action that the parser does not know.
+fn of_further(action: &FurtherAction) -> (LockMode, Below) {
+    match action {
+        FurtherAction::Storage { .. } | FurtherAction::Parameters(_) | FurtherAction::ClusterOn(_) => {
+            (ShareUpdateExclusive, Below::Nothing)
+        }
+        FurtherAction::Place(change) if matches!(**change, PlaceChange::Attach { .. }) => (ShareUpdateExclusive, Below::Nothing),
+        FurtherAction::Exclude(_) => (AccessExclusive, Below::Partitions),
+        _ => (AccessExclusive, Below::Nothing),
+    }
+}
+
+impl Collector<'_> {
+    /// The statement itself reports a name that is malformed or unknown.
+    fn relation(&self, name: &ObjectName) -> Option<Relation> {
+        self.resolver.find_relation(name).ok().flatten()
+    }
+
+    fn table(&self, name: &ObjectName) -> Option<Arc<TableDef>> {
+        match self.relation(name)? {
+            Relation::Table(table) | Relation::MaterializedView(table) => Some(table),
+            _ => None,
+        }
+    }
+
+    fn with_below(&self, id: TableId, mode: LockMode, below: Below) -> Vec<(TableId, LockMode)> {
+        match self.resolver.catalog.tables.get(&id) {
+            Some(table) if below == Below::All || below == Below::Partitions && table.is_partitioned() => {
+                self.resolver.catalog.descendants(table).iter().map(|table| (table.id, mode)).collect()
+            }
+            _ => vec![(id, mode)],
+        }
+    }
+
+    fn add(&mut self, id: TableId, mode: LockMode, below: Below) {
+        let tables = self.with_below(id, mode, below);
+        self.locks.tables.extend(tables);
+    }
+
+    /// Locks a table or view on which the statement needs a right. For an index it locks the index's table.
+    fn named(&mut self, name: &ObjectName, right: Rights, mode: LockMode, below: Below) {
+        let id = match self.relation(name) {
+            Some(Relation::Table(table) | Relation::MaterializedView(table) | Relation::Index(table, _)) => table.id,
+            Some(Relation::View(view)) => view.id,
+            Some(Relation::Sequence(_)) | None => return,
+        };
+        self.locks.wants.push(Privilege::whole(RightsTarget::Relation(id), right));
+        self.add(id, mode, below);
+    }
+
+    fn owned(&mut self, name: &ObjectName, mode: LockMode, below: Below) {
+        self.named(name, Rights::OWNERSHIP, mode, below);
+    }
+
+    /// Keeps out `nextval` and `setval`: a change of the sequence's position would fail the statement's commit.
+    fn alter_sequence(&mut self, name: &ObjectName) {
+        if let Some(Relation::Sequence(sequence)) = self.relation(name) {
+            self.locks.wants.push(Privilege::whole(RightsTarget::Relation(sequence.id), Rights::OWNERSHIP));
+            self.locks.tables.push((sequence.id, ShareRowExclusive));
+        }
+    }
+
+    fn read(&mut self, relations: impl IntoIterator<Item = TableId>) {
+        relations.into_iter().for_each(|id| add_relation(self.resolver.catalog, (id, AccessShare), true, &mut self.locks.tables));
+    }
+
+    /// Keeps writers out of a table at the other end of a foreign key.
+    fn link(&mut self, id: TableId) {
+        let tables = self.with_below(id, ShareRowExclusive, Below::Partitions);
+        self.locks.linked.extend(tables);
+    }
+
+    /// Locks the table that a new foreign key references.
+    fn reference(&mut self, name: &ObjectName) {
+        let Some(table) = self.table(name) else { return };
+        self.locks.wants.push(Privilege {
+            role: None,
+            on: RightsTarget::Relation(table.id),
+            any_of: Rights::REFERENCES,
+            columns: Columns::Any,
+        });
+        self.link(table.id);
+    }
+
+    fn add_column(&mut self, column: &ColumnDef) {
+        // LIKE is spelled as a column with a foreign key, but only reads its source's definition.
+        if let Some((source, _)) = tokens_like::source_of(column) {
+            return self.named(source, Rights::SELECT, AccessShare, Below::Nothing);
+        }
+        for option in &column.options {
+            if let ColumnOption::ForeignKey(key) = &option.option {
+                self.reference(&key.foreign_table);
+            }
+        }
+    }
+
+    /// A new partition takes rows from the default partition, and gets the parent's foreign keys.
+    fn add_partition(&mut self, parent: &TableDef) {
+        let catalog = self.resolver.catalog;
+        if let Some(default) = catalog.children(parent).find(|child| child.inheritance.bound == Some(PartitionBound::Default)) {
+            self.add(default.id, AccessExclusive, Below::Partitions);
+        }
+        for constraint in &parent.constraints {
+            if let ConstraintKind::ForeignKey { references, .. } = &constraint.kind {
+                self.link(*references);
+            }
+        }
+    }
+
+    fn create_table(&mut self, create: &CreateTable) {
+        let is_taken = |(schema, name): (Option<String>, String)| {
+            self.resolver.target_schema(schema.as_deref()).is_ok_and(|schema| self.resolver.catalog.name_taken(schema.id, &name))
+        };
+        // Applications repeat CREATE TABLE IF NOT EXISTS whenever they start.
+        if split(&create.name).is_ok_and(is_taken) {
+            return;
+        }
+        if let Some(name) = &create.partition_of {
+            self.owned(name, AccessExclusive, Below::Nothing);
+            self.table(name).into_iter().for_each(|parent| self.add_partition(&parent));
+        }
+        create.inherits.iter().flatten().for_each(|parent| self.owned(parent, ShareRowExclusive, Below::Nothing));
+        create.columns.iter().for_each(|column| self.add_column(column));
+        for constraint in &create.constraints {
+            if let TableConstraint::ForeignKey(key) = constraint {
+                self.reference(&key.foreign_table);
+            }
+        }
+    }
+
+    fn create_index(&mut self, create: &CreateIndex) {
+        let is_only = create.name.as_ref().is_some_and(|name| matches!(split(name), Ok((Some(marker), _)) if marker == ONLY));
+        let below = if is_only { Below::Nothing } else { Below::Partitions };
+        // Under PostgreSQL's SHARE two statements would each make the table's next version.
+        self.owned(&create.table_name, if create.concurrently { ShareUpdateExclusive } else { ShareRowExclusive }, below);
+    }
+
+    fn drop_relation(&mut self, name: &ObjectName, cascade: bool) {
+        if let Some(table) = self.table(name) {
+            let mode = if table.is_partition() { AccessExclusive } else { ShareRowExclusive };
+            table.inheritance.parents.iter().for_each(|parent| self.add(*parent, mode, Below::Nothing));
+        }
+        self.owned(name, AccessExclusive, if cascade { Below::All } else { Below::Partitions });
+    }
+
+    /// DROP TRIGGER IF EXISTS keeps no lock when there is no such trigger.
+    fn change_trigger(&mut self, trigger: &Ident, name: &ObjectName) {
+        let id = match self.relation(name) {
+            Some(Relation::Table(table)) => table.id,
+            Some(Relation::View(view)) => view.id,
+            _ => return,
+        };
+        if self.resolver.catalog.triggers_on(id).any(|known| known.name == fold(trigger)) {
+            self.owned(name, AccessExclusive, Below::Partitions);
+        }
+    }
+
+    fn alter_table(&mut self, alter: &AlterTable, further: &[FurtherAction]) {
+        if matches!(self.relation(&alter.name), Some(Relation::Index(..))) {
+            return self.owned(&alter.name, ShareRowExclusive, Below::Nothing);
+        }
+        let actions: Vec<(LockMode, Below)> = alter.operations.iter().map(of_operation).chain(further.iter().map(of_further)).collect();
+        let mode = actions.iter().map(|(mode, _)| *mode).max().unwrap_or(ShareUpdateExclusive);
+        let is_reached = |wanted: &Below| !alter.only && actions.iter().any(|(_, below)| below == wanted);
+        self.owned(&alter.name, mode, [Below::All, Below::Partitions].into_iter().find(is_reached).unwrap_or(Below::Nothing));
+        let Some(table) = self.table(&alter.name) else { return };
+        for operation in &alter.operations {
+            match operation {
+                AlterTableOperation::AddColumn { column_def, if_not_exists, .. }
+                    if !*if_not_exists || table.column_index(&fold(&column_def.name)).is_none() =>
+                {
+                    self.add_column(column_def);
+                }
+                AlterTableOperation::AddConstraint { constraint: TableConstraint::ForeignKey(key), .. } => {
+                    self.reference(&key.foreign_table);
+                }
+                AlterTableOperation::AlterColumn { column_name, op: AlterColumnOperation::SetDataType { .. } } => {
+                    table.column_index(&fold(column_name)).into_iter().for_each(|at| self.convert(table.id, table.columns[at].id));
+                }
+                AlterTableOperation::ValidateConstraint { name } => {
+                    let constraint = table.constraints.iter().find(|constraint| constraint.name == fold(name));
+                    if let Some(ConstraintKind::ForeignKey { references, .. }) = constraint.map(|constraint| &constraint.kind) {
+                        self.add(*references, RowShare, Below::Partitions);
+                    }
+                }
+                _ => {}
+            }
+        }
+        for action in further {
+            if let FurtherAction::Place(change) = action {
+                self.change_place(&table, change);
+            }
+        }
+    }
+
+    /// The foreign keys over a column whose type changes are checked again.
+    fn convert(&mut self, table: TableId, column: ColumnId) {
+        let catalog = self.resolver.catalog;
+        for child in catalog.tables.values() {
+            for constraint in &child.constraints {
+                let ConstraintKind::ForeignKey { columns, references, referenced, .. } = &constraint.kind else { continue };
+                if child.id == table && columns.contains(&column) {
+                    self.link(*references);
+                } else if *references == table && referenced.contains(&column) {
+                    self.link(child.id);
+                }
+            }
+        }
+    }
+
+    fn change_place(&mut self, table: &TableDef, change: &PlaceChange) {
+        match change {
+            PlaceChange::Attach { partition, .. } => {
+                self.owned(partition, AccessExclusive, Below::Partitions);
+                self.add_partition(table);
+            }
+            PlaceChange::Detach { partition, concurrently } => {
+                let own = self.table(partition).filter(|partition| partition.inheritance.parents.contains(&table.id));
+                own.into_iter().for_each(|partition| self.add(partition.id, AccessExclusive, Below::Partitions));
+                self.locks.yields = *concurrently;
+            }
+            PlaceChange::Inherit(parent) => self.owned(parent, ShareRowExclusive, Below::Nothing),
+            PlaceChange::NoInherit(parent) => {
+                let own = self.table(parent).filter(|parent| table.inheritance.parents.contains(&parent.id));
+                own.into_iter().for_each(|parent| self.add(parent.id, ShareRowExclusive, Below::Nothing));
+            }
+        }
+    }
+}

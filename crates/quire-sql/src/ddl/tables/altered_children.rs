@@ -1,0 +1,307 @@
+//! ALTER TABLE and CREATE INDEX on a table with children: what reaches these, and what they keep as it is because it is inherited.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use datafusion::sql::sqlparser::ast::{
+    AlterColumnOperation, AlterTable, AlterTableOperation, ColumnOption, ColumnOptionDef, DataType, Ident, ObjectName, TableConstraint,
+};
+use quire_error::sqlstate;
+use quire_types::{ConstraintKind, SqlType, TableDef, TableId};
+
+use crate::SqlError;
+use crate::ddl::access::policies::redefined;
+use crate::ddl::tables::altered_definition::Alteration;
+use crate::ddl::tables::expressions::rebound;
+use crate::ddl::tables::foreign_key_options::is_all;
+use crate::ddl::tables::partition_bounds::key_columns;
+use crate::lower::definitions::if_meaningful;
+use crate::names::inherited::{constraints_below, kind_in};
+use crate::names::resolver::Resolver;
+use crate::planner::statement_context::StatementContext;
+use crate::syntax::expressions::parse_sql_expression;
+use crate::syntax::identifiers::fold;
+use crate::syntax::sequence_options::serial_type;
+use crate::transaction::scope::ScopeCell;
+use crate::transaction::state::Transaction;
+
+impl StatementContext {
+    /// What an ALTER TABLE has done to a table, to its children. `old` is as it was before.
+    pub(crate) async fn alter_children(
+        &mut self,
+        old: &Arc<TableDef>,
+        operations: &[AlterTableOperation],
+        transaction: &mut Transaction,
+    ) -> Result<(), SqlError> {
+        let operations = operations.iter().map(|operation| with_sequence_above(operation, old.id, transaction));
+        let mut above = vec![(old.clone(), operations.collect::<Result<Vec<_>, _>>()?)];
+        // A table may be below another by several ways.
+        let mut altered = BTreeSet::new();
+        while let Some((table, operations)) = above.pop() {
+            for child in &table.inheritance.children {
+                let Some(child) = transaction.catalog().tables.get(child).cloned() else { continue };
+                let below: Vec<_> = operations.iter().flat_map(|operation| of_child(operation, &table, &child)).collect();
+                if below.is_empty() || !altered.insert(child.id) {
+                    continue;
+                }
+                let schema = transaction.catalog().schemas.get(&child.schema).map(|schema| schema.name.clone()).unwrap_or_default();
+                let name = ObjectName::from([&schema, &child.name].map(|part| Ident::with_quote('"', part)).to_vec());
+                let alter = AlterTable { name, operations: below.clone(), only: true, ..without_operations() };
+                Box::pin(self.alter_table_from(alter, &[], true, transaction)).await?;
+                self.cell.set(transaction.scope());
+                above.push((child, below));
+            }
+        }
+        self.pass_on_constraints(old, transaction).await
+    }
+
+    /// A child's constraints are found by their texts, and releases spell one definition differently. So the constraints of a child and
+    /// of its descendants get the texts of those of the parent that mean the same.
+    pub(super) fn share_spellings(&self, parent: &TableDef, child: TableId, transaction: &mut Transaction) -> Result<(), SqlError> {
+        let Some(child) = transaction.catalog().tables.get(&child).cloned() else { return Ok(()) };
+        let (below, mut def) = (constraints_below(parent, &child), child.as_ref().clone());
+        let meaning = |kind: &ConstraintKind| if_meaningful(rebound(&self.cell, kind, &child, &child));
+        for (constraint, _) in parent.constraints.iter().zip(&below).filter(|(_, below)| below.is_none()) {
+            let Some(kind) = kind_in(&constraint.kind, parent, &child) else { continue };
+            let Some(wanted) = meaning(&kind)? else { continue };
+            for (_, own) in def.constraints.iter_mut().enumerate().filter(|(at, _)| !below.contains(&Some(*at))) {
+                if meaning(&own.kind)?.as_ref() == Some(&wanted) {
+                    own.kind = kind.clone();
+                }
+            }
+        }
+        if def == *child {
+            return Ok(());
+        }
+        def.inheritance.children.iter().try_for_each(|below| self.share_spellings(&def, *below, transaction))?;
+        redefined("ALTER TABLE", def, transaction)
+    }
+
+    /// Constraints and indexes that a table has got, to its children. `old` is as it was before.
+    pub(crate) async fn pass_on_constraints(&mut self, old: &TableDef, transaction: &mut Transaction) -> Result<(), SqlError> {
+        let Some(table) = transaction.catalog().tables.get(&old.id).cloned() else { return Ok(()) };
+        let is_new = |name: &String| !old.constraints.iter().any(|constraint| constraint.name == *name);
+        let is_passed = |kind: &ConstraintKind| table.is_partitioned() || matches!(kind, ConstraintKind::Check(_));
+        let added = table.constraints.iter().enumerate().filter(|(_, one)| is_new(&one.name) && is_passed(&one.kind));
+        let added: Vec<usize> = added.map(|(ordinal, _)| ordinal).collect();
+        if added.is_empty() {
+            return Ok(());
+        }
+        for child in table.inheritance.children.clone() {
+            self.share_spellings(&table, child, transaction)?;
+            let Some(before) = transaction.catalog().tables.get(&child).cloned() else { continue };
+            let below = constraints_below(&table, &before);
+            let (path, catalog) = (self.search_path(), transaction.catalog().clone());
+            let resolver = Resolver { catalog: &catalog, search_path: &path };
+            let mut alteration = Alteration::new(before.clone(), &resolver, &self.cell);
+            for ordinal in added.iter().filter(|ordinal| below[**ordinal].is_none()) {
+                alteration.builder.inherit_constraint(&table, &table.constraints[*ordinal])?;
+            }
+            Box::pin(self.carry_out(alteration, transaction)).await?;
+            Box::pin(self.pass_on_constraints(&before, transaction)).await?;
+        }
+        Ok(())
+    }
+}
+
+/// A `serial` that has been added to a table, as its children get it: they take their numbers from the same sequence.
+fn with_sequence_above(
+    operation: &AlterTableOperation,
+    table: TableId,
+    transaction: &Transaction,
+) -> Result<AlterTableOperation, SqlError> {
+    let mut operation = operation.clone();
+    if let AlterTableOperation::AddColumn { column_def, .. } = &mut operation
+        && let Some(ty) = serial_type(&column_def.data_type)
+        && let Some(table) = transaction.catalog().tables.get(&table)
+        && let Some(default) = table.column_index(&fold(&column_def.name)).and_then(|at| table.columns[at].default.as_ref())
+    {
+        column_def.data_type = match ty {
+            SqlType::Int2 => DataType::SmallInt(None),
+            SqlType::Int4 => DataType::Int(None),
+            _ => DataType::BigInt(None),
+        };
+        let options = [ColumnOption::NotNull, ColumnOption::Default(parse_sql_expression(default)?)];
+        column_def.options.extend(options.map(|option| ColumnOptionDef { name: None, option }));
+    }
+    Ok(operation)
+}
+
+fn without_operations() -> AlterTable {
+    AlterTable {
+        name: ObjectName(vec![]),
+        if_exists: false,
+        only: false,
+        operations: vec![],
+        location: None,
+        on_cluster: None,
+        table_type: None,
+        end_token: datafusion::sql::sqlparser::ast::helpers::attached_token::AttachedToken::empty(),
+    }
+}
+
+/// What an action on a table is to a child. Constraints that it adds are passed on by themselves.
+fn of_child(operation: &AlterTableOperation, table: &TableDef, child: &TableDef) -> Option<AlterTableOperation> {
+    let below = |name: &Ident| {
+        let name = fold(name);
+        let ordinal = table.constraints.iter().position(|constraint| constraint.name == name)?;
+        let own = &child.constraints[(*constraints_below(table, child).get(ordinal)?)?];
+        Some((Ident::with_quote('"', &own.name), own))
+    };
+    let stays = |name: &Ident| {
+        let id = child.columns.iter().find(|column| column.name == fold(name)).map(|column| column.id);
+        !child.is_partition() && id.is_some_and(|id| child.inheritance.own_columns.contains(&id))
+    };
+    Some(match operation {
+        AlterTableOperation::RenameColumn { .. } => operation.clone(),
+        AlterTableOperation::DisableTrigger { name } | AlterTableOperation::EnableTrigger { name }
+            if child.is_partition() && is_all(name) =>
+        {
+            operation.clone()
+        }
+        AlterTableOperation::AlterColumn { op: AlterColumnOperation::AddGenerated { .. }, .. } => return None,
+        AlterTableOperation::AlterColumn { .. } => operation.clone(),
+        AlterTableOperation::AddColumn { column_keyword, column_def, column_position, .. } => {
+            let mut column_def = column_def.clone();
+            let is_of_column = |option: &ColumnOption| {
+                matches!(option, ColumnOption::Null | ColumnOption::NotNull | ColumnOption::Default(_) | ColumnOption::Collation(_))
+                    || matches!(option, ColumnOption::Generated { generation_expr: Some(_), .. })
+            };
+            column_def.options.retain(|option| is_of_column(&option.option));
+            AlterTableOperation::AddColumn {
+                column_keyword: *column_keyword,
+                if_not_exists: true,
+                column_def,
+                column_position: column_position.clone(),
+            }
+        }
+        AlterTableOperation::DropColumn { has_column_keyword, column_names, drop_behavior, .. } => {
+            let column_names: Vec<Ident> = column_names.iter().filter(|name| !stays(name)).cloned().collect();
+            if column_names.is_empty() {
+                return None;
+            }
+            let (has_column_keyword, drop_behavior) = (*has_column_keyword, *drop_behavior);
+            AlterTableOperation::DropColumn { has_column_keyword, column_names, if_exists: true, drop_behavior }
+        }
+        AlterTableOperation::DropConstraint { name, drop_behavior, .. } => {
+            let (name, own) = below(name)?;
+            if !child.is_partition() && child.inheritance.own_checks.contains(&own.name) {
+                return None;
+            }
+            AlterTableOperation::DropConstraint { if_exists: true, name, drop_behavior: *drop_behavior }
+        }
+        AlterTableOperation::RenameConstraint { old_name, new_name } => {
+            let (old_name, own) = below(old_name)?;
+            if !matches!(own.kind, ConstraintKind::Check(_)) {
+                return None;
+            }
+            AlterTableOperation::RenameConstraint { old_name, new_name: new_name.clone() }
+        }
+        AlterTableOperation::ValidateConstraint { name } => AlterTableOperation::ValidateConstraint { name: below(name)?.0 },
+        _ => return None,
+    })
+}
+
+/// 42P16 for what a table has from those above it, where it is changed by itself; and for what a table with children keeps in common with them.
+pub(crate) fn check_inherited(
+    cell: &ScopeCell,
+    operation: &AlterTableOperation,
+    table: &TableDef,
+    only: bool,
+    transaction: &Transaction,
+) -> Result<(), SqlError> {
+    let catalog = transaction.catalog();
+    let wrong = |message: String| Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, message));
+    let is_inherited = |name: &Ident| catalog.parents(table).any(|parent| parent.column_index(&fold(name)).is_some());
+    let key = key_columns(cell, table)?;
+    let is_key = |name: &Ident| {
+        let id = table.columns.iter().find(|column| column.name == fold(name)).map(|column| column.id);
+        id.is_some_and(|id| key.contains(&id))
+    };
+    let part_of_key = |what: &str, name: &Ident| {
+        format!("cannot {what} column \"{}\" because it is part of the partition key of relation \"{}\"", fold(name), table.name)
+    };
+    let is_identity = |said: &ColumnOptionDef| matches!(said.option, ColumnOption::Generated { generation_expr: None, .. });
+    let has_children = !table.inheritance.children.is_empty();
+    match operation {
+        AlterTableOperation::RenameColumn { old_column_name: name, .. } => match is_inherited(name) {
+            true => wrong(format!("cannot rename inherited column \"{}\"", fold(name))),
+            false if only && has_children => wrong(format!("inherited column \"{}\" must be renamed in child tables too", fold(name))),
+            false => Ok(()),
+        },
+        AlterTableOperation::DropColumn { column_names, .. } => {
+            for name in column_names {
+                if is_inherited(name) {
+                    return wrong(format!("cannot drop inherited column \"{}\"", fold(name)));
+                }
+                if is_key(name) {
+                    return wrong(part_of_key("drop", name));
+                }
+                if only && has_children && table.is_partitioned() {
+                    return wrong("cannot drop column from only the partitioned table when partitions exist".into());
+                }
+            }
+            Ok(())
+        }
+        AlterTableOperation::AlterColumn { column_name: name, op: AlterColumnOperation::SetDataType { .. } } => {
+            if is_inherited(name) {
+                return wrong(format!("cannot alter inherited column \"{}\"", fold(name)));
+            }
+            if is_key(name) {
+                return wrong(part_of_key("alter", name));
+            }
+            match only && has_children {
+                true => wrong(format!("type of inherited column \"{}\" must be changed in child tables too", fold(name))),
+                false => Ok(()),
+            }
+        }
+        AlterTableOperation::AddColumn { .. } if table.is_partition() => {
+            Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, "cannot add column to a partition"))
+        }
+        AlterTableOperation::AddColumn { column_def, .. } if has_children && column_def.options.iter().any(is_identity) => {
+            wrong("cannot recursively add identity column to table that has child tables".into())
+        }
+        AlterTableOperation::AddColumn { .. } if only && has_children => wrong("column must be added to child tables too".into()),
+        AlterTableOperation::AddConstraint { constraint: TableConstraint::Check(_), .. } if only && has_children => {
+            wrong("constraint must be added to child tables too".into())
+        }
+        AlterTableOperation::DropConstraint { name, .. } => {
+            let name = fold(name);
+            let ordinal = table.constraints.iter().position(|constraint| constraint.name == name);
+            let is_below = |parent: &Arc<TableDef>| constraints_below(parent, table).contains(&ordinal);
+            match ordinal.is_some() && catalog.parents(table).any(is_below) {
+                true => wrong(format!("cannot drop inherited constraint \"{name}\" of relation \"{}\"", table.name)),
+                false => Ok(()),
+            }
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Tables that go with others: their partitions.
+pub(crate) fn with_partitions(tables: &[Arc<TableDef>], transaction: &Transaction) -> Vec<Arc<TableDef>> {
+    let mut all: Vec<Arc<TableDef>> = vec![];
+    for table in tables.iter().flat_map(|table| match table.is_partitioned() {
+        true => transaction.catalog().descendants(table),
+        false => vec![table.clone()],
+    }) {
+        if !all.iter().any(|other| other.id == table.id) {
+            all.push(table);
+        }
+    }
+    all
+}
+
+/// Tables that inherit from those that are to be dropped, and are none of them.
+pub(crate) fn heirs(tables: &[Arc<TableDef>], transaction: &Transaction) -> Vec<(Arc<TableDef>, TableId)> {
+    let mut found: Vec<(Arc<TableDef>, TableId)> = vec![];
+    for table in tables {
+        for below in transaction.catalog().descendants(table) {
+            if !tables.iter().any(|other| other.id == below.id) && !found.iter().any(|(other, _)| other.id == below.id) {
+                let parent = below.inheritance.parents.first().copied().unwrap_or(table.id);
+                found.push((below, parent));
+            }
+        }
+    }
+    found
+}

@@ -1,0 +1,344 @@
+//! ALTER TABLE, one action after the other on a copy of the definition. What the rows must satisfy and what becomes of them is collected
+//! on the way and carried out at the end (`alter_table.rs`).
+
+use std::sync::Arc;
+
+use datafusion::sql::sqlparser::ast::{self, DataType, Expr, Ident};
+use quire_binder::stored::Site;
+use quire_binder::tree::CastContext;
+use quire_binder::{Binder, Environment, Options, Type};
+use quire_error::sqlstate;
+use quire_types::{ColumnDef, ColumnId, ConstraintDef, ConstraintKind, Generated, SqlType, TableDef};
+
+use crate::SqlError;
+use crate::ddl::tables::column_types::ColumnType;
+use crate::ddl::tables::expressions::{columns_in_texts, rebound, renamed, texts};
+use crate::ddl::tables::table_builder::{TableBuilder, constraint_exists};
+use crate::ddl::types::composite_types::check_column_type;
+use crate::lower::definitions::columns_read;
+use crate::lower::environment::SessionEnvironment;
+use crate::names::resolver::Resolver;
+use crate::names::sequence_defaults::sequences_of;
+use crate::syntax::collations::collation_and_using;
+use crate::syntax::identifiers::{fold, relation_exists};
+use crate::transaction::scope::ScopeCell;
+
+/// A definition on its way from the old one to the new one.
+pub(crate) struct Alteration<'a> {
+    pub(crate) old: Arc<TableDef>,
+    pub(crate) builder: TableBuilder<'a>,
+    /// For each constraint of the new definition, which one of the old it was.
+    pub(crate) origins: Vec<Option<u32>>,
+    /// Columns in which no row may have NULL.
+    pub(crate) not_null: Vec<ColumnId>,
+    /// Columns whose values become others: by this expression over the old columns, or by assignment.
+    pub(crate) conversions: Vec<(ColumnId, Option<Expr>)>,
+    /// What was equal is so afterwards, in other tables, too: foreign keys hold as they did.
+    pub(crate) keeps_equal: bool,
+    /// Columns that the old definition has not.
+    pub(crate) added: Vec<ColumnId>,
+    /// The rows have to be written again.
+    pub(crate) rewrite: bool,
+}
+
+impl<'a> Alteration<'a> {
+    pub(crate) fn new(old: Arc<TableDef>, resolver: &'a Resolver<'a>, cell: &Arc<ScopeCell>) -> Alteration<'a> {
+        Alteration {
+            origins: (0..old.constraints.len() as u32).map(Some).collect(),
+            builder: TableBuilder::of(old.as_ref().clone(), resolver, cell),
+            old,
+            not_null: vec![],
+            conversions: vec![],
+            keeps_equal: false,
+            added: vec![],
+            rewrite: false,
+        }
+    }
+
+    pub(crate) fn def(&self) -> &TableDef {
+        &self.builder.def
+    }
+
+    fn table(&self) -> &str {
+        &self.builder.def.name
+    }
+
+    /// 42703.
+    pub(crate) fn column(&self, ident: &Ident) -> Result<&ColumnDef, SqlError> {
+        let name = fold(ident);
+        let missing =
+            || SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column \"{name}\" of relation \"{}\" does not exist", self.table()));
+        self.def().columns.iter().find(|c| c.name == name).ok_or_else(missing)
+    }
+
+    /// Constraints that were added since.
+    pub(crate) fn note_constraints(&mut self) {
+        self.origins.resize(self.builder.def.constraints.len(), None);
+    }
+
+    pub(crate) fn rename_column(&mut self, from: &Ident, to: &Ident) -> Result<(), SqlError> {
+        let (old, new) = (fold(from), fold(to));
+        let Some(position) = self.def().column_index(&old) else {
+            return Err(SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column \"{old}\" does not exist")));
+        };
+        if self.def().column_index(&new).is_some() {
+            return Err(column_exists(&new, self.table()));
+        }
+        let before = self.def().clone();
+        for (site, sql) in texts(&mut self.builder.def, &before, self.builder.resolver.catalog)
+            .into_iter()
+            .filter(|(site, _)| !matches!(site, Site::Default(..)))
+        {
+            *sql = renamed(&self.builder.cell, site, sql, position, &new)?;
+        }
+        self.builder.def.columns[position].name = new;
+        Ok(())
+    }
+
+    pub(crate) fn rename_constraint(&mut self, from: &Ident, to: &Ident) -> Result<(), SqlError> {
+        let (old, new) = (fold(from), fold(to));
+        let table = self.table().to_string();
+        let def = &mut self.builder.def;
+        let Some(position) = def.constraints.iter().position(|c| c.is_constraint() && c.name == old) else {
+            return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("constraint \"{old}\" for table \"{table}\" does not exist")));
+        };
+        let has_index = |constraint: &ConstraintDef| constraint.kind.index_columns().is_some();
+        if let Some(other) = def.constraints.iter().find(|c| c.name == new) {
+            let both = has_index(other) && has_index(&def.constraints[position]);
+            return Err(if both { relation_exists(&new) } else { constraint_exists(&new, &table) });
+        }
+        def.constraints[position].name = new;
+        Ok(())
+    }
+
+    /// VALIDATE CONSTRAINT: the rows are looked at as for a new one.
+    pub(crate) fn validate_constraint(&mut self, name: &Ident) -> Result<(), SqlError> {
+        let (name, table) = (fold(name), self.table().to_string());
+        let Some(position) = self.def().constraints.iter().position(|c| c.is_constraint() && c.name == name) else {
+            return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("constraint \"{name}\" of relation \"{table}\" does not exist")));
+        };
+        let constraint = &mut self.builder.def.constraints[position];
+        if !matches!(constraint.kind, ConstraintKind::Check(_) | ConstraintKind::ForeignKey { .. }) {
+            let message = format!("constraint \"{name}\" of relation \"{table}\" is not a foreign key or check constraint");
+            return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, message));
+        }
+        if std::mem::take(&mut constraint.not_valid) {
+            self.origins[position] = None;
+        }
+        Ok(())
+    }
+
+    /// ADD COLUMN; the new column's id.
+    pub(crate) fn add_column(&mut self, column: &ast::ColumnDef) -> Result<ColumnId, SqlError> {
+        let name = fold(&column.name);
+        if self.def().column_index(&name).is_some() {
+            return Err(column_exists(&name, self.table()));
+        }
+        let id = self.builder.column(column)?;
+        self.note_constraints();
+        self.added.push(id);
+        Ok(id)
+    }
+
+    /// Takes a column out, and the constraints and indexes that it is in.
+    pub(crate) fn drop_column(&mut self, id: ColumnId) -> Result<(), SqlError> {
+        let def = &self.builder.def;
+        let Some(position) = def.columns.iter().position(|c| c.id == id) else { return Ok(()) };
+        if def.columns.len() == 1 {
+            return Err(SqlError::unsupported("a table without columns"));
+        }
+        let name = def.columns[position].name.clone();
+        if let Some(user) = self.generated_from(id)? {
+            let (table, user) = (def.name.clone(), user.name.clone());
+            return Err(SqlError::new(
+                sqlstate::DEPENDENT_OBJECTS_STILL_EXIST,
+                format!("cannot drop column {name} of table {table} because other objects depend on it"),
+            )
+            .with_detail(format!("column {user} of table {table} depends on column {name} of table {table}"))
+            .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
+        }
+        let concerned = |kind: &ConstraintKind| match kind {
+            ConstraintKind::Index { form: Some(form), .. } => form.columns().any(|column| column == id),
+            ConstraintKind::PrimaryKey(columns) | ConstraintKind::Unique(columns) | ConstraintKind::Index { columns, form: None, .. } => {
+                columns.contains(&id)
+            }
+            ConstraintKind::ForeignKey { columns, references, referenced, .. } => {
+                columns.contains(&id) || *references == def.id && referenced.contains(&id)
+            }
+            ConstraintKind::Check(_) => false,
+        };
+        let concerned =
+            |one: &ConstraintDef| Ok(concerned(&one.kind) || columns_in_texts(&self.builder.cell, def, &one.kind)?.contains(&id));
+        let concerned: Vec<bool> = def.constraints.iter().map(concerned).collect::<Result<_, SqlError>>()?;
+        self.builder.def.columns.remove(position);
+        self.conversions.retain(|(column, _)| *column != id);
+        self.drop_constraints(&concerned);
+        Ok(())
+    }
+
+    /// A generated column that reads the column with this id.
+    fn generated_from(&self, id: ColumnId) -> Result<Option<&ColumnDef>, SqlError> {
+        for column in &self.def().columns {
+            if let Some(Generated::Stored(sql)) = &column.generated
+                && columns_read(&self.builder.cell, &self.old, sql)?.contains(&id)
+            {
+                return Ok(Some(column));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Takes out the constraints that are marked.
+    pub(crate) fn drop_constraints(&mut self, marked: &[bool]) {
+        let mut marks = marked.iter();
+        self.builder.def.constraints.retain(|_| !marks.next().copied().unwrap_or(false));
+        let mut marks = marked.iter();
+        self.origins.retain(|_| !marks.next().copied().unwrap_or(false));
+    }
+
+    pub(crate) fn set_default(&mut self, column: &Ident, value: Option<&Expr>) -> Result<(), SqlError> {
+        let found = self.column(column)?.clone();
+        if let Some(generated) = &found.generated {
+            let what = match generated {
+                Generated::Identity { .. } => "is an identity column",
+                Generated::Stored(_) => "is a generated column",
+            };
+            return Err(SqlError::syntax(format!("column \"{}\" of relation \"{}\" {what}", found.name, self.table())));
+        }
+        self.builder.set_default(found.id, value)
+    }
+
+    pub(crate) fn set_not_null(&mut self, column: &Ident) -> Result<(), SqlError> {
+        let column = self.column(column)?.clone();
+        if column.nullable {
+            self.forbid_null(column.id)?;
+        }
+        Ok(())
+    }
+
+    /// No row may have NULL in the column, and no later one may.
+    pub(crate) fn forbid_null(&mut self, id: ColumnId) -> Result<(), SqlError> {
+        let column = self.builder.column_mut(id)?;
+        column.nullable = false;
+        if !self.not_null.contains(&id) {
+            self.not_null.push(id);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn drop_not_null(&mut self, column: &Ident) -> Result<(), SqlError> {
+        let column = self.column(column)?.clone();
+        if self.def().primary_key().is_some_and(|key| key.contains(&column.id)) {
+            return Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, format!("column \"{}\" is in a primary key", column.name)));
+        }
+        if matches!(column.generated, Some(Generated::Identity { .. })) {
+            let message = format!("column \"{}\" of relation \"{}\" is an identity column", column.name, self.table());
+            return Err(SqlError::syntax(message));
+        }
+        let column = self.builder.column_mut(column.id)?;
+        column.nullable = true;
+        column.had_nulls = false;
+        self.not_null.retain(|id| *id != column.id);
+        Ok(())
+    }
+
+    pub(crate) fn set_type(&mut self, column: &Ident, data_type: &DataType, using: Option<Expr>) -> Result<(), SqlError> {
+        let declared = ColumnType::named(data_type, self.builder.resolver)?;
+        let ColumnType { ty, digits, .. } = declared;
+        let column = self.column(column)?.clone();
+        check_column_type(&column.name, ty)?;
+        if let Some(other) = self.generated_from(column.id)? {
+            let detail = format!("Column \"{}\" is used by generated column \"{}\".", column.name, other.name);
+            return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "cannot alter type of a column used by a generated column")
+                .with_detail(detail));
+        }
+        let mut new = column.clone();
+        declared.give_to(&mut new);
+        let ((collation, using), resolver) = (collation_and_using(using), self.builder.resolver);
+        if let Some(name) = collation {
+            new.collation = resolver.collation(&name, ty)?;
+        }
+        // Keys and CHECKs may not hold under other rules.
+        let has_other_rules = resolver.catalog.linguistic(new.collation.as_ref()) != resolver.catalog.linguistic(column.collation.as_ref());
+        let domain = new.domain;
+        new.default =
+            converted_default(&self.builder.cell, &column, Type::of_column(&new, self.builder.resolver.catalog), using.is_some())?;
+        *self.builder.column_mut(column.id)? = new;
+        let has_fewer_digits = digits.is_some_and(|digits| {
+            column.digits.is_none_or(|had| digits < had || ty.element().unwrap_or(ty) == SqlType::Interval && digits != had)
+        });
+        if using.is_some()
+            || !holds_all(column.ty, ty)
+            || has_fewer_digits
+            || has_other_rules
+            || domain.is_some() && domain != column.domain
+        {
+            self.conversions.retain(|(id, _)| *id != column.id);
+            self.conversions.push((column.id, using));
+            self.rewrite = true;
+        }
+        Ok(())
+    }
+
+    /// Binds the CHECKs and indexes again that read a column whose type has changed.
+    pub(super) fn rebind_constraints(&mut self) -> Result<(), SqlError> {
+        let is_retyped = |column: &&ColumnDef| {
+            self.old.column(column.id).is_some_and(|old| {
+                !Type::of_column(old, self.builder.resolver.catalog).is(Type::of_column(column, self.builder.resolver.catalog))
+                    || old.ty != column.ty
+                    || old.collation != column.collation
+            })
+        };
+        let retyped: Vec<ColumnId> = self.def().columns.iter().filter(is_retyped).map(|column| column.id).collect();
+        for at in (0..self.origins.len()).filter(|at| !retyped.is_empty() && self.origins[*at].is_some()) {
+            let (cell, def) = (&self.builder.cell, &mut self.builder.def);
+            if columns_in_texts(cell, &self.old, &def.constraints[at].kind)?.iter().any(|id| retyped.contains(id)) {
+                def.constraints[at].kind = rebound(cell, &def.constraints[at].kind, &self.old, def)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The default of a column that gets another type. 42804 if no assignment converts the default or, without USING, the column.
+fn converted_default(cell: &ScopeCell, column: &ColumnDef, to: Type, has_using: bool) -> Result<Option<String>, SqlError> {
+    let env = SessionEnvironment::new(cell);
+    let binder = Binder::new(&env, Options::default(), vec![]);
+    let (name, from) = (&column.name, Type::of_column(column, &env.catalog));
+    let refused = |what: &str| {
+        SqlError::new(sqlstate::DATATYPE_MISMATCH, format!("{what} \"{name}\" cannot be cast automatically to type {}", binder.shown(to)))
+    };
+    if !has_using && !binder.can_coerce(from, to, CastContext::Assignment) {
+        let using = format!("{}::{}", quire_functions::quoted(name), to.full_name(env.catalog(), env.search_path()));
+        return Err(refused("column").with_hint(format!("You might need to specify \"USING {using}\".")));
+    }
+    let Some(sql) = &column.default else { return Ok(None) };
+    let default = Site::Default(name, from).read(&env, sql)?;
+    if !binder.can_coerce(default.expr.without_implicit_casts().ty, to, CastContext::Assignment) {
+        return Err(refused("default for column"));
+    }
+    default.stored(&env).map(Some)
+}
+
+/// 42701.
+pub(crate) fn column_exists(name: &str, table: &str) -> SqlError {
+    SqlError::new(sqlstate::DUPLICATE_COLUMN, format!("column \"{name}\" of relation \"{table}\" already exists"))
+}
+
+/// Whether a column's default must be computed for each row.
+pub(crate) fn takes_from_sequence(column: &ColumnDef) -> bool {
+    matches!(column.generated, Some(Generated::Identity { .. })) || column.default.as_deref().is_some_and(|d| !sequences_of(d).is_empty())
+}
+
+/// Whether every value of the one type is, as it is stored, a value of the other.
+fn holds_all(from: SqlType, to: SqlType) -> bool {
+    use SqlType::{Array, Char, Text, Varchar};
+    match (from, to) {
+        (Array(from), Array(to)) => holds_all(from.ty(), to.ty()),
+        _ if from == to => true,
+        (Varchar(_) | Char(_) | Text, Text | Varchar(None)) => true,
+        (Varchar(Some(old)) | Char(old), Varchar(Some(new))) => new >= old,
+        (Char(old), Char(new)) => new >= old,
+        _ => false,
+    }
+}

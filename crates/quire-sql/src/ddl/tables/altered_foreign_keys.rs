@@ -1,0 +1,66 @@
+//! Foreign keys over columns whose values ALTER TABLE has made others: on both sides, what was true of the old values need not be of the new.
+
+use std::sync::Arc;
+
+use quire_types::{ColumnId, ConstraintDef, ConstraintKind, TableDef};
+
+use crate::SqlError;
+use crate::ddl::tables::table_builder::check_comparable;
+use crate::planner::statement_context::StatementContext;
+use crate::transaction::state::Transaction;
+
+/// A foreign key, and the tables that it is between.
+struct Key {
+    constraint: ConstraintDef,
+    child: Arc<TableDef>,
+    parent: Arc<TableDef>,
+}
+
+impl StatementContext {
+    /// Checks those that are new or have a converted column, and lets the commit fail if somebody has written to the table at the other end.
+    /// 23503, and 42804 where the types do not go together any more.
+    pub(crate) async fn check_foreign_keys(
+        &mut self,
+        def: &Arc<TableDef>,
+        origins: &[Option<u32>],
+        converted: &[ColumnId],
+        transaction: &mut Transaction,
+    ) -> Result<(), SqlError> {
+        for Key { constraint, child, parent } in keys_of(def, origins, converted, transaction) {
+            let ConstraintKind::ForeignKey { columns, referenced, .. } = &constraint.kind else { continue };
+            check_comparable(&constraint.name, (&child, columns), (&parent, referenced))?;
+            self.check_constraint(&child, &constraint, transaction).await?;
+            let other = if child.id == def.id { parent } else { child };
+            transaction.keep_other_end(def.id, other.id)?;
+        }
+        Ok(())
+    }
+}
+
+fn keys_of(def: &Arc<TableDef>, origins: &[Option<u32>], converted: &[ColumnId], transaction: &Transaction) -> Vec<Key> {
+    let is_converted = |columns: &[ColumnId]| columns.iter().any(|id| converted.contains(id));
+    let mut keys = vec![];
+    for (constraint, origin) in def.constraints.iter().zip(origins) {
+        let ConstraintKind::ForeignKey { columns, references, referenced, .. } = &constraint.kind else { continue };
+        let is_own = *references == def.id;
+        let parent = if is_own { Some(def) } else { transaction.catalog().tables.get(references) };
+        if let Some(parent) = parent
+            && !constraint.not_valid
+            && (origin.is_none() || is_converted(columns) || is_own && is_converted(referenced))
+        {
+            keys.push(Key { constraint: constraint.clone(), child: def.clone(), parent: parent.clone() });
+        }
+    }
+    for child in transaction.catalog().tables.values().filter(|child| child.id != def.id) {
+        for constraint in &child.constraints {
+            if let ConstraintKind::ForeignKey { references, referenced, .. } = &constraint.kind
+                && *references == def.id
+                && !constraint.not_valid
+                && is_converted(referenced)
+            {
+                keys.push(Key { constraint: constraint.clone(), child: child.clone(), parent: def.clone() });
+            }
+        }
+    }
+    keys
+}

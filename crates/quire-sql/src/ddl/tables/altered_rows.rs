@@ -1,0 +1,367 @@
+//! What ALTER TABLE does with rows: looks at all of them for a new constraint, or writes them again.
+
+use std::sync::Arc;
+
+use datafusion::sql::sqlparser::ast;
+use futures::StreamExt;
+use quire_binder::tree::{CastContext, Expr, ExprKind, Position, Query, Relation, Test};
+use quire_binder::{Binder, Clause, Options, Type};
+use quire_error::sqlstate;
+use quire_types::{ColumnDef, ColumnId, ConstraintDef, ConstraintKind, IndexForm, RightsTarget, TableDef};
+
+use crate::SqlError;
+use crate::base::builtin::TEMP_SCHEMA;
+use crate::base::errors::datafusion_error;
+use crate::ddl::tables::altered_definition::Alteration;
+use crate::dml::batches::table_writer::{TableWriter, WriteTarget};
+use crate::dml::constraints::foreign_keys::key_text;
+use crate::dml::constraints::key_effects::{MIXED, foreign_key_violated};
+use crate::dml::own_queries::{equality_key, exists, select, stored_rows};
+use crate::lower::definitions::bind_default;
+use crate::lower::environment::SessionEnvironment;
+use crate::planner::query;
+use crate::planner::statement_context::StatementContext;
+use crate::transaction::locks::Locks;
+use crate::transaction::pending_write::PendingWrite;
+use crate::transaction::scope::Scope;
+use crate::transaction::state::Transaction;
+
+/// A definition and what is to be done for it.
+pub(crate) struct NewDefinition {
+    pub(crate) old: Arc<TableDef>,
+    pub(crate) def: TableDef,
+    /// For each constraint, which one of the old definition it was.
+    pub(crate) origins: Vec<Option<u32>>,
+    /// Columns in which no row may have NULL.
+    pub(crate) not_null: Vec<ColumnId>,
+    /// Columns whose values become others.
+    pub(crate) conversions: Vec<(ColumnId, Option<ast::Expr>)>,
+    /// What was equal is so afterwards, in other tables, too.
+    pub(crate) keeps_equal: bool,
+}
+
+/// Binds a condition over a table's rows.
+type Condition<'a> = dyn Fn(&mut Binder<'_>, &Relation) -> Result<Expr, SqlError> + 'a;
+
+impl NewDefinition {
+    /// Constraints that ask something of the rows.
+    fn new_constraints(&self) -> impl Iterator<Item = &ConstraintDef> {
+        let asks = |c: &ConstraintDef| !c.not_valid && (c.is_constraint() || c.kind.is_unique());
+        self.def.constraints.iter().zip(&self.origins).filter(move |(c, origin)| origin.is_none() && asks(c)).map(|(c, _)| c)
+    }
+}
+
+impl StatementContext {
+    /// A new column's value in rows that are there: its default, computed once; or the rows are written again.
+    pub(crate) async fn fill_added(&mut self, alteration: &mut Alteration<'_>, id: ColumnId) -> Result<(), SqlError> {
+        let Some(column) = alteration.def().column(id).cloned() else { return Ok(()) };
+        // What a domain asks for is checked where rows are written.
+        if column.generated.is_some() || column.domain.is_some() || crate::ddl::tables::altered_definition::takes_from_sequence(&column) {
+            alteration.rewrite = true;
+            return Ok(());
+        }
+        let one_value = bind_default(&self.cell, &column)?.is_none_or(|default| !default.is_volatile());
+        let mut missing = None;
+        if one_value && column.default.is_some() {
+            let value = self.default_values(alteration.def(), &column, 1).await?;
+            missing = quire_segment::missing_datum(&value);
+            alteration.rewrite |= missing.is_none() && value.null_count() == 0;
+        }
+        alteration.rewrite |= !one_value;
+        let has_value = missing.is_some();
+        alteration.builder.column_mut(id)?.missing = missing;
+        if !column.nullable && !has_value && !alteration.rewrite {
+            alteration.forbid_null(id)?;
+        }
+        Ok(())
+    }
+
+    /// Looks at the rows for what the new definition asks of them, and records it.
+    pub(crate) async fn check_existing_rows(&mut self, mut new: NewDefinition, transaction: &mut Transaction) -> Result<(), SqlError> {
+        let checked = !new.not_null.is_empty() || new.new_constraints().next().is_some();
+        let needs_unwritten = !new.not_null.is_empty() || new.new_constraints().any(|one| !is_enforced(&new.def, one, transaction));
+        let mut parents = vec![];
+        if checked {
+            // What is to be found out must not be taken for granted by the planner.
+            let mut relaxed = new.def.clone();
+            relaxed.columns.iter_mut().for_each(|c| c.nullable = true);
+            let unique: Vec<bool> =
+                new.def.constraints.iter().zip(&new.origins).map(|(c, origin)| origin.is_none() && c.kind.is_unique()).collect();
+            let mut added = unique.iter();
+            relaxed.constraints.retain(|_| !added.next().copied().unwrap_or(false));
+            self.cell.set(transaction.scope_with(&relaxed)?);
+            for id in &new.not_null {
+                self.check_no_nulls(&new.def, *id).await?;
+            }
+            for constraint in new.new_constraints() {
+                let parent = self.check_constraint(&new.def, constraint, transaction).await?;
+                parents.extend(parent.filter(|_| !is_enforced(&new.def, constraint, transaction)));
+            }
+        }
+        for id in std::mem::take(&mut new.not_null) {
+            if let Some(column) = new.def.columns.iter_mut().find(|c| c.id == id) {
+                column.had_nulls = true;
+            }
+        }
+        let (id, version) = (new.def.id, new.def.version);
+        let widens_temporary = new.def.schema == TEMP_SCHEMA && new.def.columns.iter().any(|column| new.old.column(column.id).is_none());
+        transaction.redefine("ALTER TABLE", new.def, &new.origins)?;
+        if widens_temporary && let Some(write) = transaction.written_to(id) {
+            write.count_again(&self.engine.held_rows)?;
+        }
+        if needs_unwritten {
+            transaction.write("ALTER TABLE", id, version)?.unwritten = true;
+        }
+        for parent in parents {
+            transaction.keep_other_end(id, parent.id)?;
+        }
+        self.cell.set(transaction.scope());
+        Ok(())
+    }
+
+    async fn check_no_nulls(&mut self, def: &TableDef, id: ColumnId) -> Result<(), SqlError> {
+        let Some(column) = def.column(id) else { return Ok(()) };
+        let nulls = self.rows_where(def, &[], &|_, rows| Ok(Expr::or(null_tests(columns_of(def, &[id], rows), true))))?;
+        self.first_row(nulls).await?.map_or(Ok(()), |_| Err(contains_nulls(def, column)))
+    }
+
+    /// A query of some columns of the stored rows that pass a condition.
+    pub(crate) fn rows_where(&self, def: &TableDef, shown: &[ColumnId], condition: &Condition<'_>) -> Result<Query, SqlError> {
+        self.compose(|binder| {
+            let rows = stored_rows(binder, &self.as_scanned(def));
+            let condition = condition(binder, &rows)?;
+            let targets = if shown.is_empty() { vec![Expr::boolean(true)] } else { columns_of(def, shown, &rows) };
+            Ok(select(binder, targets, vec![rows], Some(condition)))
+        })
+    }
+
+    /// The definition that the scope has of a table: it lacks the constraints that are being checked.
+    fn as_scanned(&self, def: &TableDef) -> Arc<TableDef> {
+        self.cell.catalog().tables.get(&def.id).cloned().unwrap_or_else(|| Arc::new(def.clone()))
+    }
+
+    /// 23514, 23505, 23503. Gives the table that a foreign key references.
+    pub(crate) async fn check_constraint(
+        &mut self,
+        def: &TableDef,
+        constraint: &ConstraintDef,
+        transaction: &Transaction,
+    ) -> Result<Option<Arc<TableDef>>, SqlError> {
+        match &constraint.kind {
+            ConstraintKind::Check(sql) => {
+                let violating = self.rows_where(def, &[], &|binder, _| binder.stored_condition(sql, Clause::Check).map(not))?;
+                if self.first_row(violating).await?.is_some() {
+                    return Err(check_violated(def, &constraint.name));
+                }
+            }
+            ConstraintKind::PrimaryKey(_) | ConstraintKind::Unique(_) | ConstraintKind::Index { .. } => {
+                self.check_index(def, constraint, transaction).await?;
+            }
+            ConstraintKind::ForeignKey { columns, references, referenced, full, .. } => {
+                let own = || Arc::new(def.clone());
+                let found = if *references == def.id { Some(own()) } else { transaction.catalog().tables.get(references).cloned() };
+                let parent = found.ok_or_else(|| SqlError::internal("the referenced table is gone"))?;
+                let dangling = self.rows_where(def, columns, &|binder, rows| {
+                    let (keys, other) = (columns_of(def, columns, rows), stored_rows(binder, &self.as_scanned(&parent)));
+                    let pairs = columns_of(&parent, referenced, &other).into_iter().zip(keys.clone());
+                    let equal = |(pair, id): ((Expr, Expr), &ColumnId)| {
+                        let collation = parent.column(*id).and_then(ColumnDef::equality_collation);
+                        let operands = [pair.0, pair.1].map(|value| equality_key(binder, value, collation));
+                        binder.operator("=", operands.into(), Position::default())
+                    };
+                    let same = pairs.zip(referenced).map(equal).collect::<Result<_, _>>()?;
+                    Ok(Expr::and([null_tests(keys, false), vec![not(exists(binder, other, Expr::and(same)))]].concat()))
+                })?;
+                if let Some(row) = self.first_row(dangling).await? {
+                    let detail =
+                        format!("{} is not present in table \"{}\".", key_text(def, columns, &row, &self.statement_home())?, parent.name);
+                    return Err(foreign_key_violated(def, &constraint.name).with_detail(detail));
+                }
+                if *full {
+                    let mixed = self.rows_where(def, &[], &|_, rows| {
+                        Ok(Expr::and([true, false].map(|is_null| Expr::or(null_tests(columns_of(def, columns, rows), is_null))).into()))
+                    })?;
+                    if self.first_row(mixed).await?.is_some() {
+                        return Err(foreign_key_violated(def, &constraint.name).with_detail(MIXED));
+                    }
+                }
+                return Ok(Some(parent));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Checks the stored rows for a new index. Its expressions and its predicate run in a security-restricted operation of the table's owner.
+    async fn check_index(&mut self, def: &TableDef, index: &ConstraintDef, transaction: &Transaction) -> Result<(), SqlError> {
+        if index.kind.index_form().is_none_or(|form| form.has_columns_only()) {
+            return Box::pin(self.check_index_keys(def, index)).await;
+        }
+        let mut operation = self.as_owner_of(def.id, transaction)?;
+        let checked = Box::pin(operation.check_index_keys(def, index)).await;
+        self.end_restricted(&mut operation);
+        checked
+    }
+
+    /// 23505, 23P01.
+    async fn check_index_keys(&mut self, def: &TableDef, index: &ConstraintDef) -> Result<(), SqlError> {
+        let form = match &index.kind {
+            ConstraintKind::Index { unique: true, form: Some(form), .. } => IndexForm::clone(form),
+            ConstraintKind::PrimaryKey(columns) | ConstraintKind::Unique(columns) | ConstraintKind::Index { columns, unique: true, .. } => {
+                IndexForm::over(columns)
+            }
+            _ => return self.exclude_stored(def, index).await,
+        };
+        let repeated = self.repeated_key(&self.as_scanned(def), &form).await?;
+        repeated.map_or(Ok(()), |key| Err(not_unique(def, &index.name, format!("{key} is duplicated."))))
+    }
+
+    /// Writes every row again, under the new definition.
+    pub(crate) async fn rewrite_rows(&mut self, new: NewDefinition, transaction: &mut Transaction) -> Result<(), SqlError> {
+        let NewDefinition { old, mut def, origins, conversions, keeps_equal, .. } = new;
+        // Nothing that was stored before stays.
+        def.columns.iter_mut().for_each(|c| {
+            c.missing = None;
+            c.had_nulls = false;
+        });
+        self.cell.set(transaction.scope());
+        let targets: Vec<usize> =
+            (0..def.columns.len()).filter(|at| old.column(def.columns[*at].id).is_some() && !is_stored(&def.columns[*at])).collect();
+        let values = {
+            let env = SessionEnvironment::new(&self.cell);
+            let binder = &mut Binder::new(&env, Options::default(), vec![]);
+            let rows = stored_rows(binder, &old);
+            let mut values = vec![];
+            for column in targets.iter().map(|at| &def.columns[*at]) {
+                let own = columns_of(&old, &[column.id], &rows).remove(0);
+                values.push(match conversions.iter().find(|(id, _)| *id == column.id) {
+                    Some((_, using)) => converted(binder, own, using.as_ref(), column, keeps_equal)?,
+                    None => own,
+                });
+            }
+            values.extend(values.is_empty().then(|| Expr::boolean(true)));
+            select(binder, values, vec![rows], None)
+        };
+        let planned = query::plan(&self.context, &self.cell, values).await?;
+        let (_, mut rows) = query::start(&self.context, &planned).await?;
+        transaction.redefine("ALTER TABLE", def.clone(), &origins)?;
+        self.cell.set(transaction.scope());
+        let def = Arc::new(def);
+        let fresh = PendingWrite::emptied(def.version);
+        let mut checked = def.as_ref().clone();
+        checked.constraints.retain(|constraint| !constraint.not_valid);
+        // The statement's role computes only what the statement gives: USING, and the defaults of new columns.
+        let is_own = transaction.catalog().owner_of(RightsTarget::Relation(def.id)) == self.cell.identity()?.current;
+        let operation = (!is_own).then(|| self.as_owner_of(def.id, transaction)).transpose()?;
+        let as_owner = operation.as_deref().unwrap_or(self);
+        let (generated, mut given) = (as_owner.stored_columns(&def)?, def.as_ref().clone());
+        given.columns.iter_mut().filter(|column| is_stored(column)).for_each(|column| column.generated = None);
+        let target = WriteTarget {
+            table: def.clone(),
+            checks: as_owner.compile_checks(&checked)?,
+            keys: Arc::new(self.unique_keys(&def)?),
+            forms: self.run_forms(&def)?,
+            committed: Arc::default(),
+            scope: Scope { locks: Locks::default(), ..transaction.scope().without_own_rows() },
+            client: self.engine.client.clone(),
+            source: self.engine.source.clone(),
+            held_rows: self.engine.held_rows.clone(),
+            reads: None,
+            home: self.statement_home(),
+        };
+        let mut writer = TableWriter::new(Arc::new(target), fresh);
+        while let Some(batch) = rows.next().await {
+            let batch = batch.map_err(datafusion_error)?;
+            if batch.num_rows() > 0 {
+                let rows = generated.fill(self.complete(&given, &targets, &batch).await?)?;
+                writer.push(rows).await.map_err(|e| as_alteration(e, &def))?;
+            }
+        }
+        let finished = writer.finish().await.map_err(|e| as_alteration(e, &def))?;
+        *transaction.write("ALTER TABLE", def.id, def.version)? = finished.write;
+        self.cell.set(transaction.scope());
+        let converted: Vec<ColumnId> = conversions.iter().filter(|_| !keeps_equal).map(|(id, _)| *id).collect();
+        for constraint in def.constraints.iter().filter(|constraint| constraint.kind.exclusion().is_some()) {
+            self.check_index(&def, constraint, transaction).await?;
+        }
+        self.check_foreign_keys(&def, &origins, &converted, transaction).await
+    }
+}
+
+/// Whether the constraint is committed as NOT VALID. All who write to the table check their rows against it then, so VALIDATE CONSTRAINT
+/// has only the rows of its snapshot to check.
+pub(super) fn is_enforced(table: &TableDef, constraint: &ConstraintDef, transaction: &Transaction) -> bool {
+    let Some(committed) = transaction.view().catalog.tables.get(&table.id) else { return false };
+    committed.constraints.iter().any(|old| old.not_valid && old.name == constraint.name && old.kind == constraint.kind)
+}
+
+/// A column's value in its new type. Renamed labels come as text, which only an explicit cast converts.
+fn converted(binder: &mut Binder<'_>, own: Expr, using: Option<&ast::Expr>, column: &ColumnDef, is_label: bool) -> Result<Expr, SqlError> {
+    let (mut value, ty) =
+        (using.map_or(Ok(own), |using| binder.expr_in(using, Clause::Transform))?, Type::of_column(column, binder.catalog()));
+    binder.apply_collations(&mut value)?;
+    binder.coerce(value, ty, if is_label { CastContext::Explicit } else { CastContext::Assignment })?.ok_or_else(|| {
+        let message =
+            format!("result of USING clause for column \"{}\" cannot be cast automatically to type {}", column.name, binder.shown(ty));
+        SqlError::new(sqlstate::DATATYPE_MISMATCH, message).with_hint("You might need to add an explicit cast.")
+    })
+}
+
+/// Some columns of a table in a query.
+pub(crate) fn columns_of(def: &TableDef, columns: &[ColumnId], rows: &Relation) -> Vec<Expr> {
+    columns.iter().filter_map(|id| def.columns.iter().position(|column| column.id == *id)).map(|at| rows.columns[at].expr()).collect()
+}
+
+/// Whether each value is NULL, or whether each is not. A composite value whose fields are all NULL is a value, so its text is tested.
+pub(crate) fn null_tests(values: Vec<Expr>, is_null: bool) -> Vec<Expr> {
+    let test = |value: Expr| {
+        let value =
+            if value.ty.is_builtin() { value } else { Expr::new(ExprKind::Cast(Box::new(value), CastContext::Explicit), Type::TEXT) };
+        Expr::new(ExprKind::Is(Box::new(value), if is_null { Test::Null } else { Test::NotNull }), Type::BOOL)
+    };
+    values.into_iter().map(test).collect()
+}
+
+pub(crate) fn not(condition: Expr) -> Expr {
+    Expr::new(ExprKind::Not(Box::new(condition)), Type::BOOL)
+}
+
+fn is_stored(column: &ColumnDef) -> bool {
+    matches!(column.generated, Some(quire_types::Generated::Stored(_)))
+}
+
+/// What a statement that writes rows finds, in the words of one that alters their table.
+pub(crate) fn as_alteration(error: SqlError, def: &TableDef) -> SqlError {
+    let constraint = error.object.constraint.clone().unwrap_or_default();
+    let column = error.object.column.as_ref().and_then(|name| def.columns.iter().find(|c| c.name == *name));
+    match (error.code, column) {
+        (sqlstate::NOT_NULL_VIOLATION, Some(column)) => contains_nulls(def, column),
+        (sqlstate::CHECK_VIOLATION, _) => check_violated(def, &constraint),
+        (sqlstate::UNIQUE_VIOLATION, _) => {
+            let detail = error.detail.as_deref().unwrap_or_default().replace(" already exists.", " is duplicated.");
+            not_unique(def, &constraint, detail)
+        }
+        _ => error,
+    }
+}
+
+fn contains_nulls(def: &TableDef, column: &ColumnDef) -> SqlError {
+    SqlError::new(sqlstate::NOT_NULL_VIOLATION, format!("column \"{}\" of relation \"{}\" contains null values", column.name, def.name))
+        .on_table(def)
+        .on_column(&column.name)
+}
+
+fn check_violated(def: &TableDef, constraint: &str) -> SqlError {
+    SqlError::new(
+        sqlstate::CHECK_VIOLATION,
+        format!("check constraint \"{constraint}\" of relation \"{}\" is violated by some row", def.name),
+    )
+    .on_table(def)
+    .on_constraint(constraint)
+}
+
+fn not_unique(def: &TableDef, constraint: &str, detail: String) -> SqlError {
+    SqlError::new(sqlstate::UNIQUE_VIOLATION, format!("could not create unique index \"{constraint}\""))
+        .with_detail(detail)
+        .on_table(def)
+        .on_constraint(constraint)
+}

@@ -1,0 +1,63 @@
+//! The types of columns, attributes and domains, as the catalog stores them.
+
+use datafusion::sql::sqlparser::ast::DataType;
+use quire_binder::Type;
+use quire_error::sqlstate;
+use quire_types::{Catalog, ColumnDef, SqlType, TypeId};
+
+use crate::SqlError;
+use crate::names::resolver::Resolver;
+
+/// A type, in the fields of a [`ColumnDef`].
+#[derive(Clone)]
+pub(crate) struct ColumnType {
+    pub(crate) ty: SqlType,
+    pub(crate) domain: Option<TypeId>,
+    pub(crate) digits: Option<u8>,
+    /// The collation of the domain.
+    pub(crate) collation: Option<quire_types::Collation>,
+    /// The domain of an array's elements. Only a table's column can store it.
+    element_domain: Option<TypeId>,
+    /// The elements are of a domain over arrays, for which the catalog has no place.
+    pub(crate) loses_domain: bool,
+}
+
+impl ColumnType {
+    /// How the values of a result are stored.
+    pub(crate) fn of(bound: Type, catalog: &Catalog) -> Result<ColumnType, SqlError> {
+        let ty = bound.sql_type(catalog).ok_or_else(|| unsupported(bound, catalog))?;
+        let domain = bound.is_domain(catalog).then_some(TypeId(bound.oid));
+        let of_elements = bound.element(catalog).filter(|element| element.is_domain(catalog));
+        let loses_domain = of_elements.is_some_and(|element| element.element(catalog).is_some());
+        let element_domain = of_elements.filter(|_| !loses_domain).map(|element| TypeId(element.oid));
+        Ok(ColumnType {
+            ty,
+            domain,
+            collation: bound.domain_collation(catalog).cloned(),
+            digits: bound.element(catalog).unwrap_or(bound).column_digits(),
+            element_domain,
+            loses_domain,
+        })
+    }
+
+    /// A written type. 0A000 for one that would read back as another, such as `xid`.
+    pub(crate) fn named(written: &DataType, resolver: &Resolver<'_>) -> Result<ColumnType, SqlError> {
+        let catalog = resolver.catalog;
+        let bound = Type::named(written, catalog, resolver.search_path)?;
+        let (column, base) = (ColumnType::of(bound, catalog)?, bound.base(catalog));
+        let is_kept = Type::of(column.ty).is(base)
+            || column.element_domain.is_some()
+            || column.loses_domain
+            || matches!(base, Type::BPCHAR | Type::BPCHAR_ARRAY);
+        if is_kept { Ok(column) } else { Err(unsupported(bound, catalog)) }
+    }
+
+    pub(crate) fn give_to(self, column: &mut ColumnDef) {
+        (column.ty, column.domain, column.digits) = (self.ty, self.domain.or(self.element_domain), self.digits);
+        column.collation = self.collation;
+    }
+}
+
+fn unsupported(ty: Type, catalog: &Catalog) -> SqlError {
+    SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("type {} is not supported", ty.name(catalog)))
+}

@@ -1,0 +1,101 @@
+//! `LIKE source INCLUDING …` among the columns of CREATE TABLE.
+
+use datafusion::sql::sqlparser::ast::ObjectName;
+use quire_error::sqlstate;
+use quire_types::{ColumnId, CommentTarget, ConstraintKind, Generated, IndexForm, TableDef};
+
+use crate::SqlError;
+use crate::ddl::tables::table_builder::TableBuilder;
+use crate::names::resolver::Relation;
+use crate::syntax::identifiers::{missing_relation, split};
+use crate::syntax::sequence_options::SequenceOptions;
+
+impl TableBuilder<'_> {
+    /// Columns like those of a relation, and what else of it is included.
+    pub(crate) fn like(&mut self, source: &ObjectName, included: &[&str]) -> Result<(), SqlError> {
+        match self.resolver.find_relation(source)? {
+            Some(Relation::Table(table) | Relation::MaterializedView(table)) => self.like_table(&table, |part| included.contains(&part)),
+            Some(Relation::View(view)) => {
+                for (name, ty) in &view.columns {
+                    self.new_column(name.clone(), *ty)?;
+                }
+                Ok(())
+            }
+            Some(_) => {
+                Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("relation \"{}\" is invalid in LIKE clause", split(source)?.1)))
+            }
+            None => Err(missing_relation(source)),
+        }
+    }
+
+    fn like_table(&mut self, source: &TableDef, includes: impl Fn(&str) -> bool) -> Result<(), SqlError> {
+        let mut ids: Vec<(ColumnId, ColumnId)> = vec![];
+        for column in &source.columns {
+            let id = self.new_column(column.name.clone(), column.ty)?;
+            ids.push((column.id, id));
+            let new = self.column_mut(id)?;
+            new.nullable = column.nullable;
+            new.collation.clone_from(&column.collation);
+            (new.domain, new.digits) = (column.domain, column.digits);
+            match &column.generated {
+                None if includes("DEFAULTS") => new.default = column.default.clone(),
+                Some(Generated::Stored(_)) if includes("GENERATED") => new.generated = column.generated.clone(),
+                Some(Generated::Identity { sequence, always }) if includes("IDENTITY") => {
+                    let options = self.resolver.catalog.sequences.get(sequence).map(|s| SequenceOptions::like(s)).unwrap_or_default();
+                    self.identity(id, *always, options)?;
+                }
+                _ => {}
+            }
+        }
+        let mapped = |columns: &[ColumnId]| -> Vec<ColumnId> {
+            columns.iter().filter_map(|old| ids.iter().find(|(id, _)| id == old)).map(|(_, new)| *new).collect()
+        };
+        let mut renamed = vec![];
+        for constraint in &source.constraints {
+            let included = match &constraint.kind {
+                ConstraintKind::Check(_) => includes("CONSTRAINTS"),
+                ConstraintKind::ForeignKey { .. } => false,
+                _ => includes("INDEXES"),
+            };
+            if !included {
+                continue;
+            }
+            match &constraint.kind {
+                ConstraintKind::Check(_) => self.def.constraints.push(constraint.clone()),
+                ConstraintKind::PrimaryKey(columns) => self.primary_key(None, mapped(columns), constraint.deferrable)?,
+                ConstraintKind::Unique(columns) => self.unique(None, mapped(columns), constraint.deferrable),
+                ConstraintKind::Index { columns, unique, form } => {
+                    let mut form = form.as_deref().cloned().unwrap_or_else(|| IndexForm::over(columns));
+                    form.columns_mut().for_each(|id| *id = mapped(&[*id]).first().copied().unwrap_or(*id));
+                    match form.constraint {
+                        true => self.constraint_index(None, *unique, constraint.deferrable, form),
+                        false => self.index(None, *unique, form),
+                    }
+                }
+                ConstraintKind::ForeignKey { .. } => {}
+            }
+            if let Some(new) = self.def.constraints.last() {
+                renamed.push((constraint.name.clone(), new.name.clone()));
+            }
+        }
+        if includes("COMMENTS") {
+            self.like_comments(source, &ids, &renamed);
+        }
+        Ok(())
+    }
+
+    /// Comments on what was taken along; not the one on the table.
+    fn like_comments(&mut self, source: &TableDef, ids: &[(ColumnId, ColumnId)], renamed: &[(String, String)]) {
+        let (from, to) = (source.id, self.def.id);
+        let columns = ids.iter().map(|(old, new)| (CommentTarget::Column(from, *old), CommentTarget::Column(to, *new)));
+        let constraints = renamed.iter().flat_map(|(old, new)| {
+            let constraint = (CommentTarget::Constraint(from, old.clone()), CommentTarget::Constraint(to, new.clone()));
+            [constraint, (CommentTarget::Index(from, old.clone()), CommentTarget::Index(to, new.clone()))]
+        });
+        for (old, new) in columns.chain(constraints) {
+            if let Some(text) = self.resolver.catalog.comments.get(&old) {
+                self.comments.push((new, text.clone()));
+            }
+        }
+    }
+}

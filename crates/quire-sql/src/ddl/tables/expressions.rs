@@ -1,0 +1,224 @@
+//! The expressions of a table's definition: what a new one may name, its stored text, and that text after a change of a column.
+
+use datafusion::sql::sqlparser::ast;
+use quire_binder::stored::{Definition, Site};
+use quire_binder::tree::walk::NodeMut;
+use quire_binder::tree::{Constant, Expr, ExprKind, Function, HiddenColumn, Volatility};
+use quire_binder::{Clause, Environment, Type};
+use quire_error::sqlstate;
+use quire_types::{Catalog, ColumnDef, ColumnId, ConstraintKind, Generated, KeyPart, TableDef};
+
+use crate::SqlError;
+use crate::ddl::tables::column_types::ColumnType;
+use crate::ddl::types::composite_types::check_column_type;
+use crate::lower::definitions::{collation_of, columns_read, compile_default, compile_generated, compile_stored};
+use crate::lower::environment::SessionEnvironment;
+use crate::planner::statement_context::StatementContext;
+use crate::syntax::expressions::parse_sql_expression;
+use crate::transaction::scope::ScopeCell;
+
+/// The stored text of a default. NULL is no default, unless it sets aside that of a domain.
+pub(crate) fn default_text(cell: &ScopeCell, name: &str, ty: Type, written: &ast::Expr) -> Result<Option<String>, SqlError> {
+    let env = SessionEnvironment::new(cell);
+    let bound = Site::Default(name, ty).bind(&env, written)?;
+    let is_null = bound.expr.without_implicit_casts().as_constant() == Some(&Constant::Null);
+    (!is_null || ty.is_domain(env.catalog())).then(|| bound.stored(&env)).transpose()
+}
+
+/// The stored text of a generated column.
+pub(super) fn generated_text(cell: &ScopeCell, table: &TableDef, column: &ColumnDef, written: &ast::Expr) -> Result<String, SqlError> {
+    let env = SessionEnvironment::new(cell);
+    let bound = Site::Generated(table, &column.name, Type::of_column(column, &env.catalog)).bind(&env, written)?;
+    check_hidden_columns(&bound, Clause::Generated)?;
+    if let Some(other) = generated_column_in(&bound, table) {
+        return Err(SqlError::new(
+            sqlstate::INVALID_OBJECT_DEFINITION,
+            format!("cannot use generated column \"{other}\" in column generation expression"),
+        )
+        .with_detail("A generated column cannot reference another generated column."));
+    }
+    if bound.expr.is_volatile() || builtin_volatility(bound.expr.without_implicit_casts(), &env) != Volatility::Immutable {
+        return Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, "generation expression is not immutable"));
+    }
+    bound.stored(&env)
+}
+
+/// The stored text of a CHECK or of an index's predicate.
+pub(crate) fn condition_text(cell: &ScopeCell, table: &TableDef, clause: Clause, written: &ast::Expr) -> Result<String, SqlError> {
+    let env = SessionEnvironment::new(cell);
+    checked(&env, table, clause, written)?.stored(&env)
+}
+
+/// A key of an index or of a partitioned table.
+pub(crate) fn key_part(cell: &ScopeCell, table: &TableDef, clause: Clause, written: &ast::Expr) -> Result<KeyPart, SqlError> {
+    let env = SessionEnvironment::new(cell);
+    let bound = checked(&env, table, clause, written)?;
+    match bound.columns().as_slice() {
+        [column] if bound.expr.as_column().is_some() => return Ok(KeyPart::Column(*column)),
+        [] if clause == Clause::PartitionKey => {
+            return Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, "cannot use constant expression as partition key"));
+        }
+        _ => {}
+    }
+    let ty = ColumnType::of(bound.expr.ty, env.catalog())?.ty;
+    check_column_type("row", ty)?;
+    Ok(KeyPart::Expression { sql: bound.stored(&env)?, ty })
+}
+
+fn checked<'a>(env: &dyn Environment, table: &'a TableDef, clause: Clause, written: &ast::Expr) -> Result<Definition<'a>, SqlError> {
+    let bound = Site::Table(table, clause).bind(env, written)?;
+    check_hidden_columns(&bound, clause)?;
+    let place = match clause {
+        Clause::IndexExpression => "index expression",
+        Clause::IndexPredicate => "index predicate",
+        Clause::PartitionKey => "partition key expression",
+        _ => return Ok(bound),
+    };
+    match builtin_volatility(&bound.expr, env) {
+        Volatility::Immutable => Ok(bound),
+        _ => Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, format!("functions in {place} must be marked IMMUTABLE"))),
+    }
+}
+
+/// An expression's volatility without what Quire accepts in a table's definition and PostgreSQL does not: users' functions, and casts
+/// that involve no date or time, such as an enum's to `text`.
+fn builtin_volatility(expr: &Expr, env: &dyn Environment) -> Volatility {
+    let (mut rest, catalog) = (expr.clone(), env.catalog());
+    let is_temporal = |ty: Type| matches!(ty.category(catalog), b'D' | b'T');
+    rest.walk_mut(&mut |node| {
+        let NodeMut::Expr(expr) = node else { return true };
+        let ty = expr.ty;
+        let operands = match &mut expr.kind {
+            ExprKind::Call(call) if matches!(call.function, Function::User(_)) => std::mem::take(&mut call.args),
+            ExprKind::Cast(value, _) if !is_temporal(value.ty) && !is_temporal(ty) => vec![Expr::take(value)],
+            _ => return true,
+        };
+        expr.kind = ExprKind::Array(operands);
+        true
+    });
+    rest.volatility(catalog)
+}
+
+/// Refuses system columns and the whole row: a row has neither before it is written.
+fn check_hidden_columns(bound: &Definition<'_>, clause: Clause) -> Result<(), SqlError> {
+    let ids = bound.ids();
+    let Some(hidden) = HiddenColumn::ALL.into_iter().find(|hidden| ids.contains(&hidden.id(bound.relations[0].id))) else { return Ok(()) };
+    Err(match (hidden.name(), clause) {
+        (None, Clause::Generated) => {
+            SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, "cannot use whole-row variable in column generation expression")
+                .with_detail("This would cause the generated column to depend on its own value.")
+        }
+        (None, _) => SqlError::unsupported("a whole row in a table's definition"),
+        (Some(_), Clause::IndexExpression | Clause::IndexPredicate) => SqlError::unsupported("index creation on system columns"),
+        (Some(_), Clause::PartitionKey) => {
+            SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, "partition key expressions cannot contain system column references")
+        }
+        (Some("tableoid"), _) => SqlError::unsupported("tableoid in a table's definition"),
+        (Some(name), Clause::Check) => {
+            SqlError::new(sqlstate::INVALID_COLUMN_REFERENCE, format!("system column \"{name}\" reference in check constraint is invalid"))
+        }
+        (Some(name), _) => SqlError::new(
+            sqlstate::INVALID_COLUMN_REFERENCE,
+            format!("cannot use system column \"{name}\" in column generation expression"),
+        ),
+    })
+}
+
+fn generated_column_in<'t>(bound: &Definition<'_>, table: &'t TableDef) -> Option<&'t str> {
+    let mut read = bound.columns().into_iter().filter_map(|id| table.column(id));
+    read.find(|column| matches!(column.generated, Some(Generated::Stored(_)))).map(|column| column.name.as_str())
+}
+
+/// The stored texts of a table, except for its policies, each with its site in `before`, of which the table is a copy.
+pub(crate) fn texts<'t, 's>(table: &'t mut TableDef, before: &'s TableDef, catalog: &Catalog) -> Vec<(Site<'s>, &'t mut String)> {
+    let mut texts = vec![];
+    for (column, was) in table.columns.iter_mut().zip(&before.columns) {
+        texts.extend(column.default.as_mut().map(|sql| (Site::Default(&was.name, Type::of_column(was, catalog)), sql)));
+        if let Some(Generated::Stored(sql)) = &mut column.generated {
+            texts.push((Site::Generated(before, &was.name, Type::of_column(was, catalog)), sql));
+        }
+    }
+    for constraint in &mut table.constraints {
+        match &mut constraint.kind {
+            ConstraintKind::Check(sql) => texts.push((Site::Table(before, Clause::Check), sql)),
+            ConstraintKind::Index { form: Some(form), .. } => {
+                texts.extend(form.texts_mut().map(|sql| (Site::Table(before, Clause::IndexExpression), sql)))
+            }
+            _ => {}
+        }
+    }
+    for key in table.inheritance.key.iter_mut().flat_map(|key| &mut key.parts) {
+        if let KeyPart::Expression { sql, .. } = &mut key.part {
+            texts.push((Site::Table(before, Clause::PartitionKey), sql));
+        }
+    }
+    texts
+}
+
+/// A stored text in which the column at a place has another name.
+pub(crate) fn renamed(cell: &ScopeCell, site: Site<'_>, sql: &str, place: usize, name: &str) -> Result<String, SqlError> {
+    let env = SessionEnvironment::new(cell);
+    let mut bound = site.read(&env, sql)?;
+    let ids = bound.ids();
+    if !bound.relations.iter().any(|relation| ids.contains(&relation.columns[place].id)) {
+        return Ok(sql.into());
+    }
+    bound.relations.iter_mut().for_each(|relation| relation.columns[place].name = name.into());
+    bound.stored(&env)
+}
+
+/// A stored expression as a user would write it. PostgreSQL binds that again when a column gets another type.
+pub(super) fn as_written(cell: &ScopeCell, site: Site<'_>, sql: &str) -> Result<ast::Expr, SqlError> {
+    let env = SessionEnvironment::new(cell);
+    parse_sql_expression(&site.read(&env, sql)?.shown(&env, true)?)
+}
+
+/// A constraint or an index of `before` as it would be made anew for `table`. Old and new spellings of one definition give the same.
+pub(super) fn rebound(cell: &ScopeCell, kind: &ConstraintKind, before: &TableDef, table: &TableDef) -> Result<ConstraintKind, SqlError> {
+    let written = |sql: &str, clause| as_written(cell, Site::Table(before, clause), sql);
+    let condition = |sql: &str, clause| condition_text(cell, table, clause, &written(sql, clause)?).map_err(SqlError::without_place);
+    Ok(match kind {
+        ConstraintKind::Check(sql) => ConstraintKind::Check(condition(sql, Clause::Check)?),
+        ConstraintKind::Index { unique, form: Some(form), .. } => {
+            let mut form = form.as_ref().clone();
+            for key in &mut form.keys {
+                if let KeyPart::Expression { sql, .. } = &key.part {
+                    let is_derived = key.collation == collation_of(cell, before, &key.part)?;
+                    key.part = key_part(cell, table, Clause::IndexExpression, &written(sql, Clause::IndexExpression)?)
+                        .map_err(SqlError::without_place)?;
+                    if is_derived {
+                        key.collation = collation_of(cell, table, &key.part)?;
+                    }
+                }
+            }
+            form.predicate = form.predicate.as_deref().map(|sql| condition(sql, Clause::IndexPredicate)).transpose()?;
+            ConstraintKind::index(*unique, form)
+        }
+        other => other.clone(),
+    })
+}
+
+/// The columns that the expressions of a constraint or of an index read.
+pub(crate) fn columns_in_texts(cell: &ScopeCell, table: &TableDef, kind: &ConstraintKind) -> Result<Vec<ColumnId>, SqlError> {
+    let check = if let ConstraintKind::Check(sql) = kind { Some(sql.as_str()) } else { None };
+    let texts = kind.index_form().into_iter().flat_map(|form| form.texts()).chain(check);
+    Ok(texts.map(|sql| columns_read(cell, table, sql)).collect::<Result<Vec<_>, _>>()?.concat())
+}
+
+impl StatementContext {
+    /// 0A000 for an expression that Quire cannot compute. An error of a value is raised when a row needs that value.
+    pub(crate) fn check_computable(&self, table: &TableDef) -> Result<(), SqlError> {
+        let state = self.context.state_ref();
+        let (cell, state, mut copy) = (self.scope_without_calls(), state.read(), table.clone());
+        for (site, sql) in texts(&mut copy, table, &self.cell.catalog()) {
+            let column = |name: &str| table.columns.iter().find(|column| column.name == name).expect("the site is a column of the table");
+            let compiled = match site {
+                Site::Default(name, _) => compile_default(&state, &cell, column(name)).err(),
+                Site::Generated(_, name, _) => compile_generated(&state, &cell, table, column(name), sql).err(),
+                _ => compile_stored(&state, &cell, table, sql, Clause::IndexExpression).err(),
+            };
+            compiled.filter(|error| error.code == sqlstate::FEATURE_NOT_SUPPORTED).map_or(Ok(()), Err)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,135 @@
+//! What a new table has from those above it: PARTITION OF and INHERITS.
+
+use datafusion::sql::sqlparser::ast::{self, ColumnOption, CreateTable};
+use quire_error::sqlstate;
+use quire_types::{ColumnDef, ColumnId, ConstraintDef, ConstraintKind, Generated, IndexForm, TableDef};
+
+use crate::SqlError;
+use crate::ddl::tables::column_types::ColumnType;
+use crate::ddl::tables::partitions::{check_parent, check_permanence};
+use crate::ddl::tables::table_builder::TableBuilder;
+use crate::names::inherited::kind_in;
+use crate::syntax::tokens_ddl::UNTYPED;
+
+impl TableBuilder<'_> {
+    /// What a new table has from those that PARTITION OF and INHERITS name.
+    pub(crate) fn below(&mut self, create: &CreateTable) -> Result<(), SqlError> {
+        if let Some(name) = &create.partition_of {
+            let parent = self.resolver.table(name)?;
+            if !parent.is_partitioned() {
+                return Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, format!("\"{}\" is not partitioned", parent.name)));
+            }
+            check_permanence(&parent, &self.def)?;
+            self.inherit(&parent)?;
+        }
+        for name in create.inherits.iter().flatten() {
+            let parent = self.resolver.table(name)?;
+            check_parent(&parent)?;
+            check_permanence(&parent, &self.def)?;
+            if self.def.inheritance.parents.contains(&parent.id) {
+                let message = format!("relation \"{}\" would be inherited from more than once", parent.name);
+                return Err(SqlError::new(sqlstate::DUPLICATE_TABLE, message));
+            }
+            self.inherit(&parent)?;
+        }
+        Ok(())
+    }
+
+    /// The inherited column that a declared one is, too.
+    pub(crate) fn merged(&mut self, name: &str, column: &ast::ColumnDef) -> Result<Option<ColumnId>, SqlError> {
+        let inheritance = &self.def.inheritance;
+        let Some(own) = self.def.columns.iter().find(|own| own.name == name && !inheritance.own_columns.contains(&own.id)) else {
+            return Ok(None);
+        };
+        if !self.is_inherited(name) {
+            return Ok(None);
+        }
+        let (id, inherited) = (own.id, own.clone());
+        if column.data_type != UNTYPED {
+            let mut said = inherited.clone();
+            ColumnType::named(&column.data_type, self.resolver)?.give_to(&mut said);
+            check_same_type(&said, &inherited)?;
+            self.notices.push(format!("merging column \"{name}\" with inherited definition"));
+        }
+        // A DEFAULT that is said takes the place of the inherited one.
+        if column.options.iter().any(|option| matches!(option.option, ColumnOption::Default(_))) {
+            self.column_mut(id)?.default = None;
+        }
+        self.def.inheritance.own_columns.push(id);
+        Ok(Some(id))
+    }
+
+    fn is_inherited(&self, name: &str) -> bool {
+        let parents = self.def.inheritance.parents.iter().filter_map(|id| self.resolver.catalog.tables.get(id));
+        parents.into_iter().any(|parent| parent.column_index(name).is_some())
+    }
+
+    /// The columns of a table above, and its constraints; of a partitioned one the indexes, too.
+    pub(crate) fn inherit(&mut self, parent: &TableDef) -> Result<(), SqlError> {
+        for column in &parent.columns {
+            match self.def.columns.iter().find(|own| own.name == column.name) {
+                Some(own) => {
+                    check_same_type(own, column)?;
+                    self.notices.push(format!("merging multiple inherited definitions of column \"{}\"", column.name));
+                    let (id, nullable) = (own.id, own.nullable && column.nullable);
+                    let own = self.column_mut(id)?;
+                    own.nullable = nullable;
+                    own.default = own.default.take().or_else(|| column.default.clone());
+                }
+                None => {
+                    let id = self.new_column(column.name.clone(), column.ty)?;
+                    let new = self.column_mut(id)?;
+                    (new.nullable, new.domain, new.digits, new.default) =
+                        (column.nullable, column.domain, column.digits, column.default.clone());
+                    // Identity is the parent's: who writes to the child gives a value.
+                    new.collation.clone_from(&column.collation);
+                    new.generated = column.generated.clone().filter(|generated| matches!(generated, Generated::Stored(_)));
+                }
+            }
+        }
+        self.def.inheritance.parents.push(parent.id);
+        for constraint in &parent.constraints {
+            if parent.is_partitioned() || matches!(constraint.kind, ConstraintKind::Check(_)) {
+                self.inherit_constraint(parent, constraint)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// One like that of a table above, with a name as the table's own would have.
+    pub(crate) fn inherit_constraint(&mut self, parent: &TableDef, constraint: &ConstraintDef) -> Result<(), SqlError> {
+        let gone = || SqlError::internal(format!("constraint \"{}\" is over columns that are not inherited", constraint.name));
+        let kind = kind_in(&constraint.kind, parent, &self.def).ok_or_else(gone)?;
+        match kind {
+            ConstraintKind::Check(_) => {
+                let has_it = |own: &ConstraintDef| own.name == constraint.name && matches!(own.kind, ConstraintKind::Check(_));
+                if !self.def.constraints.iter().any(has_it) {
+                    self.def.constraints.push(constraint.clone());
+                }
+            }
+            ConstraintKind::PrimaryKey(columns) => self.primary_key(None, columns, constraint.deferrable)?,
+            ConstraintKind::Unique(columns) => self.unique(None, columns, constraint.deferrable),
+            ConstraintKind::Index { columns, unique, form } => {
+                let form = form.map_or_else(|| IndexForm::over(&columns), |form| *form);
+                match form.constraint {
+                    true => self.constraint_index(None, unique, constraint.deferrable, form),
+                    false => self.index(None, unique, form),
+                }
+            }
+            kind @ ConstraintKind::ForeignKey { .. } => self.def.constraints.push(ConstraintDef { kind, ..constraint.clone() }),
+        }
+        Ok(())
+    }
+}
+
+/// 42804 for columns of one name that cannot be one.
+pub(crate) fn check_same_type(own: &ColumnDef, inherited: &ColumnDef) -> Result<(), SqlError> {
+    if (own.ty, own.domain) == (inherited.ty, inherited.domain) {
+        return Ok(());
+    }
+    Err(SqlError::new(sqlstate::DATATYPE_MISMATCH, format!("column \"{}\" has a type conflict", own.name)).with_detail(format!(
+        "{} versus {}",
+        inherited.ty.name(),
+        own.ty.name()
+    )))
+}

@@ -1,0 +1,42 @@
+//! A table with just columns, as CREATE TABLE AS makes it.
+
+use std::collections::BTreeSet;
+
+use quire_error::sqlstate;
+use quire_types::{ColumnDef, ColumnId, TableDef, TableId};
+
+use crate::SqlError;
+use crate::base::oids::new_oid;
+use crate::ddl::types::composite_types::check_column_type;
+
+/// Columns of a table, as in Postgres.
+pub(crate) const COLUMNS_MAX: usize = 1600;
+
+/// A table with just columns, whose ids count from 1, for CREATE TABLE AS.
+pub(crate) fn plain_table(schema: quire_types::SchemaId, name: String, columns: Vec<ColumnDef>) -> Result<TableDef, SqlError> {
+    let mut seen = BTreeSet::new();
+    for column in &columns {
+        check_column_type(&column.name, column.ty)?;
+        if !seen.insert(column.name.as_str()) {
+            return Err(duplicate_column(&column.name));
+        }
+    }
+    Ok(TableDef {
+        id: TableId(new_oid()),
+        schema,
+        name,
+        version: 1,
+        next_column_id: ColumnId(columns.len() as u32 + 1),
+        earlier: Default::default(),
+        columns,
+        constraints: vec![],
+        clustering: vec![],
+        row_security: Default::default(),
+        inheritance: Default::default(),
+        arrow: Default::default(),
+    })
+}
+
+pub(crate) fn duplicate_column(name: &str) -> SqlError {
+    SqlError::new(sqlstate::DUPLICATE_COLUMN, format!("column \"{name}\" specified more than once"))
+}

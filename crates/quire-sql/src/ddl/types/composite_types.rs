@@ -1,0 +1,265 @@
+//! CREATE TYPE … AS (…), and ALTER TYPE … ATTRIBUTE.
+
+use std::sync::Arc;
+
+use datafusion::sql::sqlparser::ast::{DataType, Ident, UserDefinedTypeCompositeAttributeDef};
+use quire_binder::Type;
+use quire_binder::tree::{Expr, ExprKind, Step};
+use quire_error::sqlstate;
+use quire_functions::functions::is_spelled_once;
+use quire_types::{AttributeDef, Catalog, CatalogChange, Rights, RightsTarget, SqlType, TableDef, TypeChange, TypeDef, TypeId, TypeKind};
+
+use crate::SqlError;
+use crate::ddl::access::policies::redefined;
+use crate::ddl::indexes::index_forms::type_of;
+use crate::ddl::rewritten_definitions::Rewriting;
+use crate::ddl::tables::column_types::ColumnType;
+use crate::lower::environment::SessionEnvironment;
+use crate::names::dependencies::described;
+use crate::names::resolver::Resolver;
+use crate::names::user_types::shown;
+use crate::planner::statement_context::StatementContext;
+use crate::syntax::collations;
+use crate::syntax::identifiers::fold;
+use crate::syntax::user_types::AttributeAction;
+use crate::transaction::state::Transaction;
+
+/// Attributes of a type, as PostgreSQL has for columns.
+const ATTRIBUTES_MAX: usize = 1600;
+
+/// What a CREATE TYPE says.
+pub(crate) fn declared(given: &[UserDefinedTypeCompositeAttributeDef], resolver: &Resolver<'_>) -> Result<Vec<AttributeDef>, SqlError> {
+    let mut attributes: Vec<AttributeDef> = vec![];
+    for one in given {
+        let name = fold(&one.name);
+        if attributes.iter().any(|known| known.name == name) {
+            return Err(SqlError::new(sqlstate::DUPLICATE_COLUMN, format!("column \"{name}\" specified more than once")));
+        }
+        one.collation.iter().try_for_each(collations::check)?;
+        attributes.push(attribute(name, &one.data_type, resolver)?);
+    }
+    Ok(attributes)
+}
+
+fn attribute(name: String, data_type: &DataType, resolver: &Resolver<'_>) -> Result<AttributeDef, SqlError> {
+    let ColumnType { ty, domain, .. } = ColumnType::named(data_type, resolver)?;
+    check_column_type(&name, ty)?;
+    Ok(AttributeDef { ty, domain, name, is_dropped: false })
+}
+
+/// 42P16 for a column of rows of no declared type, and 0A000 for one of a relation's rows.
+pub(crate) fn check_column_type(name: &str, ty: SqlType) -> Result<(), SqlError> {
+    match ty.element().unwrap_or(ty) {
+        SqlType::Composite(TypeId::RECORD) | SqlType::Void => {
+            Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, format!("column \"{name}\" has pseudo-type {}", ty.name())))
+        }
+        SqlType::Composite(id) if !id.is_defined() => {
+            let error = SqlError::unsupported("a column of the type of a relation's rows");
+            Err(error.with_hint("Make a composite type of the same columns: CREATE TYPE."))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// 0A000 for a type of a unique key whose values may be equal and be kept in different texts: keys are told apart by what is kept.
+fn check_key_type(catalog: &Catalog, ty: SqlType) -> Result<(), SqlError> {
+    match (ty, ty.element()) {
+        (SqlType::Composite(id), _) => check_key_attributes(&catalog.attributes(id).unwrap_or_default()),
+        (_, Some(SqlType::Composite(_))) => Err(SqlError::unsupported("a unique key over arrays of a composite type")),
+        _ => Ok(()),
+    }
+}
+
+fn check_key_attributes(attributes: &[AttributeDef]) -> Result<(), SqlError> {
+    let Some(attribute) = attributes.iter().find(|attribute| attribute.is_dropped || !is_spelled_once(attribute.ty)) else { return Ok(()) };
+    let what = if attribute.is_dropped { "a dropped attribute".into() } else { format!("an attribute of type {}", attribute.ty.name()) };
+    Err(SqlError::unsupported(format!("a unique key over a composite type with {what}")))
+}
+
+/// The types of what a table's unique keys are over.
+fn key_types(table: &TableDef) -> impl Iterator<Item = SqlType> {
+    let columns = table.unique_keys().flat_map(|(_, _, columns)| columns).filter_map(|id| table.column(*id));
+    let computed = table.constraints.iter().filter_map(|constraint| constraint.kind.unique_form()).flat_map(|form| &form.keys);
+    columns.map(|column| column.ty).chain(computed.map(|key| type_of(table, key)))
+}
+
+pub(crate) fn check_unique_keys(catalog: &Catalog, table: &TableDef) -> Result<(), SqlError> {
+    key_types(table).try_for_each(|ty| check_key_type(catalog, ty))
+}
+
+/// Whether an attribute is of a domain, or of one over it.
+fn is_over(catalog: &Catalog, attribute: &AttributeDef, domain: TypeId) -> bool {
+    attribute.domain.is_some_and(|id| catalog.types.domains(id).iter().any(|ty| ty.id == domain))
+}
+
+/// Whether values of a type hold some of another.
+fn holds(catalog: &Catalog, ty: SqlType, other: TypeId) -> bool {
+    let Some(id) = ty.of_user() else { return false };
+    let attributes = catalog.types.get(id).map_or(&[][..], |ty| ty.attributes());
+    let holds_some = |attribute: &AttributeDef| is_over(catalog, attribute, other) || holds(catalog, attribute.ty, other);
+    id == other || attributes.iter().any(|attribute| !attribute.is_dropped && holds_some(attribute))
+}
+
+/// A table's column whose values hold some of a type, as messages name it.
+pub(super) fn column_with(catalog: &Catalog, id: TypeId) -> Option<String> {
+    catalog.tables.values().find_map(|table| {
+        let is_within = |domain: TypeId| catalog.types.domains(domain).iter().any(|ty| ty.id == id);
+        let column = table
+            .columns
+            .iter()
+            .find(|column| holds(catalog, column.ty, id) || Type::element_domain(column, catalog).is_some_and(is_within))?;
+        Some(format!("{}.{}", table.name, column.name))
+    })
+}
+
+/// Composite types with an attribute of a type, and the attribute's name.
+pub(super) fn attributes_of(catalog: &Catalog, id: TypeId) -> Vec<(Arc<TypeDef>, String)> {
+    let of_type = |ty: &Arc<TypeDef>| {
+        let users = ty.attributes().iter().filter(|attribute| is_attribute_of(attribute, id));
+        users.map(|attribute| (ty.clone(), attribute.name.clone())).collect::<Vec<_>>()
+    };
+    catalog.types.0.values().flat_map(of_type).collect()
+}
+
+/// Whether an attribute is of that type.
+fn is_attribute_of(attribute: &AttributeDef, id: TypeId) -> bool {
+    !attribute.is_dropped && (attribute.ty.of_user() == Some(id) || attribute.domain == Some(id))
+}
+
+/// Where the attribute of that name is, if there is one.
+fn place_of(attributes: &[AttributeDef], name: &str) -> Option<usize> {
+    attributes.iter().position(|attribute| attribute.name == name && !attribute.is_dropped)
+}
+
+impl StatementContext {
+    pub(super) fn alter_attributes(
+        &mut self,
+        was: Arc<TypeDef>,
+        changes: &[AttributeAction],
+        transaction: &mut Transaction,
+    ) -> Result<(), SqlError> {
+        let TypeKind::Composite(mut attributes) = was.kind.clone() else {
+            return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("\"{}\" is not a composite type", was.name)));
+        };
+        for change in changes {
+            self.alter_attribute(&was, &mut attributes, change, transaction)?;
+        }
+        if transaction.catalog().tables.values().any(|table| key_types(table).any(|ty| ty == SqlType::Composite(was.id))) {
+            check_key_attributes(&attributes)?;
+        }
+        let now = Arc::new(TypeDef { kind: TypeKind::Composite(attributes), ..was.as_ref().clone() });
+        transaction.change("ALTER TYPE", CatalogChange::Type(TypeChange { was: Some(was), now: Some(now) }))
+    }
+
+    fn alter_attribute(
+        &mut self,
+        ty: &TypeDef,
+        attributes: &mut Vec<AttributeDef>,
+        change: &AttributeAction,
+        transaction: &mut Transaction,
+    ) -> Result<(), SqlError> {
+        let of_type = &ty.name;
+        let missing =
+            |name: &str| SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column \"{name}\" of relation \"{of_type}\" does not exist"));
+        let taken =
+            |name: &str| SqlError::new(sqlstate::DUPLICATE_COLUMN, format!("column \"{name}\" of relation \"{of_type}\" already exists"));
+        match change {
+            AttributeAction::Add { name, ty: data_type } => {
+                let added = self.new_attribute(name, data_type, transaction)?;
+                if place_of(attributes, &added.name).is_some() {
+                    return Err(taken(&added.name));
+                }
+                check_circle(transaction.catalog(), ty, added.ty)?;
+                if attributes.len() == ATTRIBUTES_MAX {
+                    return Err(SqlError::new(sqlstate::TOO_MANY_COLUMNS, format!("tables can have at most {ATTRIBUTES_MAX} columns")));
+                }
+                attributes.push(added);
+            }
+            AttributeAction::Drop { name, if_exists } => {
+                let name = fold(name);
+                match place_of(attributes, &name) {
+                    Some(place) => {
+                        self.check_unnamed(ty, &name, transaction)?;
+                        attributes[place].is_dropped = true;
+                    }
+                    None if *if_exists => {
+                        self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("{}, skipping", missing(&name).message))
+                    }
+                    None => return Err(missing(&name)),
+                }
+            }
+            AttributeAction::SetType { name, ty: data_type } => {
+                let place = place_of(attributes, &fold(name)).ok_or_else(|| missing(&fold(name)))?;
+                if let Some(column) = column_with(transaction.catalog(), ty.id) {
+                    return Err(SqlError::new(
+                        sqlstate::FEATURE_NOT_SUPPORTED,
+                        format!("cannot alter type \"{of_type}\" because column \"{column}\" uses it"),
+                    ));
+                }
+                attributes[place] = self.new_attribute(name, data_type, transaction)?;
+                check_circle(transaction.catalog(), ty, attributes[place].ty)?;
+            }
+            AttributeAction::Rename { name, to } => {
+                let (old, new) = (fold(name), fold(to));
+                let place = place_of(attributes, &old)
+                    .ok_or_else(|| SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column \"{old}\" does not exist")))?;
+                if place_of(attributes, &new).is_some() {
+                    return Err(taken(&new));
+                }
+                let catalog = transaction.catalog().clone();
+                let edit = |expr: &mut Expr| field_named(expr, ty.id, &old, &catalog).map(|name| name.clone_from(&new)).is_some();
+                let (changes, tables) = Rewriting { env: &SessionEnvironment::new(&self.cell), edit: &edit }.all()?;
+                changes.into_iter().try_for_each(|change| transaction.change("ALTER TYPE", change))?;
+                tables.into_iter().try_for_each(|table| redefined("ALTER TYPE", table, transaction))?;
+                attributes[place].name = new;
+            }
+        }
+        Ok(())
+    }
+
+    /// An attribute of a type that the session's role must be allowed to use.
+    fn new_attribute(&self, name: &Ident, data_type: &DataType, transaction: &mut Transaction) -> Result<AttributeDef, SqlError> {
+        let attribute = attribute(fold(name), data_type, &self.resolver(transaction, &self.search_path()))?;
+        if let Some(id) = attribute.domain.or(attribute.ty.of_user()) {
+            self.require(RightsTarget::Type(id), Rights::USAGE, transaction)?;
+        }
+        Ok(attribute)
+    }
+
+    /// 2BP01 while a view names an attribute: its text would mean nothing then.
+    fn check_unnamed(&mut self, ty: &TypeDef, attribute: &str, transaction: &Transaction) -> Result<(), SqlError> {
+        let (catalog, path) = (transaction.catalog(), self.search_path());
+        let rewriting =
+            Rewriting { env: &SessionEnvironment::new(&self.cell), edit: &|expr| field_named(expr, ty.id, attribute, catalog).is_some() };
+        let Some(view) = catalog.views.values().find_map(|view| rewriting.view(view).transpose()).transpose()? else {
+            return Ok(());
+        };
+        let column = format!("column {attribute} of composite type {}", shown(catalog, &path, ty));
+        let error =
+            SqlError::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, format!("cannot drop {column} because other objects depend on it"));
+        Err(error.with_detail(format!("{} depends on {column}", described(catalog, &path, view.id))))
+    }
+}
+
+/// The name by which an expression selects this attribute of a composite type.
+fn field_named<'e>(expr: &'e mut Expr, ty: TypeId, attribute: &str, catalog: &Catalog) -> Option<&'e mut String> {
+    let (row, step) = match &mut expr.kind {
+        ExprKind::Part(row, step) => (row.ty, step),
+        ExprKind::WithPart(pair, steps) => (pair[0].ty, steps.first_mut()?),
+        _ => return None,
+    };
+    match step {
+        Step::Field(_, name) if row.base(catalog).oid == ty.0 && name == attribute => Some(name),
+        _ => None,
+    }
+}
+
+/// 42P16 for a type that would hold itself.
+fn check_circle(catalog: &Catalog, ty: &TypeDef, of_attribute: SqlType) -> Result<(), SqlError> {
+    match holds(catalog, of_attribute, ty.id) {
+        true => {
+            Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, format!("composite type {} cannot be made a member of itself", ty.name)))
+        }
+        false => Ok(()),
+    }
+}

@@ -1,0 +1,276 @@
+//! CREATE, ALTER and DROP of types that users define.
+
+use std::sync::Arc;
+
+use datafusion::sql::sqlparser::ast::{
+    AlterType, AlterTypeAddValue, AlterTypeAddValuePosition, AlterTypeOperation, Ident, ObjectName, UserDefinedTypeRepresentation,
+};
+use quire_error::sqlstate;
+use quire_types::{CatalogChange, RangeOver, Rights, RightsTarget, SqlType, TypeChange, TypeDef, TypeId, TypeKind};
+
+use crate::SqlError;
+use crate::base::builtin::{TEMP_ALIAS, TEMP_SCHEMA};
+use crate::base::oids::new_oid;
+use crate::ddl::dropping::used_objects::{Used, users_first};
+use crate::ddl::types::composite_types;
+use crate::dml::response::Response;
+use crate::names::user_types::{missing_type, shown};
+use crate::planner::statement_context::StatementContext;
+use crate::syntax::identifiers::{fold, split};
+use crate::syntax::user_types::TypeAction;
+use crate::transaction::state::Transaction;
+
+/// Bytes of a label, as in Postgres.
+const LABEL_BYTES_MAX: usize = 63;
+
+impl StatementContext {
+    pub(crate) fn create_type(
+        &mut self,
+        name: &ObjectName,
+        representation: Option<UserDefinedTypeRepresentation>,
+        transaction: &mut Transaction,
+    ) -> Result<Response, SqlError> {
+        let labels = match representation {
+            Some(UserDefinedTypeRepresentation::Enum { labels }) => labels,
+            Some(UserDefinedTypeRepresentation::Composite { attributes }) => {
+                let attributes = composite_types::declared(&attributes, &self.resolver(transaction, &self.search_path()))?;
+                self.new_type("CREATE TYPE", name, TypeKind::Composite(attributes), transaction)?;
+                return Ok(Response::Complete("CREATE TYPE".into()));
+            }
+            Some(UserDefinedTypeRepresentation::Range { options }) => {
+                self.create_range(name, &options, transaction)?;
+                return Ok(Response::Complete("CREATE TYPE".into()));
+            }
+            Some(UserDefinedTypeRepresentation::SqlDefinition { .. }) | None => return Err(SqlError::unsupported("a base type")),
+        };
+        let mut kept: Vec<String> = vec![];
+        for label in &labels {
+            let label = checked_label(label)?;
+            if kept.contains(&label) {
+                return Err(SqlError::new(
+                    sqlstate::UNIQUE_VIOLATION,
+                    "duplicate key value violates unique constraint \"pg_enum_typid_label_index\"",
+                )
+                .with_detail(format!("The label \"{label}\" is there twice.")));
+            }
+            kept.push(label);
+        }
+        self.new_type("CREATE TYPE", name, TypeKind::Enum(kept), transaction)?;
+        Ok(Response::Complete("CREATE TYPE".into()))
+    }
+
+    pub(crate) fn new_type(
+        &mut self,
+        what: &str,
+        name: &ObjectName,
+        kind: TypeKind,
+        transaction: &mut Transaction,
+    ) -> Result<Arc<TypeDef>, SqlError> {
+        let path = self.search_path();
+        let (schema, name) = split(name)?;
+        if schema.as_deref() == Some(TEMP_ALIAS) {
+            return Err(SqlError::unsupported("a temporary type"));
+        }
+        let schema = self.resolver(transaction, &path).target_schema(schema.as_deref())?;
+        check_type_name(transaction, schema.id, &name)?;
+        // The number after it is that of its arrays.
+        let ty = Arc::new(TypeDef { id: TypeId(new_oid() & !1), schema: schema.id, name, kind });
+        transaction.change(what, CatalogChange::Type(TypeChange { was: None, now: Some(ty.clone()) }))?;
+        Ok(ty)
+    }
+
+    /// The type of that name, of which the session's role must be the owner. 42704.
+    pub(crate) fn owned_type(&mut self, name: &ObjectName, transaction: &mut Transaction) -> Result<Arc<TypeDef>, SqlError> {
+        let path = self.search_path();
+        let found = self.resolver(transaction, &path).find_type(name)?.ok_or_else(|| missing_type(name))?;
+        self.require(RightsTarget::Type(found.id), Rights::OWNERSHIP, transaction)?;
+        Ok(found)
+    }
+
+    pub(crate) async fn alter_type(&mut self, alter: AlterType, transaction: &mut Transaction) -> Result<Response, SqlError> {
+        let done = Response::Complete("ALTER TYPE".into());
+        let was = self.owned_type(&alter.name, transaction)?;
+        let mut now = was.as_ref().clone();
+        match alter.operation {
+            AlterTypeOperation::Rename(rename) => return self.rename_type(was, &rename.new_name, transaction).map(|()| done),
+            AlterTypeOperation::AddValue(add) => {
+                let label = checked_label(&add.value)?;
+                let labels = labels_of(&mut now)?;
+                if labels.contains(&label) {
+                    if add.if_not_exists {
+                        self.notice("NOTICE", sqlstate::DUPLICATE_OBJECT, format!("enum label \"{label}\" already exists, skipping"));
+                        return Ok(done);
+                    }
+                    return Err(SqlError::new(sqlstate::DUPLICATE_OBJECT, format!("enum label \"{label}\" already exists")));
+                }
+                let at = place_of_new(labels, &add)?;
+                labels.insert(at, label);
+            }
+            AlterTypeOperation::RenameValue(rename) => {
+                let (from, to) = (fold(&rename.from), checked_label(&rename.to)?);
+                let labels = labels_of(&mut now)?;
+                let place = place_of(labels, &from)?;
+                if labels.contains(&to) {
+                    return Err(SqlError::new(sqlstate::DUPLICATE_OBJECT, format!("enum label \"{to}\" already exists")));
+                }
+                labels[place] = to.clone();
+                // Their rows keep the label in a text.
+                if let Some((composite, _)) = composite_types::attributes_of(transaction.catalog(), was.id).first()
+                    && let Some(column) = composite_types::column_with(transaction.catalog(), composite.id)
+                {
+                    let what = format!("renaming a value of an enum that composite values have, as in column \"{column}\"");
+                    return Err(SqlError::unsupported(what));
+                }
+                let before = transaction.catalog().clone();
+                let now = Arc::new(now);
+                transaction.change("ALTER TYPE", CatalogChange::Type(TypeChange { was: Some(was.clone()), now: Some(now) }))?;
+                self.cell.set(transaction.scope());
+                Box::pin(self.rename_label(was.id, [from.as_str(), to.as_str()], before, transaction)).await?;
+                return Ok(done);
+            }
+        }
+        transaction.change("ALTER TYPE", CatalogChange::Type(TypeChange { was: Some(was), now: Some(Arc::new(now)) }))?;
+        Ok(done)
+    }
+
+    pub(super) fn rename_type(&mut self, was: Arc<TypeDef>, name: &Ident, transaction: &mut Transaction) -> Result<(), SqlError> {
+        let now = TypeDef { name: fold(name), ..was.as_ref().clone() };
+        check_type_name(transaction, now.schema, &now.name)?;
+        transaction.change("ALTER TYPE", CatalogChange::Type(TypeChange { was: Some(was), now: Some(Arc::new(now)) }))
+    }
+
+    /// SET SCHEMA
+    pub(super) fn move_type(&mut self, was: Arc<TypeDef>, schema: &Ident, transaction: &mut Transaction) -> Result<(), SqlError> {
+        let path = self.search_path();
+        let schema = self.resolver(transaction, &path).target_schema(Some(&fold(schema)))?.id;
+        if schema == was.schema {
+            return Ok(());
+        }
+        self.require(RightsTarget::Schema(schema), Rights::CREATE, transaction)?;
+        check_type_name(transaction, schema, &was.name)?;
+        let now = TypeDef { schema, ..was.as_ref().clone() };
+        transaction.change("ALTER TYPE", CatalogChange::Type(TypeChange { was: Some(was), now: Some(Arc::new(now)) }))
+    }
+
+    /// What the parser does not know of ALTER TYPE.
+    pub(crate) fn alter_type_further(
+        &mut self,
+        name: &ObjectName,
+        action: &TypeAction,
+        transaction: &mut Transaction,
+    ) -> Result<Response, SqlError> {
+        let was = self.owned_type(name, transaction)?;
+        match action {
+            TypeAction::SetSchema(schema) => self.move_type(was, schema, transaction)?,
+            TypeAction::Attributes(changes) => self.alter_attributes(was, changes, transaction)?,
+        }
+        Ok(Response::Complete("ALTER TYPE".into()))
+    }
+
+    pub(crate) async fn drop_types(
+        &mut self,
+        names: &[ObjectName],
+        if_exists: bool,
+        cascade: bool,
+        transaction: &mut Transaction,
+    ) -> Result<Response, SqlError> {
+        let mut types = vec![];
+        for name in names {
+            let path = self.search_path();
+            if if_exists && self.resolver(transaction, &path).find_type(name)?.is_none() {
+                self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("type \"{}\" does not exist, skipping", split(name)?.1));
+                continue;
+            }
+            types.push(self.owned_type(name, transaction)?);
+        }
+        self.drop_together(types, cascade, transaction).await?;
+        Ok(Response::Complete("DROP TYPE".into()))
+    }
+
+    /// Drops types of which some may be made with others.
+    pub(crate) async fn drop_together(
+        &mut self,
+        types: Vec<Arc<TypeDef>>,
+        cascade: bool,
+        transaction: &mut Transaction,
+    ) -> Result<(), SqlError> {
+        for id in users_first(types) {
+            // With one before it, it may have gone, or lost an attribute.
+            if let Some(ty) = transaction.catalog().types.get(id).cloned() {
+                Box::pin(self.drop_type(&ty, cascade, transaction)).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// 2BP01 while something is made with it, or with CASCADE that goes, too.
+    async fn drop_type(&mut self, ty: &Arc<TypeDef>, cascade: bool, transaction: &mut Transaction) -> Result<(), SqlError> {
+        let path = self.search_path();
+        let what = format!("type {}", shown(transaction.catalog(), &path, ty));
+        if let SqlType::Multirange(RangeOver::User { range, .. }) = ty.sql_type()
+            && matches!(ty.kind, TypeKind::Multirange(_))
+        {
+            let range = transaction.catalog().types.get(range).map(|range| format!("type {}", shown(transaction.catalog(), &path, range)));
+            let range = range.unwrap_or_default();
+            return Err(SqlError::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, format!("cannot drop {what} because {range} requires it"))
+                .with_hint(format!("You can drop {range} instead.")));
+        }
+        let mut dropped = self.drop_users_of(Used::Type(ty.id), &what, cascade, transaction).await?;
+        if let TypeKind::Range(_) = ty.kind {
+            dropped.extend(self.drop_users_of(Used::Type(ty.id.multirange()), &what, cascade, transaction).await?);
+            self.drop_parts_of_range(ty, transaction)?;
+        }
+        self.notice_cascade(&dropped);
+        // A domain may have lost a CHECK that called a function over the domain.
+        let was = transaction.catalog().types.get(ty.id).cloned();
+        was.map_or(Ok(()), |was| transaction.change("DROP TYPE", CatalogChange::Type(TypeChange { was: Some(was), now: None })))
+    }
+}
+
+/// 42710 for a name that a type has, or a relation, whose rows are a type, too.
+pub(super) fn check_type_name(transaction: &Transaction, schema: quire_types::SchemaId, name: &str) -> Result<(), SqlError> {
+    let catalog = transaction.catalog();
+    if schema == TEMP_SCHEMA {
+        return Err(SqlError::unsupported("a temporary type"));
+    }
+    let is_row = catalog.table_by_name(schema, name).is_some() || catalog.view_by_name(schema, name).is_some();
+    match is_row || catalog.types.named(schema, name).is_some() {
+        true => Err(SqlError::new(sqlstate::DUPLICATE_OBJECT, format!("type \"{name}\" already exists"))),
+        false => Ok(()),
+    }
+}
+
+/// 42602 for one that is too long.
+fn checked_label(label: &Ident) -> Result<String, SqlError> {
+    if label.quote_style != Some('\'') {
+        return Err(SqlError::syntax(format!("syntax error at or near \"{label}\"")).at_span(label.span));
+    }
+    if label.value.is_empty() || label.value.len() > LABEL_BYTES_MAX {
+        return Err(SqlError::new(sqlstate::INVALID_NAME, format!("invalid enum label \"{}\"", label.value))
+            .with_detail(format!("Labels must be {LABEL_BYTES_MAX} bytes or less.")));
+    }
+    Ok(label.value.clone())
+}
+
+fn labels_of(ty: &mut TypeDef) -> Result<&mut Vec<String>, SqlError> {
+    match &mut ty.kind {
+        TypeKind::Enum(labels) => Ok(labels),
+        TypeKind::Domain(_) | TypeKind::Composite(_) | TypeKind::Range(_) | TypeKind::Multirange(_) => {
+            Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("{} is not an enum", ty.name)))
+        }
+    }
+}
+
+fn place_of(labels: &[String], label: &str) -> Result<usize, SqlError> {
+    let place = labels.iter().position(|known| known == label);
+    place.ok_or_else(|| SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("\"{label}\" is not an existing enum label")))
+}
+
+/// BEFORE and AFTER; at the end when nothing is said.
+fn place_of_new(labels: &[String], add: &AlterTypeAddValue) -> Result<usize, SqlError> {
+    match &add.position {
+        None => Ok(labels.len()),
+        Some(AlterTypeAddValuePosition::Before(other)) => place_of(labels, &other.value),
+        Some(AlterTypeAddValuePosition::After(other)) => Ok(place_of(labels, &other.value)? + 1),
+    }
+}
