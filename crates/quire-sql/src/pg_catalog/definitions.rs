@@ -19,7 +19,7 @@ use crate::transaction::scope::ScopeCell;
 
 /// The kinds of expressions that the catalogs refer to.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Node {
+pub(crate) enum Node {
     ColumnDefault,
     /// A CHECK, or an index's predicate.
     Condition,

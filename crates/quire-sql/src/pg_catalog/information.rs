@@ -11,11 +11,13 @@ use quire_types::{
 
 use crate::base::builtin::{SYSTEM_SCHEMAS, TEMP_SCHEMA};
 use crate::names::materialized_views::{plain_tables, plain_views};
+use crate::pg_catalog::definitions;
+use crate::pg_catalog::functions::updatable::{CHANGES, INSERT, is_updatable_column, view_events};
+use crate::pg_catalog::objects::text_objects;
+use crate::pg_catalog::objects::{domains, routines, sequences, triggers, types};
 use crate::pg_catalog::rows::{Row, count, int, text};
-use crate::pg_catalog::updatable::{CHANGES, INSERT, is_updatable_column, view_events};
 use crate::pg_catalog::visible_catalog::Seen;
-use crate::pg_catalog::{access, domains, information_usage, routines, sequences, triggers, types};
-use crate::pg_catalog::{definitions, text_objects};
+use crate::pg_catalog::{access, information_usage};
 use crate::postgres::oids::schema_name;
 use crate::values;
 

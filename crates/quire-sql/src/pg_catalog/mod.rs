@@ -6,50 +6,17 @@
 //! has no rows.
 
 mod access;
-mod advisory_functions;
-mod branches;
-mod classes;
-mod cluster_views;
-mod comments;
-mod connection;
-pub(crate) mod constraints;
 pub(crate) mod definitions;
-mod dependencies;
-mod domains;
-mod exploded;
-mod extensions;
 mod function_oids;
-mod functions;
-mod hidden_rows;
-mod holds;
-mod iceberg;
-pub(crate) mod indexes;
+pub(crate) mod functions;
 mod information;
 mod information_usage;
-mod locks;
-mod object_names;
-pub(crate) mod partitions;
-mod policies;
-mod procs;
-mod ranges;
-mod routines;
+mod monitoring;
+pub(crate) mod objects;
 mod row_cache;
 mod rows;
-pub(crate) mod sequence_functions;
-mod sequences;
 mod server;
-mod session_control;
-pub(crate) mod session_functions;
-mod sizes;
-mod statements;
-pub(crate) mod text_objects;
 mod time_zones;
-pub(crate) mod transaction_functions;
-mod triggers;
-mod types;
-pub(crate) mod udf;
-mod updatable;
-mod usage;
 mod visible_catalog;
 
 use std::collections::HashMap;
@@ -67,6 +34,14 @@ use quire_client::StorageClient;
 use quire_functions::functions::sql_error;
 use quire_types::PUBLIC;
 
+use self::functions::{
+    advisory_functions, catalog_functions, connection, exploded, object_names, sequence_functions, session_control, session_functions,
+};
+use self::monitoring::{branches, cluster_views, holds, iceberg, locks, statements, usage};
+use self::objects::{
+    classes, comments, constraints, dependencies, domains, extensions, indexes, partitions, policies, ranges, routines, sequences,
+    text_objects, triggers, types,
+};
 use crate::SqlError;
 
 use crate::names::required_rights::secrets_refusal;
@@ -85,7 +60,7 @@ pub(crate) fn register(database: &Arc<Database>, cell: &Arc<ScopeCell>, context:
         database.register_schema(schema, Arc::new(SystemSchema { schema, cell: cell.clone(), client: client.clone() }))?;
     }
     session_functions::register(context, cell);
-    functions::register(context, cell);
+    catalog_functions::register(context, cell);
     object_names::register(context, cell);
     access::register(context, cell);
     sequence_functions::register(context, cell);

@@ -48,7 +48,7 @@ struct Places {
 
 /// What has an entry in `pg_class`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Place {
+pub(crate) enum Place {
     Table(TableId),
     View(TableId),
     Sequence(TableId),

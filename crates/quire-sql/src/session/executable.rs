@@ -18,7 +18,7 @@ use crate::dml::modifying_ctes::changes_rows;
 use crate::dml::prepared_change::PreparedChange;
 use crate::dml::rows::named_rows::{NamedRows, RowNamer};
 use crate::lower::environment::SessionEnvironment;
-use crate::pg_catalog::session_functions::PG_NOTIFY;
+use crate::pg_catalog::functions::session_functions::PG_NOTIFY;
 use crate::planner::binding::{Bound, has_call};
 use crate::planner::binding_context::BindingContext;
 use crate::planner::locks::table_locks::used_tables;

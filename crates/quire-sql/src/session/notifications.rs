@@ -9,7 +9,7 @@ use quire_types::{Lsn, Notification};
 use crate::SqlError;
 use crate::base::errors::client_error;
 use crate::dml::response::Response;
-use crate::pg_catalog::session_functions::notification;
+use crate::pg_catalog::functions::session_functions::notification;
 use crate::session::connection::Session;
 use crate::syntax::identifiers::fold;
 use crate::transaction::notifications::{Before, Inbox, Said};

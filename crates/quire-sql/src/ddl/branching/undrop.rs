@@ -14,7 +14,7 @@ use crate::ddl::branching::clones::{definitions, source_of};
 use crate::ddl::branching::renumbering::Renumbering;
 use crate::dml::response::Response;
 use crate::names::inherited::constraint_above;
-use crate::pg_catalog::constraints::foreign_key_definition;
+use crate::pg_catalog::objects::constraints::foreign_key_definition;
 use crate::planner::statement_context::StatementContext;
 use crate::postgres::oids::schema_name;
 use crate::syntax::identifiers::split;

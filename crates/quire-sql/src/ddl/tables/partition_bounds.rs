@@ -19,7 +19,7 @@ use crate::ddl::tables::table_builder::TableBuilder;
 use crate::lower::Lowering;
 use crate::lower::definitions::{collation_of, columns_read};
 use crate::lower::environment::SessionEnvironment;
-use crate::pg_catalog::partitions::range_ends;
+use crate::pg_catalog::objects::partitions::range_ends;
 use crate::planner::statement_context::StatementContext;
 use crate::syntax::identifiers::fold;
 use crate::table::partitions::{Partitions, can_be_part, part_type};

@@ -25,7 +25,7 @@ use crate::dml::own_queries::{
     binary, columns_of, derived, equality_key, exists, from_item, new_columns, not_distinct, numbered, numbered_rows, query_of, select,
     stored_rows,
 };
-use crate::pg_catalog::indexes::shown_keys;
+use crate::pg_catalog::objects::indexes::shown_keys;
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
 use crate::table::key_form::KeyForm;

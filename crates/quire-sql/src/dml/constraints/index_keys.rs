@@ -7,7 +7,7 @@ use quire_binder::{Binder, BoundIndex, Type, builtins};
 use quire_types::{ColumnDef, ColumnId, IndexForm, IndexKey, TableDef};
 
 use crate::dml::own_queries::{binary, columns_of, derived, equality_key, from_item, not_distinct, query_of, select, stored_rows};
-use crate::pg_catalog::indexes::shown_keys;
+use crate::pg_catalog::objects::indexes::shown_keys;
 use crate::planner::indexes::index_forms;
 use crate::planner::statement_context::StatementContext;
 use crate::table::key_form::KeyForm;

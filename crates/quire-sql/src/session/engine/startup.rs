@@ -228,7 +228,7 @@ impl Engine {
         self.functions.register(&context);
         cell.set_state(context.state_weak_ref());
         crate::pg_catalog::register(&database, cell, &context, &self.client)?;
-        crate::pg_catalog::transaction_functions::register(&context, cell, &self.client);
+        crate::pg_catalog::functions::transaction_functions::register(&context, cell, &self.client);
 
         register_moments(&context, &cell.moments, &cell.types);
         Ok(context)

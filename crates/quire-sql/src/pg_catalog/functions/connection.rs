@@ -1,0 +1,68 @@
+//! What a session can ask about its connection and its node: addresses, encryption, when the node started.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use arrow::array::{ArrayRef, Int32Array};
+use arrow::datatypes::DataType;
+use datafusion::common::ScalarValue;
+use datafusion::prelude::SessionContext;
+use quire_types::SqlType;
+
+use crate::pg_catalog::functions::udf::{Body, register_all, repeat, wrong_argument};
+use crate::pg_catalog::rows::{Row, int, text, truth};
+use crate::pg_catalog::server::{may_watch, moment};
+use crate::transaction::cluster::SeenSession;
+use crate::transaction::scope::ScopeCell;
+use crate::values::TimeContext;
+use crate::{SqlError, values};
+
+pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
+    let functions: Vec<(&'static str, DataType, Body)> = vec![
+        ("inet_client_addr", SqlType::Inet.arrow(), |cell, _, n| address(cell.own_session().and_then(|session| session.client), n)),
+        ("inet_server_addr", SqlType::Inet.arrow(), |cell, _, n| address(cell.own_session().and_then(|session| session.local), n)),
+        ("inet_client_port", DataType::Int32, |cell, _, n| Ok(port(cell.own_session().and_then(|session| session.client), n))),
+        ("inet_server_port", DataType::Int32, |cell, _, n| Ok(port(cell.own_session().and_then(|session| session.local), n))),
+        ("pg_client_encoding", DataType::Utf8, |cell, _, n| Ok(repeat(Some(&cell.settings().lock().shown("client_encoding")?), n))),
+        ("pg_postmaster_start_time", moment(None).data_type(), started),
+        // Flags are read once.
+        ("pg_conf_load_time", moment(None).data_type(), started),
+    ];
+    register_all(context, cell, functions);
+}
+
+fn address(of: Option<SocketAddr>, rows: usize) -> Result<ArrayRef, SqlError> {
+    let Some(of) = of else { return Ok(arrow::array::new_null_array(&SqlType::Inet.arrow(), rows)) };
+    let one = values::parse_text(SqlType::Inet, &of.ip().to_canonical().to_string(), &TimeContext::new("UTC", 0))?;
+    arrow::compute::take(&one, &Int32Array::from(vec![0; rows]), None).map_err(wrong_argument)
+}
+
+fn port(of: Option<SocketAddr>, rows: usize) -> ArrayRef {
+    Arc::new(Int32Array::from(vec![of.map(|of| i32::from(of.port())); rows]))
+}
+
+fn started(cell: &ScopeCell, _: &[ArrayRef], rows: usize) -> Result<ArrayRef, SqlError> {
+    moment(Some(cell.open_sessions().since)).to_array_of_size(rows).map_err(|error| SqlError::internal(error.to_string()))
+}
+
+/// `pg_stat_ssl`: the sessions of all nodes.
+pub(crate) fn encryption(cell: &ScopeCell, sessions: Vec<SeenSession>) -> Vec<Row> {
+    let catalog = cell.catalog();
+    let row = |session: SeenSession| {
+        let mut row = Row::from([("pid", int(session.pid))]);
+        if !may_watch(cell, &catalog, session.role(&catalog.access)) {
+            return row;
+        }
+        row.insert("ssl", truth(session.encryption.is_some()));
+        if let Some(encryption) = &session.encryption {
+            row.extend(Row::from([
+                ("version", text(&encryption.version)),
+                ("cipher", text(&encryption.cipher)),
+                ("bits", int(encryption.bits)),
+                ("client_dn", ScalarValue::Utf8(encryption.client.as_ref().map(|name| format!("/CN={name}")))),
+            ]));
+        }
+        row
+    };
+    sessions.into_iter().map(row).collect()
+}

@@ -1,0 +1,14 @@
+//! System functions that read the catalog, the session or the transaction.
+
+pub(super) mod advisory_functions;
+pub(super) mod catalog_functions;
+pub(super) mod connection;
+pub(super) mod exploded;
+pub(super) mod object_names;
+pub(crate) mod sequence_functions;
+pub(super) mod session_control;
+pub(crate) mod session_functions;
+pub(super) mod sizes;
+pub(crate) mod transaction_functions;
+pub(crate) mod udf;
+pub(super) mod updatable;

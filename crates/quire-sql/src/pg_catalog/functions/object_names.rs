@@ -1,0 +1,172 @@
+//! The names that values of `regclass` and its kind have for a session, and the functions that look for them.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Weak};
+
+use arrow::array::{ArrayRef, AsArray, Int64Array, StringViewArray};
+use arrow::datatypes::DataType;
+use datafusion::prelude::SessionContext;
+use datafusion::sql::sqlparser::parser::Parser;
+use quire_binder::Type;
+use quire_error::sqlstate;
+use quire_functions::quoted;
+use quire_types::{Catalog, FunctionId, Reg, RoleId, TextObjectKind};
+
+use crate::SqlError;
+use crate::base::builtin::SYSTEM_SCHEMAS;
+use crate::names::function_calls::shown_name;
+use crate::names::functions::signature;
+use crate::names::resolver::Resolver;
+use crate::pg_catalog::function_oids;
+use crate::pg_catalog::functions::udf::{Body, register_all};
+use crate::pg_catalog::objects::procs;
+use crate::pg_catalog::visible_catalog::Seen;
+use crate::postgres::{builtin_types, oids};
+use crate::syntax::ast::object_name;
+use crate::syntax::dialect::PgDialect;
+use crate::syntax::identifiers::{missing_relation, split};
+use crate::syntax::routine_parser::routine_named;
+use crate::transaction::scope::ScopeCell;
+use crate::values::{ObjectNames, ValueError};
+
+pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
+    cell.types.name_objects_by(Arc::new(SessionNames(Arc::downgrade(cell))));
+    let functions: Vec<(&'static str, DataType, Body)> = vec![
+        ("to_regclass", DataType::Int64, |cell, args, _| found(Reg::Class, cell, args)),
+        ("to_regtype", DataType::Int64, |cell, args, _| found(Reg::Type, cell, args)),
+        ("to_regnamespace", DataType::Int64, |cell, args, _| found(Reg::Namespace, cell, args)),
+        ("to_regrole", DataType::Int64, |cell, args, _| found(Reg::Role, cell, args)),
+        ("to_regproc", DataType::Int64, |cell, args, _| found(Reg::Proc, cell, args)),
+        ("to_regprocedure", DataType::Int64, |cell, args, _| found(Reg::Procedure, cell, args)),
+    ];
+    register_all(context, cell, functions);
+}
+
+/// `to_regclass` and its kind: the oid, or NULL where nothing has the name.
+fn found(of: Reg, cell: &ScopeCell, args: &[ArrayRef]) -> Result<ArrayRef, SqlError> {
+    let (scope, path) = (cell.get(), cell.settings().lock().search_path());
+    let seen = Seen::of(cell, &scope, &path);
+    let oids = args[0].as_string_view().iter().map(|name| match name.map(|name| oid_of(&seen, of, name)).transpose() {
+        Err(error) if error.code.starts_with("42") || error.code == sqlstate::INVALID_SCHEMA_NAME => Ok(None),
+        found => found,
+    });
+    Ok(Arc::new(oids.collect::<Result<Int64Array, _>>()?))
+}
+
+#[derive(Debug)]
+struct SessionNames(Weak<ScopeCell>);
+
+impl SessionNames {
+    /// `None` once the session has ended.
+    fn with_seen<T>(&self, ask: impl FnOnce(&Seen<'_>) -> T) -> Option<T> {
+        let cell = self.0.upgrade()?;
+        let (scope, path) = (cell.get(), cell.settings().lock().search_path());
+        Some(ask(&Seen::of(&cell, &scope, &path)))
+    }
+}
+
+impl ObjectNames for SessionNames {
+    fn oid(&self, of: Reg, name: &str) -> Result<i64, ValueError> {
+        Ok(self.with_seen(|seen| oid_of(seen, of, name)).unwrap_or_else(|| Err(SqlError::cancelled()))?)
+    }
+
+    fn names(&self, of: Reg, oids: &Int64Array) -> StringViewArray {
+        let named = self.with_seen(|seen| {
+            let mut known: HashMap<i64, String> = HashMap::new();
+            oids.iter().map(|oid| oid.map(|oid| known.entry(oid).or_insert_with(|| name_of(seen, of, oid)).clone())).collect()
+        });
+        named.unwrap_or_else(|| oids.iter().map(|oid| oid.map(|oid| oid.to_string())).collect())
+    }
+}
+
+pub(crate) fn oid_of(seen: &Seen<'_>, of: Reg, name: &str) -> Result<i64, SqlError> {
+    let missing = |what: &str, name: &str| SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("{what} \"{name}\" does not exist"));
+    let unqualified = || match split(&object_name(name)?)? {
+        (None, name) => Ok(name),
+        (Some(_), _) => Err(SqlError::new(sqlstate::INVALID_NAME, "invalid name syntax")),
+    };
+    match of {
+        _ if name == "-" => Ok(0),
+        Reg::Class => {
+            let name = object_name(name)?;
+            seen.class_oid(&name)?.ok_or_else(|| missing_relation(&name))
+        }
+        Reg::Type => type_oid(seen, name).ok_or_else(|| missing("type", name)),
+        Reg::Namespace => schema_oid(&unqualified()?, seen.catalog),
+        Reg::Role => {
+            let name = unqualified()?;
+            seen.catalog.access.role_named(&name).map(|role| i64::from(role.id.0)).ok_or_else(|| missing("role", &name))
+        }
+        Reg::Proc | Reg::Procedure => function_oid(seen, of, name),
+        Reg::Config => seen.text_names().oid(TextObjectKind::Configuration, &object_name(name)?).map(i64::from),
+        Reg::Dictionary => seen.text_names().oid(TextObjectKind::Dictionary, &object_name(name)?).map(i64::from),
+    }
+}
+
+pub(crate) fn schema_oid(name: &str, catalog: &Catalog) -> Result<i64, SqlError> {
+    let system = SYSTEM_SCHEMAS.iter().find(|(_, system)| *system == name).map(|(id, _)| id.0.into());
+    let oid = system.or_else(|| catalog.schema_by_name(name).map(|schema| schema.id.0.into())).or_else(|| name.parse().ok());
+    oid.ok_or_else(|| SqlError::new(sqlstate::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist")))
+}
+
+fn type_oid(seen: &Seen<'_>, name: &str) -> Option<i64> {
+    let written = Parser::new(&PgDialect).try_with_sql(name).and_then(|mut parser| parser.parse_data_type());
+    let found = written.ok().and_then(|written| Type::named(&written, seen.catalog, seen.path).ok());
+    // `pg_type` also lists types that no value can have here.
+    let listed = || builtin_types::by_name(name.trim().trim_start_matches("pg_catalog.").trim_matches('"')).map(|info| info.oid);
+    found.map(|ty| i64::from(ty.oid)).or_else(listed)
+}
+
+fn function_oid(seen: &Seen<'_>, of: Reg, name: &str) -> Result<i64, SqlError> {
+    let missing = || SqlError::new(sqlstate::UNDEFINED_FUNCTION, format!("function \"{name}\" does not exist"));
+    let (bare, arguments) = match (name.split_once('('), of) {
+        (Some(_), Reg::Proc) => return Err(missing()),
+        (None, Reg::Procedure) => return Err(SqlError::new(sqlstate::INVALID_TEXT_REPRESENTATION, "expected a left parenthesis")),
+        (Some((bare, rest)), _) => (bare, Some(rest.trim_end().trim_end_matches(')'))),
+        (None, _) => (name, None),
+    };
+    let bare = bare.trim();
+    let bare = bare.strip_prefix("pg_catalog.").unwrap_or(bare);
+    let bare = bare.strip_prefix('"').and_then(|bare| bare.strip_suffix('"')).map_or_else(|| bare.to_lowercase(), str::to_string);
+    let built_in = match arguments {
+        None => function_oids::function_oid(&bare),
+        Some(arguments) => {
+            let types: Vec<_> = arguments.split(',').filter(|ty| !ty.trim().is_empty()).map(|ty| type_oid(seen, ty)).collect();
+            let is_meant = |oid: &i64| procs::argument_types(*oid).is_some_and(|own| own.into_iter().map(Some).eq(types.iter().copied()));
+            function_oids::functions_named(&bare).iter().copied().find(is_meant)
+        }
+    };
+    let of_user = || Resolver { catalog: seen.catalog, search_path: seen.path }.find_routine(&routine_named(name)?)?.ok_or_else(missing);
+    built_in.map_or_else(|| of_user().map(|function| function.id.0.into()), Ok)
+}
+
+fn name_of(seen: &Seen<'_>, of: Reg, oid: i64) -> String {
+    if oid == 0 {
+        return "-".into();
+    }
+    let Seen { catalog, path, .. } = *seen;
+    let id = u32::try_from(oid).unwrap_or_default();
+    let of_user = || catalog.functions.get(FunctionId(id));
+    let name = match of {
+        Reg::Class => Some(seen.class_name(oid)),
+        Reg::Config => Some(seen.text_names().shown(TextObjectKind::Configuration, id)),
+        Reg::Dictionary => Some(seen.text_names().shown(TextObjectKind::Dictionary, id)),
+        Reg::Type => Some(builtin_types::format_type(catalog, path, oid, None)).filter(|name| name != "???"),
+        Reg::Namespace => oids::namespace_by_oid(catalog, oid),
+        Reg::Role => catalog.access.roles.get(&RoleId(id)).map(|role| quoted(&role.name)),
+        Reg::Proc => match function_oids::function_by_oid(oid) {
+            // Its name alone would not find it again.
+            Some(name) if function_oids::functions_named(name).len() > 1 => Some(format!("pg_catalog.{}", quoted(name))),
+            Some(name) => Some(quoted(name)),
+            None => of_user().map(|function| shown_name(catalog, path, function)),
+        },
+        Reg::Procedure => match function_oids::function_by_oid(oid).zip(procs::argument_types(oid)) {
+            Some((name, types)) => {
+                let types: Vec<String> = types.into_iter().map(|ty| builtin_types::format_type(catalog, path, ty, None)).collect();
+                Some(format!("{}({})", quoted(name), types.join(",")))
+            }
+            None => of_user().map(|function| signature(catalog, path, function)),
+        },
+    };
+    name.unwrap_or_else(|| oid.to_string())
+}

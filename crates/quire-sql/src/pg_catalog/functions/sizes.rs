@@ -1,0 +1,93 @@
+//! How large things are: a table's bytes in the log and in segments.
+
+use datafusion::common::DataFusionError;
+use quire_client::View;
+use quire_segment::{Footer, RUN_ROWS_MIN, RunId};
+use quire_types::{Catalog, Manifest, SegmentMeta, TableDef};
+
+use crate::SqlError;
+use crate::base::errors::datafusion_error;
+use crate::pg_catalog::row_cache::{Place, system_relation};
+use crate::pg_catalog::visible_catalog::Seen;
+use crate::planner::indexes::index_forms::run_forms;
+use crate::table::permits::Permit;
+use crate::table::run_forms::{Forms, lacking};
+
+pub(crate) fn table_bytes(view: &View, table: &TableDef) -> u64 {
+    view.tables.get(&table.id).map_or(0, |rows| rows.delta_bytes() + rows.segments.bytes())
+}
+
+/// `pg_total_relation_size`. `None` for what is no relation.
+pub(super) fn total_bytes(seen: &Seen<'_>, oid: i64) -> Result<Option<i64>, SqlError> {
+    match seen.known.relation(seen.catalog, oid) {
+        Some(Place::Table(id)) => Ok(seen.catalog.tables.get(&id).map(|table| table_bytes(seen.view, table).cast_signed())),
+        Some(Place::Index(id, ordinal)) => {
+            let Some(table) = seen.catalog.tables.get(&id) else { return Ok(None) };
+            let forms = forms_of(seen, table)?;
+            run_bytes(seen, table, &|run| forms.iter().any(|form| form.id == run && form.ordinal as usize == ordinal)).map(Some)
+        }
+        Some(_) => Ok(Some(0)),
+        None => Ok(system_relation(oid).map(|_| 0)),
+    }
+}
+
+/// `pg_indexes_size`: all runs in a table's segments, also those of dropped indexes.
+pub(super) fn indexes_bytes(seen: &Seen<'_>, oid: i64) -> Result<Option<i64>, SqlError> {
+    match seen.known.relation(seen.catalog, oid) {
+        Some(Place::Table(id)) => seen.catalog.tables.get(&id).map(|table| run_bytes(seen, table, &|_| true)).transpose(),
+        Some(_) => Ok(Some(0)),
+        None => Ok(system_relation(oid).map(|_| 0)),
+    }
+}
+
+/// `pg_table_size` and `pg_relation_size`.
+pub(super) fn relation_bytes(seen: &Seen<'_>, oid: i64) -> Result<Option<i64>, SqlError> {
+    Ok(total_bytes(seen, oid)?.zip(indexes_bytes(seen, oid)?).map(|(total, indexes)| total - indexes))
+}
+
+fn run_bytes(seen: &Seen<'_>, table: &TableDef, counts: &dyn Fn(RunId) -> bool) -> Result<i64, SqlError> {
+    let mut bytes = 0;
+    each_footer(seen, table, &mut |_, footer| {
+        bytes += footer.run_sizes().filter(|(run, _)| counts(*run)).map(|(_, size)| size.cast_signed()).sum::<i64>();
+    })?;
+    Ok(bytes)
+}
+
+/// `quire_unindexed_rows`: the rows of the segments that wait for a run. Asking has the runs made. `None` for what is no table.
+pub(super) fn unindexed_rows(seen: &Seen<'_>, oid: i64) -> Result<Option<i64>, SqlError> {
+    let Some(Place::Table(id)) = seen.known.relation(seen.catalog, oid) else { return Ok(None) };
+    let Some(table) = seen.catalog.tables.get(&id) else { return Ok(None) };
+    let (forms, mut waiting) = (forms_of(seen, table)?, 0);
+    each_footer(seen, table, &mut |segment, footer| {
+        if !lacking(&forms, segment, footer).is_empty() {
+            seen.cell.source().runs.missed(id);
+            waiting += segment.rows.cast_signed();
+        }
+    })?;
+    Ok(Some(waiting))
+}
+
+fn forms_of(seen: &Seen<'_>, table: &TableDef) -> Result<Forms, SqlError> {
+    let state = seen.cell.state().ok_or_else(|| SqlError::internal("the session is gone"))?;
+    run_forms(&state.read(), seen.cell, seen.cell.source(), table)
+}
+
+/// Visits a table's segments, unless it is too small to have a run.
+fn each_footer(seen: &Seen<'_>, table: &TableDef, visit: &mut dyn FnMut(&SegmentMeta, &Footer)) -> Result<(), SqlError> {
+    if seen.view.tables.get(&table.id).is_none_or(|rows| rows.segments.rows() < RUN_ROWS_MIN) {
+        return Ok(());
+    }
+    let source = seen.cell.source();
+    let failed = |error: quire_scan::ScanError| datafusion_error(DataFusionError::External(Box::new(error)));
+    // This needs no right: it reads no row.
+    let rows = quire_kit::threads::wait(source.rows(seen.view, Permit::for_constraint(table))).map_err(failed)?;
+    for segment in rows.segments.iter() {
+        visit(segment, &*source.footer(segment).map_err(failed)?);
+    }
+    Ok(())
+}
+
+/// `pg_database_size`.
+pub(super) fn database_bytes(catalog: &Catalog, view: &View) -> i64 {
+    catalog.tables.values().map(|table| i64::try_from(table_bytes(view, table)).unwrap_or(i64::MAX)).fold(0, i64::saturating_add)
+}

@@ -1,0 +1,31 @@
+//! `quire_holds`: for whom storage keeps earlier points of the database, and what that costs.
+
+use quire_client::{Hold, StorageClient};
+
+use crate::SqlError;
+use crate::base::errors::client_error;
+use crate::pg_catalog::rows::{Row, int, text};
+use crate::pg_catalog::server::moment;
+use crate::transaction::scope::ScopeCell;
+
+/// Its rows, as the leader of the log says them now, for who may see what others do.
+pub(crate) async fn rows(client: &StorageClient, cell: &ScopeCell) -> Result<Vec<Row>, SqlError> {
+    let role = cell.identity()?.current;
+    let catalog = cell.catalog();
+    let access = &catalog.access;
+    let sees_all = access.role_named("pg_read_all_stats").is_some_and(|all| access.has_rights_of(role, all.id));
+    if !sees_all {
+        return Ok(vec![]);
+    }
+    Ok(client.holds().await.map_err(client_error)?.iter().map(row).collect())
+}
+
+fn row(hold: &Hold) -> Row {
+    Row::from([
+        ("kind", text(&hold.kind)),
+        ("holder", text(&hold.holder)),
+        ("lsn", int(hold.lsn.0 as i64)),
+        ("since", moment(Some(hold.since.0 as i64).filter(|since| *since > 0))),
+        ("bytes", int(hold.bytes as i64)),
+    ])
+}

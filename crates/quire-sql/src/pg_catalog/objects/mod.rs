@@ -1,0 +1,18 @@
+//! The catalog rows of each kind of object: relations, constraints, indexes, types, functions and others.
+
+pub(super) mod classes;
+pub(super) mod comments;
+pub(crate) mod constraints;
+pub(super) mod dependencies;
+pub(super) mod domains;
+pub(super) mod extensions;
+pub(crate) mod indexes;
+pub(crate) mod partitions;
+pub(super) mod policies;
+pub(super) mod procs;
+pub(super) mod ranges;
+pub(super) mod routines;
+pub(super) mod sequences;
+pub(crate) mod text_objects;
+pub(super) mod triggers;
+pub(super) mod types;
