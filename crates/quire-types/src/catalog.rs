@@ -19,37 +19,35 @@ pub const DEFAULT_SCHEMA: (SchemaId, &str) = (SchemaId(2200), "public");
 /// All definitions at one LSN. Cheap to clone: definitions are shared.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Catalog {
-    /// Databases by id.
     pub databases: BTreeMap<DatabaseId, Arc<DatabaseDef>>,
-    /// The database whose sessions see this; the first also where all definitions are here: see [`Catalog::of_database`].
+    /// The current database of the sessions that use this catalog. The catalog of all databases has the first database here; see
+    /// [`Catalog::of_database`].
     pub database: DatabaseId,
-    /// Schemas by id.
     pub schemas: GroupedMap<SchemaId, Arc<SchemaDef>>,
-    /// Tables by id.
     pub tables: GroupedMap<TableId, Arc<TableDef>>,
     /// Views by id; ids are shared with tables.
     pub views: GroupedMap<TableId, Arc<ViewDef>>,
     /// Sequences by id; ids are shared with tables.
     pub sequences: GroupedMap<TableId, Arc<SequenceDef>>,
-    /// Types that users define. Who keeps what was made with them asks whether they are these still.
+    /// User-defined types. Caches that depend on the types check whether this set is still current.
     pub types: Arc<UserTypes>,
-    /// Functions that users define. Likewise.
+    /// User-defined functions. Caches that depend on the functions check whether this set is still current.
     pub functions: Arc<UserFunctions>,
     /// Triggers by their table or view and their name; see [`Catalog::triggers_on`].
     pub triggers: GroupedMap<(TableId, String), Arc<TriggerDef>>,
     /// Extensions that CREATE EXTENSION added to databases, and the schemas that they are in.
     pub extensions: OrdMap<(DatabaseId, String), SchemaId>,
-    /// The text objects of all databases, by their oids.
+    /// Text search objects and collations of all databases, by database and oid.
     pub text_objects: OrdMap<(DatabaseId, u32), Arc<crate::TextObject>>,
-    /// COMMENT ON: texts by what they are about, which is there.
+    /// COMMENT ON texts by target object. Every target exists.
     pub comments: GroupedMap<CommentTarget, Arc<str>>,
-    /// Roles, and who may do what.
+    /// Roles, memberships, owners and privileges.
     pub access: Access,
     names: TableNames,
 }
 
-/// Where tables of a name are, as of when somebody first asked. Who changes the definitions need not look after it: what is found here is looked
-/// at, and what is not found is looked for among all.
+/// A lazily built index from table name to table ids. Catalog changes need not update the index: each hit is verified, and a miss falls
+/// back to a scan of the schema's tables.
 #[derive(Debug, Default)]
 struct TableNames(OnceLock<HashMap<String, Vec<TableId>>>);
 
@@ -65,29 +63,26 @@ impl PartialEq for TableNames {
     }
 }
 
-/// A schema (namespace).
+/// The definition of a schema (namespace).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SchemaDef {
-    /// Its id.
     pub id: SchemaId,
-    /// Its name, unique in its database.
+    /// The schema's name, unique in its database.
     pub name: String,
-    /// The database that it is in.
+    /// The database that contains the schema.
     pub database: DatabaseId,
 }
 
-/// A table.
+/// The definition of a table.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TableDef {
-    /// Its id.
     pub id: TableId,
-    /// The schema it is in.
     pub schema: SchemaId,
-    /// Its name, unique among tables, views, sequences and indexes of the schema.
+    /// The table's name, unique among the tables, views, sequences and indexes of the schema.
     pub name: String,
-    /// Counts definition changes and truncations; a commit names the version it was planned with.
+    /// The table version, incremented by definition changes and truncations. A commit names the version that it was planned with.
     pub version: u64,
-    /// The versions before this one that a commit may still name.
+    /// How many earlier table versions a commit may still name.
     pub earlier: crate::EarlierVersions,
     /// Columns in SQL order.
     pub columns: Vec<ColumnDef>,
@@ -97,23 +92,23 @@ pub struct TableDef {
     pub constraints: Vec<ConstraintDef>,
     /// The clustering key: segments are sorted by it. The primary key's columns unless said otherwise; may be empty.
     pub clustering: Vec<ColumnId>,
-    /// Which rows whom are shown, and who may write which.
+    /// The table's row-level security flags and policies.
     pub row_security: RowSecurity,
-    /// Its parents and children, and how its rows are spread over them.
+    /// The table's parents, children and partitioning.
     pub inheritance: Inheritance,
-    /// What [`TableDef::arrow_schema`] and [`TableDef::arrow_schema_nullable`] gave the first time.
+    /// Cached results of [`TableDef::arrow_schema`] and [`TableDef::arrow_schema_nullable`].
     pub arrow: MadeSchemas,
 }
 
-/// Arrow schemas that were made of a definition's columns, kept because every statement asks for them. No part of the definition: all are
-/// equal, and a clone, which may be about to be changed, begins without.
+/// A cache of a table's Arrow schemas, which every statement needs. The cache is not part of the definition: all caches compare equal, and
+/// a clone starts empty because it may be about to change.
 #[derive(Default)]
 pub struct MadeSchemas {
     exact: OnceLock<MadeSchema>,
     nullable: OnceLock<MadeSchema>,
 }
 
-/// A schema, and the columns that it was made of.
+/// A cached Arrow schema, with the id, type and nullability of the columns that it was built from.
 type MadeSchema = (Vec<(ColumnId, SqlType, bool)>, SchemaRef);
 
 impl Clone for MadeSchemas {
@@ -134,41 +129,38 @@ impl fmt::Debug for MadeSchemas {
     }
 }
 
-/// A column.
+/// The definition of a table column.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ColumnDef {
-    /// Its id.
     pub id: ColumnId,
-    /// Its name, unique in the table.
+    /// The column's name, unique in the table.
     pub name: String,
-    /// Its type.
     pub ty: SqlType,
-    /// The domain that it is of, whose type `ty` is then.
+    /// The column's domain, if any. `ty` is then the domain's base type.
     pub domain: Option<TypeId>,
-    /// Digits of a second that its times have at most, as `timestamp(3)` says.
+    /// The precision of fractional seconds, such as the 3 in `timestamp(3)`.
     pub digits: Option<u8>,
-    /// Its own collation or that of its domain; `None` for the database's.
+    /// The collation of the column or of its domain; `None` for the database's default.
     pub collation: Option<crate::Collation>,
     /// False for NOT NULL and primary key columns.
     pub nullable: bool,
     /// The DEFAULT expression as SQL text, evaluated for each inserted row.
     pub default: Option<String>,
-    /// The value of rows that were stored before the column was there: its default as it was then. `None` is NULL.
+    /// The value for rows stored before the column was added: the column's default at that time. `None` is NULL.
     pub missing: Option<Datum>,
-    /// NOT NULL came later than the column: rows that were deleted before may hold a NULL still.
+    /// Whether NOT NULL was added after the column was created, so that rows deleted earlier may still contain NULL.
     pub had_nulls: bool,
-    /// Values come from a sequence, or from the row's other values.
+    /// How an identity or generated column gets its values.
     pub generated: Option<Generated>,
 }
 
 /// Where the values of a generated column come from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Generated {
-    /// GENERATED … AS IDENTITY: from the sequence that the column owns.
+    /// GENERATED … AS IDENTITY: values come from a sequence that the column owns.
     Identity {
-        /// The sequence.
         sequence: TableId,
-        /// GENERATED ALWAYS: a statement may not give a value.
+        /// GENERATED ALWAYS: a statement may not supply a value for the column.
         always: bool,
     },
     /// GENERATED ALWAYS AS (expression) STORED: the expression as SQL text over the table's column names.
@@ -178,22 +170,21 @@ pub enum Generated {
 /// A table constraint, or an index.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConstraintDef {
-    /// Its name, unique in the table; for PRIMARY KEY and UNIQUE also that of their index. An index's name is unique among those of the
-    /// schema's relations.
+    /// The constraint's name, unique in the table. PRIMARY KEY and UNIQUE share the name with their index. An index name is unique among
+    /// the schema's relations.
     pub name: String,
-    /// What it says.
     pub kind: ConstraintKind,
-    /// When a key, or a foreign key, is checked.
+    /// When a unique or foreign key constraint is checked.
     pub deferrable: Deferrable,
-    /// NOT VALID: rows that were there before it need not satisfy it.
+    /// NOT VALID: rows that existed before the constraint was added need not satisfy it.
     pub not_valid: bool,
-    /// The columns of ON DELETE SET NULL (…) or SET DEFAULT (…), as places among the foreign key's columns; empty for all of them.
+    /// The columns of ON DELETE SET NULL (…) or SET DEFAULT (…), as positions among the foreign key's columns; empty for all columns.
     pub set_on_delete: Vec<u32>,
-    /// DISABLE TRIGGER ALL: a foreign key does not check new rows, and a referenced key may go without checks or actions.
+    /// DISABLE TRIGGER ALL: a foreign key does not check new rows, and a referenced key may be deleted without checks or actions.
     pub has_disabled_triggers: bool,
 }
 
-/// What a constraint says, or what an index is over.
+/// The kind of a constraint or index, with its columns or expression.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConstraintKind {
     /// PRIMARY KEY (columns).
@@ -210,20 +201,21 @@ pub enum ConstraintKind {
         references: TableId,
         /// Referenced columns, one for each of `columns`.
         referenced: Vec<ColumnId>,
-        /// ON DELETE.
+        /// The foreign key's ON DELETE action.
         on_delete: ReferentialAction,
-        /// ON UPDATE.
+        /// The foreign key's ON UPDATE action.
         on_update: ReferentialAction,
-        /// MATCH FULL: a row has NULL in all of its columns, or in none.
+        /// MATCH FULL: the foreign key's columns must be all NULL or all non-NULL.
         full: bool,
     },
-    /// CREATE INDEX (columns), which is no constraint to the catalogs; and constraints that need as many words: see [`IndexForm::constraint`].
+    /// An index from CREATE INDEX, which the system catalogs do not list as a constraint. Also represents constraints that need an index's
+    /// options: see [`IndexForm::constraint`].
     Index {
-        /// Its columns; with expressions among its keys, those before the first.
+        /// The index's key columns, up to the first expression key.
         columns: Vec<ColumnId>,
-        /// CREATE UNIQUE INDEX: it is enforced as UNIQUE is.
+        /// CREATE UNIQUE INDEX: the index is enforced like a UNIQUE constraint.
         unique: bool,
-        /// What else was said; see [`ConstraintKind::index`].
+        /// The full index definition, if it has more than plain key columns; see [`ConstraintKind::index`].
         form: Option<Box<IndexForm>>,
     },
 }
@@ -231,164 +223,156 @@ pub enum ConstraintKind {
 /// When a constraint is checked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Deferrable {
-    /// NOT DEFERRABLE: at the end of each statement.
+    /// NOT DEFERRABLE: the constraint is checked at the end of each statement.
     #[default]
     Not,
-    /// DEFERRABLE INITIALLY IMMEDIATE: likewise, until SET CONSTRAINTS says otherwise.
+    /// DEFERRABLE INITIALLY IMMEDIATE: the constraint is checked at the end of each statement unless SET CONSTRAINTS defers it.
     InitiallyImmediate,
-    /// DEFERRABLE INITIALLY DEFERRED: at the end of the transaction.
+    /// DEFERRABLE INITIALLY DEFERRED: the constraint is checked at the end of the transaction.
     InitiallyDeferred,
 }
 
-/// What a foreign key does when the row it points at goes.
+/// A foreign key's action when the referenced row is deleted or updated.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ReferentialAction {
-    /// NO ACTION
     #[default]
     NoAction,
-    /// RESTRICT
     Restrict,
-    /// CASCADE
     Cascade,
-    /// SET NULL
     SetNull,
-    /// SET DEFAULT
     SetDefault,
 }
 
-/// A view: a named query, kept as SQL text.
+/// The definition of a view: a named query, stored as SQL text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ViewDef {
-    /// Its id.
     pub id: TableId,
-    /// The schema it is in.
     pub schema: SchemaId,
-    /// Its name.
     pub name: String,
-    /// The query, as text.
+    /// The view's query as SQL text.
     pub sql: String,
-    /// Output columns, as planned when the view was made.
+    /// The view's output columns, as planned at CREATE VIEW.
     pub columns: Vec<(String, SqlType)>,
-    /// The relations that the text names, as they were then.
+    /// The relations that the view's query references, as they were at CREATE VIEW.
     pub reads: Vec<ViewRead>,
-    /// What it was created WITH.
+    /// The options from CREATE VIEW … WITH.
     pub options: ViewOptions,
 }
 
-/// How a view guards what it reads, and what is written through it.
+/// A view's security and check options.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ViewOptions {
-    /// Conditions of a query see no row that the view leaves out.
+    /// Whether a query's predicates are kept from seeing rows that the view filters out.
     pub security_barrier: bool,
-    /// The rights of whoever asks count, not the owner's.
+    /// Whether privileges are checked for the querying role instead of the view's owner.
     pub security_invoker: bool,
-    /// WITH CHECK OPTION: what is written through the view must show in it.
+    /// WITH CHECK OPTION: rows written through the view must be visible in the view.
     pub check: Option<ViewCheck>,
-    /// Of the query of a materialized view: it was last made or refreshed WITH NO DATA.
+    /// Whether the materialized view was last created or refreshed WITH NO DATA.
     pub unpopulated: bool,
 }
 
-/// Which conditions a row must meet that is written through a view.
+/// The scope of a view's WITH CHECK OPTION.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ViewCheck {
-    /// The view's own.
+    /// LOCAL: written rows must satisfy this view's condition.
     Local,
-    /// Those of the views below it, too.
+    /// CASCADED: written rows must also satisfy the conditions of the underlying views.
     Cascaded,
 }
 
-/// A relation that a view's text names. Renamed, moved or altered, it goes on meaning the same to the view.
+/// A relation that a view's SQL text references. The reference stays valid when the relation is renamed, moved or altered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ViewRead {
-    /// The table or view.
+    /// The referenced table or view.
     pub id: TableId,
-    /// The schema that the text names.
+    /// The schema name as written in the view's SQL text.
     pub schema: String,
-    /// The name in the text.
+    /// The relation name as written in the view's SQL text.
     pub name: String,
-    /// A table's columns when the view was made, with the names that the text knows; of a view none until it gets more.
+    /// The referenced table's columns at CREATE VIEW, under the names that the SQL text uses. Empty for a referenced view until that view
+    /// gains columns.
     pub columns: Vec<(ColumnId, String)>,
 }
 
 /// One change of the catalog, as a commit carries it. Ids are chosen by the compute node, at random for schemas and tables.
 #[derive(Clone, Debug, PartialEq)]
 pub enum CatalogChange {
-    /// A new schema. Refused when the id or name is taken.
+    /// Creates a schema. Rejected if the id or name is taken.
     CreateSchema(SchemaDef),
-    /// A schema under another name. Refused unless it is called as it says that it was, and the name is free.
+    /// Renames a schema. Rejected unless the schema still has its old name and the new name is free.
     RenameSchema {
-        /// The schema, as it is called then.
+        /// The schema's definition with its new name.
         schema: SchemaDef,
-        /// Its name before.
+        /// The schema's old name.
         from: String,
     },
     /// Drops an empty schema.
     DropSchema(SchemaId),
-    /// A new table. Refused when the id or name is taken or the schema is gone.
+    /// Creates a table. Rejected if the id or name is taken or the schema no longer exists.
     CreateTable(TableDef),
-    /// A new definition for an existing table; its `version` is the old one's plus one.
+    /// Replaces the definition of an existing table. The new `version` is the old one plus one.
     ReplaceTable(TableDef),
     /// Drops a table and its rows. `version` is the one the statement was planned with.
     DropTable {
-        /// The table.
         id: TableId,
-        /// Its version at planning.
+        /// The table version that the statement was planned with.
         version: u64,
     },
-    /// A new view, or with `replace` a new text for an existing one.
+    /// Creates a view or, with `replace`, replaces an existing view's definition.
     CreateView {
-        /// The view.
         view: ViewDef,
-        /// CREATE OR REPLACE.
+        /// Whether the statement was CREATE OR REPLACE VIEW.
         replace: bool,
     },
-    /// Drops a view.
     DropView(TableId),
-    /// A new sequence. Refused when the id or name is taken or the schema is gone.
+    /// Creates a sequence. Rejected if the id or name is taken or the schema no longer exists.
     CreateSequence(SequenceDef),
-    /// A new definition or position for an existing sequence; its `epoch` is the old one's plus one.
+    /// Replaces the definition or position of an existing sequence. The new `epoch` is the old one plus one.
     ReplaceSequence {
-        /// The new definition.
+        /// The sequence's new definition.
         sequence: SequenceDef,
-        /// The position that it was made from.
+        /// The sequence position that the new definition was derived from.
         from: SequencePosition,
     },
-    /// Values are handed out: the sequence moves on. Refused unless it is still at `from`.
+    /// Advances a sequence to allocate values. Rejected unless the sequence is still at `from`.
     MoveSequence {
-        /// The sequence.
         id: TableId,
-        /// Where it is.
+        /// The sequence's expected current position.
         from: SequencePosition,
-        /// Where it will be.
+        /// The sequence's new position.
         to: SequencePosition,
     },
-    /// Drops a sequence.
     DropSequence(TableId),
-    /// COMMENT ON. Refused when what it is about is not there.
+    /// Sets or removes a COMMENT ON text. Rejected if the target does not exist.
     SetComment {
-        /// What it is about.
         target: CommentTarget,
-        /// The text; `None` takes it away.
+        /// The comment's text; `None` removes the comment.
         text: Option<Arc<str>>,
     },
-    /// Roles, owners and rights. Refused unless all is as it says that it was.
+    /// Changes roles, owners or privileges. Rejected unless the recorded old state is still current.
     Access(AccessChange),
-    /// CREATE, ALTER and DROP of a type. Likewise.
+    /// Creates, alters or drops a type. Rejected unless the recorded old definition is still current.
     Type(TypeChange),
-    /// CREATE, ALTER and DROP of a function, procedure or aggregate. Likewise.
+    /// Creates, alters or drops a function, procedure or aggregate. Rejected unless the recorded old definition is still current.
     Function(FunctionChange),
-    /// CREATE, ALTER and DROP of a trigger. Likewise.
+    /// Creates, alters or drops a trigger. Rejected unless the recorded old definition is still current.
     Trigger(TriggerChange),
-    /// CREATE, ALTER and DROP of a text object. Likewise.
+    /// Creates, alters or drops a text search object or collation. Rejected unless the recorded old definition is still current.
     TextObject(crate::TextObjectChange),
-    /// CREATE and DROP EXTENSION: the schema that it was in, and the one that it is in then.
-    Extension { database: DatabaseId, name: String, was: Option<SchemaId>, now: Option<SchemaId> },
-    /// CREATE, ALTER and DROP DATABASE. Refused unless the database is as it says that it was.
+    /// Creates or drops an extension. `was` and `now` are the extension's schema before and after the change.
+    Extension {
+        database: DatabaseId,
+        name: String,
+        was: Option<SchemaId>,
+        now: Option<SchemaId>,
+    },
+    /// Creates, alters or drops a database. Rejected unless the recorded old definition is still current.
     Database(DatabaseChange),
 }
 
 impl Catalog {
-    /// What is there from the start: databases, in each the schema `public`, and the first roles.
+    /// Returns the catalog of a new cluster: the initial databases, each with the schema `public`, and the initial roles.
     pub fn initial() -> Catalog {
         let mut catalog = Catalog { access: Access::initial(), ..Catalog::default() };
         for ((database, name), schema) in INITIAL {
@@ -398,7 +382,7 @@ impl Catalog {
         catalog
     }
 
-    /// The schema with this name in the database whose sessions see this.
+    /// Looks up a schema by name in the current database.
     pub fn schema_by_name(&self, name: &str) -> Option<&Arc<SchemaDef>> {
         self.schema_in(self.database, name)
     }
@@ -425,7 +409,8 @@ impl Catalog {
         self.sequences.values_of(schema).find(|s| s.name == name)
     }
 
-    /// The index with this name in this schema, be it a constraint's or not: its table, and its ordinal among the constraints.
+    /// Looks up an index by name in a schema, including the indexes of constraints. Returns the index's table and its ordinal among that
+    /// table's constraints.
     pub fn index_by_name(&self, schema: SchemaId, name: &str) -> Option<(&Arc<TableDef>, u32)> {
         self.tables.values_of(schema).find_map(|table| {
             let (ordinal, ..) = table.indexes().find(|(_, index, _)| *index == name)?;
@@ -433,19 +418,19 @@ impl Catalog {
         })
     }
 
-    /// True when a table, view or sequence of the schema has this name: what a query may read.
+    /// Whether a table, view or sequence of the schema has this name.
     pub fn has_relation(&self, schema: SchemaId, name: &str) -> bool {
         self.tables.values_of(schema).any(|table| table.name == name)
             || self.view_by_name(schema, name).is_some()
             || self.sequence_by_name(schema, name).is_some()
     }
 
-    /// True when a table, view, sequence or index of the schema has this name: nothing new can have it.
+    /// Whether a table, view, sequence or index of the schema already has this name.
     pub fn name_taken(&self, schema: SchemaId, name: &str) -> bool {
         self.has_relation(schema, name) || self.index_by_name(schema, name).is_some()
     }
 
-    /// True when something has this name that is not an index of the table: none of that table's can have it.
+    /// Whether the name is taken in the schema by anything other than an index of `table`.
     pub fn name_taken_beside(&self, table: TableId, schema: SchemaId, name: &str) -> bool {
         self.has_relation(schema, name) || self.index_by_name(schema, name).is_some_and(|(of, _)| of.id != table)
     }
@@ -455,7 +440,8 @@ impl Catalog {
         self.tables.contains_key(&id) || self.views.contains_key(&id) || self.sequences.contains_key(&id)
     }
 
-    /// A foreign key whose table or key is gone: the table that has it, and its name. Concurrent definitions can lead there, each valid alone.
+    /// Finds a foreign key whose referenced table or key no longer exists, and returns the referencing table and the constraint's name.
+    /// Concurrent DDL statements that are each valid can cause this.
     pub fn broken_foreign_key(&self) -> Option<(&TableDef, &str)> {
         self.tables.values().find_map(|table| {
             let broken = table.constraints.iter().find(|constraint| match &constraint.kind {
@@ -468,7 +454,7 @@ impl Catalog {
         })
     }
 
-    /// Applies a change that was found valid (by certification, or by the session that made it).
+    /// Applies a catalog change that certification or the originating session has already validated.
     pub fn apply(&mut self, change: &CatalogChange) {
         match change {
             CatalogChange::CreateSchema(def) | CatalogChange::RenameSchema { schema: def, .. } => {
@@ -562,7 +548,7 @@ impl CatalogChange {
         }
     }
 
-    /// The object that is gone after it, or may have lost a part that had comments or rights: a column, a constraint.
+    /// Returns the object that this change drops, or from which it may remove a column or constraint that had comments or privileges.
     fn takes_from(&self) -> Option<RightsTarget> {
         match self {
             CatalogChange::DropSchema(id) => Some(RightsTarget::Schema(*id)),
@@ -589,23 +575,24 @@ impl CatalogChange {
     }
 }
 
-/// What the name begins with of a view that nobody sees: it has the query of a materialized view, whose table's id comes after it.
+/// The name prefix of the hidden view that holds a materialized view's query. The id of the materialized view's table follows the prefix.
 const QUERY_OF: &str = "quire:query of ";
 
 impl ViewDef {
-    /// The name of the view with the query of a table, which is a materialized view then.
+    /// Returns the name of the hidden view that holds the query of the materialized view `table`.
     pub fn name_of_query(table: TableId) -> String {
         format!("{QUERY_OF}{}", table.0)
     }
 
-    /// The table that has the rows of the query, when the view is a materialized one's.
+    /// Returns the table that stores a materialized view's rows, if this view holds that materialized view's query.
     pub fn rows_in(&self) -> Option<TableId> {
         self.name.strip_prefix(QUERY_OF)?.parse().ok().map(TableId)
     }
 }
 
 impl ConstraintKind {
-    /// The columns of what has an index: PRIMARY KEY, UNIQUE, and indexes themselves. None where an index begins with an expression.
+    /// Returns the leading key columns of a PRIMARY KEY, UNIQUE constraint or index. The slice is empty if the index begins with an
+    /// expression.
     pub fn index_columns(&self) -> Option<&[ColumnId]> {
         match self {
             ConstraintKind::PrimaryKey(columns) | ConstraintKind::Unique(columns) | ConstraintKind::Index { columns, .. } => {
@@ -615,8 +602,8 @@ impl ConstraintKind {
         }
     }
 
-    /// The columns of what no two rows may have in common: PRIMARY KEY, UNIQUE, and a unique index. Not of one that is about something else
-    /// than columns of all rows: see [`ConstraintKind::unique_form`].
+    /// Returns the columns of a PRIMARY KEY, UNIQUE constraint or plain unique index. `None` for the unique indexes of
+    /// [`ConstraintKind::unique_form`].
     pub fn unique_columns(&self) -> Option<&[ColumnId]> {
         match self {
             ConstraintKind::Index { unique: false, .. } => None,
@@ -625,7 +612,8 @@ impl ConstraintKind {
         }
     }
 
-    /// What a unique index forbids that UNIQUE has no words for: over expressions, over a part of the rows, or with NULLS NOT DISTINCT.
+    /// Returns the definition of a unique index that a plain UNIQUE cannot express: one with expressions, a predicate or NULLS NOT
+    /// DISTINCT.
     pub fn unique_form(&self) -> Option<&IndexForm> {
         match self {
             ConstraintKind::Index { unique: true, form: Some(form), .. } if !form.is_over_columns() => Some(form),
@@ -633,17 +621,17 @@ impl ConstraintKind {
         }
     }
 
-    /// EXCLUDE.
+    /// Returns the index definition if this is an EXCLUDE constraint.
     pub fn exclusion(&self) -> Option<&IndexForm> {
         self.index_form().filter(|form| !form.excluded.is_empty())
     }
 
-    /// Whether it forbids rows that have something in common.
+    /// Whether this is a primary key, unique constraint or unique index.
     pub fn is_unique(&self) -> bool {
         self.unique_columns().is_some() || self.unique_form().is_some()
     }
 
-    /// What is said of an index beyond its columns.
+    /// Returns the full definition of an index that has more than plain key columns.
     pub fn index_form(&self) -> Option<&IndexForm> {
         match self {
             ConstraintKind::Index { form, .. } => form.as_deref(),
@@ -660,7 +648,7 @@ impl ConstraintDef {
             .then(|| self.set_on_delete.iter().filter_map(|place| columns.get(*place as usize).copied()).collect())
     }
 
-    /// A constraint, or an index, that is not deferrable.
+    /// Creates a constraint or index that is not deferrable.
     pub fn new(name: impl Into<String>, kind: ConstraintKind) -> ConstraintDef {
         ConstraintDef {
             name: name.into(),
@@ -672,7 +660,7 @@ impl ConstraintDef {
         }
     }
 
-    /// False for an index that is by itself: it has a constraint's place and is none.
+    /// Whether this is a real constraint, as opposed to a standalone index stored in the list of constraints.
     pub fn is_constraint(&self) -> bool {
         match &self.kind {
             ConstraintKind::Index { form, .. } => form.as_ref().is_some_and(|form| form.constraint),
@@ -682,7 +670,7 @@ impl ConstraintDef {
 }
 
 impl ColumnDef {
-    /// A column of this name and type that takes NULL and has no default.
+    /// Creates a nullable column without a default.
     pub fn new(id: ColumnId, name: impl Into<String>, ty: SqlType) -> ColumnDef {
         ColumnDef {
             id,
@@ -719,13 +707,13 @@ impl TableDef {
         })
     }
 
-    /// The unique key over just these columns, in whatever order: its ordinal among the constraints, and its columns. Not a deferrable one.
+    /// Finds the non-deferrable unique key over exactly these columns, in any order. Returns the key's constraint ordinal and columns.
     pub fn key_over(&self, columns: &[ColumnId]) -> Option<(u32, &[ColumnId])> {
         let same = |key: &[ColumnId]| key.len() == columns.len() && columns.iter().all(|id| key.contains(id));
         self.certain_keys().find(|(_, _, key)| same(key)).map(|(ordinal, _, key)| (ordinal, key))
     }
 
-    /// The unique keys that no two rows have in common whenever one looks: a transaction may break deferrable ones on its way.
+    /// Returns the non-deferrable unique keys, which hold at all times. A transaction may temporarily violate deferrable keys.
     pub fn certain_keys(&self) -> impl Iterator<Item = (u32, &str, &[ColumnId])> {
         self.unique_keys().filter(move |(ordinal, ..)| self.constraints[*ordinal as usize].deferrable == Deferrable::Not)
     }
@@ -735,8 +723,8 @@ impl TableDef {
         self.constraints.iter().enumerate().filter_map(|(i, c)| Some((i as u32, c.name.as_str(), c.kind.unique_columns()?)))
     }
 
-    /// Everything that has an index: the unique keys, and the other indexes. (ordinal among the constraints, name, columns, of which there are
-    /// none where it begins with an expression)
+    /// Returns all indexes of the table, including unique keys, as (constraint ordinal, name, leading columns). The columns are empty if
+    /// the index begins with an expression.
     pub fn indexes(&self) -> impl Iterator<Item = (u32, &str, &[ColumnId])> {
         self.constraints.iter().enumerate().filter_map(|(i, c)| Some((i as u32, c.name.as_str(), c.kind.index_columns()?)))
     }
@@ -746,7 +734,7 @@ impl TableDef {
         self.made_schema(&self.arrow.exact, |column| column.nullable || column.had_nulls)
     }
 
-    /// The same for rows whose NOT NULL constraints are still to be checked.
+    /// Returns the table's Arrow schema with every field nullable, for rows whose NOT NULL constraints are not checked yet.
     pub fn arrow_schema_nullable(&self) -> SchemaRef {
         self.made_schema(&self.arrow.nullable, |_| true)
     }
@@ -757,7 +745,7 @@ impl TableDef {
         let same = |((made, field), now): ((&(ColumnId, SqlType, bool), &FieldRef), &ColumnDef)| {
             *made == (now.id, now.ty, nullable(now)) && *field.name() == now.name
         };
-        // The columns of a definition in the making may have changed since.
+        // A definition under construction may have changed its columns since the schema was cached.
         let unchanged = columns.len() == self.columns.len() && columns.iter().zip(schema.fields()).zip(&self.columns).all(same);
         if unchanged { schema.clone() } else { self.schema_with(&nullable) }
     }
@@ -804,7 +792,7 @@ mod tests {
         catalog.tables.extend([(TableId(1), table(1, "a")), (TableId(2), table(2, "b"))]);
         let found = |catalog: &Catalog, name: &str| catalog.table_by_name(SchemaId(1), name).map(|table| table.id.0);
         assert_eq!(["a", "b", "c"].map(|name| found(&catalog, name)), [Some(1), Some(2), None]);
-        // Renamed, dropped and made since somebody asked.
+        // Rename, drop and create tables after the name index was built.
         catalog.tables.extend([(TableId(1), table(1, "c")), (TableId(3), table(3, "a"))]);
         catalog.tables.remove(&TableId(2));
         assert_eq!(["a", "b", "c"].map(|name| found(&catalog, name)), [Some(3), None, Some(1)]);

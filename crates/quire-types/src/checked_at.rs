@@ -1,78 +1,78 @@
-//! As of when the parts of a commit are certified, and for which versions of a table. From level 7 of the log on.
+//! The LSNs at which the parts of a commit were checked, and the table versions that a commit may name. Requires level 7 of the log.
 //!
-//! A transaction that has waited for a lock checks its row or key on a later view than its snapshot. What others committed before that
-//! view is no conflict, so the commit says for each part at which LSN it was checked. A part without an LSN has the commit's snapshot.
+//! A transaction that waited for a lock checks its row or key on a view later than its snapshot. Commits before that view are not
+//! conflicts, so the commit records the LSN of each check. A part without an LSN uses the commit's snapshot.
 
 use crate::{ConstraintDef, ConstraintKind, Lsn, RowId, TableDef};
 
-/// When the parts of a [`TableWrite`](crate::TableWrite) were checked.
+/// The LSNs at which the parts of a [`TableWrite`](crate::TableWrite) were checked.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct WriteCheckedAt {
-    /// Empty, or an LSN for each of `keys`.
+    /// The LSN at which each of the write's `keys` was checked; empty if all use the snapshot.
     pub keys: Vec<Lsn>,
-    /// Empty, or an LSN for each of `key_reads`.
+    /// The LSN at which each of the write's `key_reads` was checked; empty if all use the snapshot.
     pub key_reads: Vec<Lsn>,
-    /// For `all_keys`.
+    /// The LSN from which the write's `all_keys` assertion is certified; `None` for the snapshot.
     pub all_keys: Option<Lsn>,
-    /// For `all_key_reads`.
+    /// The LSN from which the write's `all_key_reads` assertion is certified; `None` for the snapshot.
     pub all_key_reads: Option<Lsn>,
-    /// For `truncate` and `unwritten`.
+    /// The LSN from which the write's `truncate` and `unwritten` assertions are certified; `None` for the snapshot.
     pub table: Option<Lsn>,
-    /// When the deleted rows were locked.
+    /// The LSNs at which the deleted rows were locked.
     pub deletes: RowsCheckedAt,
 }
 
 impl WriteCheckedAt {
-    /// All LSNs that it names.
+    /// Returns every check LSN recorded for the write.
     pub fn lsns(&self) -> impl Iterator<Item = Lsn> {
         let single = [self.all_keys, self.all_key_reads, self.table];
         self.keys.iter().chain(&self.key_reads).copied().chain(single.into_iter().flatten()).chain(self.deletes.lsns())
     }
 }
 
-/// When rows were locked: a commit that had locked one of them before that is no conflict.
+/// The LSNs at which rows were locked. Another commit's earlier lock on such a row is not a conflict.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RowsCheckedAt {
-    /// Ascending by row.
+    /// Rows with the LSN at which each was locked, sorted by row id.
     pub listed: Vec<(RowId, Lsn)>,
-    /// For all other rows.
+    /// The LSN at which the rows that are not in `listed` were locked.
     pub others: Option<Lsn>,
 }
 
 impl RowsCheckedAt {
-    /// The LSN of a row, if it has one.
+    /// Returns the LSN at which a row was locked, if recorded.
     pub fn of(&self, row: RowId) -> Option<Lsn> {
         self.listed.binary_search_by_key(&row, |(row, _)| *row).ok().map(|at| self.listed[at].1).or(self.others)
     }
 
-    /// All LSNs that it names.
+    /// Returns every recorded lock LSN.
     pub fn lsns(&self) -> impl Iterator<Item = Lsn> {
         self.listed.iter().map(|(_, lsn)| *lsn).chain(self.others)
     }
 }
 
-/// How many of the versions before a table's current one are still good for a commit.
+/// How many table versions before the current version a commit may still name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct EarlierVersions {
-    /// For a commit that changes the table's rows.
+    /// The number of earlier table versions accepted from a commit that changes the table's rows.
     pub writes: u64,
-    /// For a commit that only reads, locks or references them.
+    /// The number of earlier table versions accepted from a commit that only reads, locks or references rows.
     pub reads: u64,
 }
 
 impl TableDef {
-    /// Whether rows that were written for a version of the table may be committed to this one.
+    /// Whether rows written for table version `version` may be committed to the current version.
     pub fn accepts_writes_of(&self, version: u64) -> bool {
         self.version.checked_sub(version).is_some_and(|behind| behind <= self.earlier.writes)
     }
 
-    /// Whether the row ids and the constraints' ordinals of a version mean the same in this one.
+    /// Whether the row ids and constraint ordinals of table version `version` are still valid in the current version.
     pub fn accepts_reads_of(&self, version: u64) -> bool {
         self.version.checked_sub(version).is_some_and(|behind| behind <= self.earlier.reads)
     }
 
-    /// The versions that stay good when `new` replaces this definition. Reads survive added constraints. Writes survive an added index
-    /// that is not unique, and the validation of a constraint that they were checked against already.
+    /// Computes how many earlier versions stay valid when `new` replaces this table definition. Reads survive added constraints. Writes
+    /// survive an added non-unique index, and the validation of a constraint that they were already checked against.
     pub fn earlier_versions_after(&self, new: &TableDef) -> EarlierVersions {
         let Some((kept, added)) = new.constraints.split_at_checked(self.constraints.len()) else { return EarlierVersions::default() };
         let is_kept = |(old, new): (&ConstraintDef, &ConstraintDef)| old.kind == new.kind && old.deferrable == new.deferrable;

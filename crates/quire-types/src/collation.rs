@@ -4,29 +4,29 @@ use std::sync::{Arc, LazyLock};
 
 use crate::{Catalog, ColumnDef, DatabaseDef, IndexKey, KeyPart, TableDef};
 
-/// The stored setting of a database that has the language tag of its default collation.
+/// The name of the database setting that stores the language tag of the default collation.
 pub const COLLATION_SETTING: &str = "quire_database.collation";
-/// The stored setting of a database that has its ICU_LOCALE as it was written.
+/// The name of the database setting that stores ICU_LOCALE as the user wrote it.
 pub const ICU_LOCALE_SETTING: &str = "quire_database.icu_locale";
 
-/// The built-in collations that order by bytes, with PostgreSQL's oids. So does `default`, unless the database says otherwise.
+/// The built-in collations that order by bytes, with PostgreSQL's oids. `default` orders by bytes unless the database has a locale.
 const BY_BYTES: [(&str, u32); 5] =
     [("default", Collation::DEFAULT_OID), ("C", 950), ("POSIX", 951), ("ucs_basic", 12_340), ("C.utf8", 12_341)];
 /// The oid of the first locale's `-x-icu` collation.
 const FIRST_ICU_OID: u32 = 12_342;
-/// From this oid on, each locale has two for names in the style of libc.
+/// The first oid of the collations with libc-style names. Each locale has two such oids.
 const FIRST_LIBC_OID: u32 = 14_760;
 
-/// A collation with all that a comparison needs. The rules of a collation never change, so definitions hold copies.
+/// A collation with everything that a comparison needs. The rules of a collation never change, so definitions hold copies.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Collation {
-    /// Its oid in `pg_collation`.
+    /// The collation's oid in `pg_collation`.
     pub oid: u32,
     /// A BCP 47 language tag; empty for the order of bytes.
     pub locale: Arc<str>,
     /// Whether texts are equal only if their bytes are.
     pub is_deterministic: bool,
-    /// Whether the provider is ICU, whose rules then also decide upper and lower case.
+    /// Whether the collation's provider is ICU, whose rules then also decide case conversion.
     pub is_icu: bool,
 }
 
@@ -59,19 +59,19 @@ impl Collation {
         &ALL
     }
 
-    /// The collation of `pg_catalog` with a name. Systems differ in how they spell UTF-8.
+    /// Looks up a built-in collation by name. Accepts both the `.UTF-8` and `.utf8` spellings, since systems differ.
     pub fn builtin(name: &str) -> Option<&'static Collation> {
         let name = if name == "unicode" { "und-x-icu".into() } else { name.replace(".UTF-8", ".utf8") };
         Collation::builtins().iter().find(|(known, _)| *known == name).map(|(_, collation)| collation)
     }
 
-    /// The name in `pg_catalog`; `None` for a collation that a user has defined.
+    /// Returns the collation's name in `pg_catalog`; `None` for a user-defined collation.
     pub fn builtin_name(&self) -> Option<&'static str> {
         let all = Collation::builtins();
         all.binary_search_by_key(&self.oid, |(_, known)| known.oid).ok().map(|place| all[place].0.as_str())
     }
 
-    /// The name by which the log knows the collation of an index key below level 9.
+    /// Returns the name under which the log stores an index key's collation below level 9.
     pub fn legacy_name(&self) -> Option<&'static str> {
         BY_BYTES[1..].iter().find(|(_, oid)| *oid == self.oid).map(|(name, _)| *name)
     }
@@ -86,12 +86,12 @@ fn locales() -> impl Iterator<Item = String> {
 }
 
 impl DatabaseDef {
-    /// The value of a stored setting.
+    /// Returns the value of a setting stored with the database.
     pub fn setting(&self, name: &str) -> Option<&str> {
         self.settings.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
     }
 
-    /// The collation of texts that have none of their own; `None` if they are ordered by bytes.
+    /// Returns the database's default collation; `None` if the default is byte order.
     pub fn collation(&self) -> Option<Collation> {
         let locale = self.setting(COLLATION_SETTING)?.into();
         Some(Collation { oid: Collation::DEFAULT_OID, locale, is_deterministic: true, is_icu: self.setting(ICU_LOCALE_SETTING).is_some() })
@@ -99,7 +99,7 @@ impl DatabaseDef {
 }
 
 impl Catalog {
-    /// The language's rules for a text with this collation, or with none; `None` for the order of bytes.
+    /// Resolves an optional collation against the database's default. Returns `None` if the result is byte order.
     pub fn linguistic(&self, collation: Option<&Collation>) -> Option<Collation> {
         match collation.filter(|collation| collation.oid != Collation::DEFAULT_OID) {
             Some(own) => own.is_linguistic().then(|| own.clone()),
@@ -116,7 +116,7 @@ impl ColumnDef {
 }
 
 impl IndexKey {
-    /// The key's own collation, or else that of its column.
+    /// Returns the index key's own collation, or else the collation of the key's column.
     pub fn effective_collation<'a>(&'a self, table: &'a TableDef) -> Option<&'a Collation> {
         match (&self.collation, &self.part) {
             (None, KeyPart::Column(id)) => table.column(*id)?.collation.as_ref(),

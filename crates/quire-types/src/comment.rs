@@ -4,28 +4,23 @@ use std::sync::Arc;
 
 use crate::{Catalog, ColumnId, DatabaseId, FunctionId, RightsTarget, RoleId, SchemaId, TableId, TypeId, TypeKind};
 
-/// What a comment is about. Constraints and indexes have no ids; who renames one says its comment again.
+/// The object that a COMMENT ON applies to. Constraints and indexes have no ids, so a rename must set the comment again.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CommentTarget {
-    /// A database.
     Database(DatabaseId),
-    /// A schema.
     Schema(SchemaId),
     /// A table, view or sequence.
     Relation(TableId),
-    /// A column: of a table by its id, of a view by its number from 1.
+    /// A column: a table's column by its id, or a view's column by its 1-based number.
     Column(TableId, ColumnId),
     /// A constraint of a table, by its name.
     Constraint(TableId, String),
-    /// An index of a table, be it a constraint's or not, by its name.
+    /// An index of a table, by name. Includes the indexes of constraints.
     Index(TableId, String),
-    /// A type.
     Type(TypeId),
     /// A table's policy, by its oid.
     Policy(TableId, u32),
-    /// A role.
     Role(RoleId),
-    /// A function.
     Function(FunctionId),
     /// A trigger of a table or view, by its oid.
     Trigger(TableId, u32),
@@ -36,7 +31,7 @@ pub enum CommentTarget {
 }
 
 impl CommentTarget {
-    /// The table, view or sequence that it is or belongs to.
+    /// Returns the table, view or sequence that the comment's target is or belongs to.
     pub fn relation(&self) -> Option<TableId> {
         match self {
             CommentTarget::Database(_) | CommentTarget::Schema(_) | CommentTarget::Type(_) | CommentTarget::Role(_) => None,
@@ -50,7 +45,7 @@ impl CommentTarget {
         }
     }
 
-    /// The type that it is a part of.
+    /// Returns the parent type, if the comment's target is an attribute or a domain's CHECK.
     pub fn part_of(&self) -> Option<TypeId> {
         match self {
             CommentTarget::Attribute(id, _) | CommentTarget::DomainCheck(id, _) => Some(*id),
@@ -60,7 +55,7 @@ impl CommentTarget {
 }
 
 impl Catalog {
-    /// Whether there is something that a comment can be about.
+    /// Whether the target of a comment exists in the catalog.
     pub fn has(&self, target: &CommentTarget) -> bool {
         match target {
             CommentTarget::Database(id) => self.databases.contains_key(id),
@@ -97,12 +92,12 @@ impl Catalog {
         }
     }
 
-    /// Comments on a table, view or sequence, and on what belongs to it.
+    /// Returns the comments on a table, view or sequence and on its columns, constraints and other parts.
     pub fn comments_on(&self, relation: TableId) -> impl Iterator<Item = (&CommentTarget, &Arc<str>)> {
         self.comments.of(Some(RightsTarget::Relation(relation)))
     }
 
-    /// Drops the comments on what is gone of an object.
+    /// Removes the comments on a dropped object or on the object's dropped parts.
     pub(crate) fn forget_comments(&mut self, object: RightsTarget) {
         let group = Some(object).filter(|object| !matches!(object, RightsTarget::Database(_)));
         let gone: Vec<CommentTarget> =

@@ -1,4 +1,4 @@
-//! A commit as the log gets it, and its outcomes.
+//! Log entries (commits, seals and compactions) and their outcomes.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::{CatalogChange, Lsn, Need, Notification, RowId, RowSet, RowsCheckedAt, SegmentId, SegmentMeta, TableId, TxnId, WriteCheckedAt};
 
-/// What Postgres promises under the name.
+/// A transaction isolation level, with PostgreSQL's semantics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Isolation {
     /// A fresh snapshot for each statement.
@@ -23,40 +23,41 @@ pub enum Isolation {
 pub enum LogEntry {
     /// A transaction to certify.
     Commit(Commit),
-    /// Delta rows became segments.
+    /// Records that delta rows were written as segments.
     Seal(Seal),
-    /// Segments became other segments.
+    /// Records that segments were merged into new segments.
     Compact(Compact),
 }
 
-/// A whole transaction.
+/// A whole transaction as a log entry: its catalog changes, writes and reads.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Commit {
-    /// Its name: a second commit with the same id gets the first one's outcome.
+    /// The transaction's id. A second commit with the same id gets the first commit's outcome.
     pub txn_id: TxnId,
-    /// The LSN that its reads were made at, and those checks that name no other.
+    /// The LSN of the transaction's reads, and of every check that has no LSN of its own.
     pub snapshot: Lsn,
-    /// Isolation level.
     pub isolation: Isolation,
     /// Catalog changes, in order; applied before the writes.
     pub catalog: Vec<CatalogChange>,
-    /// Writes, one entry a table.
+    /// The transaction's writes, one entry per table.
     pub writes: Vec<TableWrite>,
-    /// What the transaction read and needs unchanged, one entry a table: what SERIALIZABLE read, and the rows that it locked.
+    /// Reads that must be unchanged at commit, one entry per table: SERIALIZABLE read sets and locked rows.
     pub reads: Vec<TableRead>,
-    /// What its statements were allowed by: a right that was taken away meanwhile is missed here. The first role needs none.
+    /// The privileges that the transaction's statements relied on, checked again at commit in case of a concurrent REVOKE. The first role
+    /// needs none.
     pub needs: Vec<Need>,
-    /// What it tells others, in order. Nothing is decided by it.
+    /// The transaction's NOTIFY messages, in order. They do not affect certification.
     pub notifications: Vec<Notification>,
-    /// The leader has found that the transaction lacks a lock that it needs. Such a commit only records that outcome under its id.
+    /// Set by the leader if the transaction lacks a required lock. Such a commit only records that outcome under its id.
     pub lacks_locks: bool,
 }
 
-/// The most that [`Commit::bytes`] may be: a larger load should have been made segments.
+/// The upper limit of [`Commit::bytes`]. A larger load must be written as segments.
 pub const COMMIT_BYTES_MAX: usize = 48 << 20;
 
 impl Commit {
-    /// What it brings into the log and into memory but for its segments: rows, ids of rows, hashes of keys, and notifications.
+    /// Returns the bytes that the commit adds to the log and to memory: rows, row ids, key hashes and notifications. Segments are not
+    /// counted.
     pub fn bytes(&self) -> usize {
         let shared = |w: &TableWrite| w.share.as_ref().map_or(0, |share| share.deleted.words());
         let deleted = |w: &TableWrite| w.deletes.len() + (shared(w) + w.deleted_set.words() + w.segment_deleted_set.words()) as usize;
@@ -67,93 +68,91 @@ impl Commit {
     }
 }
 
-/// What a transaction asserts of a table that it read: none of this may have changed between the snapshot and the commit.
+/// A transaction's read set for one table. Nothing in the set may have changed between the snapshot and the commit.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TableRead {
-    /// The table.
     pub table: TableId,
-    /// The definition's version at the snapshot.
+    /// The table version at the snapshot.
     pub version: u64,
-    /// Every row and every absence of one.
+    /// Whether the whole table was read, so that any change of its rows is a conflict.
     pub whole: bool,
-    /// Rows that must still be there, ascending.
+    /// Ids of rows that were read and must still exist at commit, ascending.
     pub rows: Vec<RowId>,
-    /// Unique keys that no row had, and still none may have been inserted with.
+    /// Unique keys that were found absent and must not have been inserted since.
     pub absent: Vec<KeyAssert>,
-    /// Rows locked against everyone (FOR UPDATE), ascending: still there, and not locked by another commit since.
+    /// Rows locked FOR UPDATE, ascending. Each must still exist and not have been locked by another commit since.
     pub locked: Vec<RowId>,
-    /// Rows locked against change (FOR SHARE), ascending: still there, and not locked against everyone since.
+    /// Rows locked FOR SHARE, ascending. Each must still exist and not have been locked FOR UPDATE since.
     pub shared: Vec<RowId>,
-    /// When those rows were locked.
+    /// The LSNs at which the rows in `locked` and `shared` were locked.
     pub checked_at: RowsCheckedAt,
 }
 
-/// What a transaction does to one table.
+/// A transaction's writes to one table.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TableWrite {
-    /// The table.
     pub table: TableId,
-    /// The definition's version that the rows were made for.
+    /// The table version that the rows were written for.
     pub version: u64,
-    /// TRUNCATE before the other writes: every row visible at the snapshot goes. Conflicts with any write since the snapshot.
+    /// Whether the table is truncated before the other writes, which removes every row visible at the snapshot. Conflicts with any write
+    /// since the snapshot.
     pub truncate: bool,
-    /// Inserted rows, encoded by `quire_segment::encode_rows`, in the schema of that version; empty when there are none.
+    /// The inserted rows, encoded by `quire_segment::encode_rows` in the schema of table version `version`; empty if there are none.
     pub rows: Bytes,
-    /// Rows in `rows`.
+    /// The number of inserted rows in `rows`.
     pub row_count: u64,
     /// Bulk-loaded segments, already in the object store; `row_ids` is `Base` and its value is filled in by apply, in order, after `rows`.
     pub segments: Vec<SegmentMeta>,
-    /// Deleted rows, ascending. First committer wins.
+    /// Ids of deleted rows, ascending. The first committer wins.
     pub deletes: Vec<RowId>,
-    /// Rows of `segments` that the same transaction deleted again, by position within all of them, ascending.
+    /// Bulk-loaded rows that the same transaction deleted again, as ascending positions across all of `segments`.
     pub segment_deletes: Vec<u64>,
-    /// Further deleted rows, where they are too many for a list. From level 7 on.
+    /// Additional deleted rows as a bitmap, used when there are too many for a list. Requires level 7.
     pub deleted_set: RowSet,
-    /// Likewise further `segment_deletes`.
+    /// Additional `segment_deletes` as a bitmap, used when there are too many for a list. Requires level 7.
     pub segment_deleted_set: RowSet,
-    /// Keys that must not have been written by others since the snapshot, and that this transaction writes.
+    /// Unique keys that this transaction writes, and that no other transaction may have written since the snapshot.
     pub keys: Vec<KeyAssert>,
-    /// Too many keys to name (bulk loads of tables with unique keys): nothing may have been inserted into the table
-    /// since the snapshot, and those who began before this commit and insert keys conflict with it.
+    /// Set if there are too many unique keys to list, as in a bulk load. Nothing may have been inserted into the table since the snapshot,
+    /// and concurrent transactions that insert keys conflict with this commit.
     pub all_keys: bool,
-    /// Keys of the table that foreign keys of other rows point at: nobody may have written them since the snapshot.
+    /// Keys of this table that foreign keys reference. No other transaction may have written these keys since the snapshot.
     pub key_reads: Vec<KeyAssert>,
-    /// Too many of them to name: no row of the table may have been written since the snapshot.
+    /// Set if there are too many referenced keys to list. No row of the table may have been written since the snapshot.
     pub all_key_reads: bool,
-    /// Every row was looked at, for a new constraint: none may have been written since the snapshot.
+    /// Set if all rows were validated for a new constraint. No row may have been written since the snapshot.
     pub unwritten: bool,
-    /// For the parts that were not checked at the snapshot: "since" means since these LSNs.
+    /// The LSNs that replace the snapshot in conflict checks, for the parts of the write that were checked later.
     pub checked_at: WriteCheckedAt,
-    /// The segments of another table with which this new table begins. From level 8 on.
+    /// The segments of another table that this new clone starts with. Requires level 8.
     pub share: Option<Box<Share>>,
 }
 
-/// The sealed rows of a table at one LSN, for its clone. The rows keep their ids.
+/// The sealed rows of a table at one LSN, which a clone of the table starts with. The rows keep their ids.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Share {
-    /// The source, which may have been dropped.
+    /// The clone's source table, which may have been dropped.
     pub from: TableId,
     /// The LSN at which the source had these segments. They stay in the object store until the horizon has passed it.
     pub as_of: Lsn,
-    /// The source's manifest.
+    /// The source table's segments.
     pub segments: Vec<SharedSegment>,
-    /// The deleted rows of these segments.
+    /// The deleted rows within the shared segments.
     pub deleted: RowSet,
-    /// The clone's own rows begin here.
+    /// The first row id for the clone's own rows.
     pub next_row_id: RowId,
 }
 
-/// A segment that a clone shares.
+/// A segment that a clone shares with its source table.
 #[derive(Clone, Debug, PartialEq)]
 pub enum SharedSegment {
-    /// The source must still have it.
+    /// A shared segment given by id. The source table must still have the segment.
     Named(SegmentId),
-    /// The source need not.
+    /// A shared segment given with its full metadata. The source table need not have the segment any more.
     Described(Arc<SegmentMeta>),
 }
 
 impl SharedSegment {
-    /// The segment's id.
     pub fn id(&self) -> SegmentId {
         match self {
             SharedSegment::Named(id) => *id,
@@ -171,83 +170,71 @@ pub struct KeyAssert {
     pub hash: u64,
 }
 
-/// Delta rows `[first, end)` of a table were written as segments.
+/// A log entry that records that the delta rows `[first, end)` of a table were written as segments.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Seal {
-    /// The table.
     pub table: TableId,
-    /// Column ids and types are those of this version or an older one.
+    /// The table version at the seal. The segments' column ids and types are from this version or an older one.
     pub version: u64,
     /// First delta row id that was sealed.
     pub first: RowId,
-    /// One past the last.
+    /// The row id after the last sealed row.
     pub end: RowId,
-    /// The segments that hold those rows but the dropped ones.
+    /// The new segments, which hold all sealed rows except those in `dropped`.
     pub segments: Vec<SegmentMeta>,
-    /// Rows that were deleted already and are in no segment.
+    /// Already deleted rows that the seal left out of the segments.
     pub dropped: RowSet,
 }
 
-/// Segments of a table were written anew, with the same row ids.
+/// A log entry that records that segments of a table were rewritten. The rows keep their ids.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Compact {
-    /// The table.
     pub table: TableId,
-    /// The segments that leave.
+    /// The segments that the compaction replaces.
     pub inputs: Vec<SegmentId>,
-    /// The segments that hold their rows but the dropped ones.
+    /// The new segments, which hold all rows of the inputs except those in `dropped`.
     pub outputs: Vec<SegmentMeta>,
-    /// Rows that were deleted when the inputs were read and are in no output. What was deleted since is in an output and stays deleted.
+    /// Rows that were already deleted when the compaction read its inputs, and that it left out. Rows deleted later are in an output and
+    /// stay deleted.
     pub dropped: RowSet,
 }
 
-/// What became of an entry: the same on every replica, for ever.
+/// The result of applying a log entry. The result is the same on every replica and never changes.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Outcome {
-    /// It happened, at this LSN.
+    /// The entry took effect at this LSN.
     Committed(Lsn),
-    /// A row it deletes was deleted by an earlier commit. SQLSTATE 40001.
-    RowConflict {
-        /// The table.
-        table: TableId,
-        /// The row.
-        row: RowId,
-    },
-    /// A key it claims was written since its snapshot. SQLSTATE 40001; retrying finds the key and reports 23505.
+    /// An earlier commit already deleted a row that the transaction deletes. SQLSTATE 40001.
+    RowConflict { table: TableId, row: RowId },
+    /// A key that the transaction claims was written since its snapshot. SQLSTATE 40001; a retry finds the key and reports 23505.
     KeyConflict {
-        /// The table.
         table: TableId,
         /// Ordinal of the constraint; `None` when a bulk load wrote too many keys to name.
         constraint: Option<u32>,
     },
-    /// Something that it read and asserts was written since its snapshot. SQLSTATE 40001.
-    ReadConflict {
-        /// The table.
-        table: TableId,
-    },
-    /// The table's definition changed, or it is gone. SQLSTATE 40001.
-    SchemaConflict {
-        /// The table.
-        table: TableId,
-    },
+    /// Data in the transaction's read set was written since its snapshot. SQLSTATE 40001.
+    ReadConflict { table: TableId },
+    /// The table was altered or dropped concurrently. SQLSTATE 40001.
+    SchemaConflict { table: TableId },
     /// A catalog change lost to an earlier one (name taken, object gone). SQLSTATE 40001; retrying reports the plain error.
     CatalogConflict(String),
-    /// The snapshot is older than what the log remembers of keys or locks. SQLSTATE 40001.
+    /// The snapshot is older than the log's retained history of keys or locks. SQLSTATE 40001.
     SnapshotTooOld,
-    /// The snapshot is not in this log's past. A bug or a foreign client.
+    /// The snapshot's LSN is ahead of this log, which indicates a bug or a client of another log.
     FutureSnapshot,
-    /// The entry contradicts itself or the state; nothing happened.
+    /// The entry is inconsistent with itself or with the state, and had no effect.
     Refused(String),
-    /// A seal or a compaction that came too late (table gone, truncated, rows already sealed, segments compacted): its objects are orphans.
+    /// A seal or compaction came too late: the table was dropped or truncated, or the input was already sealed or compacted. The entry's
+    /// objects are orphans.
     Stale,
-    /// A role has lost a right that it needs, and this is what it is told. SQLSTATE 42501.
+    /// A role has lost a privilege that the transaction needs. Contains the error message. SQLSTATE 42501.
     Denied(String),
-    /// It has lost a lock that only the leader can vouch for, or another transaction holds one of its keys. SQLSTATE 40001.
+    /// The transaction lost a lock that only the leader can verify, or another transaction holds a lock on one of its keys. SQLSTATE 40001.
     LacksLocks,
 }
 
 impl Outcome {
-    /// The LSN when it committed.
+    /// Returns the commit LSN, or `None` if the entry did not commit.
     pub fn committed(&self) -> Option<Lsn> {
         match self {
             Outcome::Committed(lsn) => Some(*lsn),
@@ -255,7 +242,7 @@ impl Outcome {
         }
     }
 
-    /// True for outcomes where beginning again on a fresh snapshot may succeed.
+    /// Whether retrying the transaction on a fresh snapshot may succeed.
     pub fn retryable(&self) -> bool {
         matches!(
             self,
@@ -271,25 +258,25 @@ impl Outcome {
 }
 
 impl TableRead {
-    /// True when it asserts nothing.
+    /// Whether the read set is empty.
     pub fn is_empty(&self) -> bool {
         !self.whole && self.rows.is_empty() && self.absent.is_empty() && self.locked.is_empty() && self.shared.is_empty()
     }
 }
 
 impl TableWrite {
-    /// Whether it deletes committed rows.
+    /// Whether the write deletes committed rows.
     pub fn deletes_rows(&self) -> bool {
         !self.deletes.is_empty() || !self.deleted_set.is_empty()
     }
 
-    /// Whether it says no more than that foreign keys point at the table.
+    /// Whether the write changes nothing and only records foreign key references to the table.
     pub fn only_references(&self) -> bool {
         let changes_rows = self.truncate || self.row_count > 0 || !self.segments.is_empty() || self.deletes_rows();
         !changes_rows && self.keys.is_empty() && !self.all_keys && !self.unwritten && self.share.is_none()
     }
 
-    /// The ids of the segments this write brings.
+    /// Returns the ids of the write's bulk-loaded segments.
     pub fn segment_ids(&self) -> impl Iterator<Item = SegmentId> {
         self.segments.iter().map(|s| s.id)
     }

@@ -4,60 +4,58 @@ use std::sync::Arc;
 
 use crate::{Catalog, DEFAULT_SCHEMA, DatabaseId, Lsn, RightsTarget, SchemaDef, SchemaId, TableId, UserFunctions, UserTypes};
 
-/// The database that is there for users' objects.
+/// The id and name of the default database for user objects.
 pub const FIRST_DATABASE: (DatabaseId, &str) = (DatabaseId(0), "quire");
-/// Where tools begin that do not know yet which database they want.
+/// The `postgres` maintenance database, to which tools connect before they choose a database.
 const POSTGRES: (DatabaseId, &str) = (DatabaseId(16_382), "postgres");
-/// What new databases begin as: nothing can be made in it.
+/// The template for new databases. No objects can be created in this database.
 pub const TEMPLATE_DATABASE: (DatabaseId, &str) = (DatabaseId(16_381), "template1");
 
-/// The databases that are there from the start, each with the id of its schema `public`.
+/// The databases of a new cluster, each with the id of its schema `public`.
 pub(crate) const INITIAL: [((DatabaseId, &str), SchemaId); 3] =
     [(FIRST_DATABASE, DEFAULT_SCHEMA.0), (POSTGRES, SchemaId(16_380)), (TEMPLATE_DATABASE, SchemaId(16_379))];
 
-/// The setting of a database whose tables are published as Iceberg tables.
+/// The name of the database setting that turns on publishing as Iceberg tables.
 pub const ICEBERG_SETTING: &str = "quire.iceberg";
 
-/// A database: schemas of its own, with what is in them. Roles belong to all databases.
+/// The definition of a database, which contains its own schemas. Roles are shared by all databases.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DatabaseDef {
-    /// Its id.
     pub id: DatabaseId,
-    /// Its name, unique.
     pub name: String,
-    /// How many sessions a compute node opens in it; `None` for any number.
+    /// The maximum number of sessions in the database on each compute node; `None` for no limit.
     pub connection_limit: Option<u32>,
-    /// ALTER DATABASE … SET: parameters that its sessions begin with.
+    /// Session parameter defaults from ALTER DATABASE … SET.
     pub settings: Vec<(String, String)>,
-    /// IS_TEMPLATE: every role that may create databases may branch it.
+    /// IS_TEMPLATE: every role with CREATEDB may branch this database.
     pub is_template: bool,
-    /// Of a branch, for people: the name that its source had, and the LSN as of which it was made.
+    /// The source database's name and the LSN at which this branch was created. Informational only.
     pub origin: Option<(String, Lsn)>,
 }
 
-/// A database that is new, changed or gone: as it was, which it must still be, and as it is then.
+/// The creation, alteration or drop of a database, as its old and new definitions. The old definition must still be current at commit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DatabaseChange {
-    /// As it was; `None` for a new one.
+    /// The old definition; `None` if the database is being created.
     pub was: Option<Arc<DatabaseDef>>,
-    /// As it is; `None` when it goes.
+    /// The new definition; `None` if the database is being dropped.
     pub now: Option<Arc<DatabaseDef>>,
 }
 
 impl DatabaseDef {
-    /// One of which nothing else is said.
+    /// Creates a database definition with default options.
     pub fn new(id: DatabaseId, name: &str) -> DatabaseDef {
         DatabaseDef { id, name: name.to_string(), connection_limit: None, settings: vec![], is_template: false, origin: None }
     }
 
-    /// Whether its tables are published as Iceberg tables.
+    /// Whether the database's tables are published as Iceberg tables.
     pub fn is_published(&self) -> bool {
         self.settings.iter().any(|(name, value)| name == ICEBERG_SETTING && value == "on")
     }
 }
 
 impl DatabaseChange {
-    /// The database.
+    /// Returns the id of the changed database.
     pub fn id(&self) -> Option<DatabaseId> {
         self.now.as_ref().or(self.was.as_ref()).map(|database| database.id)
     }
@@ -69,12 +67,12 @@ impl Catalog {
         self.databases.values().find(|database| database.name == name)
     }
 
-    /// The name of a database; of one that is gone its id.
+    /// Returns a database's name, or its id as text if the database no longer exists.
     pub fn database_name(&self, id: DatabaseId) -> String {
         self.databases.get(&id).map_or_else(|| id.to_string(), |database| database.name.clone())
     }
 
-    /// The name of the database whose sessions see this.
+    /// Returns the name of the current database.
     pub fn own_name(&self) -> String {
         self.database_name(self.database)
     }
@@ -84,7 +82,7 @@ impl Catalog {
         self.schemas.values_of(database).find(|schema| schema.name == name)
     }
 
-    /// What the sessions of a database see: its own definitions, all databases, and all roles.
+    /// Returns the catalog as sessions of one database see it: that database's objects, plus all databases and roles.
     pub fn of_database(&self, id: DatabaseId) -> Catalog {
         let mut own = self.clone();
         own.database = id;
@@ -114,14 +112,14 @@ impl Catalog {
         of_table.or_else(|| Some(self.views.get(&id)?.schema)).or_else(|| Some(self.sequences.get(&id)?.schema))
     }
 
-    /// The schema that an extension of this database is in.
+    /// Returns the schema in which an extension is installed in the current database.
     pub fn extension(&self, name: &str) -> Option<SchemaId> {
         self.extensions.get(&(self.database, name.to_string())).copied()
     }
 }
 
 impl SchemaId {
-    /// Whether it is the schema `public` that a database has from the start.
+    /// Whether this is the schema `public` of an initial database.
     pub fn is_initial(self) -> bool {
         INITIAL.iter().any(|(_, schema)| *schema == self)
     }

@@ -1,4 +1,4 @@
-//! Single values, as manifests keep bounds.
+//! Single values, as manifests store them for page bounds.
 
 /// A value in a manifest: the minimum or maximum of a page.
 ///
@@ -7,17 +7,16 @@
 /// bound a prefix rounded up, so a bound may be no value of the page but never excludes one.
 #[derive(Clone, Debug, PartialEq, serde::Serialize, serde::Deserialize)]
 pub enum Datum {
-    /// boolean.
     Bool(bool),
     /// smallint, integer, bigint; date as days since 1970-01-01; time, timestamp and timestamptz as microseconds.
     Int(i64),
     /// real and double precision. NaN is never a bound: a page holding one carries no bounds.
     Float(f64),
-    /// numeric, unscaled; the scale is the column's.
+    /// An unscaled numeric. The column's type has the scale.
     Decimal(i128),
-    /// text, varchar, char, uuid.
+    /// A value of type text, varchar, char or uuid.
     Text(String),
-    /// inet, cidr, macaddr; numeric with all its digits, in the bytes that it is kept as, cut as text is. In a column that came later a bytea,
-    /// too, and an array, encoded as a row.
+    /// The stored bytes of an inet, cidr, macaddr or arbitrary-precision numeric, truncated like text. As the default of an added column,
+    /// also a bytea or an array encoded as a row.
     Bytes(Vec<u8>),
 }

@@ -7,15 +7,14 @@ use crate::{Lsn, RowId};
 /// One batch of the delta: the rows of one commit, immutable, fetched by (table, first row id).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DeltaMeta {
-    /// Row id of its first row; the others follow without gap.
+    /// The row id of the batch's first row. The other rows have consecutive ids.
     pub first: RowId,
-    /// Rows.
     pub rows: u64,
-    /// Bytes of its encoded rows.
+    /// The size of the batch's encoded rows.
     pub bytes: u64,
     /// The table version whose schema the rows have.
     pub version: u64,
-    /// The commit.
+    /// The LSN of the commit that wrote the batch.
     pub lsn: Lsn,
 }
 
@@ -29,22 +28,21 @@ pub struct Delta {
 }
 
 impl Delta {
-    /// Batches.
+    /// Returns the number of delta batches.
     pub fn len(&self) -> usize {
         self.batches.len()
     }
 
-    /// True when there is none.
     pub fn is_empty(&self) -> bool {
         self.batches.is_empty()
     }
 
-    /// Rows of all batches.
+    /// Returns the total number of rows in the delta.
     pub fn rows(&self) -> u64 {
         self.rows
     }
 
-    /// Bytes of all batches.
+    /// Returns the total encoded size of the delta's batches.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
@@ -70,14 +68,14 @@ impl Delta {
         self.batches.focus().narrow(from..self.position(end).max(from)).into_iter()
     }
 
-    /// Adds the rows of one more commit.
+    /// Appends the batch of a new commit to the delta.
     pub(crate) fn push(&mut self, batch: DeltaMeta) {
         self.rows += batch.rows;
         self.bytes += batch.bytes;
         self.batches.push_back(batch);
     }
 
-    /// Takes out the batches that begin at or after `first` and before `end`.
+    /// Removes the batches that begin at or after `first` and before `end`.
     pub(crate) fn remove(&mut self, first: RowId, end: RowId) {
         let from = self.position(first);
         let count = self.position(end).saturating_sub(from);

@@ -2,23 +2,23 @@
 
 use crate::SqlType;
 
-/// What a `numeric(precision, scale)` says that does not fit into 128 bits, or has its point outside its digits.
+/// The precision and scale of a `numeric` type that does not fit into 128 bits, or whose scale is negative or above the precision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub struct Digits {
-    /// Digits in all, 1 to 1000.
+    /// The total number of decimal digits, 1 to 1000.
     pub precision: u16,
-    /// Digits after the point, -1000 to 1000; below 0 so many before it are zeros.
+    /// The number of digits after the decimal point, -1000 to 1000. A negative scale rounds to that many zeros before the point.
     pub scale: i16,
 }
 
-/// What a `numeric` without a precision was kept as before there was a type for all its digits. Its name is still theirs.
+/// The type that older versions used for a `numeric` without a precision. The stored name `numeric` still means this type.
 const FORMERLY: SqlType = SqlType::Numeric { precision: 38, scale: 9 };
-/// The name under which that type is stored.
+/// The stored name of the arbitrary-precision numeric type.
 const WITH_ALL_DIGITS: &str = "exact numeric";
 
 impl SqlType {
-    /// The name under which a column's type is stored: what [`SqlType::name`] prints, but for a `numeric` without a precision, which was another type
-    /// when the first of them were stored.
+    /// Returns the name under which a column's type is stored. The name equals [`SqlType::name`] except for a `numeric` without a
+    /// precision, which older versions stored as a different type.
     pub fn stored_name(self) -> String {
         match self {
             SqlType::NUMERIC => WITH_ALL_DIGITS.into(),
@@ -27,7 +27,7 @@ impl SqlType {
         }
     }
 
-    /// The inverse of [`SqlType::stored_name`].
+    /// Parses a type name that [`SqlType::stored_name`] returned.
     pub fn parse_stored_name(name: &str) -> Option<SqlType> {
         match name {
             WITH_ALL_DIGITS => Some(SqlType::NUMERIC),
@@ -36,7 +36,7 @@ impl SqlType {
         }
     }
 
-    /// `numeric(precision, scale)`: in 128 bits if they have room for it.
+    /// Returns the type `numeric(precision, scale)`, as a 128-bit decimal if the values fit.
     pub fn numeric(precision: u16, scale: i16) -> SqlType {
         match (u8::try_from(precision), i8::try_from(scale)) {
             (Ok(precision @ 1..=38), Ok(scale)) if (0..=precision as i8).contains(&scale) => SqlType::Numeric { precision, scale },

@@ -1,12 +1,12 @@
-//! The catalog of an earlier point, with the rights of now.
+//! The catalog of an earlier LSN, combined with the current privileges.
 
 use std::sync::Arc;
 
 use crate::{Catalog, TableDef, ViewDef};
 
 impl Catalog {
-    /// Definitions as they were, for who reads an earlier point: what he may read of it is decided by the rights and policies of now. What is gone
-    /// by now has lost its rights, and is the first role's.
+    /// Returns this historical catalog with the privileges and policies of the current catalog `now`, for time travel queries. Objects
+    /// dropped since have no grants and belong to the first role.
     pub fn with_rights_of(&self, now: &Catalog) -> Catalog {
         let mut earlier = self.clone();
         earlier.access = now.access.clone();

@@ -5,25 +5,26 @@ use std::sync::{LazyLock, PoisonError, RwLock};
 
 use crate::SqlType;
 
-/// Types of elements that there were so far. They stay: a schema has few, and who makes up lengths gets a few bytes for each.
+/// Interned element types. Entries are never freed: a schema has few element types, and each distinct length costs only a few bytes.
 static KNOWN: LazyLock<RwLock<HashSet<&'static SqlType>>> = LazyLock::new(RwLock::default);
 
-/// The type of an array's elements, which are no arrays themselves, or that of a range's bounds. As small as a pointer, so that a type is copied like a number.
+/// The interned type of an array's elements (never an array itself) or of a range's bounds. Pointer-sized, so that `SqlType` stays cheap to
+/// copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Element(&'static SqlType);
 
 impl Element {
-    /// The type itself.
+    /// Returns the element's SQL type.
     pub fn ty(self) -> SqlType {
         *self.0
     }
 
-    /// The elements of an array of this type; those of an array are what it has.
+    /// Returns the element type for an array of `ty`. If `ty` is already an array, returns its element type.
     pub(crate) fn of(ty: SqlType) -> Element {
         if let SqlType::Array(element) = ty { element } else { Element::kept(ty) }
     }
 
-    /// The type of a range's bounds, which may be an array.
+    /// Interns `ty` unchanged, even if it is an array, as needed for a range's bounds.
     pub(crate) fn kept(ty: SqlType) -> Element {
         if let Some(known) = KNOWN.read().unwrap_or_else(PoisonError::into_inner).get(&ty) {
             return Element(known);

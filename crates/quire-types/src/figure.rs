@@ -1,29 +1,27 @@
 //! The geometric types.
 
-/// What a geometric type has values of.
+/// One of PostgreSQL's geometric types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub enum Figure {
-    /// A point.
     Point,
-    /// A segment between two points.
+    /// A line segment between two points.
     Lseg,
-    /// A line without ends.
+    /// An infinite line.
     Line,
     /// A rectangle.
     Box,
-    /// Segments one after the other.
+    /// A sequence of connected line segments.
     Path,
     /// The area within a closed path.
     Polygon,
-    /// A circle.
     Circle,
 }
 
 impl Figure {
-    /// All of them.
+    /// All geometric types.
     pub const ALL: [Figure; 7] = [Figure::Point, Figure::Lseg, Figure::Line, Figure::Box, Figure::Path, Figure::Polygon, Figure::Circle];
 
-    /// The type's name.
+    /// Returns the geometric type's SQL name.
     pub fn name(self) -> &'static str {
         match self {
             Figure::Point => "point",
@@ -36,7 +34,7 @@ impl Figure {
         }
     }
 
-    /// The inverse of [`Figure::name`].
+    /// Looks up a geometric type by its SQL name.
     pub fn named(name: &str) -> Option<Figure> {
         Figure::ALL.into_iter().find(|figure| figure.name() == name)
     }

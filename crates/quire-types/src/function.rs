@@ -4,236 +4,214 @@ use std::sync::Arc;
 
 use crate::{Catalog, Collation, FunctionId, GroupedMap, RightsTarget, SchemaId, SqlType, TableId, TypeId, ViewRead};
 
-/// A function, procedure or aggregate that users define.
+/// The definition of a user-defined function, procedure or aggregate.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FunctionDef {
-    /// Its id.
     pub id: FunctionId,
-    /// The schema it is in.
     pub schema: SchemaId,
-    /// Its name. Others in the schema may have it that take arguments of other types.
+    /// The function's name. Overloads in the same schema share the name and differ in argument types.
     pub name: String,
-    /// What it is.
     pub kind: FunctionKind,
-    /// What it takes, and what it gives by name, in their order.
+    /// The function's input and output parameters, in declaration order.
     pub arguments: Vec<ArgumentDef>,
-    /// What it gives.
+    /// The function's return type.
     pub returns: FunctionType,
-    /// SETOF: rows.
+    /// Whether the function returns a set of rows (SETOF).
     pub returns_set: bool,
-    /// The language of its body, as `pg_language` names it.
+    /// The language of the function's body, as named in `pg_language`.
     pub language: String,
-    /// What it does.
     pub body: FunctionBody,
-    /// What its value depends on.
     pub volatility: FunctionVolatility,
-    /// With a NULL among its arguments it gives NULL, and is not called.
+    /// STRICT: if any argument is NULL, the result is NULL and the function is not called.
     pub is_strict: bool,
-    /// It has the rights of its owner.
+    /// Whether the function runs with its owner's privileges.
     pub security_definer: bool,
-    /// LEAKPROOF
     pub is_leakproof: bool,
-    /// PARALLEL: `u`, `r` or `s`.
+    /// The function's PARALLEL marking: `u` (unsafe), `r` (restricted) or `s` (safe).
     pub parallel: char,
-    /// COST, if it was said.
+    /// The function's COST estimate, if declared.
     pub cost: Option<f32>,
-    /// ROWS, if it was said.
+    /// The function's ROWS estimate, if declared.
     pub rows: Option<f32>,
-    /// SET: what parameters are while it runs.
+    /// The function's SET clauses: parameter values in effect while it runs.
     pub settings: Vec<(String, String)>,
-    /// In the copy for one call: the collation of the arguments, unless that is the database's. The catalog stores none.
+    /// The collation of one call's arguments, unless that is the database's default. Set only in a per-call copy of the definition, never
+    /// in the catalog.
     pub call_collation: Option<Collation>,
 }
 
-/// What something is that users call.
+/// Whether a routine is a function, a procedure or an aggregate.
 #[derive(Clone, Debug, PartialEq)]
 pub enum FunctionKind {
-    /// CREATE FUNCTION
     Function,
-    /// CREATE PROCEDURE
     Procedure,
-    /// CREATE AGGREGATE
     Aggregate(AggregateDef),
 }
 
-/// How an aggregate comes to its value.
+/// The state type and support functions of a user-defined aggregate.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AggregateDef {
-    /// SFUNC: from the state and a row's arguments to the next state.
+    /// SFUNC: the function that computes the aggregate's next state from the current state and a row's arguments.
     pub transition: FunctionId,
-    /// STYPE
+    /// STYPE: the type of the aggregate's state.
     pub state: FunctionType,
-    /// FINALFUNC: from the last state to the value.
+    /// FINALFUNC: the function that computes the aggregate's result from the final state.
     pub finish: Option<FunctionId>,
-    /// INITCOND, as text.
+    /// INITCOND: the aggregate's initial state, as text.
     pub initial: Option<String>,
 }
 
-/// Something that a function takes, or gives by name.
+/// An input or output parameter of a function.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ArgumentDef {
-    /// Its name, if it has one.
     pub name: Option<String>,
-    /// Which way it goes.
     pub mode: ArgumentMode,
-    /// Its type.
     pub ty: FunctionType,
     /// The DEFAULT expression as SQL text.
     pub default: Option<String>,
 }
 
-/// Which way an argument goes.
+/// The mode of a function parameter, such as IN or OUT.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ArgumentMode {
-    /// IN
     In,
-    /// OUT
     Out,
-    /// INOUT
     InOut,
-    /// VARIADIC: all that are left, as an array.
+    /// VARIADIC: the parameter collects the remaining arguments into an array.
     Variadic,
     /// A column of RETURNS TABLE.
     Table,
 }
 
-/// The type of what a function takes or gives.
+/// The type of a function's parameter or result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum FunctionType {
-    /// One that columns have; with the domain that it is of, if it is.
+    /// A type that columns can have, with its domain if any.
     Value(SqlType, Option<TypeId>),
-    /// One that no column has, by its oid in `pg_type`: `void`, `trigger`, `anyelement`, `name`.
+    /// A type that no column can have, by its oid in `pg_type`: `void`, `trigger`, `anyelement`, `name`.
     System(u32),
 }
 
-/// What a function does.
+/// The body of a user-defined function.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FunctionBody {
-    /// AS 'text': it is read when it is called.
+    /// A function body given as a string (AS 'text'), which is parsed when the function is called.
     Text(String),
-    /// RETURN, BEGIN ATOMIC: its names mean what they meant when it was made.
+    /// A SQL-standard function body (RETURN or BEGIN ATOMIC), whose names were resolved at CREATE FUNCTION.
     Parsed {
-        /// The statements, as text.
+        /// The body's statements as SQL text.
         sql: String,
-        /// The relations that the text names.
+        /// The relations that the function body references.
         reads: Vec<ViewRead>,
     },
 }
 
-/// What a function's value depends on.
+/// A function's volatility category.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum FunctionVolatility {
-    /// On its arguments alone.
+    /// The function's result depends only on its arguments.
     Immutable,
-    /// On what the database holds, too.
+    /// The function's result depends on its arguments and on the database's contents.
     Stable,
-    /// On anything.
+    /// The function's result may change with every call.
     #[default]
     Volatile,
 }
 
-/// A trigger.
+/// The definition of a trigger.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TriggerDef {
-    /// Its oid.
+    /// The trigger's oid.
     pub id: u32,
-    /// The table or view that it is on.
+    /// The table or view that the trigger is on.
     pub table: TableId,
-    /// Its name, unique among those of the table.
+    /// The trigger's name, unique among the triggers of its table.
     pub name: String,
-    /// What it calls.
+    /// The function that the trigger calls.
     pub function: FunctionId,
-    /// When.
     pub timing: TriggerTiming,
-    /// FOR EACH ROW
+    /// Whether the trigger fires for each row instead of once per statement.
     pub for_each_row: bool,
-    /// After what: INSERT, UPDATE, DELETE, TRUNCATE.
+    /// The events that fire the trigger.
     pub events: TriggerEvents,
-    /// UPDATE OF: the columns' numbers in their order; none for all.
+    /// The columns listed in the trigger's UPDATE OF; empty for all columns.
     pub columns: Vec<crate::ColumnId>,
-    /// WHEN, as SQL text.
+    /// The trigger's WHEN condition, as SQL text.
     pub condition: Option<String>,
-    /// What the function is told.
+    /// The arguments passed to the trigger function.
     pub arguments: Vec<String>,
-    /// REFERENCING OLD TABLE AS
+    /// The transition table's name in REFERENCING OLD TABLE AS.
     pub old_table: Option<String>,
-    /// REFERENCING NEW TABLE AS
+    /// The transition table's name in REFERENCING NEW TABLE AS.
     pub new_table: Option<String>,
-    /// CREATE CONSTRAINT TRIGGER: when it fires, and the table that FROM names.
+    /// The deferrability and the FROM table of a constraint trigger.
     pub constraint: Option<(crate::Deferrable, Option<TableId>)>,
-    /// ALTER TABLE … ENABLE and DISABLE TRIGGER.
+    /// The state set by ALTER TABLE … ENABLE or DISABLE TRIGGER.
     pub enabled: TriggerEnabled,
 }
 
 /// When a trigger fires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TriggerTiming {
-    /// BEFORE
     Before,
-    /// AFTER
     After,
-    /// INSTEAD OF
     InsteadOf,
 }
 
-/// After what a trigger fires.
+/// The kinds of statement that fire a trigger.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TriggerEvents {
-    /// INSERT
     pub insert: bool,
-    /// UPDATE
     pub update: bool,
-    /// DELETE
     pub delete: bool,
-    /// TRUNCATE
     pub truncate: bool,
 }
 
 /// In which sessions a trigger fires, by their `session_replication_role`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum TriggerEnabled {
-    /// `origin` and `local`
+    /// The trigger fires if `session_replication_role` is `origin` or `local`.
     #[default]
     Origin,
-    /// None
+    /// The trigger never fires.
     Disabled,
-    /// `replica`
+    /// The trigger fires if `session_replication_role` is `replica`.
     Replica,
-    /// All
+    /// The trigger fires regardless of `session_replication_role`.
     Always,
 }
 
-/// A function that is new, changed or gone: as it was, which it must still be, and as it is then.
+/// The creation, alteration or drop of a function, as its old and new definitions. The old definition must still be current at commit.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FunctionChange {
-    /// As it was; `None` for a new one.
+    /// The old definition; `None` if the function is being created.
     pub was: Option<Arc<FunctionDef>>,
-    /// As it is; `None` when it goes.
+    /// The new definition; `None` if the function is being dropped.
     pub now: Option<Arc<FunctionDef>>,
 }
 
-/// Likewise a trigger.
+/// The creation, alteration or drop of a trigger, as its old and new definitions. The old definition must still be current at commit.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TriggerChange {
-    /// As it was; `None` for a new one.
+    /// The old definition; `None` if the trigger is being created.
     pub was: Option<Arc<TriggerDef>>,
-    /// As it is; `None` when it goes.
+    /// The new definition; `None` if the trigger is being dropped.
     pub now: Option<Arc<TriggerDef>>,
 }
 
-/// The functions that users define, by id.
+/// User-defined functions by id.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct UserFunctions(pub GroupedMap<FunctionId, Arc<FunctionDef>>);
 
 impl FunctionType {
-    /// `void`
+    /// The pseudo-type `void`.
     pub const VOID: FunctionType = FunctionType::System(2278);
-    /// `trigger`
+    /// The pseudo-type `trigger`.
     pub const TRIGGER: FunctionType = FunctionType::System(2279);
-    /// `record`
+    /// The pseudo-type `record`.
     pub const RECORD: FunctionType = FunctionType::Value(SqlType::Composite(TypeId::RECORD), None);
 
-    /// The type that a user defined and that this is, or whose arrays it is.
+    /// Returns the id of the user-defined type, if this is such a type or an array of one.
     pub fn of_user(self) -> Option<TypeId> {
         match self {
             FunctionType::Value(ty, domain) => domain.or(ty.of_user()),
@@ -254,19 +232,19 @@ impl FunctionType {
 }
 
 impl ArgumentMode {
-    /// Whether who calls the function gives it.
+    /// Whether the caller supplies a parameter of this mode (IN, INOUT or VARIADIC).
     pub fn is_given(self) -> bool {
         matches!(self, ArgumentMode::In | ArgumentMode::InOut | ArgumentMode::Variadic)
     }
 
-    /// Whether the function gives it.
+    /// Whether a parameter of this mode is part of the function's result (OUT, INOUT or TABLE).
     pub fn is_result(self) -> bool {
         matches!(self, ArgumentMode::Out | ArgumentMode::InOut | ArgumentMode::Table)
     }
 }
 
 impl FunctionDef {
-    /// A function without arguments, of which nothing else is said.
+    /// Creates a function definition with no arguments and default options.
     pub fn new(id: FunctionId, schema: SchemaId, name: impl Into<String>, returns: FunctionType, body: FunctionBody) -> FunctionDef {
         FunctionDef {
             id,
@@ -290,27 +268,26 @@ impl FunctionDef {
         }
     }
 
-    /// What who calls it gives.
+    /// Returns the function's input parameters.
     pub fn given(&self) -> impl Iterator<Item = &ArgumentDef> {
         self.arguments.iter().filter(|argument| argument.mode.is_given())
     }
 
-    /// What it gives by name.
+    /// Returns the function's output parameters.
     pub fn results(&self) -> impl Iterator<Item = &ArgumentDef> {
         self.arguments.iter().filter(|argument| argument.mode.is_result())
     }
 
-    /// The types that tell it apart from others of its name.
+    /// Returns the input parameter types, which distinguish the function from its overloads.
     pub fn signature(&self) -> Vec<FunctionType> {
         self.given().map(|argument| argument.ty).collect()
     }
 
-    /// Whether CALL runs it.
     pub fn is_procedure(&self) -> bool {
         self.kind == FunctionKind::Procedure
     }
 
-    /// `function`, `procedure` or `aggregate`.
+    /// Returns the kind of routine as a word for messages: `function`, `procedure` or `aggregate`.
     pub fn kind_name(&self) -> &'static str {
         match self.kind {
             FunctionKind::Function => "function",
@@ -319,7 +296,7 @@ impl FunctionDef {
         }
     }
 
-    /// All types that it names.
+    /// Returns all types in the function's definition: parameters, result and aggregate state.
     pub fn types(&self) -> impl Iterator<Item = FunctionType> {
         let state = match &self.kind {
             FunctionKind::Aggregate(aggregate) => Some(aggregate.state),
@@ -344,12 +321,12 @@ impl UserFunctions {
         self.0.get(&id)
     }
 
-    /// Those with this name in this schema.
+    /// Returns the user-defined functions with this name in this schema.
     pub fn named<'a>(&'a self, schema: SchemaId, name: &'a str) -> impl Iterator<Item = &'a Arc<FunctionDef>> {
         self.0.values_of(schema).filter(move |function| function.name == name)
     }
 
-    /// The one with this name in this schema that takes these types.
+    /// Looks up a user-defined function by schema, name and input parameter types.
     pub fn with_signature(&self, schema: SchemaId, name: &str, signature: &[FunctionType]) -> Option<&Arc<FunctionDef>> {
         self.0.values_of(schema).find(|function| function.name == name && function.signature() == signature)
     }
@@ -363,14 +340,14 @@ impl FunctionChange {
 }
 
 impl TriggerChange {
-    /// The trigger, as it is or was.
+    /// Returns the changed trigger's new definition, or the old definition if the trigger is dropped.
     pub fn trigger(&self) -> Option<&Arc<TriggerDef>> {
         self.now.as_ref().or(self.was.as_ref())
     }
 }
 
 impl Catalog {
-    /// The triggers on a table or view, in the order of their names, in which they fire.
+    /// Returns the triggers on a table or view in name order, which is their firing order.
     pub fn triggers_on(&self, table: TableId) -> impl Iterator<Item = &Arc<TriggerDef>> {
         self.triggers.values_of(table)
     }
@@ -384,7 +361,7 @@ impl Catalog {
         };
     }
 
-    /// Drops the triggers of a table or view if that is gone.
+    /// Removes the triggers of a table or view that has been dropped.
     pub(crate) fn forget_triggers(&mut self, object: RightsTarget) {
         if let RightsTarget::Relation(id) = object
             && !self.id_taken(id)
@@ -402,7 +379,8 @@ impl Catalog {
         }
     }
 
-    /// A function or trigger that names what is gone: what is wrong with it. Concurrent definitions can lead there, each valid alone.
+    /// Returns an error message if a function or trigger references an object that no longer exists. Concurrent DDL statements that are
+    /// each valid can cause this.
     pub fn broken_function(&self) -> Option<String> {
         let is_there = |ty: FunctionType| {
             let of_user = ty.of_user().filter(|id| id.relation().is_none()).is_none_or(|id| self.types.get(id).is_some());

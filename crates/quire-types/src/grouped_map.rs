@@ -13,7 +13,7 @@ use crate::{
 
 /// The key of an entry that belongs to a group: a table to its schema, a comment to its object.
 pub trait GroupedKey<V>: Ord + Clone {
-    /// What the entries belong to.
+    /// The key by which map entries are grouped.
     type Group: Ord + Copy + std::fmt::Debug;
 
     /// The group of the entry with this key and value.
@@ -24,7 +24,7 @@ pub trait GroupedKey<V>: Ord + Clone {
 #[derive(Clone, Debug)]
 pub struct GroupedMap<K: GroupedKey<V>, V> {
     by_key: OrdMap<K, V>,
-    /// `None` is in no entry: it is where the range of a group begins.
+    /// The entries ordered by group and key. No entry has the key `None`, which serves as the lower bound of a group's range.
     by_group: OrdMap<(K::Group, Option<K>), V>,
 }
 
@@ -72,7 +72,7 @@ impl<K: GroupedKey<V>, V: Clone> GroupedMap<K, V> {
         self.of(group).map(|(_, value)| value)
     }
 
-    /// The map with only these groups, each of which is given once.
+    /// Returns a copy of the map with only the given groups. Each group must be given only once.
     pub fn only(&self, groups: impl Iterator<Item = K::Group>) -> Self {
         let kept: Vec<(&K, &V)> = if self.is_empty() { vec![] } else { groups.flat_map(|group| self.of(group)).collect() };
         if kept.len() == self.len() { self.clone() } else { kept.into_iter().collect() }

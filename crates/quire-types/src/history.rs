@@ -4,58 +4,56 @@ use std::collections::BTreeMap;
 
 use crate::{Catalog, CatalogChange, Change, DatabaseId, LogTime, Lsn, RightsTarget, RoleId, TableId};
 
-/// What one commit did to one table, or that it dropped a database.
+/// A history event: the effect of one commit on one table, or the drop of a database.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Event {
-    /// The commit.
+    /// The LSN of the commit.
     pub lsn: Lsn,
-    /// Its time.
+    /// The time of the commit.
     pub at: LogTime,
-    /// The table; 0 for a database.
+    /// The affected table; 0 if the event concerns a database.
     pub table: TableId,
-    /// The most that happened.
+    /// The most significant kind of change in the commit.
     pub kind: EventKind,
-    /// New rows, with new versions of updated ones.
+    /// The number of inserted rows, including new versions of updated rows.
     pub inserted: u64,
-    /// Deleted rows, with old versions of updated ones.
+    /// The number of deleted rows, including old versions of updated rows.
     pub deleted: u64,
-    /// What was dropped, since no later catalog has it.
+    /// The name and owner of the dropped object, which no later catalog has.
     pub dropped: Option<Named>,
 }
 
-/// What a commit did. A later kind hides an earlier one. The numbers are stored.
+/// The kind of a history event. If a commit does several things, the highest kind is recorded. The numbers are stored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum EventKind {
-    /// It changed rows.
+    /// The commit changed rows.
     #[default]
     Write = 0,
-    /// It changed the definition.
+    /// The commit changed the table's definition.
     Alter = 1,
-    /// It removed or rewrote all rows.
+    /// The commit removed or rewrote all rows of the table.
     Truncate = 2,
-    /// It created the table.
+    /// The commit created the table.
     Create = 3,
-    /// It dropped the table.
+    /// The commit dropped the table.
     Drop = 4,
-    /// It dropped a database.
+    /// The commit dropped a database.
     DropDatabase = 5,
 }
 
-/// Where a table or database is, and whose.
+/// The qualified name and owner of a table or database.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Named {
-    /// The database.
     pub database: DatabaseId,
     /// The name of the table's schema; empty for a database.
     pub schema: String,
-    /// Its own name.
+    /// The unqualified name of the table or database.
     pub name: String,
-    /// Its owner.
     pub owner: RoleId,
 }
 
 impl EventKind {
-    /// All kinds by their numbers, with their names.
+    /// All history event kinds with their names, indexed by stored number.
     pub const ALL: [(EventKind, &str); 6] = [
         (EventKind::Write, "write"),
         (EventKind::Alter, "alter"),
@@ -67,7 +65,7 @@ impl EventKind {
 }
 
 impl Named {
-    /// A table as a catalog has it.
+    /// Looks up a table's qualified name and owner in a catalog.
     pub fn table(catalog: &Catalog, id: TableId) -> Option<Named> {
         let table = catalog.tables.get(&id)?;
         let (schema, owner) = (catalog.schemas.get(&table.schema)?, catalog.owner_of(RightsTarget::Relation(id)));
@@ -76,7 +74,7 @@ impl Named {
 }
 
 impl Event {
-    /// The events of tables among the changes of one entry. A seal or a compaction has none.
+    /// Derives the per-table history events from the changes of one log entry. A seal or a compaction has no events.
     pub fn all(lsn: Lsn, at: LogTime, changes: &[Change]) -> Vec<Event> {
         let mut events: BTreeMap<TableId, Event> = BTreeMap::new();
         for change in changes {
@@ -94,7 +92,7 @@ impl Event {
             let event = events.entry(table).or_insert(Event { lsn, at, table, ..Event::default() });
             event.kind = event.kind.max(kind);
             event.inserted += inserted;
-            // The deleted rows with which a clone begins were never its own.
+            // The deleted rows that a clone inherits from its source do not count.
             event.deleted += if event.kind == EventKind::Create { 0 } else { deleted };
         }
         events.into_values().collect()

@@ -16,16 +16,16 @@ macro_rules! id {
 }
 
 id!(
-    /// A position in the log: the commit order, handed out as entries are applied. 0 is "before everything".
+    /// A position in the log, which is the commit order. Assigned as entries are applied; 0 is before the first entry.
     Lsn, u64
 );
 id!(
-    /// When the leader proposed an entry, by its clock: microseconds since 1970-01-01 UTC, never less than those of the entries before. 0 for
-    /// entries without a time.
+    /// The time at which the leader proposed an entry, in microseconds since 1970-01-01 UTC by the leader's clock. Never decreases along
+    /// the log; 0 for entries without a time.
     LogTime, u64
 );
 id!(
-    /// A transaction's name, chosen at random by the compute node that runs it; the key of idempotency.
+    /// A transaction id, chosen at random by the compute node. Makes commits idempotent.
     TxnId, u128
 );
 id!(
@@ -37,50 +37,50 @@ id!(
     Term, u64
 );
 id!(
-    /// A database; 0 is the one that is there from the start. Others show it to clients as their oid.
+    /// A database id; 0 is the default database. Clients see any other id as the database's oid.
     DatabaseId, u32
 );
 id!(
-    /// A schema (namespace). Shown to clients as its oid.
+    /// A schema id, which clients see as the schema's oid.
     SchemaId, u32
 );
 id!(
-    /// A table or view, for ever: names change, ids do not. Shown to clients as its oid.
+    /// The id of a table or view, which survives renames. Clients see the id as the oid.
     TableId, u32
 );
 id!(
-    /// A role, never used again for another. Shown to clients as its oid; 0 is everybody.
+    /// A role id, which clients see as the role's oid. Ids are never reused; 0 is PUBLIC.
     RoleId, u32
 );
 id!(
-    /// A type that users define, always even. Shown to clients as its oid; the number after it is that of its arrays.
+    /// The id of a user-defined type, which clients see as its oid. Always even: the next number is the oid of the array type.
     TypeId, u32
 );
 id!(
-    /// A function that users define. Shown to clients as its oid; lower ones are those of built-in functions.
+    /// The id of a user-defined function, which clients see as its oid. Built-in functions have lower oids.
     FunctionId, u32
 );
 id!(
-    /// A column within its table, never reused, outliving renames; the Parquet field id.
+    /// A column's id within its table, which is also the Parquet field id. Survives renames and is never reused.
     ColumnId, u32
 );
 id!(
-    /// A row within its table: handed out in commit order when the log entry is applied, never reused.
+    /// A row's id within its table. Assigned in commit order when the log entry is applied, and never reused.
     RowId, u64
 );
 id!(
-    /// A segment object, chosen at random by the node that wrote it.
+    /// The id of a segment, chosen at random by the node that wrote the segment.
     SegmentId, u64
 );
 
 impl FunctionId {
-    /// The lowest that a user's function has.
+    /// The lowest id of a user-defined function.
     pub const FIRST: FunctionId = FunctionId(16_384);
 }
 
 /// The hidden column of a segment whose rows were reordered after they got their row ids.
 pub const ROW_ID_COLUMN: ColumnId = ColumnId(u32::MAX);
-/// Its name, in segments and wherever row ids are a column.
+/// The name of the hidden row id column, in segments and record batches.
 pub const ROW_ID_FIELD: &str = "_quire_row_id";
 
 /// One column of one row group of a segment: the unit of transfer, checksum, caching and pruning.
@@ -90,7 +90,6 @@ pub struct PageId {
     pub segment: SegmentId,
     /// The row group's ordinal within the segment.
     pub row_group: u32,
-    /// The column.
     pub column: ColumnId,
 }
 

@@ -2,78 +2,75 @@
 
 use crate::{ColumnId, ConstraintKind, SqlType};
 
-/// What CREATE INDEX says of an index beyond its columns.
+/// The full definition of an index: keys, predicate, access method and options.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IndexForm {
-    /// Its keys, in order: at least one.
+    /// The index's keys in order; at least one.
     pub keys: Vec<IndexKey>,
-    /// INCLUDE.
+    /// The index's INCLUDE columns.
     pub included: Vec<ColumnId>,
-    /// WHERE, as SQL text over the table's column names: other rows are not in the index.
+    /// The WHERE predicate of a partial index, as SQL text over the table's column names.
     pub predicate: Option<String>,
     /// NULLS NOT DISTINCT: in a unique index NULL equals NULL.
     pub nulls_not_distinct: bool,
-    /// USING.
+    /// The index's access method (USING).
     pub method: IndexMethod,
-    /// It is that of a constraint, whose name it has: EXCLUDE, or UNIQUE NULLS NOT DISTINCT.
+    /// Whether the index implements an EXCLUDE or UNIQUE NULLS NOT DISTINCT constraint of the same name.
     pub constraint: bool,
-    /// EXCLUDE: an operator for each key. No two rows have keys for which all of them are true.
+    /// The operators of an EXCLUDE constraint, one per key. No two rows may satisfy all of the operators.
     pub excluded: Vec<String>,
-    /// WITH: parameters of storage and their values, kept for the catalogs.
+    /// The index's storage parameters (WITH), stored for the system catalogs.
     pub options: Vec<(String, String)>,
 }
 
 /// One key of an index.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IndexKey {
-    /// What it is.
+    /// The key's column or expression.
     pub part: KeyPart,
-    /// DESC.
     pub descending: bool,
-    /// NULLS FIRST, which DESC means by itself.
+    /// Whether nulls sort first, which is the default for DESC.
     pub nulls_first: bool,
-    /// The operator class, when it is not its type's own.
+    /// The operator class, if it is not the default for the key's type.
     pub class: Option<String>,
-    /// The collation, when it is not its column's. That of an expression is here also if it is derived.
+    /// The key's collation, if it differs from the column's. An expression key stores its derived collation here too.
     pub collation: Option<crate::Collation>,
 }
 
-/// What a key of an index is.
+/// The column or expression of an index key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyPart {
-    /// A column.
     Column(ColumnId),
-    /// An expression.
     Expression {
-        /// As SQL text over the table's column names.
+        /// The key expression as SQL text over the table's column names.
         sql: String,
-        /// The type of its values.
+        /// The result type of the key expression.
         ty: SqlType,
     },
 }
 
-/// How an index says that it looks rows up.
+/// The access method that an index was declared with.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum IndexMethod {
-    /// By `=` and ranges.
+    /// A B-tree index, for equality and range lookups.
     #[default]
     Btree,
-    /// By `=`.
+    /// A hash index, for equality lookups.
     Hash,
-    /// By ranges, coarsely.
+    /// A BRIN index, for coarse range lookups.
     Brin,
-    /// By what is in a value.
+    /// A GIN index, for lookups by the elements of a value.
     Gin,
-    /// By where a value lies. Over words, trigrams and `hstore` it works as GIN does; otherwise it is only a definition, like the next ones.
+    /// A GiST index. Works like GIN over words, trigrams and `hstore`; otherwise only the definition is stored.
     Gist,
-    /// Likewise, in parts that do not overlap.
+    /// An SP-GiST index. Only the definition is stored.
     Spgist,
-    /// By hashes of what may be in a value.
+    /// A Bloom filter index. Only the definition is stored.
     Bloom,
 }
 
 impl IndexMethod {
-    /// Whether rows are found by their whole keys, with `=`.
+    /// Whether the index method finds rows by equality on whole keys.
     pub fn is_ordered(self) -> bool {
         match self {
             IndexMethod::Btree | IndexMethod::Hash | IndexMethod::Brin => true,
@@ -83,7 +80,7 @@ impl IndexMethod {
 }
 
 impl IndexForm {
-    /// The columns that the keys begin with, before any expression.
+    /// Returns the index's key columns up to the first expression key.
     pub fn leading_columns(&self) -> Vec<ColumnId> {
         let column = |key: &IndexKey| match &key.part {
             KeyPart::Column(id) => Some(*id),
@@ -92,19 +89,19 @@ impl IndexForm {
         self.keys.iter().map_while(column).collect()
     }
 
-    /// Whether it has all rows, by columns.
+    /// Whether the index has no predicate and no expression keys.
     pub fn has_columns_only(&self) -> bool {
         self.predicate.is_none() && self.keys.iter().all(|key| matches!(key.part, KeyPart::Column(_)))
     }
 
-    /// Whether a unique one forbids just what UNIQUE over its columns does.
+    /// Whether a unique index with this definition is equivalent to a plain UNIQUE constraint over its columns.
     pub fn is_over_columns(&self) -> bool {
         self.has_columns_only()
             && !self.nulls_not_distinct
             && self.keys.iter().flat_map(|key| &key.collation).all(|own| own.is_deterministic)
     }
 
-    /// The SQL texts that it has: expressions, then the predicate.
+    /// Returns mutable references to the index's SQL texts: the key expressions, then the predicate.
     pub fn texts_mut(&mut self) -> impl Iterator<Item = &mut String> {
         let expressions = self.keys.iter_mut().filter_map(|key| match &mut key.part {
             KeyPart::Column(_) => None,
@@ -113,7 +110,7 @@ impl IndexForm {
         expressions.chain(&mut self.predicate)
     }
 
-    /// The same, to read.
+    /// Returns the index's SQL texts: the key expressions, then the predicate.
     pub fn texts(&self) -> impl Iterator<Item = &str> {
         let expressions = self.keys.iter().filter_map(|key| match &key.part {
             KeyPart::Column(_) => None,
@@ -122,7 +119,7 @@ impl IndexForm {
         expressions.chain(self.predicate.as_deref())
     }
 
-    /// An index over columns of which nothing else is said.
+    /// Creates the definition of a B-tree index over plain columns, with default options.
     pub fn over(columns: &[ColumnId]) -> IndexForm {
         IndexForm {
             keys: columns.iter().map(|id| IndexKey::new(KeyPart::Column(*id))).collect(),
@@ -136,7 +133,7 @@ impl IndexForm {
         }
     }
 
-    /// The columns that it names as such, to change.
+    /// Returns mutable references to the index's plain key columns and INCLUDE columns.
     pub fn columns_mut(&mut self) -> impl Iterator<Item = &mut ColumnId> {
         let keys = self.keys.iter_mut().filter_map(|key| match &mut key.part {
             KeyPart::Column(id) => Some(id),
@@ -145,7 +142,7 @@ impl IndexForm {
         keys.chain(&mut self.included)
     }
 
-    /// The columns that it names as such, in keys and in INCLUDE.
+    /// Returns the index's plain key columns and INCLUDE columns.
     pub fn columns(&self) -> impl Iterator<Item = ColumnId> {
         let keys = self.keys.iter().filter_map(|key| match &key.part {
             KeyPart::Column(id) => Some(*id),
@@ -156,14 +153,14 @@ impl IndexForm {
 }
 
 impl IndexKey {
-    /// A key of which nothing else is said.
+    /// Creates an ascending index key with default options.
     pub fn new(part: KeyPart) -> IndexKey {
         IndexKey { part, descending: false, nulls_first: false, class: None, collation: None }
     }
 }
 
 impl ConstraintKind {
-    /// An index of which more is said than its columns; one like any other when that is no more.
+    /// Creates an index from its full definition. The definition is stored only if it has more than plain key columns.
     pub fn index(unique: bool, form: IndexForm) -> ConstraintKind {
         let says_no_more = form == IndexForm::over(&form.leading_columns());
         ConstraintKind::Index { columns: form.leading_columns(), unique, form: (!says_no_more).then(|| Box::new(form)) }

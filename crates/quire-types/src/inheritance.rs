@@ -4,107 +4,98 @@ use std::sync::Arc;
 
 use crate::{Catalog, ColumnId, Datum, IndexKey, TableDef, TableId};
 
-/// How a table stands to others. Who reads a parent reads its children's rows, too; a partitioned one has none of its own.
+/// A table's place in an inheritance or partitioning hierarchy. A scan of a parent includes its children's rows; a partitioned table has no
+/// rows of its own.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Inheritance {
-    /// The tables whose columns it has, in the order in which it was given them.
+    /// The tables that this table inherits from, in declaration order.
     pub parents: Vec<TableId>,
-    /// The tables that have it among their parents: partitions by their bounds, others as they came.
+    /// The table's direct children: partitions ordered by bound, inheritance children in the order they were added.
     pub children: Vec<TableId>,
-    /// PARTITION BY: each row is in the partition whose bound its key fits.
+    /// The PARTITION BY key of a partitioned table.
     pub key: Option<PartitionKey>,
-    /// FOR VALUES or DEFAULT, of a partition. It has one parent.
+    /// The FOR VALUES or DEFAULT bound, if the table is a partition. A partition has exactly one parent.
     pub bound: Option<PartitionBound>,
-    /// Columns that it has also of its own, so that they stay when a parent's go.
+    /// Columns that are also defined locally, and so remain when a parent drops them.
     pub own_columns: Vec<ColumnId>,
-    /// Likewise CHECK constraints, by their names.
+    /// The names of CHECK constraints that are also defined locally, and so remain when a parent drops them.
     pub own_checks: Vec<String>,
 }
 
-/// By what the rows of a table are spread over its partitions.
+/// The key that routes the rows of a partitioned table to its partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionKey {
-    /// How bounds are compared with it.
     pub strategy: PartitionStrategy,
-    /// Columns and expressions: at least one, and one for a list. A part's own collation compares the bounds. A part that has none compares
-    /// bytes, whatever the collation of its column is.
+    /// The partition key's columns and expressions: at least one, and exactly one for LIST. Bounds are compared under a part's own
+    /// collation. A part without a collation compares bytes, regardless of its column's collation.
     pub parts: Vec<IndexKey>,
 }
 
-/// What the bound of a partition says.
+/// The partitioning method: RANGE, LIST or HASH.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PartitionStrategy {
-    /// From where to where.
     Range,
-    /// Which values.
     List,
-    /// Which remainders of a hash.
     Hash,
 }
 
-/// Which rows are in a partition.
+/// The key values that belong to a partition.
 #[derive(Clone, Debug, PartialEq)]
 pub enum PartitionBound {
-    /// Those that fit no other.
+    /// The default partition, for rows that fit no other partition.
     Default,
-    /// Those with one of these values; `None` is NULL.
+    /// The values of a list partition; `None` is NULL.
     In(Vec<Option<Datum>>),
-    /// Those from one key, and before another.
+    /// The half-open key range of a range partition.
     Range {
-        /// The first that fits, one end for each part of the key.
+        /// The inclusive lower bound, with one value for each part of the partition key.
         from: Vec<RangeEnd>,
-        /// The first that does not any more.
+        /// The exclusive upper bound, with one value for each part of the partition key.
         to: Vec<RangeEnd>,
     },
-    /// Those whose hash leaves this remainder.
-    Hash {
-        /// What it is divided by.
-        modulus: u32,
-        /// What is left.
-        remainder: u32,
-    },
+    /// A hash partition, for rows whose key hash modulo `modulus` equals `remainder`.
+    Hash { modulus: u32, remainder: u32 },
 }
 
-/// Where a range begins or ends.
+/// One value in the bound of a range partition.
 #[derive(Clone, Debug, PartialEq)]
 pub enum RangeEnd {
-    /// MINVALUE
+    /// MINVALUE: a partition bound below every value.
     Min,
-    /// A value.
     Value(Datum),
-    /// MAXVALUE
+    /// MAXVALUE: a partition bound above every value.
     Max,
 }
 
 impl TableDef {
-    /// Whether its rows are in partitions.
+    /// Whether the table is partitioned.
     pub fn is_partitioned(&self) -> bool {
         self.inheritance.key.is_some()
     }
 
-    /// Whether it is a partition of another.
+    /// Whether the table is a partition of another table.
     pub fn is_partition(&self) -> bool {
         self.inheritance.bound.is_some()
     }
 
-    /// Whether who reads it reads its own rows and no others.
+    /// Whether the table is not partitioned and has no children, so that a scan reads only its own rows.
     pub fn stands_alone(&self) -> bool {
         self.inheritance.children.is_empty() && !self.is_partitioned()
     }
 }
 
 impl Catalog {
-    /// The tables that have a table among their parents.
+    /// Returns a table's direct partitions or inheritance children.
     pub fn children<'a>(&'a self, table: &'a TableDef) -> impl Iterator<Item = &'a Arc<TableDef>> {
         table.inheritance.children.iter().filter_map(|id| self.tables.get(id))
     }
 
-    /// The tables whose columns a table has.
+    /// Returns a table's direct parents.
     pub fn parents<'a>(&'a self, table: &'a TableDef) -> impl Iterator<Item = &'a Arc<TableDef>> {
         table.inheritance.parents.iter().filter_map(|id| self.tables.get(id))
     }
 
-    /// A table and all below it, each once: every parent is before its children.
+    /// Returns a table and all its descendants, each once, with parents before their children.
     pub fn descendants(&self, of: &Arc<TableDef>) -> Vec<Arc<TableDef>> {
         let mut found: Vec<Arc<TableDef>> = vec![];
         self.descend(of, &mut found);
@@ -119,7 +110,7 @@ impl Catalog {
         self.children(table).for_each(|child| self.descend(child, found));
     }
 
-    /// The tables above a table, each once, the nearest first.
+    /// Returns a table's ancestors, each once, the nearest first.
     pub fn ancestors(&self, of: &TableDef) -> Vec<Arc<TableDef>> {
         let mut found: Vec<Arc<TableDef>> = self.parents(of).cloned().collect();
         let mut at = 0;
@@ -134,7 +125,7 @@ impl Catalog {
         found
     }
 
-    /// The tables that hold the rows which a table shows: its own, if it has any, and those of all below it.
+    /// Returns the tables that store the rows of a hierarchy: the table and its descendants, except partitioned tables.
     pub fn with_rows(&self, of: &Arc<TableDef>) -> Vec<Arc<TableDef>> {
         self.descendants(of).into_iter().filter(|table| !table.is_partitioned()).collect()
     }

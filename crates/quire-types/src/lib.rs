@@ -1,12 +1,10 @@
-//! The nouns of Quire: positions, identifiers, catalog, manifests, commits, views.
+//! Quire's shared data types: positions, identifiers, catalog, manifests, commits and read views.
 //!
-//! Every other crate speaks these words; none of them is defined twice. This crate does no IO, knows
-//! no clock and holds no policy: what a commit *means* is decided in `quire-log`, how bytes look on the
-//! wire and on disk in `quire-proto`, how rows become Parquet in `quire-segment`.
+//! Every other crate uses these types; none is defined twice. This crate does no IO, has no clock and holds no policy: `quire-log` decides
+//! what a commit does, `quire-proto` defines the bytes on the wire and on disk, and `quire-segment` turns rows into Parquet.
 //!
-//! Data goes through it in one direction: the storage service applies a [`Commit`] to its [`View`] and
-//! says what happened as [`Change`]s; a compute node applies the same changes to its own [`View`] and so
-//! sees exactly what the log says at one [`Lsn`].
+//! Data flows in one direction: the storage service applies a [`Commit`] to its [`View`] and reports the result as [`Change`]s. A compute
+//! node applies the same changes to its own [`View`], and so sees exactly the log's state at one [`Lsn`].
 #![forbid(unsafe_code)]
 
 mod ids;
@@ -140,22 +138,23 @@ pub use publication::Publication;
 mod page_source;
 pub use page_source::{PageError, PageRead, PageSource};
 
-/// Page bytes in one reply: 13 ms of a 10 Gbit/s link, so a small scan never waits long behind a big one.
+/// The maximum page bytes in one reply: 13 ms of a 10 Gbit/s link, so a small scan never waits long behind a big one.
 pub const READ_BYTES_MAX: usize = 16 << 20;
-/// The encoder closes a row group early to keep every page below this.
+/// The maximum size of a page. The encoder closes a row group early to stay below this limit.
 pub const PAGE_BYTES_MAX: usize = 8 << 20;
 const _: () = assert!(PAGE_BYTES_MAX <= READ_BYTES_MAX, "one page always fits in one reply");
-/// The largest segment that a compute node uploads: one of a million rows is well below it.
+/// The maximum size of a segment that a compute node uploads. A segment of a million rows is well below this limit.
 pub const UPLOAD_BYTES_MAX: u64 = 512 << 20;
-/// The slowest transfer to or from the object store that is waited for: a time-out grows by a second for each of so many bytes.
+/// The slowest tolerated transfer rate to or from the object store. A timeout grows by one second for each this many bytes.
 pub const TRANSFER_BYTES_PER_SECOND_MIN: u64 = 1 << 20;
-/// Rows that a storage node picks for one request, in some tens of milliseconds. More are read sooner by pages.
+/// The maximum number of rows that a storage node fetches by position for one request, which takes some tens of milliseconds. For more
+/// rows, reading whole pages is faster.
 pub const PICKED_ROWS_MAX: usize = 4096;
-/// Rows of a full row group: the unit of pruning and of work sharing.
+/// The number of rows in a full row group, which is the unit of pruning and of work sharing.
 pub const ROW_GROUP_ROWS: usize = 131_072;
-/// Row groups of a full segment.
+/// The number of row groups in a full segment.
 pub const SEGMENT_ROW_GROUPS: usize = 8;
-/// Rows of a full segment: large enough that an object store's request cost disappears.
+/// The number of rows in a full segment: large enough to amortize an object store's cost per request.
 pub const SEGMENT_ROWS: usize = ROW_GROUP_ROWS * SEGMENT_ROW_GROUPS;
 
 /// The checksum of a page's encoded bytes, as kept in the manifest: XXH3-64.

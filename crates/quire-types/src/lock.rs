@@ -1,41 +1,42 @@
-//! What can be locked, in which modes, and which modes exclude each other.
+//! Lock targets, lock modes and their conflicts.
 
 use crate::{DatabaseId, KeyAssert, RowId, TableId};
 
-/// What a lock is on.
+/// The resource that a lock protects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum LockName {
-    /// What an application locks with PostgreSQL's functions. A pair of ints is never equal to a bigint.
+    /// An advisory lock, taken with PostgreSQL's `pg_advisory_*` functions. A pair of ints never equals a bigint.
     Advisory {
         /// Each database has advisory locks of its own.
         database: DatabaseId,
-        /// The bigint, or two ints in its halves.
+        /// The advisory lock's key: a bigint, or two ints packed into its halves.
         key: i64,
-        /// Whether two ints name the lock.
+        /// Whether the advisory lock's key was given as two ints.
         is_pair: bool,
     },
-    /// A table or a view.
+    /// A lock on a table or view.
     Table(TableId),
-    /// A value of a unique key, by a hash. A row is locked by its primary key, which outlives updates. Equal hashes cost only a wait.
+    /// A lock on a unique key value, by hash. A row is locked by its primary key, which survives updates. A hash collision only causes a
+    /// wait.
     Key(TableId, u64),
-    /// Many rows that one transaction has locked by a bitmap of their ids. The leader numbers these locks.
+    /// A lock on many rows, which one transaction holds as a bitmap of row ids. The leader numbers these locks.
     RowSet(TableId, u64),
     /// The right to commit to a table. While a transaction holds this lock, the commits of all others wait.
     Commits(TableId),
 }
 
 impl LockName {
-    /// The name of a value of a unique key.
+    /// Returns the lock name for a unique key value.
     pub fn of_key(table: TableId, key: KeyAssert) -> LockName {
         LockName::Key(table, key.hash.wrapping_add(u64::from(key.constraint).wrapping_mul(0x9e37_79b9_7f4a_7c15)))
     }
 
-    /// The name of a row in a table without a key.
+    /// Returns the lock name for a row of a table without a primary key.
     pub fn of_row(table: TableId, row: RowId) -> LockName {
         LockName::Key(table, row.0)
     }
 
-    /// The table or view; `None` for an advisory lock.
+    /// Returns the locked table or view; `None` for an advisory lock.
     pub fn table(self) -> Option<TableId> {
         match self {
             LockName::Advisory { .. } => None,
@@ -44,45 +45,41 @@ impl LockName {
     }
 }
 
-/// How a lock is held. The first eight modes are PostgreSQL's for tables; advisory locks use `Share` and `Exclusive`.
+/// A lock mode. The first eight are PostgreSQL's table lock modes; advisory locks use `Share` and `Exclusive`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum LockMode {
-    /// ACCESS SHARE: the table is read.
+    /// The ACCESS SHARE table lock, taken to read a table.
     AccessShare,
-    /// ROW SHARE: rows of the table are locked.
+    /// The ROW SHARE table lock, taken to lock rows.
     RowShare,
-    /// ROW EXCLUSIVE: rows of the table are written.
+    /// The ROW EXCLUSIVE table lock, taken to write rows.
     RowExclusive,
-    /// SHARE UPDATE EXCLUSIVE: the definition changes beside writers.
+    /// The SHARE UPDATE EXCLUSIVE table lock, taken by DDL that allows concurrent writers.
     ShareUpdateExclusive,
-    /// SHARE.
     Share,
-    /// SHARE ROW EXCLUSIVE.
     ShareRowExclusive,
-    /// EXCLUSIVE.
     Exclusive,
-    /// ACCESS EXCLUSIVE.
     AccessExclusive,
-    /// FOR KEY SHARE of a row, or a foreign key's lock on the key that it references.
+    /// The FOR KEY SHARE row lock, which a foreign key also takes on the key that it references.
     ForKeyShare,
-    /// FOR SHARE of a row.
+    /// The FOR SHARE row lock.
     ForShare,
-    /// FOR NO KEY UPDATE of a row.
+    /// The FOR NO KEY UPDATE row lock.
     ForNoKeyUpdate,
-    /// FOR UPDATE of a row.
+    /// The FOR UPDATE row lock.
     ForUpdate,
-    /// The row is updated and keeps its keys: `ForNoKeyUpdate`, for which inserters of the key wait too.
+    /// The lock on a row that is updated without changing its keys. Like `ForNoKeyUpdate`, but inserters of the key wait too.
     Update,
-    /// The row or the key goes: `ForUpdate`, for which inserters of the key wait too.
+    /// The lock on a row or key that is deleted. Like `ForUpdate`, but inserters of the key wait too.
     Delete,
-    /// A new row gets the key. Nobody else sees that row, so only other inserters wait.
+    /// The lock on the key of a newly inserted row. No other transaction sees the row, so only other inserters wait.
     Insert,
-    /// A compute node grants the [weak](LockMode::is_weak) modes on the table by itself.
+    /// A table lock cached by a compute node, which then grants the [weak](LockMode::is_weak) modes locally.
     Cached,
 }
 
 impl LockMode {
-    /// All modes, by their numbers on the wire.
+    /// All lock modes, indexed by their numbers on the wire.
     pub const ALL: [LockMode; 16] = {
         use LockMode::*;
         [
@@ -143,7 +140,7 @@ impl LockMode {
             }
     }
 
-    /// The modes that queries and changes of rows take on a table. They never exclude each other.
+    /// Whether this is a table lock mode that queries and DML take. These modes never conflict with each other.
     pub fn is_weak(self) -> bool {
         self <= LockMode::RowExclusive
     }

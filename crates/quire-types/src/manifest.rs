@@ -7,9 +7,10 @@ use crate::{ColumnId, Datum, PageId, RowId, SegmentId, TableId, Term, page_sourc
 /// How the rows of a segment got their row ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RowIds {
-    /// Row `i` of the segment is `base + i`. Bulk loads: the base is filled in when the commit is applied.
+    /// Row `i` of the segment has the row id `base + i`. Used by bulk loads; the base is filled in when the commit is applied.
     Base(RowId),
-    /// In the hidden column [`crate::ROW_ID_COLUMN`]: sealed or compacted rows, reordered by the clustering key.
+    /// Row ids are stored in the hidden column [`crate::ROW_ID_COLUMN`]. Used for sealed or compacted rows, which are reordered by the
+    /// clustering key.
     Column,
 }
 
@@ -17,21 +18,20 @@ pub enum RowIds {
 /// without another read.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SegmentMeta {
-    /// The segment.
     pub id: SegmentId,
-    /// The table for which it was written, part of the object's name. Clones of that table have the segment too.
+    /// The table for which the segment was written, part of the object's name. Clones of that table share the segment.
     pub table: TableId,
     /// The Raft term known to the writer, part of the object's name.
     pub term: Term,
-    /// Rows in all row groups.
+    /// The total number of rows in the segment.
     pub rows: u64,
     /// Length of the object in bytes.
     pub bytes: u64,
     /// Where row ids come from.
     pub row_ids: RowIds,
-    /// Smallest and largest row id (inclusive) when known by the log; meaningless while `rows == 0`.
+    /// The smallest row id in the segment, once the log knows it. Meaningless if `rows == 0`.
     pub row_id_min: RowId,
-    /// See `row_id_min`.
+    /// The largest row id in the segment (inclusive), once the log knows it. Meaningless if `rows == 0`.
     pub row_id_max: RowId,
     /// The Parquet footer (thrift `FileMetaData`, without length and magic), for decoding.
     pub footer: Bytes,
@@ -41,38 +41,36 @@ pub struct SegmentMeta {
     pub row_groups: Vec<RowGroupMeta>,
 }
 
-/// Whole-segment facts about one column.
+/// Statistics of one column over a whole segment.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ColumnStats {
-    /// The column.
     pub column: ColumnId,
-    /// A serialized HyperLogLog sketch of its values (Apache DataSketches format); empty when not kept.
+    /// A serialized HyperLogLog sketch of the column's values (Apache DataSketches format); empty if there is no sketch.
     pub sketch: Bytes,
 }
 
-/// One row group.
+/// The metadata of one row group of a segment.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RowGroupMeta {
-    /// Rows in it.
     pub rows: u32,
-    /// One page a column, in the order of [`SegmentMeta::columns`].
+    /// The metadata of each column's page, in the order of [`SegmentMeta::columns`].
     pub pages: Vec<PageMeta>,
 }
 
-/// One page: where its bytes are and what they hold.
+/// The location, checksum and statistics of one page.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PageMeta {
-    /// First byte within the object.
+    /// The page's byte offset within the segment object.
     pub offset: u64,
     /// Encoded length in bytes.
     pub length: u32,
     /// XXH3-64 of the encoded bytes.
     pub checksum: u64,
-    /// NULLs among the row group's rows.
+    /// The number of NULLs in the page.
     pub nulls: u32,
     /// Lower bound of the non-null values, when the type has one and a value exists.
     pub min: Option<Datum>,
-    /// Upper bound, likewise.
+    /// An upper bound of the page's non-null values, if the type has bounds and a value exists.
     pub max: Option<Datum>,
 }
 

@@ -2,21 +2,20 @@
 
 use crate::DatabaseId;
 
-/// What NOTIFY tells those who listen, once its transaction has committed.
+/// A NOTIFY message, delivered to listeners after its transaction commits.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Notification {
-    /// Its sessions are told, no others.
+    /// The database whose sessions receive the notification.
     pub database: DatabaseId,
-    /// Whom it is for: those who listen on this channel.
+    /// The channel that the notification is sent on.
     pub channel: String,
-    /// The text that goes with it.
     pub payload: String,
-    /// The process id of the session that it is from, as its client knows it.
+    /// The process id of the notifying session, as its client knows it.
     pub pid: i32,
 }
 
 impl Notification {
-    /// What it brings into the log and into memory.
+    /// Returns the bytes that the notification takes in the log and in memory.
     pub fn bytes(&self) -> usize {
         self.channel.len() + self.payload.len() + size_of::<Notification>()
     }

@@ -1,24 +1,19 @@
-//! Operators that several languages have: SQL, PL/pgSQL, paths into JSON.
+//! Operators shared by SQL, PL/pgSQL and JSON paths.
 
 use std::cmp::Ordering;
 
-/// What is computed of two numbers.
+/// A binary arithmetic operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Arithmetic {
-    /// `+`
     Add,
-    /// `-`
     Subtract,
-    /// `*`
     Multiply,
-    /// `/`
     Divide,
-    /// `%`
     Modulo,
 }
 
 impl Arithmetic {
-    /// As SQL has it.
+    /// Returns the operator's SQL symbol.
     pub fn symbol(self) -> &'static str {
         match self {
             Arithmetic::Add => "+",
@@ -30,25 +25,19 @@ impl Arithmetic {
     }
 }
 
-/// How two values are compared.
+/// A comparison operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Comparison {
-    /// `=`
     Equal,
-    /// `<>`
     NotEqual,
-    /// `<`
     Less,
-    /// `<=`
     LessOrEqual,
-    /// `>`
     Greater,
-    /// `>=`
     GreaterOrEqual,
 }
 
 impl Comparison {
-    /// Whether it is true of two values that lie so.
+    /// Whether the comparison is true for two operands with the given ordering.
     pub fn holds(self, order: Ordering) -> bool {
         match self {
             Comparison::Equal => order.is_eq(),

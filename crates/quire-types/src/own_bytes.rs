@@ -1,7 +1,8 @@
-//! Columns without the bytes of other rows.
+//! Compaction and size accounting of Arrow arrays that share buffers with other rows.
 //!
-//! A slice of lists has the items of all, and views of texts have every buffer of the page that they came from. Arrow's `concat` lists the
-//! buffers of each part anew, and goes through that list whenever it takes a row by itself: twice in a row, that is the square of the rows.
+//! A slice of a list array retains the items of all lists, and a string view array retains every buffer of its source page. Arrow's
+//! `concat` lists the buffers of each input again, and walks that list whenever it takes a single row. Done twice in a row, that is
+//! quadratic in the number of rows.
 
 use std::sync::Arc;
 
@@ -11,42 +12,43 @@ use arrow::compute::concat;
 use arrow::datatypes::{ByteViewType, DataType};
 use arrow::error::ArrowError;
 
-/// So many buffers cost a row next to nothing.
+/// The number of data buffers up to which a view array is not compacted, since the cost per row is negligible.
 const FEW_BUFFERS: usize = 4;
-/// Views may share their bytes, as those of a long constant do. Up to so many are copied all the same; rows that long take their time anyway.
+/// The maximum bytes copied to compact a view array. Views may share their bytes, as those of a long constant do, and rows beyond this size
+/// are slow anyway.
 const COPIED_BYTES_MAX: usize = 64 << 20;
 
-/// The same rows with nothing but their own bytes: for what is kept, or sent.
+/// Copies a batch so that it retains only the bytes of its own rows. Use before caching or sending the batch.
 pub fn compact(rows: &RecordBatch) -> Result<RecordBatch, ArrowError> {
     each_column(rows, Copies::All)
 }
 
-/// The same rows, of which no column lists many buffers: for who takes them one by one.
+/// Compacts the columns of a batch that have many data buffers, so that taking single rows is cheap.
 pub fn rows_with_few_buffers(rows: &RecordBatch) -> Result<RecordBatch, ArrowError> {
     each_column(rows, Copies::OfManyBuffers)
 }
 
-/// Likewise of one column.
+/// Compacts a column if it has many data buffers, so that taking single rows is cheap.
 pub fn with_few_buffers(column: &ArrayRef) -> Result<ArrayRef, ArrowError> {
     own(column, Copies::OfManyBuffers)
 }
 
-/// The column with no items but those of its lists: for who works on all items.
+/// Trims the child arrays of a list column to the items that its lists reference, for callers that process all items.
 pub fn with_own_items(column: &ArrayRef) -> Result<ArrayRef, ArrowError> {
     own(column, Copies::None)
 }
 
-/// Parts, at least one, as a column with few buffers.
+/// Concatenates one or more arrays into a column with few data buffers.
 pub fn concatenated(parts: &[ArrayRef]) -> Result<ArrayRef, ArrowError> {
     with_few_buffers(&concat(&parts.iter().map(AsRef::as_ref).collect::<Vec<_>>())?)
 }
 
-/// What rows need by themselves: their buffers may be those of a whole page, or have room for many more.
+/// Returns the bytes that a batch's rows use, ignoring shared or unused buffer capacity.
 pub fn bytes_of_rows(rows: &RecordBatch) -> usize {
     rows.columns().iter().map(bytes_of).sum()
 }
 
-/// Likewise of one column.
+/// Returns the bytes that a column's values use, ignoring shared or unused buffer capacity.
 pub fn bytes_of(column: &ArrayRef) -> usize {
     let views = size_of::<u128>() * column.len();
     match column.data_type() {
@@ -61,14 +63,14 @@ pub fn bytes_of(column: &ArrayRef) -> usize {
     }
 }
 
-/// The items of all lists, of which a slice has fewer than are behind it.
+/// Returns the slice of a list array's child values that its lists reference.
 pub fn list_items(lists: &ListArray) -> ArrayRef {
     let offsets = lists.value_offsets();
     let (first, last) = (offsets.first().copied().unwrap_or(0), offsets.last().copied().unwrap_or(0));
     lists.values().slice(first as usize, (last - first) as usize)
 }
 
-/// Whether there are views within values of the type, so that a value by itself has buffers.
+/// Whether a nested type contains string or binary views, so that even a single value has data buffers.
 pub fn has_views_within(data_type: &DataType) -> bool {
     let has_views = |data_type: &DataType| matches!(data_type, DataType::Utf8View | DataType::BinaryView) || has_views_within(data_type);
     match data_type {
@@ -78,7 +80,7 @@ pub fn has_views_within(data_type: &DataType) -> bool {
     }
 }
 
-/// Which views get a buffer of their own.
+/// Which view arrays are copied into a buffer of their own.
 #[derive(Clone, Copy)]
 enum Copies {
     None,

@@ -1,4 +1,4 @@
-//! Parts of JSON text, of which `json` and `jsonb` values consist. Writers of segments look for them as functions do.
+//! Access to the parts of JSON text, which is how `json` and `jsonb` values are stored. Shared by segment writers and SQL functions.
 
 mod strings;
 pub use strings::{plain, quoted, write_quoted};

@@ -1,28 +1,22 @@
-//! Parts of JSON text that was checked when it came in: found by going over it once, without anything being built.
+//! Finds the parts of already validated JSON text in one pass, without building a tree.
 //!
-//! What is no JSON after all has fewer parts, and never an error.
+//! Invalid JSON yields fewer parts and never an error.
 
 use super::skip::{after_blanks, after_string, after_value};
 
-/// What a value is, in Postgres' order of types.
+/// The type of a JSON value, in PostgreSQL's sort order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
-    /// `null`
     Null,
-    /// A text in quotes.
     String,
-    /// A numeric.
     Number,
-    /// `true` or `false`
     Bool,
-    /// `[…]`
     Array,
-    /// `{…}`
     Object,
 }
 
 impl Kind {
-    /// What `jsonb_typeof` says.
+    /// Returns the JSON type's name as `jsonb_typeof` reports it.
     pub fn name(self) -> &'static str {
         match self {
             Kind::Null => "null",
@@ -34,7 +28,7 @@ impl Kind {
         }
     }
 
-    /// What a cast that is not possible says.
+    /// Returns the JSON type's name as used in the error of a failed cast.
     pub fn in_casts(self) -> &'static str {
         match self {
             Kind::Number => "numeric",
@@ -43,7 +37,7 @@ impl Kind {
     }
 }
 
-/// What a value is; there are no blanks before it.
+/// Returns the type of a JSON value, which must have no leading whitespace.
 pub fn kind(value: &str) -> Kind {
     match value.as_bytes().first() {
         Some(b'{') => Kind::Object,
@@ -55,7 +49,7 @@ pub fn kind(value: &str) -> Kind {
     }
 }
 
-/// The values of an array; none of anything else.
+/// Iterates over the elements of a JSON array. Yields nothing for any other value.
 pub fn items(array: &str) -> impl Iterator<Item = &str> {
     let bytes = array.as_bytes();
     let mut at = if bytes.first() == Some(&b'[') { 1 } else { bytes.len() };
@@ -71,7 +65,7 @@ pub fn items(array: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// The members of an object, with their keys in quotes; none of anything else.
+/// Iterates over the members of a JSON object as (quoted key, value). Yields nothing for any other value.
 pub fn members(object: &str) -> impl Iterator<Item = (&str, &str)> {
     let bytes = object.as_bytes();
     let mut at = if bytes.first() == Some(&b'{') { 1 } else { bytes.len() };
@@ -88,7 +82,7 @@ pub fn members(object: &str) -> impl Iterator<Item = (&str, &str)> {
     })
 }
 
-/// The value at a place of an array, counted from its end when that is negative.
+/// Returns the element of a JSON array at an index. A negative index counts from the end.
 pub fn nth(array: &str, place: i64) -> Option<&str> {
     match usize::try_from(place) {
         Ok(place) => items(array).nth(place),
@@ -99,7 +93,7 @@ pub fn nth(array: &str, place: i64) -> Option<&str> {
     }
 }
 
-/// How many levels of arrays and objects a value has.
+/// Returns the nesting depth of arrays and objects in a JSON value.
 pub fn nesting(value: &str) -> usize {
     let bytes = value.as_bytes();
     let (mut at, mut depth, mut most) = (0, 0usize, 0);

@@ -1,14 +1,14 @@
-//! Where parts of JSON text end. Eight bytes are looked at together: most of a document is passed over.
+//! Finds the ends of JSON values. Scans eight bytes at a time, since most of a document is skipped.
 
 const ONES: u64 = 0x0101_0101_0101_0101;
 
-/// The high bit of each byte that is `byte`; bytes above one that is may have it, too.
+/// Sets the high bit of each byte of `word` that equals `byte`. Bytes above a match may be false positives.
 fn equal(word: u64, byte: u8) -> u64 {
     let differs = word ^ (ONES * u64::from(byte));
     differs.wrapping_sub(ONES) & !differs & (ONES << 7)
 }
 
-/// The first place from `at` on whose byte is one of those that `marks` marks in a word.
+/// Returns the first offset from `at` whose byte `marks` flags, scanning eight bytes at a time. Returns the length if there is no match.
 fn find(bytes: &[u8], mut at: usize, marks: impl Fn(u64) -> u64) -> usize {
     while let Some(word) = bytes.get(at..).and_then(<[u8]>::first_chunk::<8>) {
         let found = marks(u64::from_le_bytes(*word));
@@ -26,21 +26,21 @@ fn find(bytes: &[u8], mut at: usize, marks: impl Fn(u64) -> u64) -> usize {
     }
 }
 
-/// Where the string that begins at `at` ends.
+/// Returns the offset after the JSON string that begins at `at`.
 pub(super) fn after_string(bytes: &[u8], at: usize) -> usize {
     let mut at = at + 1;
     loop {
         at = find(bytes, at, |word| equal(word, b'"') | equal(word, b'\\'));
         match bytes.get(at) {
             Some(b'"') => return at + 1,
-            // What is escaped.
+            // Skip the escaped character.
             Some(_) => at += 2,
             None => return bytes.len(),
         }
     }
 }
 
-/// Where the value that begins at `at` ends.
+/// Returns the offset after the JSON value that begins at `at`.
 pub fn after_value(bytes: &[u8], at: usize) -> usize {
     match bytes.get(at) {
         Some(b'"') => after_string(bytes, at),
@@ -77,7 +77,7 @@ fn after_nested(bytes: &[u8], mut at: usize) -> usize {
     }
 }
 
-/// Where the blanks from `at` on end.
+/// Returns the offset of the first byte from `at` that is not JSON whitespace.
 pub(super) fn after_blanks(bytes: &[u8], mut at: usize) -> usize {
     while matches!(bytes.get(at), Some(b' ' | b'\n' | b'\t' | b'\r')) {
         at += 1;

@@ -1,9 +1,9 @@
-//! Strings in quotes.
+//! Quoting and unquoting of JSON strings.
 
 use std::borrow::Cow;
 use std::fmt::Write;
 
-/// Appends a text as a string in quotes, with those escapes that Postgres writes and no others.
+/// Appends text as a quoted JSON string, with exactly the escapes that PostgreSQL writes.
 pub fn write_quoted(text: &str, out: &mut String) {
     out.push('"');
     let mut written = 0;
@@ -31,14 +31,14 @@ pub fn write_quoted(text: &str, out: &mut String) {
     out.push('"');
 }
 
-/// A text as a string in quotes.
+/// Returns text as a quoted JSON string.
 pub fn quoted(text: &str) -> String {
     let mut out = String::with_capacity(text.len() + 2);
     write_quoted(text, &mut out);
     out
 }
 
-/// What a string in quotes says; it was checked when it came in. Half a pair of surrogates, which `json` takes, is the character for what is none.
+/// Unquotes and unescapes an already validated JSON string. A lone surrogate, which `json` accepts, becomes U+FFFD.
 pub fn plain(string: &str) -> Cow<'_, str> {
     let inner = string.strip_prefix('"').and_then(|s| s.strip_suffix('"')).unwrap_or(string);
     let Some(first) = inner.find('\\') else { return Cow::Borrowed(inner) };
@@ -74,7 +74,7 @@ pub fn plain(string: &str) -> Cow<'_, str> {
     Cow::Owned(out)
 }
 
-/// The character that `uXXXX` means, perhaps with the `\uXXXX` after it, and how long that is.
+/// Decodes a `uXXXX` escape, together with a following low surrogate. Returns the character and the number of bytes consumed.
 fn unicode(escape: &str) -> (char, usize) {
     let digits = |from: usize| escape.get(from..from + 4).and_then(|digits| u32::from_str_radix(digits, 16).ok());
     let Some(first) = digits(1) else { return (char::REPLACEMENT_CHARACTER, 1) };

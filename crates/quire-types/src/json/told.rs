@@ -1,14 +1,14 @@
-//! How much a shredded column tells of the documents that it is taken from.
+//! Which JSON operators a shredded column can answer without its source documents.
 
-/// How much a column that a segment has beside its documents tells of what they have under some keys. Each tells what those before it do.
+/// Which JSON operators a shredded column can answer without its source documents. Each level includes the levels before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Told {
-    /// Some document has a value of another kind.
+    /// The shredded column answers no operator, because some document has a value of another type.
     Nothing,
-    /// What `->>` gives. Some document has null, which is not told apart from no value.
+    /// The shredded column answers `->>`. Some document has a JSON null, which the column cannot distinguish from a missing key.
     Texts,
-    /// What `->` gives.
+    /// The shredded column answers `->` and `->>`.
     Values,
-    /// What `?` says: each document is an object.
+    /// The shredded column also answers `?`, because every document is an object.
     Keys,
 }
