@@ -105,7 +105,7 @@ const NEVER_REACHES: &[(&str, &[&str])] = &[
 /// (dependency, the crates that may name it).
 const NAMED_ONLY_IN: &[(&str, &[&str])] = &[
     ("datafusion", &["quire-sql", "quire-walk", "quire-functions", "quire-optimizer", "quire-operators", "quire-distributed"]),
-    ("sqlparser", &["quire-error", "quire-binder"]),
+    ("sqlparser", &["quire-error", "quire-walk", "quire-binder", "quire-sql"]),
     ("openraft", &["quire-storage"]),
     ("rocksdb", &["quire-storage"]),
     ("object_store", &["quire-objects", "quire-import"]),
@@ -459,6 +459,17 @@ fn a_library_is_named_only_where_it_is_at_home() -> Result<()> {
                 breaches.push(format!("{name} uses {used}"));
             }
         }
+    }
+    none(&breaches)
+}
+
+/// DataFusion re-exports sqlparser, which would let a crate use the parser without naming it in its manifest.
+#[test]
+fn sqlparser_is_not_reached_through_datafusion() -> Result<()> {
+    let mut breaches = Vec::new();
+    for (path, text) in files()?.iter().filter(|(path, _)| path.starts_with("crates/") && path.ends_with(".rs")) {
+        let is_detour = |line: &str| has_word(line, "datafusion::sql") || line.contains("::sqlparser");
+        breaches.extend(code(text).filter(|(_, line)| is_detour(line)).map(|(number, _)| format!("{path}:{number}")));
     }
     none(&breaches)
 }

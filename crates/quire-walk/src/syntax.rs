@@ -5,7 +5,7 @@
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{
+use sqlparser::ast::{
     self, Expr, ObjectName, OrderBy, Query, Select, SelectItem, SetExpr, Statement, TableFactor, TableWithJoins, ValueWithSpan, Visitor,
     VisitorMut,
 };

@@ -2,11 +2,11 @@
 
 use arrow::error::ArrowError;
 use datafusion::error::DataFusionError;
-use datafusion::sql::sqlparser::parser::ParserError;
 use quire_client::ClientError;
 use quire_error::sqlstate;
 use quire_scan::ScanError;
 use quire_types::{Outcome, PageError, TableDef};
+use sqlparser::parser::ParserError;
 
 use crate::SqlError;
 

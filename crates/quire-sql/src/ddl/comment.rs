@@ -1,8 +1,8 @@
 //! COMMENT ON.
 
-use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
 use quire_error::sqlstate;
 use quire_types::{CatalogChange, ColumnId, CommentTarget, DEFAULT_SCHEMA, Rights, RightsTarget, RoleId, TypeKind};
+use sqlparser::ast::{Ident, ObjectName};
 
 use crate::SqlError;
 use crate::ddl::databases;

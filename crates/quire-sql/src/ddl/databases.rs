@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::Ident;
 use quire_error::sqlstate;
 use quire_types::{
     Access, AccessChange, Catalog, CatalogChange, CommentTarget, DatabaseChange, DatabaseDef, DatabaseId, FunctionChange, Grant,
     ICEBERG_SETTING, ICU_LOCALE_SETTING, ObjectKind, PUBLIC, Rights, RightsTarget, RoleId, SchemaDef, SchemaId, TEMPLATE_DATABASE,
     TypeChange,
 };
+use sqlparser::ast::Ident;
 
 use crate::SqlError;
 use crate::base::errors::client_error;

@@ -1,8 +1,8 @@
 //! CREATE, ALTER and DROP EXTENSION. The functions of those that are built in are always there: these say which a database is to have.
 
-use datafusion::sql::sqlparser::ast::{DropExtension, Ident, ReferentialAction};
 use quire_error::sqlstate;
 use quire_types::{Catalog, CatalogChange, Rights, RightsTarget, TriggerChange, TypeId};
+use sqlparser::ast::{DropExtension, Ident, ReferentialAction};
 
 use crate::base::builtin::{EXTENSIONS, Extension, MODDATETIME, PLPGSQL, extension};
 use crate::ddl::dropping::used_objects::Used;

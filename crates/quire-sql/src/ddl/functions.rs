@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::ObjectName;
 use quire_binder::stored::Site;
 use quire_binder::{Binder, FunctionArguments, Options, Type, deparse};
 use quire_error::sqlstate;
@@ -11,6 +10,7 @@ use quire_types::{
     AggregateDef, ArgumentDef, ArgumentMode, CatalogChange, FunctionBody, FunctionChange, FunctionDef, FunctionId, FunctionKind,
     FunctionType, FunctionVolatility, Rights, RightsTarget, SchemaId,
 };
+use sqlparser::ast::ObjectName;
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{CreateView, ObjectName};
 use quire_binder::tree::Statement;
 use quire_error::sqlstate;
 use quire_types::{CatalogChange, ConstraintKind, Rights, RightsTarget, TableDef, TableId, ViewDef, ViewOptions};
+use sqlparser::ast::{CreateView, ObjectName};
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;

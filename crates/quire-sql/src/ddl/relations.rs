@@ -2,9 +2,6 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{
-    self, CascadeOption, CreateTable, CreateView, Ident, SchemaName, Truncate, TruncateIdentityOption, ViewColumnDef,
-};
 use quire_binder::tree::Statement;
 use quire_binder::{Binder, Options, Type, deparse, stored};
 use quire_error::sqlstate;
@@ -12,6 +9,7 @@ use quire_types::{
     Catalog, CatalogChange, ColumnDef, ColumnId, ConstraintKind, Rights, RightsTarget, SchemaDef, SchemaId, SqlType, TableDef, TableId,
     TypeId, ViewDef, ViewRead,
 };
+use sqlparser::ast::{self, CascadeOption, CreateTable, CreateView, Ident, SchemaName, Truncate, TruncateIdentityOption, ViewColumnDef};
 
 use crate::SqlError;
 use crate::base::builtin::{TEMP_ALIAS, TEMP_SCHEMA};

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{ObjectName, ObjectNamePart};
 use quire_error::sqlstate;
 use quire_types::{
     CatalogChange, ColumnId, Generated, Rights, RightsTarget, SchemaId, SequenceDef, SequencePosition, SqlType, TableDef, TableId,
 };
+use sqlparser::ast::{ObjectName, ObjectNamePart};
 
 use crate::SqlError;
 use crate::base::builtin::{TEMP_ALIAS, TEMP_SCHEMA};

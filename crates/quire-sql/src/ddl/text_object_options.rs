@@ -1,11 +1,11 @@
 //! The definitions that the options of collations, text search configurations and text search dictionaries stand for.
 
-use datafusion::sql::sqlparser::ast::ObjectName;
 use quire_binder::text_objects::TextNames;
 use quire_error::sqlstate;
 use quire_functions::{check_dictionary, collation};
 use quire_types::text_search::{DictionaryDef, Mappings, Template, TokenType};
 use quire_types::{Collation, TextObjectDef, TextObjectKind};
+use sqlparser::ast::ObjectName;
 
 use crate::SqlError;
 use crate::base::locale;

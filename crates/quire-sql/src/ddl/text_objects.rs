@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::ObjectName;
 use quire_binder::text_objects::TextNames;
 use quire_error::sqlstate;
 use quire_types::text_search::{Template, UNACCENT};
 use quire_types::{
     Catalog, CatalogChange, Rights, RightsTarget, RoleId, SchemaId, TableDef, TextObject, TextObjectChange, TextObjectDef, TextObjectKind,
 };
+use sqlparser::ast::ObjectName;
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{Ident, ObjectName, Truncate};
 use quire_binder::stored::Site;
 use quire_binder::tree::HiddenColumn;
 use quire_binder::updatable::as_table;
@@ -11,6 +10,7 @@ use quire_types::{
     Catalog, CatalogChange, ColumnId, FunctionDef, FunctionId, FunctionType, Rights, RightsTarget, TableDef, TableId, TriggerChange,
     TriggerDef, TriggerEnabled, TriggerEvents, TriggerTiming,
 };
+use sqlparser::ast::{Ident, ObjectName, Truncate};
 
 use crate::SqlError;
 use crate::base::builtin::MODDATETIME;

@@ -2,14 +2,12 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::helpers::attached_token::AttachedToken;
-use datafusion::sql::sqlparser::ast::{
-    AlterTable, AlterTableOperation, CreateTableOptions, Expr, Ident, ObjectName, RenameTableNameKind, SqlOption, Value,
-};
 use quire_binder::updatable::base_relation;
 use quire_binder::{deparse, stored};
 use quire_error::sqlstate;
 use quire_types::{CatalogChange, Rights, RightsTarget, TriggerChange, ViewCheck, ViewDef, ViewOptions};
+use sqlparser::ast::helpers::attached_token::AttachedToken;
+use sqlparser::ast::{AlterTable, AlterTableOperation, CreateTableOptions, Expr, Ident, ObjectName, RenameTableNameKind, SqlOption, Value};
 
 use crate::SqlError;
 use crate::ddl::indexes::index_options::named_values;

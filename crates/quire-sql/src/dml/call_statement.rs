@@ -6,11 +6,11 @@ use arrow::array::{ArrayRef, AsArray};
 use arrow::datatypes::FieldRef;
 use arrow::record_batch::RecordBatch;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use datafusion::sql::sqlparser::ast;
 use futures::stream;
 use quire_binder::tree::{Column, Expr, ExprKind, Function, Id, Statement};
 use quire_binder::{Binder, Type};
 use quire_types::{Catalog, FunctionDef};
+use sqlparser::ast;
 
 use crate::SqlError;
 use crate::base::result::{OutputColumn, output_columns};

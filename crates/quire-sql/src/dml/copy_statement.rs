@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use arrow::datatypes::{Field, Schema};
 use arrow::record_batch::RecordBatch;
 use datafusion::physical_expr::PhysicalExpr;
-use datafusion::sql::sqlparser::ast::{Expr, Ident, Statement};
 use futures::stream::{self, StreamExt};
 use quire_binder::updatable::{as_table, has_instead};
 use quire_binder::{Binder, Clause, Options};
 use quire_error::sqlstate;
 use quire_types::{PolicyCommand, TableDef};
+use sqlparser::ast::{Expr, Ident, Statement};
 
 use crate::SqlError;
 use crate::base::result::{CopyOut, Rows};

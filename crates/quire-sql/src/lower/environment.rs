@@ -3,10 +3,10 @@
 use std::cell::{Cell, OnceCell};
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast;
 use quire_binder::tree::{Constant, Expr, Source};
 use quire_binder::{Environment, ExternalRelation, ForeignSignature, Type};
 use quire_types::{Catalog, FunctionBody, FunctionDef, Need, PolicyDef, Rights, RightsTarget, RoleId, SqlType, TableDef};
+use sqlparser::ast;
 
 use crate::SqlError;
 use crate::base::constants;

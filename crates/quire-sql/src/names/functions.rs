@@ -3,12 +3,12 @@
 use std::sync::{Arc, LazyLock};
 
 use arrow::datatypes::{DataType, Field};
-use datafusion::sql::sqlparser::ast::ObjectName;
 use quire_binder::Type;
 use quire_binder::builtins::{Signature, functions_named, type_info};
 use quire_error::sqlstate;
 use quire_functions::functions::{MULTIRANGE_CONSTRUCTORS, RANGE_CONSTRUCTORS};
 use quire_types::{Catalog, FunctionBody, FunctionDef, FunctionKind, FunctionType, SchemaDef, SqlType, TypeId};
+use sqlparser::ast::ObjectName;
 
 use crate::SqlError;
 use crate::names::function_calls;

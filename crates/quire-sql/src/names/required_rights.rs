@@ -1,12 +1,12 @@
 //! The privileges that DDL and COPY FROM need. The binder finds those of queries and changes.
 
-use datafusion::sql::sqlparser::ast::{
-    AlterTableOperation, ColumnDef, ColumnOption, CreateTable, CreateTableLikeKind, ForeignKeyConstraint, ObjectName, ObjectType,
-    Statement, TableConstraint,
-};
 use quire_binder::{Columns, Privilege, Type};
 use quire_error::sqlstate;
 use quire_types::{ConstraintKind, Rights, RightsTarget, SqlType, TableDef, TableId};
+use sqlparser::ast::{
+    AlterTableOperation, ColumnDef, ColumnOption, CreateTable, CreateTableLikeKind, ForeignKeyConstraint, ObjectName, ObjectType,
+    Statement, TableConstraint,
+};
 
 use crate::SqlError;
 use crate::base::builtin::{TEMP_ALIAS, TEMP_SCHEMA};

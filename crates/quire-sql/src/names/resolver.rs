@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::ObjectName;
 use quire_binder::text_objects::TextNames;
 use quire_error::sqlstate;
 use quire_types::{Catalog, Collation, SchemaDef, SequenceDef, SqlType, TableDef, TypeDef, ViewDef};
+use sqlparser::ast::ObjectName;
 
 use crate::SqlError;
 use crate::names::materialized_views;

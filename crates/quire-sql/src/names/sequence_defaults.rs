@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::ObjectName;
 use quire_types::{Catalog, SequenceDef, TableId};
+use sqlparser::ast::ObjectName;
 
 use crate::SqlError;
 use crate::names::resolver::Resolver;

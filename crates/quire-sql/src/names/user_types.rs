@@ -1,11 +1,11 @@
 //! The names and defaults of the types that users define. Below the binder these types are known by their ids.
 
-use datafusion::sql::sqlparser::ast::ObjectName;
 use quire_binder::Type;
 use quire_binder::names::split;
 use quire_error::sqlstate;
 use quire_functions::ErrorFields;
 use quire_types::{Catalog, TypeDef, TypeId, UserTypes, row_types_named_in};
+use sqlparser::ast::ObjectName;
 
 use crate::SqlError;
 use crate::names::function_calls;

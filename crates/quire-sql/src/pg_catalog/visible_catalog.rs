@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::ObjectName;
 use quire_binder::text_objects::TextNames;
 use quire_client::View;
 use quire_functions::quoted;
 use quire_types::{Catalog, SchemaId};
+use sqlparser::ast::ObjectName;
 
 use crate::SqlError;
 use crate::base::builtin::{TEMP_ALIAS, TEMP_SCHEMA};

@@ -1,10 +1,10 @@
 //! Binds the statement under way, checks its privileges and takes its table locks.
 
-use datafusion::sql::sqlparser::ast;
 use quire_binder::tree::walk::Node;
 use quire_binder::tree::{Body, Column, Expr, ExprKind, Query, Select, Statement};
 use quire_binder::{Binder, Columns, Dependency, Findings, Options, Privilege};
 use quire_types::{Rights, RightsTarget};
+use sqlparser::ast;
 
 use crate::SqlError;
 use crate::planner::parameters::{Parameters, Sender};

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast;
 use quire_binder::{Binder, FunctionArguments, Options, Type};
 use quire_error::sqlstate;
 use quire_types::{FunctionBody, FunctionDef, FunctionKind, FunctionType};
+use sqlparser::ast;
 
 use crate::SqlError;
 use crate::lower::environment::SessionEnvironment;

@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::Statement;
 use quire_binder::{Columns, Findings, Privilege};
 use quire_error::sqlstate;
 use quire_types::{Catalog, FIRST_ROLE, FunctionDef, Isolation, Need, Rights, RightsTarget, RoleId, TableId};
+use sqlparser::ast::Statement;
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;

@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, LazyLock};
 
-use datafusion::sql::sqlparser::ast::Statement;
 use quire_binder::{Options, Type};
+use sqlparser::ast::Statement;
 
 use crate::SqlError;
 use crate::base::result::{OutputColumn, output_columns};

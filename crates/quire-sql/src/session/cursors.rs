@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use datafusion::execution::memory_pool::MemoryConsumer;
-use datafusion::sql::sqlparser::ast::{CloseCursor, Declare, FetchDirection, Ident, Statement, Value, ValueWithSpan};
 use futures::stream::StreamExt;
 use quire_binder::tree::Query;
 use quire_error::sqlstate;
+use sqlparser::ast::{CloseCursor, Declare, FetchDirection, Ident, Statement, Value, ValueWithSpan};
 use tokio::sync::Mutex;
 
 use crate::SqlError;

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{ResetStatement, Statement};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_error::sqlstate;
 use quire_kit::cancel;
+use sqlparser::ast::{ResetStatement, Statement};
 
 use crate::SqlError;
 use crate::ddl::access::policies::changes_policies;

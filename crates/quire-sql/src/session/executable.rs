@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast;
 use quire_binder::tree::walk::{Node, replacing};
 use quire_binder::tree::{CastContext, Expr, ExprKind, Source, Statement};
 use quire_binder::{Environment, Findings, Options, Type};
 use quire_optimizer::is_advisory;
 use quire_types::{Catalog, LockMode, SqlType, TableDef, TableId};
+use sqlparser::ast;
 
 use crate::SqlError;
 use crate::base::constants;

@@ -7,10 +7,10 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{Expr, Statement};
 use quire_binder::Findings;
 use quire_types::Catalog;
 use quire_walk::{visit_expressions, visit_relations};
+use sqlparser::ast::{Expr, Statement};
 
 use crate::base::row_printer::are_small;
 use crate::ddl::locks::lock_waits::is_of_rows;

@@ -7,7 +7,6 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::Statement;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_binder::Type;
@@ -15,6 +14,7 @@ use quire_error::sqlstate;
 use quire_types::{DatabaseId, RoleId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use sqlparser::ast::Statement;
 
 use crate::SqlError;
 use crate::base::options::{Login, SessionOptions};

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{Ident, Statement};
 use quire_error::sqlstate;
 use quire_types::{Lsn, Notification};
+use sqlparser::ast::{Ident, Statement};
 
 use crate::SqlError;
 use crate::base::errors::client_error;

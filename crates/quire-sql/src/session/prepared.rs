@@ -3,9 +3,9 @@
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 
-use datafusion::sql::sqlparser::ast::Statement;
 use parking_lot::Mutex;
 use quire_binder::Type;
+use sqlparser::ast::Statement;
 
 use crate::base::result::OutputColumn;
 use crate::base::row_value::RowValue;

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{self, DataType, Expr, Ident, Statement};
 use quire_binder::tree::{self, CastContext};
 use quire_binder::{Binder, Clause, Options, Type};
 use quire_error::sqlstate;
+use sqlparser::ast::{self, DataType, Expr, Ident, Statement};
 
 use crate::SqlError;
 use crate::base::constants;

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::Statement;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_binder::Findings;
 use quire_client::IfLocked;
 use quire_kit::cancel;
+use sqlparser::ast::Statement;
 
 use crate::SqlError;
 use crate::base::result::ValueResult;

@@ -1,9 +1,9 @@
 //! CREATE SCHEMA with what it is to hold: each is made in it, by its owner.
 
-use datafusion::sql::sqlparser::ast::{ObjectName, SchemaName, Statement};
 use quire_error::sqlstate;
 use quire_functions::quoted;
 use quire_types::{RightsTarget, SchemaId};
+use sqlparser::ast::{ObjectName, SchemaName, Statement};
 
 use crate::SqlError;
 use crate::dml::response::Response;

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use datafusion::sql::sqlparser::ast::{
-    ContextModifier, DiscardObject, Expr, Ident, ObjectName, Reset, Set, TransactionAccessMode, TransactionIsolationLevel, TransactionMode,
-};
 use quire_binder::text_objects::TextNames;
 use quire_error::sqlstate;
 use quire_functions::encodings::Encoding;
 use quire_functions::functions::InStyle;
 use quire_kit::clock;
 use quire_types::{Catalog, TextObjectKind};
+use sqlparser::ast::{
+    ContextModifier, DiscardObject, Expr, Ident, ObjectName, Reset, Set, TransactionAccessMode, TransactionIsolationLevel, TransactionMode,
+};
 
 use crate::SqlError;
 use crate::base::keepalive::Keepalive;

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use arrow::array::{ArrayRef, StringViewArray};
 use arrow::datatypes::{DataType, Field, Schema};
 use arrow::record_batch::RecordBatch;
-use datafusion::sql::sqlparser::ast::{Expr, Ident, UnaryOperator, Value};
 use futures::stream::{self, StreamExt};
 use quire_error::sqlstate;
 use quire_functions::quoted;
 use quire_types::SqlType;
+use sqlparser::ast::{Expr, Ident, UnaryOperator, Value};
 
 use crate::SqlError;
 use crate::base::parameter::{Kind, Parameter};

@@ -1,6 +1,6 @@
 //! Kinds of objects that users cannot create in Quire. CREATE and ALTER say so, DROP finds nothing.
 
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::SqlError;
 use crate::syntax::reader::Reader;
@@ -56,7 +56,7 @@ pub(crate) struct DropAbsent {
     /// Their names, without schemas.
     pub(crate) names: Vec<String>,
     /// What a rule would be on.
-    pub(crate) relation: Option<datafusion::sql::sqlparser::ast::ObjectName>,
+    pub(crate) relation: Option<sqlparser::ast::ObjectName>,
 }
 
 impl std::fmt::Debug for Kind {

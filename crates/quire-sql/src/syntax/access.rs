@@ -1,7 +1,7 @@
 //! Statements about roles and rights, which the parser knows in part or not at all: what they say.
 
-use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
 use quire_types::{ObjectKind, Rights};
+use sqlparser::ast::{Ident, ObjectName};
 
 use crate::syntax::routines::{RoutineKind, RoutineName};
 

@@ -1,9 +1,9 @@
 //! Parses statements about roles and rights.
 
-use datafusion::sql::sqlparser::ast::Ident;
-use datafusion::sql::sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 use quire_error::sqlstate;
 use quire_types::{ObjectKind, Rights};
+use sqlparser::ast::Ident;
+use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 
 use crate::SqlError;
 use crate::base::builtin::DATABASE;

@@ -1,10 +1,10 @@
 //! Actions of ALTER TABLE that the parser does not know.
 
-use datafusion::sql::sqlparser::ast::helpers::attached_token::AttachedToken;
-use datafusion::sql::sqlparser::ast::{AlterTable, CreateTable, ForValues, Ident, ObjectName, Statement};
-use datafusion::sql::sqlparser::parser::Parser;
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 use quire_types::Deferrable;
+use sqlparser::ast::helpers::attached_token::AttachedToken;
+use sqlparser::ast::{AlterTable, CreateTable, ForValues, Ident, ObjectName, Statement};
+use sqlparser::parser::Parser;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::SqlError;
 use crate::base::errors::syntax_error;

@@ -1,8 +1,8 @@
 //! Names that are given as strings.
 
-use datafusion::sql::sqlparser::ast::ObjectName;
-use datafusion::sql::sqlparser::parser::Parser;
 use quire_error::sqlstate;
+use sqlparser::ast::ObjectName;
+use sqlparser::parser::Parser;
 
 use crate::SqlError;
 use crate::syntax::dialect::PgDialect;

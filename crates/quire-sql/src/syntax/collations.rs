@@ -1,9 +1,9 @@
 //! COLLATE where sqlparser has no place for it, and where Quire keeps no collation.
 
-use datafusion::sql::sqlparser::ast::{Expr, ObjectName};
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 use quire_error::sqlstate;
 use quire_types::Collation;
+use sqlparser::ast::{Expr, ObjectName};
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::SqlError;
 use crate::syntax::identifiers::split;

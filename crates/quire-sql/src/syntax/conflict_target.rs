@@ -1,8 +1,8 @@
 //! `ON CONFLICT (lower(email)) WHERE active`: the parser takes only names of columns, so each of these is one to it, with its text.
 
-use datafusion::sql::sqlparser::keywords::Keyword;
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 use quire_binder::marks::{CONFLICT_KEY, CONFLICT_WHERE};
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::syntax::string_constants::spelled;
 use crate::syntax::words::{at, closing, is, keyword, listed};

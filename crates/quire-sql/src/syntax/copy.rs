@@ -1,7 +1,7 @@
 //! COPY: what it says, in the form of today and in those of older versions.
 
-use datafusion::sql::sqlparser::ast::{Expr, Ident, ObjectName, Statement};
-use datafusion::sql::sqlparser::tokenizer::{Location, Token};
+use sqlparser::ast::{Expr, Ident, ObjectName, Statement};
+use sqlparser::tokenizer::{Location, Token};
 
 use crate::SqlError;
 use crate::syntax::identifiers::fold;

@@ -1,8 +1,8 @@
 //! CREATE TABLE … AS and CREATE MATERIALIZED VIEW in the parser's spelling: it wants types for the columns, and does not know WITH NO DATA.
 
-use datafusion::sql::sqlparser::ast::{Query, SetExpr, TableFactor};
-use datafusion::sql::sqlparser::keywords::Keyword;
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use sqlparser::ast::{Query, SetExpr, TableFactor};
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::SqlError;
 use crate::syntax::tokens_ddl::UNTYPED;

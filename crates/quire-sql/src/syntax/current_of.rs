@@ -1,9 +1,9 @@
 //! `WHERE CURRENT OF c`: a call, for the parser.
 
-use datafusion::sql::sqlparser::ast::Ident;
-use datafusion::sql::sqlparser::keywords::Keyword;
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 use quire_binder::marks::CURRENT_OF;
+use sqlparser::ast::Ident;
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::syntax::identifiers::fold;
 use crate::syntax::words::{at, keyword};

@@ -4,9 +4,9 @@
 //! parentheses are needed for that: `1 + 1 + 1` is a sum within a sum, and so are the parts of a UNION and the tables of a list. So what
 //! may become deep is counted in the text, before there is a tree.
 
-use datafusion::sql::sqlparser::keywords::Keyword;
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 use quire_error::sqlstate;
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::SqlError;
 use crate::base::errors::too_deep;

@@ -1,8 +1,8 @@
 //! EXCLUDE, which the parser does not know: in CREATE TABLE, and as what ALTER TABLE adds.
 
-use datafusion::sql::sqlparser::ast::{CreateIndex, CreateTable, Ident, Statement};
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 use quire_types::Deferrable;
+use sqlparser::ast::{CreateIndex, CreateTable, Ident, Statement};
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::SqlError;
 use crate::syntax::alter_table::deferrable;

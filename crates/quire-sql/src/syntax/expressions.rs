@@ -1,8 +1,8 @@
 //! Parses the text of one expression.
 
-use datafusion::sql::sqlparser::ast::Expr;
-use datafusion::sql::sqlparser::parser::Parser;
-use datafusion::sql::sqlparser::tokenizer::{Token, Tokenizer};
+use sqlparser::ast::Expr;
+use sqlparser::parser::Parser;
+use sqlparser::tokenizer::{Token, Tokenizer};
 
 use crate::SqlError;
 use crate::base::errors::parser_error;

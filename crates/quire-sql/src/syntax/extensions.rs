@@ -1,6 +1,6 @@
 //! CREATE EXTENSION and ALTER EXTENSION, whose options come in any order.
 
-use datafusion::sql::sqlparser::ast::Ident;
+use sqlparser::ast::Ident;
 
 use crate::SqlError;
 use crate::syntax::identifiers::fold;

@@ -1,8 +1,8 @@
 //! Identifiers as PostgreSQL folds them, and errors that name a relation.
 
-use datafusion::sql::sqlparser::ast::ObjectName;
 pub(crate) use quire_binder::names::{fold, missing_relation, split};
 use quire_error::sqlstate;
+use sqlparser::ast::ObjectName;
 
 use crate::SqlError;
 

@@ -1,7 +1,7 @@
 //! Names of more than 63 bytes, of which PostgreSQL takes the first 63.
 
-use datafusion::sql::sqlparser::ast::Ident;
-use datafusion::sql::sqlparser::tokenizer::{Span, Token, Tokenizer};
+use sqlparser::ast::Ident;
+use sqlparser::tokenizer::{Span, Token, Tokenizer};
 
 use crate::syntax::dialect::PgDialect;
 use crate::values::cut_name;

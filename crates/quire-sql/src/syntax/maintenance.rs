@@ -1,8 +1,8 @@
 //! VACUUM, ANALYZE, REINDEX and CLUSTER. Their options are checked; only those that decide about locks make a difference here.
 
-use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
-use datafusion::sql::sqlparser::tokenizer::Token;
 use quire_error::sqlstate;
+use sqlparser::ast::{Ident, ObjectName};
+use sqlparser::tokenizer::Token;
 
 use crate::SqlError;
 use crate::base::parameter::truth;

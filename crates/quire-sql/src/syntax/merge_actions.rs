@@ -1,8 +1,8 @@
 //! MERGE's `DO NOTHING` and `INSERT DEFAULT VALUES`, which the parser does not know: it is given marks as columns.
 
-use datafusion::sql::sqlparser::keywords::Keyword;
-use datafusion::sql::sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 use quire_binder::marks::{DEFAULT_VALUES, DO_NOTHING};
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 
 use crate::syntax::words::{at, is_word, keyword};
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{Expr, FunctionArguments, GroupByExpr, Query, SelectItem, SetExpr, Statement};
+use sqlparser::ast::{Expr, FunctionArguments, GroupByExpr, Query, SelectItem, SetExpr, Statement};
 
 use crate::syntax::parse::{self, Parsed};
 use crate::syntax::pg_statement::{Command, PgStatement};

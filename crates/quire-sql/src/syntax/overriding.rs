@@ -1,8 +1,8 @@
 //! `OVERRIDING SYSTEM VALUE` of an INSERT, which the parser does not know: where it wants partitions or an alias it is given a mark.
 
-use datafusion::sql::sqlparser::ast::{Expr, Value};
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 use quire_binder::marks::{OVERRIDING_SYSTEM, OVERRIDING_USER};
+use sqlparser::ast::{Expr, Value};
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::syntax::words::{at, is, is_word, word};
 

@@ -1,7 +1,7 @@
 //! Names that begin with the session's database, as dbt writes them: `shop.public.orders` is `public.orders`.
 
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 use quire_types::{Catalog, DatabaseId};
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 /// The session's database, as statements name it.
 pub(crate) struct OwnDatabase {
@@ -50,7 +50,7 @@ fn word(token: &TokenWithSpan) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use datafusion::sql::sqlparser::tokenizer::{Token, Tokenizer};
+    use sqlparser::tokenizer::{Token, Tokenizer};
 
     use super::OwnDatabase;
     use crate::syntax::dialect::PgDialect;

@@ -1,8 +1,8 @@
 //! Reads the tokens of statements that the parser does not know, with its help where they have types and expressions.
 
-use datafusion::sql::sqlparser::ast::{Expr, Ident, ObjectName};
-use datafusion::sql::sqlparser::parser::{Parser, ParserError};
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use sqlparser::ast::{Expr, Ident, ObjectName};
+use sqlparser::parser::{Parser, ParserError};
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::SqlError;
 use crate::base::errors::syntax_error;

@@ -2,12 +2,12 @@
 //!
 //! Tokens keep their places in the text, so that errors still point where the user looks.
 
-use datafusion::sql::sqlparser::ast::{Statement, TransactionIsolationLevel, TransactionMode};
-use datafusion::sql::sqlparser::keywords::Keyword;
-use datafusion::sql::sqlparser::parser::Parser;
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 use quire_binder::marks;
 use quire_types::SqlType;
+use sqlparser::ast::{Statement, TransactionIsolationLevel, TransactionMode};
+use sqlparser::keywords::Keyword;
+use sqlparser::parser::Parser;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::SqlError;
 use crate::base::errors::syntax_error;

@@ -1,10 +1,10 @@
 //! Reads statements about functions, procedures and aggregates, which the parser knows in part.
 
-use datafusion::sql::sqlparser::ast::{Expr, Ident, ObjectName};
-use datafusion::sql::sqlparser::parser::Parser;
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
 use quire_error::sqlstate;
 use quire_types::{ArgumentMode, FunctionVolatility};
+use sqlparser::ast::{Expr, Ident, ObjectName};
+use sqlparser::parser::Parser;
+use sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
 
 use crate::SqlError;
 use crate::base::errors::parser_error;
@@ -460,7 +460,7 @@ impl Reader<'_> {
 
 #[cfg(test)]
 mod tests {
-    use datafusion::sql::sqlparser::tokenizer::Token;
+    use sqlparser::tokenizer::Token;
 
     use quire_types::ArgumentMode;
 

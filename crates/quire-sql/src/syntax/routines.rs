@@ -1,7 +1,7 @@
 //! Statements about functions, procedures and aggregates: what they say.
 
-use datafusion::sql::sqlparser::ast::{DataType, Expr, Ident, ObjectName};
 use quire_types::{ArgumentMode, FunctionVolatility};
+use sqlparser::ast::{DataType, Expr, Ident, ObjectName};
 
 use crate::syntax::access::{RoleName, RoleSetting};
 

@@ -1,7 +1,7 @@
 //! `CREATE SCHEMA s CREATE TABLE t (…) GRANT SELECT ON t TO r`: the statements that one is made of, which nothing stands between.
 
-use datafusion::sql::sqlparser::keywords::Keyword;
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::syntax::words::keyword;
 
@@ -31,7 +31,7 @@ pub(crate) fn parts(statement: &[TokenWithSpan]) -> Vec<&[TokenWithSpan]> {
 
 #[cfg(test)]
 mod tests {
-    use datafusion::sql::sqlparser::tokenizer::{Token, Tokenizer};
+    use sqlparser::tokenizer::{Token, Tokenizer};
 
     use super::parts;
     use crate::syntax::dialect::PgDialect;

@@ -1,7 +1,7 @@
 //! `SELECT … INTO t FROM …` is `CREATE TABLE t AS SELECT … FROM …`.
 
-use datafusion::sql::sqlparser::keywords::Keyword;
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::syntax::words::{is, is_word, keyword, word};
 

@@ -1,11 +1,11 @@
 //! What CREATE SEQUENCE, ALTER SEQUENCE and GENERATED … AS IDENTITY (…) say about a sequence.
 
-use datafusion::sql::sqlparser::ast::{self, DataType, Expr, ObjectName};
-use datafusion::sql::sqlparser::keywords::Keyword;
-use datafusion::sql::sqlparser::parser::{Parser, ParserError};
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 use quire_error::sqlstate;
 use quire_types::{SchemaId, SequenceDef, SequencePosition, SqlType, TableId};
+use sqlparser::ast::{self, DataType, Expr, ObjectName};
+use sqlparser::keywords::Keyword;
+use sqlparser::parser::{Parser, ParserError};
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::SqlError;
 use crate::base::errors::syntax_error;

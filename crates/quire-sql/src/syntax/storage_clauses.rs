@@ -1,9 +1,9 @@
 //! Clauses that say how PostgreSQL stores a table, a column or a key. Nothing of that can be chosen here: they are checked, and left out.
 
-use datafusion::sql::sqlparser::ast::{Expr, FunctionArg, FunctionArgExpr, FunctionArguments, IndexColumn};
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 use quire_error::sqlstate;
 use quire_types::IndexMethod;
+use sqlparser::ast::{Expr, FunctionArg, FunctionArgExpr, FunctionArguments, IndexColumn};
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::SqlError;
 use crate::postgres::storage_parameters::{self, Owner};

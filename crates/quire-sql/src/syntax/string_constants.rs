@@ -3,8 +3,8 @@
 //! Definitions are kept as the text that the parser prints. Of a plain constant it takes a quote behind a quote or a backslash for one that is
 //! escaped already, so `'a''''b'` would come back as `'a''b'`. Those with `E` it prints right.
 
-use datafusion::sql::sqlparser::ast::Value;
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use sqlparser::ast::Value;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 /// Whether a plain constant with this text is printed so that it can be read again.
 pub(super) fn can_be_plain(text: &str) -> bool {

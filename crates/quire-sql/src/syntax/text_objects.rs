@@ -1,8 +1,8 @@
 //! CREATE, ALTER, DROP and COMMENT ON of collations, text search configurations and text search dictionaries.
 
-use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 use quire_types::TextObjectKind;
+use sqlparser::ast::{Ident, ObjectName};
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::SqlError;
 use crate::syntax::access::RoleName;

@@ -2,8 +2,8 @@
 
 use std::vec::IntoIter;
 
-use datafusion::sql::sqlparser::tokenizer::{Span, Token, TokenWithSpan, Tokenizer, TokenizerError, Whitespace};
 use quire_error::sqlstate;
+use sqlparser::tokenizer::{Span, Token, TokenWithSpan, Tokenizer, TokenizerError, Whitespace};
 
 use crate::SqlError;
 use crate::syntax::dialect::PgDialect;
@@ -191,7 +191,7 @@ pub(crate) fn tokens(sql: &str) -> Result<Vec<TokenWithSpan>, SqlError> {
 /// For tests: what the parser makes of a query string's tokens.
 #[cfg(test)]
 pub(crate) fn check(sql: &str, expected: &str) {
-    use datafusion::sql::sqlparser::parser::Parser;
+    use sqlparser::parser::Parser;
 
     let tokens = tokens(sql).expect("it is well spelled");
     let mut parser = Parser::new(&PgDialect).with_tokens_with_locations(tokens);

@@ -1,8 +1,8 @@
 //! CREATE INDEX in the parser's spelling.
 
-use datafusion::sql::sqlparser::ast::{DataType, ObjectName};
-use datafusion::sql::sqlparser::keywords::Keyword;
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use sqlparser::ast::{DataType, ObjectName};
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::SqlError;
 use crate::syntax::identifiers::{fold, split};

@@ -1,9 +1,9 @@
 //! `ON DELETE SET NULL (columns)`, which the parser does not know. The columns move behind a marker in the list of referenced columns.
 
-use datafusion::sql::sqlparser::ast::{ForeignKeyConstraint, Ident};
-use datafusion::sql::sqlparser::keywords::Keyword;
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 use quire_error::sqlstate;
+use sqlparser::ast::{ForeignKeyConstraint, Ident};
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::SqlError;
 use crate::syntax::words::{at, closing, is, keyword};

@@ -1,7 +1,7 @@
 //! `INSERT INTO t (VALUES …)` and `INSERT INTO t (WITH …)`: the parser takes the parenthesis for that of a list of columns, so it is left out.
 
-use datafusion::sql::sqlparser::keywords::Keyword;
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::syntax::words::{closing, is, keyword};
 

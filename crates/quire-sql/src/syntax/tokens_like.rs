@@ -1,7 +1,7 @@
 //! `LIKE source INCLUDING …` among the columns of CREATE TABLE, in the parser's spelling: a column of a name that no other has, whose options say what is meant.
 
-use datafusion::sql::sqlparser::ast::{ColumnDef, ColumnOption, Expr, ObjectName, Value};
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use sqlparser::ast::{ColumnDef, ColumnOption, Expr, ObjectName, Value};
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::syntax::words::{at, closing, is, is_word, word};
 

@@ -3,8 +3,8 @@
 //! The two other strengths have a mark before the table's name: `FOR NO KEY UPDATE OF t` is `FOR UPDATE OF "quire:key".t`, and `FOR KEY SHARE`
 //! is `FOR SHARE OF "quire:key"`.
 
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Word};
 use quire_binder::marks::KEY_LOCK;
+use sqlparser::tokenizer::{Token, TokenWithSpan, Word};
 
 /// Marks the weaker strengths; `OF a, b` becomes two clauses; a LIMIT that comes after the clauses goes before them.
 pub(crate) fn rewrite(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
@@ -112,12 +112,12 @@ fn clauses(tokens: &[TokenWithSpan], start: usize, (strength, is_weaker): Streng
 #[allow(clippy::unwrap_used)]
 mod tests {
     use crate::syntax::dialect::PgDialect;
-    use datafusion::sql::sqlparser::parser::Parser;
-    use datafusion::sql::sqlparser::tokenizer::Tokenizer;
+    use sqlparser::parser::Parser;
+    use sqlparser::tokenizer::Tokenizer;
 
     fn check(sql: &str, expected: &str) {
         let tokens = Tokenizer::new(&PgDialect, sql).tokenize_with_location().unwrap();
-        let tokens = tokens.into_iter().filter(|t| !matches!(t.token, datafusion::sql::sqlparser::tokenizer::Token::Whitespace(_)));
+        let tokens = tokens.into_iter().filter(|t| !matches!(t.token, sqlparser::tokenizer::Token::Whitespace(_)));
         let mut parser = Parser::new(&PgDialect).with_tokens_with_locations(super::rewrite(tokens.collect()));
         assert_eq!(parser.parse_statement().unwrap().to_string(), expected);
     }

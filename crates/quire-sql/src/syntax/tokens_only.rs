@@ -1,7 +1,7 @@
 //! `ONLY t` in FROM, UPDATE and the like, in the parser's spelling: `t WITH ORDINALITY`, which no table can have otherwise. `t*` is `t`.
 
-use datafusion::sql::sqlparser::keywords::Keyword;
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::syntax::words::{closing, is, is_word, keyword, word};
 

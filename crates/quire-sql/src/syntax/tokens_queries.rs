@@ -1,8 +1,8 @@
 //! The forms of FROM, WITH and GROUP BY that the parser lacks, as the binder's [`marks`].
 
-use datafusion::sql::sqlparser::keywords::Keyword;
-use datafusion::sql::sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 use quire_binder::marks;
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 
 use crate::syntax::words::{at, closing, is, is_word, keyword, listed, word, words};
 

@@ -1,8 +1,8 @@
 //! Identity columns in the parser's spelling: it knows their options in one order only, and does not know SEQUENCE NAME.
 
-use datafusion::sql::sqlparser::ast::Ident;
-use datafusion::sql::sqlparser::keywords::Keyword;
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use sqlparser::ast::Ident;
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::syntax::identifiers::fold;
 use crate::syntax::words::{at, closing, is, is_word, keyword, word};

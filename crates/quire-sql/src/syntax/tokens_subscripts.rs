@@ -1,9 +1,9 @@
 //! `SET a[2] = 5`, `SET j['key'][0] = 5` and `SET a[1:2] = '{…}'`, which the parser takes for nothing: calls that say what is set where, as
 //! `SET a = quire_part(2, 5)`. What they mean is decided where the column is known.
 
-use datafusion::sql::sqlparser::keywords::Keyword;
-use datafusion::sql::sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 use quire_binder::marks::{INSERTED_PART, PART, SLICE};
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 
 use crate::syntax::string_constants::spelled;
 use crate::syntax::words::{at, is, keyword, word};

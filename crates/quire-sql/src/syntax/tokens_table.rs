@@ -1,7 +1,7 @@
 //! `TABLE t`, wherever it stands for a query, in the parser's spelling: `SELECT * FROM t`.
 
-use datafusion::sql::sqlparser::keywords::Keyword;
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::syntax::words::{is, keyword, words};
 

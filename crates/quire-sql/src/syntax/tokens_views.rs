@@ -1,7 +1,7 @@
 //! `CREATE VIEW … WITH CHECK OPTION` and `CREATE RECURSIVE VIEW` in the parser's spelling.
 
-use datafusion::sql::sqlparser::keywords::Keyword;
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::syntax::words::{at, closing, is, is_word, keyword, word, words};
 

@@ -1,9 +1,9 @@
 //! Statements about triggers: what they say.
 
-use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 use quire_error::sqlstate;
 use quire_types::{Deferrable, TriggerEvents, TriggerTiming};
+use sqlparser::ast::{Ident, ObjectName};
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::SqlError;
 use crate::syntax::reader::{Reader, text};

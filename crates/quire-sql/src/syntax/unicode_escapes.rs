@@ -1,6 +1,6 @@
 //! `U&"d\0061t"`, and `UESCAPE '!'` behind such names and constants.
 
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::SqlError;
 use crate::syntax::words::is_word;

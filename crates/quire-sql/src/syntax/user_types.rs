@@ -1,8 +1,8 @@
 //! CREATE and ALTER DOMAIN, and what the parser does not know of ALTER TYPE.
 
-use datafusion::sql::sqlparser::ast::{ColumnDef, DataType, Expr, Ident, ObjectName, TableConstraint};
-use datafusion::sql::sqlparser::keywords::Keyword;
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use sqlparser::ast::{ColumnDef, DataType, Expr, Ident, ObjectName, TableConstraint};
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::SqlError;
 use crate::syntax::reader::Reader;

@@ -1,7 +1,7 @@
 //! Helpers that inspect and build tokens.
 
-use datafusion::sql::sqlparser::keywords::Keyword;
-use datafusion::sql::sqlparser::tokenizer::{Span, Token, TokenWithSpan, Word};
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Span, Token, TokenWithSpan, Word};
 
 pub(crate) fn keyword(token: Option<&TokenWithSpan>) -> Keyword {
     match token.map(|t| &t.token) {
@@ -66,7 +66,7 @@ pub(crate) fn listed(tokens: &[TokenWithSpan]) -> Vec<&[TokenWithSpan]> {
 /// For tests: a text's tokens as they are written.
 #[cfg(test)]
 pub(crate) fn tokens(sql: &str) -> Vec<TokenWithSpan> {
-    use datafusion::sql::sqlparser::tokenizer::Tokenizer;
+    use sqlparser::tokenizer::Tokenizer;
 
     let tokens = Tokenizer::new(&crate::syntax::dialect::PgDialect, sql).tokenize_with_location().expect("it has tokens");
     tokens.into_iter().filter(|token| !matches!(token.token, Token::Whitespace(_) | Token::EOF)).collect()

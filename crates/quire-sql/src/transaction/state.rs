@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::OnCommit;
 use imbl::{OrdMap, Vector};
 use parking_lot::Mutex;
 use quire_client::{PastPoint, SessionLocks, View};
 use quire_error::sqlstate;
+use sqlparser::ast::OnCommit;
 
 use quire_types::{
     AccessChange, Catalog, CatalogChange, CommentTarget, EarlierVersions, FIRST_ROLE, Grant, Isolation, KeyAssert, LockMode, Lsn, Need,

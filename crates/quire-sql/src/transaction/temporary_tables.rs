@@ -6,12 +6,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::OnCommit;
 use quire_error::sqlstate;
 use quire_types::{
     Catalog, CatalogChange, CommentTarget, ConstraintKind, FunctionId, Grant, RightsTarget, RoleId, SchemaDef, SequenceDef, TableDef,
     TableId, TriggerDef, ViewDef,
 };
+use sqlparser::ast::OnCommit;
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;

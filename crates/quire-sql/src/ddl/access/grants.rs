@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
 use quire_error::sqlstate;
 use quire_types::{
     AccessChange, Catalog, ColumnId, DefaultsFor, Grant, Need, ObjectKind, PUBLIC, Rights, RightsTarget, RoleId, SchemaId, TableId,
 };
+use sqlparser::ast::{Ident, ObjectName};
 
 use crate::SqlError;
 use crate::ddl::access::roles::change;

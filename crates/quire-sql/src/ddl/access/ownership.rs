@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use datafusion::sql::sqlparser::ast::{Ident, ObjectName, Owner as SyntaxOwner};
 use quire_error::sqlstate;
 use quire_types::{AccessChange, Catalog, FIRST_ROLE, Rights, RightsTarget, RoleId, TableId};
+use sqlparser::ast::{Ident, ObjectName, Owner as SyntaxOwner};
 
 use crate::SqlError;
 use crate::ddl::access::roles::{change, denied};

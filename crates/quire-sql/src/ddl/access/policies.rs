@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{
-    AlterPolicy, AlterPolicyOperation, AlterTableOperation, CreatePolicy, CreatePolicyCommand, CreatePolicyType, DropPolicy, Expr, Ident,
-    ObjectName, Owner, Statement,
-};
 use quire_binder::stored::Site;
 use quire_error::sqlstate;
 use quire_types::{Catalog, PUBLIC, PolicyCommand, PolicyDef, PolicyExpr, RoleId, TableDef, TableId};
+use sqlparser::ast::{
+    AlterPolicy, AlterPolicyOperation, AlterTableOperation, CreatePolicy, CreatePolicyCommand, CreatePolicyType, DropPolicy, Expr, Ident,
+    ObjectName, Owner, Statement,
+};
 
 use crate::SqlError;
 use crate::base::oids;

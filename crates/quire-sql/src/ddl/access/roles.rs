@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use arrow::array::AsArray;
 use arrow::datatypes::TimestampMicrosecondType;
-use datafusion::sql::sqlparser::ast::Ident;
 use quire_error::sqlstate;
 use quire_types::{
     AccessChange, Catalog, CatalogChange, FIRST_ROLE, Membership, PUBLIC, RightsTarget, RoleDef, RoleId, SqlType, StoredPassword,
 };
+use sqlparser::ast::Ident;
 
 use crate::base::oids;
 use crate::base::password::Verifier;

@@ -5,12 +5,12 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::Ident;
 use quire_error::sqlstate;
 use quire_types::{
     AccessChange, Catalog, CatalogChange, CommentTarget, DatabaseChange, DatabaseDef, DatabaseId, FIRST_ROLE, ICEBERG_SETTING, PUBLIC,
     Rights, RightsTarget, RoleId,
 };
+use sqlparser::ast::Ident;
 
 use crate::SqlError;
 use crate::base::oids::new_oid;

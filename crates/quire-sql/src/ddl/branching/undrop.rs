@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{ObjectName, Statement};
 use quire_client::PastPoint;
 use quire_error::sqlstate;
 use quire_functions::quoted;
 use quire_types::{Catalog, ConstraintKind, Event, Lsn, Rights, RightsTarget, TableDef, TableId};
+use sqlparser::ast::{ObjectName, Statement};
 
 use crate::SqlError;
 use crate::base::errors::client_error;

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{ObjectName, ObjectType};
 use quire_error::sqlstate;
 use quire_types::{CatalogChange, ConstraintKind, TableDef, TableId};
+use sqlparser::ast::{ObjectName, ObjectType};
 
 use crate::SqlError;
 use crate::ddl::sequences::drop_defaults;

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::Ident;
 use quire_types::{
     Catalog, CatalogChange, ColumnDef, ColumnId, ConstraintDef, FunctionDef, FunctionId, FunctionType, Generated, IndexKey, KeyPart,
     TableDef, TableId, TriggerChange, TriggerDef, TypeChange, TypeDef, TypeId, TypeKind, ViewDef,
 };
+use sqlparser::ast::Ident;
 
 use crate::SqlError;
 use crate::ddl::access::policies::{self, PolicyOf};

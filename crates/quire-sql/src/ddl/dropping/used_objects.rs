@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::tokenizer::{Token, Tokenizer};
 use quire_binder::builtins;
 use quire_types::{
     Collation, ColumnDef, ConstraintKind, FunctionBody, FunctionDef, FunctionId, FunctionType, Generated, IndexKey, IndexMethod, KeyPart,
     SqlType, TableDef, TypeDef, TypeId, TypeKind,
 };
+use sqlparser::tokenizer::{Token, Tokenizer};
 
 use crate::base::builtin::{BLOOM, BTREE_GIN, BTREE_GIST};
 use crate::ddl::indexes::index_forms::type_of;

@@ -1,7 +1,7 @@
 //! WITH (…) of an index: PostgreSQL's parameters of storage. None makes a difference here; who asks the catalogs gets them back.
 
-use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, Ident, UnaryOperator, Value};
 use quire_types::IndexMethod;
+use sqlparser::ast::{BinaryOperator, Expr, Ident, UnaryOperator, Value};
 
 use crate::SqlError;
 use crate::postgres::storage_parameters::{self, Owner};

@@ -4,11 +4,11 @@
 //! (`table/key_form.rs`); any other is a promise that its keys will be looked up, and lets compute nodes prepare for it. No rows are
 //! written for either.
 
-use datafusion::sql::sqlparser::ast::{CastKind, CreateIndex, Expr, Ident, IndexColumn, IndexType, ObjectName};
 use quire_binder::Clause;
 use quire_error::sqlstate;
 use quire_functions::terms::Scheme;
 use quire_types::{Collation, ColumnDef, ColumnId, ConstraintKind, IndexForm, IndexKey, IndexMethod, KeyPart, SqlType, TableDef, TableId};
+use sqlparser::ast::{CastKind, CreateIndex, Expr, Ident, IndexColumn, IndexType, ObjectName};
 
 use crate::SqlError;
 use crate::base::builtin::BLOOM;

@@ -5,13 +5,13 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{
-    AlterColumnOperation, AlterTable, AlterTableOperation, ColumnDef, ColumnOption, CreateIndex, CreateTable, Ident, ObjectName,
-    ObjectType, Statement, TableConstraint,
-};
 use quire_binder::{Columns, Privilege};
 use quire_types::LockMode::{AccessExclusive, AccessShare, Exclusive, RowShare, ShareRowExclusive, ShareUpdateExclusive};
 use quire_types::{ColumnId, ConstraintKind, LockMode, PartitionBound, Rights, RightsTarget, TableDef, TableId};
+use sqlparser::ast::{
+    AlterColumnOperation, AlterTable, AlterTableOperation, ColumnDef, ColumnOption, CreateIndex, CreateTable, Ident, ObjectName,
+    ObjectType, Statement, TableConstraint,
+};
 
 use crate::names::materialized_views::query_of;
 use crate::names::resolver::{Relation, Resolver};

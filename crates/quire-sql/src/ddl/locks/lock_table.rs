@@ -1,11 +1,11 @@
 //! LOCK TABLE.
 
-use datafusion::sql::sqlparser::ast::{Lock, LockTableMode};
 use quire_binder::Privilege;
 use quire_binder::names::role_within;
 use quire_client::IfLocked;
 use quire_error::sqlstate;
 use quire_types::{Catalog, LockMode, Need, Rights, RightsTarget, RoleId, TableId, ViewDef};
+use sqlparser::ast::{Lock, LockTableMode};
 
 use crate::SqlError;
 use crate::dml::response::Response;

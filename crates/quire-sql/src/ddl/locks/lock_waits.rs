@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use datafusion::sql::sqlparser::ast::Statement;
 use quire_client::{IfLocked, WantedLock};
 use quire_error::sqlstate;
 use quire_types::{LockMode, LockName, TableId};
+use sqlparser::ast::Statement;
 
 use crate::SqlError;
 use crate::ddl::locks::lock_modes::{self, DefinitionLocks};

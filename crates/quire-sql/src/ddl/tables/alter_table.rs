@@ -7,15 +7,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{
-    AlterColumnOperation, AlterTable, AlterTableOperation, DropBehavior, GeneratedAs, Ident, RenameTableNameKind, ReplicaIdentity,
-    TableConstraint,
-};
 use quire_binder::stored::Site;
 use quire_error::sqlstate;
 use quire_types::{
     CatalogChange, ColumnId, ConstraintKind, Generated, KeyPart, Rights, RightsTarget, SchemaId, SqlType, TableDef, TableId, TriggerChange,
     TriggerDef, TriggerEnabled, ViewDef,
+};
+use sqlparser::ast::{
+    AlterColumnOperation, AlterTable, AlterTableOperation, DropBehavior, GeneratedAs, Ident, RenameTableNameKind, ReplicaIdentity,
+    TableConstraint,
 };
 
 use crate::SqlError;

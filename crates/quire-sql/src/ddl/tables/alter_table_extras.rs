@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{ConstraintUsingIndex, Ident, Statement};
 use quire_error::sqlstate;
 use quire_types::{ColumnDef, ColumnId, ConstraintKind, Generated, IndexForm, TableDef};
+use sqlparser::ast::{ConstraintUsingIndex, Ident, Statement};
 
 use crate::SqlError;
 use crate::ddl::tables::alter_table::check_free;

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{
-    AlterColumnOperation, AlterTable, AlterTableOperation, ColumnOption, ColumnOptionDef, DataType, Ident, ObjectName, TableConstraint,
-};
 use quire_error::sqlstate;
 use quire_types::{ConstraintKind, SqlType, TableDef, TableId};
+use sqlparser::ast::{
+    AlterColumnOperation, AlterTable, AlterTableOperation, ColumnOption, ColumnOptionDef, DataType, Ident, ObjectName, TableConstraint,
+};
 
 use crate::SqlError;
 use crate::ddl::access::policies::redefined;
@@ -136,7 +136,7 @@ fn without_operations() -> AlterTable {
         location: None,
         on_cluster: None,
         table_type: None,
-        end_token: datafusion::sql::sqlparser::ast::helpers::attached_token::AttachedToken::empty(),
+        end_token: sqlparser::ast::helpers::attached_token::AttachedToken::empty(),
     }
 }
 

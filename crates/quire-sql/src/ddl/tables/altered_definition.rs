@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{self, DataType, Expr, Ident};
 use quire_binder::stored::Site;
 use quire_binder::tree::CastContext;
 use quire_binder::{Binder, Environment, Options, Type};
 use quire_error::sqlstate;
 use quire_types::{ColumnDef, ColumnId, ConstraintDef, ConstraintKind, Generated, SqlType, TableDef};
+use sqlparser::ast::{self, DataType, Expr, Ident};
 
 use crate::SqlError;
 use crate::ddl::tables::column_types::ColumnType;

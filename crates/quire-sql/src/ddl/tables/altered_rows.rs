@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast;
 use futures::StreamExt;
 use quire_binder::tree::{CastContext, Expr, ExprKind, Position, Query, Relation, Test};
 use quire_binder::{Binder, Clause, Options, Type};
 use quire_error::sqlstate;
 use quire_types::{ColumnDef, ColumnId, ConstraintDef, ConstraintKind, IndexForm, RightsTarget, TableDef};
+use sqlparser::ast;
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;

@@ -1,9 +1,9 @@
 //! The types of columns, attributes and domains, as the catalog stores them.
 
-use datafusion::sql::sqlparser::ast::DataType;
 use quire_binder::Type;
 use quire_error::sqlstate;
 use quire_types::{Catalog, ColumnDef, SqlType, TypeId};
+use sqlparser::ast::DataType;
 
 use crate::SqlError;
 use crate::names::resolver::Resolver;

@@ -1,8 +1,8 @@
 //! `LIKE source INCLUDING …` among the columns of CREATE TABLE.
 
-use datafusion::sql::sqlparser::ast::ObjectName;
 use quire_error::sqlstate;
 use quire_types::{ColumnId, CommentTarget, ConstraintKind, Generated, IndexForm, TableDef};
+use sqlparser::ast::ObjectName;
 
 use crate::SqlError;
 use crate::ddl::tables::table_builder::TableBuilder;

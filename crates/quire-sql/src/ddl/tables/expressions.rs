@@ -1,12 +1,12 @@
 //! The expressions of a table's definition: what a new one may name, its stored text, and that text after a change of a column.
 
-use datafusion::sql::sqlparser::ast;
 use quire_binder::stored::{Definition, Site};
 use quire_binder::tree::walk::NodeMut;
 use quire_binder::tree::{Constant, Expr, ExprKind, Function, HiddenColumn, Volatility};
 use quire_binder::{Clause, Environment, Type};
 use quire_error::sqlstate;
 use quire_types::{Catalog, ColumnDef, ColumnId, ConstraintKind, Generated, KeyPart, TableDef};
+use sqlparser::ast;
 
 use crate::SqlError;
 use crate::ddl::tables::column_types::ColumnType;

@@ -1,8 +1,8 @@
 //! The columns that a foreign key's ON DELETE sets, and the foreign keys that DISABLE TRIGGER ALL switches off.
 
-use datafusion::sql::sqlparser::ast::{ForeignKeyConstraint, Ident};
 use quire_error::sqlstate;
 use quire_types::{ColumnId, ConstraintKind, TableDef};
+use sqlparser::ast::{ForeignKeyConstraint, Ident};
 
 use crate::SqlError;
 use crate::planner::statement_context::StatementContext;

@@ -1,8 +1,8 @@
 //! What a new table has from those above it: PARTITION OF and INHERITS.
 
-use datafusion::sql::sqlparser::ast::{self, ColumnOption, CreateTable};
 use quire_error::sqlstate;
 use quire_types::{ColumnDef, ColumnId, ConstraintDef, ConstraintKind, Generated, IndexForm, TableDef};
+use sqlparser::ast::{self, ColumnOption, CreateTable};
 
 use crate::SqlError;
 use crate::ddl::tables::column_types::ColumnType;

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{Expr, ForValues, Function, FunctionArg, FunctionArgExpr, FunctionArguments, PartitionBoundValue};
 use quire_binder::tree::CastContext;
 use quire_binder::{Binder, Clause, Options, Type};
 use quire_error::sqlstate;
@@ -11,6 +10,7 @@ use quire_types::{
     Catalog, Collation, ColumnDef, ColumnId, ConstraintKind, Datum, IndexKey, KeyPart, PartitionBound, PartitionKey, PartitionStrategy,
     RangeEnd, SqlType, TableDef, TableId,
 };
+use sqlparser::ast::{Expr, ForValues, Function, FunctionArg, FunctionArgExpr, FunctionArguments, PartitionBoundValue};
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;

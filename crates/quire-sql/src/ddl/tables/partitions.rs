@@ -5,11 +5,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{ForValues, ObjectName};
 use futures::StreamExt;
 use quire_binder::tree::Column;
 use quire_error::sqlstate;
 use quire_types::{ConstraintDef, ConstraintKind, Inheritance, PartitionBound, Rights, RightsTarget, TableDef, TableId};
+use sqlparser::ast::{ForValues, ObjectName};
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;

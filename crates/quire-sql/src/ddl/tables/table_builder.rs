@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{
-    self, ColumnOption, CreateTable, Expr, GeneratedAs, GeneratedExpressionMode, IndexColumn, NullsDistinctOption, TableConstraint,
-};
 use quire_binder::{Clause, Type};
 use quire_error::sqlstate;
 use quire_types::{
     CatalogChange, ColumnDef, ColumnId, CommentTarget, ConstraintDef, ConstraintKind, Deferrable, Generated, IndexForm, ReferentialAction,
     SchemaId, SequenceDef, SqlType, TableDef, TableId,
+};
+use sqlparser::ast::{
+    self, ColumnOption, CreateTable, Expr, GeneratedAs, GeneratedExpressionMode, IndexColumn, NullsDistinctOption, TableConstraint,
 };
 
 use crate::SqlError;

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{DataType, Ident, UserDefinedTypeCompositeAttributeDef};
 use quire_binder::Type;
 use quire_binder::tree::{Expr, ExprKind, Step};
 use quire_error::sqlstate;
 use quire_functions::functions::is_spelled_once;
 use quire_types::{AttributeDef, Catalog, CatalogChange, Rights, RightsTarget, SqlType, TableDef, TypeChange, TypeDef, TypeId, TypeKind};
+use sqlparser::ast::{DataType, Ident, UserDefinedTypeCompositeAttributeDef};
 
 use crate::SqlError;
 use crate::ddl::access::policies::redefined;

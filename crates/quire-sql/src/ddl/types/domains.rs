@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{ColumnOption, DropBehavior, DropDomain, Expr, Ident, ObjectName};
 use quire_binder::stored::Site;
 use quire_binder::tree::walk::replacing;
 use quire_binder::{Clause, Type};
@@ -10,6 +9,7 @@ use quire_error::sqlstate;
 use quire_types::{
     CatalogChange, ColumnDef, ColumnId, CommentTarget, DomainDef, Rights, RightsTarget, TableDef, TypeChange, TypeDef, TypeKind,
 };
+use sqlparser::ast::{ColumnOption, DropBehavior, DropDomain, Expr, Ident, ObjectName};
 
 use crate::SqlError;
 use crate::ddl::tables::altered_rows::{columns_of, not, null_tests};

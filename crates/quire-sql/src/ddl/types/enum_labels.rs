@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast;
 use quire_binder::Type;
 use quire_binder::tree::{Constant, Expr, ExprKind};
 use quire_types::{Catalog, ColumnDef, SqlType, TypeId};
+use sqlparser::ast;
 
 use crate::SqlError;
 use crate::ddl::rewritten_definitions::Rewriting;

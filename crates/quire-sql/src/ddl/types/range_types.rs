@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{DataType, ObjectName, UserDefinedTypeRangeOption as RangeOption};
 use quire_binder::{Type, builtins};
 use quire_error::sqlstate;
 use quire_functions::functions::{MULTIRANGE_CONSTRUCTORS, RANGE_CONSTRUCTORS};
@@ -10,6 +9,7 @@ use quire_types::{
     ArgumentDef, ArgumentMode, CatalogChange, FunctionBody, FunctionChange, FunctionDef, FunctionId, FunctionType, FunctionVolatility,
     IndexMethod, RangeDef, SqlType, TypeChange, TypeDef, TypeId, TypeKind,
 };
+use sqlparser::ast::{DataType, ObjectName, UserDefinedTypeRangeOption as RangeOption};
 
 use crate::base::oids::new_oid;
 use crate::ddl::tables::column_types::ColumnType;

@@ -10,10 +10,10 @@ use std::sync::Arc;
 use arrow::array::BooleanArray;
 use arrow::compute::{concat_batches, filter_record_batch};
 use arrow::record_batch::RecordBatch;
-use datafusion::sql::sqlparser::ast::ObjectName;
 use quire_client::{IfLocked, WantedLock};
 use quire_error::sqlstate;
 use quire_types::{Catalog, ConstraintKind, Deferrable, LockMode, TableDef};
+use sqlparser::ast::ObjectName;
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;

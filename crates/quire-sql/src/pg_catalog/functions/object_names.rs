@@ -6,11 +6,11 @@ use std::sync::{Arc, Weak};
 use arrow::array::{ArrayRef, AsArray, Int64Array, StringViewArray};
 use arrow::datatypes::DataType;
 use datafusion::prelude::SessionContext;
-use datafusion::sql::sqlparser::parser::Parser;
 use quire_binder::Type;
 use quire_error::sqlstate;
 use quire_functions::quoted;
 use quire_types::{Catalog, FunctionId, Reg, RoleId, TextObjectKind};
+use sqlparser::parser::Parser;
 
 use crate::SqlError;
 use crate::base::builtin::SYSTEM_SCHEMAS;

@@ -5,10 +5,10 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::tokenizer::{Token, Tokenizer};
 use quire_binder::tree::{Constant, Expr, ExprKind, Function, Volatility};
 use quire_binder::{Environment, FunctionArguments, Type, builtins};
 use quire_types::{Catalog, FunctionBody, FunctionDef};
+use sqlparser::tokenizer::{Token, Tokenizer};
 
 use crate::base::parameters::parameter;
 use crate::syntax::dialect::PgDialect;

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{Statement, UtilityOption};
 use futures::StreamExt;
 use quire_binder::tree;
 use quire_distributed::{local_plan, shown_plan};
 use quire_error::sqlstate;
 use quire_kit::clock;
+use sqlparser::ast::{Statement, UtilityOption};
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;

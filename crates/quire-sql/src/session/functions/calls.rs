@@ -5,7 +5,6 @@ use std::sync::{Arc, Weak};
 
 use arrow::array::{ArrayRef, AsArray};
 use arrow::datatypes::FieldRef;
-use datafusion::sql::sqlparser::ast::Expr;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -13,6 +12,7 @@ use quire_binder::Type;
 use quire_error::sqlstate;
 use quire_kit::cancel;
 use quire_types::{FIRST_ROLE, FunctionDef, FunctionType, Need, Rights, RightsTarget, RoleId};
+use sqlparser::ast::Expr;
 
 use crate::SqlError;
 use crate::base::result::Notice;

@@ -8,11 +8,11 @@ use arrow::array::{Array, ArrayRef, ListArray, RecordBatch, StructArray};
 use arrow::buffer::OffsetBuffer;
 use arrow::datatypes::{DataType, FieldRef, Fields};
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
-use datafusion::sql::sqlparser::ast::Statement;
 use futures::TryStreamExt;
 use quire_error::sqlstate;
 use quire_kit::cancel;
 use quire_types::SqlType;
+use sqlparser::ast::Statement;
 
 use crate::base::errors::datafusion_error;
 use crate::base::row_value::RowValue;

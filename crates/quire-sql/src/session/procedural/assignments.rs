@@ -1,12 +1,12 @@
 //! What assignments of PL/pgSQL compute: casts, and values with one part replaced.
 
-use datafusion::sql::sqlparser::ast::{self, AccessExpr, Ident, Subscript};
 use quire_binder::tree::{CastContext, Expr};
 use quire_binder::{Binder, Type};
 use quire_error::sqlstate;
 use quire_functions::scalar::ScalarForm;
 use quire_plpgsql::{Datum, Part, Query, Value};
 use quire_types::SqlType;
+use sqlparser::ast::{self, AccessExpr, Ident, Subscript};
 
 use crate::SqlError;
 use crate::base::row_value::RowValue;

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{Declare, DeclareType, Ident, Statement};
 use quire_binder::{Type, VariableConflict};
 use quire_error::sqlstate;
 use quire_plpgsql::{Conflict, Error, Mention, Sql};
+use sqlparser::ast::{Declare, DeclareType, Ident, Statement};
 
 use crate::SqlError;
 use crate::planner::parameters::{Parameters, Sender};

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{DataType, Expr, SelectItem, SetExpr, Statement};
 use quire_binder::Type as BoundType;
 use quire_binder::text_objects::TextNames;
 use quire_error::sqlstate;
 use quire_plpgsql::{CollationSource, Conflict, Error, Known, Mention, RowType, Scalar, Sql, Type};
 use quire_types::{Catalog, Collation, SqlType, TypeId};
+use sqlparser::ast::{DataType, Expr, SelectItem, SetExpr, Statement};
 
 use crate::SqlError;
 use crate::names::functions::{type_of_column, type_of_rows};

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::Statement;
 use quire_client::{IfLocked, View, WantedLock};
 use quire_error::sqlstate;
 use quire_types::{LockMode, LockName, Lsn};
 use smallvec::SmallVec;
+use sqlparser::ast::Statement;
 
 use crate::SqlError;
 use crate::dml::response::Response;

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::Statement;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_client::{PastPoint, View};
 use quire_error::sqlstate;
 use quire_types::{Catalog, Isolation, TEMPLATE_DATABASE};
+use sqlparser::ast::Statement;
 
 use crate::SqlError;
 use crate::base::errors::{client_error, is_retryable};

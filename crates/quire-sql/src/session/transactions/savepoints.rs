@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::Ident;
 use quire_error::sqlstate;
 use quire_types::Isolation;
+use sqlparser::ast::Ident;
 
 use crate::SqlError;
 use crate::dml::batches::new_segments::Before;

@@ -2,7 +2,7 @@
 
 use std::sync::Weak;
 
-use datafusion::sql::sqlparser::ast::{DiscardObject, Statement};
+use sqlparser::ast::{DiscardObject, Statement};
 
 use crate::base::settings::Settings;
 use crate::syntax::pg_statement::{Command, PgStatement};

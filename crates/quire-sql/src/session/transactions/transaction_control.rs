@@ -3,11 +3,11 @@
 //! A query string of several statements is one transaction, and so is what the extended protocol runs up to Sync. BEGIN makes a block of it, with
 //! what was done before; COMMIT and ROLLBACK end it, and what follows them shares the next.
 
-use datafusion::sql::sqlparser::ast::{DiscardObject, Statement, TransactionAccessMode, TransactionIsolationLevel, TransactionMode};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_error::sqlstate;
 use quire_types::Isolation;
+use sqlparser::ast::{DiscardObject, Statement, TransactionAccessMode, TransactionIsolationLevel, TransactionMode};
 
 use crate::SqlError;
 use crate::dml::response::Response;

@@ -1,6 +1,6 @@
 //! The clauses of INSERT, UPDATE, DELETE and MERGE.
 
-use datafusion::sql::sqlparser::ast::{
+use sqlparser::ast::{
     Assignment, AssignmentTarget, ConflictTarget, Delete, DoUpdate, FromTable, Insert, Merge, MergeAction, MergeClause, MergeInsertExpr,
     MergeInsertKind, MergeUpdateExpr, OnConflict, OnConflictAction, OnInsert, OutputClause, SelectItem, TableAliasWithoutColumns,
     TableFactor, TableObject, TableWithJoins, Update, UpdateTableFromKind,

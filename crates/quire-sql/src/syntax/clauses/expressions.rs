@@ -1,12 +1,12 @@
 //! The forms of expressions, and the clauses of calls, windows, sort keys and types.
 
-use datafusion::sql::sqlparser::ast::{
+use quire_error::sqlstate;
+use sqlparser::ast::{
     AccessExpr, Array, ArrayElemTypeDef, CaseWhen, CastKind, CeilFloorKind, CharLengthUnits, CharacterLength, DataType, DateTimeField,
     DuplicateTreatment, ExactNumberInfo, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArgumentList,
     FunctionArguments, Interval, NullTreatment, OrderByExpr, OrderByOptions, Subscript, TypedString, Value, WindowFrame, WindowSpec,
     WindowType,
 };
-use quire_error::sqlstate;
 
 use crate::SqlError;
 use crate::syntax::clauses::{refuse, syntax_error};

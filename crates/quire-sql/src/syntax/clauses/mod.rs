@@ -19,8 +19,8 @@ mod tokens;
 use std::fmt::Display;
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{CheckConstraint, ColumnDef, DataType, Expr, Query, Select, Statement, TableFactor, Visitor};
 use quire_walk::Visit;
+use sqlparser::ast::{CheckConstraint, ColumnDef, DataType, Expr, Query, Select, Statement, TableFactor, Visitor};
 
 use crate::SqlError;
 

@@ -2,7 +2,7 @@
 //!
 //! The binder carries out a few forms that PostgreSQL does not have: QUALIFY, GROUP BY ALL, UNION BY NAME, and semi and anti joins. They pass.
 
-use datafusion::sql::sqlparser::ast::{
+use sqlparser::ast::{
     Cte, Distinct, Fetch, GroupByExpr, Join, JoinConstraint, JoinOperator, LimitClause, LockClause, NamedWindowDefinition, NamedWindowExpr,
     Offset, OrderBy, OrderByKind, Query, Select, SelectFlavor, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, SetOperator,
     SetQuantifier, TableAlias, TableAliasColumnDef, TableFactor, TableFunctionArgs, TableSample, TableSampleKind, TableSampleQuantity,

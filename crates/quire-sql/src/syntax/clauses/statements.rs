@@ -1,6 +1,6 @@
 //! The kinds of statements, and the clauses of those that are small.
 
-use datafusion::sql::sqlparser::ast::{
+use sqlparser::ast::{
     AlterPolicy, AlterPolicyOperation, AlterType, AlterTypeAddValue, AlterTypeOperation, AlterTypeRename, AlterTypeRenameValue,
     ContextModifier, CreatePolicy, Declare, DeclareType, DropDomain, DropExtension, DropPolicy, Lock, LockTableTarget, ObjectType, Reset,
     ResetStatement, SchemaName, Set, Statement, Truncate, TruncateTableTarget, UserDefinedTypeCompositeAttributeDef,

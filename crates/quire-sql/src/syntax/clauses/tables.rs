@@ -1,12 +1,12 @@
 //! The clauses of CREATE TABLE, ALTER TABLE, CREATE INDEX and CREATE VIEW, and of columns and constraints.
 
-use datafusion::sql::sqlparser::ast::{
+use quire_error::sqlstate;
+use sqlparser::ast::{
     AlterColumnOperation, AlterTable, AlterTableOperation, CheckConstraint, ColumnDef, ColumnOption, ColumnOptionDef,
     ConstraintCharacteristics, ConstraintUsingIndex, CreateIndex, CreateTable, CreateTableOptions, CreateView, Expr, ForValues,
     ForeignKeyConstraint, HiveDistributionStyle, IndexColumn, IndexOption, IndexType, KeyOrIndexDisplay, OrderByExpr, OrderByOptions,
     PrimaryKeyConstraint, RenameTableNameKind, TableConstraint, UniqueConstraint, ViewColumnDef,
 };
-use quire_error::sqlstate;
 
 use crate::SqlError;
 use crate::syntax::clauses::{expressions, refuse, syntax_error};

@@ -1,7 +1,7 @@
 //! Words that sqlparser reads without a trace in the syntax tree, and words that Quire's respelling uses as marks. Only the tokens show them.
 
-use datafusion::sql::sqlparser::keywords::Keyword;
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::SqlError;
 use crate::syntax::clauses::syntax_error;
