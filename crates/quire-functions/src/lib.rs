@@ -4,6 +4,7 @@
 pub use quire_error::{ErrorFields, ErrorObject, RowValues, SqlError, character_position, is_reserved, quoted};
 
 mod geometry;
+mod regexp;
 mod text_search;
 
 pub mod collation;

@@ -17,7 +17,6 @@ pub(crate) mod trigrams;
 pub(crate) mod unicode;
 
 pub use patterns::{like_pattern, similar_pattern};
-pub(crate) use regexp::{Expression as RegularExpression, path_pattern};
 
 /// The scalar functions of this folder.
 pub(super) fn udfs() -> Vec<ScalarUDF> {

@@ -1,4 +1,8 @@
-//! Regular expressions: Postgres' functions and options over the regex crate.
+//! PostgreSQL's functions for regular expressions.
+
+use std::collections::HashMap;
+use std::ops::Range;
+use std::sync::{Arc, LazyLock};
 
 use arrow::array::{ArrayRef, ListBuilder, StringViewArray, StringViewBuilder};
 use arrow::datatypes::{DataType, Field};
@@ -6,9 +10,6 @@ use datafusion::common::Result;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 use parking_lot::Mutex;
 use quire_error::sqlstate;
-use std::collections::HashMap;
-use std::ops::Range;
-use std::sync::{Arc, LazyLock};
 
 use super::characters::{self, prefix_bytes};
 use super::patterns::similar_pattern;
@@ -17,19 +18,11 @@ use crate::functions::base::column_builders::{Row, bools, int4s, wanted};
 use crate::functions::base::native::{Call, plain, sql_error};
 use crate::functions::base::overloads::{Form, Function, Gives, Kind, costly, form};
 use crate::functions::base::result_limits::Growing;
-
-pub(crate) use expression::Expression;
-use expression::Found;
+use crate::regexp::{Expression, Found, Options, compile};
 
 use Kind::{Int4, Text};
 
-mod backtracking;
-mod expression;
-mod long_search;
 mod operator;
-mod released_syntax;
-mod sets;
-mod syntax;
 
 pub(crate) use operator::operators;
 
@@ -94,90 +87,6 @@ fn lists_of_texts(_: &ReturnFieldArgs) -> Result<Field> {
     plain(DataType::List(Arc::new(Field::new("item", texts, true))))
 }
 
-/// The syntax that a pattern is written in.
-#[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
-enum Dialect {
-    /// PostgreSQL's own.
-    #[default]
-    Advanced,
-    /// POSIX's extended syntax.
-    Extended,
-    /// POSIX's basic syntax.
-    Basic,
-    /// Every character stands for itself.
-    Literal,
-}
-
-/// Options of one call.
-#[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
-struct Options {
-    global: bool,
-    insensitive: bool,
-    /// The dot and `[^…]` stop at the end of a line.
-    dot_stops: bool,
-    /// `^` and `$` hold at lines.
-    lines: bool,
-    expanded: bool,
-    dialect: Dialect,
-    /// A pattern that PostgreSQL refuses may be in the [`released_syntax`].
-    is_lenient: bool,
-}
-
-impl Options {
-    /// Reads the flags argument of a function.
-    fn parse(flags: &str) -> std::result::Result<Options, SqlError> {
-        let mut options = Options::default();
-        for flag in flags.chars() {
-            let refused = || SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("invalid regular expression option: \"{flag}\""));
-            match flag {
-                'g' => options.global = true,
-                // In PostgreSQL only the embedded `(?e)` selects the extended syntax.
-                'e' => options.dialect = Dialect::Basic,
-                _ => options.set(flag).ok_or_else(refused)?,
-            }
-        }
-        Ok(options)
-    }
-
-    /// Applies one option letter. `None` if the letter is no option.
-    fn set(&mut self, letter: char) -> Option<()> {
-        match letter {
-            'i' => self.insensitive = true,
-            'c' => self.insensitive = false,
-            'm' | 'n' => (self.dot_stops, self.lines) = (true, true),
-            's' => (self.dot_stops, self.lines) = (false, false),
-            'p' => (self.dot_stops, self.lines) = (true, false),
-            'w' => (self.dot_stops, self.lines) = (false, true),
-            'x' => self.expanded = true,
-            't' => self.expanded = false,
-            'q' => self.dialect = Dialect::Literal,
-            'e' => self.dialect = Dialect::Extended,
-            'b' => self.dialect = Dialect::Basic,
-            _ => return None,
-        }
-        Some(())
-    }
-}
-
-fn compile(pattern: &str, options: Options) -> std::result::Result<Expression, SqlError> {
-    let translated = syntax::translate(pattern, options).or_else(|error| {
-        // The regex crate would take a misspelled `[[:alpah:]]` for a set of letters.
-        let has_wrong_name = ["invalid character class", "invalid collating element"].into_iter().any(|end| error.message.ends_with(end));
-        let may_retry = options.is_lenient
-            && options.dialect == Dialect::Advanced
-            && error.code == sqlstate::INVALID_REGULAR_EXPRESSION
-            && !has_wrong_name;
-        if may_retry { released_syntax::translate(pattern, options).ok_or(error) } else { Err(error) }
-    });
-    Expression::new(&translated?)
-}
-
-/// The parts of a pattern; `None` if it is invalid, or has look-around or back references.
-pub(super) fn structure(pattern: &str) -> Option<regex_syntax::hir::Hir> {
-    let translated = syntax::translate(pattern, Options::default()).ok().filter(|translated| !translated.needs_backtracking)?;
-    regex_syntax::parse(&translated.pattern).ok()
-}
-
 /// A compiled pattern, cached for the next call: a scan makes a call for each batch, and a trigger for each row.
 fn for_call(call: &Call, pattern: &str, options: Options) -> std::result::Result<Expression, SqlError> {
     static RECENT: LazyLock<Mutex<HashMap<(String, Options), Expression>>> = LazyLock::new(Mutex::default);
@@ -224,26 +133,6 @@ impl Compiled {
         }
         regex.is_match(text)
     }
-}
-
-/// The pattern of a path's `like_regex`, whose flags are those of XQuery.
-pub(crate) fn path_pattern(pattern: &str, flags: &str, is_lenient: bool) -> std::result::Result<Expression, SqlError> {
-    let has = |flag| flags.contains(flag);
-    if has('x') && !has('q') {
-        return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "XQuery \"x\" flag (expanded regular expressions) is not implemented"));
-    }
-    let dialect = if has('q') { Dialect::Literal } else { Dialect::Advanced };
-    let options = Options { insensitive: has('i'), dot_stops: !has('s'), lines: has('m'), dialect, is_lenient, ..Options::default() };
-    compile(pattern, options)
-}
-
-/// 2201B.
-fn invalid(reason: &str) -> SqlError {
-    SqlError::new(sqlstate::INVALID_REGULAR_EXPRESSION, format!("invalid regular expression: {reason}"))
-}
-
-fn too_complex() -> SqlError {
-    invalid("regular expression is too complex")
 }
 
 /// What the rows of one call share: nearly always they have one pattern, which is compiled once.

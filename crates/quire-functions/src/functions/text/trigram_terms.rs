@@ -5,8 +5,8 @@
 
 use regex_syntax::hir::{Hir, HirKind};
 
-use super::regexp::structure;
 use super::trigrams::{each_place, reaches, trigram, trigram_bytes, trigrams};
+use crate::regexp::structure;
 use crate::terms::Wanted;
 
 /// Calls `take` with each term of a text, with some of them more than once.

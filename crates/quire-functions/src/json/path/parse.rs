@@ -162,7 +162,7 @@ impl Parser<'_> {
         }
         let flags: String = "ismxq".chars().filter(|flag| given.contains(*flag)).collect();
         // A stored path must be readable in every session, so `quire.strict_sql` counts only when the path runs.
-        crate::functions::path_pattern(&pattern, &flags, true)?;
+        crate::regexp::path_pattern(&pattern, &flags, true)?;
         Ok(plain(Head::LikeRegex(Box::new(left), pattern, flags)))
     }
 

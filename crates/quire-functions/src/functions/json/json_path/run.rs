@@ -13,8 +13,8 @@ use quire_types::Comparison;
 use super::moment::Moment;
 use super::number;
 use crate::SqlError;
-use crate::functions::{RegularExpression, path_pattern};
 use crate::json::{Head, Key, Kind, Method, Node, Path, Step, items, kind, member, members, object, plain, quoted, sort_key};
+use crate::regexp::{Expression as RegularExpression, path_pattern};
 use crate::values::TimeContext;
 
 /// A value that was found.

@@ -77,26 +77,26 @@ struct Ends {
 }
 
 /// A match: where its groups are, the whole of it first.
-pub(super) struct Found<'e, 't> {
+pub(crate) struct Found<'e, 't> {
     text: &'t str,
     groups: &'e [Option<Range<usize>>],
 }
 
 impl<'t> Found<'_, 't> {
-    pub(super) fn whole(&self) -> Range<usize> {
+    pub(crate) fn whole(&self) -> Range<usize> {
         self.groups[0].clone().expect("a match has a beginning and an end")
     }
 
-    pub(super) fn place(&self, group: usize) -> Option<Range<usize>> {
+    pub(crate) fn place(&self, group: usize) -> Option<Range<usize>> {
         self.groups.get(group).cloned().flatten()
     }
 
-    pub(super) fn get(&self, group: usize) -> Option<&'t str> {
+    pub(crate) fn get(&self, group: usize) -> Option<&'t str> {
         self.place(group).map(|place| &self.text[place])
     }
 
     /// The whole included.
-    pub(super) fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.groups.len()
     }
 }
@@ -112,7 +112,7 @@ impl Expression {
     }
 
     /// An expression that shares the compiled automata with its copies, and none of the caches that a search locks.
-    pub(super) fn with_own_caches(mut self) -> Expression {
+    pub(crate) fn with_own_caches(mut self) -> Expression {
         if let Engine::Automaton(automaton) = &mut self.engine {
             automaton.regex = Arc::new(Regex::clone(&automaton.regex));
             if let End::Searched(ends) = &mut automaton.end {
@@ -134,7 +134,7 @@ impl Expression {
     }
 
     /// The first match from a byte on; what is before it counts as its surroundings.
-    pub(super) fn find_at(&self, text: &str, at: usize) -> Result<Option<Range<usize>>, SqlError> {
+    pub(crate) fn find_at(&self, text: &str, at: usize) -> Result<Option<Range<usize>>, SqlError> {
         quire_kit::cancel::checkpoint();
         match &self.engine {
             Engine::Automaton(automaton) => Ok(automaton.find_at(text, at)),
@@ -143,7 +143,7 @@ impl Expression {
     }
 
     /// Likewise, with its groups.
-    pub(super) fn captures_at<'t>(&mut self, text: &'t str, at: usize) -> Result<Option<Found<'_, 't>>, SqlError> {
+    pub(crate) fn captures_at<'t>(&mut self, text: &'t str, at: usize) -> Result<Option<Found<'_, 't>>, SqlError> {
         quire_kit::cancel::checkpoint();
         match &mut self.engine {
             Engine::Automaton(automaton) => automaton.captures_at(text, at, &mut self.groups),
