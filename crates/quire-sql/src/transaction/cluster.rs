@@ -15,7 +15,6 @@ use serde::{Deserialize, Serialize};
 use crate::base::options::Encryption;
 use crate::transaction::open_sessions::{OpenSession, OpenSessions};
 use crate::transaction::profiles::Profile;
-use crate::transaction::scope::ScopeCell;
 use crate::transaction::statement_totals::Total;
 
 /// The asking node has checked the rights of the role that asks.
@@ -153,12 +152,5 @@ impl OpenSessions {
         all.sessions.sort_by_key(|session| session.state_since);
         all.sessions = all.sessions.into_iter().map(|session| (session.pid, session)).collect::<BTreeMap<_, _>>().into_values().collect();
         all
-    }
-}
-
-impl ScopeCell {
-    /// The answers of all nodes. The client gets a warning for each node that does not answer.
-    pub(crate) async fn ask_all(&self, question: Question) -> Answer {
-        Box::pin(self.open_sessions().ask_all(&question, |warning| self.settings().lock().warn(warning))).await
     }
 }

@@ -22,6 +22,7 @@ use crate::table::permits::{Permits, Purpose};
 use crate::table::provider::QuireTable;
 use crate::table::read_set::{Reads, ReadsOf};
 use crate::transaction::advisory_locks::AdvisoryLocks;
+use crate::transaction::cluster::{Answer, Question};
 use crate::transaction::ephemeral_relations::EphemeralRelations;
 use crate::transaction::locks::Locks;
 use crate::transaction::named_statements::Listed;
@@ -332,6 +333,11 @@ impl ScopeCell {
         scope.note_read(def.id);
         let reads = scope.reads_of(def.id);
         Ok(QuireTable::new(Arc::new(def), rows, scope.view.lsn, own, self.source.clone()).certified(reads))
+    }
+
+    /// The answers of all nodes. The client gets a warning for each node that does not answer.
+    pub(crate) async fn ask_all(&self, question: Question) -> Answer {
+        Box::pin(self.open_sessions().ask_all(&question, |warning| self.settings().lock().warn(warning))).await
     }
 }
 
