@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use datafusion::execution::memory_pool::MemoryConsumer;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -14,6 +15,7 @@ use quire_types::Catalog;
 
 use crate::SqlError;
 use crate::base::cancel::{CancelHandle, Lifetime};
+use crate::base::errors::datafusion_error;
 use crate::base::options::SessionOptions;
 use crate::base::result::{Notice, OutputColumn};
 use crate::base::row_printer::{RowPrinter, are_small};
@@ -205,7 +207,11 @@ impl Session {
                 false => {
                     let (lifetime, began) = (self.lifetime(), clock::now());
                     let pool = self.statement.engine.memory();
-                    let parse = async move { parse::split_in(&SourceText::reserved(sql, &pool)?, own.as_ref()) };
+                    let reserve = move |bytes| {
+                        let reservation = MemoryConsumer::new("statement").register(&pool);
+                        reservation.try_grow(bytes).map_err(datafusion_error).map(|()| reservation)
+                    };
+                    let parse = async move { parse::split_in(&SourceText::reserved(sql, reserve)?, own.as_ref()) };
                     let parsed = lifetime.run(async { threads::apart("parse", parse).await }).await;
                     parsed.inspect(|_| self.parsed_in = clock::since(began))
                 }

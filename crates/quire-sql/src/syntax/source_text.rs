@@ -7,10 +7,7 @@ use std::fmt;
 use std::ops::Deref;
 use std::sync::{Arc, Weak};
 
-use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool, MemoryReservation};
-
 use crate::SqlError;
-use crate::base::errors::datafusion_error;
 
 /// Shorter texts are not worth the counting: they are gone at once.
 const COUNTED_FROM: usize = 256 << 10;
@@ -26,18 +23,21 @@ pub(crate) struct SourceText(Arc<Held>);
 #[derive(Default)]
 struct Held {
     text: Arc<str>,
-    _reserved: Option<MemoryReservation>,
+    _reserved: Option<Box<dyn Send + Sync>>,
 }
 
 impl SourceText {
-    /// 53200 when there is no room for what a long text becomes.
-    pub(crate) fn reserved(text: Arc<str>, pool: &Arc<dyn MemoryPool>) -> Result<SourceText, SqlError> {
+    /// Wraps a text. For a long text, calls `reserve` with the estimated bytes of its trees, and holds the returned guard until the last
+    /// clone is dropped.
+    pub(crate) fn reserved<Guard: Send + Sync + 'static>(
+        text: Arc<str>,
+        reserve: impl FnOnce(usize) -> Result<Guard, SqlError>,
+    ) -> Result<SourceText, SqlError> {
         if text.len() < COUNTED_FROM {
             return Ok(SourceText::from(text));
         }
-        let reserved = MemoryConsumer::new("statement").register(pool);
-        reserved.try_grow(COPIES * text.len() + TOKEN_BYTES * tokens(&text)).map_err(datafusion_error)?;
-        Ok(SourceText(Arc::new(Held { text, _reserved: Some(reserved) })))
+        let guard = reserve(COPIES * text.len() + TOKEN_BYTES * tokens(&text))?;
+        Ok(SourceText(Arc::new(Held { text, _reserved: Some(Box::new(guard)) })))
     }
 }
 
@@ -99,7 +99,7 @@ fn tokens(text: &str) -> usize {
 mod tests {
     use std::sync::Arc;
 
-    use datafusion::execution::memory_pool::{GreedyMemoryPool, MemoryPool};
+    use quire_error::{SqlError, sqlstate};
 
     use super::{SourceText, tokens};
 
@@ -111,14 +111,18 @@ mod tests {
 
     #[test]
     fn a_long_text_is_held_until_its_last_copy_is_gone() {
-        let pool: Arc<dyn MemoryPool> = Arc::new(GreedyMemoryPool::new(1 << 30));
-        let text = SourceText::reserved("1,".repeat(1 << 18).into(), &pool).expect("there is room");
+        let guard = Arc::new(());
+        let reserve = |bytes: usize| {
+            assert!(bytes > 100 << 20, "{bytes}");
+            if bytes <= 1 << 30 { Ok(guard.clone()) } else { Err(SqlError::new(sqlstate::OUT_OF_MEMORY, "out of memory")) }
+        };
+        let text = SourceText::reserved("1,".repeat(1 << 18).into(), reserve).expect("there is room");
         let copy = text.clone();
         drop(text);
-        assert!(pool.reserved() > 100 << 20, "{}", pool.reserved());
+        assert_eq!(Arc::strong_count(&guard), 2);
         drop(copy);
-        assert_eq!(pool.reserved(), 0);
-        let refused = SourceText::reserved("1,".repeat(4 << 20).into(), &pool).map(|_| ()).map_err(|error| error.code);
+        assert_eq!(Arc::strong_count(&guard), 1);
+        let refused = SourceText::reserved("1,".repeat(4 << 20).into(), reserve).map(|_| ()).map_err(|error| error.code);
         assert_eq!(refused, Err("53200"));
     }
 }
