@@ -15,6 +15,7 @@ use crate::ddl::tables::alter_table::{check_free, depended_on};
 use crate::dml::response::Response;
 use crate::names::resolver::{Relation, Resolver};
 use crate::names::sequence_defaults::{not_a_sequence, sequences_of};
+use crate::names::sequence_definitions;
 use crate::planner::statement_context::StatementContext;
 use crate::syntax::identifiers::{fold, missing_relation, split};
 use crate::syntax::sequence_options::{SequenceAction, SequenceOptions, SequenceStatement};
@@ -47,7 +48,7 @@ impl StatementContext {
             schema => self.require(RightsTarget::Schema(schema), Rights::CREATE, transaction)?,
         }
         let resolver = self.resolver(transaction, &path);
-        let mut sequence = statement.options.create(schema, name, SqlType::Int8)?;
+        let mut sequence = sequence_definitions::create(&statement.options, schema, name, SqlType::Int8)?;
         if let Some(Some(owner)) = &statement.options.owned_by {
             sequence.owner = Some(owner_named(owner, schema, &resolver)?);
         }
@@ -90,7 +91,7 @@ impl StatementContext {
         }
         let mut here = old.as_ref().clone();
         here.position = self.cell.own_sequences().lock().uncommitted(old.id).unwrap_or(old.position);
-        let mut sequence = statement.options.alter(&here)?;
+        let mut sequence = sequence_definitions::alter(&statement.options, &here)?;
         match &statement.options.owned_by {
             None => {}
             Some(None) => sequence.owner = None,
@@ -107,7 +108,7 @@ impl StatementContext {
         };
         let mut here = old.as_ref().clone();
         here.position = self.cell.own_sequences().lock().uncommitted(old.id).unwrap_or(old.position);
-        let sequence = options.alter(&here)?;
+        let sequence = sequence_definitions::alter(options, &here)?;
         self.replace_sequence(&old, sequence, transaction)
     }
 

@@ -9,6 +9,7 @@ pub(crate) mod materialized_views;
 pub(crate) mod required_rights;
 pub(crate) mod resolver;
 pub(crate) mod sequence_defaults;
+pub(crate) mod sequence_definitions;
 pub(crate) mod user_aggregate;
 pub(crate) mod user_function;
 pub(crate) mod user_types;

@@ -1,7 +1,7 @@
 //! What CREATE SEQUENCE, ALTER SEQUENCE and GENERATED … AS IDENTITY (…) say about a sequence.
 
 use quire_error::sqlstate;
-use quire_types::{SchemaId, SequenceDef, SequencePosition, SqlType, TableId};
+use quire_types::{SequenceDef, SqlType};
 use sqlparser::ast::{self, DataType, Expr, ObjectName};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
@@ -9,25 +9,33 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::SqlError;
 use crate::base::errors::syntax_error;
-use crate::base::oids::new_oid;
 use crate::syntax::dialect::PgDialect;
 use crate::syntax::identifiers::split;
 
 /// The options given, each at most once.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct SequenceOptions {
-    pub(crate) ty: Option<SqlType>,
-    increment: Option<i64>,
+    pub(crate) ty: Option<SequenceType>,
+    pub(crate) increment: Option<i64>,
     /// `Some(None)` is NO MINVALUE.
-    min: Option<Option<i64>>,
-    max: Option<Option<i64>>,
-    start: Option<i64>,
+    pub(crate) min: Option<Option<i64>>,
+    pub(crate) max: Option<Option<i64>>,
+    pub(crate) start: Option<i64>,
     /// `Some(None)` is RESTART without a value.
-    restart: Option<Option<i64>>,
-    cache: Option<i64>,
-    cycle: Option<bool>,
+    pub(crate) restart: Option<Option<i64>>,
+    pub(crate) cache: Option<i64>,
+    pub(crate) cycle: Option<bool>,
     /// `Some(None)` is OWNED BY NONE.
     pub(crate) owned_by: Option<Option<ObjectName>>,
+}
+
+/// The data type that a statement requests for a sequence.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum SequenceType {
+    /// The type name after AS, which is resolved when the statement runs.
+    Written(DataType),
+    /// The type of the identity column that owns the sequence.
+    OfColumn(SqlType),
 }
 
 /// CREATE SEQUENCE or ALTER SEQUENCE, without these words.
@@ -128,10 +136,7 @@ impl SequenceOptions {
             _ => Keyword::NoKeyword,
         };
         Ok(match keyword {
-            Keyword::AS => {
-                let data_type = parser.parse_data_type()?;
-                quire_binder::Type::held_as(&data_type).and_then(|ty| set(&mut self.ty, ty))
-            }
+            Keyword::AS => set(&mut self.ty, SequenceType::Written(parser.parse_data_type()?)),
             Keyword::INCREMENT => {
                 let _by = parser.parse_keyword(Keyword::BY);
                 number(parser)?.and_then(|n| set(&mut self.increment, n))
@@ -178,7 +183,7 @@ impl SequenceOptions {
 
     /// `AS type`, and nothing else.
     pub(crate) fn of_type(ty: SqlType) -> SequenceOptions {
-        SequenceOptions { ty: Some(ty), ..SequenceOptions::default() }
+        SequenceOptions { ty: Some(SequenceType::OfColumn(ty)), ..SequenceOptions::default() }
     }
 
     /// What the parser read in a column's GENERATED … AS IDENTITY (…).
@@ -196,161 +201,5 @@ impl SequenceOptions {
             }
         }
         Ok(out)
-    }
-
-    /// A new sequence. Without AS it has the type given.
-    pub(crate) fn create(&self, schema: SchemaId, name: String, ty: SqlType) -> Result<SequenceDef, SqlError> {
-        let fresh = SequenceDef {
-            id: TableId(new_oid()),
-            schema,
-            name,
-            ty: self.ty.unwrap_or(ty),
-            start: 0,
-            increment: self.increment.unwrap_or(1),
-            min: 0,
-            max: 0,
-            cache: 1,
-            cycle: false,
-            owner: None,
-            position: SequencePosition { last: 0, called: false },
-            epoch: quire_kit::random::below(1 << 31) << u32::BITS,
-        };
-        let bounds = SequenceOptions { min: self.min.or(Some(None)), max: self.max.or(Some(None)), ..self.clone() };
-        let mut sequence = bounds.bounded(fresh)?;
-        sequence.start = self.start.unwrap_or(if sequence.increment > 0 { sequence.min } else { sequence.max });
-        check_inside("START", sequence.start, &sequence)?;
-        sequence.position.last = match self.restart {
-            Some(Some(at)) => at,
-            _ => sequence.start,
-        };
-        check_inside("RESTART", sequence.position.last, &sequence)?;
-        Ok(sequence)
-    }
-
-    /// An existing sequence with the options changed; the epoch is the next one.
-    pub(crate) fn alter(&self, old: &SequenceDef) -> Result<SequenceDef, SqlError> {
-        let mut options = self.clone();
-        let mut sequence = old.clone();
-        if let Some(ty) = self.ty {
-            // Bounds that were the old type's are the new one's.
-            let (low, high) = type_bounds(old.ty)?;
-            sequence.ty = ty;
-            if old.max == high {
-                options.max = options.max.or(Some(None));
-            }
-            if old.min == low {
-                options.min = options.min.or(Some(None));
-            }
-        }
-        sequence.increment = self.increment.unwrap_or(old.increment);
-        let mut sequence = options.bounded(sequence)?;
-        sequence.start = self.start.unwrap_or(old.start);
-        check_inside("START", sequence.start, &sequence)?;
-        if let Some(restart) = self.restart {
-            sequence.position = SequencePosition { last: restart.unwrap_or(sequence.start), called: false };
-        }
-        check_inside("RESTART", sequence.position.last, &sequence)?;
-        sequence.epoch = old.epoch + 1;
-        Ok(sequence)
-    }
-
-    /// Increment, bounds, cache and cycle, checked.
-    fn bounded(&self, mut sequence: SequenceDef) -> Result<SequenceDef, SqlError> {
-        let refuse = |message: String| Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message));
-        let (low, high) = type_bounds(sequence.ty)?;
-        if sequence.increment == 0 {
-            return refuse("INCREMENT must not be zero".into());
-        }
-        let up = sequence.increment > 0;
-        match self.max {
-            Some(Some(max)) => sequence.max = max,
-            Some(None) => sequence.max = if up { high } else { -1 },
-            None => {}
-        }
-        match self.min {
-            Some(Some(min)) => sequence.min = min,
-            Some(None) => sequence.min = if up { 1 } else { low },
-            None => {}
-        }
-        for (value, word) in [(sequence.max, "MAXVALUE"), (sequence.min, "MINVALUE")] {
-            if value < low || value > high {
-                return refuse(format!("{word} ({value}) is out of range for sequence data type {}", sequence.ty.name()));
-            }
-        }
-        if sequence.min >= sequence.max {
-            return refuse(format!("MINVALUE ({}) must be less than MAXVALUE ({})", sequence.min, sequence.max));
-        }
-        sequence.cache = self.cache.unwrap_or(sequence.cache);
-        if sequence.cache <= 0 {
-            return refuse(format!("CACHE ({}) must be greater than zero", sequence.cache));
-        }
-        sequence.cycle = self.cycle.unwrap_or(sequence.cycle);
-        Ok(sequence)
-    }
-}
-
-/// The smallest and largest value of a sequence's type.
-fn type_bounds(ty: SqlType) -> Result<(i64, i64), SqlError> {
-    match ty {
-        SqlType::Int2 => Ok((i16::MIN.into(), i16::MAX.into())),
-        SqlType::Int4 => Ok((i32::MIN.into(), i32::MAX.into())),
-        SqlType::Int8 => Ok((i64::MIN, i64::MAX)),
-        _ => Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "sequence type must be smallint, integer, or bigint")),
-    }
-}
-
-fn check_inside(word: &str, value: i64, sequence: &SequenceDef) -> Result<(), SqlError> {
-    if value < sequence.min {
-        return Err(SqlError::new(
-            sqlstate::INVALID_PARAMETER_VALUE,
-            format!("{word} value ({value}) cannot be less than MINVALUE ({})", sequence.min),
-        ));
-    }
-    if value > sequence.max {
-        return Err(SqlError::new(
-            sqlstate::INVALID_PARAMETER_VALUE,
-            format!("{word} value ({value}) cannot be greater than MAXVALUE ({})", sequence.max),
-        ));
-    }
-    Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::syntax::dialect::PgDialect;
-
-    fn parse(text: &str) -> Result<SequenceStatement, SqlError> {
-        super::parse(Parser::new(&PgDialect).try_with_sql(text).expect("it has tokens"))
-    }
-
-    #[test]
-    fn options_may_stand_in_any_order() {
-        let parsed =
-            parse("IF NOT EXISTS a.s START WITH 5 INCREMENT BY -2 NO MINVALUE MAXVALUE 10 NO CYCLE CACHE 3 OWNED BY t.c AS integer");
-        let parsed = parsed.expect("it parses");
-        let sequence = parsed.options.create(SchemaId(1), "s".into(), SqlType::Int8).expect("it fits");
-        assert!(parsed.lenient && parsed.options.owned_by.is_some());
-        assert_eq!((sequence.start, sequence.increment, sequence.min, sequence.max), (5, -2, i32::MIN.into(), 10));
-        assert_eq!((sequence.cache, sequence.cycle, sequence.ty), (3, false, SqlType::Int4));
-    }
-
-    #[test]
-    fn bounds_follow_a_changed_type() {
-        let create = |text: &str| parse(text).and_then(|p| p.options.create(SchemaId(1), "s".into(), SqlType::Int8)).expect("it fits");
-        let alter = |old: &SequenceDef, text: &str| parse(text).and_then(|p| p.options.alter(old));
-        let narrow = alter(&create("s"), "s AS smallint").expect("it fits");
-        assert_eq!((narrow.min, narrow.max, narrow.epoch as u32), (1, i16::MAX.into(), 1));
-        let restarted = alter(&create("s START 3 MINVALUE 2"), "s RESTART").expect("it fits");
-        assert_eq!(restarted.position, SequencePosition { last: 3, called: false });
-        assert_eq!(alter(&create("s"), "s RESTART 0").expect_err("below the minimum").code, "22023");
-        assert_eq!(alter(&create("s"), "s INCREMENT 0").expect_err("it stands still").code, "22023");
-    }
-
-    #[test]
-    fn what_is_said_twice_or_wrong_is_refused() {
-        for text in ["s CACHE 1 CACHE 2", "s FOO", "s MINVALUE", "s RENAME TO t x"] {
-            assert_eq!(parse(text).expect_err(text).code, "42601");
-        }
     }
 }

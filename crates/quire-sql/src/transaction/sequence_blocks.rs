@@ -120,10 +120,11 @@ mod tests {
     use quire_types::{Catalog, SchemaId, SequenceDef, SqlType};
 
     use super::{Blocks, DROPPED_MAX};
+    use crate::names::sequence_definitions;
     use crate::syntax::sequence_options::SequenceOptions;
 
     fn created() -> SequenceDef {
-        SequenceOptions::default().create(SchemaId(1), "s".into(), SqlType::Int8).expect("it fits")
+        sequence_definitions::create(&SequenceOptions::default(), SchemaId(1), "s".into(), SqlType::Int8).expect("it fits")
     }
 
     #[test]

@@ -24,6 +24,7 @@ use crate::ddl::types::composite_types::{check_column_type, check_unique_keys};
 use crate::lower::definitions::{columns_read, index_column_names};
 use crate::names::resolver::Resolver;
 use crate::names::sequence_defaults::sequence_default;
+use crate::names::sequence_definitions;
 use crate::names::user_types::domain_default;
 use crate::syntax::identifiers::{fold, relation_exists, split};
 use crate::syntax::sequence_options::{SequenceOptions, serial_type};
@@ -297,7 +298,7 @@ impl<'a> TableBuilder<'a> {
     fn own_sequence(&mut self, id: ColumnId, column: &str, ty: SqlType, options: SequenceOptions) -> Result<TableId, SqlError> {
         let taken = |name: &str| self.resolver.catalog.name_taken(self.def.schema, name) || self.sequences.iter().any(|s| s.name == name);
         let name = free_name(&self.def.name, column, "seq", taken);
-        let mut sequence = options.create(self.def.schema, name, ty)?;
+        let mut sequence = sequence_definitions::create(&options, self.def.schema, name, ty)?;
         sequence.owner = Some((self.def.id, id));
         let id = sequence.id;
         self.sequences.push(sequence);
