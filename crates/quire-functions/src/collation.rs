@@ -88,16 +88,6 @@ impl Collator {
     }
 }
 
-/// One `bytea` for each text, or for each array of texts. Two are equal if the collation finds the values equal.
-pub fn keys(column: &ArrayRef, collation: &Collation) -> Result<ArrayRef, SqlError> {
-    let keys = Collator::of(collation)?.keys(column)?;
-    if !keys.data_type().is_nested() {
-        return Ok(keys);
-    }
-    crate::functions::equal_by(&quire_types::SqlType::Bytea.array().field("", true), &keys)
-        .map_err(|error| SqlError::internal(error.to_string()))
-}
-
 /// The language tag for an ICU locale: a tag itself, or the older form `de_DE@collation=phonebook;colStrength=primary`.
 pub fn language_tag(written: &str) -> Result<String, SqlError> {
     let (name, keywords) = written.split_once('@').unwrap_or((written, ""));

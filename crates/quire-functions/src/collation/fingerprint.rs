@@ -7,7 +7,7 @@ use quire_types::Collation;
 
 use super::{Collator, parsed};
 use crate::SqlError;
-use crate::functions::hash_bytes;
+use crate::values::hash_bytes;
 
 /// The rules that no language's own tag selects: regions with rules of their own, variants and attributes.
 const FURTHER_TAGS: &str = "fr-CA de-u-co-phonebk de-AT-u-co-phonebk es-u-co-trad fi-u-co-trad sv-u-co-trad zh-u-co-stroke zh-u-co-zhuyin \

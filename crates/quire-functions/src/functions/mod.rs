@@ -25,7 +25,6 @@ pub use rows::*;
 pub(crate) mod datetime;
 pub use datetime::*;
 pub(crate) mod text;
-pub(crate) use text::unicode::without_accents;
 pub use text::*;
 pub(crate) mod binary;
 pub use binary::*;

@@ -12,7 +12,7 @@ use super::sets::{contains, is_word, ranges_of};
 use super::syntax::Translated;
 use super::{invalid, too_complex};
 use crate::SqlError;
-use crate::functions::text::strings::lower_letter;
+use crate::values::lower_letter;
 
 /// Steps of one search: a tenth of a second. A pattern may have more ways through a text than there is time for.
 const STEPS_MAX: usize = 10_000_000;

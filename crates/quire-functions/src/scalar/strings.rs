@@ -17,8 +17,7 @@ use crate::functions::datetime::to_char;
 use crate::functions::text::basic::{cut, formatted, part, quoted_literal};
 use crate::functions::text::characters::{count, prefix_bytes};
 use crate::functions::text::patterns::matches_like;
-use crate::functions::text::strings::upper_letter;
-use crate::values::without_case;
+use crate::values::{upper_letter, without_case};
 
 /// A longer result is left to the kernel, which counts its memory.
 pub(super) const RESULT_BYTES_MAX: usize = 1 << 20;

@@ -9,7 +9,7 @@ use quire_types::text_search::{DictionaryDef, STOP_LISTS, Template};
 use rust_stemmers::Algorithm;
 
 use crate::SqlError;
-use crate::functions::without_accents;
+use crate::values::without_accents;
 
 type StopWords = &'static HashSet<String>;
 

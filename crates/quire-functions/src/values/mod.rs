@@ -37,8 +37,13 @@ pub(crate) use numeric::with_one_nan;
 
 pub(crate) mod exact;
 
+mod letters;
+pub(crate) use letters::{lower_letter, upper_letter, without_accents, without_case};
+
+mod hash;
+pub use hash::hash_bytes;
+
 mod text;
-pub(crate) use text::without_case;
 pub use text::{write_styled, write_text};
 
 pub(crate) mod seconds;

@@ -19,12 +19,6 @@ use super::ranges;
 use super::style::{BytesForm, Style};
 use super::timetz::ZonedTime;
 use super::{exact, money, tid};
-use crate::functions::text::strings::lower_letter;
-
-/// The text as `lower()` returns it. ILIKE, `citext` and trigrams compare texts in this form.
-pub(crate) fn without_case(text: &str) -> String {
-    if text.is_ascii() { text.to_ascii_lowercase() } else { text.chars().map(lower_letter).collect() }
-}
 
 /// Appends a value (not NULL) as Postgres prints it without any SET: what is kept or read again. The array has the type's Arrow type; that
 /// of a `timestamptz` says in which zone it is shown. A composite's text is written as it is kept, but for structs; a

@@ -8,8 +8,7 @@ use arrow::record_batch::RecordBatch;
 use datafusion::logical_expr::{ColumnarValue, Volatility, create_udf};
 use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
-use quire_functions::collation;
-use quire_functions::functions::sql_error;
+use quire_functions::functions::{collation_keys, sql_error};
 use quire_types::{Collation, ColumnId, IndexForm, IndexMethod, KeyPart, SqlType, TableDef};
 
 use crate::SqlError;
@@ -58,7 +57,7 @@ impl UniqueKey {
             return form.parts(keys.column(0), row).map(Some);
         }
         let part = |(column, by): (&ArrayRef, &Option<Collation>)| match by {
-            Some(by) => collation::keys(&column.slice(row, 1), by),
+            Some(by) => collation_keys(&column.slice(row, 1), by),
             None => Ok(column.slice(row, 1)),
         };
         self.collations.iter().any(Option::is_some).then(|| keys.columns().iter().zip(&self.collations).map(part).collect()).transpose()
@@ -112,7 +111,7 @@ fn sort_keys(texts: Arc<dyn PhysicalExpr>, by: Collation) -> Arc<dyn PhysicalExp
     const NAME: &str = "quire_collation_key";
     let body = move |arguments: &[ColumnarValue]| {
         let texts = ColumnarValue::values_to_arrays(arguments)?.remove(0);
-        collation::keys(&texts, &by).map(ColumnarValue::Array).map_err(sql_error)
+        collation_keys(&texts, &by).map(ColumnarValue::Array).map_err(sql_error)
     };
     let function = create_udf(NAME, vec![DataType::Utf8View], DataType::BinaryView, Volatility::Immutable, Arc::new(body));
     let field = Arc::new(Field::new(NAME, DataType::BinaryView, true));

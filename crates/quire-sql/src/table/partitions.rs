@@ -9,7 +9,8 @@ use arrow::datatypes::{DataType, Date32Type, Int16Type, Int32Type, Int64Type, Ti
 use arrow::row::{OwnedRow, Row, RowConverter, Rows, SortField};
 use parking_lot::Mutex;
 use quire_functions::collation::Collator;
-use quire_functions::functions::{canonical_array, hash_bytes};
+use quire_functions::functions::canonical_array;
+use quire_functions::values::hash_bytes;
 use quire_types::{
     Catalog, Collation, ColumnDef, ColumnId, Datum, IndexKey, KeyPart, PartitionBound, PartitionKey, PartitionStrategy, RangeEnd, SqlType,
     TableDef, TableId,

@@ -12,12 +12,10 @@ use arrow::datatypes::{DataType, Schema};
 use arrow::record_batch::RecordBatch;
 use arrow::row::{RowConverter, Rows, SortField};
 use quire_error::sqlstate;
-use quire_functions::collation;
-use quire_functions::functions::{canonical_array, compared_keys, has_equal_keys, key_type};
+use quire_functions::functions::{canonical_array, collation_keys, compared_keys, has_equal_keys, key_type};
 use quire_types::{Collation, ColumnId, KeyAssert, SqlType, TableDef};
 
 use crate::table::key_form::KeyForm;
-
 use crate::values::TimeContext;
 use crate::{SqlError, values};
 
@@ -118,7 +116,7 @@ impl UniqueKey {
     /// Keys in a form that compares as bytes. Zero has two signs as a float, and 1.5 is 1.50 as a numeric: they are one key.
     pub(super) fn convert(&self, columns: &[ArrayRef]) -> Result<Rows, SqlError> {
         let plain = |(at, column): (usize, &ArrayRef)| match (&self.collations[at], self.keyed[at]) {
-            (Some(by), _) => collation::keys(column, by),
+            (Some(by), _) => collation_keys(column, by),
             (None, Some(ty)) => Ok(compared_keys(column, ty)),
             (None, None) => Ok(canonical_array(column)),
         };

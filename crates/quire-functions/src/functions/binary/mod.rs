@@ -9,7 +9,7 @@ pub(crate) mod hashes;
 pub(crate) mod passwords;
 pub(crate) mod uuids;
 
-pub use hashes::{IN_SAMPLE, hash as hash_bytes};
+pub use hashes::IN_SAMPLE;
 
 /// The scalar functions of this folder.
 pub(super) fn udfs() -> Vec<ScalarUDF> {

@@ -9,8 +9,7 @@ use regex::{NoExpand, Regex};
 
 use crate::SqlError;
 use crate::functions::base::overloads::{Function, Gives, Kind, each3, form};
-use crate::functions::text::strings::{lower_letter, upper_letter};
-use crate::values::without_case;
+use crate::values::{lower_letter, upper_letter, without_case};
 
 /// The keys by which a column's values compare.
 pub(crate) fn citext_keys(column: &StringViewArray) -> ArrayRef {

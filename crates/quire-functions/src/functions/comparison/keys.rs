@@ -9,12 +9,13 @@ use arrow::row::{RowConverter, SortField};
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 use quire_error::sqlstate;
-use quire_types::{SqlType, is_range};
+use quire_types::{Collation, SqlType, is_range};
 
 use super::canonical::as_compared;
 use super::compared_keys::compared_keys;
 use super::enums::places_of;
 use crate::SqlError;
+use crate::collation::Collator;
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::{Function, Kind, form};
 use crate::functions::casts::representations::{PINNED, element_field, has_blanks, without_blanks};
@@ -37,6 +38,15 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
 /// Keys that need no catalog, and that serve only for equality.
 pub fn equal_by(field: &Field, column: &ArrayRef) -> Result<ArrayRef> {
     keys(column, field, None)
+}
+
+/// One `bytea` for each text, or for each array of texts. Two are equal if the collation finds the values equal.
+pub fn collation_keys(column: &ArrayRef, collation: &Collation) -> std::result::Result<ArrayRef, SqlError> {
+    let keys = Collator::of(collation)?.keys(column)?;
+    if !keys.data_type().is_nested() {
+        return Ok(keys);
+    }
+    equal_by(&SqlType::Bytea.array().field("", true), &keys).map_err(|error| SqlError::internal(error.to_string()))
 }
 
 /// Without a session, an enum and a stored composite value are their own keys.

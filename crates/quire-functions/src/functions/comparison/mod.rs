@@ -19,7 +19,7 @@ pub use coalesce::coalesce_as_case;
 pub use compared_keys::{compared_keys, has_equal_keys, is_spelled_once, key_type, one_spelling};
 pub use constant_sets::with_in_lists;
 
-pub use keys::{ELEMENT_KEYS, KEY, equal_by};
+pub use keys::{ELEMENT_KEYS, KEY, collation_keys, equal_by};
 pub use row_sets::{SET_COLUMNS_MAX, among_rows};
 pub use term_conditions::Indexed;
 

@@ -16,6 +16,7 @@ use crate::functions::base::native::Call;
 use crate::functions::base::overloads::{Function, Gives, Kind, costly, each1, each2, each3, form};
 use crate::functions::base::prepared::Prepared;
 use crate::functions::base::result_limits::{VALUE_BYTES_MAX, cannot_enlarge, requested};
+use crate::values::{lower_letter, upper_letter};
 
 use Kind::{Int4, Text};
 
@@ -63,17 +64,8 @@ pub(crate) fn lower(call: &Call) -> Result<ArrayRef> {
     recased(call, str::make_ascii_lowercase, lower_letter)
 }
 
-pub(crate) fn lower_letter(letter: char) -> char {
-    letter.to_lowercase().next().unwrap_or(letter)
-}
-
 pub(crate) fn upper(call: &Call) -> Result<ArrayRef> {
     recased(call, str::make_ascii_uppercase, upper_letter)
-}
-
-pub(crate) fn upper_letter(letter: char) -> char {
-    let mut upper = letter.to_uppercase();
-    if upper.len() == 1 { upper.next().unwrap_or(letter) } else { letter }
 }
 
 /// Changes the case letter by letter, as PostgreSQL does: no letter depends on those around it, or becomes two.
