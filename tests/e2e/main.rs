@@ -77,6 +77,7 @@ mod rules;
 mod s3;
 mod same_rows;
 mod schedules;
+mod second_dev;
 mod silence;
 mod storage_bounds;
 mod storage_group;

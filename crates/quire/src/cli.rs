@@ -55,21 +55,22 @@ pub(crate) struct Dev {
     /// Directory for everything
     #[arg(long, env = "QUIRE_DATA_DIR", value_name = "DIR", default_value = "quire-data")]
     pub(crate) data_dir: PathBuf,
-    /// Address of the first compute node; others take the next ports
-    #[arg(long, env = "QUIRE_LISTEN", value_name = "ADDR", default_value = "127.0.0.1:5433")]
-    pub(crate) listen: SocketAddr,
-    /// HTTP port: /console, /metrics, /healthz, /readyz
-    #[arg(long, env = "QUIRE_HTTP", value_name = "ADDR", default_value = "127.0.0.1:8080")]
-    pub(crate) http: SocketAddr,
+    /// Address of the first compute node; others take the next ports. By default 127.0.0.1:5433, or the next free port
+    #[arg(long, env = "QUIRE_LISTEN", value_name = "ADDR")]
+    pub(crate) listen: Option<SocketAddr>,
+    /// HTTP port: /console, /metrics, /healthz, /readyz. By default 127.0.0.1:8080, or the next free port
+    #[arg(long, env = "QUIRE_HTTP", value_name = "ADDR")]
+    pub(crate) http: Option<SocketAddr>,
     /// Storage nodes
     #[arg(long, env = "QUIRE_STORAGE_NODES", value_name = "N", default_value = "3", value_parser = clap::builder::PossibleValuesParser::new(["1", "3"]))]
     pub(crate) storage_nodes: String,
     /// Compute nodes
     #[arg(long, env = "QUIRE_COMPUTE_NODES", value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=64))]
     pub(crate) compute_nodes: u16,
-    /// Address of the first storage node; others take the next ports. Never change it
-    #[arg(long, env = "QUIRE_STORAGE_LISTEN", value_name = "ADDR", default_value = "127.0.0.1:7101")]
-    pub(crate) storage_listen: SocketAddr,
+    /// Address of the first storage node; others take the next ports. Three nodes must keep their addresses. By default the address
+    /// that the data directory has, or 127.0.0.1:7101, or a free port
+    #[arg(long, env = "QUIRE_STORAGE_LISTEN", value_name = "ADDR")]
+    pub(crate) storage_listen: Option<SocketAddr>,
     /// Let storage nodes serve whoever reaches their ports, also from other machines
     #[arg(long, env = "QUIRE_INSECURE")]
     pub(crate) insecure: bool,

@@ -1,13 +1,14 @@
 //! `quire dev`: storage nodes and compute nodes in one process. Between them are the real protocols, on loopback.
 
 use std::collections::BTreeMap;
+use std::fs::{File, TryLockError};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use anyhow::Context;
+use anyhow::{Context, anyhow, bail};
 use quire_kit::{Shutdown, clock, telemetry};
 use quire_pg::Access;
 use quire_sql::DEFAULT_GROUP;
@@ -17,8 +18,11 @@ use quire_types::NodeId;
 use crate::cli::{Dev, PeerPort, Switch};
 use crate::compute::{self, ComputeNode, NodeOptions, Role, access};
 use crate::storage::Supervised;
-use crate::{allocator, http, life, storage};
+use crate::{allocator, http, life, ports, storage};
+use addresses::{Addresses, PortRequest};
+use group::Group;
 
+mod addresses;
 mod group;
 
 /// Runs until a signal.
@@ -39,20 +43,28 @@ async fn serve(args: Dev, storage_side: &tokio::runtime::Handle) -> anyhow::Resu
     let access = access::open(&args.access, &stop_compute)?;
     std::fs::create_dir_all(&args.data_dir).with_context(|| format!("cannot make the data directory {}", args.data_dir.display()))?;
     let data_dir = args.data_dir.canonicalize()?;
+    let _lock = lock(&data_dir)?;
     adopt(&data_dir).context("cannot take over the restored data directory")?;
 
     // Compute stops first: what it has under way needs storage.
     let stop_storage = Shutdown::new();
     let mut storage_nodes = vec![];
-    let group = group::nodes(&data_dir, args.storage_nodes.parse()?)?;
-    for options in storage_options(&args, &data_dir, &group)? {
+    let group = group::read(&data_dir, args.storage_nodes.parse()?)?;
+    let first = addresses::choose(
+        PortRequest { fixed: args.listen, count: args.compute_nodes },
+        PortRequest { fixed: args.http, count: 1 },
+        PortRequest { fixed: args.storage_listen.or(group.stored_address), count: group.port_count() },
+        ports::is_free,
+    )?;
+    for options in storage_options(&args, first.storage, &data_dir, &group.nodes)? {
         let starting = storage_side.spawn(Supervised::start(options, stop_storage.clone()));
-        storage_nodes.push(starting.await.context("a storage node failed to start")??);
+        let started = starting.await.context("a storage node failed to start")?;
+        storage_nodes.push(started.map_err(|error| with_port_advice(error, &group, first.storage))?);
     }
     let addresses: Vec<String> = storage_nodes.iter().map(|n| n.address.to_string()).collect();
     let mut compute_nodes: Vec<ComputeNode> = vec![];
     for i in 0..args.compute_nodes {
-        let (listen, cache_dir) = (nth(args.listen, i)?, data_dir.join(format!("compute-{}", i + 1)));
+        let (listen, cache_dir) = (nth(first.postgres, i)?, data_dir.join(format!("compute-{}", i + 1)));
         let role = Role::Compute { group: DEFAULT_GROUP.into(), cache_dir: Some(cache_dir), cache_disk_bytes: args.cache_disk.as_u64() };
         let (storage, peer, access) = (addresses.clone(), PeerPort::default(), access.clone());
         let options = NodeOptions { listen, storage, trust: None, peer, role, memory: args.memory, serving: args.serving, access };
@@ -62,14 +74,14 @@ async fn serve(args: Dev, storage_side: &tokio::runtime::Handle) -> anyhow::Resu
     // Who changed the members before that would meet our own change half way, and end the process by it.
     let is_joined = Arc::new(AtomicBool::new(false));
     let console = compute_nodes.first().and_then(ComputeNode::console);
-    http::serve(args.http, metrics, parts.chain([joining(is_joined.clone())]).collect(), console, stop_storage.clone()).await?;
+    http::serve(first.http, metrics, parts.chain([joining(is_joined.clone())]).collect(), console, stop_storage.clone()).await?;
     let run = |node: Supervised| storage_side.spawn(run_storage(node, data_dir.clone(), stop_compute.clone()));
     let running: Vec<_> = storage_nodes.into_iter().map(run).collect();
-    let joined = group::join(&group, &addresses, &stop_compute).await;
+    let joined = group::join(&group.nodes, &addresses, &stop_compute).await;
     match &joined {
         Ok(()) => {
             is_joined.store(true, Ordering::Release);
-            announce(&args, &access, &compute_nodes, &stop_compute).await;
+            announce(&args, first, &addresses, &access, &compute_nodes, &stop_compute).await;
         }
         Err(_) => stop_compute.trigger(),
     }
@@ -85,6 +97,32 @@ async fn serve(args: Dev, storage_side: &tokio::runtime::Handle) -> anyhow::Resu
         }
     }
     ended
+}
+
+/// Locks the data directory against a second `quire dev`, until the returned file is closed.
+fn lock(data_dir: &Path) -> anyhow::Result<File> {
+    let directory = File::open(data_dir).with_context(|| format!("cannot read {}", data_dir.display()))?;
+    match directory.try_lock() {
+        Ok(()) => {}
+        Err(TryLockError::WouldBlock) => bail!(
+            "cannot use the data directory {}: it is in use by another quire dev; stop that one, or give another --data-dir",
+            data_dir.display()
+        ),
+        // Some network file systems cannot lock a directory. Each storage node still locks its own log.
+        Err(TryLockError::Error(error)) => tracing::debug!(%error, "the data directory cannot be locked"),
+    }
+    Ok(directory)
+}
+
+/// Adds to the error of a storage node that cannot listen what the user can do about it.
+fn with_port_advice(error: StorageError, group: &Group, first_address: SocketAddr) -> anyhow::Error {
+    match error {
+        StorageError::Listen { .. } if group.stored_address == Some(first_address) => anyhow!(
+            "{error}; --storage-listen cannot move the storage nodes of existing data: free the port, or begin anew with another --data-dir"
+        ),
+        StorageError::Listen { .. } => anyhow!("{error} (--storage-listen)"),
+        _ => error.into(),
+    }
 }
 
 /// Not ready until all storage nodes vote.
@@ -127,7 +165,7 @@ fn adopt(data_dir: &Path) -> std::io::Result<()> {
 }
 
 /// Says how to connect, once that would work.
-async fn announce(args: &Dev, access: &Access, compute_nodes: &[ComputeNode], stop: &Shutdown) {
+async fn announce(args: &Dev, first: Addresses, storage: &[String], access: &Access, compute_nodes: &[ComputeNode], stop: &Shutdown) {
     let checks: Vec<_> = compute_nodes.iter().map(ComputeNode::readiness).collect();
     for check in &checks {
         while !stop.is_triggered() && check().await.is_err() {
@@ -135,7 +173,7 @@ async fn announce(args: &Dev, access: &Access, compute_nodes: &[ComputeNode], st
         }
     }
     if !stop.is_triggered() {
-        let (host, port) = (args.listen.ip(), args.listen.port());
+        let (host, port) = (first.postgres.ip(), first.postgres.port());
         let is_open = match compute_nodes.first() {
             Some(node) => node.is_open(access).await,
             None => false,
@@ -147,15 +185,18 @@ async fn announce(args: &Dev, access: &Access, compute_nodes: &[ComputeNode], st
         };
         quire_kit::note!("Quire is ready. {password}:\n\n    psql -h {host} -p {port} -U quire quire\n");
         if args.serving.console == Switch::On {
-            let host = if args.http.ip().is_unspecified() { format!("localhost:{}", args.http.port()) } else { args.http.to_string() };
+            let host = if first.http.ip().is_unspecified() { format!("localhost:{}", first.http.port()) } else { first.http.to_string() };
             quire_kit::note!("Its console is at http://{host}/console/\n");
+        }
+        if first.storage.port() != addresses::STORAGE_PORT {
+            quire_kit::note!("For this cluster `quire admin` needs --storage {}\n", storage.join(","));
         }
     }
 }
 
-fn storage_options(args: &Dev, data_dir: &Path, nodes: &[NodeId]) -> anyhow::Result<Vec<StorageOptions>> {
+fn storage_options(args: &Dev, first_address: SocketAddr, data_dir: &Path, nodes: &[NodeId]) -> anyhow::Result<Vec<StorageOptions>> {
     let port = |node: &NodeId| u16::try_from(node.0 - 1).with_context(|| format!("there is no port for node {node}"));
-    let listen: Vec<SocketAddr> = nodes.iter().map(|node| nth(args.storage_listen, port(node)?)).collect::<anyhow::Result<_>>()?;
+    let listen: Vec<SocketAddr> = nodes.iter().map(|node| nth(first_address, port(node)?)).collect::<anyhow::Result<_>>()?;
     let peers: BTreeMap<NodeId, String> = nodes.iter().copied().zip(listen.iter().map(ToString::to_string)).collect();
     let object_store = match &args.object_store {
         Some(url) => url.clone(),

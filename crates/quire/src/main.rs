@@ -34,6 +34,7 @@ mod http;
 mod life;
 mod open_files;
 mod parquet_child;
+mod ports;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -3,6 +3,7 @@
 //! Numbers are not given twice, so a group that has shrunk and grown again has others than 1, 2 and 3. A node's directory and port go by its number.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use quire_kit::{Shutdown, clock};
 use quire_storage::{KnownGroup, known_group};
 use quire_types::NodeId;
 
-use crate::members;
+use crate::{members, ports};
 
 /// For a single node of an earlier version, which first has to raise the log's level.
 const RAISE_MAX: Duration = Duration::from_secs(30);
@@ -28,19 +29,40 @@ pub(super) fn set_aside(data_dir: &Path, node: NodeId) -> std::io::Result<()> {
     std::fs::rename(data_dir.join(directory(node)), data_dir.join(format!("{}.removed", directory(node))))
 }
 
-/// The nodes to start, `count` of them.
-pub(super) fn nodes(data_dir: &Path, count: usize) -> anyhow::Result<Vec<NodeId>> {
+/// The storage nodes that `quire dev` starts.
+pub(super) struct Group {
+    pub(super) nodes: Vec<NodeId>,
+    /// The address of node 1 according to the log. `None` for a new group and for a single node, which may listen anywhere.
+    pub(super) stored_address: Option<SocketAddr>,
+}
+
+impl Group {
+    /// The number of consecutive ports from that of node 1 to that of the last node.
+    pub(super) fn port_count(&self) -> u16 {
+        self.nodes.iter().map(|node| u16::try_from(node.0).unwrap_or(u16::MAX)).max().unwrap_or(0)
+    }
+}
+
+/// Returns a group of `count` nodes: those of the data directory, and new ones if it has fewer.
+pub(super) fn read(data_dir: &Path, count: usize) -> anyhow::Result<Group> {
     let directories = directories(data_dir)?;
-    let first: Vec<NodeId> = (1..=count as u64).map(NodeId).collect();
+    let first = Group { nodes: (1..=count as u64).map(NodeId).collect(), stored_address: None };
     // One that is there may have been removed just before the last stop: only a single node needs no look into the logs.
-    if directories.is_empty() || count == 1 && directories.iter().eq(&first) {
+    if directories.is_empty() || count == 1 && directories.iter().eq(&first.nodes) {
         return Ok(first);
     }
     let known = directories.iter().filter_map(|node| known_group(&data_dir.join(directory(*node)))).max_by_key(|group| group.as_of);
-    match known {
-        Some(group) => choose(&group, count).with_context(|| format!("in {}", data_dir.display())),
-        None => Ok(first),
-    }
+    let Some(known) = known else { return Ok(first) };
+    let nodes = choose(&known, count).with_context(|| format!("in {}", data_dir.display()))?;
+    Ok(Group { nodes, stored_address: stored_address(&known).filter(|_| count > 1) })
+}
+
+/// Derives the address of node 1 from that of any member. Only a flag makes a node listen beyond loopback, so another host becomes loopback.
+fn stored_address(group: &KnownGroup) -> Option<SocketAddr> {
+    let (node, address) = group.members.first_key_value()?;
+    let address: SocketAddr = address.parse().ok()?;
+    let port = address.port().checked_sub(u16::try_from(node.0 - 1).ok()?)?;
+    Some(if address.ip().is_loopback() { SocketAddr::new(address.ip(), port) } else { ports::loopback(port) })
 }
 
 fn directories(data_dir: &Path) -> anyhow::Result<BTreeSet<NodeId>> {
@@ -123,6 +145,17 @@ mod tests {
         assert_eq!(choice(&[1], &[], 3).ok(), Some(ids(&[1, 2, 3])));
         assert_eq!(choice(&[1], &[2, 3], 1).ok(), Some(ids(&[1])));
         assert_eq!(choice(&[1], &[2, 3], 3).ok(), Some(ids(&[1, 4, 5])));
+    }
+
+    #[test]
+    fn the_stored_address_is_that_of_node_one_and_on_loopback() {
+        let stored = |node, address: &str| {
+            let group = KnownGroup { members: [(NodeId(node), address.to_string())].into(), ..KnownGroup::default() };
+            stored_address(&group).map(|address| address.to_string())
+        };
+        assert_eq!(stored(4, "[::1]:7114").as_deref(), Some("[::1]:7111"));
+        assert_eq!(stored(1, "0.0.0.0:7101").as_deref(), Some("127.0.0.1:7101"));
+        assert_eq!(stored(1, "storage-1:7101"), None);
     }
 
     #[test]
