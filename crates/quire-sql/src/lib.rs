@@ -17,6 +17,7 @@ mod syntax;
 
 mod execution;
 mod names;
+mod node;
 mod table;
 mod transaction;
 
@@ -44,6 +45,8 @@ pub use dml::copy_format::parquet_reader::read_parquet;
 pub use dml::copy_in::CopyIn;
 pub use dml::response::Response;
 pub use lower::kernels::missing_functions;
+pub use node::notifications::Inbox;
+pub use node::open_sessions::terminated;
 pub use planner::engine::Engine;
 pub use session::connection::Session;
 pub use session::cursors::PortalCommand;
@@ -55,5 +58,3 @@ pub use syntax::depth_limit::STACK_BYTES;
 pub use syntax::outline::{StatementKind, statement_kinds};
 pub use syntax::parse::Parsed;
 pub use syntax::short_texts::is_short;
-pub use transaction::notifications::Inbox;
-pub use transaction::open_sessions::terminated;

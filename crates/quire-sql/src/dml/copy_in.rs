@@ -13,8 +13,8 @@ use crate::SqlError;
 use crate::base::errors::datafusion_error;
 use crate::dml::batches::row_sink::RowSink;
 use crate::dml::copy_format::{CopyDecoder, CopyError};
+use crate::node::progress::{Done, Progress, Work};
 use crate::planner::statement_context::StatementContext;
-use crate::transaction::progress::{Done, Progress, Work};
 use crate::transaction::state::Transaction;
 
 /// Rows decoded before they are checked and handed to the writer: large enough to amortize, small enough to stay in the core's cache.

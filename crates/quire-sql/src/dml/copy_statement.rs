@@ -22,11 +22,11 @@ use crate::dml::own_queries::spelled_out;
 use crate::dml::response::Response;
 use crate::dml::triggers::firing::has_triggers;
 use crate::lower::environment::SessionEnvironment;
+use crate::node::progress::{Done, Progress, Work};
 use crate::planner::statement_context::StatementContext;
 use crate::syntax::copy::{Copied, CopyOption, CopyStatement, CopyValue};
 use crate::syntax::identifiers::{fold, split};
 use crate::syntax::parse::parse;
-use crate::transaction::progress::{Done, Progress, Work};
 use crate::transaction::state::Transaction;
 use crate::values::TimeContext;
 

@@ -26,7 +26,7 @@ use crate::planner::binding::has_expression;
 use crate::planner::parameters::substitute_values_in;
 use crate::planner::statement_context::StatementContext;
 use crate::program::prepared_query::{Inputs, PreparedQuery, QueryRows, STAGED};
-use crate::transaction::locks::Locks;
+use crate::transaction::locks::transaction_locks::Locks;
 use crate::transaction::scope::Scope;
 use crate::transaction::state::Transaction;
 
@@ -249,7 +249,7 @@ impl StatementContext {
         Ok(batches)
     }
 
-    /// Settles the [postponed locks](crate::transaction::postponed_locks) of an outermost statement. False if it has to run again.
+    /// Settles the [postponed locks](crate::transaction::locks::postponed_locks) of an outermost statement. False if it has to run again.
     pub(crate) async fn settle_locks(&self, locks: &Locks) -> Result<bool, SqlError> {
         Box::pin(Scope { locks: locks.clone(), ..self.cell.get() }.settle_locks(&self.cell)).await
     }

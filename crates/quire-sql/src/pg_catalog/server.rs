@@ -10,14 +10,14 @@ use crate::base::parameter::{Kind, Parameter};
 use crate::base::parameters;
 
 use crate::names::materialized_views::{owner, plain_tables, plain_views};
+use crate::node::cluster::SeenSession;
+use crate::node::open_sessions::OpenSession;
+use crate::node::progress::Work;
 use crate::pg_catalog::objects::indexes;
 use crate::pg_catalog::rows::{Row, int, oid, oids, text, texts, truth};
 use crate::pg_catalog::visible_catalog::Seen;
 use crate::pg_catalog::{access, definitions};
 use crate::postgres::oids::{database_oid, schema_name};
-use crate::transaction::cluster::SeenSession;
-use crate::transaction::open_sessions::OpenSession;
-use crate::transaction::progress::Work;
 use crate::transaction::scope::ScopeCell;
 
 /// `pg_database`.

@@ -5,8 +5,8 @@ use chrono::{DateTime, Offset, TimeZone};
 use chrono_tz::{OffsetComponents, TZ_VARIANTS, Tz};
 use datafusion::common::ScalarValue;
 
+use crate::node::open_sessions::now;
 use crate::pg_catalog::rows::{Row, text, truth};
-use crate::transaction::open_sessions::now;
 
 pub(super) fn rows() -> Vec<Row> {
     let now = DateTime::from_timestamp_micros(now()).unwrap_or_default().naive_utc();

@@ -17,7 +17,7 @@ use crate::planner::sequence_relation;
 use crate::table::page_reader::PageColumns;
 use crate::table::partition_pruning::Placed;
 use crate::table::permits::Purpose;
-use crate::transaction::row_handles::RowLocker;
+use crate::transaction::locks::row_handles::RowLocker;
 use crate::transaction::scope::ScopeCell;
 
 type Providers = Vec<Arc<dyn TableProvider>>;

@@ -26,7 +26,7 @@ use crate::planner::open_relations;
 use crate::planner::passes::pipeline;
 use crate::planner::query_run;
 use crate::planner::subqueries::per_row_subqueries::{State, physical_plan};
-use crate::transaction::row_handles::HANDLE_COLUMN;
+use crate::transaction::locks::row_handles::HANDLE_COLUMN;
 use crate::transaction::scope::ScopeCell;
 
 /// A planned query.

@@ -30,11 +30,11 @@ use quire_optimizer::contains_expression;
 use crate::SqlError;
 use crate::execution::guarded_operators::union_order;
 use crate::execution::task_context::{task_context, with_runtime};
+use crate::node::admission::{Admission, Presence, Ticket};
+use crate::node::open_sessions::OpenSession;
 use crate::planner::query_size::is_large;
 use crate::planner::subqueries::per_row_subqueries;
 use crate::table::scan_exec::begin_scans;
-use crate::transaction::admission::{Admission, Presence, Ticket};
-use crate::transaction::open_sessions::OpenSession;
 use crate::transaction::scope::ScopeCell;
 
 /// Of the memory that queries hold, while some of it is to become free; without a change over so many looks nothing more will.

@@ -1,4 +1,4 @@
-//! Which queries are large, and so wait for [admission](crate::transaction::admission).
+//! Which queries are large, and so wait for [admission](crate::node::admission).
 
 use std::sync::Arc;
 

@@ -15,7 +15,7 @@ use crate::names::required_rights::{self, secrets_refusal};
 use crate::names::resolver::Resolver;
 use crate::planner::statement_context::StatementContext;
 use crate::table::permits::{Checked, CheckedRight};
-use crate::transaction::earlier_rights;
+use crate::transaction::access::earlier_rights;
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
 

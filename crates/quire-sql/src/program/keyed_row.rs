@@ -12,7 +12,7 @@ use super::plan::{Operator, QueryPlan};
 use super::survey::Survey;
 use crate::base::row_value::RowValue;
 use crate::planner::statement_context::StatementContext;
-use crate::transaction::row_locks::row_key;
+use crate::transaction::locks::row_locks::row_key;
 use crate::transaction::scope::ScopeCell;
 
 /// The only row that a query reads.

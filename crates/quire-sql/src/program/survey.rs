@@ -8,7 +8,7 @@ use quire_binder::tree::{Body, ExprKind, Function, HiddenColumn, Id, Query, SetO
 use quire_types::TableDef;
 
 use super::conditions::is_effect;
-use crate::transaction::advisory_calls::LockFunction;
+use crate::transaction::locks::advisory_calls::LockFunction;
 
 /// A statement with more nodes is mostly constants, which Arrow handles better.
 const NODES_MAX: usize = 20_000;

@@ -4,10 +4,10 @@ use std::sync::atomic::Ordering;
 
 use crate::SqlError;
 use crate::base::work::Work;
+use crate::node::open_sessions;
+use crate::node::profiles::{Profile, SLOW_MILLISECONDS};
+use crate::node::statement_totals::Total;
 use crate::session::connection::Session;
-use crate::transaction::open_sessions;
-use crate::transaction::profiles::{Profile, SLOW_MILLISECONDS};
-use crate::transaction::statement_totals::Total;
 
 impl Session {
     /// What the last statement cost, which took so long and gave so many rows. Ask once its rows have been sent: a plan counts while it runs.

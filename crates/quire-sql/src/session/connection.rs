@@ -23,6 +23,8 @@ use crate::base::settings::{IS_SUPERUSER, Settings, SharedSettings};
 use crate::base::transaction_modes::Modes;
 use crate::dml::response::Response;
 use crate::names::user_types;
+use crate::node::open_sessions::{self, Entered, OpenSession};
+use crate::node::statement_shape::{LastShapes, Shape};
 use crate::planner::engine::Engine;
 use crate::planner::statement_context::StatementContext;
 use crate::planner::statement_stats::Running;
@@ -37,10 +39,8 @@ use crate::syntax::own_database::OwnDatabase;
 use crate::syntax::parse::{self, Parsed};
 use crate::syntax::short_texts::is_short;
 use crate::syntax::source_text::SourceText;
-use crate::transaction::advisory_locks::AdvisoryLocks;
-use crate::transaction::locks::Locker;
-use crate::transaction::open_sessions::{self, Entered, OpenSession};
-use crate::transaction::statement_shape::{LastShapes, Shape};
+use crate::transaction::locks::advisory_locks::AdvisoryLocks;
+use crate::transaction::locks::transaction_locks::Locker;
 use crate::transaction::temporary_tables::TempObjects;
 
 /// One connection's state.

@@ -13,6 +13,7 @@ use crate::SqlError;
 use crate::base::result::{OutputColumn, Rows, Run, ValueResult, output_columns};
 use crate::dml::modifying_ctes::changes_rows;
 use crate::dml::response::Response;
+use crate::node::open_sessions;
 use crate::planner::query;
 use crate::program::prepared_query::{Inputs, PreparedQuery};
 use crate::session::connection::Session;
@@ -23,7 +24,6 @@ use crate::syntax::pg_statement::{Command, PgStatement};
 use crate::transaction::cursor_places::CursorPlace;
 use crate::transaction::cursor_rows::{Behind, Cursor, ScrolledRows, Wanted, wanted_rows};
 use crate::transaction::named_statements::ListedCursor;
-use crate::transaction::open_sessions;
 use crate::transaction::state::Transaction;
 
 /// Cursors that a session may have open; each holds a plan under way.

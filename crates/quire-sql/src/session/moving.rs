@@ -21,6 +21,7 @@ use crate::base::options::{Login, SessionOptions};
 use crate::base::result::CHANGED_RESULT;
 use crate::base::settings::SettingsState;
 use crate::base::wire_type::WireType;
+use crate::node::open_sessions;
 use crate::planner::engine::Engine;
 use crate::session::connection::Session;
 use crate::session::prepared::Prepared;
@@ -29,7 +30,6 @@ use crate::syntax::identifiers::{fold, split};
 use crate::syntax::parse::Parsed;
 use crate::syntax::pg_statement::Command;
 use crate::transaction::named_statements::ListedStatement;
-use crate::transaction::open_sessions;
 use crate::transaction::own_sequences::SequencesState;
 
 const IDENTITY: &str = "identity";

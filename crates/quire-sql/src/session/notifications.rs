@@ -9,10 +9,10 @@ use sqlparser::ast::{Ident, Statement};
 use crate::SqlError;
 use crate::base::errors::client_error;
 use crate::dml::response::Response;
+use crate::node::notifications::{Before, Inbox, Said};
 use crate::pg_catalog::functions::session_functions::notification;
 use crate::session::connection::Session;
 use crate::syntax::identifiers::fold;
-use crate::transaction::notifications::{Before, Inbox, Said};
 use crate::transaction::state::Transaction;
 
 /// All that a transaction says of channels, from before it commits until its outcome is known.

@@ -11,6 +11,7 @@ use crate::base::result::OutputColumn;
 use crate::base::row_value::RowValue;
 use crate::base::wire_type::WireType;
 use crate::ddl::locks::lock_waits::is_of_rows;
+use crate::node::statement_shape::Shape;
 use crate::planner::binding_context::BindingContext;
 use crate::planner::parameters::Parameters;
 use crate::planner::statement_context::StatementContext;
@@ -19,7 +20,6 @@ use crate::syntax::outline::StatementKind;
 use crate::syntax::parse::Parsed;
 use crate::syntax::pg_statement::{Command, PgStatement};
 use crate::syntax::source_text::SourceText;
-use crate::transaction::statement_shape::Shape;
 
 /// A statement of a client or of a function. A query or a change is prepared when it first runs, and again when its context has changed.
 pub(crate) struct KeptStatement {

@@ -13,6 +13,7 @@ use crate::base::row_value::RowValue;
 use crate::ddl::locks::lock_waits::is_of_rows;
 use crate::dml::response::Response;
 use crate::lower::environment::SessionEnvironment;
+use crate::node::open_sessions;
 use crate::planner::binding::select_values;
 use crate::planner::parameters::Parameters;
 use crate::session::connection::Session;
@@ -21,7 +22,6 @@ use crate::syntax::identifiers::fold;
 use crate::syntax::parse::Parsed;
 use crate::syntax::pg_statement::Command;
 use crate::transaction::named_statements::ListedStatement;
-use crate::transaction::open_sessions;
 use crate::transaction::state::Transaction;
 use crate::values::TimeContext;
 

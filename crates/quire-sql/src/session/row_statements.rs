@@ -20,8 +20,8 @@ use crate::session::connection::Session;
 use crate::session::executable::{Body, Executable};
 use crate::session::prepared::{Job, KeptStatement};
 use crate::syntax::parse;
+use crate::transaction::locks::table_locks::Stage;
 use crate::transaction::state::Transaction;
-use crate::transaction::table_locks::Stage;
 
 impl Session {
     pub(super) async fn run_rows_job(&mut self, job: Job<'_>, transaction: &mut Transaction) -> Result<Response, SqlError> {

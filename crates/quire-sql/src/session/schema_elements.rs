@@ -12,7 +12,7 @@ use crate::session::prepared::{Job, KeptStatement};
 use crate::syntax::identifiers::split;
 use crate::syntax::parse::Parsed;
 use crate::syntax::pg_statement::{Command, FilledSchema, PgStatement};
-use crate::transaction::identity::ActingAs;
+use crate::transaction::access::identity::ActingAs;
 use crate::transaction::state::Transaction;
 
 impl Session {

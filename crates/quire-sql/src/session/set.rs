@@ -20,6 +20,7 @@ use crate::base::parameters::{self, parameter};
 use crate::base::settings::{IDENTITY, InForce};
 use crate::base::transaction_modes::Modes;
 use crate::dml::response::Response;
+use crate::node::open_sessions::State;
 use crate::planner::query_run;
 use crate::session::connection::Session;
 use crate::session::show;
@@ -30,8 +31,7 @@ use crate::syntax::access::Identity;
 use crate::syntax::ast::object_name;
 use crate::syntax::identifiers::fold;
 use crate::syntax::respelled::is_deferrable;
-use crate::transaction::open_sessions::State;
-use crate::transaction::restricted_settings::{is_restricted, needs_superuser};
+use crate::transaction::access::restricted_settings::{is_restricted, needs_superuser};
 use crate::transaction::temporary_tables::TempObjects;
 use crate::values::TimeContext;
 

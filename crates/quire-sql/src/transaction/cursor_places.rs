@@ -7,7 +7,7 @@ use arrow::record_batch::RecordBatch;
 use parking_lot::Mutex;
 use quire_types::TableId;
 
-use crate::transaction::row_handles::RowHandle;
+use crate::transaction::locks::row_handles::RowHandle;
 
 /// Where a cursor stands that locks rows.
 #[derive(Debug)]

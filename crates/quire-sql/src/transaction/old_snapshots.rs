@@ -11,7 +11,7 @@ use quire_client::StorageClient;
 use quire_kit::clock;
 use quire_types::Lsn;
 
-use crate::transaction::open_sessions::{self, Doing, OpenSessions};
+use crate::node::open_sessions::{self, Doing, OpenSessions};
 
 /// Storage keeps what it was told for a minute, and everything for longer than this.
 const SAY_INTERVAL: Duration = Duration::from_secs(5);

@@ -10,7 +10,7 @@ use smallvec::SmallVec;
 
 /// The number of pins on one table's rows. All copies of a transaction share it.
 #[derive(Clone, Default)]
-pub(super) struct PinCount(Arc<AtomicUsize>);
+pub(crate) struct PinCount(Arc<AtomicUsize>);
 
 impl PinCount {
     pub(super) fn is_zero(&self) -> bool {

@@ -20,7 +20,7 @@ pub(crate) type ForeignKey = (Arc<TableDef>, usize);
 
 /// Keys have the order of their foreign key's columns.
 #[derive(Default)]
-pub(super) struct ReferencedKeys {
+pub(crate) struct ReferencedKeys {
     values: Vec<(ForeignKey, KeyParts)>,
     batches: Vec<(ForeignKey, RecordBatch)>,
 }

@@ -17,20 +17,20 @@ use crate::SqlError;
 use crate::base::options::SessionOptions;
 use crate::base::settings::SharedSettings;
 use crate::names::user_function::Calls;
+use crate::node::cluster::{Answer, Question};
+use crate::node::notifications::Inbox;
+use crate::node::open_sessions::{OpenSession, OpenSessions};
+use crate::node::progress::Progress;
 use crate::table::page_reader::{PageColumns, widen};
 use crate::table::permits::{Permits, Purpose};
 use crate::table::provider::QuireTable;
 use crate::table::read_set::{Reads, ReadsOf};
-use crate::transaction::advisory_locks::AdvisoryLocks;
-use crate::transaction::cluster::{Answer, Question};
 use crate::transaction::ephemeral_relations::EphemeralRelations;
-use crate::transaction::locks::Locks;
+use crate::transaction::locks::advisory_locks::AdvisoryLocks;
+use crate::transaction::locks::transaction_locks::Locks;
 use crate::transaction::named_statements::Listed;
-use crate::transaction::notifications::Inbox;
-use crate::transaction::open_sessions::{OpenSession, OpenSessions};
 use crate::transaction::own_sequences::OwnSequences;
 use crate::transaction::pending_write::Writes;
-use crate::transaction::progress::Progress;
 use crate::transaction::sequences::Sequences;
 
 /// What a statement sees: committed rows at a snapshot, and the transaction's own changes.

@@ -12,14 +12,14 @@ const BLOCK_MAX: u64 = 4096;
 const DROPPED_MAX: usize = 1024;
 
 /// What tells a sequence from all others, also from a dropped one that had its id.
-pub(super) type Identity = (TableId, u32);
+pub(crate) type Identity = (TableId, u32);
 
 pub(super) fn identity(sequence: &SequenceDef) -> Identity {
     (sequence.id, (sequence.epoch >> u32::BITS) as u32)
 }
 
 #[derive(Default)]
-pub(super) struct Blocks(HashMap<Identity, Block>);
+pub(crate) struct Blocks(HashMap<Identity, Block>);
 
 /// Values of one sequence.
 struct Block {

@@ -20,7 +20,7 @@ use quire_types::{CatalogChange, Isolation, LockMode, LockName, Outcome, Sequenc
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::errors::{client_error, outcome_error};
-use crate::transaction::locks::OwnedLocks;
+use crate::transaction::locks::transaction_locks::OwnedLocks;
 use crate::transaction::scope::{Scope, ScopeCell};
 use crate::transaction::sequence_blocks::{Blocks, identity};
 use crate::transaction::state::Transaction;

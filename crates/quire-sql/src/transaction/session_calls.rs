@@ -3,7 +3,7 @@
 use quire_error::sqlstate;
 
 use crate::SqlError;
-use crate::transaction::restricted_settings::needs_superuser;
+use crate::transaction::access::restricted_settings::needs_superuser;
 use crate::transaction::scope::ScopeCell;
 
 /// `txid_current()`: the same within a transaction, higher in one that began later, and another one in each session.

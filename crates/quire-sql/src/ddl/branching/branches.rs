@@ -23,7 +23,7 @@ use crate::ddl::databases::PUBLIC_COMMENT;
 use crate::ddl::text_objects;
 use crate::lower::environment::SessionEnvironment;
 use crate::planner::statement_context::StatementContext;
-use crate::transaction::earlier_rights::{check_copied, history_denied, owns, querying_policy_denied, reads_history, redefined};
+use crate::transaction::access::earlier_rights::{check_copied, history_denied, owns, querying_policy_denied, reads_history, redefined};
 use crate::transaction::state::Transaction;
 
 impl StatementContext {

@@ -20,7 +20,7 @@ use crate::names::resolver::Resolver;
 use crate::planner::statement_context::StatementContext;
 use crate::syntax::identifiers::{relation_exists, split};
 use crate::syntax::pg_statement::CloneTable;
-use crate::transaction::earlier_rights::owns;
+use crate::transaction::access::earlier_rights::owns;
 use crate::transaction::state::Transaction;
 
 impl StatementContext {

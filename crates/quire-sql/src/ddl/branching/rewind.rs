@@ -20,7 +20,7 @@ use crate::ddl::databases::{check_creates_databases, missing, set_owner};
 use crate::dml::response::Response;
 use crate::planner::statement_context::StatementContext;
 use crate::syntax::identifiers::fold;
-use crate::transaction::earlier_rights::owns;
+use crate::transaction::access::earlier_rights::owns;
 use crate::transaction::state::Transaction;
 
 const WHAT: &str = "REWIND DATABASE";

@@ -25,6 +25,7 @@ use crate::lower::definitions::collation_of;
 use crate::names::dependencies;
 use crate::names::inherited::constraint_below;
 use crate::names::resolver::{Relation, Resolver};
+use crate::node::progress::{Progress, Work};
 use crate::planner::statement_context::StatementContext;
 use crate::postgres::operator_classes::{OperatorClass, class_named, default_class, method_name, method_oid};
 use crate::postgres::storage_parameters::{self, Owner};
@@ -32,7 +33,6 @@ use crate::syntax::exclusions::Exclusion;
 use crate::syntax::identifiers::{fold, not_a, relation_exists, split};
 use crate::syntax::pg_statement::{DropIndexes, IndexAction};
 use crate::syntax::tokens_ddl::{ONLY, collation_and_class};
-use crate::transaction::progress::{Progress, Work};
 use crate::transaction::state::Transaction;
 
 /// Columns of an index, as in Postgres.

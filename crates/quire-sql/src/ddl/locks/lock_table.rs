@@ -14,8 +14,8 @@ use crate::names::resolver::Relation;
 use crate::planner::locks::table_locks::add_relation;
 use crate::planner::statement_context::StatementContext;
 use crate::syntax::identifiers::split;
+use crate::transaction::locks::table_locks::Stage;
 use crate::transaction::state::Transaction;
-use crate::transaction::table_locks::Stage;
 
 impl StatementContext {
     /// Locks the named relations in their order, with the tables below them and what views read.

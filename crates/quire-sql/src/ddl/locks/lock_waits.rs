@@ -11,9 +11,9 @@ use crate::SqlError;
 use crate::ddl::locks::lock_modes::{self, DefinitionLocks};
 use crate::planner::statement_context::StatementContext;
 use crate::syntax::pg_statement::PgStatement;
+use crate::transaction::locks::table_locks::Stage;
 use crate::transaction::scope::Scope;
 use crate::transaction::state::Transaction;
-use crate::transaction::table_locks::Stage;
 
 /// How long a request that is ready to step back waits at first: a few short transactions. Each further attempt waits twice as long.
 const FIRST_PATIENCE: Duration = Duration::from_millis(50);

@@ -21,7 +21,7 @@ use crate::lower::definitions::bind_default;
 use crate::lower::environment::SessionEnvironment;
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
-use crate::transaction::locks::Locks;
+use crate::transaction::locks::transaction_locks::Locks;
 use crate::transaction::pending_write::PendingWrite;
 use crate::transaction::scope::Scope;
 use crate::transaction::state::Transaction;

@@ -12,8 +12,8 @@ use crate::dml::batches::table_change::ChangedRows;
 use crate::dml::batches::table_writer::{WriteTarget, same};
 use crate::planner::statement_context::StatementContext;
 use crate::table::unique_key::{UniqueKey, arrow_error};
-use crate::transaction::key_locks::key_names;
-use crate::transaction::row_locks::{FoundKeys, FoundRows, concurrent, row_key};
+use crate::transaction::locks::key_locks::key_names;
+use crate::transaction::locks::row_locks::{FoundKeys, FoundRows, concurrent, row_key};
 use crate::transaction::state::Transaction;
 
 /// A transaction that holds more locks does not lock the keys that go. An insert of such a key then waits only if a bitmap has the row.

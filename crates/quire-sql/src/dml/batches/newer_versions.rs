@@ -25,8 +25,8 @@ use crate::dml::triggers::firing::chosen;
 
 use crate::planner::statement_context::StatementContext;
 use crate::table::unique_key::arrow_error;
-use crate::transaction::key_locks::key_names;
-use crate::transaction::row_locks::concurrent;
+use crate::transaction::locks::key_locks::key_names;
+use crate::transaction::locks::row_locks::concurrent;
 use crate::transaction::scope::Scope;
 use crate::transaction::state::Transaction;
 

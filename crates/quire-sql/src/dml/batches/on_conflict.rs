@@ -26,9 +26,9 @@ use crate::dml::batches::upsert_locks::UpsertLocks;
 use crate::dml::batches::upserted_rows::Upserted;
 use crate::planner::statement_context::StatementContext;
 use crate::table::unique_key::UniqueKey;
+use crate::transaction::locks::row_locks::concurrent;
 use crate::transaction::pending_write::slices;
 use crate::transaction::row_events::Operation;
-use crate::transaction::row_locks::concurrent;
 use crate::transaction::scope::Scope;
 use crate::transaction::state::Transaction;
 

@@ -28,7 +28,7 @@ use crate::table::read_set::ReadsOf;
 use crate::table::run_forms::Forms;
 use crate::table::stored_keys::KeyRows;
 use crate::table::unique_key::{UniqueKey, arrow_error};
-use crate::transaction::key_locks::{KEY_LOCKS_MAX, KeyValues};
+use crate::transaction::locks::key_locks::{KEY_LOCKS_MAX, KeyValues};
 use crate::transaction::pending_write::{PILED_BYTES_MAX, PendingWrite};
 use crate::transaction::scope::Scope;
 use crate::values::TimeContext;

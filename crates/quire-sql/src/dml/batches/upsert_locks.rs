@@ -12,9 +12,9 @@ use roaring::RoaringTreemap;
 use crate::SqlError;
 use crate::planner::statement_context::StatementContext;
 use crate::table::unique_key::UniqueKey;
-use crate::transaction::key_locks::{KeyValues, key_names};
-use crate::transaction::locks::Locks;
-use crate::transaction::row_locks::row_key;
+use crate::transaction::locks::key_locks::{KeyValues, key_names};
+use crate::transaction::locks::row_locks::row_key;
+use crate::transaction::locks::transaction_locks::Locks;
 use crate::transaction::state::Transaction;
 
 /// A transaction that would hold more locks takes none for its upserts. It gets 40001 if another one inserts such a key before its commit.

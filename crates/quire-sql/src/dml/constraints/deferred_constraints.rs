@@ -24,7 +24,7 @@ use crate::planner::statement_context::StatementContext;
 use crate::syntax::identifiers::split;
 use crate::table::unique_key::arrow_error;
 use crate::transaction::deferred_checks::{Key, Waiting};
-use crate::transaction::key_locks::{KEY_LOCKS_MAX, KeyValues, key_names};
+use crate::transaction::locks::key_locks::{KEY_LOCKS_MAX, KeyValues, key_names};
 use crate::transaction::state::Transaction;
 
 /// To check more keys takes longer than a round trip for their locks.

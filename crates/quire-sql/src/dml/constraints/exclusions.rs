@@ -32,7 +32,7 @@ use crate::table::key_form::KeyForm;
 use crate::table::unique_key::{UniqueKey, arrow_error};
 use crate::transaction::deferred_checks::Waiting;
 use crate::transaction::ephemeral_relations::EphemeralRelation;
-use crate::transaction::key_locks::KEY_LOCKS_MAX;
+use crate::transaction::locks::key_locks::KEY_LOCKS_MAX;
 use crate::transaction::state::Transaction;
 use crate::{SqlError, values};
 

@@ -15,9 +15,9 @@ use crate::dml::batches::change_locks::LEAVING_LOCKS_MAX;
 use crate::dml::rows::prepared_table::PreparedTable;
 use crate::planner::statement_context::StatementContext;
 use crate::table::cursor::Cursor;
-use crate::transaction::key_locks::KEY_LOCKS_MAX;
+use crate::transaction::locks::key_locks::KEY_LOCKS_MAX;
+use crate::transaction::locks::row_locks::concurrent;
 use crate::transaction::row_keys::{KeyValue, has_same_rows};
-use crate::transaction::row_locks::concurrent;
 use crate::transaction::scope::Scope;
 use crate::transaction::state::Transaction;
 

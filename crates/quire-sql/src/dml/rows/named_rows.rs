@@ -9,7 +9,7 @@ use crate::dml::rows::row_change::{RowChange, RowSource};
 use crate::planner::statement_context::StatementContext;
 use crate::program::expr::{Frame, RowExpr};
 use crate::program::prepared_query::PreparedQuery;
-use crate::transaction::locks::Locks;
+use crate::transaction::locks::transaction_locks::Locks;
 use crate::transaction::row_keys::{KeyParts, RowKey};
 
 /// Rows of a table, and the mode in which a statement needs them.

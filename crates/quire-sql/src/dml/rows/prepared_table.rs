@@ -24,8 +24,8 @@ use crate::planner::statement_context::StatementContext;
 use crate::program::expr::{Frame, RowExpr};
 use crate::table::index_settings::IndexSettings;
 use crate::table::unique_key::{UniqueKey, arrow_error};
+use crate::transaction::locks::row_locks::row_key;
 use crate::transaction::row_keys::IndexedKey;
-use crate::transaction::row_locks::row_key;
 use crate::transaction::state::Transaction;
 
 pub(crate) struct PreparedTable {

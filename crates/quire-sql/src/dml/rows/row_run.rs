@@ -25,10 +25,10 @@ use crate::dml::rows::row_writer::{OldRow, RowWriter, operation_of};
 use crate::planner::statement_context::StatementContext;
 use crate::program::prepared_query::Inputs;
 use crate::table::permits::Purpose;
+use crate::transaction::locks::row_locks::{FoundKeys, FoundRows, concurrent};
 use crate::transaction::pending_write::Writes;
 use crate::transaction::row_events::Operation;
 use crate::transaction::row_keys::KeyParts;
-use crate::transaction::row_locks::{FoundKeys, FoundRows, concurrent};
 use crate::transaction::scope::Scope;
 use crate::transaction::state::Transaction;
 

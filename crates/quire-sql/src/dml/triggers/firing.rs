@@ -23,7 +23,7 @@ use crate::planner::function_service::FiredTrigger;
 use crate::planner::statement_context::StatementContext;
 use crate::postgres::builtin_functions::trigger_function_name;
 use crate::postgres::oids::schema_name;
-use crate::transaction::identity::ActingAs;
+use crate::transaction::access::identity::ActingAs;
 use crate::transaction::row_events::{Operation, RowEvents, TransitionTable};
 use crate::transaction::state::Transaction;
 

@@ -9,7 +9,7 @@ use datafusion::common::{DFSchemaRef, Result, internal_err};
 use datafusion::logical_expr::{Expr, Extension, LogicalPlan, UserDefinedLogicalNodeCore};
 use quire_binder::tree::LockWait;
 
-use crate::transaction::row_handles::RowLocker;
+use crate::transaction::locks::row_handles::RowLocker;
 
 /// Whether a node locks rows.
 pub(crate) fn locks_rows(plan: &LogicalPlan) -> bool {

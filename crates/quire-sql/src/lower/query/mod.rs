@@ -30,7 +30,7 @@ pub(crate) use subqueries::COMPARED_ROWS;
 pub(crate) use tables::PLACE_BITS;
 
 use crate::lower::{Lowering, Result, Value};
-use crate::transaction::row_handles::RowLocker;
+use crate::transaction::locks::row_handles::RowLocker;
 
 /// A stored relation, ready to be scanned.
 #[derive(Clone)]

@@ -23,7 +23,7 @@ use crate::SqlError;
 use crate::lower::{Lowering, Result, Value};
 use crate::table::provider::QuireTable;
 use crate::table::row_places;
-use crate::transaction::row_handles::{HANDLE_COLUMN, MakeHandles, RowLocker, locking_key};
+use crate::transaction::locks::row_handles::{HANDLE_COLUMN, MakeHandles, RowLocker, locking_key};
 
 /// Among several tables, the bits of a row id from here on are the table's place in `Catalog::with_rows`.
 pub(crate) const PLACE_BITS: u32 = 44;

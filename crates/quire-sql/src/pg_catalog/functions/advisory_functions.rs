@@ -13,8 +13,8 @@ use quire_types::SqlType;
 
 use crate::SqlError;
 use crate::pg_catalog::functions::udf::{Body, nothing, read_as, register_all};
-use crate::transaction::advisory_calls::{LockFunction, pair};
-use crate::transaction::advisory_counts::Level;
+use crate::transaction::locks::advisory_calls::{LockFunction, pair};
+use crate::transaction::locks::advisory_counts::Level;
 use crate::transaction::scope::ScopeCell;
 
 #[derive(Clone, Copy, PartialEq, Eq)]

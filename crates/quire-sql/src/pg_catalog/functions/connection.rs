@@ -9,10 +9,10 @@ use datafusion::common::ScalarValue;
 use datafusion::prelude::SessionContext;
 use quire_types::SqlType;
 
+use crate::node::cluster::SeenSession;
 use crate::pg_catalog::functions::udf::{Body, register_all, repeat, wrong_argument};
 use crate::pg_catalog::rows::{Row, int, text, truth};
 use crate::pg_catalog::server::{may_watch, moment};
-use crate::transaction::cluster::SeenSession;
 use crate::transaction::scope::ScopeCell;
 use crate::values::TimeContext;
 use crate::{SqlError, values};

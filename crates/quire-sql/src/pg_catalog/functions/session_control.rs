@@ -23,8 +23,8 @@ use quire_types::SqlType;
 use crate::SqlError;
 use crate::pg_catalog::functions::udf::{argument, nothing, register_function, wrong_argument};
 
-use crate::transaction::cluster::{Question, SeenSession};
-use crate::transaction::open_sessions::{Wait, now};
+use crate::node::cluster::{Question, SeenSession};
+use crate::node::open_sessions::{Wait, now};
 use crate::transaction::scope::ScopeCell;
 
 /// How often one who waits on a thread of its own looks whether its statement is still wanted, and for what it waits.

@@ -9,6 +9,9 @@ use quire_types::{Catalog, DatabaseId, RoleId, TableDef};
 
 use crate::SqlError;
 use crate::base::errors::client_error;
+use crate::node::cluster::{Question, SeenSession};
+use crate::node::profiles::Profile;
+use crate::node::statement_totals::{Total, merged};
 use crate::pg_catalog::access;
 use crate::pg_catalog::functions::connection;
 use crate::pg_catalog::monitoring::hidden_rows::databases_with_hidden_rows;
@@ -16,10 +19,7 @@ use crate::pg_catalog::monitoring::statements;
 use crate::pg_catalog::rows::{Row, figure, int, oid, text, truth};
 use crate::pg_catalog::server::{self, may_watch, moment, role, sees_all, sees_statements_of};
 use crate::postgres::oids::schema_name;
-use crate::transaction::cluster::{Question, SeenSession};
-use crate::transaction::profiles::Profile;
 use crate::transaction::scope::ScopeCell;
-use crate::transaction::statement_totals::{Total, merged};
 
 /// The rows of a view; `None` for a name that is none of these views.
 pub(crate) async fn rows(name: &str, client: &StorageClient, cell: &ScopeCell) -> Option<Result<Vec<Row>, SqlError>> {

@@ -12,13 +12,13 @@ use quire_kit::task;
 use quire_types::RoleId;
 
 use crate::SqlError;
+use crate::node::cluster::Question;
+use crate::node::statement_totals::Total;
 use crate::pg_catalog::functions::udf::{register_function, repeat, wrong_argument};
 use crate::pg_catalog::rows::{Row, figure, int, oid, text, truth};
 use crate::pg_catalog::server::sees_statements_of;
 use crate::postgres::oids::{database_of_oid, database_oid};
-use crate::transaction::cluster::Question;
 use crate::transaction::scope::ScopeCell;
-use crate::transaction::statement_totals::Total;
 
 pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
     // For a role, a database and a shape; 0, or none, stands for all.

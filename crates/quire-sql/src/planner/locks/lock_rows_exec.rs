@@ -34,7 +34,7 @@ use crate::execution::guarded_operators::union_order;
 use crate::lower::query::lock_rows::LockRows;
 use crate::table::scan_exec::begin_scans;
 use crate::table::unique_key::arrow_error;
-use crate::transaction::row_handles::{RowHandle, RowLocker};
+use crate::transaction::locks::row_handles::{RowHandle, RowLocker};
 
 /// Makes the operator of a [`LockRows`] node.
 #[derive(Debug)]

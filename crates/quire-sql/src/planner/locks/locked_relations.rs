@@ -11,8 +11,8 @@ use crate::base::result::Rows;
 
 use crate::planner::locks::table_locks::add_relation;
 use crate::planner::statement_context::StatementContext;
+use crate::transaction::locks::table_locks::Stage;
 use crate::transaction::state::Transaction;
-use crate::transaction::table_locks::Stage;
 use crate::transaction::temporary_tables::is_temporary_relation;
 
 impl StatementContext {

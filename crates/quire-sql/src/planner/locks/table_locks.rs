@@ -9,9 +9,9 @@ use quire_types::{Catalog, LockMode, Rights, RightsTarget, TableId};
 
 use crate::SqlError;
 use crate::planner::statement_context::StatementContext;
+use crate::transaction::locks::table_locks::Stage;
 use crate::transaction::scope::Scope;
 use crate::transaction::state::Transaction;
-use crate::transaction::table_locks::Stage;
 
 impl StatementContext {
     /// Locks the relations that a statement reads or whose rows it changes.

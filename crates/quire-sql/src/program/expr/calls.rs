@@ -16,7 +16,7 @@ use crate::program::expr::compiler::{Compiler, not_compiled};
 use crate::program::expr::kernel::Extent;
 use crate::program::expr::node::{Node, Operation, Traits};
 use crate::program::expr::session_values;
-use crate::transaction::advisory_calls::LockFunction;
+use crate::transaction::locks::advisory_calls::LockFunction;
 
 /// Functions with scalar forms whose results can be much longer than their arguments.
 const GROWING: [&str; 5] = ["format", "lpad", "repeat", "replace", "rpad"];

@@ -16,7 +16,7 @@ use crate::lower::row_kernels::{RowKernel, input};
 use crate::planner::parameters::is_anonymous;
 use crate::program::expr::compiler::{Compiler, not_compiled};
 use crate::program::expr::node::{Node, Operation, Traits};
-use crate::transaction::advisory_calls::LockFunction;
+use crate::transaction::locks::advisory_calls::LockFunction;
 use crate::transaction::scope::ScopeCell;
 
 /// The last arguments and result are kept up to this size. Nobody counts their memory.

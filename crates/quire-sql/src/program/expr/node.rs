@@ -15,7 +15,7 @@ use crate::lower::user_functions::UserCall;
 use crate::program::expr::Frame;
 use crate::program::expr::kernel::Kernel;
 use crate::program::expr::runtime::{advisory_lock, call_apart, next_value};
-use crate::transaction::advisory_calls::LockFunction;
+use crate::transaction::locks::advisory_calls::LockFunction;
 use crate::transaction::scope::ScopeCell;
 
 /// What is true of a node, or of one below it.

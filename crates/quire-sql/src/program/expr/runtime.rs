@@ -14,7 +14,7 @@ use crate::names::user_function::FunctionCall;
 use crate::planner::statement_context::StatementContext;
 use crate::program::expr::node::{Case, Kind, Node, Operation, Traits, truth};
 use crate::program::expr::{Frame, RowExpr};
-use crate::transaction::advisory_calls::{LockFunction, pair};
+use crate::transaction::locks::advisory_calls::{LockFunction, pair};
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
 

@@ -9,7 +9,7 @@ use crate::base::value_rows::ValueRows;
 use crate::program::code::LockCode;
 use crate::program::plan::{LockTarget, LockedTable};
 use crate::table::page_reader::PageColumns;
-use crate::transaction::row_locks::{FoundKeys, FoundRows};
+use crate::transaction::locks::row_locks::{FoundKeys, FoundRows};
 use crate::transaction::scope::Scope;
 
 /// When others hold all candidates of SKIP LOCKED, the next request offers so many times more, up to a maximum.

@@ -14,8 +14,8 @@ use crate::lower::query::PLACE_BITS;
 use crate::program::conditions::{bare, conjuncts};
 use crate::program::plan::{LockTarget, LockedTable};
 use crate::table::access::{AccessPath, TableAccess};
+use crate::transaction::locks::row_locks::row_key;
 use crate::transaction::row_keys::RowKey;
-use crate::transaction::row_locks::row_key;
 use crate::transaction::scope::Scope;
 
 /// Each partition is planned and compiled by itself.

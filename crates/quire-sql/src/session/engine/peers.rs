@@ -11,10 +11,10 @@ use quire_types::{Publication, TableId};
 
 use crate::SqlError;
 use crate::base::errors::client_error;
+use crate::node::cluster::Question;
+use crate::node::open_sessions::{self, OpenSessions, State};
+use crate::node::statement_totals::Total;
 use crate::planner::engine::Engine;
-use crate::transaction::cluster::Question;
-use crate::transaction::open_sessions::{self, OpenSessions, State};
-use crate::transaction::statement_totals::Total;
 
 /// A statement that has run for less may be a health check. If it is none, it counts as work when it ends.
 const CHECK_MICROSECONDS_MAX: i64 = 1_000_000;

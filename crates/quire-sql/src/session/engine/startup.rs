@@ -38,6 +38,8 @@ use crate::execution::spill_limits::with_node_limit;
 
 use crate::planner::catalog_provider::{Database, Databases};
 
+use crate::node::admission::Admission;
+use crate::node::open_sessions::OpenSessions;
 use crate::planner::distributed::task_host::{TaskHost, around_cut};
 use crate::planner::engine::Engine;
 use crate::planner::passes::pipeline;
@@ -52,10 +54,8 @@ use crate::table::join_keys::JoinKeys;
 use crate::table::page_reader::PageColumns;
 use crate::table::provider::Manifests;
 use crate::table::scan_exec::{same_scan, scan_in_order};
-use crate::transaction::admission::Admission;
 use crate::transaction::databases::DatabaseViews;
 use crate::transaction::old_snapshots::keep_readable;
-use crate::transaction::open_sessions::OpenSessions;
 use crate::transaction::references::References;
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::sequences::Sequences;

@@ -17,6 +17,7 @@ use crate::base::errors::datafusion_error;
 use crate::base::row_value::RowValue;
 use crate::dml::call_statement::call_in;
 use crate::dml::response::Response;
+use crate::node::open_sessions;
 use crate::planner::binding_context::BindingContext;
 use crate::session::connection::Session;
 use crate::session::prepared::{Job, KeptStatement};
@@ -30,7 +31,6 @@ use crate::session::procedural::variants::Variant;
 use crate::session::transactions::transaction_block::Block;
 use crate::syntax::parse::TextSource;
 use crate::transaction::cursor_rows::Wanted;
-use crate::transaction::open_sessions;
 
 /// What a message for the client takes beside its texts.
 const NOTICE_BYTES: usize = 200;

@@ -2,7 +2,7 @@
 //!
 //! Rows and definitions are those of then, rights and policies those of now: who has lost a right does not get it back by looking back. Such a
 //! transaction changes nothing, so none of what it has seen is ever certified. Who may read which point:
-//! [`earlier_rights`](crate::transaction::earlier_rights).
+//! [`earlier_rights`](crate::transaction::access::earlier_rights).
 //!
 //! A transaction that exports its snapshot holds a shared lock on the LSN at the storage leader. By that lock any compute node tells an
 //! exported snapshot from a name that somebody has made up.
@@ -19,7 +19,7 @@ use crate::base::as_of::{SNAPSHOT_LOCKS, imported, invalid_snapshot, setting};
 use crate::base::errors::client_error;
 use crate::session::connection::Session;
 use crate::session::transactions::transaction_block::Block;
-use crate::transaction::earlier_rights::reads_history;
+use crate::transaction::access::earlier_rights::reads_history;
 use crate::transaction::state::Transaction;
 
 /// The setting.

@@ -13,7 +13,7 @@ use crate::dml::response::Response;
 use crate::dml::rows::named_rows::NamedRows;
 use crate::session::connection::Session;
 use crate::session::prepared::Job;
-use crate::transaction::locks::Locks;
+use crate::transaction::locks::transaction_locks::Locks;
 use crate::transaction::state::Transaction;
 
 /// A statement that changes many rows has them all after a restart or two, unless new rows keep coming that are changed at once. After so

@@ -13,13 +13,13 @@ use crate::base::errors::is_retryable;
 use crate::dml::prepared_change::PreparedChange;
 use crate::dml::response::Response;
 use crate::dml::rows::named_rows::NamedRows;
+use crate::node::open_sessions::Wait;
 use crate::session::connection::Session;
 use crate::session::executable::Executable;
 use crate::session::prepared::Job;
 use crate::session::transactions::attempts::wanted_ahead;
 use crate::session::transactions::commit::send;
 use crate::transaction::joint::{Guest, Host, Part, Verdict, WAIT_MAX};
-use crate::transaction::open_sessions::Wait;
 use crate::transaction::state::Transaction;
 
 /// For all guests together: a cancel cannot take back what has run.

@@ -19,10 +19,10 @@ use quire_types::{LockMode, LockName, Lsn, RowSet, TableId};
 use crate::SqlError;
 use crate::base::errors::client_error;
 use crate::base::settings::SharedSettings;
-use crate::transaction::drawn_keys::DrawnKeys;
-use crate::transaction::locked_rows::LockedRows;
-use crate::transaction::open_sessions::{OpenSession, Wait, Waiting};
-use crate::transaction::postponed_locks::{BackOff, Postponed, PostponedRequest, unwinding};
+use crate::node::open_sessions::{OpenSession, Wait, Waiting};
+use crate::transaction::locks::drawn_keys::DrawnKeys;
+use crate::transaction::locks::locked_rows::LockedRows;
+use crate::transaction::locks::postponed_locks::{BackOff, Postponed, PostponedRequest, unwinding};
 use crate::transaction::referenced_keys::{ForeignKey, ReferencedKeys};
 use crate::transaction::row_keys::KeyParts;
 
@@ -31,7 +31,7 @@ const RELEASE_MAX: Duration = Duration::from_secs(1);
 
 /// What the transactions of one session take their locks with.
 pub(crate) struct Locker {
-    pub(super) client: StorageClient,
+    pub(crate) client: StorageClient,
     pub(crate) session: LockSession,
     settings: SharedSettings,
     listed: Arc<OpenSession>,
@@ -102,7 +102,7 @@ struct Held {
 }
 
 #[derive(Default)]
-pub(super) struct State {
+pub(crate) struct State {
     /// The newest view that a lock has brought, with the catalog of all databases.
     newest: Option<Arc<View>>,
     /// The transaction is over, and takes no more locks.
@@ -110,19 +110,19 @@ pub(super) struct State {
     /// The error under way asks for a restart.
     restarts: bool,
     /// Locks that the statement took before it ran, and of whose rows it has not shown yet that it needs them.
-    pub(super) taken_ahead: Vec<(LockName, LockMode)>,
+    pub(crate) taken_ahead: Vec<(LockName, LockMode)>,
     /// The mark of the locks of the statement under way, once it locks many rows, and the table on which it has found one changed.
-    pub(super) large: Option<(u64, Option<TableId>)>,
+    pub(crate) large: Option<(u64, Option<TableId>)>,
     /// Keys are not locked one statement at a time: the leader locks them with the commit, or they are being checked again.
-    pub(super) leaves_keys: bool,
-    pub(super) rows: LockedRows,
-    pub(super) postponed: Postponed,
-    pub(super) drawn_keys: DrawnKeys,
+    pub(crate) leaves_keys: bool,
+    pub(crate) rows: LockedRows,
+    pub(crate) postponed: Postponed,
+    pub(crate) drawn_keys: DrawnKeys,
     referenced: ReferencedKeys,
     /// The commit must not happen without the locks.
-    pub(super) are_needed: bool,
+    pub(crate) are_needed: bool,
     /// The client may know the transaction's id, and ask for the outcome under that id.
-    pub(super) has_shown_id: bool,
+    pub(crate) has_shown_id: bool,
 }
 
 /// Shows a wait in `pg_stat_activity`, and counts it.
@@ -224,16 +224,16 @@ impl Locks {
         self.0.as_ref().filter(|held| held.locker.client.has_locks()).map(|held| &held.owner)
     }
 
-    pub(super) fn client(&self) -> Option<&StorageClient> {
+    pub(crate) fn client(&self) -> Option<&StorageClient> {
         self.0.as_ref().map(|held| &held.locker.client)
     }
 
-    pub(super) fn state(&self) -> Option<MutexGuard<'_, State>> {
+    pub(crate) fn state(&self) -> Option<MutexGuard<'_, State>> {
         self.0.as_ref().map(|held| held.state.lock())
     }
 
     /// Locks of a new owner, if the transaction is over: a query outside a block makes its rows after its commit.
-    pub(super) fn successor(&self) -> Option<Arc<OwnedLocks>> {
+    pub(crate) fn successor(&self) -> Option<Arc<OwnedLocks>> {
         self.0.as_ref().filter(|held| held.state.lock().has_ended).map(|held| held.locker.begin())
     }
 

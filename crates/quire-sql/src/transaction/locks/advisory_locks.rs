@@ -18,8 +18,8 @@ use tokio::sync::Notify;
 use crate::SqlError;
 use crate::base::errors::client_error;
 use crate::base::settings::InForce;
-use crate::transaction::advisory_counts::{Counts, Level};
-use crate::transaction::locks::{Locker, deadlock};
+use crate::transaction::locks::advisory_counts::{Counts, Level};
+use crate::transaction::locks::transaction_locks::{Locker, deadlock};
 
 /// For so long a statement that has ended waits to hear that its locks are released. They are, also when that takes longer.
 const RELEASE_MAX: Duration = Duration::from_secs(1);

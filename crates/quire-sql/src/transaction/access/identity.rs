@@ -75,7 +75,7 @@ impl ScopeCell {
     }
 
     /// Lets `"$user"` in the search path stand for the present name of the current role.
-    pub(super) fn follow_rename(&self, access: &Access) {
+    pub(crate) fn follow_rename(&self, access: &Access) {
         let mut settings = self.settings().lock();
         let known = &settings.in_force().user;
         if let Some(role) = known.id.and_then(|id| access.roles.get(&id)).filter(|role| role.name != known.name) {

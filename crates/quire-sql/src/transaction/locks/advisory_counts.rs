@@ -27,7 +27,7 @@ struct Taken {
 
 /// The advisory locks of one session. The leader has one hold for each entry of `session` and of `transaction`.
 #[derive(Debug, Default)]
-pub(super) struct Counts {
+pub(crate) struct Counts {
     /// A count of 0 is of a lock that only an undone attempt has taken.
     session: BTreeMap<AdvisoryLock, u64>,
     transaction: BTreeMap<AdvisoryLock, Taken>,
@@ -39,11 +39,11 @@ pub(super) struct Counts {
     /// Locks whose count an undone attempt has left at 0.
     spare: Vec<AdvisoryLock>,
     /// Holds that the leader is to release.
-    pub(super) unwanted: Vec<AdvisoryLock>,
+    pub(crate) unwanted: Vec<AdvisoryLock>,
 }
 
 impl Counts {
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.session.is_empty() && self.transaction.is_empty()
     }
 
@@ -64,7 +64,7 @@ impl Counts {
     }
 
     /// Counts a lock that the leader has granted.
-    pub(super) fn add(&mut self, lock: AdvisoryLock, level: Level, depth: usize) {
+    pub(crate) fn add(&mut self, lock: AdvisoryLock, level: Level, depth: usize) {
         match level {
             Level::Session => {
                 let count = self.session.entry(lock).or_default();
@@ -117,7 +117,7 @@ impl Counts {
     }
 
     /// What [`Counts::undo`] goes back to.
-    pub(super) fn attempt(&self) -> usize {
+    pub(crate) fn attempt(&self) -> usize {
         self.journal.len()
     }
 

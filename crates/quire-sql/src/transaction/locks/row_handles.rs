@@ -23,7 +23,7 @@ use crate::transaction::row_keys::RowKey;
 
 use crate::table::page_reader::PageColumns;
 use crate::table::unique_key::{UniqueKey, arrow_error};
-use crate::transaction::row_locks::{FoundKeys, FoundRows, row_key};
+use crate::transaction::locks::row_locks::{FoundKeys, FoundRows, row_key};
 use crate::transaction::scope::{Scope, ScopeCell};
 
 /// What the names of columns with handles begin with.

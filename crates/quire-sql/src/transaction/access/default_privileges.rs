@@ -24,7 +24,7 @@ fn made_by(change: &CatalogChange, before: &Catalog) -> Option<(RightsTarget, Ob
 }
 
 /// What else a change says when a role makes it: whose the new object is, and who may do what with it by ALTER DEFAULT PRIVILEGES.
-pub(super) fn first_rights(change: &CatalogChange, before: &Catalog, role: RoleId) -> Vec<CatalogChange> {
+pub(crate) fn first_rights(change: &CatalogChange, before: &Catalog, role: RoleId) -> Vec<CatalogChange> {
     let Some((target, kind, schema)) = made_by(change, before) else { return vec![] };
     let owner = (role != FIRST_ROLE.0).then_some(AccessChange::Owner { of: target, was: FIRST_ROLE.0, now: role });
     let grants = before.grants_for_new(role, schema, kind);

@@ -22,10 +22,10 @@ use crate::SqlError;
 use crate::base::cancel::{CancelHandle, unknown_outcome};
 use crate::base::options::{Encryption, SessionOptions};
 use crate::base::settings::SharedSettings;
+use crate::node::profiles::Profiles;
+use crate::node::progress::Progress;
+use crate::node::statement_totals::StatementTotals;
 use crate::syntax::source_text::SourceText;
-use crate::transaction::profiles::Profiles;
-use crate::transaction::progress::Progress;
-use crate::transaction::statement_totals::StatementTotals;
 
 /// Bytes of a statement's text that are shown: PostgreSQL's `track_activity_query_size` of 1 KiB, in which a zero ends the text.
 const SHOWN_BYTES_MAX: usize = 1023;

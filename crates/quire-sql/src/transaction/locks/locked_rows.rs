@@ -9,7 +9,7 @@ const LISTED_MAX: usize = 1 << 18;
 
 /// Everything here has the mark of the savepoint after which it happened.
 #[derive(Default)]
-pub(super) struct LockedRows {
+pub(crate) struct LockedRows {
     listed: Vec<(u64, TableId, RowId, Lsn)>,
     /// By table, for the rows that are not listed: the mark and the statement that locked the first of them, and the LSN of the last.
     others: BTreeMap<TableId, (u64, u64, Lsn)>,
@@ -22,15 +22,15 @@ pub(super) struct LockedRows {
 }
 
 /// Rows that were locked together.
-pub(super) struct Locked<'a> {
+pub(crate) struct Locked<'a> {
     /// The committed definition.
-    pub(super) table: &'a TableDef,
-    pub(super) rows: &'a [RowId],
-    pub(super) mode: LockMode,
-    pub(super) is_set: bool,
-    pub(super) mark: u64,
-    pub(super) found_at: Lsn,
-    pub(super) locked_at: Lsn,
+    pub(crate) table: &'a TableDef,
+    pub(crate) rows: &'a [RowId],
+    pub(crate) mode: LockMode,
+    pub(crate) is_set: bool,
+    pub(crate) mark: u64,
+    pub(crate) found_at: Lsn,
+    pub(crate) locked_at: Lsn,
 }
 
 impl LockedRows {
@@ -43,7 +43,7 @@ impl LockedRows {
     }
 
     /// Whether an earlier lock now has the later LSN of this one. The log then cannot tell if the earlier lock was lost in between.
-    pub(super) fn add(&mut self, Locked { table, rows, mode, is_set, mark, found_at, locked_at }: Locked<'_>) -> bool {
+    pub(crate) fn add(&mut self, Locked { table, rows, mode, is_set, mark, found_at, locked_at }: Locked<'_>) -> bool {
         let (id, is_shared) = (table.id, matches!(mode, LockMode::ForKeyShare | LockMode::ForShare));
         self.oldest = Some(self.oldest.map_or(found_at, |oldest| oldest.min(found_at)));
         let mut has_moved = !is_shared && self.upgrade(id, rows, locked_at);
@@ -90,7 +90,7 @@ impl LockedRows {
     }
 
     /// Adds the rows of locking clauses to what a commit asserts. A row that the transaction has deleted needs no lock in the log.
-    pub(super) fn add_clauses(&self, reads: &mut BTreeMap<TableId, TableRead>, deleted: impl Fn(TableId) -> Option<RowSet>) {
+    pub(crate) fn add_clauses(&self, reads: &mut BTreeMap<TableId, TableRead>, deleted: impl Fn(TableId) -> Option<RowSet>) {
         let mut all: BTreeMap<(TableId, bool), (u64, RowSet)> = BTreeMap::new();
         for ((table, _, is_shared), (version, rows)) in &self.clauses {
             all.entry((*table, *is_shared)).or_insert_with(|| (*version, RowSet::default())).1.add(rows);
@@ -103,12 +103,12 @@ impl LockedRows {
     }
 
     /// The oldest view on which the transaction has found a row that it locks or changes.
-    pub(super) fn oldest(&self) -> Option<Lsn> {
+    pub(crate) fn oldest(&self) -> Option<Lsn> {
         self.oldest
     }
 
     /// Says in a commit when its rows were locked.
-    pub(super) fn add_lsns(&self, commit: &mut Commit) {
+    pub(crate) fn add_lsns(&self, commit: &mut Commit) {
         let mut listed: Vec<(TableId, RowId, Lsn)> = self.listed.iter().map(|(_, table, row, lsn)| (*table, *row, *lsn)).collect();
         listed.sort_unstable();
         listed.dedup_by_key(|(table, row, _)| (*table, *row));

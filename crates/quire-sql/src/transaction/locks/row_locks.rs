@@ -23,9 +23,9 @@ use crate::table::page_reader::PageColumns;
 use crate::table::permits::Permit;
 use crate::table::stored_keys::KeyRows;
 use crate::table::unique_key::{UniqueKey, arrow_error};
-use crate::transaction::key_locks::{KEY_LOCKS_MAX, key_names};
-use crate::transaction::locked_rows::Locked;
-use crate::transaction::locks::Locks;
+use crate::transaction::locks::key_locks::{KEY_LOCKS_MAX, key_names};
+use crate::transaction::locks::locked_rows::Locked;
+use crate::transaction::locks::transaction_locks::Locks;
 use crate::transaction::row_keys::RowKey;
 use crate::transaction::scope::Scope;
 
@@ -233,7 +233,7 @@ impl Scope {
 
     /// The places of the rows that other transactions have deleted or replaced since they were found. For FOR KEY SHARE a row counts only
     /// if its key is gone.
-    pub(super) async fn changed(&self, found: &FoundRows<'_>, mode: LockMode, source: &PageColumns) -> Result<Vec<usize>, SqlError> {
+    pub(crate) async fn changed(&self, found: &FoundRows<'_>, mode: LockMode, source: &PageColumns) -> Result<Vec<usize>, SqlError> {
         let table = found.table.id;
         let (Some(newest), Some(client)) = (self.locks.newest(self.view.lsn), self.locks.client()) else { return Ok(vec![]) };
         let (Some(now), Some(then)) = (newest.tables.get(&table), self.view.tables.get(&table)) else { return Err(self.altered(table)) };
@@ -324,7 +324,7 @@ pub(crate) fn concurrent(change: &str) -> SqlError {
 }
 
 impl Locks {
-    pub(super) fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.owner().map_or(0, |owner| owner.count())
     }
 

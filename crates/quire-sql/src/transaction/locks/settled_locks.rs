@@ -8,10 +8,10 @@ use quire_types::{LockMode, TableId};
 
 use crate::SqlError;
 use crate::table::page_reader::PageColumns;
-use crate::transaction::locks::Locks;
-use crate::transaction::postponed_locks::{BackOff, Postponed, PostponedLock, unwinding};
+use crate::transaction::locks::postponed_locks::{BackOff, Postponed, PostponedLock, unwinding};
+use crate::transaction::locks::row_locks::{FoundKeys, FoundRows};
+use crate::transaction::locks::transaction_locks::Locks;
 use crate::transaction::row_keys::{KeyValue, has_same_rows};
-use crate::transaction::row_locks::{FoundKeys, FoundRows};
 use crate::transaction::scope::{Scope, ScopeCell};
 
 impl Locks {

@@ -11,8 +11,8 @@ use crate::base::parameter::{Context, Parameter};
 use crate::base::parameters::{parameter, superusers_parameter};
 use crate::base::settings::start::has_effect;
 use crate::base::stored_settings::Entry;
-use crate::transaction::earlier_rights::{history_denied, reads_history};
-use crate::transaction::identity::Identity;
+use crate::transaction::access::earlier_rights::{history_denied, reads_history};
+use crate::transaction::access::identity::Identity;
 use crate::transaction::scope::ScopeCell;
 
 const ROLE: &str = "role";

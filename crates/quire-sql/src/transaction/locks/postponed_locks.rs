@@ -25,14 +25,14 @@ const PAUSE_MIN: u32 = 16;
 const PAUSE_MAX: u32 = 4096;
 
 /// A lock on a row, on a key that is inserted or referenced, or on a key that goes.
-pub(super) struct PostponedLock {
-    pub(super) lock: WantedLock,
+pub(crate) struct PostponedLock {
+    pub(crate) lock: WantedLock,
     /// The savepoint after which it was needed.
-    pub(super) mark: u64,
+    pub(crate) mark: u64,
     /// The view on which the row was found or the key checked.
-    pub(super) view: Arc<View>,
+    pub(crate) view: Arc<View>,
     /// The key that is inserted or referenced.
-    pub(super) value: Option<KeyValue>,
+    pub(crate) value: Option<KeyValue>,
 }
 
 impl PostponedLock {
@@ -44,21 +44,21 @@ impl PostponedLock {
 
 /// The postponed locks of one request.
 #[derive(Default)]
-pub(super) struct PostponedRequest {
-    pub(super) kept: Vec<WantedLock>,
+pub(crate) struct PostponedRequest {
+    pub(crate) kept: Vec<WantedLock>,
     /// Locks that only have to be free.
-    pub(super) probes: Vec<WantedLock>,
+    pub(crate) probes: Vec<WantedLock>,
 }
 
 /// What the statement under way has postponed.
 #[derive(Default)]
-pub(super) struct Postponed {
+pub(crate) struct Postponed {
     /// While locks may be postponed: the savepoint that was the last when the statement began.
-    pub(super) allowed_at: Option<u64>,
+    pub(crate) allowed_at: Option<u64>,
     /// The statement has to run again.
-    pub(super) has_failed: bool,
+    pub(crate) has_failed: bool,
     /// The mark of the locks that were taken after the first postponed one, and so out of order.
-    pub(super) first_mark: Option<u64>,
+    pub(crate) first_mark: Option<u64>,
     locks: Vec<PostponedLock>,
     names: Option<HashSet<(LockName, LockMode)>>,
     /// The leader has been asked for so many of the locks.
@@ -70,13 +70,13 @@ pub(super) struct Postponed {
     /// The values that sequences gave before the first postponed lock. Later ones are not kept, because the lock may be what orders them.
     drawn: VecDeque<(TableId, i64)>,
     /// In a second run: those values of the first run that it has not got again yet.
-    pub(super) redrawn: VecDeque<(TableId, i64)>,
+    pub(crate) redrawn: VecDeque<(TableId, i64)>,
     /// What `currval` and `lastval` gave before the statement drew its first value.
-    pub(super) sequences_before: Option<SequencesState>,
+    pub(crate) sequences_before: Option<SequencesState>,
 }
 
 impl Postponed {
-    pub(super) fn has_room(&self) -> bool {
+    pub(crate) fn has_room(&self) -> bool {
         self.allowed_at.is_some() && self.unasked() < UNASKED_MAX
     }
 
@@ -88,19 +88,19 @@ impl Postponed {
         self.has_failed || !self.locks.is_empty() || !self.undone.is_empty()
     }
 
-    pub(super) fn add(&mut self, postponed: PostponedLock) {
+    pub(crate) fn add(&mut self, postponed: PostponedLock) {
         if self.names.get_or_insert_default().insert((postponed.lock.name, postponed.lock.mode)) {
             self.locks.push(postponed);
         }
     }
 
-    pub(super) fn note_read(&mut self, table: TableId, view: &Arc<View>) {
+    pub(crate) fn note_read(&mut self, table: TableId, view: &Arc<View>) {
         if self.unasked() > 0 && !self.reads.iter().any(|(known, then)| *known == table && then.lsn <= view.lsn) {
             self.reads.push((table, view.clone()));
         }
     }
 
-    pub(super) fn note_drawn(&mut self, sequence: TableId, values: &[i64], before: &OwnSequences) {
+    pub(crate) fn note_drawn(&mut self, sequence: TableId, values: &[i64], before: &OwnSequences) {
         if self.allowed_at.is_some() {
             self.sequences_before.get_or_insert_with(|| before.state());
         }
@@ -111,7 +111,7 @@ impl Postponed {
     }
 
     /// The values that the first run got at this point. Once the runs differ, there are none.
-    pub(super) fn draw_again(&mut self, sequence: TableId, count: usize) -> Option<Vec<i64>> {
+    pub(crate) fn draw_again(&mut self, sequence: TableId, count: usize) -> Option<Vec<i64>> {
         if self.redrawn.len() < count || self.redrawn.iter().take(count).any(|(of, _)| *of != sequence) {
             self.redrawn.clear();
             return None;
@@ -193,7 +193,7 @@ pub(super) fn unwinding() -> SqlError {
 
 /// Keeps a session whose locks are contended from running its statements twice.
 #[derive(Default)]
-pub(super) struct BackOff {
+pub(crate) struct BackOff {
     /// The length of the last pause, and what is left of it, in statements.
     pause: AtomicU32,
     left: AtomicU32,
@@ -201,11 +201,11 @@ pub(super) struct BackOff {
 
 impl BackOff {
     /// Counts a statement, and says whether it may postpone locks.
-    pub(super) fn allows(&self) -> bool {
+    pub(crate) fn allows(&self) -> bool {
         self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_err()
     }
 
-    pub(super) fn note(&self, has_succeeded: bool) {
+    pub(crate) fn note(&self, has_succeeded: bool) {
         let last = self.pause.load(Ordering::Relaxed);
         let pause = if has_succeeded { last / 2 } else { (4 * last).clamp(PAUSE_MIN, PAUSE_MAX) };
         self.pause.store(pause, Ordering::Relaxed);

@@ -4,13 +4,13 @@
 
 use quire_client::WantedLock;
 
-use crate::transaction::locks::Locks;
+use crate::transaction::locks::transaction_locks::Locks;
 
 /// This bounds the leader's memory for one transaction. The commit checks further keys.
 const LOCKS_MAX: usize = 65_536;
 
 #[derive(Default)]
-pub(super) struct DrawnKeys {
+pub(crate) struct DrawnKeys {
     /// Each with the mark of its savepoint, ascending.
     unsent: Vec<(u64, WantedLock)>,
     sent: usize,

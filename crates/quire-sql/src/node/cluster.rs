@@ -13,9 +13,9 @@ use quire_types::{Access, DatabaseId, RoleId};
 use serde::{Deserialize, Serialize};
 
 use crate::base::options::Encryption;
-use crate::transaction::open_sessions::{OpenSession, OpenSessions};
-use crate::transaction::profiles::Profile;
-use crate::transaction::statement_totals::Total;
+use crate::node::open_sessions::{OpenSession, OpenSessions};
+use crate::node::profiles::Profile;
+use crate::node::statement_totals::Total;
 
 /// The asking node has checked the rights of the role that asks.
 #[derive(Clone, Debug, Serialize, Deserialize)]

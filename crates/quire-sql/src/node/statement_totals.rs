@@ -9,7 +9,7 @@ use quire_types::{DatabaseId, RoleId};
 use serde::{Deserialize, Serialize};
 
 use crate::base::work::Work;
-use crate::transaction::statement_shape::Shape;
+use crate::node::statement_shape::Shape;
 
 /// Totals that are kept, as by PostgreSQL's `pg_stat_statements.max`.
 const TOTALS_MAX: usize = 5_000;
@@ -161,7 +161,7 @@ mod tests {
 
     use super::{StatementTotals, TOTALS_DROPPED, TOTALS_MAX};
     use crate::base::work::Work;
-    use crate::transaction::statement_shape::Shape;
+    use crate::node::statement_shape::Shape;
 
     #[test]
     fn the_rarest_make_room() {

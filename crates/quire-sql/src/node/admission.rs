@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use quire_kit::clock::{self, Instant};
 use tokio::sync::Notify;
 
-use crate::transaction::open_sessions::{OpenSession, Wait};
+use crate::node::open_sessions::{OpenSession, Wait};
 
 /// A query whose rows nobody has fetched for so long leaves its place.
 const REST_MAX: Duration = Duration::from_secs(1);

@@ -5,8 +5,8 @@ use futures::future::BoxFuture;
 use quire_client::AdvisoryLock;
 
 use crate::SqlError;
-use crate::transaction::advisory_counts::Level;
-use crate::transaction::advisory_locks::Grant;
+use crate::transaction::locks::advisory_counts::Level;
+use crate::transaction::locks::advisory_locks::Grant;
 use crate::transaction::scope::ScopeCell;
 
 /// What the name of such a function says.
