@@ -58,14 +58,6 @@ fn boolean(name: &str, value: &str) -> Result<bool, SqlError> {
     truth(value).ok_or_else(|| SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("parameter \"{name}\" requires a Boolean value")))
 }
 
-impl CreateDatabase {
-    /// The value of an option, unless that is DEFAULT.
-    fn option(&self, wanted: &str) -> Option<String> {
-        let value = self.options.iter().find(|(option, _)| option == wanted).map(|(_, value)| value.text());
-        value.filter(|value| !value.eq_ignore_ascii_case("default"))
-    }
-}
-
 /// Gives a new database the locale that its options name, or else the locale of its template.
 fn set_locale(database: &mut DatabaseDef, create: &CreateDatabase, template: Option<&Arc<DatabaseDef>>) -> Result<(), SqlError> {
     for category in Category::ALL {

@@ -240,7 +240,7 @@ fn options(given: &[CopyOption]) -> Result<CopyOptions, SqlError> {
             "freeze" => drop(option.boolean()?),
             "delimiter" => out.delimiter = Some(option.character()?),
             "null" => out.null = Some(option.text()?),
-            "header" => out.header = option.header()?,
+            "header" => out.header = header(option)?,
             "quote" => out.quote = Some(option.character()?),
             "escape" => out.escape = Some(option.character()?),
             "force_quote" => out.force_quote = option.columns()?,
@@ -256,56 +256,13 @@ fn options(given: &[CopyOption]) -> Result<CopyOptions, SqlError> {
     Ok(out)
 }
 
-impl CopyOption {
-    fn text(&self) -> Result<String, SqlError> {
-        match &self.value {
-            CopyValue::Text(text) => Ok(text.clone()),
-            _ => Err(SqlError::syntax(format!("{} requires a parameter", self.name))),
-        }
-    }
-
-    fn character(&self) -> Result<char, SqlError> {
-        let text = self.text()?;
-        let mut characters = text.chars();
-        match (characters.next(), characters.next()) {
-            (Some(character), None) => Ok(character),
-            _ => Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("COPY {} must be a single one-byte character", self.name))),
-        }
-    }
-
-    fn boolean(&self) -> Result<bool, SqlError> {
-        let value = match &self.value {
-            CopyValue::Nothing => Some(true),
-            CopyValue::Text(text) => match text.to_lowercase().as_str() {
-                "true" | "on" | "1" => Some(true),
-                "false" | "off" | "0" => Some(false),
-                _ => None,
-            },
-            CopyValue::All | CopyValue::List(_) => None,
-        };
-        value.ok_or_else(|| SqlError::syntax(format!("{} requires a Boolean value", self.name)))
-    }
-
-    fn header(&self) -> Result<Header, SqlError> {
-        match &self.value {
-            CopyValue::Text(text) if text.eq_ignore_ascii_case("match") => Ok(Header::Match),
-            _ => match self.boolean() {
-                Ok(true) => Ok(Header::Present),
-                Ok(false) => Ok(Header::Absent),
-                Err(_) => Err(SqlError::syntax("header requires a Boolean value or \"match\"")),
-            },
-        }
-    }
-
-    /// `*` stands for all of them.
-    fn columns(&self) -> Result<Vec<String>, SqlError> {
-        match &self.value {
-            CopyValue::List(columns) => Ok(columns.clone()),
-            CopyValue::All if self.name == "force_quote" => Ok(vec!["*".into()]),
-            _ => Err(SqlError::new(
-                sqlstate::INVALID_PARAMETER_VALUE,
-                format!("argument to option \"{}\" must be a list of column names", self.name),
-            )),
-        }
+fn header(option: &CopyOption) -> Result<Header, SqlError> {
+    match &option.value {
+        CopyValue::Text(text) if text.eq_ignore_ascii_case("match") => Ok(Header::Match),
+        _ => match option.boolean() {
+            Ok(true) => Ok(Header::Present),
+            Ok(false) => Ok(Header::Absent),
+            Err(_) => Err(SqlError::syntax("header requires a Boolean value or \"match\"")),
+        },
     }
 }

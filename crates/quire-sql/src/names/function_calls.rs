@@ -2,7 +2,7 @@
 
 use quire_types::{Catalog, FunctionDef, FunctionId, SchemaId};
 
-use crate::syntax::user_calls::{AGGREGATE, PREFIX};
+use crate::names::user_calls::{AGGREGATE, PREFIX};
 
 /// A text with the functions' names in the places where it has their ids.
 pub(crate) fn named(catalog: &Catalog, path: &[String], text: String) -> String {

@@ -11,5 +11,6 @@ pub(crate) mod resolver;
 pub(crate) mod sequence_defaults;
 pub(crate) mod sequence_definitions;
 pub(crate) mod user_aggregate;
+pub(crate) mod user_calls;
 pub(crate) mod user_function;
 pub(crate) mod user_types;

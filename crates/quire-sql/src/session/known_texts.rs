@@ -15,12 +15,12 @@ use crate::session::analysis::inferred;
 use crate::session::connection::Session;
 use crate::session::executable::Executable;
 use crate::session::prepared::{KeptStatement, Prepared, Request};
+use crate::session::templates::Template;
 use crate::session::text_cache::{TEXT_BYTES_MAX, TriedTemplate};
 use crate::session::transactions::transaction_block::is_transaction_control;
 use crate::syntax::long_names;
 use crate::syntax::parse::{self, Parsed};
 use crate::syntax::short_texts::is_short;
-use crate::syntax::templates::Template;
 use crate::values::parse_text;
 
 /// Forms of one template: for `5` and `5.5`, and for a few roles in turn.

@@ -21,5 +21,6 @@ pub(crate) mod row_statements;
 pub(crate) mod schema_elements;
 pub(crate) mod set;
 pub(crate) mod show;
+mod templates;
 pub(crate) mod text_cache;
 pub(crate) mod transactions;

@@ -1,5 +1,6 @@
 //! COPY: what it says, in the form of today and in those of older versions.
 
+use quire_error::sqlstate;
 use sqlparser::ast::{Expr, Ident, ObjectName, Statement};
 use sqlparser::tokenizer::{Location, Token};
 
@@ -35,6 +36,49 @@ pub(crate) struct CopyOption {
     pub(crate) name: String,
     pub(crate) value: CopyValue,
     pub(crate) place: Location,
+}
+
+impl CopyOption {
+    pub(crate) fn text(&self) -> Result<String, SqlError> {
+        match &self.value {
+            CopyValue::Text(text) => Ok(text.clone()),
+            _ => Err(SqlError::syntax(format!("{} requires a parameter", self.name))),
+        }
+    }
+
+    pub(crate) fn character(&self) -> Result<char, SqlError> {
+        let text = self.text()?;
+        let mut characters = text.chars();
+        match (characters.next(), characters.next()) {
+            (Some(character), None) => Ok(character),
+            _ => Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("COPY {} must be a single one-byte character", self.name))),
+        }
+    }
+
+    pub(crate) fn boolean(&self) -> Result<bool, SqlError> {
+        let value = match &self.value {
+            CopyValue::Nothing => Some(true),
+            CopyValue::Text(text) => match text.to_lowercase().as_str() {
+                "true" | "on" | "1" => Some(true),
+                "false" | "off" | "0" => Some(false),
+                _ => None,
+            },
+            CopyValue::All | CopyValue::List(_) => None,
+        };
+        value.ok_or_else(|| SqlError::syntax(format!("{} requires a Boolean value", self.name)))
+    }
+
+    /// `*` stands for all of them.
+    pub(crate) fn columns(&self) -> Result<Vec<String>, SqlError> {
+        match &self.value {
+            CopyValue::List(columns) => Ok(columns.clone()),
+            CopyValue::All if self.name == "force_quote" => Ok(vec!["*".into()]),
+            _ => Err(SqlError::new(
+                sqlstate::INVALID_PARAMETER_VALUE,
+                format!("argument to option \"{}\" must be a list of column names", self.name),
+            )),
+        }
+    }
 }
 
 /// What stands behind an option's name.

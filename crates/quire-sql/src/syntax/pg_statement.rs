@@ -192,6 +192,14 @@ pub(crate) struct CreateDatabase {
     pub(crate) options: Vec<(String, OptionValue)>,
 }
 
+impl CreateDatabase {
+    /// The value of an option, unless that is DEFAULT.
+    pub(crate) fn option(&self, wanted: &str) -> Option<String> {
+        let value = self.options.iter().find(|(option, _)| option == wanted).map(|(_, value)| value.text());
+        value.filter(|value| !value.eq_ignore_ascii_case("default"))
+    }
+}
+
 /// CREATE TABLE … CLONE
 #[derive(Clone, Debug)]
 pub(crate) struct CloneTable {

@@ -11,8 +11,8 @@ use quire_types::{
 };
 
 use crate::base::oids::{FIRST_USER_OID, new_oid};
+use crate::names::user_calls;
 use crate::postgres::oids::{composite_class_oid, index_oid};
-use crate::syntax::user_calls;
 
 /// What stands before an id in stored text, unless a cast to `regclass` or its kind stands behind the id.
 const BEFORE_IDS: [&str; 8] = ["enum:", "composite:", "domain:", "range:", "ranges:", user_calls::PREFIX, "nextval(", "quire:query of "];

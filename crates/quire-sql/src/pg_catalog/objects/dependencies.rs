@@ -15,6 +15,7 @@ use crate::names::dependencies::relations_named;
 use crate::names::extension_types;
 use crate::names::functions::{makes_ranges, value_type};
 use crate::names::materialized_views::relation_of;
+use crate::names::user_calls;
 use crate::pg_catalog::definitions;
 use crate::pg_catalog::objects::constraints::{attribute_number, referenced_index};
 use crate::pg_catalog::objects::extensions;
@@ -23,7 +24,6 @@ use crate::pg_catalog::rows::{Row, count, oid, text, truth};
 use crate::pg_catalog::visible_catalog::Seen;
 use crate::postgres::oids::{composite_class_oid, constraint_oid, default_oid, extension_oid, index_oid, rule_oid};
 use crate::postgres::operator_classes::method_oid;
-use crate::syntax::user_calls;
 use crate::values;
 
 /// The catalogs that things are in, by their oids.
