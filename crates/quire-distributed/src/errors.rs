@@ -1,8 +1,8 @@
 //! Errors on their way from a task to the coordinator. The library keeps only an error's text, so the text is JSON.
 
 use datafusion::common::DataFusionError;
-use quire_error::sqlstate;
-use quire_functions::{SqlError, lasting};
+use quire_error::{SqlError, sqlstate};
+use quire_functions::lasting;
 use serde::{Deserialize, Serialize};
 
 const MARK: &str = "quire:";

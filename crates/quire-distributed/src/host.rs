@@ -7,7 +7,7 @@ use datafusion::execution::runtime_env::RuntimeEnv;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::prelude::SessionConfig;
-use quire_functions::SqlError;
+use quire_error::SqlError;
 use quire_types::SegmentId;
 
 use crate::{Arc, Expr, Plan};

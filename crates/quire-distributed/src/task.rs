@@ -15,7 +15,7 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
 use datafusion_distributed::TaskMetrics;
 use futures::StreamExt;
-use quire_functions::SqlError;
+use quire_error::SqlError;
 use quire_operators::aggregate_of;
 use quire_types::{bytes_of_rows, compact};
 use serde::{Deserialize, Serialize};

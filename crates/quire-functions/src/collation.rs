@@ -7,10 +7,9 @@ use arrow::array::{Array, ArrayRef, AsArray, BinaryViewBuilder};
 use icu_collator::CollatorBorrowed;
 use icu_collator::options::{AlternateHandling, CaseLevel, CollatorOptions, MaxVariable, Strength};
 use icu_locale_core::Locale;
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_types::Collation;
 
-use crate::SqlError;
 use crate::values::map_elements;
 
 mod fingerprint;

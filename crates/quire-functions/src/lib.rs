@@ -1,8 +1,6 @@
 //! Values of Postgres' types, and functions on them: what depends on nothing but its arguments and the session's clock and settings.
 #![forbid(unsafe_code)]
 
-pub use quire_error::{ErrorFields, ErrorObject, RowValues, SqlError, character_position, is_reserved, quoted};
-
 mod geometry;
 mod regexp;
 mod text_search;
@@ -19,6 +17,6 @@ mod sqlstates;
 pub use sqlstates::lasting;
 
 /// Checks the options of a text search dictionary.
-pub fn check_dictionary(def: &quire_types::text_search::DictionaryDef) -> Result<(), SqlError> {
+pub fn check_dictionary(def: &quire_types::text_search::DictionaryDef) -> Result<(), quire_error::SqlError> {
     text_search::Dictionary::new(def).map(drop)
 }

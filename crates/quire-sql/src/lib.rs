@@ -7,8 +7,9 @@
 // The compiler proves `Send` through all nested futures of a statement, from the session down to the reading of a page.
 #![recursion_limit = "256"]
 
+pub use quire_error::{ErrorObject, SqlError};
 pub use quire_functions::encodings::Encoding;
-pub use quire_functions::{ErrorObject, SqlError, values};
+pub use quire_functions::values;
 
 mod base;
 mod postgres;

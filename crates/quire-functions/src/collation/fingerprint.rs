@@ -3,10 +3,10 @@
 use std::sync::LazyLock;
 
 use icu_casemap::CaseMapper;
+use quire_error::SqlError;
 use quire_types::Collation;
 
 use super::{Collator, parsed};
-use crate::SqlError;
 use crate::values::hash_bytes;
 
 /// The rules that no language's own tag selects: regions with rules of their own, variants and attributes.

@@ -2,13 +2,12 @@
 
 use std::f64::consts::{PI, SQRT_2};
 
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_kit::cancel;
 
 use super::POINTS_MAX;
 use super::lines::{Line, Point, Segment, nearer, same_radius};
 use super::near::{at_most, diagonal, is_nearer, is_zero, less, same};
-use crate::SqlError;
 use crate::values::ValueError;
 
 /// `box`

@@ -1,11 +1,11 @@
 //! Values made of others: `||`, `-`, `#-`, `jsonb_set` and their kind.
 
+use quire_error::{SqlError, sqlstate};
+use quire_types::json::{Kind, items, kind, members, nesting, nth, plain, quoted};
+
 use super::find::{Key, member};
 use super::parse::{DEPTH_MAX, stack_depth};
 use super::write::{array, key_order, object};
-use crate::SqlError;
-use quire_error::sqlstate;
-use quire_types::json::{Kind, items, kind, members, nesting, nth, plain, quoted};
 
 type Changed = Result<String, SqlError>;
 

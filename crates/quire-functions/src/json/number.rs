@@ -1,8 +1,6 @@
 //! Numbers as `numeric` prints them, whose digits are not bounded as those of Quire's own numerics are.
 
-use quire_error::sqlstate;
-
-use crate::SqlError;
+use quire_error::{SqlError, sqlstate};
 
 /// Digits before and after the point that a numeric may have.
 const WHOLE_DIGITS_MAX: i64 = 131_072;

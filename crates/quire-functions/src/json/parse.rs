@@ -2,11 +2,11 @@
 
 use std::borrow::Cow;
 
+use quire_error::{SqlError, sqlstate};
+use quire_types::json::{plain, write_quoted};
+
 use super::number;
 use super::write::ordered_members;
-use crate::SqlError;
-use quire_error::sqlstate;
-use quire_types::json::{plain, write_quoted};
 
 /// Only a longer document takes long enough to ask whether its statement is cancelled.
 const UNCHECKED_BYTES_MAX: usize = 1 << 16;

@@ -6,12 +6,11 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 
 use super::sets::{contains, is_word, ranges_of};
 use super::syntax::Translated;
 use super::{invalid, too_complex};
-use crate::SqlError;
 use crate::values::lower_letter;
 
 /// Steps of one search: a tenth of a second. A pattern may have more ways through a text than there is time for.

@@ -12,6 +12,7 @@ use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
+use quire_error::SqlError;
 use regex::{CaptureLocations, Regex, RegexBuilder};
 use regex_automata::hybrid::dfa::{self, DFA};
 use regex_automata::nfa::thompson::pikevm::{self, PikeVM};
@@ -24,7 +25,6 @@ use super::backtracking::Program;
 use super::long_search::{LongSearch, Undecided};
 use super::syntax::{ANY, Translated};
 use super::too_complex;
-use crate::SqlError;
 
 /// Bytes that a compiled expression may take: a hostile one must not take the process.
 const COMPILED_BYTES_MAX: usize = 8 << 20;

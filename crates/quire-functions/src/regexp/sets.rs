@@ -4,12 +4,12 @@
 
 use std::sync::LazyLock;
 
+use quire_error::SqlError;
 use quire_kit::cancel;
 use regex_syntax::hir::{Class, HirKind};
 
 use super::syntax::{Lexer, TRANSLATED_BYTES_MAX, Token, bad_escape};
 use super::{Dialect, invalid, too_complex};
-use crate::SqlError;
 
 const DIGIT: &str = "[0-9]";
 /// glibc counts the digits of other scripts as letters.

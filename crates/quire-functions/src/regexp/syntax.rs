@@ -4,9 +4,10 @@
 //! Unicode, and `[a&&b]` is four characters. So no part of a pattern is passed on as written. The translation needs no flags, has only ASCII
 //! letters and digits as plain characters, and writes a back reference as `\k<1>`. [`super::backtracking`] relies on this form.
 
+use quire_error::SqlError;
+
 use super::sets::{self, Item, Set};
 use super::{Dialect, Options, invalid, too_complex};
-use crate::SqlError;
 
 /// The largest count of a repetition, as in PostgreSQL.
 const COUNT_MAX: u32 = 255;

@@ -14,10 +14,10 @@ use arrow::datatypes::{
     UInt32Type, UInt64Type,
 };
 use arrow::error::ArrowError;
+use quire_error::SqlError;
 use quire_types::{SqlType, TypeId, compact, concatenated};
 
 use super::{RowValue, Text};
-use crate::SqlError;
 use crate::values::exact::Short;
 use crate::values::{Arrays, Shape};
 

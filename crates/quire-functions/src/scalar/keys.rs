@@ -6,12 +6,11 @@ use std::sync::Arc;
 
 use arrow::array::{Array, AsArray, BinaryViewArray, make_comparator};
 use arrow::compute::SortOptions;
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_types::{Catalog, SqlType};
 
 use super::RowValue;
 use super::rows::type_of;
-use crate::SqlError;
 use crate::functions::comparison::enums::none_of;
 use crate::functions::{as_compared, compared_keys, has_blanks};
 use crate::values::exact::{self, Short};

@@ -1,9 +1,9 @@
 //! Input and output functions of single values.
 
+use quire_error::SqlError;
 use quire_types::SqlType;
 
 use super::{Home, RowValue};
-use crate::SqlError;
 use crate::functions::text::characters;
 use crate::values::binary::{days_bytes, micros_bytes, write_numeric};
 use crate::values::datetime::{write_date, write_time, write_timestamp};

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use arrow::array::{Array, ArrayRef, AsArray, ListArray, StructArray};
 use arrow::buffer::OffsetBuffer;
 use arrow::datatypes::{DataType, Field};
+use quire_error::SqlError;
 use quire_types::{Catalog, ColumnDef, ColumnId, SqlType, TypeId, is_range};
 
 use super::RowValue;
 use super::columns::{column, internal, nulls};
-use crate::SqlError;
 use crate::values::records::{parts_of_kept, write_part};
 use crate::values::{self, Style, TimeContext};
 

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use arrow::array::BinaryViewArray;
 use md5::{Digest, Md5};
+use quire_error::SqlError;
 use quire_types::SqlType::{self, Int4, Text, Varchar};
 
 use super::RowValue;
 use super::casts::{cast, is_printed, printed};
 use super::form::{Home, ScalarForm, binary, lenient, strict, unary};
-use crate::SqlError;
 use crate::collation::Collator;
 use crate::functions::base::result_limits::{Room, joined};
 use crate::functions::binary::uuids;
@@ -111,7 +111,7 @@ fn of_text(name: &str) -> Option<ScalarForm> {
         "rtrim" => |own| text(own.trim_end_matches(' ')),
         "reverse" => |own| text(&own.chars().rev().collect::<String>()),
         "md5" => |own| text(&hex::encode(Md5::digest(own.as_bytes()))),
-        "quote_ident" => |own| text(&crate::quoted(own)),
+        "quote_ident" => |own| text(&quire_error::quoted(own)),
         "quote_literal" => |own| text(&quoted_literal(own)),
         _ => return None,
     };

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 use foldhash::HashSet;
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_types::Catalog;
 use quire_types::text_search::{TokenType, builtin_configurations};
 
@@ -13,7 +13,6 @@ use super::dictionary::{Dictionary, Verdict};
 use super::lexemes::{Lexeme, PLACE_MAX, Place, VECTOR_BYTES_MAX, Vector, WORD_BYTES_MAX};
 use super::parser::{Token, tokens, tokens_while};
 use super::query::{Node, Part, Query, Word};
-use crate::SqlError;
 use crate::values::ValueError;
 
 /// The dictionaries for each type of token, by the type's number.

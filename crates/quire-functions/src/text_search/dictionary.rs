@@ -3,12 +3,11 @@
 use std::sync::LazyLock;
 
 use foldhash::HashSet;
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_types::Catalog;
 use quire_types::text_search::{DictionaryDef, STOP_LISTS, Template};
 use rust_stemmers::Algorithm;
 
-use crate::SqlError;
 use crate::values::without_accents;
 
 type StopWords = &'static HashSet<String>;

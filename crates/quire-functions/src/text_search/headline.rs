@@ -2,14 +2,13 @@
 
 use std::ops::RangeInclusive;
 
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 
 use super::config::Config;
 use super::lexemes::{Lexeme, PLACE_MAX, Place, Vector};
 use super::matching::matches;
 use super::parser::{Token, tag, tokens};
 use super::query::{Query, Word};
-use crate::SqlError;
 
 /// What is looked at for one cover, in parts of the text: for each word that may be shown, and at least.
 const COVER_PER_WORD: usize = 10;

@@ -32,10 +32,10 @@ pub(crate) fn shown_name(catalog: &Catalog, path: &[String], function: &Function
 
 /// The name of an object, with its schema when the search path does not have that.
 pub(crate) fn placed(catalog: &Catalog, path: &[String], schema: SchemaId, name: &str) -> String {
-    let name = quire_functions::quoted(name);
+    let name = quire_error::quoted(name);
     let is_found = path.iter().filter_map(|schema| catalog.schema_by_name(schema)).any(|found| found.id == schema);
     match catalog.schemas.get(&schema).filter(|_| !is_found) {
-        Some(schema) => format!("{}.{name}", quire_functions::quoted(&schema.name)),
+        Some(schema) => format!("{}.{name}", quire_error::quoted(&schema.name)),
         None => name,
     }
 }

@@ -2,8 +2,7 @@
 
 use quire_binder::Type;
 use quire_binder::names::split;
-use quire_error::sqlstate;
-use quire_functions::ErrorFields;
+use quire_error::{ErrorFields, sqlstate};
 use quire_types::{Catalog, TypeDef, TypeId, UserTypes, row_types_named_in};
 use sqlparser::ast::ObjectName;
 

@@ -7,8 +7,7 @@ use arrow::compute::cast;
 use arrow::datatypes::{DataType, Int64Type};
 use datafusion::common::ScalarValue;
 use datafusion::prelude::SessionContext;
-use quire_error::sqlstate;
-use quire_functions::quoted;
+use quire_error::{quoted, sqlstate};
 use quire_types::{
     Access, Catalog, ColumnId, FunctionId, Grant, ObjectKind, PUBLIC, Reg, Rights, RightsTarget, RoleDef, RoleId, SchemaId, TableId,
 };

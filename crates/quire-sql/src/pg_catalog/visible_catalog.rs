@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quire_binder::text_objects::TextNames;
 use quire_client::View;
-use quire_functions::quoted;
+use quire_error::quoted;
 use quire_types::{Catalog, SchemaId};
 use sqlparser::ast::ObjectName;
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quire_distributed::TaskFigures;
-use quire_functions::quoted;
+use quire_error::quoted;
 
 /// What it costs that a node looks at a row: PostgreSQL's `cpu_tuple_cost`.
 const ROW_COST: f64 = 0.01;

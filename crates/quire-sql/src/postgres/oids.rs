@@ -1,6 +1,6 @@
 //! Oids of objects, and objects by their oids.
 
-use quire_functions::quoted;
+use quire_error::quoted;
 use quire_types::{Catalog, DatabaseId, FIRST_DATABASE, SchemaId, TableDef, TableId, TypeId};
 
 use crate::base::builtin::SYSTEM_SCHEMAS;

@@ -6,7 +6,7 @@ use quire_binder::collations::KEY_FUNCTION;
 use quire_binder::deparse::Printer;
 use quire_binder::tree::walk::{Node, replacing};
 use quire_binder::tree::{Column, Expr, ExprKind, HiddenColumn, Id, Query, SortKey};
-use quire_functions::quoted;
+use quire_error::quoted;
 
 use super::code::Program;
 use super::compiler::{self, Probes};

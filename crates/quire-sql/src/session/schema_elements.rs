@@ -1,7 +1,6 @@
 //! CREATE SCHEMA with what it is to hold: each is made in it, by its owner.
 
-use quire_error::sqlstate;
-use quire_functions::quoted;
+use quire_error::{quoted, sqlstate};
 use quire_types::{RightsTarget, SchemaId};
 use sqlparser::ast::{ObjectName, SchemaName, Statement};
 

@@ -6,8 +6,7 @@ use arrow::array::{ArrayRef, StringViewArray};
 use arrow::datatypes::{DataType, Field, Schema};
 use arrow::record_batch::RecordBatch;
 use futures::stream::{self, StreamExt};
-use quire_error::sqlstate;
-use quire_functions::quoted;
+use quire_error::{quoted, sqlstate};
 use quire_types::SqlType;
 use sqlparser::ast::{Expr, Ident, UnaryOperator, Value};
 

@@ -237,7 +237,7 @@ impl Reader<'_> {
             let sign = if reader.sign(&Token::Minus) { "-" } else { "" };
             let value = match reader.next().map(|token| &token.token) {
                 Some(Token::Number(digits, _)) => digits.clone(),
-                Some(Token::Word(word)) if word.quote_style.is_some() => quire_functions::quoted(&word.value),
+                Some(Token::Word(word)) if word.quote_style.is_some() => quire_error::quoted(&word.value),
                 Some(Token::Word(word)) => word.value.clone(),
                 Some(token) => match text(token) {
                     Some(text) => text.to_string(),

@@ -11,11 +11,10 @@ use datafusion::functions_aggregate::array_agg::array_agg_udaf;
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::utils::AggregateOrderSensitivity;
 use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, EmitTo, GroupsAccumulator, ReversedUDAF, Signature};
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
 
 use super::gathered_in_order::{self, InOrder, OneGroup, is_ordered};
-use crate::SqlError;
 use crate::functions::arrays::making::stack;
 use crate::functions::base::native::sql_error;
 use crate::values::{Arrays, Shape};

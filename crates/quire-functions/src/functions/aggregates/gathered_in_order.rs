@@ -13,9 +13,9 @@ use arrow::row::{RowConverter, SortField};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::{Accumulator, EmitTo, GroupsAccumulator};
+use quire_error::SqlError;
 use quire_kit::cancel;
 
-use crate::SqlError;
 use crate::functions::base::native::sql_error;
 use crate::functions::base::result_limits::requested;
 use crate::functions::comparison::canonical::as_compared;

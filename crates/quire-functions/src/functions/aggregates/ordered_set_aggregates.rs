@@ -12,11 +12,10 @@ use arrow::compute::{SortOptions, interleave, take};
 use arrow::datatypes::{DataType, Field, Float64Type, IntervalMonthDayNanoType};
 use datafusion::common::Result;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
 
 use super::selection::{Keys, Order, Ranked};
-use crate::SqlError;
 use crate::functions::arrays::items::{arrays_of, item_of, values_as};
 use crate::functions::base::column_builders::{float8s, intervals};
 use crate::functions::base::native::{Call, plain, sql_error};

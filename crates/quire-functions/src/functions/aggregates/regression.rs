@@ -11,10 +11,9 @@ use arrow::datatypes::{DataType, Field, FieldRef, Float64Type};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, Signature, Volatility};
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 
 use super::distinct_rows;
-use crate::SqlError;
 use crate::functions::base::fold::{Fold, Rows, grouped, single};
 use crate::functions::base::native::sql_error;
 

@@ -10,9 +10,9 @@ use arrow::datatypes::{DataType, Decimal128Type, Float64Type, Int64Type};
 use arrow::row::{RowConverter, Rows, SortField};
 use datafusion::common::Result;
 use foldhash::HashMap;
+use quire_error::SqlError;
 use quire_kit::cancel;
 
-use crate::SqlError;
 use crate::functions::base::native::sql_error;
 use crate::functions::base::result_limits::Room;
 

@@ -10,12 +10,11 @@ use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::utils::AggregateOrderSensitivity;
 use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, EmitTo, GroupsAccumulator, ReversedUDAF, Signature};
 use datafusion::physical_expr::expressions::Literal;
+use quire_error::SqlError;
 use quire_types::SqlType;
 
 use super::array_agg::in_asked_order;
-
 use super::gathered_in_order::{self, InOrder, OneGroup, is_ordered};
-use crate::SqlError;
 use crate::functions::base::native::sql_error;
 use crate::functions::base::result_limits::requested;
 use crate::values::{TimeContext, VALUE_BYTES_MAX, parse_text};

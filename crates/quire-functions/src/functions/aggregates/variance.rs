@@ -9,11 +9,10 @@ use datafusion::common::{Result, ScalarValue};
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, Signature, Volatility};
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_kit::cancel;
 
 use super::distinct_rows;
-use crate::SqlError;
 use crate::functions::base::fold::{Fold, Rows, grouped, single};
 use crate::functions::base::native::{is_decimal, is_float, is_int, no_function, sql_error};
 use crate::values::exact::{Column, Exact, Short, Sum};

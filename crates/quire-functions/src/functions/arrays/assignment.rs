@@ -6,10 +6,9 @@ use arrow::array::{Array, ArrayRef, new_null_array};
 use arrow::compute::{concat, interleave};
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 
 use super::items::{Made, gathered, item_bytes, list_as, result_item, same, values_as, whole};
-use crate::SqlError;
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::{Function, Gives, Kind, variadic};
 use crate::values::{Dimension, Shape};

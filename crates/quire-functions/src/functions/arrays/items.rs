@@ -8,15 +8,14 @@ use arrow::compute::concat;
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::Result;
 use datafusion::logical_expr::ReturnFieldArgs;
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_types::{SqlType, is_range};
 
 use crate::functions::base::native::{Call, is_decimal, is_text, no_function_of, plain, sql_error};
 use crate::functions::casts::kindred::kindred;
 use crate::functions::numbers::arithmetic::common;
 use crate::functions::numbers::exact::is_exact;
-use crate::values::{Arrays, ITEMS_MAX, Shape, TimeContext, too_many_items};
-use crate::{SqlError, values};
+use crate::values::{self, Arrays, ITEMS_MAX, Shape, TimeContext, too_many_items};
 
 pub(crate) fn item_of(ty: &DataType) -> Option<&DataType> {
     match ty {

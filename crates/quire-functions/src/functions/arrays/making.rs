@@ -8,10 +8,9 @@ use arrow::compute::{concat, interleave, take};
 use arrow::datatypes::{DataType, Field, Int32Type};
 use datafusion::common::Result;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 
 use super::items::{Made, arrays_of, gathered, item_bytes, list_as, list_of, listed, requested_items, result_item, same, values_as};
-use crate::SqlError;
 use crate::functions::base::native::{Call, is_text, plain, sql_error};
 use crate::functions::base::overloads::{Function, Gives, Kind, form, variadic};
 use crate::functions::casts::representations::PINNED;

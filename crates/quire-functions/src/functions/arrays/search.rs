@@ -9,14 +9,13 @@ use arrow::datatypes::{DataType, Field};
 use datafusion::common::Result;
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::ScalarUDF;
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_types::{SqlType, is_range};
 
 use super::items::{
     Made, gathered, item_of, list_and_value, list_as, list_then_item, list_then_items, lists_alike, meet, result_item, values_as, whole,
 };
 use super::pairs::{Order, Pairs};
-use crate::SqlError;
 use crate::functions::base::column_builders::{bools, int4s};
 use crate::functions::base::native::{Call, is_text, no_function_of, shown_type, sql_error};
 use crate::functions::base::overloads::{Function, Gives, Kind, form};

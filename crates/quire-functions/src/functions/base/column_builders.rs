@@ -15,13 +15,12 @@ use arrow::datatypes::{
     Int64Type, IntervalMonthDayNano, IntervalMonthDayNanoType, Time64MicrosecondType, TimestampMicrosecondType,
 };
 use datafusion::common::Result;
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_kit::cancel;
 use quire_types::SqlType;
 
 use super::native::{Call, sql_error};
 use super::result_limits::{Growing, VALUE_BYTES_MAX, requested};
-use crate::SqlError;
 
 /// What one row gives: a value, NULL or an error.
 pub(crate) type Row<T> = std::result::Result<Option<T>, SqlError>;

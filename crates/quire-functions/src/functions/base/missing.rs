@@ -2,10 +2,10 @@
 
 use arrow::array::new_empty_array;
 use datafusion::logical_expr::{ScalarUDF, Volatility};
+use quire_error::SqlError;
 
 use super::native::sql_error;
 use super::overloads::{Function, Gives, Kind, form};
-use crate::SqlError;
 
 /// The argument names what is missing. The caller supplies the result's field.
 pub(crate) fn udf() -> ScalarUDF {

@@ -18,6 +18,7 @@ use datafusion::logical_expr::simplify::{ExprSimplifyResult, SimplifyContext};
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, TypeSignature, Volatility,
 };
+use quire_error::SqlError;
 use quire_types::SqlType;
 
 use super::call_name::call_name;
@@ -25,8 +26,7 @@ use super::column_builders::Row;
 use super::distinct_texts::once_for_each;
 use super::native::{Call, invoke, is_decimal, is_float, is_int, no_function_of, plain, sql_error};
 use super::session::home_of;
-use crate::values::TimeContext;
-use crate::{SqlError, values};
+use crate::values::{self, TimeContext};
 
 /// What a number in text is read as where a form takes a numeric.
 const READ_AS: SqlType = SqlType::Numeric { precision: 38, scale: 9 };

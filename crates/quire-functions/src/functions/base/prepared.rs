@@ -1,8 +1,7 @@
 //! A text argument that a function parses or compiles, such as a unit, a time zone or a separator. Nearly always all rows have the same text.
 
 use arrow::array::StringViewArray;
-
-use crate::SqlError;
+use quire_error::SqlError;
 
 /// A column of texts, with the prepared form of the text that was last asked for.
 pub(crate) struct Prepared<'a, T> {

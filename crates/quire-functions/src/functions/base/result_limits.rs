@@ -6,10 +6,9 @@ use std::sync::Arc;
 use datafusion::config::ConfigOptions;
 use datafusion::error::DataFusionError;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool, MemoryReservation};
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 
 use super::session_config::in_configuration;
-use crate::SqlError;
 pub(crate) use crate::values::VALUE_BYTES_MAX;
 
 /// Results are counted in steps of this, so that small ones cost nothing.

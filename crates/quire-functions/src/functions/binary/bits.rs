@@ -9,10 +9,9 @@ use datafusion::common::Result;
 use datafusion::functions_aggregate::bit_and_or_xor::{bit_and_udaf, bit_or_udaf, bit_xor_udaf};
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, ScalarUDF, Signature, Volatility};
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
 
-use crate::SqlError;
 use crate::functions::aggregates::distinct_rows;
 use crate::functions::base::column_builders::{Row, int4s, int8s};
 use crate::functions::base::fold::{Fold, Rows, grouped, single};

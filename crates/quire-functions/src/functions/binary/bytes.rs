@@ -6,7 +6,7 @@ use base64::engine::general_purpose::STANDARD;
 use datafusion::common::Result;
 use datafusion::logical_expr::{ScalarUDF, Volatility};
 use md5::Digest;
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
 
 use super::bits;
@@ -14,7 +14,7 @@ use crate::functions::base::column_builders::{Row, int4s};
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::{Function, Gives, Kind, costly, each1, each2, each3, form};
 use crate::functions::base::result_limits::VALUE_BYTES_MAX;
-use crate::{SqlError, values};
+use crate::values;
 
 use Kind::{Bytea, Int4, Int8, Text};
 

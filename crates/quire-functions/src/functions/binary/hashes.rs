@@ -1,9 +1,8 @@
 //! `hashtext` and `hashtextextended`, by which people make keys of advisory locks and partitions: PostgreSQL's own hash, number for number.
 
 use datafusion::logical_expr::ScalarUDF;
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 
-use crate::SqlError;
 use crate::functions::base::column_builders::{Row, bools, int4s, int8s};
 use crate::functions::base::overloads::{Function, Gives, Kind, each1, each2, form};
 use crate::values::hash_bytes;

@@ -4,9 +4,8 @@ use base64::Engine as _;
 use base64::alphabet::BCRYPT;
 use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
 use datafusion::logical_expr::{ScalarUDF, Volatility};
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 
-use crate::SqlError;
 use crate::functions::base::overloads::{Function, Gives, Kind, each1, each2, form};
 
 const PREFIX: &str = "$2a$";

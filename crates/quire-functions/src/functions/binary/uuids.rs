@@ -4,11 +4,10 @@ use arrow::array::ArrayRef;
 use datafusion::common::Result;
 use datafusion::logical_expr::{ScalarUDF, Volatility};
 use md5::{Digest, Md5};
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use sha1::Sha1;
 use uuid::{Builder, Bytes, Uuid};
 
-use crate::SqlError;
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::{Function, Gives, Kind, each2, form};
 

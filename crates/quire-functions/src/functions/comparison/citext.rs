@@ -4,10 +4,9 @@ use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, StringViewArray, StringViewBuilder};
 use datafusion::logical_expr::ScalarUDF;
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use regex::{NoExpand, Regex};
 
-use crate::SqlError;
 use crate::functions::base::overloads::{Function, Gives, Kind, each3, form};
 use crate::values::{lower_letter, upper_letter, without_case};
 

@@ -8,13 +8,12 @@ use arrow::datatypes::{Field, Int32Type};
 use arrow::row::{RowConverter, SortField};
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_types::{Collation, SqlType, is_range};
 
 use super::canonical::as_compared;
 use super::compared_keys::compared_keys;
 use super::enums::places_of;
-use crate::SqlError;
 use crate::collation::Collator;
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::{Function, Kind, form};

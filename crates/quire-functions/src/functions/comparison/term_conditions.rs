@@ -43,7 +43,7 @@ impl Scheme {
                 Ok(())
             }),
             Scheme::Lexemes => each_text(values, &mut |row, vector| {
-                Vector::each_word(vector, |word| take(row, word.as_bytes())).map_err(|error| sql_error(crate::SqlError::from(error)))
+                Vector::each_word(vector, |word| take(row, word.as_bytes())).map_err(|error| sql_error(quire_error::SqlError::from(error)))
             }),
             Scheme::Trigrams => each_text(values, &mut |row, text| {
                 trigram_terms::each_term(text, &mut |term| take(row, term));

@@ -1,10 +1,9 @@
 //! The calendar that functions of dates and times share: a moment taken apart, units by name, and moments moved by intervals.
 
 use arrow::datatypes::IntervalMonthDayNano;
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
 
-use crate::SqlError;
 use crate::values::datetime::{Offsets, Zone, civil_from_days, days_from_civil, local_to_utc, utc_to_local};
 
 pub(crate) const SECOND: i64 = 1_000_000;

@@ -6,11 +6,10 @@ use arrow::array::{ArrayRef, AsArray, TimestampMicrosecondArray};
 use arrow::datatypes::TimestampMicrosecondType;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{ColumnarValue, ScalarUDF};
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
 
 use super::calendar::{DAY, JULIAN_EPOCH, add_interval, is_infinite_date, out_of_range};
-use crate::SqlError;
 use crate::functions::base::column_builders::{Row, dates, int4s, intervals, times, timestamps};
 use crate::functions::base::overloads::{Form, Function, Gives, Kind, each2, form};
 

@@ -6,14 +6,14 @@ use arrow::array::{ArrayRef, AsArray, Decimal128Array};
 use arrow::compute::{max, min, take};
 use arrow::datatypes::{DataType, Decimal128Type, Field, Float64Type, IntervalMonthDayNano, UInt32Type};
 use datafusion::common::Result;
-
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
+use quire_error::SqlError;
+use quire_types::SqlType;
 
 use super::calendar::{
     Civil, DAY, HOUR, JULIAN_EPOCH, SECOND, Unit, at_zone, day_of_week, days_in_month, is_infinite, is_infinite_date, out_of_range,
     unit_not_supported,
 };
-use crate::SqlError;
 use crate::functions::base::column_builders::{Row, float8s, intervals, primitives, timestamps, timestamptzs};
 use crate::functions::base::native::{Call, plain, sql_error};
 use crate::functions::base::overloads::{Form, Function, Gives, Kind, constant_text, form, result_scale};
@@ -21,7 +21,6 @@ use crate::functions::base::prepared::Prepared;
 use crate::values::datetime::Offsets;
 use crate::values::exact::{Column, Exact as Number, Short};
 use crate::values::timetz::ZonedTime;
-use quire_types::SqlType;
 
 const DATE: &str = "date";
 const TIME: &str = "time without time zone";

@@ -6,9 +6,8 @@ use arrow::array::{ArrayRef, AsArray, Decimal128Array, IntervalMonthDayNanoArray
 use arrow::datatypes::{DataType, Float64Type, IntervalMonthDayNano, IntervalMonthDayNanoType, IntervalUnit};
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 
-use crate::SqlError;
 use crate::functions::base::native::{Native, plain, sql_error};
 use crate::values::interval::{comparison_key, scale};
 

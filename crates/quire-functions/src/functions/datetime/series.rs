@@ -16,16 +16,14 @@ use datafusion::logical_expr::{Expr, ScalarUDF, TableType, Volatility};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::memory::{LazyBatchGenerator, LazyMemoryExec};
 use parking_lot::RwLock;
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_kit::cancel;
 use quire_types::SqlType;
 
 use super::calendar::{add_interval, add_interval_in, out_of_range};
-use crate::functions::casts::cast::cast_scalar;
-
-use crate::SqlError;
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::{Form, Function, Gives, Kind, form};
+use crate::functions::casts::cast::cast_scalar;
 use crate::functions::numbers::exact::is_exact;
 use crate::values::TimeContext;
 use crate::values::datetime::Offsets;

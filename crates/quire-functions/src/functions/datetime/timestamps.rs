@@ -4,7 +4,7 @@ use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::datatypes::{DataType, IntervalMonthDayNano, IntervalMonthDayNanoType, TimestampMicrosecondType};
 use datafusion::common::Result;
 use datafusion::logical_expr::{ScalarUDF, Volatility};
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
 
 use super::calendar::{
@@ -14,7 +14,6 @@ use super::calendar::{
 use super::date_arithmetic;
 use super::extract::age;
 use super::zoned_times;
-use crate::SqlError;
 use crate::functions::base::column_builders::{Row, bools, dates, intervals, times, timestamps, timestamptzs};
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::{Function, Gives, Kind, each1, each2, each3, form};

@@ -3,11 +3,10 @@
 use arrow::array::ArrayRef;
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use rphonetic::{DoubleMetaphone, DoubleMetaphoneResult};
 
 use super::metaphone::metaphone;
-use crate::SqlError;
 use crate::functions::base::column_builders::int4s;
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::Kind::{Int4, Text};

@@ -3,11 +3,10 @@
 use arrow::array::{Array, ArrayRef, AsArray, StringViewArray};
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_kit::cancel;
 use quire_types::SqlType;
 
-use crate::SqlError;
 use crate::functions::arrays::items::arrays_of;
 use crate::functions::base::column_builders::{Row, bools, int4s};
 use crate::functions::base::native::Call;

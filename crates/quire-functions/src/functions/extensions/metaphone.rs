@@ -1,8 +1,7 @@
 //! Lawrence Philips' Metaphone, in the variant whose codes PostgreSQL gives. Libraries have other variants.
 
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 
-use crate::SqlError;
 use crate::functions::base::column_builders::Row;
 
 /// PostgreSQL's limit for a text and for its code.

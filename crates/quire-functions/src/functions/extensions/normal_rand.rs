@@ -6,10 +6,9 @@ use std::sync::Arc;
 use arrow::array::{ArrayRef, Float64Builder, ListBuilder};
 use datafusion::common::Result;
 use datafusion::logical_expr::{ScalarUDF, Volatility};
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_kit::random;
 
-use crate::SqlError;
 use crate::functions::base::column_builders::check_cancelled;
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::{Function, Gives, Kind, each3, form};

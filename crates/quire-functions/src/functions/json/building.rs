@@ -4,18 +4,16 @@ use arrow::array::{Array as _, ArrayRef, AsArray, StringViewArray, StructArray};
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::Result;
 use datafusion::logical_expr::{ScalarUDF, Volatility};
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_types::{SqlType, is_range};
 
 use crate::functions::arrays::items::{arrays_of, whole as whole_array};
 use crate::functions::base::column_builders::Row;
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::{Function, Gives, Kind, each1, each2, form, variadic};
-
 use crate::functions::text::basic::outputs;
 use crate::json::{canonical, items, kind, members, plain, quoted};
-use crate::values::{Style, TimeContext, trimmed};
-use crate::{SqlError, values};
+use crate::values::{self, Style, TimeContext, trimmed};
 
 use Kind::{Any, Array, Json, Jsonb, Text};
 

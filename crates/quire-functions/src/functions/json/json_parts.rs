@@ -8,7 +8,7 @@ use arrow::array::{Array, ArrayRef, AsArray, ListArray, StringViewArray};
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
 
 use crate::functions::arrays::items::arrays_of;
@@ -16,7 +16,7 @@ use crate::functions::base::column_builders::{Row, int4s};
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::{Function, Gives, Kind, each1, each2, form};
 use crate::json::{self, Key, at_path, items, kind, member, members, nth};
-use crate::{SqlError, values};
+use crate::values;
 
 use Kind::{Int4, Json, Jsonb, Text};
 

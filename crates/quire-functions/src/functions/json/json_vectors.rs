@@ -5,12 +5,12 @@ use std::borrow::Cow;
 use arrow::array::ArrayRef;
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::{Function, Gives, Kind, form};
 use crate::functions::text::text_search::configured;
-use crate::{SqlError, json};
+use crate::json;
 
 use Kind::{Any, Json, Jsonb, Tsvector};
 

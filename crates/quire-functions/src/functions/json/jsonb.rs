@@ -6,10 +6,9 @@ use arrow::array::{Array, ArrayRef, AsArray, BinaryViewBuilder};
 use arrow::datatypes::DataType;
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 
 use super::json_parts::{Paths, each_path};
-use crate::SqlError;
 use crate::functions::base::column_builders::{Row, bools};
 use crate::functions::base::native::{Call, plain};
 use crate::functions::base::overloads::{Function, Gives, Kind, each1, each2, form, variadic};

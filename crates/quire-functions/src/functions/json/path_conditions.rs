@@ -12,10 +12,10 @@ use datafusion::config::ConfigOptions;
 use datafusion::logical_expr::{Operator, ScalarUDF};
 use datafusion::physical_expr::expressions::{BinaryExpr, Column, IsNotNullExpr, Literal};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
+use quire_error::SqlError;
 use quire_types::Comparison;
 
 use super::jsonb::key_function;
-use crate::SqlError;
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::{Function, Gives, Kind, form};
 use crate::json::{self, Head, Key, Node, Path, Step, kind, member};

@@ -9,10 +9,9 @@ use arrow::compute::kernels::numeric;
 use arrow::datatypes::{DataType, Float32Type, Float64Type, Int16Type, Int32Type, Int64Type};
 use datafusion::common::Result;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
 
-use crate::SqlError;
 use crate::functions::base::native::{Call, Native, is_decimal, is_float, is_int, plain, sql_error};
 use crate::values::with_one_nan;
 

@@ -10,9 +10,8 @@ use datafusion::common::{Result, ScalarValue};
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::{Accumulator, EmitTo, GroupsAccumulator};
 use datafusion::physical_expr::NullState;
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 
-use crate::SqlError;
 use crate::functions::base::fold::{Fold, Rows, left_out, lists};
 use crate::functions::base::native::sql_error;
 

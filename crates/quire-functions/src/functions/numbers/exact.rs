@@ -5,9 +5,9 @@ use arrow::buffer::NullBuffer;
 use arrow::datatypes::{DataType, Decimal128Type};
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
+use quire_error::SqlError;
 use quire_kit::cancel;
 
-use crate::SqlError;
 use crate::functions::base::column_builders::{Row, int4s, wanted};
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::{Form, Function, Gives, Kind, each1, each2, form};

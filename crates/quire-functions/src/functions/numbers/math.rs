@@ -6,11 +6,10 @@ use arrow::array::{Array, ArrayRef};
 use arrow::datatypes::{DataType, Field, i256};
 use datafusion::common::Result;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
 
 use super::exact::{self, is_exact};
-use crate::SqlError;
 use crate::functions::addresses::macaddr;
 use crate::functions::addresses::network;
 use crate::functions::arrays::search;

@@ -7,10 +7,9 @@ use arrow::array::{Array, ArrayRef, AsArray, LargeBinaryArray};
 use arrow::datatypes::DataType;
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::ScalarUDF;
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_types::MONEY_BYTES;
 
-use crate::SqlError;
 use crate::functions::base::column_builders::{Row, float8s, wanted};
 use crate::functions::base::fold::{Fold, Rows};
 use crate::functions::base::native::{Call, sql_error};

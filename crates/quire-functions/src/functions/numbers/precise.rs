@@ -2,10 +2,9 @@
 //! shows.
 
 use datafusion::logical_expr::ScalarUDF;
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 
 use super::exact;
-use crate::SqlError;
 use crate::functions::base::column_builders::{Row, float8s};
 use crate::functions::base::overloads::{Function, Gives, Kind, each1, each2, form};
 

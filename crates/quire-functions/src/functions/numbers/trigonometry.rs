@@ -8,9 +8,8 @@ use std::f64::consts::PI;
 use arrow::array::ArrayRef;
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 
-use crate::SqlError;
 use crate::functions::base::column_builders::{Row, float8s};
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::{Function, Gives, Kind, each1, each2, form};

@@ -5,9 +5,8 @@ use arrow::compute::kernels::numeric::neg;
 use arrow::datatypes::DataType;
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 
-use crate::SqlError;
 use crate::functions::base::native::{Call, plain, shown_type, sql_error};
 use crate::functions::base::overloads::{Function, Gives, Kind, each1, form};
 use crate::values::with_one_nan;

@@ -4,11 +4,10 @@ use arrow::array::{Array, ArrayRef, AsArray, StringViewArray};
 use datafusion::common::Result;
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::ScalarUDF;
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_types::{RangeOver, SqlType, range_bytes};
 
 use super::{Points, Spans, collected, multirange, over_of, range};
-use crate::SqlError;
 use crate::functions::base::column_builders::Row;
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::{Form, Function, Gives, Kind, form, variadic};

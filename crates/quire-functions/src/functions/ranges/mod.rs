@@ -5,10 +5,9 @@ use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::Result;
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_types::{RangeOver, SqlType, range_bytes};
 
-use crate::SqlError;
 use crate::functions::base::column_builders::Row;
 use crate::functions::base::native::{Call, no_function_of, sql_error};
 use crate::values::ranges::{self, Point, Span};

@@ -3,11 +3,10 @@
 use arrow::array::ArrayRef;
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_types::{RangeOver, SqlType};
 
 use super::{Spans, collected, over_of, same};
-use crate::SqlError;
 use crate::functions::base::column_builders::bools;
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::{Function, Gives, Kind, form};

@@ -8,11 +8,10 @@ use arrow::datatypes::{DataType, Field};
 use datafusion::common::Result;
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF, Volatility};
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_types::{AttributeDef, SqlType, TypeId};
 
 use super::subqueries::present;
-use crate::SqlError;
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::{Function, Gives, Kind, form, variadic};
 use crate::functions::casts::representations::PINNED;

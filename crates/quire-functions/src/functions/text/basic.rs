@@ -5,7 +5,7 @@ use arrow::datatypes::{DataType, Field};
 use datafusion::common::Result;
 use datafusion::logical_expr::{ScalarUDF, Volatility};
 use memchr::memmem::Finder;
-use quire_error::sqlstate;
+use quire_error::{SqlError, quoted, sqlstate};
 use quire_types::SqlType;
 
 use super::characters::{self, prefix_bytes};
@@ -19,8 +19,7 @@ use crate::functions::base::prepared::Prepared;
 use crate::functions::base::result_limits::{self, Growing, Room};
 use crate::functions::binary::bits;
 use crate::functions::geometry;
-use crate::values::TimeContext;
-use crate::{SqlError, quoted, values};
+use crate::values::{self, TimeContext};
 
 use Kind::{Any, Bits, Bytea, Int4, Int8, Text};
 

@@ -38,7 +38,7 @@ pub(super) fn udfs() -> [ScalarUDF; 7] {
     ]
 }
 
-fn collator(call: &Call, row: usize) -> Result<Collator, crate::SqlError> {
+fn collator(call: &Call, row: usize) -> Result<Collator, quire_error::SqlError> {
     Collator::new(call.text(1).value(row), call.truth(2).value(row))
 }
 

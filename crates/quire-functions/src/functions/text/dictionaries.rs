@@ -5,10 +5,9 @@ use std::borrow::Cow;
 use arrow::array::{ArrayRef, AsArray};
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_types::text_search::{PARSER, TokenType};
 
-use crate::SqlError;
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::Kind::{Int8, Text};
 use crate::functions::base::overloads::{Function, Gives, form};

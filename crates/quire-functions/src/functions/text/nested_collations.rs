@@ -10,10 +10,9 @@ use arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray, new_null_array};
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::Result;
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_types::{SqlType, is_range};
 
-use crate::SqlError;
 use crate::collation::Collator;
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::casts::representations::element_field;

@@ -3,9 +3,8 @@
 use arrow::array::ArrayRef;
 use datafusion::common::Result as Planned;
 use datafusion::logical_expr::ScalarUDF;
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 
-use crate::SqlError;
 use crate::functions::base::column_builders::bools;
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::{Form, Function, Gives, Kind, each2, form};

@@ -9,11 +9,10 @@ use arrow::datatypes::{DataType, Field};
 use datafusion::common::Result;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 use parking_lot::Mutex;
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 
 use super::characters::{self, prefix_bytes};
 use super::patterns::similar_pattern;
-use crate::SqlError;
 use crate::functions::base::column_builders::{Row, bools, int4s, wanted};
 use crate::functions::base::native::{Call, plain, sql_error};
 use crate::functions::base::overloads::{Form, Function, Gives, Kind, costly, form};

@@ -7,10 +7,9 @@ use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 use foldhash::HashMap;
 use memchr::memmem::Finder;
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 
 use super::characters::{self, is_ascii, prefix_bytes};
-use crate::SqlError;
 use crate::functions::base::column_builders::Row;
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::{Function, Gives, Kind, costly, each1, each2, each3, form};

@@ -7,8 +7,8 @@ use arrow::array::{ArrayRef, Float32Array};
 use arrow::datatypes::DataType;
 use datafusion::common::Result;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
+use quire_error::SqlError;
 
-use crate::SqlError;
 use crate::functions::base::column_builders::{Row, bools, wanted};
 use crate::functions::base::native::{Call, plain, sql_error};
 use crate::functions::base::overloads::{Function, Gives, Kind, each1, each2, each3, form};

@@ -1,11 +1,10 @@
 //! Unicode: normal forms, and letters without their accents.
 
 use datafusion::logical_expr::ScalarUDF;
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_kit::cancel::with_checkpoints;
 use unicode_normalization::UnicodeNormalization;
 
-use crate::SqlError;
 use crate::functions::base::column_builders::{Row, bools};
 use crate::functions::base::overloads::{Function, Gives, Kind, costly, each1, each2};
 use crate::values::without_accents;

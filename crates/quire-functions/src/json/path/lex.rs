@@ -1,8 +1,6 @@
 //! The words of a path.
 
-use quire_error::sqlstate;
-
-use crate::SqlError;
+use quire_error::{SqlError, sqlstate};
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Token {

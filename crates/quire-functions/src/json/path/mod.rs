@@ -4,9 +4,8 @@ mod lex;
 mod parse;
 mod show;
 
+use quire_error::SqlError;
 use quire_types::{Arithmetic, Comparison};
-
-use crate::SqlError;
 
 /// A path, or a condition on what paths find.
 #[derive(Clone, Debug, PartialEq)]

@@ -1,11 +1,10 @@
 //! Text to a path, by the rules of SQL/JSON. What binds tighter is parsed further below.
 
-use super::lex::{Lexer, Token};
-use super::{Head, Method, Node, Path, Step};
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_types::{Arithmetic, Comparison};
 
-use crate::SqlError;
+use super::lex::{Lexer, Token};
+use super::{Head, Method, Node, Path, Step};
 use crate::json::{canonical, quoted};
 
 /// How deep a path may be nested: each level takes a dozen calls.

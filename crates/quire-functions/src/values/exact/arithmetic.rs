@@ -4,11 +4,10 @@ use std::cmp::Ordering;
 
 use dashu_int::IBig;
 use dashu_int::ops::{Abs, DivRem};
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 
 use super::number::{digits, ten};
 use super::{Exact, Finite, SCALE_MAX};
-use crate::SqlError;
 
 /// Significant digits that a quotient, a root or a logarithm has at least.
 pub(super) const SIGNIFICANT: i64 = 16;

@@ -3,13 +3,12 @@
 use dashu_float::DBig;
 use dashu_int::IBig;
 use dashu_int::ops::{Abs, Gcd, SquareRoot, UnsignedAbs};
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_kit::cancel;
 
 use super::arithmetic::{SHOWN_MAX, SIGNIFICANT, leading};
 use super::number::{digits, ten};
 use super::{Exact, Finite, SCALE_MAX, WHOLE_DIGITS_MAX, overflow};
-use crate::SqlError;
 
 /// e to the power of this has more digits than are computed of it.
 const EXPONENT_MAX: f64 = 6000.0;

@@ -2,10 +2,9 @@
 
 use std::fmt;
 
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 
 use super::labels::{CHARACTERS_MAX, Reader, Word, is_of_label, labels};
-use crate::SqlError;
 
 /// Operators in a condition, and as many parentheses: they bound the depth of recursion. A printed condition has fewer parentheses than
 /// operators, so it can be read again.

@@ -2,9 +2,8 @@
 
 use std::fmt;
 
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 
-use crate::SqlError;
 use crate::values::without_case;
 
 /// PostgreSQL's limits: labels in a path, and characters in a label.

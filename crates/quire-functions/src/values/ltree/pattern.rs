@@ -2,11 +2,10 @@
 
 use std::fmt;
 
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_kit::cancel;
 
 use super::labels::{LABELS_MAX, Reader, Word, check_count, labels};
-use crate::SqlError;
 
 /// Items, each of which matches the next labels of a path.
 pub(crate) struct Pattern<'a>(Vec<Item<'a>>);

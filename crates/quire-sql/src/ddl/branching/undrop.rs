@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use quire_client::PastPoint;
-use quire_error::sqlstate;
-use quire_functions::quoted;
+use quire_error::{quoted, sqlstate};
 use quire_types::{Catalog, ConstraintKind, Event, Lsn, Rights, RightsTarget, TableDef, TableId};
 use sqlparser::ast::{ObjectName, Statement};
 

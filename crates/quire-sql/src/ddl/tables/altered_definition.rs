@@ -309,7 +309,7 @@ fn converted_default(cell: &ScopeCell, column: &ColumnDef, to: Type, has_using: 
         SqlError::new(sqlstate::DATATYPE_MISMATCH, format!("{what} \"{name}\" cannot be cast automatically to type {}", binder.shown(to)))
     };
     if !has_using && !binder.can_coerce(from, to, CastContext::Assignment) {
-        let using = format!("{}::{}", quire_functions::quoted(name), to.full_name(env.catalog(), env.search_path()));
+        let using = format!("{}::{}", quire_error::quoted(name), to.full_name(env.catalog(), env.search_path()));
         return Err(refused("column").with_hint(format!("You might need to specify \"USING {using}\".")));
     }
     let Some(sql) = &column.default else { return Ok(None) };

@@ -7,8 +7,7 @@ use arrow::compute::{cast, take_record_batch};
 use arrow::record_batch::RecordBatch;
 use datafusion::physical_expr::PhysicalExpr;
 use quire_binder::Clause;
-use quire_error::sqlstate;
-use quire_functions::quoted;
+use quire_error::{quoted, sqlstate};
 use quire_types::{Catalog, KeyPart, SqlType, TableDef, TableId};
 
 use crate::base::errors::datafusion_error;

@@ -3,8 +3,7 @@
 //! A key is shown to a role that may select all of its columns. A failing row shows the columns that the role may select, and those to
 //! which the statement gave values. Where policies apply to the role, no value is shown.
 
-use quire_error::sqlstate;
-use quire_functions::RowValues;
+use quire_error::{RowValues, sqlstate};
 use quire_types::{Catalog, ColumnDef, ColumnId, ConstraintKind, KeyPart, Need, Rights, RightsTarget, RoleId, TableDef, TableId};
 
 use crate::SqlError;

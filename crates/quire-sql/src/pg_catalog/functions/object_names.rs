@@ -7,8 +7,7 @@ use arrow::array::{ArrayRef, AsArray, Int64Array, StringViewArray};
 use arrow::datatypes::DataType;
 use datafusion::prelude::SessionContext;
 use quire_binder::Type;
-use quire_error::sqlstate;
-use quire_functions::quoted;
+use quire_error::{quoted, sqlstate};
 use quire_types::{Catalog, FunctionId, Reg, RoleId, TextObjectKind};
 use sqlparser::parser::Parser;
 

@@ -6,8 +6,7 @@ use arrow::array::{Array, ArrayRef, AsArray, Int64Array, StringArray};
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Int64Type};
 use datafusion::prelude::SessionContext;
-use quire_error::sqlstate;
-use quire_functions::quoted;
+use quire_error::{quoted, sqlstate};
 use quire_kit::task;
 use quire_types::{Rights, RightsTarget, SqlType, TableId};
 

@@ -1,6 +1,6 @@
 //! Keys and constraints: `pg_constraint`, and how they are written.
 
-use quire_functions::quoted;
+use quire_error::quoted;
 use quire_types::{ColumnId, ConstraintDef, ConstraintKind, Deferrable, IndexKey, KeyPart, ReferentialAction, TableDef};
 
 use crate::names::inherited::constraints_below;

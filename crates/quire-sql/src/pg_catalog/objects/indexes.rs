@@ -4,7 +4,7 @@
 use quire_binder::Clause;
 use quire_binder::deparse::looks_like_call;
 use quire_binder::stored::Site;
-use quire_functions::quoted;
+use quire_error::quoted;
 use quire_types::{Catalog, ConstraintKind, Deferrable, IndexForm, IndexKey, IndexMethod, KeyPart, SqlType, TableDef, TextObjectKind};
 
 use crate::lower::definitions::collation_of;

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::datatypes::{Int16Type, Int64Type};
 use arrow::record_batch::RecordBatch;
-use quire_functions::quoted;
+use quire_error::quoted;
 use quire_types::Catalog;
 
 use crate::postgres::builtin_types::format_type;

@@ -4,7 +4,7 @@ use datafusion::common::ScalarValue;
 use quire_binder::Type;
 use quire_binder::deparse::Printer;
 use quire_binder::stored::Site;
-use quire_functions::quoted;
+use quire_error::quoted;
 use quire_types::{
     ArgumentDef, ArgumentMode, Catalog, FunctionBody, FunctionDef, FunctionId, FunctionKind, FunctionType, FunctionVolatility, RightsTarget,
 };
@@ -13,7 +13,6 @@ use crate::lower::definitions::bound_body;
 use crate::lower::environment::SessionEnvironment;
 use crate::names::functions::{shown_type, value_type};
 use crate::pg_catalog::definitions::{self, Node};
-
 use crate::pg_catalog::rows::{Row, count, int, oid, oids, text, texts, truth};
 use crate::pg_catalog::visible_catalog::Seen;
 use crate::pg_catalog::{access, function_oids};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quire_binder::Type;
 use quire_binder::stored::Site;
-use quire_functions::quoted;
+use quire_error::quoted;
 use quire_types::{Catalog, ColumnId, Deferrable, TriggerDef, TriggerEnabled, TriggerTiming};
 
 use crate::names::function_calls::{placed, shown_name};

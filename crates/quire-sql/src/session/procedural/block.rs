@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use quire_error::sqlstate;
-use quire_functions::character_position;
+use quire_error::{character_position, sqlstate};
 use quire_plpgsql::{Call, Error, Function, Returned, Signature};
 
 use crate::SqlError;

@@ -1,6 +1,7 @@
 //! Errors on their way between the interpreter and the session.
 
-use quire_functions::{ErrorFields, lasting};
+use quire_error::ErrorFields;
+use quire_functions::lasting;
 use quire_plpgsql::Error;
 
 use crate::SqlError;

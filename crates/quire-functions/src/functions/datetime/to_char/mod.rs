@@ -2,11 +2,10 @@
 
 use arrow::datatypes::DECIMAL128_MAX_PRECISION;
 use datafusion::logical_expr::{ScalarUDF, Volatility};
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
 
 use super::calendar::{to_local, to_utc};
-use crate::SqlError;
 use crate::functions::base::column_builders::{Row, dates, timestamptzs};
 use crate::functions::base::overloads::{Function, Gives, Kind, each2, form};
 use crate::scalar::RowValue;

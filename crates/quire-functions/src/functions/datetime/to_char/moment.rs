@@ -1,10 +1,9 @@
 //! Dates, times and intervals by a pattern.
 
 use arrow::datatypes::IntervalMonthDayNano;
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 
 use super::pattern::{Case, Node, parse};
-use crate::SqlError;
 use crate::functions::base::column_builders::Row;
 use crate::functions::datetime::calendar::{Civil, HOUR, JULIAN_EPOCH, SECOND, is_infinite};
 use crate::values::datetime::abbreviation_at;

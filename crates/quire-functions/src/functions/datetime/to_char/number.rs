@@ -1,8 +1,9 @@
 //! Numbers by a pattern. The steps are those of PostgreSQL's `formatting.c`, whose answers they must give.
 
+use quire_error::SqlError;
+
 use super::moment::ordinal_of;
 use super::pattern::{Case, case_of};
-use crate::SqlError;
 use crate::values::exact::{Decimal, Exact, Sign, parse};
 use crate::values::numeric::{parse_decimal, write_decimal};
 

@@ -1,10 +1,9 @@
 //! `to_number`: a text read by a pattern. Each place of the pattern takes one character, whether or not it is what the place is for.
 
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_types::Digits;
 
 use super::number::{Format, Node, SignPlace};
-use crate::SqlError;
 use crate::values::exact::{Exact, parse};
 
 /// What cannot be skipped for another character: it belongs to the number.

@@ -1,10 +1,9 @@
 //! Dates and times read by a pattern.
 
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 
 use super::moment::{DAYS, MONTHS, ROMAN_MONTHS};
 use super::pattern::{Node, parse};
-use crate::SqlError;
 use crate::functions::datetime::calendar::{Civil, DAY, HOUR, JULIAN_EPOCH, SECOND, days_in_month};
 use crate::values::datetime::days_from_civil;
 
@@ -263,7 +262,10 @@ fn field(reader: &mut Reader, fields: &mut Fields, name: &'static str, fill: boo
             fields.offset_minutes = reader.integer(name, 2, fill)?.0;
         }
         _ => {
-            return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("formatting field \"{name}\" is only supported in to_char")));
+            return Err(SqlError::new(
+                sqlstate::FEATURE_NOT_SUPPORTED,
+                format!("formatting field \"{name}\" is only supported in to_char"),
+            ));
         }
     }
     if name.starts_with('I') {

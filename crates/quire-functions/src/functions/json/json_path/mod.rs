@@ -10,10 +10,9 @@ use std::collections::HashMap;
 use arrow::array::{Array, ArrayRef, AsArray};
 use datafusion::common::Result;
 use datafusion::logical_expr::{ScalarUDF, Volatility};
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 
 use self::run::{Fault, Patterns, Run};
-use crate::SqlError;
 use crate::functions::base::column_builders::{Row, bools};
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::{Function, Gives, Kind, form};

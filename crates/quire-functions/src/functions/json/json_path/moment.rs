@@ -2,7 +2,8 @@
 
 use std::cmp::Ordering;
 
-use crate::SqlError;
+use quire_error::SqlError;
+
 use crate::functions::datetime::calendar::{DAY, SECOND, days_in_month};
 use crate::functions::datetime::to_char::read_moment;
 use crate::values::datetime::{days_from_civil, local_to_utc, write_date, write_time};

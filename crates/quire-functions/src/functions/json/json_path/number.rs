@@ -3,10 +3,9 @@
 use std::str::FromStr;
 
 use dashu_float::DBig;
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_types::Arithmetic;
 
-use crate::SqlError;
 use crate::json::canonical;
 
 type Computed = Result<String, SqlError>;

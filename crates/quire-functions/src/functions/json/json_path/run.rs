@@ -7,12 +7,11 @@ use std::borrow::Cow;
 use std::cell::RefCell;
 use std::collections::HashMap;
 
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_types::Comparison;
 
 use super::moment::Moment;
 use super::number;
-use crate::SqlError;
 use crate::json::{Head, Key, Kind, Method, Node, Path, Step, items, kind, member, members, object, plain, quoted, sort_key};
 use crate::regexp::{Expression as RegularExpression, path_pattern};
 use crate::values::TimeContext;
