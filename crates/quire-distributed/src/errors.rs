@@ -2,7 +2,7 @@
 
 use datafusion::common::DataFusionError;
 use quire_error::{SqlError, sqlstate};
-use quire_functions::lasting;
+use quire_values::lasting;
 use serde::{Deserialize, Serialize};
 
 const MARK: &str = "quire:";

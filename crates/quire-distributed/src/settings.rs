@@ -5,8 +5,8 @@ use datafusion::config::{ConfigOptions, ExtensionOptions};
 use datafusion::execution::TaskContext;
 use http::HeaderValue;
 use quire_functions::functions::{InStyle, Moments};
-use quire_functions::values::Style;
 use quire_optimizer::OptimizerOptions;
+use quire_values::Style;
 use serde::{Deserialize, Serialize};
 
 use crate::calls::PARTITIONS_MAX;

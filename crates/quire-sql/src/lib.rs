@@ -8,8 +8,7 @@
 #![recursion_limit = "256"]
 
 pub use quire_error::{ErrorObject, SqlError};
-pub use quire_functions::encodings::Encoding;
-pub use quire_functions::values;
+pub use quire_values::encodings::Encoding;
 
 mod base;
 mod postgres;

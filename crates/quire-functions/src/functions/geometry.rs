@@ -7,11 +7,13 @@ use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
+use quire_values::geometry::{
+    CORNERS, Circle, Line, Path, Point, Polygon, Rectangle, Segment, Shape, is_as_large, is_no_larger, is_smaller,
+};
 
 use crate::functions::base::column_builders::{Row, bools, float8s, int4s};
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::{Form, Function, Gives, Kind, form};
-use crate::geometry::{CORNERS, Circle, Line, Path, Point, Polygon, Rectangle, Segment, Shape, is_as_large, is_no_larger, is_smaller};
 
 /// What a function takes.
 trait Taken: Sized {

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use quire_types::SqlType::{self, Array, Int4};
 use quire_types::TypeId;
+use quire_values::{Dimension, ITEMS_MAX};
 
 use super::RowValue;
 use super::form::{ScalarForm, binary, lenient, strict, unary};
 use super::strings::RESULT_BYTES_MAX;
-use crate::values::{Dimension, ITEMS_MAX};
 
 /// Elements are compared pair by pair up to this many pairs. The kernel has a hash table.
 const PAIRS_MAX: usize = 512;

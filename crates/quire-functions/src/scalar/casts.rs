@@ -2,15 +2,14 @@
 
 use quire_types::SqlType::{self, Bool, Char, Enum, Exact, Float4, Float8, Int2, Int4, Int8, Json, Jsonb, Numeric, Text, Uuid, Varchar};
 use quire_types::TypeId;
+use quire_values::exact::{Cut, nearest_float};
+use quire_values::{Style, json};
 
 use super::form::{Home, ScalarForm, unary};
 use super::numbers::{float, integer};
 use super::strings::RESULT_BYTES_MAX;
 use super::{RowValue, datetime};
 use crate::functions::text::characters;
-use crate::json;
-use crate::values::Style;
-use crate::values::exact::{Cut, nearest_float};
 
 impl ScalarForm {
     /// Whether a cast leaves every value as it is.

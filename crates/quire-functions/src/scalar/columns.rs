@@ -16,10 +16,10 @@ use arrow::datatypes::{
 use arrow::error::ArrowError;
 use quire_error::SqlError;
 use quire_types::{SqlType, TypeId, compact, concatenated};
+use quire_values::exact::Short;
+use quire_values::{Arrays, Shape};
 
 use super::{RowValue, Text};
-use crate::values::exact::Short;
-use crate::values::{Arrays, Shape};
 
 /// The texts of an array share buffers of at most this size, which is Arrow's own limit.
 const BUFFER_BYTES_MAX: usize = 2 << 20;

@@ -2,6 +2,8 @@
 
 use arrow::datatypes::IntervalMonthDayNano;
 use quire_types::SqlType::{self, Date, Float8, Int4, Interval, Text, Time, Timestamp, Timestamptz};
+use quire_values::datetime::Offsets;
+use quire_values::seconds::{rounded_moment, rounded_time};
 
 use super::form::{Comparison, Home, ScalarForm, binary, lenient, unary};
 use super::{RowValue, casts};
@@ -11,8 +13,6 @@ use crate::functions::datetime::date_arithmetic::moved;
 use crate::functions::datetime::extract::{Named, of_day, truncate, truncate_in};
 use crate::functions::datetime::intervals::times;
 use crate::functions::datetime::timestamps::between;
-use crate::values::datetime::Offsets;
-use crate::values::seconds::{rounded_moment, rounded_time};
 
 /// About 5,000 years around 1970. The kernels decide about the infinities and the ends of the calendar.
 const ORDINARY_DAYS_MAX: i64 = 2_000_000;

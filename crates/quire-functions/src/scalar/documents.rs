@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use arrow::array::Array;
 use datafusion::common::Result;
 use quire_types::SqlType::{self, Int4, Json, Jsonb, Text};
+use quire_values::json::{self, Kind, canonical, kind, members, nth, plain, quoted};
+use quire_values::{Style, TimeContext, trimmed};
 
 use super::RowValue;
 use super::form::{ScalarForm, binary, unary};
@@ -13,8 +15,6 @@ use crate::functions::base::result_limits::requested;
 use crate::functions::json::building::iso_moment;
 use crate::functions::json::json_parts::leave;
 use crate::functions::{as_json, sql_error};
-use crate::json::{self, Kind, canonical, kind, members, nth, plain, quoted};
-use crate::values::{Style, TimeContext, trimmed};
 
 /// The kernel searches a longer document for a key, which is quicker than reading it member by member.
 const SCANNED_BYTES_MAX: usize = 4096;

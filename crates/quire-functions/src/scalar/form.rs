@@ -3,9 +3,9 @@
 use std::cmp::Ordering;
 
 use quire_types::SqlType;
+use quire_values::TimeContext;
 
 use super::{RowValue, arrays, casts, datetime, documents, numbers, strings};
-use crate::values::TimeContext;
 
 /// Makes the session's time zone, style and types. Most callers never need them.
 pub type Home<'a> = &'a dyn Fn() -> TimeContext<'static>;

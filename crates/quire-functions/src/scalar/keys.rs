@@ -8,13 +8,13 @@ use arrow::array::{Array, AsArray, BinaryViewArray, make_comparator};
 use arrow::compute::SortOptions;
 use quire_error::{SqlError, sqlstate};
 use quire_types::{Catalog, SqlType};
+use quire_values::exact::{self, Short};
+use quire_values::interval::comparison_key;
 
 use super::RowValue;
 use super::rows::type_of;
 use crate::functions::comparison::enums::none_of;
 use crate::functions::{as_compared, compared_keys, has_blanks};
-use crate::values::exact::{self, Short};
-use crate::values::interval::comparison_key;
 
 impl RowValue {
     /// Whether values of a type compare as PostgreSQL compares them. NULL equals NULL, and comes last. Other types need [`RowValue::key`].

@@ -1,10 +1,10 @@
 //! Scalar forms for integers, floats and numerics.
 
 use quire_types::SqlType::{self, Exact, Float4, Float8, Int2, Int4, Int8, Numeric};
+use quire_values::exact::{Cut, Short};
 
 use super::RowValue;
 use super::form::{ScalarForm, binary, lenient, strict, unary};
-use crate::values::exact::{Cut, Short};
 
 /// A number, if it is in the range of an integer type.
 #[inline]

@@ -2,13 +2,13 @@
 
 use quire_error::SqlError;
 use quire_types::SqlType;
+use quire_values::binary::{days_bytes, micros_bytes, write_numeric};
+use quire_values::datetime::{write_date, write_time, write_timestamp};
+use quire_values::numeric::{parse_decimal, parse_int, write_decimal};
+use quire_values::{Style, parse_text};
 
 use super::{Home, RowValue};
 use crate::functions::text::characters;
-use crate::values::binary::{days_bytes, micros_bytes, write_numeric};
-use crate::values::datetime::{write_date, write_time, write_timestamp};
-use crate::values::numeric::{parse_decimal, parse_int, write_decimal};
-use crate::values::{Style, parse_text};
 
 /// A numeral of at most so many characters fits into 128 bits.
 const NUMERAL_BYTES_MAX: u8 = 36;

@@ -8,9 +8,9 @@ use arrow::array::StringArray;
 use arrow::compute::kernels::comparison::{ilike, like};
 use proptest::prelude::*;
 use quire_types::SqlType;
+use quire_values::{Style, TimeContext, parse_text, write_binary, write_text};
 
 use super::{RowValue, ScalarForm};
-use crate::values::{Style, TimeContext, parse_text, write_binary, write_text};
 
 fn value(text: &str, ty: SqlType) -> RowValue {
     RowValue::parse(text, ty, &TimeContext::unknown).unwrap()

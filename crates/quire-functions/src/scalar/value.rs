@@ -5,9 +5,9 @@ use std::sync::Arc;
 use arrow::array::{Array, ArrayRef, AsArray, IntervalMonthDayNanoArray};
 use arrow::datatypes::{DataType, IntervalMonthDayNano, IntervalMonthDayNanoType};
 use quire_types::bytes_of;
+use quire_values::exact::{Cut, Short};
 
 use super::Text;
-use crate::values::exact::{Cut, Short};
 
 /// One value, as tables store it. It does not know its SQL type, and it is cheap to clone.
 ///

@@ -181,7 +181,7 @@ impl<'f> Frame<'f, '_> {
             Computed::Value(value) => self.store_at(place, value),
             Computed::Appended(element) => match self.set_element(place, None, element)? {
                 true => Ok(()),
-                false => Err(Error::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, quire_functions::values::too_many_items().message)),
+                false => Err(Error::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, quire_values::too_many_items().message)),
             },
             Computed::NeedsQuery => return Ok(false),
         };

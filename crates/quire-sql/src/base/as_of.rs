@@ -4,8 +4,8 @@ use arrow::array::AsArray;
 use arrow::datatypes::{IntervalMonthDayNanoType, TimestampMicrosecondType};
 use quire_client::PastPoint;
 use quire_error::sqlstate;
-use quire_functions::values::{DAY_MICROS, TimeContext, parse_text, write_timestamp_in};
 use quire_types::{DatabaseId, LogTime, Lsn, SqlType};
+use quire_values::{DAY_MICROS, TimeContext, parse_text, write_timestamp_in};
 
 use crate::SqlError;
 

@@ -69,7 +69,7 @@ pub(crate) fn of_builtin(collation: &Collation) -> String {
 
 /// Gives a new database the default collation of an ICU locale, or else that of its LC_COLLATE.
 pub(crate) fn set_collation(database: &mut DatabaseDef, icu_locale: Option<String>) -> Result<(), SqlError> {
-    let of_icu = icu_locale.as_deref().map(quire_functions::collation::language_tag).transpose()?;
+    let of_icu = icu_locale.as_deref().map(quire_values::collation::language_tag).transpose()?;
     let tag = of_icu.or_else(|| language_tag(Category::Collate.of(database))).filter(|tag| !tag.is_empty());
     database.settings.extend(tag.map(|tag| (COLLATION_SETTING.into(), tag)));
     database.settings.extend(icu_locale.map(|locale| (ICU_LOCALE_SETTING.into(), locale)));

@@ -1,8 +1,8 @@
 //! A run-time parameter: what values it takes, when it may be set, and how its values are shown.
 
 use quire_error::sqlstate;
-use quire_functions::encodings::Encoding;
 use quire_types::text_search::builtin_configurations;
+use quire_values::encodings::Encoding;
 
 use crate::SqlError;
 

@@ -11,12 +11,12 @@ use std::time::Duration;
 use datafusion::config::ConfigNonZeroUsize;
 use quire_client::PastPoint;
 use quire_error::sqlstate;
-use quire_functions::encodings::Encoding;
-use quire_functions::values::{BytesForm, IntervalForm, Style, TimeContext};
 use quire_kit::clock;
 use quire_optimizer::OptimizerOptions;
 use quire_scan::Pushdown;
 use quire_types::{Access, DatabaseDef, FIRST_ROLE, ICEBERG_SETTING, Isolation, RoleId};
+use quire_values::encodings::Encoding;
+use quire_values::{BytesForm, IntervalForm, Style, TimeContext};
 
 use crate::SqlError;
 use crate::base::as_of;

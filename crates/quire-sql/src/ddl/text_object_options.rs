@@ -2,9 +2,9 @@
 
 use quire_binder::text_objects::TextNames;
 use quire_error::sqlstate;
-use quire_functions::{check_dictionary, collation};
 use quire_types::text_search::{DictionaryDef, Mappings, Template, TokenType};
 use quire_types::{Collation, TextObjectDef, TextObjectKind};
+use quire_values::{check_dictionary, collation};
 use sqlparser::ast::ObjectName;
 
 use crate::SqlError;

@@ -15,8 +15,8 @@ use datafusion::physical_expr::PhysicalExpr;
 use quire_binder::{Result, SqlError, Type};
 use quire_error::sqlstate;
 use quire_functions::functions::{home_of, sql_error};
-use quire_functions::values::{self, Shape};
 use quire_types::TypeId;
+use quire_values::Shape;
 
 use crate::base::errors::datafusion_error;
 use crate::lower::Lowering;
@@ -69,7 +69,7 @@ impl Rule {
             Rule::Elements(checks) => values.as_list::<i32>().iter().flatten().try_for_each(|list| checks.check(&Shape::split(&list).1)),
             Rule::Fields(id, checks, config) => {
                 let given = is_not_null(values).and_then(|are_given| filter(values, &are_given)).map_err(arrow_error)?;
-                let rows = values::parts(&given, *id, &home_of(config))?;
+                let rows = quire_values::parts(&given, *id, &home_of(config))?;
                 checks.iter().zip(rows.as_struct().columns()).try_for_each(|(checks, column)| checks.check(column))
             }
             Rule::NotNull { .. } if values.logical_null_count() == 0 => Ok(()),

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use foldhash::HashMap;
 use quire_binder::tree::{Column, Expr, Grouping, Id, Purpose, Quantifier, RowLock, SortKey, TableFunction, Window};
-use quire_functions::terms::Scheme;
 use quire_types::{TableDef, TableId};
+use quire_values::terms::Scheme;
 
 use crate::table::access::{AccessPath, TableAccess};
 use crate::table::cursor::Direction;

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use quire_binder::text_objects::TextNames;
 use quire_error::sqlstate;
-use quire_functions::encodings::Encoding;
 use quire_functions::functions::InStyle;
 use quire_kit::clock;
 use quire_types::{Catalog, TextObjectKind};
+use quire_values::encodings::Encoding;
 use sqlparser::ast::{
     ContextModifier, DiscardObject, Expr, Ident, ObjectName, Reset, Set, TransactionAccessMode, TransactionIsolationLevel, TransactionMode,
 };

@@ -14,9 +14,9 @@ use arrow::array::{Array, ArrayRef};
 use arrow::record_batch::RecordBatch;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use quire_functions::terms::Wanted;
 use quire_scan::{MemoryRows, OWN_BATCH_ROWS, ScanCounters};
 use quire_types::RowId;
+use quire_values::terms::Wanted;
 
 use crate::SqlError;
 use crate::base::row_value::RowValue;

@@ -8,13 +8,13 @@ use arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray, new_null_array};
 use arrow::datatypes::{DataType, Date32Type, Int16Type, Int32Type, Int64Type, TimestampMicrosecondType};
 use arrow::row::{OwnedRow, Row, RowConverter, Rows, SortField};
 use parking_lot::Mutex;
-use quire_functions::collation::Collator;
 use quire_functions::functions::canonical_array;
-use quire_functions::values::hash_bytes;
 use quire_types::{
     Catalog, Collation, ColumnDef, ColumnId, Datum, IndexKey, KeyPart, PartitionBound, PartitionKey, PartitionStrategy, RangeEnd, SqlType,
     TableDef, TableId,
 };
+use quire_values::collation::Collator;
+use quire_values::hash_bytes;
 
 use crate::SqlError;
 

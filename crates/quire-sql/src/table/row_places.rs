@@ -13,9 +13,9 @@ use datafusion::physical_expr::expressions::{BinaryExpr, Column, InListExpr, Lit
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use quire_error::sqlstate;
 use quire_functions::functions::sql_error;
-use quire_functions::values::{tid_of_place, tid_place};
 use quire_scan::{OWN_BATCH_ROWS, OWN_SEGMENT_ROWS};
 use quire_types::{SqlType, TID_BYTES};
+use quire_values::{tid_of_place, tid_place};
 
 use crate::SqlError;
 
@@ -169,9 +169,9 @@ fn no_place() -> SqlError {
 #[cfg(test)]
 mod tests {
     use quire_scan::{OWN_BATCH_ROWS, OWN_SEGMENT_ROWS};
+    use quire_values::tid_of_place;
 
     use super::{BLOCK_ROWS, first_from, place};
-    use quire_functions::values::tid_of_place;
 
     #[test]
     fn places_come_in_the_order_of_ids() {

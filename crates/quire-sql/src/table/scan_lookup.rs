@@ -8,10 +8,10 @@ use arrow::compute::SortOptions;
 use datafusion::common::DataFusionError;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use quire_functions::terms::Wanted;
 use quire_scan::{IndexSearch, ScanError, Sought};
 use quire_segment::unpack;
 use quire_types::{ColumnDef, ROW_ID_COLUMN, SqlType, concatenated};
+use quire_values::terms::Wanted;
 
 use crate::SqlError;
 use crate::base::row_value::RowValue;

@@ -7,9 +7,9 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Column;
 use parking_lot::Mutex;
 use quire_functions::functions::{Indexed, members_contained};
-use quire_functions::terms::Wanted;
 use quire_scan::{IndexSearch, RowFinder, ScanError};
 use quire_types::SegmentId;
+use quire_values::terms::Wanted;
 
 use crate::SqlError;
 use crate::table::access::TableAccess;

@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
-use quire_functions::terms::Wanted;
 use quire_segment::{Block, Run, key_successor};
+use quire_values::terms::Wanted;
 
 /// Of terms that a row must all have, one is not read if it has so many times the rows of the rarest: to check the rows is quicker.
 const COMMON_FACTOR: usize = 16;

@@ -4,9 +4,9 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use quire_functions::terms::Wanted;
 use quire_scan::MemoryRows;
 use quire_segment::{Block, KEY_BYTES_MAX, Leaf, Run};
+use quire_values::terms::Wanted;
 
 use crate::SqlError;
 use crate::table::access::OpenTable;

@@ -7,11 +7,11 @@ use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
 use quire_types::{CIDR_BYTES, INET_BYTES};
+use quire_values::{Address, write_address, write_host};
 
 use crate::functions::base::column_builders::{Row, bools, int4s, int8s, wanted};
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::{Function, Gives, Kind, form};
-use crate::values::{Address, write_address, write_host};
 
 use Kind::{Cidr, Inet, Int4, Int8, Text};
 

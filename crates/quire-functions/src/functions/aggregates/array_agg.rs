@@ -13,11 +13,11 @@ use datafusion::logical_expr::utils::AggregateOrderSensitivity;
 use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, EmitTo, GroupsAccumulator, ReversedUDAF, Signature};
 use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
+use quire_values::{Arrays, Shape};
 
 use super::gathered_in_order::{self, InOrder, OneGroup, is_ordered};
 use crate::functions::arrays::making::stack;
 use crate::functions::base::native::sql_error;
-use crate::values::{Arrays, Shape};
 
 const ONCE: &str = "quire_array_agg_once";
 

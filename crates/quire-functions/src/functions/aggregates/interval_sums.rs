@@ -10,13 +10,13 @@ use arrow::array::{ArrayRef, AsArray, IntervalMonthDayNanoArray};
 use arrow::datatypes::{DataType, Decimal128Type, Decimal256Type, Int64Type, IntervalMonthDayNano, IntervalMonthDayNanoType, i256};
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
+use quire_types::SqlType;
+use quire_values::DAY_MICROS;
+use quire_values::interval::of_scaled_parts;
 
 use crate::functions::base::native::{Call, Native, plain, sql_error};
 use crate::functions::datetime::calendar::out_of_range;
 use crate::functions::datetime::intervals::INTERVAL;
-use crate::values::DAY_MICROS;
-use crate::values::interval::of_scaled_parts;
-use quire_types::SqlType;
 
 /// What is added up for an interval.
 pub const INTERVAL_ADDEND: &str = "quire_interval_addend";

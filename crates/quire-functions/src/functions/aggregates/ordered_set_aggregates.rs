@@ -14,6 +14,8 @@ use datafusion::common::Result;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
+use quire_values::Arrays;
+use quire_values::interval::scale;
 
 use super::selection::{Keys, Order, Ranked};
 use crate::functions::arrays::items::{arrays_of, item_of, values_as};
@@ -23,8 +25,6 @@ use crate::functions::base::overloads::{Function, Gives, Kind, form};
 use crate::functions::comparison::canonical::{as_compared, has_twins};
 use crate::functions::datetime::calendar::out_of_range;
 use crate::functions::datetime::intervals::INTERVAL;
-use crate::values::Arrays;
-use crate::values::interval::scale;
 
 use Kind::{Array as AnyArray, Bool, Float8};
 

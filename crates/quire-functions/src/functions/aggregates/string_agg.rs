@@ -12,12 +12,12 @@ use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, Emit
 use datafusion::physical_expr::expressions::Literal;
 use quire_error::SqlError;
 use quire_types::SqlType;
+use quire_values::{TimeContext, VALUE_BYTES_MAX, parse_text};
 
 use super::array_agg::in_asked_order;
 use super::gathered_in_order::{self, InOrder, OneGroup, is_ordered};
 use crate::functions::base::native::sql_error;
 use crate::functions::base::result_limits::requested;
-use crate::values::{TimeContext, VALUE_BYTES_MAX, parse_text};
 
 pub(crate) fn string_agg() -> AggregateUDF {
     Bounded::of(string_agg_udaf())

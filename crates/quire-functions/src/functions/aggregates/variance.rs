@@ -11,11 +11,11 @@ use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, Signature, Volatility};
 use quire_error::{SqlError, sqlstate};
 use quire_kit::cancel;
+use quire_values::exact::{Column, Exact, Short, Sum};
 
 use super::distinct_rows;
 use crate::functions::base::fold::{Fold, Rows, grouped, single};
 use crate::functions::base::native::{is_decimal, is_float, is_int, no_function, sql_error};
-use crate::values::exact::{Column, Exact, Short, Sum};
 
 /// Digits that a sum may have.
 const SUM_DIGITS: u8 = 76;

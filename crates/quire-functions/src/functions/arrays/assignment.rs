@@ -7,11 +7,11 @@ use arrow::compute::{concat, interleave};
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
+use quire_values::{Dimension, Shape};
 
 use super::items::{Made, gathered, item_bytes, list_as, result_item, same, values_as, whole};
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::{Function, Gives, Kind, variadic};
-use crate::values::{Dimension, Shape};
 
 use Kind::{Any, Int4, Text};
 

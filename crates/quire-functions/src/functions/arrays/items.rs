@@ -10,12 +10,12 @@ use datafusion::common::Result;
 use datafusion::logical_expr::ReturnFieldArgs;
 use quire_error::{SqlError, sqlstate};
 use quire_types::{SqlType, is_range};
+use quire_values::{Arrays, ITEMS_MAX, Shape, TimeContext, too_many_items};
 
 use crate::functions::base::native::{Call, is_decimal, is_text, no_function_of, plain, sql_error};
 use crate::functions::casts::kindred::kindred;
 use crate::functions::numbers::arithmetic::common;
 use crate::functions::numbers::exact::is_exact;
-use crate::values::{self, Arrays, ITEMS_MAX, Shape, TimeContext, too_many_items};
 
 pub(crate) fn item_of(ty: &DataType) -> Option<&DataType> {
     match ty {
@@ -119,7 +119,7 @@ pub(crate) fn values_as(array: &ArrayRef, to: &DataType, home: &TimeContext<'_>)
     match (SqlType::of_arrow(array.data_type()), SqlType::of_arrow(to)) {
         (Some(_), Some(ty)) => {
             let field = Field::new("item", array.data_type().clone(), true);
-            let cast = values::cast_to(array, &field, ty, home).map_err(|e| sql_error(SqlError::from(e)))?;
+            let cast = quire_values::cast_to(array, &field, ty, home).map_err(|e| sql_error(SqlError::from(e)))?;
             Ok(if cast.data_type() == to { cast } else { arrow::compute::cast(&cast, to)? })
         }
         _ => Ok(arrow::compute::cast(array, to)?),

@@ -5,11 +5,11 @@ use arrow::compute::concat;
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
+use quire_values::{Arrays, Dimension, Shape};
 
 use super::items::{Made, gathered, item_then_list, list_as, list_then_item, listed, result_item, two_lists, values_as, whole};
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::{Function, Gives, Kind, form};
-use crate::values::{Arrays, Dimension, Shape};
 
 use Kind::{Any, Text};
 

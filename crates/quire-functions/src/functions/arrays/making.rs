@@ -9,12 +9,12 @@ use arrow::datatypes::{DataType, Field, Int32Type};
 use datafusion::common::Result;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 use quire_error::{SqlError, sqlstate};
+use quire_values::{Arrays, Dimension, Shape, too_many_dimensions};
 
 use super::items::{Made, arrays_of, gathered, item_bytes, list_as, list_of, listed, requested_items, result_item, same, values_as};
 use crate::functions::base::native::{Call, is_text, plain, sql_error};
 use crate::functions::base::overloads::{Function, Gives, Kind, form, variadic};
 use crate::functions::casts::representations::PINNED;
-use crate::values::{Arrays, Dimension, Shape, too_many_dimensions};
 
 use Kind::{Any, Int4};
 
@@ -123,7 +123,7 @@ fn filled_shape(lengths: &Arrays, firsts: Option<&Arrays>, row: usize) -> std::r
         Ok(numbers.as_primitive::<Int32Type>().values().to_vec())
     };
     let lengths = numbers(lengths)?;
-    if lengths.len() > crate::values::DIMENSIONS_MAX {
+    if lengths.len() > quire_values::DIMENSIONS_MAX {
         return Err(too_many_dimensions(lengths.len()).into());
     }
     let firsts = firsts.map(numbers).transpose()?.unwrap_or_else(|| vec![1; lengths.len()]);

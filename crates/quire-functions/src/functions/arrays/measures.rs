@@ -7,12 +7,12 @@ use arrow::datatypes::{DataType, Field};
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 use quire_types::is_catalog_vector;
+use quire_values::{Dimension, Shape};
 
 use super::items::arrays_of;
 use crate::functions::base::column_builders::int4s;
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::{Function, Gives, Kind, form};
-use crate::values::{Dimension, Shape};
 
 use Kind::{Bool, Int4};
 

@@ -9,12 +9,12 @@ use arrow::buffer::NullBuffer;
 use arrow::compute::SortOptions;
 use arrow::datatypes::Field;
 use datafusion::common::Result;
+use quire_values::TimeContext;
 
 use crate::functions::base::native::Call;
 use crate::functions::casts::representations::element_field;
 use crate::functions::comparison::canonical::as_compared;
 use crate::functions::comparison::keys::keys;
-use crate::values::TimeContext;
 
 /// How the values and items of a call's arguments are compared.
 pub(crate) struct Order<'a> {

@@ -11,6 +11,7 @@ use datafusion::error::DataFusionError;
 use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
 use quire_types::{SqlType, is_range};
+use quire_values::{Arrays, Dimension, Shape};
 
 use super::items::{
     Made, gathered, item_of, list_and_value, list_as, list_then_item, list_then_items, lists_alike, meet, result_item, values_as, whole,
@@ -23,7 +24,6 @@ use crate::functions::comparison::canonical::canonical_array;
 use crate::functions::comparison::citext::citext_keys;
 use crate::functions::comparison::constant_sets::{with_constant, with_one_array};
 use crate::functions::text::regexp;
-use crate::values::{Arrays, Dimension, Shape};
 
 use Kind::{Any, Int4, Searched};
 

@@ -10,12 +10,12 @@ use arrow::compute::take;
 use arrow::datatypes::Field;
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
+use quire_values::{Arrays, Dimension, Shape};
 
 use super::items::arrays_of;
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::{Function, Kind, variadic};
 use crate::functions::casts::representations::PINNED;
-use crate::values::{Arrays, Dimension, Shape};
 
 use Kind::{Int8, Text};
 

@@ -240,11 +240,11 @@ mod tests {
     use datafusion::logical_expr::AggregateUDF;
     use datafusion::physical_expr::aggregate::AggregateExprBuilder;
     use datafusion::physical_expr::expressions::col;
+    use quire_values::money::amounts;
 
     use super::*;
     use crate::functions::aggregates::variance;
     use crate::functions::{exact_array, extreme_by_key, first_value, sum};
-    use crate::values::money::amounts;
 
     const ROWS: usize = 60;
     const GROUPS: usize = 5;

@@ -10,12 +10,12 @@ use datafusion::error::DataFusionError;
 use datafusion::logical_expr::{ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility};
 use quire_error::{SqlError, sqlstate};
 use quire_types::{SqlType, bytes_of, concatenated, has_views_within, with_few_buffers, with_own_items};
+use quire_values::TimeContext;
 
 use super::call_name::call_name;
 use super::long_constant::repeated;
 use super::result_limits::Room;
 use super::session::home_of;
-use crate::values::TimeContext;
 
 /// What a function is called with: arrays of one length and their fields, the field that is wanted, the session's time, and the room that there
 /// is for the result.

@@ -20,13 +20,13 @@ use datafusion::logical_expr::{
 };
 use quire_error::SqlError;
 use quire_types::SqlType;
+use quire_values::TimeContext;
 
 use super::call_name::call_name;
 use super::column_builders::Row;
 use super::distinct_texts::once_for_each;
 use super::native::{Call, invoke, is_decimal, is_float, is_int, no_function_of, plain, sql_error};
 use super::session::home_of;
-use crate::values::{self, TimeContext};
 
 /// What a number in text is read as where a form takes a numeric.
 const READ_AS: SqlType = SqlType::Numeric { precision: 38, scale: 9 };
@@ -200,7 +200,7 @@ impl Kind {
         if *array.data_type() == to.arrow() {
             return Ok(array.clone());
         }
-        values::cast_to(array, field, to, home).map_err(|e| sql_error(SqlError::from(e)))
+        quire_values::cast_to(array, field, to, home).map_err(|e| sql_error(SqlError::from(e)))
     }
 }
 
@@ -391,7 +391,7 @@ fn with_constants_cast(form: &Form, mut args: ScalarFunctionArgs) -> Result<Scal
         // A long document would be repeated as a view, and then pass for one that is parsed already.
         let is_quoted_document = matches!(value, ScalarValue::Utf8(Some(_))) && ty.is_document();
         if is_quoted_document || args.number_rows > 1 && value.data_type() != ty.arrow() {
-            let read = values::cast_to(&value.to_array()?, field, ty, &home).map_err(|e| sql_error(SqlError::from(e)))?;
+            let read = quire_values::cast_to(&value.to_array()?, field, ty, &home).map_err(|e| sql_error(SqlError::from(e)))?;
             *argument = ColumnarValue::Scalar(ScalarValue::try_from_array(&read, 0)?);
         }
     }

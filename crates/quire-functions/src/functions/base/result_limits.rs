@@ -9,7 +9,7 @@ use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool, MemoryReser
 use quire_error::{SqlError, sqlstate};
 
 use super::session_config::in_configuration;
-pub(crate) use crate::values::VALUE_BYTES_MAX;
+pub(crate) use quire_values::VALUE_BYTES_MAX;
 
 /// Results are counted in steps of this, so that small ones cost nothing.
 const STEP_BYTES: usize = 1 << 20;

@@ -6,9 +6,9 @@ use std::sync::{Arc, OnceLock};
 use datafusion::config::ConfigOptions;
 use parking_lot::Mutex;
 use quire_types::{Catalog, UserTypes};
+use quire_values::{ObjectNames, Style, TimeContext};
 
 use super::session_config::in_configuration;
-use crate::values::{ObjectNames, Style, TimeContext};
 
 pub(crate) fn now() -> i64 {
     quire_kit::clock::wall().as_micros() as i64

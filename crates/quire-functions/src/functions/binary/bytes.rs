@@ -14,7 +14,6 @@ use crate::functions::base::column_builders::{Row, int4s};
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::{Function, Gives, Kind, costly, each1, each2, each3, form};
 use crate::functions::base::result_limits::VALUE_BYTES_MAX;
-use crate::values;
 
 use Kind::{Bytea, Int4, Int8, Text};
 
@@ -152,7 +151,7 @@ fn sent(call: &Call, ty: SqlType) -> Result<ArrayRef> {
     let value = &call.arrays[0];
     call.blobs((0..call.rows).map(|row| {
         let mut out = vec![];
-        values::write_binary(value, row, ty, &mut out);
+        quire_values::write_binary(value, row, ty, &mut out);
         Ok(value.is_valid(row).then_some(out))
     }))
 }

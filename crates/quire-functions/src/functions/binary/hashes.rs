@@ -2,10 +2,10 @@
 
 use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
+use quire_values::hash_bytes;
 
 use crate::functions::base::column_builders::{Row, bools, int4s, int8s};
 use crate::functions::base::overloads::{Function, Gives, Kind, each1, each2, form};
-use crate::values::hash_bytes;
 
 use Kind::{Bool, Float8, Int4, Int8, Text};
 

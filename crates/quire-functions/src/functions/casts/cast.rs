@@ -7,11 +7,11 @@ use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::{Result, ScalarValue, internal_datafusion_err, internal_err};
 use datafusion::logical_expr::{ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility};
 use quire_types::{ColumnDef, ColumnId, SqlType};
+use quire_values::TimeContext;
 
 use crate::functions::base::call_name::call_name;
 use crate::functions::base::native::{sql_error, until_cancelled};
 use crate::functions::base::session::home_of;
-use crate::values::{self, TimeContext};
 
 /// The explicit cast, which truncates a string that is too long.
 pub const CAST: &str = "quire_cast";
@@ -39,7 +39,7 @@ fn target_of(name: Option<&ScalarValue>) -> Result<SqlType> {
 
 /// Casts a constant whose Arrow type implies its SQL type.
 pub fn cast_scalar(value: &ScalarValue, ty: SqlType, home: &TimeContext<'_>) -> Result<ScalarValue> {
-    let cast = values::cast_to(&value.to_array()?, &Field::new("", value.data_type(), true), ty, home);
+    let cast = quire_values::cast_to(&value.to_array()?, &Field::new("", value.data_type(), true), ty, home);
     ScalarValue::try_from_array(&cast.map_err(sql_error)?, 0)
 }
 
@@ -69,8 +69,8 @@ impl ScalarUDFImpl for Conversion {
         let (from, to, home) = (&args.arg_fields[0], target_of(Some(name))?, home_of(&args.config_options));
         let convert = |array: ArrayRef| {
             until_cancelled(|| match self.name {
-                CAST => values::cast_to(&array, from, to, &home).map_err(sql_error),
-                _ => values::coerce(array, from, &ColumnDef::new(ColumnId(0), "", to), "", &home).map_err(sql_error),
+                CAST => quire_values::cast_to(&array, from, to, &home).map_err(sql_error),
+                _ => quire_values::coerce(array, from, &ColumnDef::new(ColumnId(0), "", to), "", &home).map_err(sql_error),
             })
         };
         Ok(match value {
@@ -82,10 +82,10 @@ impl ScalarUDFImpl for Conversion {
 
 /// Arrays and rows as text.
 pub(crate) fn shown(array: &ArrayRef, from: &Field, home: &TimeContext<'_>) -> Result<ArrayRef> {
-    values::nested_text(array, from, home).map_err(sql_error)
+    quire_values::nested_text(array, from, home).map_err(sql_error)
 }
 
 /// Reads texts as arrays of a type.
 pub(crate) fn arrays_from_text(array: &ArrayRef, item: SqlType, home: &TimeContext<'_>) -> Result<ArrayRef> {
-    values::cast_to(array, &Field::new("", array.data_type().clone(), true), item.array(), home).map_err(sql_error)
+    quire_values::cast_to(array, &Field::new("", array.data_type().clone(), true), item.array(), home).map_err(sql_error)
 }

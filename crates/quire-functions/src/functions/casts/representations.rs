@@ -8,10 +8,10 @@ use datafusion::common::{Result, plan_err};
 use datafusion::logical_expr::ScalarUDF;
 use quire_error::sqlstate;
 use quire_types::{FIELD_CATALOG_TYPE, SqlType, is_range};
+use quire_values::{ValueError, map_elements};
 
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::{Function, Gives, Kind, form};
-use crate::values::{self, ValueError, map_elements};
 
 /// Converts a value to the result's field.
 pub const REPRESENT: &str = "quire_represent";
@@ -28,7 +28,8 @@ pub const BPCHAR: &str = "bpchar";
 pub(crate) const PINNED: Gives = Gives::By(|_| plan_err!("this function is internal"));
 
 pub(super) fn udfs() -> Vec<ScalarUDF> {
-    let modified = |call: &Call| Ok(values::with_modifier(call.arrays[0].clone(), call.int4(1).values().first().copied().unwrap_or(-1)));
+    let modified =
+        |call: &Call| Ok(quire_values::with_modifier(call.arrays[0].clone(), call.int4(1).values().first().copied().unwrap_or(-1)));
     let characters = |call: &Call| {
         call.texts(call.bytes(0).iter().map(|bytes| Ok(bytes.map(|bytes| bytes.iter().copied().map(char::from).collect::<String>()))))
     };
@@ -70,7 +71,7 @@ fn represent(array: &ArrayRef, from: &Field, to: &Field, call: &Call) -> Result<
     match (SqlType::of_field(from), to.data_type()) {
         (held, DataType::Struct(fields)) if !is_range(to.data_type()) => {
             let rows = match held {
-                Some(SqlType::Composite(id)) => values::parts(array, id, call.home).map_err(sql_error)?,
+                Some(SqlType::Composite(id)) => quire_values::parts(array, id, call.home).map_err(sql_error)?,
                 _ => array.clone(),
             };
             let rows = rows.as_struct();
@@ -90,7 +91,7 @@ fn represent(array: &ArrayRef, from: &Field, to: &Field, call: &Call) -> Result<
         }
         _ if has_blanks(from) && !has_blanks(to) => Ok(without_blanks(array)),
         (held, _) if held == SqlType::of_field(to) => Ok(array.clone()),
-        _ => values::cast_to(array, from, SqlType::of_field(to).unwrap_or(SqlType::Text), call.home).map_err(sql_error),
+        _ => quire_values::cast_to(array, from, SqlType::of_field(to).unwrap_or(SqlType::Text), call.home).map_err(sql_error),
     }
 }
 

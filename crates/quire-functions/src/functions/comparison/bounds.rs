@@ -8,13 +8,13 @@ use arrow::array::{Array, ArrayRef, AsArray, Decimal128Array};
 use arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType, Date32Type, TimestampMicrosecondType};
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
+use quire_values::exact::{Cut, Decimal, Sign};
+use quire_values::{DAY_MICROS, map_elements};
 
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::{Function, Kind, form};
 use crate::functions::casts::representations::PINNED;
 use crate::functions::numbers::exact::Numerics;
-use crate::values::exact::{Cut, Decimal, Sign};
-use crate::values::{DAY_MICROS, map_elements};
 
 /// The greatest value of the result's type that is not greater than the argument.
 pub const FLOOR_BOUND: &str = "quire_floor_bound";

@@ -15,10 +15,10 @@ use datafusion::common::Result;
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::{ColumnarValue, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility};
 use quire_types::{SqlType, is_range, range_bytes, range_column};
+use quire_values::{exact, ranges};
 
 use crate::functions::datetime::intervals::lengths;
 use crate::functions::numbers::exact::is_exact;
-use crate::values::{exact, ranges};
 
 /// The function's name.
 pub const CANONICAL: &str = "quire_canonical";

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use arrow::array::{Array, ArrayRef, StringViewArray, StringViewBuilder};
 use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
+use quire_values::{lower_letter, upper_letter, without_case};
 use regex::{NoExpand, Regex};
 
 use crate::functions::base::overloads::{Function, Gives, Kind, each3, form};
-use crate::values::{lower_letter, upper_letter, without_case};
 
 /// The keys by which a column's values compare.
 pub(crate) fn citext_keys(column: &StringViewArray) -> ArrayRef {

@@ -5,15 +5,15 @@ use std::sync::Arc;
 use arrow::array::{ArrayRef, AsArray, ListArray, StringViewArray};
 use arrow::datatypes::{DataType, IntervalMonthDayNanoType};
 use quire_types::SqlType;
+use quire_values::Arrays;
+use quire_values::interval::justified;
+use quire_values::json::with_fewest_digits;
 
 use super::canonical::{canonical_array, has_twins};
 use super::citext::citext_keys;
 use crate::functions::json::hstore::hstore_keys;
 use crate::functions::json::jsonb::jsonb_keys;
 use crate::functions::text::text_search::{tsquery_keys, tsvector_keys};
-use crate::json::with_fewest_digits;
-use crate::values::Arrays;
-use crate::values::interval::justified;
 
 /// Those of a column. Keys of intervals and arrays tell which values are equal, not their order; so do those of [some](is_spelled_once) composite types.
 pub fn compared_keys(column: &ArrayRef, ty: SqlType) -> ArrayRef {

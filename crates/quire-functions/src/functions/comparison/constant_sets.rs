@@ -17,11 +17,11 @@ use datafusion::logical_expr::{
 };
 use datafusion::physical_expr::expressions::{Column, InListExpr};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
+use quire_values::TimeContext;
 
 use super::canonical::{canonical_array, has_twins};
 use crate::functions::arrays::items::{arrays_of, meet, values_as};
 use crate::functions::base::session::home_of;
-use crate::values::TimeContext;
 
 /// The function's names, by which estimates know it: its second argument says how many items there are.
 const AMONG: &str = "quire_among";

@@ -10,11 +10,11 @@ use datafusion::common::Result;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 use quire_error::{SqlError, sqlstate};
 use quire_types::{SqlType, TypeId};
+use quire_values::TimeContext;
 
 use crate::functions::base::column_builders::int4s;
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::{Function, Gives, Kind, form};
-use crate::values::TimeContext;
 
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
     vec![

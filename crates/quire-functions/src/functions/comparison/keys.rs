@@ -10,15 +10,15 @@ use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
 use quire_types::{Collation, SqlType, is_range};
+use quire_values::collation::Collator;
+use quire_values::{Arrays, TimeContext, map_elements};
 
 use super::canonical::as_compared;
 use super::compared_keys::compared_keys;
 use super::enums::places_of;
-use crate::collation::Collator;
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::{Function, Kind, form};
 use crate::functions::casts::representations::{PINNED, element_field, has_blanks, without_blanks};
-use crate::values::{self, Arrays, TimeContext, map_elements};
 
 /// A value's key.
 pub const KEY: &str = "quire_key";
@@ -60,7 +60,7 @@ pub(crate) fn keys(array: &ArrayRef, field: &Field, home: Option<&TimeContext<'_
     }
     match (SqlType::of_field(field), home) {
         _ if has_blanks(field) => Ok(without_blanks(array)),
-        (Some(SqlType::Composite(id)), Some(session)) => keys(&values::parts(array, id, session).map_err(sql_error)?, field, home),
+        (Some(SqlType::Composite(id)), Some(session)) => keys(&quire_values::parts(array, id, session).map_err(sql_error)?, field, home),
         (Some(SqlType::Enum(id)), Some(session)) => places_of(array, id, session),
         (Some(ty), _) if ty.has_keys() => Ok(compared_keys(array, ty)),
         (Some(SqlType::Json), Some(session)) if !session.style().strict_sql => as_compared(array),

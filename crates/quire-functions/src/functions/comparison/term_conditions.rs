@@ -1,4 +1,4 @@
-//! What a GIN index is for: the [terms](crate::terms) of values, and the conditions that ask for some.
+//! What a GIN index is for: the [terms](quire_values::terms) of values, and the conditions that ask for some.
 
 use std::sync::Arc;
 
@@ -10,16 +10,16 @@ use datafusion::logical_expr::Operator;
 use datafusion::physical_expr::expressions::{BinaryExpr, LikeExpr, Literal};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use quire_types::{SqlType, list_items, page_checksum};
+use quire_values::hstore::{Pair, pairs};
+use quire_values::json::{Path, terms};
+use quire_values::terms::{Scheme, Wanted};
+use quire_values::text_search::{Query, Vector};
 
 use crate::functions::arrays::items::arrays_of;
 use crate::functions::base::native::sql_error;
 use crate::functions::json::json_parts::Paths;
 use crate::functions::json::jsonb::CONTAINS;
 use crate::functions::text::trigram_terms;
-use crate::json::{Path, terms};
-use crate::terms::{Scheme, Wanted};
-use crate::text_search::{Query, Vector};
-use crate::values::hstore::{Pair, pairs};
 
 /// The term of an array without items, which every other array contains.
 const NO_ITEMS: &[u8] = &[];

@@ -3,8 +3,7 @@
 use arrow::datatypes::IntervalMonthDayNano;
 use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
-
-use crate::values::datetime::{Offsets, Zone, civil_from_days, days_from_civil, local_to_utc, utc_to_local};
+use quire_values::datetime::{Offsets, Zone, civil_from_days, days_from_civil, local_to_utc, utc_to_local};
 
 pub(crate) const SECOND: i64 = 1_000_000;
 pub(crate) const HOUR: i64 = 3600 * SECOND;

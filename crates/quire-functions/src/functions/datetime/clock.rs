@@ -12,14 +12,14 @@ use datafusion::logical_expr::simplify::{ExprSimplifyResult, SimplifyContext};
 use datafusion::logical_expr::{ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, TypeSignature, Volatility};
 use datafusion::prelude::SessionContext;
 use quire_types::{SqlType, TIMETZ_BYTES};
+use quire_values::datetime::abbreviation_at;
+use quire_values::timetz::ZonedTime;
 
 use super::calendar::{DAY, SECOND, to_local};
 use crate::functions::base::native::sql_error;
 use crate::functions::base::overloads::{Function, Gives, Kind, form};
 use crate::functions::base::result_limits::count_memory_in;
 use crate::functions::base::session::{InTypes, Moments, now};
-use crate::values::datetime::abbreviation_at;
-use crate::values::timetz::ZonedTime;
 
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
     vec![

@@ -9,6 +9,9 @@ use datafusion::common::Result;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 use quire_error::SqlError;
 use quire_types::SqlType;
+use quire_values::datetime::Offsets;
+use quire_values::exact::{Column, Exact as Number, Short};
+use quire_values::timetz::ZonedTime;
 
 use super::calendar::{
     Civil, DAY, HOUR, JULIAN_EPOCH, SECOND, Unit, at_zone, day_of_week, days_in_month, is_infinite, is_infinite_date, out_of_range,
@@ -18,9 +21,6 @@ use crate::functions::base::column_builders::{Row, float8s, intervals, primitive
 use crate::functions::base::native::{Call, plain, sql_error};
 use crate::functions::base::overloads::{Form, Function, Gives, Kind, constant_text, form, result_scale};
 use crate::functions::base::prepared::Prepared;
-use crate::values::datetime::Offsets;
-use crate::values::exact::{Column, Exact as Number, Short};
-use crate::values::timetz::ZonedTime;
 
 const DATE: &str = "date";
 const TIME: &str = "time without time zone";

@@ -7,9 +7,9 @@ use arrow::datatypes::{DataType, Float64Type, IntervalMonthDayNano, IntervalMont
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
+use quire_values::interval::{comparison_key, scale};
 
 use crate::functions::base::native::{Native, plain, sql_error};
-use crate::values::interval::{comparison_key, scale};
 
 pub(crate) const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
 

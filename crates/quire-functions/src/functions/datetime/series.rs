@@ -19,15 +19,15 @@ use parking_lot::RwLock;
 use quire_error::{SqlError, sqlstate};
 use quire_kit::cancel;
 use quire_types::SqlType;
+use quire_values::TimeContext;
+use quire_values::datetime::Offsets;
+use quire_values::exact::{Cut, Exact as Number};
 
 use super::calendar::{add_interval, add_interval_in, out_of_range};
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::{Form, Function, Gives, Kind, form};
 use crate::functions::casts::cast::cast_scalar;
 use crate::functions::numbers::exact::is_exact;
-use crate::values::TimeContext;
-use crate::values::datetime::Offsets;
-use crate::values::exact::{Cut, Exact as Number};
 
 use Kind::{Exact, Int4, Int8, Interval, Timestamp, Timestamptz};
 
@@ -74,7 +74,7 @@ impl Series {
         let forward = match &step {
             Step::Number(step) => step.signum(),
             Step::Span(span, _) => {
-                let length = crate::values::interval::comparison_key(*span);
+                let length = quire_values::interval::comparison_key(*span);
                 length.signum()
             }
         };

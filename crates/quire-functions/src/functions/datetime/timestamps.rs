@@ -6,6 +6,7 @@ use datafusion::common::Result;
 use datafusion::logical_expr::{ScalarUDF, Volatility};
 use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
+use quire_values::datetime::Offsets;
 
 use super::calendar::{
     Civil, DAY, add_interval, add_interval_in, at_zone, days_in_month, is_infinite, is_infinite_date, out_of_range, to_local, to_utc,
@@ -18,7 +19,6 @@ use crate::functions::base::column_builders::{Row, bools, dates, intervals, time
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::{Function, Gives, Kind, each1, each2, each3, form};
 use crate::functions::base::prepared::Prepared;
-use crate::values::datetime::Offsets;
 
 use Kind::{Date, Float8, Int4, Interval, Text, Time, Timestamp, Timestamptz};
 

@@ -3,14 +3,14 @@
 use arrow::array::AsArray;
 use datafusion::logical_expr::ScalarUDF;
 use quire_types::SqlType;
+use quire_values::datetime::Zone;
+use quire_values::timetz::{ZonedTime, zoned_times};
 
 use super::calendar::{DAY, SECOND, at_zone, is_infinite_date, out_of_range, unknown_zone};
 use super::timestamps::{overlap, span_zone};
 use crate::functions::base::column_builders::{bools, timestamptzs};
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::{Form, Function, Gives, Kind, each2, form};
-use crate::values::datetime::Zone;
-use crate::values::timetz::{ZonedTime, zoned_times};
 
 use Kind::{Date, Interval, Text, Timestamptz, Timetz};
 

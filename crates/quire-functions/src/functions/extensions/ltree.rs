@@ -6,14 +6,14 @@ use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
 use quire_kit::cancel;
 use quire_types::SqlType;
+use quire_values::Arrays;
+use quire_values::ltree::{Condition, LABELS_MAX, Pattern, labels};
 
 use crate::functions::arrays::items::arrays_of;
 use crate::functions::base::column_builders::{Row, bools, int4s};
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::Kind::{Any, Bool, Int4};
 use crate::functions::base::overloads::{Function, Gives, Kind, each1, each2, each3, form, variadic};
-use crate::values::Arrays;
-use crate::values::ltree::{Condition, LABELS_MAX, Pattern, labels};
 
 const PATH: Kind = Kind::Of(SqlType::Ltree);
 

@@ -6,14 +6,14 @@ use datafusion::common::Result;
 use datafusion::logical_expr::{ScalarUDF, Volatility};
 use quire_error::{SqlError, sqlstate};
 use quire_types::{SqlType, is_range};
+use quire_values::json::{canonical, items, kind, members, plain, quoted};
+use quire_values::{Style, TimeContext, trimmed};
 
 use crate::functions::arrays::items::{arrays_of, whole as whole_array};
 use crate::functions::base::column_builders::Row;
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::{Function, Gives, Kind, each1, each2, form, variadic};
 use crate::functions::text::basic::outputs;
-use crate::json::{canonical, items, kind, members, plain, quoted};
-use crate::values::{self, Style, TimeContext, trimmed};
 
 use Kind::{Any, Array, Json, Jsonb, Text};
 
@@ -72,8 +72,8 @@ fn whole(call: &Call) -> Result<ArrayRef> {
 
 fn without_nulls(json: &str) -> String {
     match kind(json) {
-        crate::json::Kind::Array => format!("[{}]", items(json).map(without_nulls).collect::<Vec<_>>().join(",")),
-        crate::json::Kind::Object => {
+        quire_values::json::Kind::Array => format!("[{}]", items(json).map(without_nulls).collect::<Vec<_>>().join(",")),
+        quire_values::json::Kind::Object => {
             let kept = members(json).filter(|(_, value)| *value != "null");
             let kept = kept.map(|(key, value)| format!("{}:{}", quoted(&plain(key)), without_nulls(value)));
             format!("{{{}}}", kept.collect::<Vec<_>>().join(","))
@@ -89,7 +89,7 @@ pub(crate) fn texts_of(array: &ArrayRef, may_be_pairs: bool) -> Result<Vec<Optio
     let lists = if array.data_type().is_nested() {
         arrow::compute::cast(array, &texts.arrow())?
     } else {
-        values::cast_to(array, &field, texts, &TimeContext::unknown()).map_err(|error| sql_error(SqlError::from(error)))?
+        quire_values::cast_to(array, &field, texts, &TimeContext::unknown()).map_err(|error| sql_error(SqlError::from(error)))?
     };
     let arrays = arrays_of(&lists)?;
     for row in 0..array.len() {
@@ -211,7 +211,7 @@ fn with_null(values: Vec<Option<String>>) -> Vec<String> {
 /// Rows as objects, with that between their members; `None` of what is no row.
 fn row_as_json(array: &ArrayRef, field: &Field, home: &TimeContext<'_>, between: &str) -> Result<Option<Vec<Option<String>>>> {
     if let Some(SqlType::Composite(id)) = SqlType::of_field(field) {
-        let rows = values::parts(array, id, home).map_err(|e| sql_error(SqlError::from(e)))?;
+        let rows = quire_values::parts(array, id, home).map_err(|e| sql_error(SqlError::from(e)))?;
         return objects(rows.as_struct(), home, between).map(Some);
     }
     if !matches!(array.data_type(), DataType::Struct(_)) || is_range(array.data_type()) {
@@ -237,7 +237,7 @@ fn padded(array: &ArrayRef, ty: SqlType) -> Result<StringViewArray> {
     let array = arrow::compute::cast(array, &DataType::Utf8View)?;
     let text = |row: usize| {
         let mut out = vec![];
-        values::write_text(&array, row, ty, &mut out);
+        quire_values::write_text(&array, row, ty, &mut out);
         String::from_utf8_lossy(&out).into_owned()
     };
     Ok((0..array.len()).map(|row| array.is_valid(row).then(|| text(row))).collect())
@@ -256,7 +256,7 @@ pub fn as_json(array: &ArrayRef, field: &Field, home: &TimeContext<'_>) -> Resul
     let ty = SqlType::of_field(field).unwrap_or(SqlType::Text);
     let shown: StringViewArray = match ty {
         SqlType::Char(_) => padded(array, ty)?,
-        SqlType::Bool => values::text_of(array, ty, home).map_err(|e| sql_error(SqlError::from(e)))?.as_string_view().clone(),
+        SqlType::Bool => quire_values::text_of(array, ty, home).map_err(|e| sql_error(SqlError::from(e)))?.as_string_view().clone(),
         // JSON has ISO 8601 in every DateStyle.
         SqlType::Date | SqlType::Timestamp | SqlType::Timestamptz => outputs(array, field, &home.clone().styled(Style::default()))?,
         _ => outputs(array, field, home)?,
@@ -265,7 +265,7 @@ pub fn as_json(array: &ArrayRef, field: &Field, home: &TimeContext<'_>) -> Resul
         SqlType::Json | SqlType::Jsonb | SqlType::Bool => text.to_string(),
         SqlType::Int2 | SqlType::Int4 | SqlType::Int8 | SqlType::Numeric { .. } => text.to_string(),
         SqlType::Float4 | SqlType::Float8 | SqlType::Exact(_) if text.ends_with(|c: char| c.is_ascii_digit()) => text.to_string(),
-        SqlType::Hstore => values::hstore::as_json(text, false),
+        SqlType::Hstore => quire_values::hstore::as_json(text, false),
         SqlType::Timestamp | SqlType::Timestamptz => iso_moment(text, ty),
         _ => quoted(text),
     };
@@ -379,9 +379,9 @@ fn gathered_object(call: &Call) -> Result<ArrayRef> {
 
 /// The documents of which a function, named by the second argument, is to make records.
 fn only_objects(call: &Call) -> Result<ArrayRef> {
-    let what = match call.text(0).iter().flatten().map(|json| kind(trimmed(json))).find(|kind| *kind != crate::json::Kind::Object) {
+    let what = match call.text(0).iter().flatten().map(|json| kind(trimmed(json))).find(|kind| *kind != quire_values::json::Kind::Object) {
         None => return Ok(call.arrays[0].clone()),
-        Some(crate::json::Kind::Array) => "an array",
+        Some(quire_values::json::Kind::Array) => "an array",
         Some(_) => "a scalar",
     };
     Err(sql_error(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("cannot call {} on {what}", call.text(1).value(0)))))

@@ -12,14 +12,13 @@ use datafusion::physical_expr::expressions::{BinaryExpr, Column, Literal};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use quire_types::SqlType;
 use quire_types::json::Told;
+use quire_values::{array_items, json};
 
 use super::json_parts::get;
 use super::jsonb::{CONTAINS, JSONB_KEY, key_function};
 use super::path_conditions::PLAIN_MEMBER;
 use crate::functions::casts::cast::CAST;
 use crate::functions::comparison::canonical::CANONICAL;
-use crate::json;
-use crate::values::array_items;
 
 /// The operator `?`.
 const HAS_KEY: &str = "quire_jsonb_has";

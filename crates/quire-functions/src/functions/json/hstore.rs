@@ -7,15 +7,14 @@ use arrow::datatypes::{DataType, Field};
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
+use quire_values::hstore::{Pair, as_json, ordered, pairs, sort_key, write};
+use quire_values::{Arrays, Dimension, Shape, json};
 
 use super::building::texts_of;
 use super::json_parts::each_path;
 use crate::functions::base::column_builders::{Row, bools, wanted};
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::{Form, Function, Gives, Kind, each1, each2, form};
-use crate::json;
-use crate::values::hstore::{Pair, as_json, ordered, pairs, sort_key, write};
-use crate::values::{Arrays, Dimension, Shape};
 
 use Kind::{Bool, Hstore, Json, Jsonb, Text};
 

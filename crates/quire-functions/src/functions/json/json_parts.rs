@@ -10,13 +10,12 @@ use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
+use quire_values::json::{self, Key, at_path, items, kind, member, members, nth};
 
 use crate::functions::arrays::items::arrays_of;
 use crate::functions::base::column_builders::{Row, int4s};
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::{Function, Gives, Kind, each1, each2, form};
-use crate::json::{self, Key, at_path, items, kind, member, members, nth};
-use crate::values;
 
 use Kind::{Int4, Json, Jsonb, Text};
 
@@ -26,7 +25,7 @@ const ROWS_OF: &str = "quire_rows_of_";
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
     let texts = Gives::List(Text);
     let length = |call: &Call| int4s(each1(call.text(0), length));
-    let type_of = |call: &Call| call.texts(each1(call.text(0), |value| Ok(Some(kind(values::trimmed(value)).name()))));
+    let type_of = |call: &Call| call.texts(each1(call.text(0), |value| Ok(Some(kind(quire_values::trimmed(value)).name()))));
     let of = |name, gives, run| Function::udf(name, vec![form(&[Json], gives, run)]);
     let of_jsonb = |name, gives, run| Function::udf(name, vec![form(&[Jsonb], gives, run)]);
     vec![
@@ -127,14 +126,14 @@ fn by_key(call: &Call, as_text: bool) -> Result<ArrayRef> {
         if documents.is_null(row) || keys.is_null(row) {
             return Ok(None);
         }
-        Ok(leave(member(values::trimmed(documents.value(row)), Key::again(&mut last, keys.value(row)), ordered), as_text))
+        Ok(leave(member(quire_values::trimmed(documents.value(row)), Key::again(&mut last, keys.value(row)), ordered), as_text))
     }))
 }
 
 fn by_index(call: &Call, as_text: bool) -> Result<ArrayRef> {
     let is_jsonb = is_ordered(call);
     call.texts(each2(call.text(0), call.int4(1), |value, place| {
-        let value = values::trimmed(value);
+        let value = quire_values::trimmed(value);
         // To Postgres a `jsonb` that is no array and no object is an array of one.
         let is_single = is_jsonb && !matches!(kind(value), json::Kind::Array | json::Kind::Object);
         let found = if is_single { matches!(place, 0 | -1).then_some(value) } else { nth(value, place.into()) };
@@ -147,7 +146,7 @@ fn by_path(call: &Call, as_text: bool) -> Result<ArrayRef> {
     let (documents, mut paths) = (call.text(0), Paths::of(&call.arrays[1])?);
     call.texts((0..call.rows).map(|row| {
         let Some(path) = paths.at(row)?.filter(|_| documents.is_valid(row)) else { return Ok(None) };
-        Ok(leave(at_path(values::trimmed(documents.value(row)), path, ordered), as_text))
+        Ok(leave(at_path(quire_values::trimmed(documents.value(row)), path, ordered), as_text))
     }))
 }
 
@@ -159,7 +158,7 @@ fn by_arguments(call: &Call) -> Result<ArrayRef> {
             return Ok(None);
         }
         let steps: Vec<_> = (1..call.arrays.len()).map(|i| Some(call.text(i).value(row).to_string())).collect();
-        Ok(leave(at_path(values::trimmed(call.text(0).value(row)), &steps, ordered), as_text))
+        Ok(leave(at_path(quire_values::trimmed(call.text(0).value(row)), &steps, ordered), as_text))
     }))
 }
 
@@ -190,7 +189,7 @@ impl Paths {
                 return Ok(None);
             }
             if self.row.is_none_or(|last| texts.value(last) != texts.value(row)) {
-                self.path = values::array_items(texts.value(row))?;
+                self.path = quire_values::array_items(texts.value(row))?;
                 self.row = Some(row);
             }
         } else if let Some(lists) = &self.lists {
@@ -214,7 +213,7 @@ fn refused<T>(message: impl Into<String>) -> std::result::Result<T, SqlError> {
 }
 
 fn length(value: &str) -> Row<i32> {
-    let value = values::trimmed(value);
+    let value = quire_values::trimmed(value);
     match kind(value) {
         json::Kind::Array => Ok(Some(items(value).count() as i32)),
         json::Kind::Object => refused("cannot get array length of a non-array"),
@@ -233,7 +232,7 @@ fn elements(call: &Call, as_text: bool) -> Result<ArrayRef> {
     let name = called(call);
     let of_jsonb = name.starts_with("jsonb");
     call.text_lists(each1(call.text(0), |value| {
-        let value = values::trimmed(value);
+        let value = quire_values::trimmed(value);
         match kind(value) {
             json::Kind::Array => Ok(Some(items(value).map(|item| leave(Some(item), as_text).map(Cow::into_owned)).collect())),
             json::Kind::Object if of_jsonb => refused("cannot extract elements from an object"),
@@ -246,7 +245,7 @@ fn elements(call: &Call, as_text: bool) -> Result<ArrayRef> {
 
 /// The members of an object that is given as rows.
 fn member_rows<'a>(name: &str, value: &'a str) -> std::result::Result<impl Iterator<Item = (&'a str, &'a str)>, SqlError> {
-    let value = values::trimmed(value);
+    let value = quire_values::trimmed(value);
     let is_keys = name.ends_with("object_keys");
     match kind(value) {
         json::Kind::Object => Ok(members(value)),

@@ -6,11 +6,11 @@ use arrow::array::ArrayRef;
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
+use quire_values::json;
 
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::{Function, Gives, Kind, form};
 use crate::functions::text::text_search::configured;
-use crate::json;
 
 use Kind::{Any, Json, Jsonb, Tsvector};
 

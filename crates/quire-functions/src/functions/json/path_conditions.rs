@@ -14,11 +14,11 @@ use datafusion::physical_expr::expressions::{BinaryExpr, Column, IsNotNullExpr, 
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use quire_error::SqlError;
 use quire_types::Comparison;
+use quire_values::json::{self, Head, Key, Node, Path, Step, kind, member};
 
 use super::jsonb::key_function;
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::{Function, Gives, Kind, form};
-use crate::json::{self, Head, Key, Node, Path, Step, kind, member};
 
 /// The member of an object that is no array.
 pub(crate) const PLAIN_MEMBER: &str = "quire_jsonb_plain_member";

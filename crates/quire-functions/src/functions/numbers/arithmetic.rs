@@ -11,9 +11,9 @@ use datafusion::common::Result;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
+use quire_values::with_one_nan;
 
 use crate::functions::base::native::{Call, Native, is_decimal, is_float, is_int, plain, sql_error};
-use crate::values::with_one_nan;
 
 pub(crate) fn udfs() -> [ScalarUDF; 5] {
     [

@@ -7,11 +7,11 @@ use arrow::compute::binary;
 use arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType, Decimal128Type, Int32Type};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::ScalarUDF;
+use quire_values::exact::{Cut, Short};
 
 use super::exact::Numerics;
 use crate::functions::base::native::{Call, plain};
 use crate::functions::base::overloads::{Function, Gives, Kind, form};
-use crate::values::exact::{Cut, Short};
 
 /// `quire_with_scale(decimal, scale)`: the numeric that has the decimal's value and shows this scale.
 pub const WITH_SCALE: &str = "quire_with_scale";

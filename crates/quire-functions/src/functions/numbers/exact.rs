@@ -7,11 +7,11 @@ use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 use quire_error::SqlError;
 use quire_kit::cancel;
+use quire_values::exact::{Column, Cut, Exact as Number, Short, from_numbers, key};
 
 use crate::functions::base::column_builders::{Row, int4s, wanted};
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::{Form, Function, Gives, Kind, each1, each2, form};
-use crate::values::exact::{Column, Cut, Exact as Number, Short, from_numbers, key};
 
 use Kind::{Exact, Int4, Int8};
 

@@ -8,6 +8,7 @@ use datafusion::common::Result;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
+use quire_values::exact::{Cut, Exact as Number};
 
 use super::exact::{self, is_exact};
 use crate::functions::addresses::macaddr;
@@ -19,7 +20,6 @@ use crate::functions::base::overloads::{
     Function, Gives, Kind, argument_scale, constant_int, each1, each2, form, numeric_field, result_scale, variadic,
 };
 use crate::functions::binary::bits;
-use crate::values::exact::{Cut, Exact as Number};
 
 use Kind::{Exact, Float4, Float8, Int2, Int4, Int8, Numeric};
 

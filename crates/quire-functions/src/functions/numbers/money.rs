@@ -9,12 +9,12 @@ use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
 use quire_types::MONEY_BYTES;
+use quire_values::money::{amounts, of_bytes, out_of_range, to_bytes};
 
 use crate::functions::base::column_builders::{Row, float8s, wanted};
 use crate::functions::base::fold::{Fold, Rows};
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::{Function, Gives, Kind, each2, form};
-use crate::values::money::{amounts, of_bytes, out_of_range, to_bytes};
 
 use Kind::{Float8, Int8, Money};
 

@@ -6,10 +6,10 @@ use arrow::datatypes::DataType;
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
+use quire_values::with_one_nan;
 
 use crate::functions::base::native::{Call, plain, shown_type, sql_error};
 use crate::functions::base::overloads::{Function, Gives, Kind, each1, form};
-use crate::values::with_one_nan;
 
 pub(crate) fn udfs() -> [ScalarUDF; 1] {
     [Function::udf("quire_negative", vec![form(&[Kind::Any], Gives::By(|args| plain(args.arg_fields[0].data_type().clone())), negated)])]

@@ -6,12 +6,12 @@ use datafusion::error::DataFusionError;
 use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
 use quire_types::{RangeOver, SqlType, range_bytes};
+use quire_values::ranges::{Bound, Span, merged, read};
 
 use super::{Points, Spans, collected, multirange, over_of, range};
 use crate::functions::base::column_builders::Row;
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::{Form, Function, Gives, Kind, form, variadic};
-use crate::values::ranges::{Bound, Span, merged, read};
 
 use Kind::{Date, Exact, Int4, Int8, Text, Timestamp, Timestamptz};
 

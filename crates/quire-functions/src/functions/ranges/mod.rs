@@ -7,11 +7,11 @@ use datafusion::error::DataFusionError;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 use quire_error::{SqlError, sqlstate};
 use quire_types::{RangeOver, SqlType, range_bytes};
+use quire_values::ranges::{self, Point, Span};
+use quire_values::{ColumnBuilder, TimeContext, cast_to};
 
 use crate::functions::base::column_builders::Row;
 use crate::functions::base::native::{Call, no_function_of, sql_error};
-use crate::values::ranges::{self, Point, Span};
-use crate::values::{ColumnBuilder, TimeContext, cast_to};
 
 mod constructors;
 pub use constructors::{MULTIRANGE_CONSTRUCTORS, RANGE_CONSTRUCTORS, range_constructor};

@@ -5,12 +5,12 @@ use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
 use quire_types::{RangeOver, SqlType};
+use quire_values::ranges::{Span, are_adjacent, common, contains, difference, ends_no_later, is_left_of, meet, merged, starts_no_earlier};
 
 use super::{Spans, collected, over_of, same};
 use crate::functions::base::column_builders::bools;
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::{Function, Gives, Kind, form};
-use crate::values::ranges::{Span, are_adjacent, common, contains, difference, ends_no_later, is_left_of, meet, merged, starts_no_earlier};
 
 /// `a @> b`
 const RANGE_CONTAINS: &str = "quire_range_contains";

@@ -8,14 +8,14 @@ use arrow::datatypes::Field;
 use datafusion::common::Result;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 use quire_types::{SqlType, range_bytes};
+use quire_values::ColumnBuilder;
+use quire_values::ranges::{Point, Span, column_of, common, hull, merged, read};
 
 use super::{Spans, collected, given, over_of, range};
 use crate::functions::base::column_builders::bools;
 use crate::functions::base::native::{Call, no_function_of, sql_error};
 use crate::functions::base::overloads::{Function, Gives, Kind, each1, form};
 use crate::functions::strings;
-use crate::values::ColumnBuilder;
-use crate::values::ranges::{Point, Span, column_of, common, hull, merged, read};
 
 use Kind::{Bool, Multirange, Range, Text};
 

@@ -10,13 +10,13 @@ use datafusion::error::DataFusionError;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF, Volatility};
 use quire_error::{SqlError, sqlstate};
 use quire_types::{AttributeDef, SqlType, TypeId};
+use quire_values::json::{self, items, kind, member};
+use quire_values::{TimeContext, ValueError};
 
 use super::subqueries::present;
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::{Function, Gives, Kind, form, variadic};
 use crate::functions::casts::representations::PINNED;
-use crate::json::{self, items, kind, member};
-use crate::values::{self, TimeContext, ValueError};
 
 use Kind::{Any, Bool, Json, Jsonb, Text};
 
@@ -81,13 +81,13 @@ fn one_field(call: &Call) -> Result<ArrayRef> {
         return Ok(take(rows.column(place), &present(rows), None)?);
     }
     let (id, name) = attribute(call, place)?;
-    values::part(&call.arrays[0], id, &name, call.home).map_err(refused)
+    quire_values::part(&call.arrays[0], id, &name, call.home).map_err(refused)
 }
 
 fn with_field(call: &Call) -> Result<ArrayRef> {
     let Some(place) = place(call) else { return Ok(new_empty_array(call.returns.data_type())) };
     let (id, name) = attribute(call, place)?;
-    values::with_part(&call.arrays[0], id, &name, &call.arrays[1], call.home).map_err(refused)
+    quire_values::with_part(&call.arrays[0], id, &name, &call.arrays[1], call.home).map_err(refused)
 }
 
 fn is_null(call: &Call) -> Result<ArrayRef> {
@@ -107,7 +107,7 @@ fn judged(call: &Call, judge: impl Fn(&StructArray, usize) -> bool) -> Result<Ar
 fn as_structs(array: &ArrayRef, field: &Field, home: &TimeContext<'_>) -> Result<ArrayRef> {
     match type_of(field) {
         _ if matches!(array.data_type(), DataType::Struct(_)) => Ok(array.clone()),
-        Some(id) => values::parts(array, id, home).map_err(refused),
+        Some(id) => quire_values::parts(array, id, home).map_err(refused),
         None => Err(DataFusionError::Internal("only rows have parts".into())),
     }
 }
@@ -130,7 +130,9 @@ fn populated(call: &Call) -> Result<ArrayRef> {
         return Err(DataFusionError::Internal("a row is made of a composite type".into()));
     };
     let bases = match call.arrays[0].data_type() {
-        DataType::Struct(_) => values::composed(&call.arrays[0], &call.fields[0], id, values::Way::Cast, call.home).map_err(refused)?,
+        DataType::Struct(_) => {
+            quire_values::composed(&call.arrays[0], &call.fields[0], id, quire_values::Way::Cast, call.home).map_err(refused)?
+        }
         _ => cast(&call.arrays[0], &DataType::Utf8View)?,
     };
     let mut rows = StringViewBuilder::with_capacity(call.rows);
@@ -145,12 +147,12 @@ fn populated(call: &Call) -> Result<ArrayRef> {
 
 /// The members of an object as the parts that are called like them.
 fn row_of(document: &str, id: TypeId, base: Option<&str>, call: &Call) -> std::result::Result<String, ValueError> {
-    let document = values::trimmed(document);
+    let document = quire_values::trimmed(document);
     if kind(document) != json::Kind::Object {
         let what = if kind(document) == json::Kind::Array { "an array" } else { "a scalar" };
         return Err(ValueError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("cannot call {} on {what}", call.returns.name())));
     }
-    values::filled(id, base, call.home, |attribute: &AttributeDef| {
+    quire_values::filled(id, base, call.home, |attribute: &AttributeDef| {
         let found = member(document, &json::Key::of(&attribute.name), false);
         found.map(|value| input_text(value, attribute.ty, call.home)).transpose()
     })
@@ -166,7 +168,7 @@ fn part_text(call: &Call) -> Result<ArrayRef> {
 
 /// What the input function of a type is given for a part of a document: NULL for null.
 pub fn input_text(value: &str, ty: SqlType, home: &TimeContext<'_>) -> std::result::Result<Option<String>, ValueError> {
-    let value = values::trimmed(value);
+    let value = quire_values::trimmed(value);
     Ok(match (kind(value), ty) {
         (json::Kind::Null, _) => None,
         (_, SqlType::Json | SqlType::Jsonb) => Some(value.to_string()),
@@ -177,11 +179,11 @@ pub fn input_text(value: &str, ty: SqlType, home: &TimeContext<'_>) -> std::resu
                 items(value).any(|part| kind(part) == json::Kind::Array) && !matches!(item.ty(), SqlType::Json | SqlType::Jsonb);
             let of = if are_lists { ty } else { item.ty() };
             let items = items(value).map(|part| input_text(part, of, home)).collect::<std::result::Result<Vec<_>, _>>()?;
-            Some(values::array_literal(&items, are_lists))
+            Some(quire_values::array_literal(&items, are_lists))
         }
         (json::Kind::Object, SqlType::Hstore) => {
             let pair = |(key, part)| Ok((json::plain(key).into_owned(), input_text(part, SqlType::Text, home)?));
-            Some(values::hstore::write(values::hstore::ordered(
+            Some(quire_values::hstore::write(quire_values::hstore::ordered(
                 quire_types::json::members(value).map(pair).collect::<std::result::Result<_, ValueError>>()?,
             )))
         }
@@ -192,7 +194,7 @@ pub fn input_text(value: &str, ty: SqlType, home: &TimeContext<'_>) -> std::resu
                 Some(part) => input_text(part, attribute.ty, home),
                 None => Ok(None),
             });
-            Some(values::joined(&parts.collect::<std::result::Result<Vec<_>, _>>()?))
+            Some(quire_values::joined(&parts.collect::<std::result::Result<Vec<_>, _>>()?))
         }
         _ => Some(value.to_string()),
     })

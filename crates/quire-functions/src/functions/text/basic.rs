@@ -7,6 +7,7 @@ use datafusion::logical_expr::{ScalarUDF, Volatility};
 use memchr::memmem::Finder;
 use quire_error::{SqlError, quoted, sqlstate};
 use quire_types::SqlType;
+use quire_values::TimeContext;
 
 use super::characters::{self, prefix_bytes};
 use super::regexp::{substring_by_pattern, substring_by_similar};
@@ -19,7 +20,6 @@ use crate::functions::base::prepared::Prepared;
 use crate::functions::base::result_limits::{self, Growing, Room};
 use crate::functions::binary::bits;
 use crate::functions::geometry;
-use crate::values::{self, TimeContext};
 
 use Kind::{Any, Bits, Bytea, Int4, Int8, Text};
 
@@ -224,7 +224,7 @@ pub(crate) fn outputs(array: &ArrayRef, field: &Field, home: &TimeContext<'_>) -
     let texts = match SqlType::of_field(field) {
         // A cast would add its prefix to an address alone.
         Some(SqlType::Inet) | None => crate::functions::casts::cast::shown(array, field, home)?,
-        Some(ty) => values::text_of(array, ty, home).map_err(|e| sql_error(SqlError::from(e)))?,
+        Some(ty) => quire_values::text_of(array, ty, home).map_err(|e| sql_error(SqlError::from(e)))?,
     };
     let texts = arrow::compute::cast(&texts, &DataType::Utf8View)?;
     Ok(texts.as_string_view().clone())
@@ -329,7 +329,7 @@ pub(crate) fn formatted(template: &str, values: &[Option<&str>], room: &Room) ->
             };
             next = at + 1;
             let given = argument(values, at)?.unwrap_or("0");
-            let given: i32 = match values::numeric::parse_int(given.as_bytes()) {
+            let given: i32 = match quire_values::numeric::parse_int(given.as_bytes()) {
                 Ok(Some(width)) if i32::try_from(width).is_ok_and(|w| w != i32::MIN) => width as i32,
                 Ok(None) => {
                     return Err(SqlError::new(

@@ -8,9 +8,9 @@ use datafusion::logical_expr::ScalarUDF;
 use icu_casemap::CaseMapper;
 use icu_locale_core::LanguageIdentifier;
 use quire_types::concatenated;
+use quire_values::collation::{Collator, parsed};
 
 use super::nested_collations::{self, extreme};
-use crate::collation::{Collator, parsed};
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::Kind::{self, Bool, Bytea, Text};
 use crate::functions::base::overloads::{Function, Gives, costly, form, variadic};

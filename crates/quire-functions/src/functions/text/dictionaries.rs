@@ -7,11 +7,11 @@ use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
 use quire_types::text_search::{PARSER, TokenType};
+use quire_values::text_search::{Dictionary, Verdict};
 
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::Kind::{Int8, Text};
 use crate::functions::base::overloads::{Function, Gives, form};
-use crate::text_search::{Dictionary, Verdict};
 
 pub(super) fn udfs() -> [ScalarUDF; 5] {
     let column = |name, run| Function::udf(name, vec![form(&[Int8], Gives::List(Text), run), form(&[Text], Gives::List(Text), run)]);

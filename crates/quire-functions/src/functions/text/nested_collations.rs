@@ -12,14 +12,14 @@ use arrow::datatypes::{DataType, Field};
 use datafusion::common::Result;
 use quire_error::{SqlError, sqlstate};
 use quire_types::{SqlType, is_range};
+use quire_values::collation::Collator;
+use quire_values::json::collated_sort_key;
+use quire_values::{Arrays, TimeContext, map_elements};
 
-use crate::collation::Collator;
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::casts::representations::element_field;
 use crate::functions::comparison::coalesce::extreme_by;
 use crate::functions::comparison::keys::{as_bytes, keys, shapes};
-use crate::json::collated_sort_key;
-use crate::values::{self, Arrays, TimeContext, map_elements};
 
 /// The collators of a call, by the paths of their texts.
 struct Collators<'a> {
@@ -83,7 +83,7 @@ impl<'a> Collators<'a> {
         }
         let collator = self.by_path.iter().find(|(own, _)| own == path).map(|(_, collator)| collator);
         match (SqlType::of_field(field), collator) {
-            (Some(SqlType::Composite(id)), _) => self.bytes(&values::parts(array, id, self.home).map_err(sql_error)?, field, path),
+            (Some(SqlType::Composite(id)), _) => self.bytes(&quire_values::parts(array, id, self.home).map_err(sql_error)?, field, path),
             (Some(SqlType::Jsonb), _) => {
                 let key = |value: &str| {
                     let mut key = vec![];
@@ -98,7 +98,7 @@ impl<'a> Collators<'a> {
                 collator.keys(&texts).map_err(sql_error)
             }
             _ if matches!(array.data_type(), DataType::Decimal128(..)) => {
-                let exact = values::cast_to(array, field, SqlType::NUMERIC, self.home).map_err(sql_error)?;
+                let exact = quire_values::cast_to(array, field, SqlType::NUMERIC, self.home).map_err(sql_error)?;
                 self.bytes(&exact, &SqlType::NUMERIC.field("", true), path)
             }
             _ => as_bytes(&[keys(array, field, Some(self.home))?], array),

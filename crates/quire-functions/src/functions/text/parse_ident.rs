@@ -4,10 +4,10 @@ use arrow::array::{Array as _, ArrayRef, AsArray};
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
+use quire_values::is_blank;
 
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::{Function, Gives, Kind, form};
-use crate::values::is_blank;
 
 pub(crate) fn udf() -> ScalarUDF {
     let names = Gives::List(Kind::Text);

@@ -10,6 +10,7 @@ use datafusion::common::Result;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 use parking_lot::Mutex;
 use quire_error::{SqlError, sqlstate};
+use quire_values::regexp::{Expression, Found, Options, compile};
 
 use super::characters::{self, prefix_bytes};
 use super::patterns::similar_pattern;
@@ -17,7 +18,6 @@ use crate::functions::base::column_builders::{Row, bools, int4s, wanted};
 use crate::functions::base::native::{Call, plain, sql_error};
 use crate::functions::base::overloads::{Form, Function, Gives, Kind, costly, form};
 use crate::functions::base::result_limits::Growing;
-use crate::regexp::{Expression, Found, Options, compile};
 
 use Kind::{Int4, Text};
 

@@ -8,6 +8,7 @@ use datafusion::logical_expr::ScalarUDF;
 use foldhash::HashMap;
 use memchr::memmem::Finder;
 use quire_error::{SqlError, sqlstate};
+use quire_values::{lower_letter, upper_letter};
 
 use super::characters::{self, is_ascii, prefix_bytes};
 use crate::functions::base::column_builders::Row;
@@ -15,7 +16,6 @@ use crate::functions::base::native::Call;
 use crate::functions::base::overloads::{Function, Gives, Kind, costly, each1, each2, each3, form};
 use crate::functions::base::prepared::Prepared;
 use crate::functions::base::result_limits::{VALUE_BYTES_MAX, cannot_enlarge, requested};
-use crate::values::{lower_letter, upper_letter};
 
 use Kind::{Int4, Text};
 

@@ -3,11 +3,11 @@
 //! Similarity counts the trigrams of words in lower case. A regular expression that ignores case also takes `S` for `ſ` and `Σ` for `ς`, so
 //! patterns ask for the trigrams of the case-folded text. A text has both kinds, which are nearly always the same.
 
+use quire_values::regexp::structure;
+use quire_values::terms::Wanted;
 use regex_syntax::hir::{Hir, HirKind};
 
 use super::trigrams::{each_place, reaches, trigram, trigram_bytes, trigrams};
-use crate::regexp::structure;
-use crate::terms::Wanted;
 
 /// Calls `take` with each term of a text, with some of them more than once.
 pub(crate) fn each_term(text: &str, take: &mut dyn FnMut(&[u8])) {

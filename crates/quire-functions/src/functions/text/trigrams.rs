@@ -8,11 +8,11 @@ use arrow::datatypes::DataType;
 use datafusion::common::Result;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 use quire_error::SqlError;
+use quire_values::without_case;
 
 use crate::functions::base::column_builders::{Row, bools, wanted};
 use crate::functions::base::native::{Call, plain, sql_error};
 use crate::functions::base::overloads::{Function, Gives, Kind, each1, each2, each3, form};
-use crate::values::without_case;
 
 /// The operator `%`.
 const SIMILAR: &str = "quire_similar";

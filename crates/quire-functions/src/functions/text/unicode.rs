@@ -3,11 +3,11 @@
 use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
 use quire_kit::cancel::with_checkpoints;
+use quire_values::without_accents;
 use unicode_normalization::UnicodeNormalization;
 
 use crate::functions::base::column_builders::{Row, bools};
 use crate::functions::base::overloads::{Function, Gives, Kind, costly, each1, each2};
-use crate::values::without_accents;
 
 use Kind::{Bool, Text};
 

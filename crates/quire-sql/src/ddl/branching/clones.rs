@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use quire_client::View;
 use quire_error::sqlstate;
-use quire_functions::values::cut_name;
 use quire_types::{
     Catalog, CatalogChange, CommentTarget, ConstraintKind, Inheritance, Rights, RightsTarget, SchemaId, SequenceDef, SqlType, TableDef,
     TypeId, TypeKind,
 };
+use quire_values::cut_name;
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;

@@ -6,8 +6,8 @@
 
 use quire_binder::Clause;
 use quire_error::sqlstate;
-use quire_functions::terms::Scheme;
 use quire_types::{Collation, ColumnDef, ColumnId, ConstraintKind, IndexForm, IndexKey, IndexMethod, KeyPart, SqlType, TableDef, TableId};
+use quire_values::terms::Scheme;
 use sqlparser::ast::{CastKind, CreateIndex, Expr, Ident, IndexColumn, IndexType, ObjectName};
 
 use crate::SqlError;

@@ -4,11 +4,11 @@ use arrow::array::{Array, ArrayRef};
 use arrow::datatypes::{DataType, Field, Schema};
 use arrow::record_batch::RecordBatch;
 use quire_error::sqlstate;
-use quire_functions::encodings::Encoding;
 use quire_functions::functions::as_json;
 use quire_kit::cancel;
 use quire_types::json::quoted;
 use quire_types::{ColumnDef, ColumnId, SqlType};
+use quire_values::encodings::Encoding;
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;

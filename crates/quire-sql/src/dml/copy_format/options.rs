@@ -1,8 +1,8 @@
 //! What a COPY statement says of its format, and errors in what it reads.
 
 use quire_error::sqlstate;
-use quire_functions::encodings::Encoding;
 use quire_types::ColumnDef;
+use quire_values::encodings::Encoding;
 
 use crate::SqlError;
 use crate::values::ValueError;

@@ -1,7 +1,7 @@
 //! The encoding of COPY's data: its ENCODING option, or a byte order mark.
 
 use quire_error::sqlstate;
-use quire_functions::encodings::{Decoder, Encoding};
+use quire_values::encodings::{Decoder, Encoding};
 
 use crate::values::ValueError;
 

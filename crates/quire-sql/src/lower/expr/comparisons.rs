@@ -7,8 +7,8 @@ use datafusion::logical_expr::{Expr, Operator, binary_expr};
 use quire_binder::{Result, SqlError, Type, builtins, tree};
 use quire_error::sqlstate;
 use quire_functions::functions::{CEILING_BOUND, DAYS_OFF, EXACT_BOUND, FLOOR_BOUND};
-use quire_functions::values::DAY_MICROS;
 use quire_types::SqlType;
+use quire_values::DAY_MICROS;
 
 use crate::lower::Lowering;
 use crate::lower::keys::KeyKind;

@@ -5,8 +5,8 @@ use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{ColumnarValue, Expr, ScalarFunctionArgs};
 use quire_binder::tree::Constant;
 use quire_binder::{Result, Type};
-use quire_functions::values::parse_text;
 use quire_types::SqlType;
+use quire_values::parse_text;
 
 use crate::base::errors::datafusion_error;
 use crate::lower::Lowering;

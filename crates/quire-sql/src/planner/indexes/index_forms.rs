@@ -248,7 +248,7 @@ fn calls(text: &str, name: &str) -> bool {
 
 /// The text has no ids, so that a branch goes on using the runs of the segments that it shares.
 fn definitions(functions: &[Arc<FunctionDef>]) -> String {
-    let mut all = BTreeSet::from([quire_functions::collation::fingerprint().to_string()]);
+    let mut all = BTreeSet::from([quire_values::collation::fingerprint().to_string()]);
     for function in functions {
         let settings = function.settings.iter().flat_map(|(name, value)| [name.as_str(), value.as_str()]);
         let texts: Vec<&str> = function_texts(function).chain(settings).collect();

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use quire_binder::tree;
 use quire_client::View;
-use quire_functions::terms::Wanted;
 use quire_scan::OWN_SEGMENT_ROWS;
 use quire_types::TableId;
+use quire_values::terms::Wanted;
 
 use super::{Flow, Machine, Result};
 use crate::base::row_value::RowValue;

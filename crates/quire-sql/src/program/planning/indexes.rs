@@ -5,8 +5,8 @@ use std::sync::Arc;
 use quire_binder::tree::walk::replacing;
 use quire_binder::tree::{Column, Expr, ExprKind, HiddenColumn, Id, Purpose, Quantifier, Relation, RowLock, Source};
 use quire_binder::{Binder, Options, Type};
-use quire_functions::terms::Scheme;
 use quire_types::TableDef;
+use quire_values::terms::Scheme;
 
 use super::{Planner, ids_of, table_rows};
 use crate::lower::environment::SessionEnvironment;

@@ -1,8 +1,8 @@
 //! Errors on their way between the interpreter and the session.
 
 use quire_error::ErrorFields;
-use quire_functions::lasting;
 use quire_plpgsql::Error;
+use quire_values::lasting;
 
 use crate::SqlError;
 

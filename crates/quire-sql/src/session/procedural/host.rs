@@ -277,7 +277,7 @@ impl Host for SessionHost<'_> {
         self.noticed += bytes;
         self.session.statement.notices.push(crate::base::result::Notice {
             severity,
-            code: quire_functions::lasting(error.code.as_str()),
+            code: quire_values::lasting(error.code.as_str()),
             message: error.message,
             detail: error.detail,
             hint: error.hint,

@@ -2,11 +2,11 @@
 
 use arrow::datatypes::IntervalMonthDayNano;
 use quire_error::{SqlError, sqlstate};
+use quire_values::datetime::abbreviation_at;
 
 use super::pattern::{Case, Node, parse};
 use crate::functions::base::column_builders::Row;
 use crate::functions::datetime::calendar::{Civil, HOUR, JULIAN_EPOCH, SECOND, is_infinite};
-use crate::values::datetime::abbreviation_at;
 
 pub(super) const MONTHS: [&str; 12] =
     ["January", "February", "March", "April", "May", "June", "July", "August", "September", "October", "November", "December"];

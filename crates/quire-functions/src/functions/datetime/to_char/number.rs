@@ -1,11 +1,11 @@
 //! Numbers by a pattern. The steps are those of PostgreSQL's `formatting.c`, whose answers they must give.
 
 use quire_error::SqlError;
+use quire_values::exact::{Decimal, Exact, Sign, parse};
+use quire_values::numeric::{parse_decimal, write_decimal};
 
 use super::moment::ordinal_of;
 use super::pattern::{Case, case_of};
-use crate::values::exact::{Decimal, Exact, Sign, parse};
-use crate::values::numeric::{parse_decimal, write_decimal};
 
 /// What a node of a number's pattern is.
 #[derive(Clone, Copy, Debug, PartialEq)]

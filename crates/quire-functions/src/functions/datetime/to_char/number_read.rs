@@ -2,9 +2,9 @@
 
 use quire_error::{SqlError, sqlstate};
 use quire_types::Digits;
+use quire_values::exact::{Exact, parse};
 
 use super::number::{Format, Node, SignPlace};
-use crate::values::exact::{Exact, parse};
 
 /// What cannot be skipped for another character: it belongs to the number.
 const DATA: &str = "0123456789.,+-";

@@ -1,11 +1,11 @@
 //! Dates and times read by a pattern.
 
 use quire_error::{SqlError, sqlstate};
+use quire_values::datetime::days_from_civil;
 
 use super::moment::{DAYS, MONTHS, ROMAN_MONTHS};
 use super::pattern::{Node, parse};
 use crate::functions::datetime::calendar::{Civil, DAY, HOUR, JULIAN_EPOCH, SECOND, days_in_month};
-use crate::values::datetime::days_from_civil;
 
 /// What was read: a local moment, and the seconds east of UTC when the text had them.
 pub(super) struct Read {

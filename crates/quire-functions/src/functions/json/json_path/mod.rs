@@ -11,12 +11,12 @@ use arrow::array::{Array, ArrayRef, AsArray};
 use datafusion::common::Result;
 use datafusion::logical_expr::{ScalarUDF, Volatility};
 use quire_error::{SqlError, sqlstate};
+use quire_values::json::{self, Path, array, kind};
 
 use self::run::{Fault, Patterns, Run};
 use crate::functions::base::column_builders::{Row, bools};
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::{Function, Gives, Kind, form};
-use crate::json::{self, Path, array, kind};
 
 use Kind::{Bool, Jsonb, Jsonpath, Text};
 

@@ -3,11 +3,11 @@
 use std::cmp::Ordering;
 
 use quire_error::SqlError;
+use quire_values::datetime::{days_from_civil, local_to_utc, write_date, write_time};
+use quire_values::{Style, TimeContext};
 
 use crate::functions::datetime::calendar::{DAY, SECOND, days_in_month};
 use crate::functions::datetime::to_char::read_moment;
-use crate::values::datetime::{days_from_civil, local_to_utc, write_date, write_time};
-use crate::values::{Style, TimeContext};
 
 /// Microseconds since 1970 or midnight by the clock that was read, and seconds east of UTC where the text has them.
 #[derive(Clone, Copy, Debug, PartialEq)]

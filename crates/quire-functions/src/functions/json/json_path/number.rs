@@ -5,8 +5,7 @@ use std::str::FromStr;
 use dashu_float::DBig;
 use quire_error::{SqlError, sqlstate};
 use quire_types::Arithmetic;
-
-use crate::json::canonical;
+use quire_values::json::canonical;
 
 type Computed = Result<String, SqlError>;
 

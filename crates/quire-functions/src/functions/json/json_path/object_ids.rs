@@ -1,6 +1,6 @@
 //! Where an object is in Postgres' binary form of a `jsonb`, which is how `.keyvalue()` tells objects apart.
 
-use crate::json::{Kind, items, kind, members, plain};
+use quire_values::json::{Kind, items, kind, members, plain};
 
 /// The place of a container that is a part of the root's text. `None` if it is none.
 pub(super) fn place(root: &str, part: &str) -> Option<usize> {

@@ -9,12 +9,12 @@ use std::collections::HashMap;
 
 use quire_error::{SqlError, sqlstate};
 use quire_types::Comparison;
+use quire_values::TimeContext;
+use quire_values::json::{Head, Key, Kind, Method, Node, Path, Step, items, kind, member, members, object, plain, quoted, sort_key};
+use quire_values::regexp::{Expression as RegularExpression, path_pattern};
 
 use super::moment::Moment;
 use super::number;
-use crate::json::{Head, Key, Kind, Method, Node, Path, Step, items, kind, member, members, object, plain, quoted, sort_key};
-use crate::regexp::{Expression as RegularExpression, path_pattern};
-use crate::values::TimeContext;
 
 /// A value that was found.
 #[derive(Clone, Debug)]
@@ -542,7 +542,7 @@ fn double(value: &Item<'_>) -> Result<String, Fault> {
             "jsonpath item method .double() can only be applied to a string or numeric value",
         );
     };
-    match crate::values::trimmed(&text).parse::<f64>() {
+    match quire_values::trimmed(&text).parse::<f64>() {
         Ok(float) if float.is_finite() => number::of_float(float).map_err(fatal),
         _ => fault(
             sqlstate::NON_NUMERIC_SQL_JSON_ITEM,

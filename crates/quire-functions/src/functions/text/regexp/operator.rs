@@ -5,13 +5,13 @@ use arrow::datatypes::DataType;
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::simplify::{ExprSimplifyResult, SimplifyContext};
 use datafusion::logical_expr::{ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility, lit};
+use quire_values::regexp::{Expression, Options};
 
 use super::for_call;
 use crate::functions::base::call_name::call_name;
 use crate::functions::base::column_builders::bools;
 use crate::functions::base::native::{Call, invoke};
 use crate::functions::base::prepared::Prepared;
-use crate::regexp::{Expression, Options};
 
 /// The function of `text ~ pattern`.
 const REGEX_MATCH: &str = "quire_regex_match";

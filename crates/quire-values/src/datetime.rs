@@ -1,0 +1,346 @@
+//! Dates and times from and to text. Years before 1 and after 9999 are read and shown with four or more digits, as ISO 8601 has it.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use quire_error::sqlstate;
+use quire_types::{Catalog, SqlType};
+
+use crate::style::{DateOrder, Style};
+use crate::{ObjectNames, ValueError};
+
+mod fields;
+mod offsets;
+mod parts;
+mod posix_zones;
+mod read;
+mod words;
+mod write;
+mod zones;
+
+pub use offsets::Offsets;
+use read::{Moment, Said};
+pub(crate) use write::write_fraction;
+pub use write::{write_date, write_time, write_timestamp, write_timestamp_in};
+pub use zones::is_posix_zone;
+pub(crate) use zones::write_offset;
+pub use zones::{Zone, abbreviation_at, local_to_utc, utc_to_local};
+
+pub(crate) const MICROS: i64 = 1_000_000;
+/// A day without a change of clocks.
+pub const DAY_MICROS: i64 = 86_400 * MICROS;
+/// How infinite dates and timestamps are kept; both ends sort where they belong.
+const DATE_INFINITY: i32 = i32::MAX;
+const DATE_MINUS_INFINITY: i32 = i32::MIN;
+/// 4714-11-24 BC, the Julian day 0: there is no date before it.
+const FIRST_DAY: i64 = -2_440_588;
+/// The day after the last date: 5874898-01-01.
+const DAYS_END: i64 = 2_145_042_906;
+
+/// Where, when and by whom text is read and written: the zone of times that name none, when `now` and `today` are, and the session's style.
+#[derive(Clone, Debug)]
+pub struct TimeContext<'a> {
+    zone: Cow<'a, str>,
+    /// Microseconds since 1970.
+    now: i64,
+    style: Style,
+    /// What there is, where the session is known: among it types that users define.
+    catalog: Option<Arc<Catalog>>,
+    /// Who knows what oids stand for, likewise.
+    objects: Option<Arc<dyn ObjectNames>>,
+    /// What is read was written by us, to be kept.
+    is_at_rest: bool,
+    /// Counts how often somebody asked for it.
+    asked: Option<&'a AtomicU64>,
+}
+
+impl<'a> TimeContext<'a> {
+    /// A time zone, and the moment that is now, with the default style.
+    pub fn new(zone: impl Into<Cow<'a, str>>, now: i64) -> TimeContext<'a> {
+        TimeContext { zone: zone.into(), now, style: Style::default(), catalog: None, objects: None, is_at_rest: false, asked: None }
+    }
+
+    /// The same with a session's style.
+    pub fn styled(self, style: Style) -> TimeContext<'a> {
+        TimeContext { style, ..self }
+    }
+
+    /// The same with the types that this catalog has.
+    pub fn with_types_of(self, catalog: Arc<Catalog>) -> TimeContext<'a> {
+        TimeContext { catalog: Some(catalog), ..self }
+    }
+
+    /// The same with a session's names of things.
+    pub fn with_names_of(self, objects: Option<Arc<dyn ObjectNames>>) -> TimeContext<'a> {
+        TimeContext { objects, ..self }
+    }
+
+    /// Who knows the names of things. They change, and with the search path: what was made with them lasts as little as `today`.
+    pub fn objects(&self) -> Option<&dyn ObjectNames> {
+        self.count_asking();
+        self.objects.as_deref()
+    }
+
+    /// Where the types are; `None` where the session is not known.
+    pub fn catalog(&self) -> Option<&Catalog> {
+        self.catalog.as_deref()
+    }
+
+    /// For values within others, as they are kept.
+    pub fn at_rest(self) -> TimeContext<'a> {
+        TimeContext { zone: "UTC".into(), style: Style::default(), is_at_rest: true, ..self }
+    }
+
+    pub(crate) fn is_at_rest(&self) -> bool {
+        self.is_at_rest
+    }
+
+    /// Counts in `asked` when what is read depends on when it is read.
+    pub fn counting(self, asked: &'a AtomicU64) -> TimeContext<'a> {
+        TimeContext { asked: Some(asked), ..self }
+    }
+
+    /// UTC, in 1970, in the default style: for text that says all by itself.
+    pub fn unknown() -> TimeContext<'static> {
+        TimeContext::new("UTC", 0)
+    }
+
+    /// The name of the time zone.
+    pub fn zone(&self) -> &str {
+        &self.zone
+    }
+
+    /// How the session writes values.
+    pub fn style(&self) -> Style {
+        self.style
+    }
+
+    fn count_asking(&self) {
+        if let Some(asked) = self.asked {
+            asked.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    fn now(&self) -> i64 {
+        self.count_asking();
+        self.now
+    }
+
+    /// What a clock on the wall shows.
+    fn local_now(&self) -> i64 {
+        let now = self.now();
+        utc_to_local(now, &self.zone).unwrap_or(now)
+    }
+
+    /// The day, since 1970-01-01.
+    pub fn today(&self) -> i64 {
+        self.local_now().div_euclid(DAY_MICROS)
+    }
+}
+
+/// Whether what text says as a date, time or interval depends on the session: on when it is read (`today`), on which number is the month
+/// (`1/2/2025`), or on what a sign is for (`-1 2:03`). A zone that it does not name is another matter.
+pub fn is_relative(text: &str) -> bool {
+    // What begins like this is never either; and this is asked of texts that are no dates at all.
+    if iso_date(text.as_bytes()).is_ok_and(|date| date.is_some()) || !text.contains(|c: char| c.is_ascii_alphanumeric()) {
+        return false;
+    }
+    let asked = AtomicU64::new(0);
+    let [one, other, third] = [DateOrder::Mdy, DateOrder::Dmy, DateOrder::Ymd].map(|order| {
+        let home = TimeContext::unknown().styled(Style { order, ..Style::default() }).counting(&asked);
+        read::read_moment(text, &home).ok()
+    });
+    asked.load(Ordering::Relaxed) > 0 || one != other || other != third || super::interval::depends_on_style(text)
+}
+
+/// Days since 1970-01-01 of a civil date (Howard Hinnant, "chrono-Compatible Low-Level Date Algorithms").
+#[inline]
+pub fn days_from_civil(year: i64, month: u32, day: u32) -> i64 {
+    let year = if month <= 2 { year - 1 } else { year };
+    let era = year.div_euclid(400);
+    let year_of_era = year.rem_euclid(400);
+    let shifted = i64::from((month + 9) % 12);
+    let day_of_year = (153 * shifted + 2) / 5 + i64::from(day) - 1;
+    let day_of_era = year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year;
+    era * 146_097 + day_of_era - 719_468
+}
+
+/// The inverse of [`days_from_civil`].
+#[inline]
+pub fn civil_from_days(days: i64) -> (i64, u32, u32) {
+    let days = days + 719_468;
+    let era = days.div_euclid(146_097);
+    // Counted in quarters of a day, all centuries of an era are equally long, and so are all years of a century.
+    let in_era = 4 * (days - era * 146_097) as u32 + 3;
+    let in_century = (in_era % 146_097) | 3;
+    let (year_of_era, day_of_year) = (in_era / 146_097 * 100 + in_century / 1461, in_century % 1461 / 4);
+    let shifted = (5 * day_of_year + 2) / 153;
+    let day = day_of_year - (153 * shifted + 2) / 5 + 1;
+    let month = if shifted < 10 { shifted + 3 } else { shifted - 9 };
+    (i64::from(year_of_era) + era * 400 + i64::from(month <= 2), month, day)
+}
+
+pub(crate) fn days_in_month(year: i64, month: u32) -> u32 {
+    match month {
+        2 if year % 4 == 0 && (year % 100 != 0 || year % 400 == 0) => 29,
+        2 => 28,
+        4 | 6 | 9 | 11 => 30,
+        _ => 31,
+    }
+}
+
+/// Why text is no date or time.
+#[derive(Debug, PartialEq)]
+enum Wrong {
+    Format,
+    /// A number is too large for what it is.
+    Field,
+    /// Likewise a month or day: they may have been taken for each other.
+    MonthOrDay,
+    /// An offset from UTC is too large.
+    Offset,
+    /// There is no such zone.
+    Zone(String),
+}
+
+impl Wrong {
+    fn of(self, ty: SqlType, text: &str) -> ValueError {
+        match self {
+            Wrong::Format => ValueError::invalid(ty, text),
+            Wrong::Field => field_range(text),
+            Wrong::MonthOrDay => {
+                ValueError { hint: Some("Perhaps you need a different \"datestyle\" setting.".into()), ..field_range(text) }
+            }
+            Wrong::Offset => {
+                ValueError::new(sqlstate::INVALID_TIME_ZONE_DISPLACEMENT_VALUE, format!("time zone displacement out of range: \"{text}\""))
+            }
+            Wrong::Zone(name) => ValueError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("time zone \"{name}\" not recognized")),
+        }
+    }
+}
+
+fn field_range(text: &str) -> ValueError {
+    ValueError::new(sqlstate::DATETIME_FIELD_OVERFLOW, format!("date/time field value out of range: \"{text}\""))
+}
+
+/// `Some((days, bytes read))` for text that begins like YYYY-MM-DD; `Err` when the numbers are no date.
+fn iso_date(text: &[u8]) -> Result<Option<(i64, usize)>, ()> {
+    let number = |bytes: &[u8]| bytes.iter().fold(0u32, |n, b| n * 10 + u32::from(b - b'0'));
+    let [y0, y1, y2, y3, b'-', m0, m1, b'-', d0, d1, rest @ ..] = text else { return Ok(None) };
+    let digits = [*y0, *y1, *y2, *y3, *m0, *m1, *d0, *d1];
+    if !digits.iter().all(u8::is_ascii_digit) || rest.first().is_some_and(|b| !matches!(b, b' ' | b'T')) {
+        return Ok(None);
+    }
+    let (year, month, day) = (number(&digits[..4]), number(&digits[4..6]), number(&digits[6..]));
+    if !(1..=12).contains(&month) || day == 0 || year == 0 || day > days_in_month(year.into(), month) {
+        return Err(());
+    }
+    Ok(Some((days_from_civil(year.into(), month, day), 10)))
+}
+
+/// `hh:mm:ss` with a fraction of up to six digits, or nothing: microseconds since midnight.
+fn iso_time(text: &[u8]) -> Option<i64> {
+    let two =
+        |tens: u8, ones: u8| (tens.is_ascii_digit() && ones.is_ascii_digit()).then(|| i64::from(tens - b'0') * 10 + i64::from(ones - b'0'));
+    let [h0, h1, b':', m0, m1, b':', s0, s1, rest @ ..] = text else { return text.is_empty().then_some(0) };
+    let (hour, minute, second) = (two(*h0, *h1)?, two(*m0, *m1)?, two(*s0, *s1)?);
+    let micros = match rest {
+        [] => 0,
+        [b'.', digits @ ..] if (1..=6).contains(&digits.len()) && digits.iter().all(u8::is_ascii_digit) => {
+            digits.iter().chain([b'0'; 6].iter()).take(6).fold(0, |n, b| n * 10 + i64::from(b - b'0'))
+        }
+        _ => return None,
+    };
+    (hour < 24 && minute < 60 && second < 60).then_some(((hour * 60 + minute) * 60 + second) * MICROS + micros)
+}
+
+/// The common form, `YYYY-MM-DD[ hh:mm:ss[.ffffff]]`, read without taking it apart: the day and the time on it.
+fn iso_moment(text: &str) -> Option<(i64, i64)> {
+    let (days, end) = iso_date(text.as_bytes()).ok()??;
+    let time = text.as_bytes().get(end + 1..).unwrap_or_default();
+    Some((days, iso_time(time).filter(|_| text.len() != end + 1)?))
+}
+
+/// Days since 1970-01-01.
+pub(crate) fn parse_date(text: &str, home: &TimeContext<'_>) -> Result<i32, ValueError> {
+    if let Some((days, _)) = iso_moment(text) {
+        return Ok(days as i32);
+    }
+    let out_of_range = || ValueError::new(sqlstate::DATETIME_FIELD_OVERFLOW, format!("date out of range: \"{text}\""));
+    match read::read_moment(text, home).map_err(|wrong| wrong.of(SqlType::Date, text))? {
+        Said::Epoch => Ok(0),
+        Said::Infinity => Ok(DATE_INFINITY),
+        Said::MinusInfinity => Ok(DATE_MINUS_INFINITY),
+        Said::Moment(Moment { days, .. }) => {
+            let days = days.filter(|days| (FIRST_DAY..DAYS_END).contains(days)).ok_or_else(out_of_range)?;
+            i32::try_from(days).map_err(|_| out_of_range())
+        }
+    }
+}
+
+/// Microseconds since 1970-01-01; UTC for timestamptz (text without a zone is of the home's), local otherwise (a zone is ignored).
+pub(crate) fn parse_timestamp(text: &str, ty: SqlType, home: &TimeContext<'_>) -> Result<i64, ValueError> {
+    let said = match iso_moment(text) {
+        Some((days, time)) => Said::Moment(Moment { days: Some(days), time, east: None }),
+        None => read::read_moment(text, home).map_err(|wrong| wrong.of(ty, text))?,
+    };
+    let (days, time, east) = match said {
+        Said::Epoch => return Ok(0),
+        Said::Infinity => return Ok(i64::MAX),
+        Said::MinusInfinity => return Ok(i64::MIN),
+        Said::Moment(Moment { days, time, east }) => (days, time, east),
+    };
+    let out_of_range = || ValueError::new(sqlstate::DATETIME_FIELD_OVERFLOW, format!("timestamp out of range: \"{text}\""));
+    // The first moment is one of UTC: west of there it is on the day before.
+    let first_day = if ty == SqlType::Timestamptz { FIRST_DAY - 1 } else { FIRST_DAY };
+    let days = days.filter(|days| *days >= first_day).ok_or_else(out_of_range)?;
+    let local = days.checked_mul(DAY_MICROS).and_then(|d| d.checked_add(time)).filter(|at| !is_infinite(*at)).ok_or_else(out_of_range)?;
+    if ty != SqlType::Timestamptz {
+        return Ok(local);
+    }
+    let east = match east {
+        Some(east) => east,
+        None => {
+            let unknown = || ValueError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("time zone \"{}\" not recognized", home.zone()));
+            Zone::parse(home.zone()).ok_or_else(unknown)?.offset_of_local(local)
+        }
+    };
+    local.checked_sub(east * MICROS).filter(|at| *at >= FIRST_DAY * DAY_MICROS).ok_or_else(out_of_range)
+}
+
+/// Microseconds since midnight.
+pub(crate) fn parse_time(text: &str, home: &TimeContext<'_>) -> Result<i64, ValueError> {
+    match iso_time(text.as_bytes()).filter(|_| !text.is_empty()) {
+        Some(time) => Ok(time),
+        None => read::read_time(text, home).map_err(|wrong| wrong.of(SqlType::Time, text)),
+    }
+}
+
+/// Whether there is a day so many after 1970-01-01.
+pub fn is_day(days: i64) -> bool {
+    (FIRST_DAY..DAYS_END).contains(&days)
+}
+
+/// Microseconds since midnight, and seconds east of UTC: without a zone those of the home's, on the day that is named or today.
+pub(crate) fn parse_zoned_time(text: &str, home: &TimeContext<'_>) -> Result<(i64, i64), ValueError> {
+    let (time, local, east) = read::read_zoned_time(text, home).map_err(|wrong| wrong.of(SqlType::Timetz, text))?;
+    if let Some(east) = east {
+        return Ok((time, east));
+    }
+    let unknown = || ValueError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("time zone \"{}\" not recognized", home.zone()));
+    let local = local.unwrap_or_else(|| home.today().saturating_mul(DAY_MICROS).saturating_add(time));
+    Ok((time, Zone::parse(home.zone()).ok_or_else(unknown)?.offset_of_local(local)))
+}
+
+#[inline]
+fn is_infinite(micros: i64) -> bool {
+    micros == i64::MAX || micros == i64::MIN
+}
+
+/// For tests: the same by another way.
+#[cfg(test)]
+pub(crate) fn reference_date(days: i32) -> Option<String> {
+    let date = chrono::NaiveDate::default().checked_add_signed(chrono::TimeDelta::days(i64::from(days)))?;
+    Some(date.format("%Y-%m-%d").to_string())
+}

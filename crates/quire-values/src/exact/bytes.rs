@@ -1,0 +1,223 @@
+//! The bytes of a numeric: a key that sorts as the numbers do, and the digits shown after the point in the last two.
+//!
+//! | Value | Key |
+//! |---|---|
+//! | -Infinity | `10` |
+//! | below 0 | as above 0, each bit the other way |
+//! | 0 | `80` |
+//! | above 0 | `a0 00 00` + 65536 + weight (three bytes), then the digits in pairs, each pair one more than its value, and `00` |
+//! | Infinity | `e0` |
+//! | NaN | `f0` |
+//!
+//! The weight is how many pairs stand before the point; pairs of zeros at either end are left out. So 1.5 and 1.50 have one key and differ in the last
+//! two bytes only.
+
+use super::words::{DIGITS_MAX, TENS, digit_count, power_of_ten, signed};
+use super::{SCALE_MAX, Short, ValueError, WHOLE_DIGITS_MAX, overflow};
+
+const NEGATIVE_INFINITY: u8 = 0x10;
+const ZERO: u8 = 0x80;
+const INFINITY: u8 = 0xE0;
+const NAN: u8 = 0xF0;
+/// What the weight is added to, in the first three bytes.
+const WEIGHTS: i64 = 0xA0_0000 + 0x1_0000;
+/// Bytes of the weight.
+const HEAD: usize = 3;
+/// Bytes of the number of digits after the point.
+const TAIL: usize = 2;
+
+/// What a value is, apart from its digits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sign {
+    NegativeInfinity,
+    Negative,
+    /// 0 as well.
+    Positive,
+    Infinity,
+    NaN,
+}
+
+/// A value in digits.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Decimal {
+    pub sign: Sign,
+    /// ASCII digits, those after the point included: of 0.05 it is `5`, and nothing of 0.
+    pub digits: Vec<u8>,
+    /// Digits after the point.
+    pub scale: usize,
+}
+
+impl Decimal {
+    pub(crate) fn special(sign: Sign) -> Decimal {
+        Decimal { sign, digits: vec![], scale: 0 }
+    }
+
+    /// Digits before the point: none of 0.5, and fewer than none of 0.05.
+    pub fn whole(&self) -> i64 {
+        self.digits.len() as i64 - self.scale as i64
+    }
+
+    /// Appends the value's bytes. 22003 if a numeric has no room for its digits.
+    pub fn write(&self, out: &mut Vec<u8>) -> Result<(), ValueError> {
+        let zeros = self.digits.iter().take_while(|digit| **digit == b'0').count();
+        let digits = &self.digits[zeros..];
+        let whole = digits.len() as i64 - self.scale as i64;
+        if whole > WHOLE_DIGITS_MAX as i64 || self.scale > SCALE_MAX {
+            return Err(overflow());
+        }
+        let start = out.len();
+        match self.sign {
+            Sign::NegativeInfinity => out.push(NEGATIVE_INFINITY),
+            Sign::Infinity => out.push(INFINITY),
+            Sign::NaN => out.push(NAN),
+            _ if digits.is_empty() => out.push(ZERO),
+            Sign::Negative | Sign::Positive => {
+                let weight = (whole + 1).div_euclid(2);
+                out.extend_from_slice(&((WEIGHTS + weight) as u32).to_be_bytes()[4 - HEAD..]);
+                let pair = |tens: u8, ones: u8| (tens - b'0') * 10 + (ones - b'0') + 1;
+                // Of an odd number before the point the first stands by itself.
+                let (first, rest) = if whole.rem_euclid(2) == 1 { digits.split_at(1) } else { (&[][..], digits) };
+                out.extend(first.iter().map(|ones| pair(b'0', *ones)));
+                out.extend(rest.chunks(2).map(|two| pair(two[0], two.get(1).copied().unwrap_or(b'0'))));
+                while out.last() == Some(&1) {
+                    out.pop();
+                }
+                out.push(0);
+                if self.sign == Sign::Negative {
+                    out[start..].iter_mut().for_each(|byte| *byte = !*byte);
+                }
+            }
+        }
+        out.extend_from_slice(&(self.scale as u16).to_be_bytes());
+        Ok(())
+    }
+
+    /// The inverse. Bytes that no value has are NaN: what is stored was checked when it was written.
+    pub fn read(bytes: &[u8]) -> Decimal {
+        let Some((key, scale)) = bytes.split_last_chunk::<TAIL>() else { return Decimal::special(Sign::NaN) };
+        let scale = usize::from(u16::from_be_bytes(*scale));
+        match key {
+            [NEGATIVE_INFINITY] => Decimal::special(Sign::NegativeInfinity),
+            [INFINITY] => Decimal::special(Sign::Infinity),
+            [ZERO] => Decimal { sign: Sign::Positive, digits: vec![], scale },
+            [a, b, c, pairs @ .., _] => {
+                let is_negative = *a < ZERO;
+                let turn = if is_negative { 0xFF } else { 0 };
+                let weight = i64::from(u32::from_be_bytes([0, a ^ turn, b ^ turn, c ^ turn])) - WEIGHTS;
+                let mut digits = Vec::with_capacity(2 * pairs.len() + 2);
+                for pair in pairs {
+                    let value = (pair ^ turn).wrapping_sub(1);
+                    digits.extend_from_slice(&[b'0' + value / 10, b'0' + value % 10]);
+                }
+                // Now the digits end `2 * (pairs - weight)` behind the point.
+                let wanted = (2 * weight + scale as i64).clamp(0, (WHOLE_DIGITS_MAX + SCALE_MAX + 1) as i64);
+                digits.resize(wanted as usize, b'0');
+                if digits.first() == Some(&b'0') {
+                    digits.remove(0);
+                }
+                Decimal { sign: if is_negative { Sign::Negative } else { Sign::Positive }, digits, scale }
+            }
+            _ => Decimal::special(Sign::NaN),
+        }
+    }
+}
+
+/// So many pairs are made at a time, in 64 bits.
+const WORD_PAIRS: usize = 8;
+/// The pairs of 128 bits come from three such words.
+const SHORT_PAIRS: usize = 3 * WORD_PAIRS;
+
+impl Short {
+    /// The value of these bytes, if it is finite and fits.
+    pub fn read(bytes: &[u8]) -> Option<Short> {
+        let [key @ .., high, low] = bytes else { return None };
+        let scale = usize::from(u16::from_be_bytes([*high, *low]));
+        let [a, b, c, pairs @ .., _] = key else { return matches!(key, [ZERO]).then_some(Short { unscaled: 0, scale }) };
+        if pairs.len() > DIGITS_MAX / 2 {
+            return None;
+        }
+        let turn = if *a < ZERO { 0xFF } else { 0 };
+        let weight = i64::from(u32::from_be_bytes([0, a ^ turn, b ^ turn, c ^ turn])) - WEIGHTS;
+        let mut digits = 0u128;
+        for pair in pairs {
+            digits = digits * 100 + u128::from((pair ^ turn).wrapping_sub(1));
+        }
+        let magnitude = match scale as i64 - 2 * (pairs.len() as i64 - weight) {
+            // An odd scale ends within the last pair.
+            -1 => TENS[1].div_rem(digits).0,
+            zeros => digits.checked_mul(power_of_ten(usize::try_from(zeros).ok()?)?)?,
+        };
+        Some(Short { unscaled: signed(magnitude, *a < ZERO)?, scale })
+    }
+
+    /// Appends the value's bytes.
+    pub fn write(self, out: &mut Vec<u8>) {
+        let [high, low] = (self.scale as u16).to_be_bytes();
+        if self.unscaled == 0 {
+            return out.extend_from_slice(&[ZERO, high, low]);
+        }
+        let (magnitude, turn) = (self.unscaled.unsigned_abs(), if self.unscaled < 0 { 0xFF } else { 0 });
+        // A zero completes the last pair of an odd scale.
+        let padding = self.scale % 2;
+        let pairs = (digit_count(magnitude) + padding).div_ceil(2);
+        let mut bytes = [1 ^ turn; HEAD + SHORT_PAIRS + 1 + TAIL];
+        let (mut rest, mut word) = TENS[2 * WORD_PAIRS - padding].div_rem(magnitude);
+        word *= TENS[padding].value;
+        let mut word_end = HEAD + SHORT_PAIRS;
+        loop {
+            let (mut digits, mut at) = (word as u64, word_end);
+            while digits > 0 {
+                at -= 1;
+                bytes[at] = ((digits % 100) as u8 + 1) ^ turn;
+                digits /= 100;
+            }
+            if rest == 0 {
+                break;
+            }
+            (rest, word) = TENS[2 * WORD_PAIRS].div_rem(rest);
+            word_end -= WORD_PAIRS;
+        }
+        let (start, mut end) = (SHORT_PAIRS - pairs, HEAD + SHORT_PAIRS);
+        while bytes[end - 1] == (1 ^ turn) {
+            end -= 1;
+        }
+        let [_, a, b, c] = ((WEIGHTS + pairs as i64 - self.scale.div_ceil(2) as i64) as u32).to_be_bytes();
+        (bytes[start], bytes[start + 1], bytes[start + 2]) = (a ^ turn, b ^ turn, c ^ turn);
+        (bytes[end], bytes[end + 1], bytes[end + 2]) = (turn, high, low);
+        out.extend_from_slice(&bytes[start..end + 1 + TAIL]);
+    }
+}
+
+/// What equal values have in common, however many digits they show.
+pub fn key(bytes: &[u8]) -> &[u8] {
+    bytes.split_last_chunk::<TAIL>().map_or(bytes, |(key, _)| key)
+}
+
+/// The key that bytes begin with, and what is behind it.
+pub(crate) fn split_key(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let end = match bytes.first()? {
+        &NEGATIVE_INFINITY | &ZERO | &INFINITY | &NAN => 1,
+        first => {
+            let last = if *first < ZERO { 0xFF } else { 0 };
+            HEAD + bytes.get(HEAD..)?.iter().position(|byte| *byte == last)? + 1
+        }
+    };
+    Some(bytes.split_at(end))
+}
+
+/// The value with no more digits after the point than it needs: the same bytes for all that are equal.
+pub fn canonical(bytes: &[u8], out: &mut Vec<u8>) {
+    let key = key(bytes);
+    out.extend_from_slice(key);
+    let scale = match key {
+        [a, b, c, pairs @ .., _] => {
+            let turn = if *a < ZERO { 0xFF } else { 0 };
+            let weight = i64::from(u32::from_be_bytes([0, a ^ turn, b ^ turn, c ^ turn])) - WEIGHTS;
+            let behind = 2 * (pairs.len() as i64 - weight);
+            let ends_in_zero = pairs.last().is_some_and(|pair| (pair ^ turn).wrapping_sub(1) % 10 == 0);
+            (behind - i64::from(ends_in_zero)).max(0) as u16
+        }
+        _ => 0,
+    };
+    out.extend_from_slice(&scale.to_be_bytes());
+}

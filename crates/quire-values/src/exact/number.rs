@@ -1,0 +1,146 @@
+//! Values to calculate with: an integer and the place of its point.
+
+use dashu_int::{IBig, UBig};
+
+use super::words::{DIGITS_MAX, power_of_ten};
+use super::{Decimal, SCALE_MAX, Short, Sign, ValueError};
+
+/// A numeric.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Exact {
+    NegativeInfinity,
+    Finite(Finite),
+    Infinity,
+    NaN,
+}
+
+/// `unscaled` with so many digits after its point.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Finite {
+    pub unscaled: IBig,
+    pub scale: usize,
+}
+
+/// 10 to a power.
+pub(super) fn ten(power: usize) -> IBig {
+    match power_of_ten(power) {
+        Some(small) => IBig::from(small),
+        None => IBig::from(10).pow(power),
+    }
+}
+
+impl Exact {
+    pub const ZERO: Exact = Exact::Finite(Finite { unscaled: IBig::ZERO, scale: 0 });
+
+    pub fn whole(number: impl Into<IBig>) -> Exact {
+        Exact::new(number, 0)
+    }
+
+    pub fn new(unscaled: impl Into<IBig>, scale: usize) -> Exact {
+        Exact::Finite(Finite { unscaled: unscaled.into(), scale })
+    }
+
+    /// From the bytes that are kept.
+    pub fn read(bytes: &[u8]) -> Exact {
+        Short::read(bytes).map_or_else(|| Exact::from(Decimal::read(bytes)), Exact::from)
+    }
+
+    /// Those bytes. 22003 if a numeric has no room for so many digits.
+    pub fn bytes(&self) -> Result<Vec<u8>, ValueError> {
+        let mut out = vec![];
+        self.write(&mut out)?;
+        Ok(out)
+    }
+
+    /// Appends those bytes.
+    pub(super) fn write(&self, out: &mut Vec<u8>) -> Result<(), ValueError> {
+        if let Exact::Finite(number) = self
+            && let Some(short) = number.short()
+        {
+            short.write(out);
+            return Ok(());
+        }
+        self.decimal().write(out)
+    }
+
+    pub fn decimal(&self) -> Decimal {
+        match self {
+            Exact::NegativeInfinity => Decimal::special(Sign::NegativeInfinity),
+            Exact::Infinity => Decimal::special(Sign::Infinity),
+            Exact::NaN => Decimal::special(Sign::NaN),
+            Exact::Finite(Finite { unscaled, scale }) => {
+                let sign = if *unscaled < IBig::ZERO { Sign::Negative } else { Sign::Positive };
+                Decimal { sign, digits: digits(unscaled), scale: *scale }
+            }
+        }
+    }
+
+    /// Bytes of its digits.
+    pub fn size(&self) -> usize {
+        match self {
+            Exact::Finite(number) => std::mem::size_of_val(number.unscaled.as_sign_words().1),
+            _ => 0,
+        }
+    }
+
+    /// Below 0, 0 or above. NaN is none of them.
+    pub fn signum(&self) -> i32 {
+        match self {
+            Exact::NegativeInfinity => -1,
+            Exact::Infinity => 1,
+            Exact::NaN => 0,
+            Exact::Finite(number) => number.signum(),
+        }
+    }
+}
+
+impl Finite {
+    fn short(&self) -> Option<Short> {
+        (self.scale <= SCALE_MAX).then_some(Short { unscaled: i128::try_from(&self.unscaled).ok()?, scale: self.scale })
+    }
+
+    pub fn signum(&self) -> i32 {
+        match self.unscaled.cmp(&IBig::ZERO) {
+            std::cmp::Ordering::Less => -1,
+            std::cmp::Ordering::Equal => 0,
+            std::cmp::Ordering::Greater => 1,
+        }
+    }
+}
+
+/// The digits of a number without its sign; none of 0.
+pub(super) fn digits(number: &IBig) -> Vec<u8> {
+    if *number == IBig::ZERO {
+        return vec![];
+    }
+    let text = match i128::try_from(number) {
+        Ok(small) => small.unsigned_abs().to_string(),
+        Err(_) => number.clone().into_parts().1.to_string(),
+    };
+    text.into_bytes()
+}
+
+impl From<Short> for Exact {
+    fn from(short: Short) -> Exact {
+        Exact::new(short.unscaled, short.scale)
+    }
+}
+
+impl From<Decimal> for Exact {
+    fn from(decimal: Decimal) -> Exact {
+        let is_negative = match decimal.sign {
+            Sign::NegativeInfinity => return Exact::NegativeInfinity,
+            Sign::Infinity => return Exact::Infinity,
+            Sign::NaN => return Exact::NaN,
+            sign => sign == Sign::Negative,
+        };
+        let number = match decimal.digits.len() {
+            0..=DIGITS_MAX => IBig::from(decimal.digits.iter().fold(0u128, |number, digit| number * 10 + u128::from(digit - b'0'))),
+            _ => {
+                let text = String::from_utf8_lossy(&decimal.digits);
+                IBig::from(UBig::from_str_radix(&text, 10).unwrap_or(UBig::ZERO))
+            }
+        };
+        Exact::new(if is_negative { -number } else { number }, decimal.scale)
+    }
+}

@@ -1,0 +1,110 @@
+//! Finite numerics whose digits fit into 128 bits, as nearly all do.
+//!
+//! Each operation gives the digits that [`Exact`](super::Exact) gives, or `None` where a value does not fit or the operation fails. The caller
+//! then asks `Exact`, which also has the errors.
+
+use super::arithmetic::quotient_scale;
+use super::words::{TENS, digit_count, multiply_divide, power_of_ten, product, root_of_product, signed};
+use super::{Cut, SCALE_MAX};
+
+/// `unscaled` with `scale` digits after its point. The scale is at most [`SCALE_MAX`].
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct Short {
+    pub unscaled: i128,
+    pub scale: usize,
+}
+
+impl Short {
+    #[inline]
+    pub fn whole(number: i64) -> Short {
+        Short { unscaled: number.into(), scale: 0 }
+    }
+
+    /// The unscaled value at a scale that is not less than its own.
+    #[inline]
+    fn lengthened(self, scale: usize) -> Option<i128> {
+        if scale == self.scale { Some(self.unscaled) } else { product(self.unscaled, power_of_ten(scale - self.scale)? as i128) }
+    }
+
+    #[inline]
+    pub fn add(self, other: Short) -> Option<Short> {
+        let scale = self.scale.max(other.scale);
+        Some(Short { unscaled: self.lengthened(scale)?.checked_add(other.lengthened(scale)?)?, scale })
+    }
+
+    pub fn subtract(self, other: Short) -> Option<Short> {
+        self.add(Short { unscaled: other.unscaled.checked_neg()?, ..other })
+    }
+
+    #[inline]
+    pub fn multiply(self, other: Short) -> Option<Short> {
+        let scale = self.scale + other.scale;
+        if scale <= SCALE_MAX { Some(Short { unscaled: product(self.unscaled, other.unscaled)?, scale }) } else { None }
+    }
+
+    pub fn divide(self, divisor: Short) -> Option<Short> {
+        let scale = self.quotient_scale(divisor);
+        let power = power_of_ten((scale + divisor.scale).checked_sub(self.scale)?)?;
+        let magnitude = multiply_divide(self.unscaled.unsigned_abs(), power, divisor.unscaled.unsigned_abs())?;
+        Some(Short { unscaled: signed(magnitude, (self.unscaled < 0) != (divisor.unscaled < 0))?, scale })
+    }
+
+    /// The scale that PostgreSQL gives a quotient.
+    pub fn quotient_scale(self, divisor: Short) -> usize {
+        quotient_scale(self.leading(), divisor.leading(), self.scale.max(divisor.scale))
+    }
+
+    pub fn remainder(self, divisor: Short) -> Option<Short> {
+        let scale = self.scale.max(divisor.scale);
+        Some(Short { unscaled: self.lengthened(scale)?.checked_rem(divisor.lengthened(scale)?)?, scale })
+    }
+
+    /// The weight and the value of the first digit to the base of 10,000, in which PostgreSQL keeps a numeric.
+    #[inline]
+    fn leading(self) -> (i64, u32) {
+        let magnitude = self.unscaled.unsigned_abs();
+        if magnitude == 0 {
+            return (0, 0);
+        }
+        let weight = (digit_count(magnitude) as i64 - self.scale as i64 - 1).div_euclid(4);
+        let behind = self.scale as i64 + 4 * weight;
+        let power = &TENS[behind.unsigned_abs() as usize];
+        let first = if behind >= 0 { power.div_rem(magnitude).0 } else { magnitude * power.value };
+        (weight, first as u32)
+    }
+
+    /// The value with so many digits after the point. A negative scale gives `None`.
+    pub fn cut(self, scale: i64, cut: Cut) -> Option<Short> {
+        let scale = usize::try_from(scale).ok()?.min(SCALE_MAX);
+        if scale >= self.scale {
+            return Some(Short { unscaled: self.lengthened(scale)?, scale });
+        }
+        let (power, is_negative) = (TENS.get(self.scale - scale)?, self.unscaled < 0);
+        let (kept, lost) = power.div_rem(self.unscaled.unsigned_abs());
+        let goes_away_from_zero = match cut {
+            Cut::Round => lost >= power.value - lost,
+            Cut::Truncate => false,
+            Cut::Floor => lost > 0 && is_negative,
+            Cut::Ceil => lost > 0 && !is_negative,
+        };
+        Some(Short { unscaled: signed(kept + u128::from(goes_away_from_zero), is_negative)?, scale })
+    }
+
+    /// The value as a column of this precision and scale keeps it.
+    pub fn within(self, precision: usize, scale: i64) -> Option<Short> {
+        self.cut(scale, Cut::Round).filter(|rounded| digit_count(rounded.unscaled.unsigned_abs()) <= precision)
+    }
+
+    /// See [`Exact::variance`](super::Exact::variance).
+    pub fn variance(count: i64, degrees: i64, sum: Short, squares: Short, root: bool) -> Option<Short> {
+        let deviations = Short::whole(count).multiply(squares)?.subtract(sum.multiply(sum)?)?;
+        if deviations.unscaled <= 0 {
+            return Some(Short::whole(0));
+        }
+        let variance = deviations.divide(Short::whole(count).multiply(Short::whole(degrees))?)?;
+        if !root {
+            return Some(variance);
+        }
+        Some(Short { unscaled: root_of_product(variance.unscaled.unsigned_abs(), power_of_ten(variance.scale)?)?, ..variance })
+    }
+}

@@ -1,0 +1,63 @@
+//! Intervals: how they are read, and their arithmetic.
+
+use arrow::datatypes::IntervalMonthDayNano;
+
+use crate::TimeContext;
+use crate::style::{IntervalForm, Style};
+
+mod fields;
+mod read;
+
+pub use fields::{Field, Fields, interval_within};
+pub(crate) use read::parse_interval;
+
+const SECOND: i128 = 1_000_000;
+const DAY: i128 = 86_400 * SECOND;
+/// Comparisons and fractions take a month for 30 days, as Postgres does.
+const DAYS_PER_MONTH: i128 = 30;
+
+/// Whether `intervalstyle` says what an interval is.
+pub(crate) fn depends_on_style(text: &str) -> bool {
+    let read = |intervals| parse_interval(text, None, &TimeContext::unknown().styled(Style { intervals, ..Style::default() })).ok();
+    super::trimmed(text).starts_with('-') && read(IntervalForm::Postgres) != read(IntervalForm::SqlStandard)
+}
+
+/// Microseconds with months of 30 days and days of 24 hours: what comparisons go by.
+pub fn comparison_key(value: IntervalMonthDayNano) -> i128 {
+    (i128::from(value.months) * DAYS_PER_MONTH + i128::from(value.days)) * DAY + i128::from(value.nanoseconds / 1000)
+}
+
+/// Of the intervals that are equal to one, that with the most months, and then the most days.
+pub fn justified(value: IntervalMonthDayNano) -> IntervalMonthDayNano {
+    let whole = |micros: i128, unit: i128| (micros / unit).clamp(i32::MIN.into(), i32::MAX.into());
+    let (micros, month) = (comparison_key(value), DAYS_PER_MONTH * DAY);
+    let months = whole(micros, month);
+    let days = whole(micros - months * month, DAY);
+    // What is left is less than a day, or than the time that the value has.
+    IntervalMonthDayNano::new(months as i32, days as i32, ((micros - months * month - days * DAY) * 1000) as i64)
+}
+
+/// The interval with each of its parts multiplied or divided. `None` when out of range.
+pub fn scale(value: IntervalMonthDayNano, scaled: impl Fn(f64) -> f64) -> Option<IntervalMonthDayNano> {
+    of_scaled_parts(scaled(f64::from(value.months)), scaled(f64::from(value.days)), scaled((value.nanoseconds / 1000) as f64))
+}
+
+/// What is left of months becomes days, what is left of days becomes time, as in PostgreSQL's `interval_mul` and `interval_div`.
+pub fn of_scaled_parts(months: f64, days: f64, micros: f64) -> Option<IntervalMonthDayNano> {
+    const DAY_SECONDS: f64 = 86_400.0;
+    let whole = |v: f64| (-2_147_483_648.0..2_147_483_648.0).contains(&v).then(|| v.trunc() as i32);
+    // What comes out whole but for the last bits of a float is whole.
+    let settled = |v: f64| (v * 1e6).round_ties_even() / 1e6;
+    let (whole_months, whole_days) = (whole(months)?, whole(days)?);
+    let month_days = settled((months - f64::from(whole_months)) * 30.0);
+    let spilled = whole(month_days)?;
+    let seconds = settled((days - f64::from(whole_days) + month_days - f64::from(spilled)) * DAY_SECONDS);
+    let carried = whole(seconds / DAY_SECONDS)?;
+    let micros = micros + (seconds - f64::from(carried) * DAY_SECONDS) * 1e6;
+    let micros = micros.round_ties_even();
+    if !micros.is_finite() || micros.abs() > 9.2e15 {
+        return None;
+    }
+    let total_days = whole_days.checked_add(spilled)?.checked_add(carried)?;
+    Some(IntervalMonthDayNano::new(whole_months, total_days, micros as i64 * 1000))
+}

@@ -1,0 +1,294 @@
+//! Intervals as people write them: `1 year 2 mons 3 days 04:05:06.789`, `3 hours ago`, `1-2`, and the forms of ISO 8601, which begin with P.
+//!
+//! Counts are added up field by field, each within the range that Postgres keeps it in, so that what is too large is refused alike.
+
+use arrow::datatypes::IntervalMonthDayNano;
+use quire_error::sqlstate;
+use quire_types::SqlType;
+
+use super::fields::{Counted, Fields};
+use crate::style::IntervalForm;
+use crate::{TimeContext, ValueError, is_blank, trimmed};
+
+mod iso;
+
+pub(super) const SECOND: i64 = 1_000_000;
+pub(super) const MINUTE: i64 = 60 * SECOND;
+pub(super) const HOUR: i64 = 60 * MINUTE;
+const DAY: i64 = 24 * HOUR;
+const DAYS_PER_MONTH: f64 = 30.0;
+/// Of a word, no more counts: `millenniums` is `millennium`.
+const WORD_CHARACTERS_MAX: usize = 10;
+
+/// Why a text is no interval.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Refused {
+    Syntax,
+    TooLarge,
+}
+
+type Read<T> = Result<T, Refused>;
+
+/// What a number counts.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Unit {
+    Micros(i64),
+    Days(i32),
+    /// Whole years and more.
+    Years(i32),
+    Months,
+}
+
+fn unit(word: &str) -> Option<Unit> {
+    let word = word.get(..WORD_CHARACTERS_MAX).unwrap_or(word);
+    Some(match word {
+        "us" | "usec" | "usecs" | "usecond" | "useconds" | "microsecon" => Unit::Micros(1),
+        "ms" | "msec" | "msecs" | "msecond" | "mseconds" | "millisecon" => Unit::Micros(1000),
+        "s" | "sec" | "secs" | "second" | "seconds" => Unit::Micros(SECOND),
+        "m" | "min" | "mins" | "minute" | "minutes" => Unit::Micros(MINUTE),
+        "h" | "hr" | "hrs" | "hour" | "hours" => Unit::Micros(HOUR),
+        "d" | "day" | "days" => Unit::Days(1),
+        "w" | "week" | "weeks" => Unit::Days(7),
+        "mon" | "mons" | "month" | "months" => Unit::Months,
+        "y" | "yr" | "yrs" | "year" | "years" => Unit::Years(1),
+        "dec" | "decs" | "decade" | "decades" => Unit::Years(10),
+        "c" | "cent" | "century" | "centuries" => Unit::Years(100),
+        "mil" | "mils" | "millennia" | "millennium" => Unit::Years(1000),
+        _ => return None,
+    })
+}
+
+/// What has been counted so far.
+#[derive(Clone, Copy, Default)]
+struct Parts {
+    years: i32,
+    months: i32,
+    days: i32,
+    micros: i64,
+}
+
+impl Parts {
+    /// What is left of a month goes to days, of a day to time; fractions of years are rounded to months.
+    fn add(&mut self, whole: i64, fraction: f64, unit: Unit) -> Read<()> {
+        match unit {
+            Unit::Micros(size) => {
+                self.micros = whole.checked_mul(size).and_then(|micros| micros.checked_add(self.micros)).ok_or(Refused::TooLarge)?;
+                self.add_micros(fraction * size as f64)
+            }
+            Unit::Days(size) => {
+                add(&mut self.days, whole, size)?;
+                match size {
+                    1 => self.add_micros(fraction * DAY as f64),
+                    size => self.add_days(fraction * f64::from(size)),
+                }
+            }
+            Unit::Months => {
+                add(&mut self.months, whole, 1)?;
+                self.add_days(fraction * DAYS_PER_MONTH)
+            }
+            Unit::Years(size) => {
+                add(&mut self.years, whole, size)?;
+                add(&mut self.months, (fraction * f64::from(size) * 12.0).round_ties_even() as i64, 1)
+            }
+        }
+    }
+
+    fn add_days(&mut self, days: f64) -> Read<()> {
+        add(&mut self.days, days.trunc() as i64, 1)?;
+        self.add_micros(days.fract() * DAY as f64)
+    }
+
+    fn add_micros(&mut self, micros: f64) -> Read<()> {
+        self.micros = self.micros.checked_add(micros.round() as i64).ok_or(Refused::TooLarge)?;
+        Ok(())
+    }
+
+    fn each(self, change: impl Fn(i64) -> Option<i64>) -> Option<Parts> {
+        let small = |part: i32| change(part.into()).and_then(|part| i32::try_from(part).ok());
+        Some(Parts { years: small(self.years)?, months: small(self.months)?, days: small(self.days)?, micros: change(self.micros)? })
+    }
+
+    /// `None` beyond what an interval holds.
+    fn finish(self) -> Option<IntervalMonthDayNano> {
+        let months = self.years.checked_mul(12)?.checked_add(self.months)?;
+        Some(IntervalMonthDayNano::new(months, self.days, self.micros.checked_mul(1000)?))
+    }
+}
+
+fn add(part: &mut i32, count: i64, size: i32) -> Read<()> {
+    let more = i32::try_from(count).ok().and_then(|count| count.checked_mul(size));
+    *part = more.and_then(|more| part.checked_add(more)).ok_or(Refused::TooLarge)?;
+    Ok(())
+}
+
+/// A text as an interval. `fields` are those that the type names, as in `INTERVAL '1:30' MINUTE TO SECOND`: they say what a bare number counts.
+pub(crate) fn parse_interval(text: &str, fields: Option<Fields>, home: &TimeContext<'_>) -> Result<IntervalMonthDayNano, ValueError> {
+    let by_standard = home.style().intervals == IntervalForm::SqlStandard;
+    let parts = match words(trimmed(text)).and_then(|words| counted(&words, fields, by_standard)) {
+        Err(Refused::Syntax) => iso::parts(trimmed(text)),
+        read => read,
+    };
+    match parts {
+        Ok(parts) => parts.finish().ok_or_else(|| ValueError::new(sqlstate::DATETIME_FIELD_OVERFLOW, "interval out of range")),
+        Err(Refused::Syntax) => Err(ValueError::invalid(SqlType::Interval, text)),
+        Err(Refused::TooLarge) => {
+            Err(ValueError::new(sqlstate::INTERVAL_FIELD_OVERFLOW, format!("interval field value out of range: \"{text}\"")))
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Kind {
+    /// Digits, perhaps with a fraction, or two numbers with a hyphen between them.
+    Number,
+    /// With colons.
+    Time,
+    /// A number or a time behind its sign.
+    Signed,
+    Letters,
+}
+
+/// Cuts a text where the kind of its characters changes. Other marks, as the `@` in front, only separate.
+fn words(text: &str) -> Read<Vec<(Kind, String)>> {
+    let text = text.to_ascii_lowercase();
+    let mut words = vec![];
+    let mut rest = text.as_str();
+    while let Some(first) = rest.chars().next() {
+        let taken = |is_part: fn(char) -> bool| rest.find(|c| !is_part(c)).unwrap_or(rest.len());
+        let (kind, end) = match first {
+            '0'..='9' | '.' => {
+                let end = taken(|c| c.is_ascii_digit() || matches!(c, '.' | ':' | '-'));
+                (if rest[..end].contains(':') { Kind::Time } else { Kind::Number }, end)
+            }
+            'a'..='z' => (Kind::Letters, taken(|c| c.is_ascii_lowercase())),
+            '+' | '-' => {
+                let digits = rest[1..].trim_start_matches(is_blank);
+                if !digits.starts_with(|c: char| c.is_ascii_digit()) {
+                    return Err(Refused::Syntax);
+                }
+                let end = digits.find(|c: char| !(c.is_ascii_digit() || matches!(c, '.' | ':' | '-'))).unwrap_or(digits.len());
+                words.push((Kind::Signed, format!("{first}{}", &digits[..end])));
+                rest = &digits[end..];
+                continue;
+            }
+            c if c.is_ascii_punctuation() || is_blank(c) => {
+                rest = &rest[1..];
+                continue;
+            }
+            _ => return Err(Refused::Syntax),
+        };
+        words.push((kind, rest[..end].to_string()));
+        rest = &rest[end..];
+    }
+    Ok(words)
+}
+
+/// Reads from the right, since units stand behind their numbers.
+fn counted(words: &[(Kind, String)], fields: Option<Fields>, by_standard: bool) -> Read<Parts> {
+    let mut parts = Parts::default();
+    let mut unit_behind = None;
+    let mut given = Counted::NONE;
+    let mut is_ago = false;
+    for (kind, word) in words.iter().rev() {
+        let counts = match kind {
+            Kind::Letters if word == "ago" => {
+                is_ago = true;
+                continue;
+            }
+            Kind::Letters => {
+                unit_behind = Some(unit(word).ok_or(Refused::Syntax)?);
+                continue;
+            }
+            Kind::Time => {
+                parts.micros = clock(word, fields)?;
+                unit_behind = Some(Unit::Days(1));
+                Counted::TIME
+            }
+            Kind::Signed if word.contains(':') => {
+                let micros = clock(&word[1..], fields)?;
+                parts.micros = if word.starts_with('-') { -micros } else { micros };
+                unit_behind = Some(Unit::Days(1));
+                Counted::TIME
+            }
+            Kind::Number | Kind::Signed => {
+                let unit = unit_behind.unwrap_or_else(|| fields.map_or(Unit::Micros(SECOND), |fields| fields.smallest_unit()));
+                let (whole, fraction, unit) = number(word, unit)?;
+                parts.add(whole, fraction, unit)?;
+                // `1 2 hours`: a day and two hours.
+                unit_behind = Some(if unit == Unit::Micros(HOUR) { Unit::Days(1) } else { unit });
+                Counted::by(unit, fraction != 0.0)
+            }
+        };
+        if given.meets(counts) {
+            return Err(Refused::Syntax);
+        }
+        given = given.and(counts);
+    }
+    if given == Counted::NONE {
+        return Err(Refused::Syntax);
+    }
+    // By the standard, a sign in front is for all parts when it is the only one.
+    let signs = words.iter().filter(|(kind, _)| *kind == Kind::Signed).count();
+    if by_standard && signs == 1 && words.first().is_some_and(|(kind, word)| *kind == Kind::Signed && word.starts_with('-')) {
+        parts = parts.each(|part| Some(-part.checked_abs()?)).ok_or(Refused::TooLarge)?;
+    }
+    if is_ago { parts.each(i64::checked_neg).ok_or(Refused::TooLarge) } else { Ok(parts) }
+}
+
+/// A count and its fraction; `2-6` are years and months.
+fn number(word: &str, unit: Unit) -> Read<(i64, f64, Unit)> {
+    let (is_negative, digits) = match word.as_bytes()[0] {
+        b'-' => (true, &word[1..]),
+        b'+' => (false, &word[1..]),
+        _ => (false, word),
+    };
+    let whole = |digits: &str| match digits {
+        "" => Ok(0),
+        digits if digits.bytes().all(|b| b.is_ascii_digit()) => {
+            let sign = if is_negative { "-" } else { "" };
+            format!("{sign}{digits}").parse::<i64>().map_err(|_| Refused::TooLarge)
+        }
+        _ => Err(Refused::Syntax),
+    };
+    if let Some((years, months)) = digits.split_once('-') {
+        let months = whole(months).and_then(|months| if months.abs() < 12 { Ok(months) } else { Err(Refused::TooLarge) })?;
+        let total = whole(years)?.checked_mul(12).and_then(|years| years.checked_add(months));
+        return Ok((total.ok_or(Refused::TooLarge)?, 0.0, Unit::Months));
+    }
+    let (digits, fraction) = digits.split_once('.').unwrap_or((digits, ""));
+    if digits.is_empty() && fraction.is_empty() || !fraction.bytes().all(|b| b.is_ascii_digit()) {
+        return Err(Refused::Syntax);
+    }
+    let fraction: f64 = if fraction.is_empty() { 0.0 } else { format!("0.{fraction}").parse().map_err(|_| Refused::Syntax)? };
+    Ok((whole(digits)?, if is_negative { -fraction } else { fraction }, unit))
+}
+
+/// `hh:mm`, `hh:mm:ss.ffffff`, and `mm:ss.ffffff`: microseconds.
+fn clock(text: &str, fields: Option<Fields>) -> Read<i64> {
+    let whole = |digits: &str| match digits.bytes().all(|b| b.is_ascii_digit()) {
+        true if digits.is_empty() => Ok(0),
+        true => digits.parse::<i64>().map_err(|_| Refused::TooLarge),
+        false => Err(Refused::Syntax),
+    };
+    let (text, fraction) = text.split_once('.').map_or((text, None), |(text, fraction)| (text, Some(fraction)));
+    let numbers: Vec<i64> = text.split(':').map(whole).collect::<Read<_>>()?;
+    let is_minutes = fraction.is_some() || fields.is_some_and(|fields| fields.are_minutes_and_seconds());
+    let (hours, minutes, seconds) = match numbers[..] {
+        [minutes, seconds] if is_minutes => (0, minutes, seconds),
+        [hours, minutes] => (hours, minutes, 0),
+        [hours, minutes, seconds] => (hours, minutes, seconds),
+        _ => return Err(Refused::Syntax),
+    };
+    let micros = match fraction {
+        None | Some("") => 0,
+        Some(digits) if digits.bytes().all(|b| b.is_ascii_digit()) => {
+            (format!("0.{digits}").parse::<f64>().map_err(|_| Refused::Syntax)? * SECOND as f64).round_ties_even() as i64
+        }
+        Some(_) => return Err(Refused::Syntax),
+    };
+    if minutes > 59 || seconds > 60 {
+        return Err(Refused::TooLarge);
+    }
+    let hours = hours.checked_mul(HOUR).ok_or(Refused::TooLarge)?;
+    hours.checked_add(minutes * MINUTE + seconds * SECOND + micros).ok_or(Refused::TooLarge)
+}

@@ -1,0 +1,139 @@
+//! A member of an object by its key. Most of a long object is passed over: its text is searched for the key.
+//!
+//! In the form in which a `jsonb` is kept, `"key": ` after a blank is a key and no part of a string, where a quote has a backslash before it.
+//! It is one of the object itself unless it lies in an array or object within, and those begin after a key, too.
+
+use memchr::memchr2;
+use memchr::memmem::Finder;
+
+use quire_types::json::{after_value, members, plain, quoted};
+
+/// Members that are looked at one by one: to search for a key takes as long as to read several.
+const FIRST_MEMBERS: usize = 4;
+
+/// A key that is looked for.
+pub struct Key {
+    text: String,
+    /// Whether it has escapes in quotes.
+    is_escaped: bool,
+    /// In quotes, and with what stands between a key and its value.
+    finder: Finder<'static>,
+}
+
+impl Key {
+    pub fn of(text: &str) -> Key {
+        let quoted = quoted(text);
+        let is_escaped = quoted.len() != text.len() + 2;
+        Key { text: text.to_string(), is_escaped, finder: Finder::new(&format!("{quoted}: ")).into_owned() }
+    }
+
+    /// `last`, if that is of this text, or a new one in its place.
+    pub fn again<'k>(last: &'k mut Option<Key>, text: &str) -> &'k Key {
+        if last.as_ref().is_some_and(|key| key.text != text) {
+            *last = None;
+        }
+        last.get_or_insert_with(|| Key::of(text))
+    }
+
+    /// Whether a key in quotes is this one.
+    fn is(&self, key: &str) -> bool {
+        if key.contains('\\') {
+            return plain(key) == self.text;
+        }
+        !self.is_escaped && key.len() == self.text.len() + 2 && key[1..key.len() - 1] == self.text
+    }
+
+    /// Whether a key in quotes is one that comes after this one, in the order that a `jsonb` has.
+    fn is_before(&self, key: &str) -> bool {
+        !self.is_escaped && key.len() > self.text.len() + 2 && !key.contains('\\')
+    }
+}
+
+/// The value under a key. In an `ordered` object, which is a `jsonb`, there is one; in any other the last counts.
+pub fn member<'a>(object: &'a str, key: &Key, ordered: bool) -> Option<&'a str> {
+    if !ordered {
+        return members(object).filter(|(name, _)| key.is(name)).last().map(|(_, value)| value);
+    }
+    let (mut count, mut end) = (0, 0);
+    for (name, value) in members(object).take(FIRST_MEMBERS) {
+        if key.is(name) {
+            return Some(value);
+        }
+        if key.is_before(name) {
+            return None;
+        }
+        count += 1;
+        end = value.as_ptr() as usize - object.as_ptr() as usize + value.len();
+    }
+    if count < FIRST_MEMBERS {
+        return None;
+    }
+    search(object, key, end).unwrap_or_else(|Unclear| members(object).find(|(name, _)| key.is(name)).map(|(_, value)| value))
+}
+
+/// A backslash is where it may mean two things.
+struct Unclear;
+
+/// Looks for a key from the end of a member on.
+fn search<'a>(object: &'a str, key: &Key, end: usize) -> Result<Option<&'a str>, Unclear> {
+    let bytes = object.as_bytes();
+    // What is between the two is of the object itself, or in its strings.
+    let (mut outside, mut from) = (end, end);
+    while let Some(found) = bytes.get(from..).and_then(|rest| key.finder.find(rest)) {
+        let begins = from + found;
+        if bytes[begins - 1] != b' ' {
+            from = begins + 1;
+            continue;
+        }
+        while let Some(opens) = bytes.get(outside..begins).and_then(|between| memchr2(b'{', b'[', between)) {
+            let opens = outside + opens;
+            outside = if is_value(bytes, opens)? { after_value(bytes, opens) } else { opens + 1 };
+        }
+        if outside <= begins {
+            let value = begins + key.finder.needle().len();
+            return Ok(object.get(value..after_value(bytes, value)));
+        }
+        from = outside;
+    }
+    Ok(None)
+}
+
+/// Whether a bracket begins a member's value: it follows a key. In a string it may follow a quote with a backslash.
+fn is_value(bytes: &[u8], opens: usize) -> Result<bool, Unclear> {
+    match bytes[..opens].strip_suffix(b"\": ") {
+        Some(before) if before.ends_with(b"\\") => Err(Unclear),
+        Some(_) => Ok(true),
+        None => Ok(false),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Key, member};
+    use crate::json::{canonical, members, plain};
+
+    #[test]
+    fn what_is_found_is_what_is_there() {
+        let objects = [
+            r#"{"a": 1, "b": {"a": 2, "c": [{"d": 3}]}, "c": "x", "dd": null}"#,
+            r#"{"x": "\"a\": 5, {\"a\": 6", "a": 7}"#,
+            r#"{"x": "{[", "y": ["]", "{"], "a": "}"}"#,
+            r#"{"x\\": {"a": 1}, "a": 2, "": 3, "\"": {"": 4}}"#,
+            r#"{"x": {"a": 1}, "yy": [{"a": 2}], "b\n": "b"}"#,
+            r#"{"x": " \"a\": ", "k": {"a": " "}}"#,
+            r#"{"1": 0, "2": 0, "3": 0, "4": 0, "a": "{\"a\": [", "b\n": {"yy": {"a": 1}}, "x\\": [{"none": 1}], "yy": 5, "zz": {"none": 2}}"#,
+            r#"{"1": 0, "2": 0, "3": 0, "4": 0, "5": " \"a\": ", "6": {"a": " "}, "a": [1], "b": "[", "dd": ["dd", {"yy": 1}], "yy": {}}"#,
+            r#"{"1": 0, "2": 0, "3": 0, "4": 0, "5": [], "6\"": {"none": 1}, "dd": "x\\", "yy": " {", "none": 2}"#,
+            "{}",
+            "[1]",
+        ];
+        for object in objects {
+            let object = canonical(object).unwrap_or_default();
+            for key in ["a", "b", "c", "d", "dd", "x", "x\\", "", "\"", "b\n", "yy", "k", "none"] {
+                let expected = members(&object).find(|(name, _)| plain(name) == key).map(|(_, value)| value);
+                assert_eq!(member(&object, &Key::of(key), true), expected, "{key:?} of {object}");
+                assert_eq!(member(&object, &Key::of(key), false), expected, "{key:?} of {object}");
+            }
+        }
+    }
+}

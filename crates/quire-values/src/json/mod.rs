@@ -1,0 +1,36 @@
+//! JSON as text: what `json` and `jsonb` values are made, read and changed by.
+//!
+//! A `jsonb` is kept in the one form in which Postgres prints it: members in order of their keys, each key once, one blank after `:` and `,`, and
+//! numbers as a numeric has them. So a part of a value is a part of its text, and nothing is built to find one.
+
+mod number;
+
+pub use quire_types::json::{Kind, items, kind, members, nth, plain, quoted};
+
+mod parse;
+pub use parse::canonical;
+pub(crate) use parse::check;
+
+mod find;
+pub use find::{Key, member};
+
+mod write;
+pub use write::{array, object};
+
+mod order;
+pub use order::{collated_sort_key, contains, first_key_of, sort_key, with_fewest_digits};
+
+mod change;
+pub use change::{Change, at_path, concatenated, delete_at, delete_keys, delete_path, set, without_nulls};
+
+mod path;
+pub(crate) use path::path_text;
+pub use path::{Head, Method, Node, Path, Step};
+
+pub mod terms;
+
+mod pretty;
+pub use pretty::pretty;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,139 @@
+//! The terms of a `jsonb` in a GIN index, and the terms that a document must have for a condition to be true.
+//!
+//! A document has a term for each key, at any depth, and one for each scalar together with the nearest key above it. Arrays add nothing: a lax
+//! path goes through them as if they were not there.
+
+use quire_types::json::{Kind, items, kind, members, plain, quoted};
+use quire_types::{Comparison, page_checksum};
+
+use super::order::sort_key;
+use super::path::{Head, Node, Step};
+use crate::terms::Wanted;
+
+/// The hash of something that a document holds.
+#[derive(Clone, Copy)]
+pub struct Term(pub [u8; 4]);
+
+impl Term {
+    fn of(hash: u64) -> Term {
+        Term(((hash >> 32) as u32).to_be_bytes())
+    }
+
+    fn wanted(self) -> Wanted {
+        Wanted::Term(self.0.into())
+    }
+}
+
+/// What a value is stored under.
+#[derive(Clone, Copy)]
+enum Under {
+    /// No key: it is the document, or in arrays at its top.
+    Top,
+    /// The key with this term.
+    Key(Term),
+}
+
+fn key_term(key: &str) -> Term {
+    Term::of(page_checksum(key.as_bytes()))
+}
+
+/// By the bytes that scalars compare by, so that `1` and `1.0` are one term.
+fn scalar_term(under: Under, scalar: &str, bytes: &mut Vec<u8>) -> Term {
+    bytes.clear();
+    // No key has a zero byte, so no key's term is made of these bytes.
+    bytes.push(0);
+    if let Under::Key(key) = under {
+        bytes.extend_from_slice(&key.0);
+    }
+    sort_key(scalar, bytes);
+    Term::of(page_checksum(bytes))
+}
+
+/// Adds a document's terms, some of them more than once. `bytes` is room to work in.
+pub fn add_terms(document: &str, terms: &mut Vec<Term>, bytes: &mut Vec<u8>) {
+    add_under(Under::Top, document, terms, bytes);
+}
+
+fn add_under(under: Under, value: &str, terms: &mut Vec<Term>, bytes: &mut Vec<u8>) {
+    match kind(value) {
+        Kind::Array => items(value).for_each(|item| add_under(under, item, terms, bytes)),
+        Kind::Object => members(value).for_each(|(key, member)| {
+            let key = key_term(&plain(key));
+            terms.push(key);
+            add_under(Under::Key(key), member, terms, bytes);
+        }),
+        _ => terms.push(scalar_term(under, value, bytes)),
+    }
+}
+
+/// For `document @> part`.
+pub fn containing(part: &str) -> Wanted {
+    let mut terms = vec![];
+    add_terms(part, &mut terms, &mut vec![]);
+    Wanted::All(terms.into_iter().map(Term::wanted).collect())
+}
+
+/// For `document ? key`, which is true of a string in an array at the top, too.
+pub fn having(key: &str) -> Wanted {
+    Wanted::Any(vec![Term::wanted(key_term(key)), Term::wanted(scalar_term(Under::Top, &quoted(key), &mut vec![]))])
+}
+
+/// For `document @? path`.
+pub fn finding(path: &Node) -> Wanted {
+    reached(path, None).0
+}
+
+/// For `document @@ path`.
+pub fn matching(path: &Node) -> Wanted {
+    holding(path, None)
+}
+
+/// What it takes for a path to find something, and what that is stored under, if the path tells. `current` is the same of a filter's `@`.
+fn reached(node: &Node, current: Option<Under>) -> (Wanted, Option<Under>) {
+    let mut under = match node.head {
+        Head::Root => Some(Under::Top),
+        Head::Current => current,
+        _ => return (Wanted::ANYTHING, None),
+    };
+    let mut wanted = vec![];
+    for step in &node.steps {
+        match step {
+            Step::Key(key) => {
+                wanted.push(Term::wanted(key_term(key)));
+                under = Some(Under::Key(key_term(key)));
+            }
+            Step::AnyItem | Step::Items(_) => {}
+            Step::AnyKey | Step::Depths(..) => under = None,
+            Step::Filter(filter) => wanted.push(holding(filter, under)),
+            // What follows is about values that are computed, and may be in no document.
+            Step::Method(_) | Step::Datetime(_) => return (Wanted::All(wanted), None),
+        }
+    }
+    (Wanted::All(wanted), under)
+}
+
+/// What it takes for a condition to be true.
+fn holding(node: &Node, current: Option<Under>) -> Wanted {
+    let found = |node: &Node| reached(node, current).0;
+    if !node.steps.is_empty() {
+        return found(node);
+    }
+    match &node.head {
+        Head::And(one, other) => Wanted::All(vec![holding(one, current), holding(other, current)]),
+        Head::Or(one, other) => Wanted::Any(vec![holding(one, current), holding(other, current)]),
+        Head::Comparison(Comparison::Equal, one, other) => Wanted::All(vec![equal(one, other, current), equal(other, one, current)]),
+        Head::Comparison(_, one, other) => Wanted::All(vec![found(one), found(other)]),
+        Head::Exists(path) | Head::StartsWith(path, _) | Head::LikeRegex(path, ..) => found(path),
+        _ => Wanted::ANYTHING,
+    }
+}
+
+/// What it takes for a path to find what another one does.
+fn equal(path: &Node, other: &Node, current: Option<Under>) -> Wanted {
+    match (reached(path, current), &other.head) {
+        ((wanted, Some(under)), Head::Constant(scalar)) if other.steps.is_empty() => {
+            Wanted::All(vec![wanted, Term::wanted(scalar_term(under, scalar, &mut vec![]))])
+        }
+        ((wanted, _), _) => wanted,
+    }
+}

@@ -1,0 +1,124 @@
+//! Values in and out: Postgres' text and binary forms of every type, and what an assignment to a column does to a value.
+//!
+//! Values go straight between bytes and Arrow arrays; the common forms of the common types take no allocation.
+//! This crate never uses DataFusion.
+#![forbid(unsafe_code)]
+
+/// Bytes of one value: a gigabyte, less the length that Postgres keeps with it.
+pub const VALUE_BYTES_MAX: usize = (1 << 30) - 5;
+
+mod error;
+pub use error::ValueError;
+
+mod names;
+pub use names::{oid_of, sql_type_of_oid, type_name, typlen, typmod};
+
+mod style;
+pub use style::{BytesForm, DateForm, DateOrder, IntervalForm, Style};
+
+mod builder;
+pub(crate) use builder::invalid_utf8;
+pub use builder::{ColumnBuilder, FieldRange, cut_name, normalize_text, parse_binary, parse_text};
+
+mod plain_forms;
+
+pub mod datetime;
+pub use datetime::{DAY_MICROS, TimeContext, is_posix_zone, is_relative, write_timestamp_in};
+
+mod enums;
+
+mod object_names;
+pub use object_names::ObjectNames;
+
+pub mod interval;
+pub use interval::{Field, Fields, interval_within};
+mod interval_text;
+
+pub mod numeric;
+pub use numeric::with_one_nan;
+
+pub mod exact;
+
+mod letters;
+pub use letters::{lower_letter, upper_letter, without_accents, without_case};
+
+mod hash;
+pub use hash::hash_bytes;
+
+mod text;
+pub use text::{write_styled, write_text};
+
+pub mod seconds;
+pub use seconds::{with_digits, with_modifier};
+
+mod array_shape;
+pub use array_shape::{Arrays, DIMENSIONS_MAX, Dimension, ITEMS_MAX, MARKED_MIN, Shape, too_many_dimensions, too_many_items};
+
+mod array_text;
+pub use array_text::{array_items, read_array};
+
+mod array_output;
+pub use array_output::{array_literal, is_blank, trimmed, write_array};
+
+pub mod records;
+pub use records::{Way, composed, filled, joined, part, parts, with_part, write_binary_row};
+
+mod nested;
+pub use nested::{named, nested_text, shown, shown_text};
+
+mod bits;
+pub use bits::digits as bit_digits;
+
+pub mod hstore;
+
+pub mod ltree;
+
+pub mod money;
+
+pub(crate) mod tid;
+pub use tid::{tid_of_place, tid_place};
+pub mod timetz;
+
+mod macaddr;
+
+mod network;
+pub use network::{Address, write_address, write_host};
+
+pub mod ranges;
+pub use ranges::{in_zone, may_bound_ranges};
+
+mod arrays;
+pub use arrays::{binary_items, map_elements, write_binary_items};
+
+pub mod binary;
+pub use binary::write_binary;
+
+mod printer;
+pub use printer::{Output, Printer};
+
+mod coerce;
+pub use coerce::coerce;
+
+mod cast;
+pub(crate) use cast::can_cast;
+pub use cast::cast_to;
+pub use cast::text_of;
+
+pub mod collation;
+pub mod encodings;
+pub mod geometry;
+pub mod json;
+pub mod regexp;
+pub mod terms;
+pub mod text_search;
+
+mod sqlstates;
+pub use sqlstates::lasting;
+
+/// Checks the options of a text search dictionary.
+pub fn check_dictionary(def: &quire_types::text_search::DictionaryDef) -> Result<(), quire_error::SqlError> {
+    text_search::Dictionary::new(def).map(drop)
+}
+
+#[cfg(test)]
+mod tests;

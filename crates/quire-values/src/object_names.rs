@@ -1,0 +1,51 @@
+//! Values of `regclass` and its kind, which are kept as oids. Only a session knows their names.
+
+use std::fmt;
+use std::sync::Arc;
+
+use arrow::array::{ArrayRef, AsArray, Int64Array, StringViewArray};
+use arrow::datatypes::Int64Type;
+use quire_error::sqlstate;
+use quire_types::Reg;
+
+use crate::builder::oid;
+use crate::{TimeContext, ValueError};
+
+/// What things are called under a session's search path. The catalogs, which are above this crate, tell it.
+pub trait ObjectNames: fmt::Debug + Send + Sync {
+    /// The oid of what has that name.
+    fn oid(&self, of: Reg, name: &str) -> Result<i64, ValueError>;
+
+    /// The name for each oid; its number where nothing has it.
+    fn names(&self, of: Reg, oids: &Int64Array) -> StringViewArray;
+}
+
+impl TimeContext<'_> {
+    /// The input function: of a name, a number, or `-` for none.
+    pub(crate) fn object_oid(&self, of: Reg, text: &str) -> Result<i64, ValueError> {
+        if text == "-" {
+            return Ok(0);
+        }
+        if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
+            return oid(text);
+        }
+        // An index may compute this cast where no session is.
+        if of == Reg::Config
+            && let Some(oid) = crate::text_search::Config::builtin_oid(text)
+        {
+            return Ok(oid);
+        }
+        let unknown =
+            || ValueError::new(sqlstate::UNDEFINED_OBJECT, format!("a {} cannot be given by its name here: \"{text}\"", of.name()));
+        self.objects().ok_or_else(unknown)?.oid(of, text)
+    }
+
+    /// The output function. What is kept within other values has numbers: names may change.
+    pub(crate) fn object_names(&self, of: Reg, oids: &ArrayRef) -> ArrayRef {
+        let oids = oids.as_primitive::<Int64Type>();
+        Arc::new(match self.objects().filter(|_| !self.is_at_rest()) {
+            Some(objects) => objects.names(of, oids),
+            None => oids.iter().map(|oid| oid.map(|oid| oid.to_string())).collect(),
+        })
+    }
+}

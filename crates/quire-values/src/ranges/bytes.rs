@@ -1,0 +1,166 @@
+//! The bytes that ranges and multiranges are kept as. They sort as PostgreSQL sorts the values.
+//!
+//! Each span is its lower bound, then its upper one; an empty range has no bytes.
+//!
+//! | Bound | Lower | Upper |
+//! |---|---|---|
+//! | none | `01` | `02` |
+//! | a point | `02`, the point, `00` with it or `01` without | `01`, the point, `00` without it or `01` with |
+//!
+//! A point is an integer, days or microseconds since 1970, in four or eight bytes with the first bit turned; or a numeric's key. How many digits each
+//! numeric shows follows behind all spans, after a `00`: two bytes for each bound, so that equal ranges differ in their last bytes only.
+//!
+//! In ranges that users define a point is a number of eight bytes (floats as such, too), a numeric's key, or bytes that sort as the values do: `00`
+//! in them is `00 FF`, and `00 00` ends them. Where these are not the value's binary form, that follows likewise, of each bound after its length.
+
+use quire_types::{RangeOver, SqlType};
+
+use super::points::{is_whole, read_escaped, write_escaped};
+use super::{Bound, Point, Span};
+use crate::exact;
+
+/// Before a bound: whether it is less or more than the other kind is decided by these alone.
+const FIRST: u8 = 1;
+const SECOND: u8 = 2;
+/// Between the bounds of numerics and the digits that they show.
+const END: u8 = 0;
+
+/// Whether the points are numerics, which may be equal and show other digits.
+pub fn of_numbers(over: RangeOver) -> bool {
+    over.element() == SqlType::NUMERIC
+}
+
+/// The bytes of a value.
+pub(crate) fn write(over: RangeOver, spans: &[Span]) -> Vec<u8> {
+    let mut out = vec![];
+    for span in spans {
+        write_bound(over, &span.lower, [FIRST, SECOND], !span.lower.inclusive, &mut out);
+        write_bound(over, &span.upper, [SECOND, FIRST], span.upper.inclusive, &mut out);
+    }
+    let bounds = || spans.iter().flat_map(|span| [&span.lower, &span.upper]);
+    let differs = |bound: &Bound| matches!(&bound.point, Some(Point::Value { key, form }) if key != form);
+    if bounds().any(differs) {
+        out.push(END);
+        for bound in bounds() {
+            let form = if let (true, Some(Point::Value { form, .. })) = (differs(bound), &bound.point) { form.as_slice() } else { &[] };
+            out.extend_from_slice(&(form.len() as u32).to_be_bytes());
+            out.extend_from_slice(form);
+        }
+    }
+    if of_numbers(over) && !spans.is_empty() {
+        out.push(END);
+        for bound in spans.iter().flat_map(|span| [&span.lower, &span.upper]) {
+            let digits = if let Some(Point::Number(number)) = &bound.point { &number[exact::key(number).len()..] } else { &[0, 0] };
+            out.extend_from_slice(digits);
+        }
+    }
+    out
+}
+
+fn write_bound(over: RangeOver, bound: &Bound, [none, some]: [u8; 2], is_later: bool, out: &mut Vec<u8>) {
+    match &bound.point {
+        None => return out.push(none),
+        Some(Point::Number(number)) => {
+            out.push(some);
+            out.extend_from_slice(exact::key(number));
+        }
+        Some(Point::Value { key, .. }) => {
+            out.push(some);
+            write_escaped(key, out);
+        }
+        Some(Point::Whole(value)) => {
+            out.push(some);
+            match over {
+                RangeOver::Int4 | RangeOver::Date => out.extend_from_slice(&(*value as i32 ^ i32::MIN).to_be_bytes()),
+                _ => out.extend_from_slice(&(value ^ i64::MIN).to_be_bytes()),
+            }
+        }
+    }
+    out.push(is_later.into());
+}
+
+/// The inverse. What is behind bytes that no value has is left out: what is stored was checked when it was written.
+pub fn read(over: RangeOver, mut bytes: &[u8]) -> Vec<Span> {
+    let mut spans = vec![];
+    while let Some((span, rest)) = read_span(over, bytes) {
+        spans.push(span);
+        bytes = rest;
+    }
+    let mut forms = bytes.get(1..).unwrap_or_default();
+    if !of_numbers(over) {
+        for bound in spans.iter_mut().flat_map(|span| [&mut span.lower, &mut span.upper]) {
+            let Some((length, rest)) = forms.split_first_chunk::<4>() else { break };
+            let Some((own, rest)) = rest.split_at_checked(u32::from_be_bytes(*length) as usize) else { break };
+            if let (false, Some(Point::Value { form, .. })) = (own.is_empty(), &mut bound.point) {
+                *form = own.to_vec();
+            }
+            forms = rest;
+        }
+        return spans;
+    }
+    let mut digits = forms.chunks(2);
+    for bound in spans.iter_mut().flat_map(|span| [&mut span.lower, &mut span.upper]) {
+        let shown = digits.next().unwrap_or(&[0, 0]);
+        if let Some(Point::Number(number)) = &mut bound.point {
+            number.extend_from_slice(shown);
+        }
+    }
+    spans
+}
+
+fn read_span(over: RangeOver, bytes: &[u8]) -> Option<(Span, &[u8])> {
+    let (lower, is_later, rest) = read_bound(over, bytes, [FIRST, SECOND])?;
+    let (upper, is_with, rest) = read_bound(over, rest, [SECOND, FIRST])?;
+    Some((Span { lower: Bound::new(lower, !is_later), upper: Bound::new(upper, is_with) }, rest))
+}
+
+fn read_bound(over: RangeOver, bytes: &[u8], [none, some]: [u8; 2]) -> Option<(Option<Point>, bool, &[u8])> {
+    let (head, rest) = bytes.split_first()?;
+    if *head == none {
+        return Some((None, false, rest));
+    }
+    let (point, rest) = match over {
+        _ if *head != some => return None,
+        RangeOver::Int4 | RangeOver::Date => {
+            let (value, rest) = rest.split_first_chunk::<4>()?;
+            (Point::Whole((i32::from_be_bytes(*value) ^ i32::MIN).into()), rest)
+        }
+        _ if of_numbers(over) => {
+            let (key, rest) = exact::split_key(rest)?;
+            (Point::Number(key.to_vec()), rest)
+        }
+        RangeOver::User { element, .. } if !is_whole(element.ty()) => {
+            let (key, rest) = read_escaped(rest)?;
+            (Point::Value { form: key.clone(), key }, rest)
+        }
+        _ => {
+            let (value, rest) = rest.split_first_chunk::<8>()?;
+            (Point::Whole(i64::from_be_bytes(*value) ^ i64::MIN), rest)
+        }
+    };
+    let (is_later, rest) = rest.split_first()?;
+    Some((Some(point), *is_later == 1, rest))
+}
+
+/// What equal values have in common, however many digits their bounds show.
+pub fn key(over: RangeOver, bytes: &[u8]) -> &[u8] {
+    let mut rest = bytes;
+    let has_more = of_numbers(over) || matches!(over, RangeOver::User { .. });
+    while let (true, Some((_, after))) = (has_more, read_span(over, rest)) {
+        rest = after;
+    }
+    if has_more { &bytes[..bytes.len() - rest.len()] } else { bytes }
+}
+
+/// The bytes of ranges of numerics with as few digits as these need: the same for all that are equal.
+pub fn canonical(over: RangeOver, bytes: &[u8]) -> Vec<u8> {
+    let mut spans = read(over, bytes);
+    for bound in spans.iter_mut().flat_map(|span| [&mut span.lower, &mut span.upper]) {
+        if let Some(Point::Number(number)) = &mut bound.point {
+            let mut fewest = vec![];
+            exact::canonical(number, &mut fewest);
+            *number = fewest;
+        }
+    }
+    write(over, &spans)
+}

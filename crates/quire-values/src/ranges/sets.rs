@@ -1,0 +1,122 @@
+//! What is asked of ranges and multiranges, and what is made of two of them. Both are their spans, in order.
+
+use quire_types::RangeOver;
+
+use super::{Bound, Span};
+use crate::ValueError;
+
+/// Whether all of `b` is in `a`.
+pub fn contains(a: &[Span], b: &[Span]) -> bool {
+    b.iter().all(|inner| {
+        // Of those that begin no later only the last may reach its end.
+        let begun = a.partition_point(|outer| outer.start() <= inner.start());
+        a[..begun].last().is_some_and(|outer| inner.end() <= outer.end())
+    })
+}
+
+/// Whether they have a value in common.
+pub fn meet(a: &[Span], b: &[Span]) -> bool {
+    let (mut a, mut b) = (a.iter().peekable(), b.iter().peekable());
+    while let (Some(one), Some(other)) = (a.peek(), b.peek()) {
+        if one.start() <= other.end() && other.start() <= one.end() {
+            return true;
+        }
+        if one.end() < other.end() {
+            a.next()
+        } else {
+            b.next()
+        };
+    }
+    false
+}
+
+/// Whether all of `a` comes before all of `b`. Nothing does before or after what is empty, here and below.
+pub fn is_left_of(a: &[Span], b: &[Span]) -> bool {
+    a.last().zip(b.first()).is_some_and(|(a, b)| a.end() < b.start())
+}
+
+/// Whether `a` does not go on after `b`.
+pub fn ends_no_later(a: &[Span], b: &[Span]) -> bool {
+    a.last().zip(b.last()).is_some_and(|(a, b)| a.end() <= b.end())
+}
+
+/// Whether `a` does not begin before `b`.
+pub fn starts_no_earlier(a: &[Span], b: &[Span]) -> bool {
+    a.first().zip(b.first()).is_some_and(|(a, b)| a.start() >= b.start())
+}
+
+/// Whether one begins where the other ends.
+pub fn are_adjacent(a: &[Span], b: &[Span]) -> bool {
+    let touch = |a: &[Span], b: &[Span]| a.last().zip(b.first()).is_some_and(|(a, b)| touch(&a.upper, &b.lower));
+    touch(a, b) || touch(b, a)
+}
+
+fn touch(upper: &Bound, lower: &Bound) -> bool {
+    upper.point.is_some() && upper.point == lower.point && upper.inclusive != lower.inclusive
+}
+
+/// Spans in any order as those of a multirange: what overlaps or touches is one.
+pub fn merged(mut spans: Vec<Span>) -> Vec<Span> {
+    spans.sort_by(|a, b| a.start().cmp(&b.start()));
+    let mut out: Vec<Span> = Vec::with_capacity(spans.len());
+    for span in spans {
+        match out.last_mut() {
+            Some(last) if span.start() <= last.end() || touch(&last.upper, &span.lower) => {
+                if last.end() < span.end() {
+                    last.upper = span.upper;
+                }
+            }
+            _ => out.push(span),
+        }
+    }
+    out
+}
+
+/// What is in both.
+pub fn common(a: &[Span], b: &[Span]) -> Vec<Span> {
+    let (mut a, mut b) = (a.iter().peekable(), b.iter().peekable());
+    let mut out = vec![];
+    while let (Some(one), Some(other)) = (a.peek(), b.peek()) {
+        if one.start() <= other.end() && other.start() <= one.end() {
+            let lower = if one.start() < other.start() { &other.lower } else { &one.lower };
+            let upper = if one.end() < other.end() { &one.upper } else { &other.upper };
+            out.push(Span { lower: lower.clone(), upper: upper.clone() });
+        }
+        if one.end() < other.end() {
+            a.next()
+        } else {
+            b.next()
+        };
+    }
+    out
+}
+
+/// What is in `a` and not in `b`.
+pub fn difference(over: RangeOver, a: &[Span], b: &[Span]) -> Result<Vec<Span>, ValueError> {
+    let mut out = vec![];
+    for span in a {
+        let mut rest = Some(span.clone());
+        let first = b.partition_point(|taken| taken.end() < span.start());
+        for taken in &b[first..] {
+            let Some(left) = rest.take() else { break };
+            if left.end() < taken.start() {
+                rest = Some(left);
+                break;
+            }
+            if left.start() < taken.start() {
+                out.extend(Span::new(over, left.lower.clone(), taken.lower.turned())?);
+            }
+            if taken.end() < left.end() {
+                rest = Span::new(over, taken.upper.turned(), left.upper)?;
+            }
+        }
+        out.extend(rest);
+    }
+    Ok(out)
+}
+
+/// The smallest span that has all of them.
+pub fn hull(spans: &[Span]) -> Option<Span> {
+    let (first, last) = (spans.first()?, spans.last()?);
+    Some(Span { lower: first.lower.clone(), upper: last.upper.clone() })
+}

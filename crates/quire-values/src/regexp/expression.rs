@@ -1,0 +1,411 @@
+//! A compiled expression, and which of its matches is meant.
+//!
+//! Of the matches that begin first Postgres takes the longest, or the shortest where the first quantifier is one like `*?`. The regex crate takes
+//! the one that it comes to first, by the order of alternatives and what each quantifier prefers. So where these may differ, the end is looked for
+//! by an automaton that knows no such order, and only if it is another one the groups are found anew.
+//!
+//! A final `.*` or `.*$` matches any rest of a text. It is cut from the pattern, so that no search walks through that rest.
+//!
+//! Patterns with look-around or back references, and those whose automaton would be too large, are for [`super::backtracking`].
+
+use std::ops::Range;
+use std::sync::{Arc, OnceLock};
+
+use parking_lot::Mutex;
+use quire_error::SqlError;
+use regex::{CaptureLocations, Regex, RegexBuilder};
+use regex_automata::hybrid::dfa::{self, DFA};
+use regex_automata::nfa::thompson::pikevm::{self, PikeVM};
+use regex_automata::nfa::thompson::{Compiler, Config};
+use regex_automata::{Anchored, Input, MatchKind};
+use regex_syntax::ast::parse::Parser;
+use regex_syntax::ast::{Ast, RepetitionKind, RepetitionRange};
+
+use super::backtracking::Program;
+use super::long_search::{LongSearch, Undecided};
+use super::syntax::{ANY, Translated};
+use super::too_complex;
+
+/// Bytes that a compiled expression may take: a hostile one must not take the process.
+const COMPILED_BYTES_MAX: usize = 8 << 20;
+/// The product of a text's bytes and a pattern's atoms up to which a search is not interrupted: at worst about half a second.
+const UNINTERRUPTED_STEPS_MAX: usize = 1 << 25;
+
+#[derive(Clone)]
+pub struct Expression {
+    engine: Engine,
+    /// The groups of the last match. Each search uses the allocation again.
+    groups: Vec<Option<Range<usize>>>,
+}
+
+#[derive(Clone)]
+enum Engine {
+    Automaton(Automaton),
+    Backtracking(Arc<Program>),
+}
+
+/// Copies share an automaton: one of its own would find all its states anew.
+#[derive(Clone)]
+struct Automaton {
+    regex: Arc<Regex>,
+    slots: CaptureLocations,
+    end: End,
+    /// The length of the longest text that is searched without interruption.
+    short_bytes_max: usize,
+    /// Is built for the first text that is longer.
+    long: Arc<OnceLock<Option<LongSearch>>>,
+}
+
+/// Where PostgreSQL's match ends.
+#[derive(Clone)]
+enum End {
+    /// It ends where the regex crate's match does.
+    AsFound,
+    /// It ends with the text, because a final `.*` was cut from the pattern. The last group ends there too if it captured that `.*`.
+    OfText {
+        is_captured: bool,
+    },
+    Searched(Arc<Ends>),
+}
+
+/// Finds where matches end.
+struct Ends {
+    prefers: Prefers,
+    /// `None` for patterns that it cannot read.
+    dfa: Option<(DFA, Mutex<dfa::Cache>)>,
+    groups: (PikeVM, Mutex<pikevm::Cache>),
+}
+
+/// A match: where its groups are, the whole of it first.
+pub struct Found<'e, 't> {
+    text: &'t str,
+    groups: &'e [Option<Range<usize>>],
+}
+
+impl<'t> Found<'_, 't> {
+    pub fn whole(&self) -> Range<usize> {
+        self.groups[0].clone().expect("a match has a beginning and an end")
+    }
+
+    pub fn place(&self, group: usize) -> Option<Range<usize>> {
+        self.groups.get(group).cloned().flatten()
+    }
+
+    pub fn get(&self, group: usize) -> Option<&'t str> {
+        self.place(group).map(|place| &self.text[place])
+    }
+
+    /// The whole included.
+    pub fn count(&self) -> usize {
+        self.groups.len()
+    }
+}
+
+impl Expression {
+    pub(super) fn new(translated: &Translated) -> Result<Expression, SqlError> {
+        let automaton = if translated.needs_backtracking { None } else { Automaton::new(&translated.pattern)? };
+        let engine = match automaton {
+            Some(automaton) => Engine::Automaton(automaton),
+            None => Engine::Backtracking(Arc::new(Program::new(translated)?)),
+        };
+        Ok(Expression { engine, groups: vec![] })
+    }
+
+    /// An expression that shares the compiled automata with its copies, and none of the caches that a search locks.
+    pub fn with_own_caches(mut self) -> Expression {
+        if let Engine::Automaton(automaton) = &mut self.engine {
+            automaton.regex = Arc::new(Regex::clone(&automaton.regex));
+            if let End::Searched(ends) = &mut automaton.end {
+                *ends = Arc::new(Ends::of(ends.prefers, ends.dfa.as_ref().map(|(dfa, _)| dfa.clone()), ends.groups.0.clone()));
+            }
+        }
+        self
+    }
+
+    #[inline]
+    pub fn is_match(&self, text: &str) -> Result<bool, SqlError> {
+        match &self.engine {
+            Engine::Automaton(automaton) => Ok(automaton.is_match(text)),
+            Engine::Backtracking(program) => {
+                quire_kit::cancel::checkpoint();
+                Ok(program.find(text, 0)?.is_some())
+            }
+        }
+    }
+
+    /// The first match from a byte on; what is before it counts as its surroundings.
+    pub fn find_at(&self, text: &str, at: usize) -> Result<Option<Range<usize>>, SqlError> {
+        quire_kit::cancel::checkpoint();
+        match &self.engine {
+            Engine::Automaton(automaton) => Ok(automaton.find_at(text, at)),
+            Engine::Backtracking(program) => Ok(program.find(text, at)?.and_then(|groups| groups.into_iter().next().flatten())),
+        }
+    }
+
+    /// Likewise, with its groups.
+    pub fn captures_at<'t>(&mut self, text: &'t str, at: usize) -> Result<Option<Found<'_, 't>>, SqlError> {
+        quire_kit::cancel::checkpoint();
+        match &mut self.engine {
+            Engine::Automaton(automaton) => automaton.captures_at(text, at, &mut self.groups),
+            Engine::Backtracking(program) => self.groups = program.find(text, at)?.unwrap_or_default(),
+        }
+        Ok((!self.groups.is_empty()).then_some(Found { text, groups: &self.groups }))
+    }
+}
+
+impl Automaton {
+    /// `None` if the automaton would be too large.
+    fn new(pattern: &str) -> Result<Option<Automaton>, SqlError> {
+        // A translation has no error of syntax, but its groups may be nested too deeply.
+        let ast = Parser::new().parse(pattern).map_err(|_| too_complex())?;
+        let cut = without_rest(pattern, &ast);
+        let searched = cut.as_ref().map_or(pattern, |(head, _)| head.as_str());
+        let regex = match RegexBuilder::new(searched).size_limit(COMPILED_BYTES_MAX).build() {
+            Ok(regex) => regex,
+            // Each repetition of a class such as `[[:alpha:]]{1,255}` takes tens of kilobytes.
+            Err(regex::Error::CompiledTooBig(_)) => return Ok(None),
+            Err(_) => return Err(too_complex()),
+        };
+        let end = match (cut, preference(&ast)) {
+            (Some((_, end)), _) => end,
+            (None, Some(prefers)) if varies(&ast) > 1 => End::Searched(Arc::new(Ends::new(pattern, prefers)?)),
+            _ => End::AsFound,
+        };
+        let short_bytes_max = UNINTERRUPTED_STEPS_MAX / atoms(&ast).max(1);
+        Ok(Some(Automaton { slots: regex.capture_locations(), regex: Arc::new(regex), end, short_bytes_max, long: Arc::default() }))
+    }
+
+    /// The search that can be cancelled, if so many bytes need it.
+    #[inline]
+    fn long_search(&self, bytes: usize) -> Option<&LongSearch> {
+        if bytes <= self.short_bytes_max {
+            return None;
+        }
+        quire_kit::cancel::checkpoint();
+        self.long.get_or_init(|| LongSearch::new(self.regex.as_str(), COMPILED_BYTES_MAX)).as_ref()
+    }
+
+    #[inline]
+    fn is_match(&self, text: &str) -> bool {
+        match self.long_search(text.len()).map(|search| search.is_match(text)) {
+            Some(Ok(is_found)) => is_found,
+            Some(Err(Undecided)) | None => self.regex.is_match(text),
+        }
+    }
+
+    /// A place from `at` on that is not behind the start of the first match; `None` if there is known to be no match.
+    fn before_match(&self, text: &str, at: usize) -> Option<usize> {
+        match self.long_search(text.len().saturating_sub(at)).map(|search| search.start(text, at)) {
+            Some(Ok(start)) => start,
+            Some(Err(Undecided)) | None => Some(at),
+        }
+    }
+
+    fn find_at(&self, text: &str, at: usize) -> Option<Range<usize>> {
+        let first = self.regex.find_at(text, self.before_match(text, at)?)?.range();
+        let end = match &self.end {
+            End::AsFound => first.end,
+            End::OfText { .. } => text.len(),
+            End::Searched(ends) => ends.end(text, &first).unwrap_or(first.end),
+        };
+        Some(first.start..end)
+    }
+
+    /// Replaces `groups` by those of the first match. None are left if nothing matches.
+    fn captures_at(&mut self, text: &str, at: usize, groups: &mut Vec<Option<Range<usize>>>) {
+        groups.clear();
+        let Some(at) = self.before_match(text, at) else { return };
+        let Some(first) = self.regex.captures_read_at(&mut self.slots, text, at) else { return };
+        for group in 0..self.slots.len() {
+            groups.push(self.slots.get(group).map(|(start, end)| start..end));
+        }
+        match &self.end {
+            End::AsFound => {}
+            End::OfText { is_captured } => {
+                groups[0] = Some(first.start()..text.len());
+                if *is_captured && let Some(last) = groups.last_mut() {
+                    *last = Some(first.end()..text.len());
+                }
+            }
+            End::Searched(ends) => {
+                if ends.end(text, &first.range()) != Some(first.end())
+                    && let Some(others) = ends.groups(text, first.start())
+                {
+                    *groups = others;
+                }
+            }
+        }
+    }
+}
+
+/// The pattern without a final `.*` or `(.*)` that always reaches the end of the text. The group stays, empty, and keeps its number.
+///
+/// Such a `.*` matches wherever it starts, so it has no influence on how the parts before it match.
+fn without_rest(pattern: &str, ast: &Ast) -> Option<(String, End)> {
+    if matches!(ast, Ast::Alternation(_)) {
+        return None;
+    }
+    let open = pattern.strip_suffix(r"\z").or((preference(ast) == Some(Prefers::Longest)).then_some(pattern))?;
+    match open.strip_suffix("*)") {
+        Some(open) => Some((format!("{}()", open.strip_suffix(ANY)?.strip_suffix('(')?), End::OfText { is_captured: true })),
+        None => Some((open.strip_suffix('*')?.strip_suffix(ANY)?.to_string(), End::OfText { is_captured: false })),
+    }
+}
+
+impl Ends {
+    fn new(pattern: &str, prefers: Prefers) -> Result<Ends, SqlError> {
+        let size = Config::new().nfa_size_limit(Some(COMPILED_BYTES_MAX));
+        let nfa = Compiler::new().configure(size).build(pattern).map_err(|_| too_complex())?;
+        let config = DFA::config().match_kind(MatchKind::All).unicode_word_boundary(true).skip_cache_capacity_check(true);
+        let dfa = DFA::builder().configure(config).build_from_nfa(nfa.clone()).ok();
+        let groups = PikeVM::builder().configure(PikeVM::config().match_kind(MatchKind::All)).build_from_nfa(nfa);
+        Ok(Ends::of(prefers, dfa, groups.map_err(|_| too_complex())?))
+    }
+
+    fn of(prefers: Prefers, dfa: Option<DFA>, groups: PikeVM) -> Ends {
+        Ends {
+            prefers,
+            dfa: dfa.map(|dfa| (dfa.clone(), Mutex::new(dfa.create_cache()))),
+            groups: (groups.clone(), Mutex::new(groups.create_cache())),
+        }
+    }
+
+    fn input<'t>(&self, text: &'t str, start: usize) -> Input<'t> {
+        Input::new(text).range(start..).anchored(Anchored::Yes).earliest(self.prefers == Prefers::Shortest)
+    }
+
+    /// Where the match ends that begins with the regex crate's; `None` if only its groups can tell.
+    fn end(&self, text: &str, first: &Range<usize>) -> Option<usize> {
+        if self.prefers == Prefers::Longest && first.end == text.len() {
+            return Some(first.end);
+        }
+        let (dfa, cache) = self.dfa.as_ref()?;
+        // Words of other letters than English ones are more than it knows.
+        dfa.try_search_fwd(&mut cache.lock(), &self.input(text, first.start)).ok()?.map(|end| end.offset())
+    }
+
+    fn groups(&self, text: &str, start: usize) -> Option<Vec<Option<Range<usize>>>> {
+        let (vm, cache) = &self.groups;
+        let mut found = vm.create_captures();
+        vm.search(&mut cache.lock(), &self.input(text, start), &mut found);
+        found.is_match().then(|| found.iter().map(|group| group.map(|group| group.range())).collect())
+    }
+}
+
+/// Which of the matches that begin at one place a pattern is for.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Prefers {
+    Longest,
+    Shortest,
+}
+
+/// That of the first part that has one, as Postgres' manual says in 9.7.3.5.
+fn preference(ast: &Ast) -> Option<Prefers> {
+    match ast {
+        Ast::Alternation(_) => Some(Prefers::Longest),
+        Ast::Concat(parts) => parts.asts.iter().find_map(preference),
+        Ast::Group(group) => preference(&group.ast),
+        Ast::Repetition(repeated) => match repeated.op.kind {
+            RepetitionKind::Range(RepetitionRange::Exactly(_)) => preference(&repeated.ast),
+            _ => Some(if repeated.greedy { Prefers::Longest } else { Prefers::Shortest }),
+        },
+        _ => None,
+    }
+}
+
+/// The characters and classes of a pattern, with its counted repetitions written out.
+fn atoms(ast: &Ast) -> usize {
+    match ast {
+        Ast::Alternation(branches) => branches.asts.iter().map(atoms).fold(0, usize::saturating_add),
+        Ast::Concat(parts) => parts.asts.iter().map(atoms).fold(0, usize::saturating_add),
+        Ast::Group(group) => atoms(&group.ast),
+        Ast::Repetition(repeated) => match repeated.op.kind {
+            RepetitionKind::Range(
+                RepetitionRange::Exactly(times) | RepetitionRange::AtLeast(times) | RepetitionRange::Bounded(_, times),
+            ) => atoms(&repeated.ast).saturating_mul(times.max(1) as usize),
+            _ => atoms(&repeated.ast),
+        },
+        _ => 1,
+    }
+}
+
+/// In how many places a match may be longer or shorter, or go one way or another. With a single one the crate's match is the one that is meant.
+fn varies(ast: &Ast) -> usize {
+    match ast {
+        Ast::Alternation(branches) => 2 + branches.asts.iter().map(varies).sum::<usize>(),
+        Ast::Concat(parts) => parts.asts.iter().map(varies).sum(),
+        Ast::Group(group) => varies(&group.ast),
+        Ast::Repetition(repeated) => match repeated.op.kind {
+            RepetitionKind::Range(RepetitionRange::Exactly(_)) => varies(&repeated.ast),
+            _ => 1 + varies(&repeated.ast),
+        },
+        _ => 0,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{Options, compile};
+    use super::{Automaton, End, Engine, Expression};
+
+    /// What it finds in a text, group by group.
+    fn found(pattern: &str, text: &str) -> String {
+        found_by(&mut compiled(pattern), text)
+    }
+
+    fn compiled(pattern: &str) -> Expression {
+        compile(pattern, Options::default()).expect("a pattern")
+    }
+
+    fn found_by(expression: &mut Expression, text: &str) -> String {
+        let whole = expression.find_at(text, 0).expect("an answer");
+        let found = expression.captures_at(text, 0).expect("an answer");
+        assert_eq!(whole, found.as_ref().map(|found| found.whole()), "{text}");
+        let Some(found) = found else { return "none".into() };
+        (0..found.count()).map(|group| found.get(group).unwrap_or("NULL")).collect::<Vec<_>>().join("|")
+    }
+
+    fn is_cut(expression: &Expression) -> bool {
+        matches!(expression.engine, Engine::Automaton(Automaton { end: End::OfText { .. }, .. }))
+    }
+
+    #[test]
+    fn a_rest_that_is_cut_changes_no_group() {
+        assert!(["a.*", "^(a+)b.*$", "a*?(.*)$", ".*"].iter().all(|pattern| is_cut(&compiled(pattern))));
+        // All texts of up to three characters.
+        let letters = ["", "a", "b", "ä", "\n"];
+        let texts: Vec<String> = (0..125usize).map(|n| [n % 5, n / 5 % 5, n / 25].map(|letter| letters[letter]).concat()).collect();
+        for head in ["", "^(?:a)?([^b]+)b", "(a|ab)(b)?", "(a*?)", "a|b", "(.*)ä", "(a*)*", "(?n)a", "(?w)a+?", "(a){0}b", "a$"] {
+            for rest in [".*", ".*$", "(.*)", "(.*)$", "(b.*)", "(.*)?", ".*?"] {
+                let (mut cut, mut whole) = (compiled(&format!("{head}{rest}")), compiled(&format!("{head}(?:{rest})")));
+                assert!(!is_cut(&whole));
+                for text in &texts {
+                    assert_eq!(found_by(&mut cut, text), found_by(&mut whole, text), "{head}{rest} in {text:?}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn the_longest_match_is_meant_or_the_shortest() {
+        for (pattern, text, expected) in [
+            ("foo|foobar", "a foobar", "foobar"),
+            ("a?(ab)?", "ab", "ab|ab"),
+            ("o(bar|barbaz)", "foobarbaz", "obarbaz|barbaz"),
+            (r"(foo|foobar)\y", "ä foobar", "foobar|foobar"),
+            ("Y*([0-9]{1,3})", "XY1234Z", "Y123|123"),
+            ("Y*?([0-9]{1,3})", "XY1234Z", "Y1|1"),
+            (r"(.*)(\d+)(.*)", "abc01234xyz", "abc01234xyz|abc0123|4|xyz"),
+            (r"(.*?)(\d+)(.*)", "abc01234xyz", "abc0|abc|0|"),
+            (r"(?:(.*?)(\d+)(.*)){1,1}", "abc01234xyz", "abc01234xyz|abc|01234|xyz"),
+            ("(a+?)(a*)", "xaaay", "a|a|"),
+            ("a+?", "xaaay", "a"),
+            ("x|y", "z", "none"),
+            (r"(.)\1", "foobar", "oo|o"),
+            ("foo(?=bar)", "foobaz foobar", "foo"),
+            ("(?<!a)b+", "abb b", "b"),
+        ] {
+            assert_eq!(found(pattern, text), expected, "{pattern} in {text}");
+        }
+    }
+}

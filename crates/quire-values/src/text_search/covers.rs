@@ -1,0 +1,95 @@
+//! `ts_rank_cd`: a document says the more about a query, the nearer to each other it has all that the query asks for.
+
+use super::lexemes::{Lexeme, Place, Vector};
+use super::matching::matches;
+use super::query::{Query, Word};
+
+/// A place of the document where some of the query's words are.
+struct Spot<'a> {
+    place: Place,
+    words: Vec<&'a str>,
+}
+
+/// A shortest stretch that the query matches: its first and last spot.
+struct Cover {
+    first: usize,
+    last: usize,
+}
+
+/// `worth` is what places count by their weight; `method` says by which lengths to divide.
+pub fn rank_by_covers(worth: &[f32; 4], vector: &Vector, query: &Query, method: i32) -> f32 {
+    let spots = spots(vector, query);
+    let (mut rank, mut covers, mut nearness, mut before) = (0.0, 0, 0.0, 0.0);
+    let mut from = 0;
+    while let Some(Cover { first, last }) = cover(&spots, query, from) {
+        let at = |spot: usize| f64::from(spots[spot].place.at);
+        let cost: f64 = spots[first..=last].iter().map(|spot| 1.0 / f64::from(worth[usize::from(spot.place.weight)])).sum();
+        let others = at(last) - at(first) - (last - first) as f64;
+        // Behind the last place that is counted all are one.
+        let others = if others < 0.0 { ((last - first) / 2) as f64 } else { others };
+        rank += (last - first + 1) as f64 / cost / (1.0 + others);
+        let middle = (at(first) + at(last)) / 2.0;
+        if covers > 0 && middle > before {
+            nearness += 1.0 / (middle - before);
+        }
+        before = middle;
+        covers += 1;
+        from = first + 1;
+    }
+    by_length(rank, vector, method, f64::from(covers), nearness) as f32
+}
+
+fn by_length(mut rank: f64, vector: &Vector, method: i32, covers: f64, nearness: f64) -> f64 {
+    let lexemes = vector.0.len() as f64;
+    let places = vector.0.iter().map(|lexeme| lexeme.places.len().max(1)).sum::<usize>() as f64;
+    let has = |bit: i32| method & bit != 0 && lexemes > 0.0;
+    if has(1) {
+        rank /= (places + 1.0).ln();
+    }
+    if has(2) {
+        rank /= places;
+    }
+    if has(4) && nearness > 0.0 {
+        rank /= covers / nearness;
+    }
+    if has(8) {
+        rank /= lexemes;
+    }
+    if has(16) {
+        rank /= (lexemes + 1.0).ln() / 2f64.ln();
+    }
+    if method & 32 != 0 { rank / (rank + 1.0) } else { rank }
+}
+
+fn spots<'a>(vector: &'a Vector, query: &Query) -> Vec<Spot<'a>> {
+    let mut words: Vec<&Word> = vec![];
+    query.0.iter().for_each(|node| node.words(&mut words));
+    let is_it = |lexeme: &Lexeme, word: &Word| if word.is_prefix { lexeme.word.starts_with(&word.text) } else { lexeme.word == word.text };
+    let mut found: Vec<(Place, &str)> = vec![];
+    for lexeme in vector.0.iter().inspect(|_| quire_kit::cancel::checkpoint()).filter(|lexeme| words.iter().any(|word| is_it(lexeme, word)))
+    {
+        found.extend(lexeme.places.iter().map(|place| (*place, lexeme.word.as_str())));
+    }
+    found.sort_by_key(|(place, _)| (place.at, place.weight));
+    let mut spots: Vec<Spot<'a>> = vec![];
+    for (place, word) in found {
+        match spots.last_mut().filter(|spot| spot.place == place) {
+            Some(spot) => spot.words.push(word),
+            None => spots.push(Spot { place, words: vec![word] }),
+        }
+    }
+    spots
+}
+
+/// The next one whose first spot is there or later.
+fn cover(spots: &[Spot<'_>], query: &Query, from: usize) -> Option<Cover> {
+    let last = (from..spots.len()).find(|last| is_match(&spots[from..=*last], query))?;
+    let first = (from..=last).rev().find(|first| is_match(&spots[*first..=last], query))?;
+    Some(Cover { first, last })
+}
+
+fn is_match(spots: &[Spot<'_>], query: &Query) -> bool {
+    let lexeme = |spot: &Spot<'_>, word: &&str| Lexeme { word: (*word).to_string(), places: vec![spot.place] };
+    let lexemes = spots.iter().flat_map(|spot| spot.words.iter().map(move |word| lexeme(spot, word)));
+    Vector::of(lexemes.collect()).is_ok_and(|vector| matches(&vector, query))
+}

@@ -1,0 +1,60 @@
+//! Text search: what `tsvector` and `tsquery` values say, how they are written, and which vector a query matches.
+
+use quire_types::SqlType;
+
+use crate::ValueError;
+
+mod config;
+pub use config::Config;
+
+mod dictionary;
+pub use dictionary::{Dictionary, Verdict};
+
+mod lexemes;
+pub use lexemes::{Lexeme, Vector, joined};
+
+mod parser;
+
+mod query;
+pub use query::{DISTANCE_MAX, Node, Query};
+
+mod matching;
+
+mod ranking;
+pub use ranking::{WORTH, rank};
+
+mod covers;
+pub use covers::rank_by_covers;
+
+mod headline;
+pub use headline::{Options, headline};
+
+/// A value as it is kept, of any spelling.
+pub(crate) fn canonical(text: &str, ty: SqlType) -> Result<String, ValueError> {
+    if ty == SqlType::Tsvector { Vector::read(text).map(|vector| vector.write()) } else { Query::read(text).map(|query| query.write()) }
+}
+
+pub(crate) fn read_binary(bytes: &[u8], ty: SqlType) -> Result<String, ValueError> {
+    if ty == SqlType::Tsvector {
+        Vector::read_binary(bytes).map(|vector| vector.write())
+    } else {
+        Query::read_binary(bytes).map(|query| query.write())
+    }
+}
+
+/// The binary form of a value as it is kept.
+pub(crate) fn write_binary(value: &str, ty: SqlType, out: &mut Vec<u8>) {
+    if ty == SqlType::Tsvector {
+        Vector::read(value).unwrap_or_default().write_binary(out);
+    } else {
+        Query::read(value).unwrap_or_default().write_binary(out);
+    }
+}
+
+/// Weights from A to D, as they are numbered: D is that of what has none.
+pub(crate) const WEIGHTS: [char; 4] = ['D', 'C', 'B', 'A'];
+
+/// The number of a weight.
+pub fn weight(letter: char) -> Option<u8> {
+    WEIGHTS.iter().position(|known| *known == letter.to_ascii_uppercase()).map(|number| number as u8)
+}

@@ -1,0 +1,151 @@
+//! `time with time zone`: 12 bytes that sort as PostgreSQL sorts such times, by what clocks in UTC show then, and then by the zone, from the east.
+
+use std::sync::Arc;
+
+use arrow::array::{ArrayRef, AsArray, FixedSizeBinaryBuilder, Time64MicrosecondArray};
+use arrow::datatypes::{Time64MicrosecondType, TimestampMicrosecondType};
+use quire_error::sqlstate;
+use quire_types::TIMETZ_BYTES;
+
+use crate::ValueError;
+use crate::binary::exactly;
+use crate::datetime::{DAY_MICROS, MICROS, TimeContext, Zone, parse_zoned_time, write_offset, write_time};
+
+/// Seconds that a zone may be from UTC: less than 16 hours.
+const WEST: std::ops::RangeInclusive<i32> = -57_599..=57_599;
+/// Set, so that numbers below 0 sort before others.
+const SIGN: i64 = i64::MIN;
+
+/// A time of day in a zone.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct ZonedTime {
+    /// Microseconds since midnight there.
+    pub time: i64,
+    /// Seconds west of UTC.
+    pub west: i32,
+}
+
+impl ZonedTime {
+    pub fn to_bytes(self) -> [u8; TIMETZ_BYTES as usize] {
+        let mut out = [0; TIMETZ_BYTES as usize];
+        out[..8].copy_from_slice(&(self.utc() ^ SIGN).to_be_bytes());
+        out[8..].copy_from_slice(&(self.west ^ i32::MIN).to_be_bytes());
+        out
+    }
+
+    pub fn of_bytes(bytes: &[u8]) -> ZonedTime {
+        let (utc, west) = bytes.split_first_chunk::<8>().unwrap_or((&[0; 8], &[]));
+        let utc = i64::from_be_bytes(*utc) ^ SIGN;
+        let west = west.first_chunk::<4>().map_or(0, |west| i32::from_be_bytes(*west) ^ i32::MIN);
+        ZonedTime { time: utc - i64::from(west) * MICROS, west }
+    }
+
+    /// Microseconds since midnight in UTC; before it or after a day for some.
+    pub fn utc(self) -> i64 {
+        self.time + i64::from(self.west) * MICROS
+    }
+
+    /// The same moment on the clock of another zone.
+    pub fn in_zone(self, west: i32) -> ZonedTime {
+        ZonedTime { time: (self.utc() - i64::from(west) * MICROS).rem_euclid(DAY_MICROS), west }
+    }
+
+    /// A time so much later, within a day.
+    pub fn plus(self, micros: i64) -> ZonedTime {
+        ZonedTime { time: (self.time + micros % DAY_MICROS).rem_euclid(DAY_MICROS), ..self }
+    }
+
+    /// A POSIX zone such as `PST+106` can be further from UTC than a numeric offset may be. Such a zone is written in POSIX form, which
+    /// counts westwards, so that the text can be read again.
+    pub fn write(self, out: &mut Vec<u8>) {
+        write_time(self.time, out);
+        if WEST.contains(&self.west) {
+            write_offset(-i64::from(self.west), out);
+        } else {
+            out.extend_from_slice(b" UTC");
+            write_offset(i64::from(self.west), out);
+        }
+    }
+}
+
+pub(crate) fn read(text: &str, home: &TimeContext<'_>) -> Result<ZonedTime, ValueError> {
+    let (time, east) = parse_zoned_time(text, home)?;
+    Ok(ZonedTime { time, west: -(east as i32) })
+}
+
+pub(crate) fn write_binary(bytes: &[u8], out: &mut Vec<u8>) {
+    let ZonedTime { time, west } = ZonedTime::of_bytes(bytes);
+    out.extend_from_slice(&time.to_be_bytes());
+    out.extend_from_slice(&west.to_be_bytes());
+}
+
+pub(crate) fn read_binary(bytes: &[u8]) -> Result<ZonedTime, ValueError> {
+    let [a, b, c, d, e, f, g, h, west @ ..] = exactly::<12>(bytes)?;
+    let (time, west) = (i64::from_be_bytes([a, b, c, d, e, f, g, h]), i32::from_be_bytes(west));
+    if !(0..=DAY_MICROS).contains(&time) {
+        return Err(ValueError::new(sqlstate::DATETIME_FIELD_OVERFLOW, "time out of range"));
+    }
+    if !WEST.contains(&west) {
+        return Err(ValueError::new(sqlstate::INVALID_TIME_ZONE_DISPLACEMENT_VALUE, "time zone displacement out of range"));
+    }
+    Ok(ZonedTime { time, west })
+}
+
+/// A column of such times.
+pub fn zoned_times(times: impl Iterator<Item = Option<ZonedTime>>) -> ArrayRef {
+    let mut out = FixedSizeBinaryBuilder::new(TIMETZ_BYTES);
+    for time in times {
+        match time {
+            Some(time) => out.append_value(time.to_bytes()).expect("a time has as many bytes as its type"),
+            None => out.append_null(),
+        }
+    }
+    Arc::new(out.finish())
+}
+
+/// Times of day in the session's zone today, or moments there.
+pub(crate) fn from_others(array: &ArrayRef, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
+    let unknown = || ValueError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("time zone \"{}\" not recognized", home.zone()));
+    let zone = Zone::parse(home.zone()).ok_or_else(unknown)?;
+    if let Some(times) = array.as_primitive_opt::<Time64MicrosecondType>() {
+        let today = home.today().saturating_mul(DAY_MICROS);
+        let zoned = |time: i64| ZonedTime { time, west: -(zone.offset_of_local(today.saturating_add(time)) as i32) };
+        return Ok(zoned_times(times.iter().map(|time| time.map(zoned))));
+    }
+    let zoned = |moment: i64| {
+        let east = zone.offset_at(moment);
+        ZonedTime { time: moment.saturating_add(east * MICROS).rem_euclid(DAY_MICROS), west: -(east as i32) }
+    };
+    let is_finite = |moment: &i64| !matches!(*moment, i64::MIN | i64::MAX);
+    let moments = array.as_primitive::<TimestampMicrosecondType>();
+    Ok(zoned_times(moments.iter().map(|moment| moment.filter(is_finite).map(zoned))))
+}
+
+/// What their clocks show.
+pub(crate) fn to_times(array: &ArrayRef) -> ArrayRef {
+    let times = array.as_fixed_size_binary().iter().map(|bytes| bytes.map(|bytes| ZonedTime::of_bytes(bytes).time));
+    Arc::new(times.collect::<Time64MicrosecondArray>())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_sort_by_what_is_earlier() {
+        let home = TimeContext::new("UTC", 0);
+        let bytes = |text: &str| read(text, &home).expect(text).to_bytes();
+        let sorted = ["00:30+15", "12:00+01", "11:00+00", "11:30+00", "12:00-01", "24:00-15:59:59"];
+        for pair in sorted.windows(2) {
+            assert!(bytes(pair[0]) < bytes(pair[1]), "{pair:?}");
+        }
+        for text in sorted {
+            let time = ZonedTime::of_bytes(&bytes(text));
+            let (mut shown, mut binary) = (vec![], vec![]);
+            time.write(&mut shown);
+            write_binary(&time.to_bytes(), &mut binary);
+            assert_eq!(read_binary(&binary), Ok(time));
+            assert_eq!(read(&String::from_utf8_lossy(&shown), &home), Ok(time));
+        }
+    }
+}
