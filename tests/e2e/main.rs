@@ -22,6 +22,7 @@ mod copy_messages;
 mod damaged_log;
 mod databases;
 mod definitions_beside_writers;
+mod demo;
 mod described;
 mod distributed;
 mod earlier_copies;

@@ -37,12 +37,17 @@ pub async fn run(arguments: &[&str]) -> Result<Ran> {
 
 /// Starts `quire` with these arguments; [`finish`] waits for its end. It is killed when dropped.
 pub fn spawn(arguments: &[&str]) -> Result<Child> {
-    let mut command = Command::new(binary::quire()?);
+    command(arguments)?.spawn().with_context(|| format!("cannot start quire {arguments:?}"))
+}
+
+/// Builds the command that [`spawn`] starts, for tests that change its directory or environment.
+pub fn command(arguments: &[&str]) -> Result<Command> {
+    let mut command = Command::new(std::path::absolute(binary::quire()?)?);
     for (name, _) in std::env::vars_os().filter(|(n, _)| n.to_string_lossy().starts_with("QUIRE_")) {
         command.env_remove(name);
     }
     command.args(arguments).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
-    command.spawn().with_context(|| format!("cannot start quire {arguments:?}"))
+    Ok(command)
 }
 
 /// Waits for the end of what [`spawn`] started.

@@ -67,8 +67,8 @@ pub struct GenerateArgs {
     sets: Option<Sets>,
 }
 
-/// A scale factor from the command line.
-pub(crate) fn parse_scale(text: &str) -> Result<f64, String> {
+/// Parses a TPC-H scale factor and checks its range.
+pub fn parse_scale(text: &str) -> Result<f64, String> {
     match text.parse::<f64>() {
         Ok(scale) if (SCALE_MIN..=10_000.0).contains(&scale) => Ok(scale),
         _ => Err(format!("a scale factor is a number from {SCALE_MIN} to 10000")),

@@ -34,7 +34,7 @@ mod commits;
 use std::process::ExitCode;
 
 pub use commits::{CommitsArgs, main_commits};
-pub use generate::GenerateArgs;
+pub use generate::{GenerateArgs, parse_scale};
 pub use load::LoadArgs;
 pub use refresh::RefreshArgs;
 pub use report::ReportArgs;

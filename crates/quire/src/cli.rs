@@ -23,6 +23,8 @@ pub(crate) struct Cli {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
+    /// Start a cluster, load TPC-H, check the answers of its 22 queries, and write a report
+    Demo(Demo),
     /// Run storage and compute nodes in one process
     Dev(Dev),
     /// Run one storage node
@@ -48,6 +50,22 @@ pub(crate) enum Command {
     /// Print or write what is made from this program: completions, man pages, pages of the manual
     #[command(subcommand, hide = true)]
     Generate(crate::generate::Generate),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Demo {
+    /// Scale: 1 is about 1 GB of text. Answers are checked at 0.01, 0.1 and 1
+    #[arg(long, env = "QUIRE_SCALE", default_value = "1", value_parser = quire_bench::parse_scale)]
+    pub(crate) scale: f64,
+    /// Directory for the report and the cluster's log
+    #[arg(long, env = "QUIRE_OUT", value_name = "DIR", default_value = "quire-demo")]
+    pub(crate) out: PathBuf,
+    /// Directory in which the data directory is created; by default $TMPDIR, or else /var/tmp
+    #[arg(long, env = "QUIRE_TEMP_DIR", value_name = "DIR")]
+    pub(crate) temp_dir: Option<PathBuf>,
+    /// Keep the data, and print the command that serves it
+    #[arg(long, env = "QUIRE_KEEP")]
+    pub(crate) keep: bool,
 }
 
 #[derive(Debug, Args)]
@@ -346,10 +364,15 @@ pub(crate) struct ComputeMemory {
     pub(crate) max_large_queries: Option<u32>,
 }
 
+/// The memory limit of a compute node that has neither `--memory-limit` nor a container's limit.
+pub(crate) const MEMORY_LIMIT_DEFAULT: ByteSize = ByteSize::gib(8);
+
 impl ComputeMemory {
     /// A process takes up to a third more than its limit.
     pub(crate) fn limit(&self) -> ByteSize {
-        self.memory_limit.or_else(|| crate::container::memory_limit().map(|bytes| ByteSize::b(bytes / 3 * 2))).unwrap_or(ByteSize::gib(8))
+        self.memory_limit
+            .or_else(|| crate::container::memory_limit().map(|bytes| ByteSize::b(bytes / 3 * 2)))
+            .unwrap_or(MEMORY_LIMIT_DEFAULT)
     }
 
     pub(crate) fn touched(&self) -> ByteSize {

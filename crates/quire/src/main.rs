@@ -1,7 +1,7 @@
 //! `quire`: one program for every role.
 //!
 //! Top down: `cli` says what can be asked for, `config` fills in what the command line leaves out, then one module a command:
-//! `storage`, `compute` and `proxy` run one node each, `dev` several of both in one process, `admin` asks a running service, `members` changes who it is, `restore` needs only the
+//! `storage`, `compute` and `proxy` run one node each, `dev` several of both in one process, `demo` TPC-H on them, `admin` asks a running service, `members` changes who it is, `restore` needs only the
 //! object store, `generate` prints completions and pages of the manual from the program's own definitions. A node's life (start, signals,
 //! clean stop) is in `life`, its HTTP port in `http`, `console` and `iceberg_catalog`, how it keeps memory in `allocator`, how many files it may have open in `open_files`.
 //! Everything that makes it a database is in the other crates.
@@ -21,6 +21,7 @@ mod allocator;
 mod certs;
 mod compute;
 mod console;
+mod demo;
 mod dev;
 mod generate;
 mod iceberg_catalog;
@@ -53,6 +54,7 @@ fn main() -> ExitCode {
         allocator::with_options();
     }
     let result = match cli.command {
+        Command::Demo(args) => life::short(demo::run(args)),
         Command::Dev(args) => dev::run(args),
         Command::Storage(args) => storage::run(args),
         Command::Compute(args) => compute::run(args),
