@@ -104,8 +104,9 @@ impl QuireBuilder {
         if let Some(archive) = &self.archive {
             unpack(archive, &data_dir)?;
         }
-        let mut arguments: Vec<String> = vec!["dev".into(), "--data-dir".into(), data_dir.display().to_string()];
+        let mut arguments: Vec<String> = vec!["dev".into()];
         let ours = [
+            ("--data-dir", data_dir.display().to_string()),
             ("--listen", listen.to_string()),
             ("--http", http.to_string()),
             ("--storage-nodes", self.storage_nodes.to_string()),
