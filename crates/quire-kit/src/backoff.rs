@@ -12,12 +12,12 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// The first wait is at most `first`, later ones double up to `max`.
+    /// Creates a backoff whose first delay is at most `first`. The limit then doubles up to `max`.
     pub fn new(first: Duration, max: Duration) -> Backoff {
         Backoff { next: first, max }
     }
 
-    /// The next waiting time.
+    /// Returns the next random delay and doubles the limit.
     pub fn next_delay(&mut self) -> Duration {
         let ceiling = self.next.as_micros().max(1) as u64;
         self.next = (self.next * 2).min(self.max);

@@ -7,14 +7,14 @@ use tokio::sync::mpsc as tasks;
 
 use crate::{simulation, task};
 
-/// The way to a thread that handles what it is given in order, and together what has gathered while it was busy. Cheap to clone.
+/// The sending end of a queue whose worker thread handles items in order, batching those that arrive while it is busy. Cheap to clone.
 #[derive(Debug)]
 pub struct Gathering<T>(To<T>);
 
 #[derive(Debug)]
 enum To<T> {
     Thread(mpsc::Sender<T>),
-    /// A simulation has one thread.
+    /// The worker is a task, because a simulation has only one thread.
     Task(tasks::UnboundedSender<T>),
 }
 
@@ -28,7 +28,7 @@ impl<T> Clone for Gathering<T> {
 }
 
 impl<T: Send + 'static> Gathering<T> {
-    /// Starts the thread. It ends when nobody is left who could give it anything.
+    /// Starts the worker thread, which ends when all senders are dropped.
     pub fn start(name: &'static str, mut handle: impl FnMut(Vec<T>) + Send + 'static) -> io::Result<Gathering<T>> {
         if simulation::is_on() {
             let (sender, mut given) = tasks::unbounded_channel();
@@ -55,7 +55,7 @@ impl<T: Send + 'static> Gathering<T> {
         Ok(Gathering(To::Thread(sender)))
     }
 
-    /// Leaves something to the thread; false when that has ended.
+    /// Queues an item for the worker thread. Returns false if the thread has ended.
     pub fn give(&self, thing: T) -> bool {
         match &self.0 {
             To::Thread(sender) => sender.send(thing).is_ok(),

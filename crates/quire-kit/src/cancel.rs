@@ -1,11 +1,11 @@
-//! Whether the statement that a thread works for is still wanted.
+//! Cooperative cancellation of the statement that a thread is running.
 //!
-//! A statement ends at a cancel request, at its time-out and with its client. Its tasks end where they wait; what computes for long without
-//! waiting has to look. Whoever runs a statement marks its threads by [`Cancel::within`] or [`Cancel::during`], and each loop whose length
-//! a client decides (rows of a batch times the length of a value, steps of a series, a pattern against a text) calls [`check`] every
-//! thousand steps or so, and returns its error.
+//! A statement ends on a cancel request, a timeout or its client's disconnect. Its tasks stop at their next await; long computations must
+//! poll. The code that runs a statement marks its threads with [`Cancel::within`] or [`Cancel::during`]. Each loop whose length a client
+//! controls (rows of a batch times the length of a value, steps of a series, a pattern against a text) calls [`check`] about every thousand
+//! steps, and returns its error.
 //!
-//! A pure computation that has no error to return, such as a kernel over one large value, calls [`checkpoint`] in its loops instead. Its
+//! A pure computation that cannot return an error, such as a kernel over one large value, calls [`checkpoint`] in its loops instead. Its
 //! caller runs it in [`interruptible`].
 
 use std::cell::{Cell, RefCell};
@@ -17,18 +17,18 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use crate::thread_value;
 
 thread_local! {
-    /// Of the statement that this thread works for at the moment.
+    /// The cancellation token of the statement that this thread is running.
     static RUNNING: RefCell<Option<Cancel>> = const { RefCell::new(None) };
     /// Whether this thread is within [`interruptible`].
     static IS_INTERRUPTIBLE: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Nobody waits for the statement any more. The client is told why by whoever cancelled it, not by this.
+/// The error of a cancelled statement. The code that cancelled the statement reports the reason to the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("canceling statement due to user request")]
 pub struct Cancelled;
 
-/// Fails once the statement that this thread works for is cancelled. Takes a few nanoseconds.
+/// Returns an error if this thread's current statement is cancelled. Takes a few nanoseconds.
 pub fn check() -> Result<(), Cancelled> {
     RUNNING.with_borrow(|running| match running {
         Some(cancel) if cancel.is_cancelled() => Err(Cancelled),
@@ -44,14 +44,14 @@ pub fn interruptible<T>(work: impl FnOnce() -> T) -> Result<T, Cancelled> {
     outcome.map_err(|payload| if payload.is::<Cancelled>() { Cancelled } else { resume_unwind(payload) })
 }
 
-/// Leaves the enclosing [`interruptible`] once the statement is cancelled. Does nothing outside of one. Takes a few nanoseconds.
+/// Unwinds to the enclosing [`interruptible`] if the current statement is cancelled. Does nothing outside of one. Takes a few nanoseconds.
 pub fn checkpoint() {
     if IS_INTERRUPTIBLE.get() && check().is_err() {
         resume_unwind(Box::new(Cancelled));
     }
 }
 
-/// The items of a long iteration of cheap steps, with a [`checkpoint`] after each few thousand.
+/// Wraps an iterator so that it calls the cancellation [`checkpoint`] every 4,096 items.
 pub fn with_checkpoints<I: Iterator>(items: I) -> impl Iterator<Item = I::Item> {
     let mut steps = 0u32;
     items.inspect(move |_| {
@@ -62,49 +62,49 @@ pub fn with_checkpoints<I: Iterator>(items: I) -> impl Iterator<Item = I::Item> 
     })
 }
 
-/// What this thread works for, to be taken along to another thread.
+/// Returns this thread's current cancellation token, to pass to another thread.
 pub fn current() -> Option<Cancel> {
     RUNNING.with_borrow(Clone::clone)
 }
 
-/// Tells all that works for one statement to stop. Cheap to clone.
+/// A cancellation token for all work of one statement. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub struct Cancel(Arc<Told>);
 
 #[derive(Debug, Default)]
 struct Told {
     told: AtomicBool,
-    /// What this is a part of.
+    /// The parent token, whose cancellation also cancels this token.
     around: Option<Cancel>,
 }
 
 impl Cancel {
-    /// Not cancelled yet.
+    /// Creates a token that is not cancelled.
     pub fn new() -> Cancel {
         Cancel::default()
     }
 
-    /// A part that can be stopped alone and stops with the whole.
+    /// Creates a child token, which can be cancelled alone and is also cancelled with its parent.
     pub fn child(&self) -> Cancel {
         Cancel(Arc::new(Told { told: AtomicBool::new(false), around: Some(self.clone()) }))
     }
 
-    /// Tells everyone.
+    /// Cancels this token and its children.
     pub fn cancel(&self) {
         self.0.told.store(true, Ordering::Relaxed);
     }
 
-    /// True once cancelled.
+    /// Whether this token or one of its ancestors is cancelled.
     pub fn is_cancelled(&self) -> bool {
         self.0.told.load(Ordering::Relaxed) || self.0.around.as_ref().is_some_and(Cancel::is_cancelled)
     }
 
-    /// Does work in which [`check`] looks at this.
+    /// Runs `work` with this token as the thread's current token, which [`check`] tests.
     pub fn within<T>(&self, work: impl FnOnce() -> T) -> T {
         thread_value::within(&RUNNING, self.clone(), work)
     }
 
-    /// The future, in which [`check`] looks at this whichever thread polls it.
+    /// Wraps a future so that this token is the current token on whichever thread polls the future.
     pub fn during<F: Future>(&self, future: F) -> impl Future<Output = F::Output> + use<F> {
         thread_value::during(&RUNNING, self.clone(), future)
     }

@@ -1,4 +1,4 @@
-//! Time: the machine's, or that of a simulation.
+//! The clock: the machine's or a simulation's.
 
 use std::future::Future;
 use std::pin::pin;
@@ -8,27 +8,27 @@ pub use tokio::time::Instant;
 
 use crate::{simulation, threads};
 
-/// The time passed is over: see [`timeout`].
+/// The error of a [`timeout`] that expired.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("timed out")]
 pub struct TimedOut;
 
-/// Monotonic now.
+/// Returns the current monotonic time, real or simulated.
 pub fn now() -> Instant {
     simulation::now().unwrap_or_else(Instant::now)
 }
 
-/// Time since then. An instant's own `elapsed` looks at the machine's clock.
+/// Returns the time elapsed since `then`. Use this instead of `Instant::elapsed`, which ignores the simulated clock.
 pub fn since(then: Instant) -> Duration {
     now() - then
 }
 
-/// Wall-clock now, as time since 1970-01-01 UTC.
+/// Returns the wall-clock time since 1970-01-01 UTC, real or simulated.
 pub fn wall() -> Duration {
     simulation::wall().unwrap_or_else(|| SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
 }
 
-/// Waits. Threads that are busy with statements would not see that the time has come, so it is for others to see.
+/// Sleeps for `duration`. The timer runs on the serving runtime, because threads busy with statements would fire it late.
 pub async fn sleep(duration: Duration) {
     if let Some(sleep) = simulation::sleep(duration) {
         return sleep.await;

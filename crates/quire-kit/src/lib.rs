@@ -1,9 +1,9 @@
-//! The world, behind a seam: clock, random numbers, named tasks, shutdown, backoff, telemetry.
+//! Process infrastructure: clock, random numbers, named tasks, shutdown, backoff and telemetry.
 //!
-//! Nothing else in Quire reads a clock, rolls a die or starts a task, so that a seed can replay a cluster: in a
-//! [`simulation`] all three follow from it.
+//! No other crate reads a clock, draws random numbers or starts a task. In a [`simulation`] all three follow from one seed, so the seed can
+//! replay a cluster.
 #![forbid(unsafe_code)]
-// Here is the one place that may.
+// Only this crate may call the methods that clippy.toml disallows.
 #![allow(clippy::disallowed_methods)]
 
 pub mod cancel;

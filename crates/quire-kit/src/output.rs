@@ -1,24 +1,24 @@
-//! What a command says to whoever started it: answers on standard output, everything else on standard error.
+//! Output of command-line commands: results on standard output, everything else on standard error.
 //!
-//! `println!` panics when nobody reads any more, as in `quire admin status | head -1`. Here that is the reader's choice: the command goes on, and
-//! its exit code says how it went.
+//! `println!` panics if the pipe is closed, as in `quire admin status | head -1`. These functions ignore a closed pipe: the command
+//! continues, and its exit code reports the result.
 
 use std::fmt::{Arguments, Display};
 use std::io::{self, Write};
 
-/// A line on standard output, written as `println!` does.
+/// Prints a line to standard output like `println!`, but ignores a closed pipe.
 #[macro_export]
 macro_rules! say {
     ($($text:tt)*) => { $crate::output::write(format_args!("{}\n", format_args!($($text)*))) };
 }
 
-/// A line on standard error, written as `eprintln!` does.
+/// Prints a line to standard error like `eprintln!`, but ignores write errors.
 #[macro_export]
 macro_rules! note {
     ($($text:tt)*) => { $crate::output::note(format_args!("{}\n", format_args!($($text)*))) };
 }
 
-/// Text on standard output. Ends the process when it cannot be written although somebody wants it: on a full disk, most likely.
+/// Writes text to standard output. Ignores a closed pipe, and exits the process on any other error, such as a full disk.
 pub fn write(text: impl Display) {
     let mut out = io::stdout().lock();
     if let Err(error) = written(&mut out, &text) {
@@ -34,9 +34,9 @@ fn written(out: &mut impl Write, text: &impl Display) -> io::Result<()> {
     }
 }
 
-/// Text on standard error.
+/// Writes text to standard error, ignoring write errors.
 pub fn note(text: Arguments<'_>) {
-    // There is nowhere left to say that it could not be written.
+    // There is nowhere left to report a failure.
     let _unheard = io::stderr().lock().write_fmt(text);
 }
 

@@ -13,23 +13,23 @@ fn draw<T>(draw: impl Fn(&mut StdRng) -> T) -> T {
     simulation::random(&draw).unwrap_or_else(|| draw(&mut GENERATOR.lock()))
 }
 
-/// Any u64.
+/// Returns a random `u64`.
 pub fn u64() -> u64 {
     draw(RngCore::next_u64)
 }
 
-/// Any u128.
+/// Returns a random `u128`.
 pub fn u128() -> u128 {
     draw(Rng::random)
 }
 
-/// A number below `bound`, which is not 0.
+/// Returns a random number below `bound`, which must not be 0.
 pub fn below(bound: u64) -> u64 {
     assert!(bound > 0, "nothing is below 0");
     draw(|random| random.random_range(0..bound))
 }
 
-/// Fills `bytes`: cancel keys, salts.
+/// Fills a buffer with random bytes, for cancel keys and salts.
 pub fn fill(bytes: &mut [u8]) {
     let filled = simulation::random(|random| random.fill_bytes(bytes));
     if filled.is_none() {

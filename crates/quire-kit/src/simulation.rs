@@ -1,8 +1,8 @@
-//! A world that one seed decides, for tests that run a cluster in it.
+//! Deterministic simulation, for tests that run a whole cluster from one seed.
 //!
-//! A simulation has one thread and a clock of its own, on which time passes when everybody waits. While it lasts, this crate gives that thread
-//! numbers that follow from the seed, and does on it what would otherwise be done on others, after a time that the seed decides too. So the order of
-//! events is the same each time.
+//! A simulation has one thread and a virtual clock, which advances when all tasks are waiting. Random numbers follow from the seed. Work
+//! that would run on other threads runs on this one, after a delay that also follows from the seed. So the order of events is the same in
+//! every run.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -21,39 +21,39 @@ use tokio::task::{AbortHandle, JoinHandle};
 use crate::clock::{self, Instant};
 use crate::thread_value;
 
-/// Where a simulation's wall clock begins: 2026-01-01.
+/// The start of a simulation's wall clock: 2026-01-01.
 const BEGINS: Duration = Duration::from_secs(1_767_225_600);
-/// Work off the runtime's threads, an fsync for instance, takes up to so long.
+/// The usual maximum simulated duration of blocking work, such as an fsync.
 const WORK_MAX: Duration = Duration::from_millis(3);
-/// One time in so many it takes up to fifty times as long: the disk is busy.
+/// One in this many simulated blocking operations takes up to fifty times as long, to model a busy disk.
 const SLOW_WORK: u64 = 200;
 
 thread_local! {
     static WORLD: RefCell<Option<World>> = const { RefCell::new(None) };
-    /// Which the task belongs to that this thread works for at the moment.
+    /// The simulated process of the task that this thread is running.
     static RUNNING: RefCell<Option<Process>> = const { RefCell::new(None) };
 }
 
 struct World {
     random: StdRng,
-    /// Only differences to it mean something.
+    /// The real instant that simulated time is counted from. Only differences from it are meaningful.
     began: Instant,
     passed: Duration,
-    /// Who waits: until when, and by a number for those that wait until the same moment.
+    /// The wakers of sleeping tasks, keyed by deadline and a sequence number that breaks ties.
     waiting: BTreeMap<(Duration, u64), Waker>,
     last_wait: u64,
-    /// Of a task that does nothing. See [`pass`].
+    /// The waker of an idle task, which keeps the runtime from parking forever. See [`pass`].
     idler: Option<Waker>,
 }
 
-/// Runs the future on this thread, in a world that follows from `seed`.
+/// Runs a future on this thread in a deterministic simulation seeded with `seed`.
 pub fn run<F: Future>(seed: u64, future: F) -> io::Result<F::Output> {
     let random = StdRng::seed_from_u64(seed);
     let world = World { random, began: Instant::now(), passed: Duration::ZERO, waiting: BTreeMap::new(), last_wait: 0, idler: None };
     let before = WORLD.replace(Some(world));
     assert!(before.is_none(), "a thread has one simulation at a time");
     let _ends = Ends;
-    // Without timers and sockets of the machine: who uses them is told.
+    // The runtime has no real timers or sockets, so code that uses them panics.
     let runtime = tokio::runtime::Builder::new_current_thread().on_thread_park(pass).build()?;
     runtime.spawn(std::future::poll_fn(|context| {
         drop(with(|world| world.idler.replace(context.waker().clone())));
@@ -62,7 +62,7 @@ pub fn run<F: Future>(seed: u64, future: F) -> io::Result<F::Output> {
     Ok(runtime.block_on(future))
 }
 
-/// The world's end, also after a panic. The runtime and all its tasks are gone by then.
+/// A guard that removes the thread's simulation, also after a panic. It is dropped after the runtime and its tasks.
 struct Ends;
 
 impl Drop for Ends {
@@ -71,17 +71,17 @@ impl Drop for Ends {
     }
 }
 
-/// Everybody waits: it is the next one's time.
+/// Advances simulated time to the next deadline and wakes that sleeper. Called when all tasks are waiting.
 fn pass() {
     let next = with(|world| {
         let ((until, _), waker) = world.waiting.pop_first()?;
         world.passed = world.passed.max(until);
         Some((waker, world.idler.take()))
     });
-    // Not within: it may end a task, and with it others' waiting.
+    // Wake outside the borrow: waking may drop a task, and with it other sleeps.
     if let Some((waker, idler)) = next.flatten() {
         waker.wake();
-        // That may have woken no task, as in a set of futures that nobody asks at the moment. The runtime would then sleep for good.
+        // That may have woken no task, as in a set of futures that is not being polled. The runtime would then park forever.
         idler.into_iter().for_each(Waker::wake);
     }
 }
@@ -90,7 +90,7 @@ fn with<T>(look: impl FnOnce(&mut World) -> T) -> Option<T> {
     WORLD.with_borrow_mut(|world| world.as_mut().map(look))
 }
 
-/// Whether this thread is a simulation's.
+/// Whether this thread runs a simulation.
 pub(crate) fn is_on() -> bool {
     WORLD.with_borrow(Option::is_some)
 }
@@ -100,7 +100,7 @@ pub(crate) fn random<T>(draw: impl FnOnce(&mut StdRng) -> T) -> Option<T> {
     with(|world| draw(&mut world.random))
 }
 
-/// Now, in the simulation.
+/// Returns the simulated monotonic time, or `None` outside a simulation.
 pub(crate) fn now() -> Option<Instant> {
     with(|world| world.began + world.passed)
 }
@@ -110,7 +110,7 @@ pub(crate) fn wall() -> Option<Duration> {
     with(|world| BEGINS + world.passed)
 }
 
-/// Waits in the simulation, if this thread is in one.
+/// Returns a sleep on the simulated clock, or `None` outside a simulation.
 pub(crate) fn sleep(duration: Duration) -> Option<Sleep> {
     with(|world| {
         world.last_wait += 1;
@@ -118,7 +118,7 @@ pub(crate) fn sleep(duration: Duration) -> Option<Sleep> {
     })
 }
 
-/// See [`sleep`].
+/// A future that completes at a deadline on the simulated clock.
 pub(crate) struct Sleep {
     until: (Duration, u64),
 }
@@ -131,7 +131,7 @@ impl Future for Sleep {
             true => (Poll::Ready(()), world.waiting.remove(&self.until)),
             false => (Poll::Pending, world.waiting.insert(self.until, context.waker().clone())),
         });
-        // A waker that was there is dropped here, and not within: see [`pass`]. The world ends after all that is in it.
+        // A replaced waker is dropped here, outside the borrow: see [`pass`]. The simulation outlives all its tasks.
         before.map_or(Poll::Ready(()), |(state, _)| state)
     }
 }
@@ -142,7 +142,7 @@ impl Drop for Sleep {
     }
 }
 
-/// Takes as long as work on another thread would.
+/// Sleeps for a random simulated time that models blocking work on another thread.
 pub(crate) async fn work() {
     let usual = WORK_MAX.as_micros() as u64;
     let takes = random(|random| match random.random_range(0..SLOW_WORK) {
@@ -160,29 +160,29 @@ pub struct Process(Arc<Mutex<Tasks>>);
 struct Tasks {
     is_killed: bool,
     running: Vec<AbortHandle>,
-    /// Those that have ended are forgotten when there are so many.
+    /// The length of `running` at which finished tasks are removed from the list.
     forget_at: usize,
 }
 
 impl Process {
-    /// Without tasks.
+    /// Creates a simulated process without tasks.
     pub fn new() -> Process {
         Process::default()
     }
 
-    /// Ends all of its tasks where they are, as `kill -9` does. They are gone when the runtime has come to each of them.
+    /// Aborts all tasks of the simulated process, like `kill -9`. Each task ends when the runtime next reaches it.
     pub fn kill(&self) {
         let mut tasks = self.0.lock();
         tasks.is_killed = true;
         tasks.running.drain(..).for_each(|task| task.abort());
     }
 
-    /// The future, as a part of the process: tasks that it starts are the process', too.
+    /// Wraps a future so that the tasks it spawns belong to this simulated process.
     pub fn during<F: Future>(&self, future: F) -> impl Future<Output = F::Output> + use<F> {
         thread_value::during(&RUNNING, self.clone(), future)
     }
 
-    /// Starts a task of the process.
+    /// Spawns a task in the simulated process.
     pub fn spawn<F>(&self, future: F) -> JoinHandle<F::Output>
     where
         F: Future + Send + 'static,
@@ -203,7 +203,7 @@ impl Process {
     }
 }
 
-/// Which process' task this thread works for.
+/// Returns the simulated process of the task that this thread is running.
 pub(crate) fn process() -> Option<Process> {
     RUNNING.with_borrow(Clone::clone)
 }

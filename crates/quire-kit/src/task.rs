@@ -41,9 +41,9 @@ where
     }
 }
 
-/// Waits for a future where nothing can be awaited: in a function that a library calls on one of the runtime's threads.
+/// Blocks on a future from synchronous code, such as a library's callback on a runtime thread.
 ///
-/// The thread's other tasks move elsewhere meanwhile, which the runtime must have several threads for.
+/// The thread's other tasks move to other threads meanwhile, so the runtime must be multi-threaded.
 pub fn wait<F: Future>(future: F) -> F::Output {
     tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(future))
 }

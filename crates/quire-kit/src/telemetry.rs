@@ -10,8 +10,9 @@ use json_lines::JsonLines;
 
 mod json_lines;
 
-/// Libraries that say at every heartbeat what we say once, or every NOTICE that a server sends. In a clean stop the parts of openraft end one after the other, and each says at ERROR
-/// that the next one is gone; that its core ended without being told to is said by the storage node.
+/// The default log filter. It silences libraries that repeat at every heartbeat what Quire logs once, or that log every NOTICE of a server.
+/// In a clean stop each part of openraft logs an ERROR about the next one ending; the storage node itself reports an unexpected end of the
+/// Raft core.
 const DEFAULT_FILTER: &str = "info,openraft=error,openraft::core::heartbeat=off,openraft::raft=off,foyer=error,foyer_memory=error,foyer_storage=error,tokio_postgres=warn,rustls=error";
 
 /// Starts logging to standard error: for people on a terminal, as JSON otherwise. `QUIRE_LOG` filters.
@@ -20,7 +21,7 @@ const DEFAULT_FILTER: &str = "info,openraft=error,openraft::core::heartbeat=off,
 pub fn init_logging() {
     let filter = EnvFilter::try_from_env("QUIRE_LOG").unwrap_or_else(|_| EnvFilter::new(DEFAULT_FILTER));
     let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
-    // It would say so on standard error, with a macro that panics, when standard error is what cannot be written to.
+    // The subscriber would report a failed write on standard error itself, with a macro that then panics.
     let builder = builder.log_internal_errors(false);
     let started = match std::io::stderr().is_terminal() {
         true => builder.try_init(),

@@ -1,4 +1,4 @@
-//! What a thread works for at the moment, while it does.
+//! Scoped values in thread-local variables.
 
 use std::cell::RefCell;
 use std::future::{Future, poll_fn};
@@ -7,7 +7,7 @@ use std::thread::LocalKey;
 
 type Place<T> = LocalKey<RefCell<Option<T>>>;
 
-/// Puts back what the thread worked for before, also when the work panics.
+/// A guard that restores a thread-local's previous value, also on panic.
 struct Before<T: 'static>(&'static Place<T>, Option<T>);
 
 impl<T> Drop for Before<T> {
@@ -16,13 +16,13 @@ impl<T> Drop for Before<T> {
     }
 }
 
-/// Does work for something.
+/// Runs `work` with the thread-local `place` set to `value`.
 pub(crate) fn within<T, R>(place: &'static Place<T>, value: T, work: impl FnOnce() -> R) -> R {
     let _before = Before(place, place.replace(Some(value)));
     work()
 }
 
-/// The future, whose work is for something whichever thread polls it.
+/// Runs a future with the thread-local `place` set to `value` during each poll, on whichever thread.
 pub(crate) async fn during<T: Clone, F: Future>(place: &'static Place<T>, value: T, future: F) -> F::Output {
     let mut future = pin!(future);
     poll_fn(|context| within(place, value.clone(), || future.as_mut().poll(context))).await

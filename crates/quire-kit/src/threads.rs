@@ -1,9 +1,9 @@
-//! Which threads do what, in a process that runs statements for clients.
+//! The two thread pools of a process that runs statements for clients.
 //!
-//! What everybody waits for is on a few threads that nothing keeps for long: connections, snapshots, commits, timers, the HTTP port. Statements
-//! may compute for as long as they like, so they run on others, of which there are more than processors: it is the operating system that shares
-//! the processors between them, whether or not they ever yield. Whoever waits for such work does so on the first threads, and can stop
-//! waiting at any time.
+//! Latency-sensitive work runs on a few serving threads that nothing occupies for long: connections, snapshots, commits, timers and the
+//! HTTP port. Statements may compute indefinitely, so they run on worker threads. There are more workers than processors, so the operating
+//! system shares the processors between statements even if they never yield. Callers wait for such work on the serving threads, and can
+//! stop waiting at any time.
 
 use std::future::{Future, poll_fn};
 use std::panic::resume_unwind;
@@ -19,7 +19,7 @@ use tracing::Instrument;
 
 use crate::cancel::{self, Cancel};
 
-/// Of the process; a process that never says has its callers' runtimes for everything.
+/// The process's serving and worker runtimes. If unset, everything runs on the caller's runtime.
 static THREADS: OnceLock<Threads> = OnceLock::new();
 
 struct Threads {
@@ -27,13 +27,13 @@ struct Threads {
     working: Handle,
 }
 
-/// Says which runtime serves and which one works. Once a process, before either has anything to do.
+/// Registers the process's serving and worker runtimes. Call once, before either runtime has work.
 pub fn divide(serving: Handle, working: Handle) {
     let is_first = THREADS.set(Threads { serving, working }).is_ok();
     assert!(is_first, "a process says once which threads do what");
 }
 
-/// Starts a short task that others wait for, on the threads that serve.
+/// Spawns a short, latency-sensitive task on the serving threads.
 pub fn serve<F>(name: &'static str, future: F) -> JoinHandle<F::Output>
 where
     F: Future + Send + 'static,
@@ -46,28 +46,28 @@ where
     }
 }
 
-/// What is made while this lives, a connection or a timer, is looked after by the threads that serve.
+/// Enters the serving runtime if called on a worker thread, so that connections and timers created under the guard are driven there.
 pub fn serving() -> Option<EnterGuard<'static>> {
     let threads = THREADS.get()?;
-    // Other runtimes of the process, such as storage's, look after their own.
+    // Other runtimes of the process, such as storage's, drive their own IO and timers.
     let is_working = Handle::try_current().is_ok_and(|current| current.id() == threads.working.id());
     is_working.then(|| threads.serving.enter())
 }
 
-/// Does something that may start tasks, which will run on the threads that work.
+/// Runs `start` in the context of the worker runtime, so that the tasks it spawns run on worker threads.
 pub fn start_apart<T>(start: impl FnOnce() -> T) -> T {
     let _working = THREADS.get().map(|threads| threads.working.enter());
     start()
 }
 
-/// Waits for a future in the midst of a computation. What else was to run on this thread goes elsewhere meanwhile.
+/// Blocks on a future in the middle of a computation. The thread's other tasks move to other threads meanwhile.
 pub fn wait<F: Future>(future: F) -> F::Output {
     tokio::task::block_in_place(|| Handle::current().block_on(future))
 }
 
-/// Runs a future on the threads that work, for as long as this one is there.
+/// Spawns a future on the worker threads and returns a handle to await.
 ///
-/// When it is dropped, the work ends where it next waits or calls [`cancel::check`]. Resumes its panic in the caller.
+/// Dropping the handle stops the work at its next await or [`cancel::check`]. A panic of the work resumes in the caller.
 pub fn apart<F>(name: &'static str, future: F) -> Apart<F::Output>
 where
     F: Future + Send + 'static,
@@ -82,7 +82,7 @@ where
     Apart { task, cancel }
 }
 
-/// See [`apart`].
+/// The handle of a task on the worker threads. Dropping the handle cancels the task.
 #[must_use = "the work ends when this is dropped"]
 pub struct Apart<T> {
     task: JoinHandle<T>,
@@ -97,7 +97,7 @@ impl<T> Future for Apart<T> {
             Ok(value) => Poll::Ready(value),
             Err(error) => match error.try_into_panic() {
                 Ok(panic) => resume_unwind(panic),
-                // The process ends, and the caller with it.
+                // The runtime is shutting down, and the caller ends with it.
                 Err(_) => Poll::Pending,
             },
         }
@@ -106,7 +106,7 @@ impl<T> Future for Apart<T> {
 
 impl<T> Drop for Apart<T> {
     fn drop(&mut self) {
-        // What it has begun may go on when it is done.
+        // A finished task is not cancelled, so work that it started may continue.
         if !self.task.is_finished() {
             self.cancel.cancel();
             self.task.abort();
@@ -114,7 +114,7 @@ impl<T> Drop for Apart<T> {
     }
 }
 
-/// What a stream gives, made on the threads that work. The next item is made while the last one is used, and none before the first is asked for.
+/// Drives a stream on the worker threads. Starts at the first poll, and then produces one item ahead of the consumer.
 pub fn stream_apart<S>(name: &'static str, stream: S) -> impl Stream<Item = S::Item> + Send + use<S>
 where
     S: Stream + Send + 'static,
@@ -140,7 +140,7 @@ where
         match ready!(items.poll_recv(context)) {
             Some(item) => Poll::Ready(Some(item)),
             None => {
-                // It has come to its end, or to a panic.
+                // The task has finished or panicked.
                 ready!(Pin::new(work).poll(context));
                 running = None;
                 Poll::Ready(None)
@@ -154,12 +154,12 @@ async fn give<S: Stream>(stream: S, sender: mpsc::Sender<S::Item>) {
     while let Ok(room) = sender.reserve().await {
         let Some(item) = stream.next().await else { return };
         room.send(item);
-        // Whom that woke may have to run on this very thread.
+        // The woken consumer may have to run on this same thread.
         let_others().await;
     }
 }
 
-/// Gives the thread to whatever else is to run on it, and goes on wherever there is room.
+/// Yields to the other tasks of this thread. The caller may resume on any thread.
 async fn let_others() {
     let mut waited = false;
     poll_fn(|context| {

@@ -1,4 +1,4 @@
-//! Does a transaction commit? Decided here, from the state and the commit alone.
+//! Certification: decides whether a transaction commits, from the state and the commit alone.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::level::Level;
 use crate::window::{Key, claim, read_claim};
 
 impl State {
-    /// `None` when nothing stands against the commit; otherwise what does.
+    /// Certifies a commit. Returns `None` if it may commit, otherwise the failure outcome.
     pub(crate) fn objection(&self, commit: &Commit) -> Option<Outcome> {
         if commit.lacks_locks {
             return Some(Outcome::LacksLocks);
@@ -30,7 +30,7 @@ impl State {
         };
         let before = &self.view().catalog;
         let catalog = catalog.as_ref().unwrap_or(before);
-        // Roles and rights of the commit's own count, and what it takes away itself it had.
+        // A privilege counts if the commit itself grants it, or if the commit itself revokes it.
         if let Some(need) = commit.needs.iter().find(|need| !before.allows(need) && !catalog.allows(need)) {
             return Some(Outcome::Denied(before.denial(need)));
         }
@@ -46,7 +46,7 @@ impl State {
         })
     }
 
-    /// The catalog with the commit's changes; `None` when it has none.
+    /// Validates the commit's catalog changes and returns the resulting catalog; `None` if the commit has no catalog changes.
     fn catalog_after(&self, commit: &Commit) -> Result<Option<Catalog>, Outcome> {
         if commit.catalog.is_empty() {
             return Ok(None);
@@ -77,7 +77,7 @@ impl State {
             let is_truncated = commit.writes.iter().any(|other| other.truncate && other.table == share.from);
             return self.share_objection(write, share, catalog.tables.contains_key(&share.from) && !is_truncated);
         }
-        // A table that this commit creates has no past.
+        // A table that this commit creates has no history to conflict with.
         let rows = self.view().tables.get(&table)?;
         let is_written = self.table_lsns(table).write > write.checked_at.table.unwrap_or(commit.snapshot);
         if write.truncate && is_written {
@@ -106,12 +106,13 @@ impl State {
         {
             return Some(Outcome::Refused(format!("row {row} of table {table} does not exist")));
         }
-        // Who had locked a row meant it to stay as it was, also with FOR SHARE.
+        // A delete conflicts with another commit's row lock, including FOR SHARE.
         let checked = (commit.snapshot, &write.checked_at.deletes);
         self.lock_objection(checked, table, &write.deletes, true).or_else(|| self.set_lock_objection(checked, table, set))
     }
 
-    /// The first of ascending ids whose row was deleted, as far as is remembered: see [`crate::record::TableLsns::purged`] for the rest.
+    /// Returns the first of the ascending `ids` whose row is deleted or recently purged. See [`crate::record::TableLsns::purged`] for older
+    /// purges.
     pub(crate) fn first_gone(&self, table: TableId, rows: &TableView, ids: &[RowId]) -> Option<RowId> {
         [Some(&rows.deleted), self.purged.of(table)].into_iter().flatten().filter_map(|gone| gone.first_among(ids)).min()
     }
@@ -133,7 +134,8 @@ impl State {
         Some(Outcome::KeyConflict { table, constraint: Some(key.constraint) })
     }
 
-    /// Keys that the commit's foreign keys point at were there when they were checked: they must be there still.
+    /// Checks that the keys which the commit's foreign keys reference have not been written since they were checked. Returns the conflict,
+    /// if any.
     fn key_read_objection(&self, commit: &Commit, write: &TableWrite) -> Option<Outcome> {
         let (table, at) = (write.table, &write.checked_at);
         let all_keys = write.all_key_reads.then(|| at.all_key_reads.unwrap_or(commit.snapshot));
@@ -169,7 +171,8 @@ fn redefined_database(before: &Catalog, change: &CatalogChange) -> Option<Databa
     Some(before.schemas.get(&schema)?.database)
 }
 
-/// What a definition needs and the catalog lacks. Concurrent definitions can lead there, each valid alone.
+/// Returns an error message if a definition references an object that the catalog lacks. Concurrent DDL statements that are each valid can
+/// cause this.
 fn broken_reference(catalog: &Catalog) -> Option<String> {
     if let Some((table, key)) = catalog.broken_foreign_key() {
         return Some(format!("the table or key that constraint \"{key}\" on table \"{}\" references is gone", table.name));
@@ -180,12 +183,12 @@ fn broken_reference(catalog: &Catalog) -> Option<String> {
     catalog.broken_function().or_else(|| catalog.missing_text_object())
 }
 
-/// Each key with the LSN at which it was checked.
+/// Pairs each key with the LSN at which it was checked, which defaults to `snapshot`.
 fn with_lsns<'a>(keys: &'a [KeyAssert], lsns: &'a [Lsn], snapshot: Lsn) -> impl Iterator<Item = (&'a KeyAssert, Lsn)> {
     keys.iter().zip(lsns.iter().copied().chain(std::iter::repeat(snapshot)))
 }
 
-/// What makes a write contradict itself.
+/// Returns a `Refused` outcome if a table write is internally inconsistent.
 fn malformed(write: &TableWrite) -> Option<Outcome> {
     let refuse = |why: String| Some(Outcome::Refused(why));
     let table = write.table;
@@ -216,7 +219,7 @@ fn malformed(write: &TableWrite) -> Option<Outcome> {
     }
 }
 
-/// What stands against a catalog change. The words are Postgres', for the client that retries and then gives up.
+/// Returns the conflict that prevents a catalog change, if any. The messages are PostgreSQL's, for a client that gives up retrying.
 fn catalog_objection(catalog: &Catalog, change: &CatalogChange, level: Level) -> Option<Outcome> {
     let conflict = |why: String| Some(Outcome::CatalogConflict(why));
     let id_taken = |id: &TableId| catalog.id_taken(*id);
@@ -227,7 +230,7 @@ fn catalog_objection(catalog: &Catalog, change: &CatalogChange, level: Level) ->
         }
         if catalog.name_taken(schema, name) { conflict(format!("relation \"{name}\" already exists")) } else { None }
     };
-    // Indexes have names of relations, those of constraints too.
+    // Indexes share the namespace of relations, including the indexes of constraints.
     let index_objection = |table: &TableDef| {
         let taken = |name: &str| name == table.name || catalog.name_taken_beside(table.id, table.schema, name);
         let (_, name, _) = table.indexes().find(|(_, name, _)| taken(name))?;
@@ -353,7 +356,7 @@ fn catalog_objection(catalog: &Catalog, change: &CatalogChange, level: Level) ->
     }
 }
 
-/// What stands against a change of a database.
+/// Returns the message of the conflict that prevents a database change, if any.
 fn database_objection(catalog: &Catalog, change: &DatabaseChange, level: Level) -> Option<String> {
     let id = change.id()?;
     if catalog.databases.get(&id) != change.was.as_ref() {
@@ -371,7 +374,7 @@ fn database_objection(catalog: &Catalog, change: &DatabaseChange, level: Level) 
     is_taken.then(|| format!("database \"{}\" already exists", now.name))
 }
 
-/// What stands against a change of a type.
+/// Returns the message of the conflict that prevents a type change, if any.
 fn type_objection(catalog: &Catalog, change: &TypeChange) -> Option<String> {
     let current = change.id().and_then(|id| catalog.types.get(id));
     if current != change.was.as_ref() {
@@ -385,7 +388,7 @@ fn type_objection(catalog: &Catalog, change: &TypeChange) -> Option<String> {
     is_taken.then(|| format!("type \"{}\" already exists", now.name))
 }
 
-/// What stands against a change of a text object.
+/// Returns the message of the conflict that prevents a change of a collation or text search object, if any.
 fn text_object_objection(catalog: &Catalog, change: &TextObjectChange) -> Option<String> {
     let object = change.now.as_ref().or(change.was.as_ref())?;
     let named = format!("{} \"{}\"", object.kind().name(), object.name);
@@ -404,7 +407,7 @@ fn text_object_objection(catalog: &Catalog, change: &TextObjectChange) -> Option
         .map(|_| format!("{named} already exists"))
 }
 
-/// What stands against a change of a function.
+/// Returns the message of the conflict that prevents a function change, if any.
 fn function_objection(catalog: &Catalog, change: &FunctionChange) -> Option<String> {
     let current = change.id().and_then(|id| catalog.functions.get(id));
     if current != change.was.as_ref() {
@@ -418,7 +421,7 @@ fn function_objection(catalog: &Catalog, change: &FunctionChange) -> Option<Stri
     other.is_some_and(|other| other.id != now.id).then(|| format!("function \"{}\" already exists with same argument types", now.name))
 }
 
-/// What stands against a change of a trigger.
+/// Returns the message of the conflict that prevents a trigger change, if any.
 fn trigger_objection(catalog: &Catalog, change: &TriggerChange) -> Option<String> {
     let known = change.trigger().and_then(|trigger| catalog.triggers_on(trigger.table).find(|known| known.id == trigger.id));
     if known != change.was.as_ref() {
@@ -429,7 +432,8 @@ fn trigger_objection(catalog: &Catalog, change: &TriggerChange) -> Option<String
     is_taken.then(|| format!("trigger \"{}\" already exists", now.name))
 }
 
-/// What stands against a change of roles or rights. Each says what it was made from: two never go past each other.
+/// Returns the message of the conflict that prevents a change of roles or privileges, if any. Each change records its old value, so
+/// concurrent changes cannot overwrite each other.
 fn access_objection(catalog: &Catalog, change: &AccessChange) -> Option<String> {
     let access = &catalog.access;
     if !access.is_as_it_was(change) {

@@ -9,39 +9,41 @@ use quire_types::{
     SchemaId, SqlType, TableWrite, TypeDef, TypeKind, ViewOptions,
 };
 
-/// What all nodes of a group have agreed to understand: it is raised, by an entry of the log, when every one of them can.
+/// A feature level that all storage nodes of a group support. A log entry raises the level once every node can.
 ///
-/// Whatever a level brings (entries, changes, fields, ways to decide) is neither written nor done before it is in force, so that nodes of
-/// an earlier version, which would not know it, never meet it.
+/// A level's features (entries, changes, fields, certification rules) are not used before the level is in force, so nodes of an older
+/// version never encounter them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Level(pub u32);
 
 impl Level {
-    /// That of logs from before there were levels.
+    /// Feature level 1: logs written before levels existed.
     pub const FIRST: Level = Level(1);
-    /// Entries have the time of their leader, and what Raft keeps and sends is in Quire's own words. Roles and rights.
+    /// Feature level 2: entries carry the leader's time, and Raft's storage and messages use Quire's own formats. Adds roles and
+    /// privileges.
     pub const SECOND: Level = Level(2);
-    /// Columns of further types, types that users define, policies of rows, indexes over expressions and over a part of the rows.
-    /// What is decided goes into an archive.
+    /// Feature level 3: more column types, user-defined types, row-level security, expression and partial indexes, and the archive.
     pub const THIRD: Level = Level(3);
-    /// Further databases, columns of still more types, options of views, comments on policies and roles, notifications,
-    /// constraints that are NOT VALID, foreign keys with MATCH FULL.
+    /// Feature level 4: multiple databases, more column types, view options, comments on policies and roles, notifications, NOT VALID
+    /// constraints and MATCH FULL.
     pub const FOURTH: Level = Level(4);
-    /// EXCLUDE, UNIQUE NULLS NOT DISTINCT as a constraint, parameters of indexes. The log knows which earlier points can be read. Columns of
-    /// geometric types, `oid`, `name` and `"char"`, and of times with fewer digits; domains in composite types, ranges that users define. Functions,
-    /// triggers, views WITH CHECK OPTION, schemas under other names. Partitions and inheritance.
+    /// Feature level 5: EXCLUDE and UNIQUE NULLS NOT DISTINCT constraints, index parameters, the horizon for time travel, geometric, `oid`,
+    /// `name` and `"char"` columns, time precisions, domains in composite types, user-defined ranges, functions, triggers, WITH CHECK
+    /// OPTION, schema renames, partitions and inheritance.
     pub const FIFTH: Level = Level(5);
-    /// Columns of `regclass` and its kind. Materialized views that are known to be WITH NO DATA. Default privileges of one database.
+    /// Feature level 6: columns of oid alias types such as `regclass`, materialized views WITH NO DATA, and per-database default
+    /// privileges.
     pub const SIXTH: Level = Level(6);
-    /// A leader sets the log's time back after a clock was ahead. Transactions take locks: a commit says when each part was checked, may
-    /// delete rows by a bitmap, and may name an earlier version of a table.
+    /// Feature level 7: a leader may set the log's time back after a clock was ahead. Transactions take locks: a commit records when each
+    /// part was checked, may delete rows by bitmap, and may name an earlier table version.
     pub const SEVENTH: Level = Level(7);
-    /// Tables share segments. The first database is renamed and dropped like any other; a database may be a template, or be published as
-    /// Iceberg tables. The state has the drops and large deletes of the history.
+    /// Feature level 8: tables share segments; the first database can be renamed and dropped; a database may be a template or be published
+    /// as Iceberg tables; the state keeps a history of drops and large deletes.
     pub const EIGHTH: Level = Level(8);
-    /// Collations, and configurations and dictionaries of text search. Columns of `regconfig` and `ltree`. SET NULL of some columns.
+    /// Feature level 9: collations, text search configurations and dictionaries, `regconfig` and `ltree` columns, and SET NULL with a
+    /// column list.
     pub const NINTH: Level = Level(9);
-    /// The newest that this version knows.
+    /// The highest feature level that this version supports.
     pub const NEWEST: Level = Level::NINTH;
 
     /// The level that must be in force before the entry may go into the log.
@@ -141,7 +143,8 @@ impl Level {
         }
     }
 
-    /// Before the fourth level there is one database. What is in a new one comes after it; the others from the start must be looked for.
+    /// Returns level 4 if a catalog change touches a database other than the first, otherwise level 1. Only the initial databases need this
+    /// check, since creating a database already requires level 4.
     fn needed_by_place(change: &CatalogChange) -> Level {
         let is_other = |schema: &SchemaId| schema.is_initial() && *schema != DEFAULT_SCHEMA.0;
         let of_target = |target: &RightsTarget| match target {
@@ -190,7 +193,7 @@ impl Level {
     }
 }
 
-/// Whether a definition has a collation for which the levels before the ninth have no place.
+/// Whether a changed definition has a collation that levels below 9 cannot represent.
 fn has_collation(change: &CatalogChange) -> bool {
     match change {
         CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table) => {

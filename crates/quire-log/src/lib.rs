@@ -1,13 +1,13 @@
-//! What the log means: certification, the catalog, manifests, row ids. Pure.
+//! The log's pure state machine: certification, the catalog, manifests and row ids.
 //!
-//! [`State::apply`] takes the next entry of the log and says what became of it. It does no IO and knows no clock, no
-//! randomness and no floats: the same entries give the same outcomes on every replica, for ever, whatever restarts lie between.
-//! Everything that a decision depends on is therefore in the state, is written down as [`Record`]s beside the
-//! [`quire_types::Change`]s, and is trimmed by counts of what the log holds, never by time or by process lifetime.
+//! [`State::apply`] takes the next log entry and returns its outcome. It uses no IO, clock, randomness or floats, so the same entries give
+//! the same outcomes on every replica, across any restarts. Everything that a decision depends on is therefore in the state, is persisted
+//! as [`Record`]s beside the [`quire_types::Change`]s, and is trimmed by counts, never by time or process lifetime.
 //!
-//! How it decides belongs to the log's [`Level`], which all replicas raise at the same entry.
+//! The rules depend on the log's [`Level`], which all replicas raise at the same entry.
 //!
-//! An entry's content is never trusted: what contradicts itself or the state is refused, alike everywhere, and changes nothing.
+//! An entry's content is never trusted: every replica rejects an entry that is inconsistent with itself or the state, and the entry changes
+//! nothing.
 #![forbid(unsafe_code)]
 
 mod level;

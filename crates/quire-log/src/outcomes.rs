@@ -4,35 +4,36 @@ use std::collections::{BTreeMap, VecDeque};
 
 use quire_types::{Lsn, Outcome, TxnId};
 
-/// Outcomes remembered: a client asks again for 30 seconds at most, and one log does not commit 25,000 times a second for that long.
+/// The number of transaction outcomes retained. A client retries for at most 30 seconds, and one log does not sustain 25,000 commits a
+/// second for that long.
 const OUTCOMES_MAX: usize = 750_000;
-/// Outcomes are packed and forgotten in blocks, so that forgetting is one range deletion for many commits.
+/// The number of outcomes in one packed block. Outcomes are evicted a block at a time, so one range deletion covers many commits.
 const BLOCK_LEN: usize = OUTCOMES_MAX / 10;
 
-/// Outcomes by transaction, numbered in log order. All of them take 18 MB, and the newest block up to 8 MB more.
+/// The outcomes of recent transactions by id, numbered in log order. Takes 18 MB when full, plus up to 8 MB for the newest block.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Outcomes {
     /// The number of the oldest outcome.
     first: u64,
-    /// Oldest first, each of [`BLOCK_LEN`] outcomes.
+    /// Packed blocks of [`BLOCK_LEN`] outcomes each, oldest first.
     blocks: VecDeque<Block>,
-    /// The outcomes after the last block, each with its place among them.
+    /// The outcomes not yet packed into a block, each with its position in log order among them.
     newest: BTreeMap<TxnId, (u32, Outcome)>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
 struct Block {
-    /// Sorted by transaction.
+    /// The block's outcomes, sorted by transaction id.
     entries: Box<[Entry]>,
     /// The LSN of the block's first commit.
     base: Lsn,
-    /// The outcomes that an entry cannot hold, by place: those of transactions that did not commit.
+    /// The outcomes that do not fit a packed entry, by position: mainly those of transactions that did not commit.
     others: BTreeMap<u32, Outcome>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Entry {
-    /// In halves, because the alignment of a `u128` would add a third to the size.
+    /// The transaction id as two halves, because the alignment of a `u128` would add a third to the entry's size.
     txn_id: [u64; 2],
     place: u32,
     /// The commit's LSN less the block's base.
@@ -40,7 +41,7 @@ struct Entry {
 }
 
 impl Outcomes {
-    /// No outcomes; the next one gets this number.
+    /// Creates an empty outcome store whose next outcome gets the number `first`.
     pub(crate) fn starting_at(first: u64) -> Outcomes {
         Outcomes { first, ..Outcomes::default() }
     }
@@ -57,7 +58,7 @@ impl Outcomes {
         }
     }
 
-    /// Remembers the outcome of a new transaction. If that makes it forget older ones: the smallest number that it keeps.
+    /// Records the outcome of a new transaction. If this evicts older outcomes, returns the smallest number still retained.
     pub(crate) fn remember(&mut self, txn_id: TxnId, outcome: Outcome) -> Option<u64> {
         self.newest.insert(txn_id, (self.newest.len() as u32, outcome));
         if self.newest.len() == BLOCK_LEN {

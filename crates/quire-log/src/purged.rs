@@ -1,7 +1,7 @@
-//! Rows that were deleted and have left their segments since.
+//! Recently purged rows: deleted rows that a seal or compaction has physically removed.
 //!
-//! A delete set names only rows that are still stored, so it cannot tell a transaction with an older snapshot that the row it
-//! deletes is gone. The latest purged rows are remembered for that.
+//! A delete set names only rows that are still stored. Certification needs the purged rows to detect that a transaction with an older
+//! snapshot deletes a row that is already gone.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -9,32 +9,32 @@ use quire_types::{Lsn, RowSet, TableId};
 
 use crate::Level;
 
-/// Purged rows remembered, of all tables together: of a thousand updates a second those of an hour. In a bitmap they take 8 bytes each at worst.
-/// From level 7 on the limit is on those words of 8 bytes, so that one large DELETE does not make the log forget all else.
+/// The limit on retained purged rows across all tables: an hour's worth at a thousand updates a second. A row takes at most 8 bytes in a
+/// bitmap. From level 7 on the limit counts 8-byte words, so that one large DELETE does not evict everything else.
 pub(crate) const PURGED_MAX: u64 = 4_000_000;
 
-/// Which rows were purged lately.
+/// The ids of recently purged rows, by table.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Purged {
     rows: BTreeMap<TableId, RowSet>,
-    /// The same in log order, for forgetting.
+    /// The purged rows in log order, for eviction.
     order: VecDeque<(Lsn, TableId, RowSet)>,
     count: u64,
     words: u64,
 }
 
 impl Purged {
-    /// The purged rows of a table that are remembered.
+    /// Returns the retained purged rows of a table.
     pub(crate) fn of(&self, table: TableId) -> Option<&RowSet> {
         self.rows.get(&table)
     }
 
-    /// What is remembered, in log order.
+    /// Iterates over the retained purges in log order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &(Lsn, TableId, RowSet)> {
         self.order.iter()
     }
 
-    /// Remembers rows; those that are forgotten for it: when and of which table.
+    /// Records purged rows. Returns the LSN and table of each older purge that is evicted to make room.
     pub(crate) fn remember(&mut self, lsn: Lsn, table: TableId, rows: RowSet, level: Level) -> Vec<(Lsn, TableId)> {
         assert!(self.order.back().is_none_or(|(last, ..)| *last < lsn), "rows are purged in log order");
         self.count += rows.len();

@@ -1,4 +1,4 @@
-//! Is what a transaction read, or locked, still as it was?
+//! Certification of a transaction's reads and row locks.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use quire_types::{Catalog, Commit, Lsn, Outcome, RowId, RowSet, RowsCheckedAt, T
 use crate::State;
 
 impl State {
-    /// What stands against the reads and locks of a commit.
+    /// Certifies a commit's reads and row locks. Returns the failure outcome, if any.
     pub(crate) fn reads_objection(&self, commit: &Commit, catalog: &Catalog) -> Option<Outcome> {
         let mut seen = BTreeSet::new();
         commit.reads.iter().find_map(|read| {
@@ -21,7 +21,7 @@ impl State {
     fn read_objection(&self, snapshot: Lsn, read: &TableRead, catalog: &Catalog) -> Option<Outcome> {
         let table = read.table;
         let Some(rows) = self.view().tables.get(&table) else {
-            // A table that this commit creates has no past; any other was dropped.
+            // A table that this commit creates has no history; any other missing table was dropped.
             return (!catalog.tables.contains_key(&table)).then_some(Outcome::SchemaConflict { table });
         };
         match self.view().catalog.tables.get(&table) {
@@ -49,7 +49,7 @@ impl State {
             .or_else(|| self.lock_objection((snapshot, &read.checked_at), table, &read.shared, false))
     }
 
-    /// Keys that were not there must not have been inserted since.
+    /// Checks that keys which the transaction found absent have not been inserted since. Returns the conflict, if any.
     fn absence_objection(&self, snapshot: Lsn, read: &TableRead) -> Option<Outcome> {
         let table = read.table;
         let lsns = self.table_lsns(table);
@@ -67,7 +67,8 @@ impl State {
         read.absent.iter().any(inserted).then_some(Outcome::ReadConflict { table })
     }
 
-    /// Rows that another commit has locked since they were checked: in any mode when `against_shared`, else FOR UPDATE.
+    /// Returns a conflict if another commit locked one of `rows` after it was checked: in any mode if `against_shared`, otherwise FOR
+    /// UPDATE.
     pub(crate) fn lock_objection(
         &self,
         (snapshot, checked_at): (Lsn, &RowsCheckedAt),
@@ -85,7 +86,8 @@ impl State {
         Some(Outcome::RowConflict { table, row })
     }
 
-    /// Likewise for the rows of a bitmap, which are far more than the locks that the log remembers.
+    /// Returns a conflict if another commit locked one of `rows` after it was checked. Walks the retained locks, since a bitmap has far
+    /// more rows.
     pub(crate) fn set_lock_objection(
         &self,
         (snapshot, checked_at): (Lsn, &RowsCheckedAt),
@@ -110,7 +112,7 @@ impl State {
     }
 }
 
-/// What makes a read contradict itself.
+/// Returns a `Refused` outcome if a read set's rows are not ascending.
 fn malformed(read: &TableRead) -> Option<Outcome> {
     let ascending = [&read.rows, &read.locked, &read.shared].iter().all(|rows| rows.is_sorted_by(|a, b| a < b));
     (!ascending || !read.checked_at.listed.is_sorted_by(|a, b| a.0 < b.0))

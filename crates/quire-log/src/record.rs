@@ -2,99 +2,88 @@
 
 use quire_types::{Lsn, Outcome, RowId, RowSet, TableId, TxnId};
 
-/// What a replica writes down beside the changes, so that after a restart it decides as if there had been none.
-/// Each has a key of its own; a later record with the same key replaces the earlier one.
+/// Certification state that a replica persists beside the changes, so that a restart does not affect its decisions. A later record replaces
+/// an earlier record with the same key.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Record {
-    /// How far the state has come. One only.
+    /// The state machine's position. There is only one such record.
     Position {
-        /// The view's LSN.
+        /// The LSN of the last applied entry that took effect.
         lsn: Lsn,
         /// The number that the next outcome gets.
         next_outcome: u64,
-        /// Keys claimed at or before this LSN have been forgotten.
+        /// The LSN up to which claimed keys have been evicted.
         window_floor: Lsn,
-        /// Row locks of commits at or before this LSN have been forgotten.
+        /// The LSN up to which the row locks of commits have been evicted.
         locks_floor: Lsn,
     },
-    /// The outcome of a transaction. Key: the number.
+    /// The outcome of a transaction, keyed by its number.
     Outcome {
-        /// Counts outcomes in log order.
+        /// The outcome's sequence number in log order.
         number: u64,
-        /// The transaction.
         txn_id: TxnId,
-        /// What it was told.
         outcome: Outcome,
     },
-    /// Outcomes with smaller numbers are forgotten: delete them.
+    /// Deletes the outcome records with numbers under `below`.
     OutcomesTrimmed {
-        /// The smallest number kept.
+        /// The smallest outcome number that is retained.
         below: u64,
     },
     /// Unique keys claimed by the commit at `lsn`. Key: the LSN.
     Keys {
-        /// The commit.
         lsn: Lsn,
-        /// (table, ordinal of the constraint, hash of the key).
+        /// The claimed keys, as (table, constraint ordinal, key hash).
         keys: Vec<(TableId, u32, u64)>,
     },
-    /// Keys claimed at or before this LSN are forgotten: delete them.
+    /// Deletes the records of keys claimed up to an LSN.
     KeysTrimmed {
-        /// The last LSN forgotten.
+        /// The last LSN whose claimed keys are evicted.
         through: Lsn,
     },
-    /// Deleted rows that left the store by the entry at `lsn`. Key: the LSN.
+    /// Deleted rows that the entry at `lsn` physically removed. Key: the LSN.
     Purged {
-        /// The seal or compaction.
+        /// The LSN of the seal or compaction.
         lsn: Lsn,
-        /// The table.
         table: TableId,
-        /// The rows.
         rows: RowSet,
     },
-    /// Rows purged at or before this LSN are forgotten: delete them.
+    /// Deletes the records of rows purged up to an LSN.
     PurgedTrimmed {
-        /// The last LSN forgotten.
+        /// The last LSN whose purged rows are evicted.
         through: Lsn,
     },
     /// Rows that the commit at `lsn` had locked. Key: the LSN.
     Locks {
-        /// The commit.
         lsn: Lsn,
-        /// (table, row, whether FOR SHARE only).
+        /// The locked rows, as (table, row, whether the lock is only FOR SHARE).
         locks: Vec<(TableId, RowId, bool)>,
     },
-    /// Locks of commits at or before this LSN are forgotten: delete them.
+    /// Deletes the records of row locks up to an LSN.
     LocksTrimmed {
-        /// The last LSN forgotten.
+        /// The last LSN whose row locks are evicted.
         through: Lsn,
     },
-    /// When a table was last written. Key: the table.
-    Table {
-        /// The table.
-        table: TableId,
-        /// The LSNs.
-        lsns: TableLsns,
-    },
-    /// The table is gone: delete its record.
+    /// The LSNs of a table's latest writes, keyed by the table.
+    Table { table: TableId, lsns: TableLsns },
+    /// Deletes the LSN record of a dropped table.
     TableGone(TableId),
 }
 
-/// When a table was last written, in the ways that certification asks about.
+/// The LSNs of a table's latest writes, locks and references, which certification compares with snapshots.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TableLsns {
-    /// The last commit that inserted rows.
+    /// The LSN of the last commit that inserted rows into the table.
     pub insert: Lsn,
-    /// The last commit that inserted, deleted or truncated.
+    /// The LSN of the last commit that inserted, deleted or truncated rows of the table.
     pub write: Lsn,
-    /// The last bulk load, which claimed keys without naming them.
+    /// The LSN of the last bulk load that claimed keys without listing them.
     pub all_keys: Lsn,
-    /// Rows purged at or before this LSN are forgotten: what a transaction with an older snapshot deletes may be gone.
+    /// The LSN up to which the table's purged rows have been evicted. A delete from an older snapshot cannot be certified.
     pub purged: Lsn,
-    /// The last commit that had locked rows.
+    /// The LSN of the last commit that locked rows of the table.
     pub locks: Lsn,
-    /// The last commit whose foreign keys pointed at keys of the table.
+    /// The LSN of the last commit whose foreign keys referenced keys of the table.
     pub key_read: Lsn,
-    /// The last that did so without naming them.
+    /// The LSN of the last commit whose foreign keys referenced keys of the table without listing them.
     pub all_key_reads: Lsn,
 }

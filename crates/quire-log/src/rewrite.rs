@@ -1,4 +1,4 @@
-//! Seals and compactions: the same rows under the same ids, stored elsewhere. Readers of any later view see what they would have seen.
+//! Applies seals and compactions, which move rows to new segments without changing their ids or what readers see.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -53,7 +53,8 @@ fn stale() -> Applied {
     Applied { outcome: Outcome::Stale, changes: vec![], records: vec![], delta: vec![] }
 }
 
-/// The range must be whole delta batches, and the segments must hold just their rows but the dropped ones, which must have been deleted.
+/// Whether a seal is valid: its range covers whole delta batches, and its segments hold exactly their rows except the dropped ones, which
+/// must be deleted.
 fn can_seal(rows: &TableView, seal: &Seal) -> bool {
     let (mut next, mut stored) = (seal.first, 0);
     let mut starts = false;
@@ -72,7 +73,7 @@ fn can_seal(rows: &TableView, seal: &Seal) -> bool {
         && seal.dropped.len() == seal.dropped.iter_from(seal.first).take_while(|row| *row < seal.end).count() as u64
 }
 
-/// The inputs must be there, and the outputs must hold just their rows but the dropped ones, which must have been deleted.
+/// Whether a compaction is valid: its inputs exist, and its outputs hold exactly their rows except the dropped ones, which must be deleted.
 fn can_compact(rows: &TableView, compact: &Compact) -> bool {
     let inputs: BTreeSet<_> = compact.inputs.iter().copied().collect();
     let found: Vec<&Arc<SegmentMeta>> = rows.segments.iter().filter(|s| inputs.contains(&s.id)).collect();
@@ -87,7 +88,7 @@ fn can_compact(rows: &TableView, compact: &Compact) -> bool {
         && rows.deleted.is_superset(&compact.dropped)
 }
 
-/// Segments that a rewrite may bring: rows of this table, with their ids in the hidden column.
+/// Whether the segments are valid outputs of a seal or compaction: non-empty, of this table, and with row ids in the hidden column.
 fn are_outputs(table: TableId, segments: &[SegmentMeta]) -> bool {
     segments.iter().all(|s| s.table == table && s.row_ids == RowIds::Column && s.rows > 0)
 }

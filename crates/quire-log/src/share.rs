@@ -6,11 +6,12 @@ use quire_types::{Change, Outcome, Share, SharedSegment, TableId, TableWrite};
 
 use crate::state::State;
 
-/// Far beyond any table's row ids, and far enough from the end that a clone's cannot overflow.
+/// The upper limit of a clone's first row id: far above any real table's ids, and low enough that the clone's ids cannot overflow.
 const NEXT_ROW_ID_MAX: u64 = 1 << 60;
 
 impl State {
-    /// What stands against the share of a write. `is_source_kept`: the same commit neither drops nor truncates the source.
+    /// Certifies a write that clones another table's segments, and returns the failure outcome, if any. `is_source_kept` means that the
+    /// same commit neither drops nor truncates the source.
     pub(crate) fn share_objection(&self, write: &TableWrite, share: &Share, is_source_kept: bool) -> Option<Outcome> {
         let refuse = |why: &str| Some(Outcome::Refused(format!("table {}: {why}", write.table)));
         if self.view.tables.contains_key(&write.table) || write.truncate || write.deletes_rows() {
@@ -26,7 +27,7 @@ impl State {
             let segment = match (shared, kept.get(&shared.id())) {
                 (SharedSegment::Named(_), Some(segment)) => *segment,
                 (SharedSegment::Named(_), None) => return Some(Outcome::SchemaConflict { table: share.from }),
-                // Its object may be gone.
+                // The segment's object may have been garbage collected.
                 (SharedSegment::Described(_), None) if share.as_of < self.horizon => return Some(Outcome::SnapshotTooOld),
                 (SharedSegment::Described(segment), _) => segment,
             };
@@ -41,7 +42,7 @@ impl State {
     }
 }
 
-/// What a share does to the new table.
+/// Returns the changes that give a new clone its shared segments, deleted rows and next row id.
 pub(crate) fn changes(table: TableId, share: Share) -> impl Iterator<Item = Change> {
     let Share { from, segments, deleted, next_row_id, as_of: _ } = share;
     let segments = segments.into_iter().map(move |shared| match shared {

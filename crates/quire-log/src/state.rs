@@ -1,4 +1,4 @@
-//! The replicated state machine: applies entries, and remembers their outcomes.
+//! The replicated state machine, which applies entries and retains their outcomes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,12 +15,13 @@ use crate::record::{Record, TableLsns};
 use crate::window::{Key, Lock, Window, claim, read_claim};
 use crate::{Level, share};
 
-/// Everything that decisions depend on.
+/// The log's replicated state: everything that certification depends on.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct State {
-    /// By whose rules entries are decided. Written down by whoever has the log.
+    /// The feature level whose rules decide entries. The owner of the log persists the level.
     pub(crate) level: Level,
-    /// Segments that left their last manifest up to this LSN may be gone. Written down by whoever has the log.
+    /// The oldest LSN that can be cloned: segments removed from their last manifest up to this LSN may be deleted. The owner of the log
+    /// persists the horizon.
     pub(crate) horizon: Lsn,
     pub(crate) view: View,
     lsns: BTreeMap<TableId, TableLsns>,
@@ -30,14 +31,14 @@ pub struct State {
     outcomes: Outcomes,
 }
 
-/// What applying an entry did: to be written down all together or not at all.
+/// The result of applying a log entry, which must be persisted atomically.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Applied {
-    /// What the proposer is told.
+    /// The outcome that is returned to the entry's proposer.
     pub outcome: Outcome,
-    /// What happened to the view, at the outcome's LSN. Empty unless something was committed.
+    /// The changes to the view at the outcome's LSN. Empty unless the entry took effect.
     pub changes: Vec<Change>,
-    /// What else must survive a restart.
+    /// The certification records to persist with the changes.
     pub records: Vec<Record>,
     /// Rows for the delta: table, first row id, encoded rows.
     pub delta: Vec<(TableId, RowId, Bytes)>,
@@ -49,7 +50,7 @@ impl State {
         State::default()
     }
 
-    /// The state that wrote `changes` (a view's dump) and `records`.
+    /// Rebuilds the state from a view's dump and the persisted certification records.
     pub fn load(changes: &[Change], records: impl IntoIterator<Item = Record>) -> State {
         let mut state = State::default();
         let (mut lsn, mut outcomes_end) = (Lsn(0), 0);
@@ -97,23 +98,23 @@ impl State {
         state
     }
 
-    /// Entries from here on are decided by the rules of this level.
+    /// Raises the feature level, whose rules decide all later entries.
     pub fn raise(&mut self, to: Level) {
         assert!(self.level <= to && to <= Level::NEWEST, "level {to} after {}: this version decides up to {}", self.level, Level::NEWEST);
         self.level = to;
     }
 
-    /// No earlier point can be cloned from now on.
+    /// Sets the horizon, before which no point in time can be cloned.
     pub fn move_horizon(&mut self, to: Lsn) {
         self.horizon = to;
     }
 
-    /// What readers see.
+    /// Returns the current read view.
     pub fn view(&self) -> &View {
         &self.view
     }
 
-    /// The outcome of a transaction, while it is remembered.
+    /// Returns a transaction's outcome, if it is still retained.
     pub fn outcome(&self, txn_id: TxnId) -> Option<Outcome> {
         self.outcomes.get(txn_id)
     }
@@ -122,16 +123,16 @@ impl State {
         self.lsns.get(&table).copied().unwrap_or_default()
     }
 
-    /// Rows of the table that were purged at or before `lsn` are forgotten now.
+    /// Records that a table's rows purged up to `lsn` have been evicted. Returns the record to persist, unless the table was dropped.
     pub(crate) fn forget_purged(&mut self, table: TableId, lsn: Lsn) -> Option<Record> {
-        // A table that is gone asks for nothing.
+        // A dropped table needs no record.
         self.view.tables.get(&table)?;
         let lsns = self.lsns.entry(table).or_default();
         lsns.purged = lsn;
         Some(Record::Table { table, lsns: *lsns })
     }
 
-    /// Everything but the view, as records for [`State::load`].
+    /// Returns the state except for the view, as records for [`State::load`].
     pub fn dump_records(&self) -> Vec<Record> {
         let outcomes = self.outcomes.iter().map(|(number, txn_id, outcome)| Record::Outcome { number, txn_id, outcome });
         let keys = self.window.claims().map(|(lsn, keys)| Record::Keys { lsn, keys: keys.to_vec() });
@@ -150,7 +151,7 @@ impl State {
         }
     }
 
-    /// Decides what the next entry does, and does it.
+    /// Certifies and applies the next log entry.
     pub fn apply(&mut self, entry: LogEntry) -> Applied {
         match entry {
             LogEntry::Commit(commit) => self.apply_commit(commit),
@@ -205,7 +206,7 @@ impl State {
         out
     }
 
-    /// Remembers the rows that the commit had locked.
+    /// Records the rows that a commit had locked.
     fn lock(&mut self, lsn: Lsn, reads: &[TableRead], out: &mut Applied) {
         let mut locks = vec![];
         for read in reads.iter().filter(|read| !read.locked.is_empty() || !read.shared.is_empty()) {

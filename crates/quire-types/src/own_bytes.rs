@@ -133,7 +133,7 @@ mod tests {
 
     use super::*;
 
-    /// Rows with a list of texts.
+    /// Builds 10,000 struct rows, each with a list of strings.
     fn page() -> ArrayRef {
         let mut lists = ListBuilder::new(StringViewBuilder::new().with_fixed_block_size(1000));
         for i in 0..10_000 {

@@ -5,54 +5,48 @@ use crate::{PUBLIC, RoleId, ViewRead};
 /// Row-level security of a table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RowSecurity {
-    /// ENABLE ROW LEVEL SECURITY: policies count.
+    /// Whether the table's policies are enforced (ENABLE ROW LEVEL SECURITY).
     pub enabled: bool,
-    /// FORCE ROW LEVEL SECURITY: for the table's owner, too.
+    /// Whether the policies also apply to the table's owner (FORCE ROW LEVEL SECURITY).
     pub forced: bool,
-    /// Policies by name.
+    /// The table's row-level security policies, sorted by name.
     pub policies: Vec<PolicyDef>,
 }
 
-/// A policy: which rows some roles may see, or write.
+/// A row-level security policy, which limits the rows that some roles may read or write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PolicyDef {
-    /// Its id.
     pub id: u32,
-    /// Its name, unique in the table.
+    /// The policy's name, unique in the table.
     pub name: String,
-    /// The statements that it is for.
+    /// The kind of statement that the policy applies to.
     pub command: PolicyCommand,
-    /// AS RESTRICTIVE: it has to hold beside the others, of which one is enough.
+    /// Whether the policy is RESTRICTIVE. All restrictive policies must hold, and at least one permissive policy.
     pub restrictive: bool,
-    /// Whom it is for; [`PUBLIC`] is everybody.
+    /// The roles that the policy applies to; [`PUBLIC`] means all roles.
     pub roles: Vec<RoleId>,
-    /// USING, of rows that are there.
+    /// The policy's USING condition, which filters existing rows.
     pub using: Option<PolicyExpr>,
-    /// WITH CHECK, of new rows.
+    /// The policy's WITH CHECK condition, which new rows must satisfy.
     pub check: Option<PolicyExpr>,
 }
 
-/// What a policy is for.
+/// The kind of statement that a row-level security policy applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PolicyCommand {
-    /// All of them.
     All,
-    /// SELECT
     Select,
-    /// INSERT
     Insert,
-    /// UPDATE
     Update,
-    /// DELETE
     Delete,
 }
 
-/// A condition of a policy.
+/// A USING or WITH CHECK condition of a row-level security policy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PolicyExpr {
-    /// As SQL text.
+    /// The policy condition as SQL text.
     pub sql: String,
-    /// The relations that the text names, as they were then: the policy's own table comes first.
+    /// The relations that the condition references, as they were when it was defined. The policy's own table is first.
     pub reads: Vec<ViewRead>,
 }
 
@@ -69,7 +63,7 @@ impl RowSecurity {
 }
 
 impl PolicyDef {
-    /// Its conditions.
+    /// Returns the policy's USING and WITH CHECK conditions.
     pub fn exprs(&self) -> impl Iterator<Item = &PolicyExpr> {
         self.using.iter().chain(&self.check)
     }

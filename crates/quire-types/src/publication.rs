@@ -1,24 +1,23 @@
-//! What is published of a table for Iceberg's readers, as `quire_iceberg` shows it.
+//! The Iceberg publication status of a table, as `quire_iceberg` shows it.
 
 use crate::{LogTime, Lsn, TableId};
 
-/// The newest Iceberg snapshot of a table, or why there is none.
+/// A table's newest Iceberg snapshot, or the reason that there is none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Publication {
-    /// The table.
     pub table: TableId,
-    /// The URL of its metadata file; empty if the table is left out.
+    /// The URL of the table's Iceberg metadata file; empty if the table is not published.
     pub location: String,
-    /// That file's JSON, where it was asked for.
+    /// The JSON of the Iceberg metadata file, if the request asked for it.
     pub metadata: String,
-    /// The snapshot's id: it has the commits up to this LSN.
+    /// The Iceberg snapshot's id, which is the LSN of the last commit that the snapshot includes.
     pub lsn: Lsn,
-    /// When it was taken.
+    /// The time of the Iceberg snapshot.
     pub at: LogTime,
-    /// The table is not at the commit of its database's other tables.
+    /// Whether the table's Iceberg snapshot lags behind the other tables of its database.
     pub is_late: bool,
-    /// Bytes of the converted copies that stand in for segments.
+    /// The size of the converted data files that are published in place of segments.
     pub copied_bytes: u64,
-    /// A sentence for each thing that is left out or late.
+    /// A message for each item that is missing from the publication or lags behind.
     pub omissions: Vec<String>,
 }

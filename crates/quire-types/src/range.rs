@@ -1,7 +1,7 @@
-//! Ranges, and sets of them: which there are, and how Arrow has them.
+//! Range and multirange types, and their Arrow representation.
 //!
-//! All are bytes that sort as the values do. Arrow knows no name for a type, and metadata of a field is lost on the way through a plan: each is
-//! a struct of one column, whose name is part of the struct's type.
+//! Values are bytes that sort in value order. Arrow has no named types, and field metadata is lost in a plan. So each range type is a
+//! struct with one field, whose name is part of the struct's type.
 
 use std::sync::{Arc, LazyLock};
 
@@ -11,44 +11,44 @@ use arrow::datatypes::{DataType, Field, Fields};
 
 use crate::{Element, SqlType, TypeId};
 
-/// Before the id, in the name of a range that a user defined; what it is over follows in angle brackets.
+/// The prefix of a user-defined range type's internal name. The id follows, then the subtype in angle brackets.
 pub(crate) const RANGE: &str = "range:";
-/// Likewise of its multirange.
+/// The prefix of a user-defined multirange type's internal name.
 pub(crate) const MULTIRANGE: &str = "ranges:";
 
-/// Before a range's name, in that of the column that its bytes are in: no column of a user's is called so.
+/// The prefix of the name of the struct field that holds a range's bytes. No user column has such a name.
 const COLUMN: &str = "quire:";
 
-/// What a range is over.
+/// The subtype of a range, which identifies the range type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub enum RangeOver {
-    /// integer: `int4range`
+    /// The subtype `integer`, of `int4range`.
     Int4,
-    /// bigint: `int8range`
+    /// The subtype `bigint`, of `int8range`.
     Int8,
-    /// numeric: `numrange`
+    /// The subtype `numeric`, of `numrange`.
     Numeric,
-    /// timestamp without time zone: `tsrange`
+    /// The subtype `timestamp`, of `tsrange`.
     Timestamp,
-    /// timestamp with time zone: `tstzrange`
+    /// The subtype `timestamptz`, of `tstzrange`.
     Timestamptz,
-    /// date: `daterange`
+    /// The subtype `date`, of `daterange`.
     Date,
-    /// What CREATE TYPE … AS RANGE says
+    /// A user-defined range type from CREATE TYPE … AS RANGE.
     User {
-        /// The range.
+        /// The id of the user-defined range type.
         range: TypeId,
-        /// The type of its bounds.
+        /// The type of the range's bounds.
         element: Element,
     },
 }
 
 impl RangeOver {
-    /// Those that are built in.
+    /// The subtypes of all built-in range types.
     pub const ALL: [RangeOver; 6] =
         [RangeOver::Int4, RangeOver::Int8, RangeOver::Numeric, RangeOver::Timestamp, RangeOver::Timestamptz, RangeOver::Date];
 
-    /// The type of the bounds.
+    /// Returns the type of the range's bounds.
     pub fn element(self) -> SqlType {
         match self {
             RangeOver::Int4 => SqlType::Int4,
@@ -61,7 +61,7 @@ impl RangeOver {
         }
     }
 
-    /// The name of the range; of one that a user defined the catalog knows it.
+    /// Returns the name of a built-in range type, or `anyrange` for a user-defined one, whose name is in the catalog.
     pub fn range_name(self) -> &'static str {
         match self {
             RangeOver::Int4 => "int4range",
@@ -74,7 +74,7 @@ impl RangeOver {
         }
     }
 
-    /// The name of the set of ranges.
+    /// Returns the name of a built-in multirange type, or `anymultirange` for a user-defined one.
     pub fn multirange_name(self) -> &'static str {
         match self {
             RangeOver::Int4 => "int4multirange",
@@ -88,7 +88,7 @@ impl RangeOver {
     }
 }
 
-/// The types that are built in, with their names and Arrow types, each of which is made once.
+/// The built-in range and multirange types, with their names and cached Arrow types.
 static TYPES: LazyLock<Vec<(SqlType, &'static str, DataType)>> = LazyLock::new(|| {
     let both = |over: RangeOver| {
         let (range, multirange) = (over.range_name(), over.multirange_name());
@@ -102,12 +102,12 @@ fn arrow_of(name: &str) -> DataType {
 }
 
 impl SqlType {
-    /// What a range or a multirange is over.
+    /// Returns the subtype of a range or multirange type.
     pub fn range_over(self) -> Option<RangeOver> {
         if let SqlType::Range(over) | SqlType::Multirange(over) = self { Some(over) } else { None }
     }
 
-    /// The name by which all but users know a range or a multirange.
+    /// Returns the internal name of a range or multirange type. A user-defined type is named by its id.
     pub(crate) fn range_name(self) -> String {
         match self {
             SqlType::Range(RangeOver::User { range, element }) => format!("{RANGE}{range}<{}>", element.ty().name()),
@@ -131,27 +131,27 @@ impl SqlType {
         built_in.map_or_else(|| arrow_of(&self.range_name()), |(.., arrow)| arrow.clone())
     }
 
-    /// The range or multirange that a struct is.
+    /// Returns the range or multirange type that an Arrow struct represents, if any.
     pub(crate) fn range_of_struct(fields: &Fields) -> Option<SqlType> {
         let [field] = fields.as_ref() else { return None };
         SqlType::range_named(field.name().strip_prefix(COLUMN)?).filter(|_| *field.data_type() == DataType::LargeBinary)
     }
 }
 
-/// Whether Arrow's type is that of ranges or multiranges.
+/// Whether an Arrow type represents ranges or multiranges.
 pub fn is_range(data_type: &DataType) -> bool {
     matches!(data_type, DataType::Struct(fields) if SqlType::range_of_struct(fields).is_some())
 }
 
-/// The bytes of a column of ranges or multiranges; `None` of any other.
+/// Returns the encoded values of a range or multirange column; `None` for any other column.
 pub fn range_bytes(column: &ArrayRef) -> Option<LargeBinaryArray> {
     let ranges = column.as_struct_opt().filter(|_| is_range(column.data_type()))?;
     let (offsets, values, nulls) = ranges.column(0).as_binary_opt::<i64>()?.clone().into_parts();
-    // What chooses among rows may leave something behind a NULL.
+    // Selection kernels may leave a child value under a NULL struct.
     Some(LargeBinaryArray::new(offsets, values, NullBuffer::union(nulls.as_ref(), ranges.nulls())))
 }
 
-/// A column of ranges or multiranges of their bytes.
+/// Wraps encoded values as a column of the range or multirange type `ty`.
 pub fn range_column(ty: SqlType, bytes: LargeBinaryArray) -> ArrayRef {
     let DataType::Struct(fields) = ty.range_arrow() else { unreachable!("ranges are structs") };
     let nulls = bytes.nulls().cloned();

@@ -1,31 +1,31 @@
-//! `regclass` and its kind: oids that are read and shown as the names of what they stand for.
+//! The oid alias types such as `regclass`: oids that are parsed and printed as object names.
 
-/// What the values of such a type are the oids of.
+/// The kind of object that an oid alias type such as `regclass` refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub enum Reg {
-    /// Tables, views, sequences and indexes.
+    /// `regclass`: the oid of a table, view, sequence or index.
     Class,
-    /// Types.
+    /// `regtype`: the oid of a type.
     Type,
-    /// Schemas.
+    /// `regnamespace`: the oid of a schema.
     Namespace,
-    /// Roles.
+    /// `regrole`: the oid of a role.
     Role,
-    /// Functions, by their names alone.
+    /// `regproc`: the oid of a function, shown by name only.
     Proc,
-    /// Functions, with the types of their arguments.
+    /// `regprocedure`: the oid of a function, shown with its argument types.
     Procedure,
-    /// Text search configurations.
+    /// `regconfig`: the oid of a text search configuration.
     Config,
-    /// Text search dictionaries.
+    /// `regdictionary`: the oid of a text search dictionary.
     Dictionary,
 }
 
 impl Reg {
-    /// All of them.
+    /// All oid alias types.
     pub const ALL: [Reg; 8] = [Reg::Class, Reg::Type, Reg::Namespace, Reg::Role, Reg::Proc, Reg::Procedure, Reg::Config, Reg::Dictionary];
 
-    /// The type's name.
+    /// Returns the oid alias type's SQL name.
     pub fn name(self) -> &'static str {
         match self {
             Reg::Class => "regclass",
@@ -39,7 +39,7 @@ impl Reg {
         }
     }
 
-    /// The inverse of [`Reg::name`].
+    /// Looks up an oid alias type by its SQL name.
     pub fn named(name: &str) -> Option<Reg> {
         Reg::ALL.into_iter().find(|reg| reg.name() == name)
     }

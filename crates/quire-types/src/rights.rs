@@ -1,4 +1,4 @@
-//! Privileges, and grants of them.
+//! Privileges and grants.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -7,72 +7,65 @@ use std::sync::Arc;
 
 use crate::{Catalog, ColumnId, DatabaseId, DefaultsFor, FIRST_ROLE, FunctionId, PUBLIC, RoleId, SchemaId, TableId, TypeId};
 
-/// A set of rights.
+/// A set of privileges, as bit flags.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Rights(pub u32);
 
-/// What rights are on, and what has an owner (a column has its table's).
+/// An object that has privileges and an owner. A column has its table's owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RightsTarget {
-    /// A database.
     Database(DatabaseId),
-    /// A schema.
     Schema(SchemaId),
     /// A table, view or sequence.
     Relation(TableId),
-    /// A column: of a table by its id, of a view by its number from 1.
+    /// A column: a table's column by its id, or a view's column by its 1-based number.
     Column(TableId, ColumnId),
-    /// A type.
     Type(TypeId),
     /// A function, procedure or aggregate.
     Function(FunctionId),
 }
 
-/// Kinds of what rights are on.
+/// The kind of object that privileges are granted on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ObjectKind {
     /// A table or view.
     Table,
-    /// A sequence.
     Sequence,
-    /// A schema.
     Schema,
-    /// The database.
     Database,
-    /// A column.
     Column,
-    /// A function, procedure or aggregate. The built-in ones everybody may call.
+    /// A function, procedure or aggregate. Every role may call the built-in ones.
     Function,
-    /// A type. The built-in ones are everybody's.
+    /// A type. Every role may use the built-in types.
     Type,
 }
 
-/// Rights that a role has been given.
+/// The privileges that one role has granted to another role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Grant {
-    /// Who has them; [`PUBLIC`] is everybody.
+    /// The grantee; [`PUBLIC`] means all roles.
     pub to: RoleId,
-    /// Who gave them.
+    /// The grantor.
     pub by: RoleId,
-    /// The rights.
+    /// The granted privileges.
     pub rights: Rights,
-    /// Those of them that it may give to others.
+    /// The privileges that the grantee may grant to others (WITH GRANT OPTION).
     pub grantable: Rights,
 }
 
-/// What a statement was allowed by, and what its commit needs to hold still.
+/// A privilege that a statement relied on, and that the role must still have at commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Need {
-    /// Who needs it.
+    /// The role that needs the privilege.
     pub role: RoleId,
-    /// On what.
+    /// The object that the privilege is needed on.
     pub on: RightsTarget,
-    /// One of these is enough.
+    /// The acceptable privileges. Any one of them is enough.
     pub any_of: Rights,
 }
 
 impl Grant {
-    /// Adds it to a list, in which what one role has from another is one grant.
+    /// Adds this grant to a list, merging it with an existing grant that has the same grantor and grantee.
     pub fn add_to(&self, grants: &mut Vec<Grant>) {
         match grants.iter_mut().find(|other| (other.to, other.by) == (self.to, self.by)) {
             Some(other) => {
@@ -85,38 +78,26 @@ impl Grant {
 }
 
 impl Rights {
-    /// None.
+    /// The empty set of privileges.
     pub const NONE: Rights = Rights(0);
-    /// INSERT
     pub const INSERT: Rights = Rights(1);
-    /// SELECT
     pub const SELECT: Rights = Rights(1 << 1);
-    /// UPDATE
     pub const UPDATE: Rights = Rights(1 << 2);
-    /// DELETE
     pub const DELETE: Rights = Rights(1 << 3);
-    /// TRUNCATE
     pub const TRUNCATE: Rights = Rights(1 << 4);
-    /// REFERENCES
     pub const REFERENCES: Rights = Rights(1 << 5);
-    /// TRIGGER
     pub const TRIGGER: Rights = Rights(1 << 6);
-    /// EXECUTE
     pub const EXECUTE: Rights = Rights(1 << 7);
-    /// USAGE
     pub const USAGE: Rights = Rights(1 << 8);
-    /// CREATE
     pub const CREATE: Rights = Rights(1 << 9);
-    /// TEMPORARY
     pub const TEMPORARY: Rights = Rights(1 << 10);
-    /// CONNECT
     pub const CONNECT: Rights = Rights(1 << 11);
-    /// To find and write rows whatever the table's policies say. No GRANT gives it.
+    /// The pseudo-privilege to read and write rows regardless of row-level security. It cannot be granted.
     pub const ALL_ROWS: Rights = Rights(1 << 30);
-    /// To be the owner. No GRANT gives it.
+    /// The pseudo-privilege of being the object's owner. It cannot be granted.
     pub const OWNERSHIP: Rights = Rights(1 << 31);
 
-    /// Each right with PostgreSQL's letter and its name, in the order in which it lists them.
+    /// All grantable privileges with their ACL letters and names, in PostgreSQL's order.
     pub const ALL: [(Rights, char, &'static str); 12] = [
         (Rights::INSERT, 'a', "INSERT"),
         (Rights::SELECT, 'r', "SELECT"),
@@ -132,17 +113,16 @@ impl Rights {
         (Rights::CONNECT, 'c', "CONNECT"),
     ];
 
-    /// Whether there is none.
     pub fn is_empty(self) -> bool {
         self == Rights::NONE
     }
 
-    /// Whether all of these are among them.
+    /// Whether this set includes every privilege in `other`.
     pub fn contains(self, other: Rights) -> bool {
         self & other == other
     }
 
-    /// Each by itself, with its letter and name.
+    /// Iterates over the single privileges in the set, each with its ACL letter and name.
     pub fn each(self) -> impl Iterator<Item = (Rights, char, &'static str)> {
         Rights::ALL.into_iter().filter(move |(right, ..)| self.contains(*right))
     }
@@ -173,7 +153,7 @@ impl Not for Rights {
 }
 
 impl ObjectKind {
-    /// The rights that there are on it, which its owner begins with.
+    /// Returns all privileges that apply to this kind of object. The owner starts with all of them.
     pub fn rights(self) -> Rights {
         let of_columns = Rights::INSERT | Rights::SELECT | Rights::UPDATE | Rights::REFERENCES;
         match self {
@@ -187,7 +167,7 @@ impl ObjectKind {
         }
     }
 
-    /// The rights that everybody has while no GRANT or REVOKE says otherwise.
+    /// Returns the privileges that PUBLIC has by default on this kind of object.
     pub fn rights_of_all(self) -> Rights {
         match self {
             ObjectKind::Database => Rights::TEMPORARY | Rights::CONNECT,
@@ -197,7 +177,7 @@ impl ObjectKind {
         }
     }
 
-    /// What something of the kind begins with.
+    /// Returns the default grants of a new object of this kind.
     pub fn first_grants(self, owner: RoleId) -> Vec<Grant> {
         let of = |to: RoleId, rights: Rights| Grant { to, by: owner, rights, grantable: Rights::NONE };
         let grants = [of(PUBLIC, self.rights_of_all()), of(owner, self.rights())];
@@ -219,12 +199,12 @@ impl fmt::Display for ObjectKind {
     }
 }
 
-/// May read, and may write, all relations.
+/// The predefined role `pg_read_all_data`, which may read all relations.
 const READS_ALL: RoleId = RoleId(6181);
 const WRITES_ALL: RoleId = RoleId(6182);
 
 impl Catalog {
-    /// What kind of thing it is.
+    /// Returns the object kind of a privilege target.
     pub fn kind_of(&self, target: RightsTarget) -> ObjectKind {
         match target {
             RightsTarget::Database(_) => ObjectKind::Database,
@@ -237,7 +217,7 @@ impl Catalog {
         }
     }
 
-    /// Whether it is there.
+    /// Whether the object of a privilege target exists.
     pub fn has_target(&self, target: RightsTarget) -> bool {
         match target {
             RightsTarget::Database(id) => self.databases.contains_key(&id),
@@ -253,7 +233,7 @@ impl Catalog {
         }
     }
 
-    /// Whose it is.
+    /// Returns an object's owner. A column has its table's owner.
     pub fn owner_of(&self, target: RightsTarget) -> RoleId {
         let target = match target {
             RightsTarget::Column(id, _) => RightsTarget::Relation(id),
@@ -262,7 +242,7 @@ impl Catalog {
         self.access.owners.get(&target).copied().unwrap_or(FIRST_ROLE.0)
     }
 
-    /// Who may do what with it.
+    /// Returns an object's access control list: the stored grants, or else the defaults for its kind.
     pub fn grants_on(&self, target: RightsTarget) -> Cow<'_, [Grant]> {
         if let Some(grants) = self.access.grants.get(&target) {
             return Cow::Borrowed(grants);
@@ -275,12 +255,12 @@ impl Catalog {
         Cow::Owned(grants)
     }
 
-    /// What ALTER DEFAULT PRIVILEGES is about when it is said in this database.
+    /// Builds the key for an ALTER DEFAULT PRIVILEGES statement in the current database.
     pub fn defaults_for(&self, owner: RoleId, schema: Option<SchemaId>, kind: ObjectKind) -> DefaultsFor {
         DefaultsFor { owner, schema, database: schema.is_none().then_some(self.database), kind }
     }
 
-    /// The default privileges that count in this database.
+    /// Returns the default privileges that apply in the current database.
     pub fn own_defaults(&self) -> impl Iterator<Item = (&DefaultsFor, &Arc<[Grant]>)> {
         self.access.defaults.iter().filter(|(of, _)| match (of.schema, of.database) {
             (Some(schema), _) => self.schemas.contains_key(&schema),
@@ -293,7 +273,7 @@ impl Catalog {
         self.own_defaults().find(|(of, _)| (of.owner, of.schema, of.kind) == (owner, schema, kind)).map(|(_, grants)| grants)
     }
 
-    /// What something that a role makes begins with; `None` when that is as for everybody.
+    /// Returns the grants of a new object under ALTER DEFAULT PRIVILEGES; `None` if they equal the built-in defaults.
     pub fn grants_for_new(&self, owner: RoleId, schema: Option<SchemaId>, kind: ObjectKind) -> Option<Vec<Grant>> {
         let general = self.defaults_in(owner, None, kind);
         let of_schema = schema.and_then(|schema| self.defaults_in(owner, Some(schema), kind));
@@ -305,12 +285,12 @@ impl Catalog {
         (grants != first).then_some(grants)
     }
 
-    /// Those of the rights that a role has on something, by itself or by what it is a member of.
+    /// Returns the subset of `wanted` that a role holds on an object, directly or through role membership.
     pub fn rights_of(&self, role: RoleId, on: RightsTarget, wanted: Rights) -> Rights {
         self.held(role, on, wanted, |grant| grant.rights)
     }
 
-    /// Those that it may give to others. The owner may give all.
+    /// Returns the subset of `wanted` that a role may grant on an object. The owner may grant every privilege.
     pub fn grantable_by(&self, role: RoleId, on: RightsTarget, wanted: Rights) -> Rights {
         match self.access.has_rights_of(role, self.owner_of(on)) {
             true => wanted,
@@ -349,7 +329,7 @@ impl Catalog {
         held
     }
 
-    /// Whether the policies of a table, if there are any, do not count for a role.
+    /// Whether a role is exempt from a table's row-level security policies.
     fn is_exempt(&self, role: RoleId, on: RightsTarget) -> bool {
         let RightsTarget::Relation(id) = on else { return false };
         let Some(security) = self.tables.get(&id).map(|table| &table.row_security).filter(|security| security.enabled) else { return true };
@@ -357,12 +337,12 @@ impl Catalog {
             || !security.forced && self.access.has_rights_of(role, self.owner_of(on))
     }
 
-    /// Whether somebody has what is needed.
+    /// Whether the role in `need` holds one of the required privileges.
     pub fn allows(&self, need: &Need) -> bool {
         !self.rights_of(need.role, need.on, need.any_of).is_empty()
     }
 
-    /// What is said when it is not so, in PostgreSQL's words.
+    /// Returns PostgreSQL's error message for a missing privilege.
     pub fn denial(&self, need: &Need) -> String {
         let target = match need.on {
             RightsTarget::Column(id, _) => RightsTarget::Relation(id),
@@ -375,7 +355,7 @@ impl Catalog {
         }
     }
 
-    /// What something is, and its name.
+    /// Returns an object's kind and name for use in messages, such as `("table", "orders")`.
     pub fn called(&self, target: RightsTarget) -> (&'static str, String) {
         match target {
             RightsTarget::Database(id) => ("database", self.database_name(id)),
@@ -400,7 +380,7 @@ impl Catalog {
         }
     }
 
-    /// Drops owners, grants and default privileges of what is gone of an object.
+    /// Removes the owners, grants and default privileges of a dropped object or of its dropped columns.
     pub(crate) fn forget_rights(&mut self, object: RightsTarget) {
         let targets = self.access.owners.of(object).map(|(of, _)| *of).chain(self.access.grants.of(object).map(|(on, _)| *on));
         for gone in targets.filter(|target| !self.has_target(*target)).collect::<Vec<_>>() {

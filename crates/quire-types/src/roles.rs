@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use crate::{DatabaseId, Grant, GroupedMap, ObjectKind, RightsTarget, RoleId, SchemaId, TableId};
 
-/// The role that is there from the start: a superuser, and the owner of all that has no other. Its id is Postgres' oid of such a role.
+/// The bootstrap superuser, which owns every object that has no other owner. Its id is the oid of PostgreSQL's bootstrap superuser.
 pub const FIRST_ROLE: (RoleId, &str) = (RoleId(10), "quire");
 
-/// Everybody: what PUBLIC stands for in grants. No role has this id.
+/// The pseudo-role PUBLIC in grants, which stands for all roles. No real role has this id.
 pub const PUBLIC: RoleId = RoleId(0);
 
-/// Roles that are there from the start and that nobody logs in as, with Postgres' oids. Who is a member of one may do what it is named after.
+/// PostgreSQL's predefined roles, with their oids. They cannot log in, and their members get the capability that the name says.
 const PREDEFINED: [(u32, &str); 6] = [
     (3373, "pg_monitor"),
     (3374, "pg_read_all_settings"),
@@ -21,41 +21,39 @@ const PREDEFINED: [(u32, &str); 6] = [
     (6181, "pg_read_all_data"),
     (6182, "pg_write_all_data"),
 ];
-/// Those of which `pg_monitor` is a member.
+/// The predefined roles of which `pg_monitor` is a member.
 const MONITORED: [RoleId; 2] = [RoleId(3374), RoleId(3375)];
 
-/// A role: a user, or a group of them.
+/// The definition of a role, which is a user or a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RoleDef {
-    /// Its id.
     pub id: RoleId,
-    /// Its name, unique.
     pub name: String,
-    /// May do everything.
+    /// Whether the role bypasses all privilege checks.
     pub superuser: bool,
-    /// Has the rights of the roles that it is a member of without SET ROLE.
+    /// INHERIT: the role has the privileges of the roles that it is a member of, without SET ROLE.
     pub inherits: bool,
-    /// May make roles.
+    /// Whether the role has the CREATEROLE attribute.
     pub creates_roles: bool,
-    /// May make databases.
+    /// Whether the role has the CREATEDB attribute.
     pub creates_databases: bool,
-    /// May log in.
+    /// Whether the role has the LOGIN attribute.
     pub logs_in: bool,
-    /// REPLICATION.
+    /// Whether the role has the REPLICATION attribute.
     pub replicates: bool,
-    /// BYPASSRLS.
+    /// Whether the role has the BYPASSRLS attribute.
     pub bypasses_row_security: bool,
-    /// Sessions at a time, of each compute node.
+    /// The maximum number of the role's concurrent sessions on each compute node.
     pub connection_limit: Option<u32>,
-    /// What its password is checked by; without, it has none.
+    /// The role's password verifier; `None` if the role has no password.
     pub password: Option<StoredPassword>,
-    /// Until when the password is good, in microseconds since 1970.
+    /// The password's expiry time, in microseconds since 1970.
     pub valid_until: Option<i64>,
-    /// ALTER ROLE … SET: what its sessions begin with, in the order it was said.
+    /// Session parameter defaults from ALTER ROLE … SET, in the order they were set.
     pub settings: Vec<(String, String)>,
 }
 
-/// What is kept of a password: PostgreSQL's text of a SCRAM verifier. Nobody can log in with it, and still it is not shown.
+/// A SCRAM password verifier in PostgreSQL's text format. The verifier is not enough to log in, but `Debug` still hides it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct StoredPassword(pub String);
 
@@ -65,95 +63,95 @@ impl fmt::Debug for StoredPassword {
     }
 }
 
-/// That a role is a member of another.
+/// The attributes of one role's membership in another role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Membership {
-    /// WITH ADMIN OPTION: it may make others members.
+    /// WITH ADMIN OPTION: the member may grant the role to others.
     pub admin: bool,
-    /// Who made it one.
+    /// The role that granted the membership.
     pub grantor: RoleId,
 }
 
-/// What ALTER DEFAULT PRIVILEGES is about: objects of a kind that a role will make, in a schema or in any.
+/// The scope of an ALTER DEFAULT PRIVILEGES entry: future objects of one kind that a role creates, in one schema or in any.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DefaultsFor {
-    /// Who makes them.
+    /// The role whose future objects get the default privileges.
     pub owner: RoleId,
-    /// In which schema; `None` is in any.
+    /// The schema that the default privileges are limited to; `None` for all schemas.
     pub schema: Option<SchemaId>,
-    /// In which database, where no schema says it. What was said below level 6 has none: it counts in each that says nothing else.
+    /// The database of default privileges that name no schema. Entries from below level 6 have `None`, and apply in every database that has
+    /// no entry of its own.
     pub database: Option<DatabaseId>,
-    /// What they are.
+    /// The kind of object that gets the default privileges.
     pub kind: ObjectKind,
 }
 
-/// Who there is, whose things are, and who may do what with them.
+/// The access control state: roles, memberships, owners, grants and default privileges.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Access {
-    /// Roles by id.
     pub roles: BTreeMap<RoleId, Arc<RoleDef>>,
-    /// Memberships, by the group and its member.
+    /// Role memberships, keyed by (group, member).
     pub members: BTreeMap<(RoleId, RoleId), Membership>,
-    /// Owners. What is not here is the first role's.
+    /// The owner of each object. An object without an entry belongs to the first role.
     pub owners: GroupedMap<RightsTarget, RoleId>,
-    /// What GRANT and REVOKE have made of the rights on something. What is not here has the rights that such things begin with.
+    /// The access control lists changed by GRANT or REVOKE. An object without an entry has the default grants of its kind.
     pub grants: GroupedMap<RightsTarget, Arc<[Grant]>>,
-    /// ALTER DEFAULT PRIVILEGES.
+    /// The entries of ALTER DEFAULT PRIVILEGES.
     pub defaults: BTreeMap<DefaultsFor, Arc<[Grant]>>,
 }
 
-/// One change of it: what was there, which must still be, and what is there then. `None` is nothing.
+/// A change of roles, owners or privileges, as old and new values. The old value must still be current at commit. `None` means absent.
 #[derive(Clone, Debug, PartialEq)]
 pub enum AccessChange {
-    /// CREATE, ALTER and DROP ROLE.
+    /// Creates, alters or drops a role.
     Role {
-        /// The role as it was.
+        /// The role's old definition; `None` if the role is being created.
         was: Option<Arc<RoleDef>>,
-        /// As it is.
+        /// The role's new definition; `None` if the role is being dropped.
         now: Option<Arc<RoleDef>>,
     },
-    /// GRANT and REVOKE of a role.
+    /// Grants or revokes membership in a role.
     Member {
-        /// The group.
+        /// The role in which membership is granted or revoked.
         group: RoleId,
-        /// Its member.
+        /// The role that gains or loses the membership.
         member: RoleId,
-        /// The membership as it was.
+        /// The membership before the change.
         was: Option<Membership>,
-        /// As it is.
+        /// The membership after the change.
         now: Option<Membership>,
     },
-    /// OWNER TO, and who makes something.
+    /// Sets an object's owner, at creation or by OWNER TO.
     Owner {
-        /// What changes hands.
+        /// The object whose owner changes.
         of: RightsTarget,
-        /// Whose it was.
+        /// The old owner.
         was: RoleId,
-        /// Whose it is.
+        /// The new owner.
         now: RoleId,
     },
-    /// GRANT and REVOKE of rights.
+    /// Replaces an object's grants, for GRANT or REVOKE.
     Grants {
-        /// On what.
+        /// The object whose grants change.
         on: RightsTarget,
-        /// As they were.
+        /// The grants before the change.
         was: Option<Arc<[Grant]>>,
-        /// As they are.
+        /// The grants after the change.
         now: Option<Arc<[Grant]>>,
     },
-    /// ALTER DEFAULT PRIVILEGES.
+    /// Replaces an entry of ALTER DEFAULT PRIVILEGES.
     Defaults {
-        /// Of what.
+        /// The scope of the changed default privileges.
         of: DefaultsFor,
-        /// As they were.
+        /// The default grants before the change.
         was: Option<Arc<[Grant]>>,
-        /// As they are.
+        /// The default grants after the change.
         now: Option<Arc<[Grant]>>,
     },
 }
 
 impl AccessChange {
-    /// The table, view or sequence that it is about.
+    /// Returns the table, view or sequence whose owner or grants change.
     pub fn relation(&self) -> Option<TableId> {
         match self {
             AccessChange::Owner { of: target, .. } | AccessChange::Grants { on: target, .. } => match target {
@@ -166,7 +164,7 @@ impl AccessChange {
 }
 
 impl RoleDef {
-    /// A role as CREATE ROLE makes it when it says nothing more.
+    /// Creates a role with the default attributes of CREATE ROLE.
     pub fn new(id: RoleId, name: impl Into<String>) -> RoleDef {
         RoleDef {
             id,
@@ -187,7 +185,7 @@ impl RoleDef {
 }
 
 impl Access {
-    /// Of an empty database.
+    /// Returns the access control state of a new cluster: the first role and the predefined roles.
     pub fn initial() -> Access {
         let mut access = Access::default();
         let (id, name) = FIRST_ROLE;
@@ -215,27 +213,27 @@ impl Access {
         self.roles.values().find(|role| role.name == name)
     }
 
-    /// The name of a role; of one that is gone its id, as PostgreSQL has it.
+    /// Returns a role's name, or PostgreSQL's `unknown (OID=n)` if the role does not exist.
     pub fn name_of(&self, role: RoleId) -> String {
         self.roles.get(&role).map_or_else(|| format!("unknown (OID={role})"), |role| role.name.clone())
     }
 
-    /// Whether a role may do everything.
+    /// Whether a role is a superuser.
     pub fn is_superuser(&self, role: RoleId) -> bool {
         self.roles.get(&role).is_some_and(|role| role.superuser)
     }
 
-    /// Whether a role is another or a member of it, be it through others: it may SET ROLE to it.
+    /// Whether `role` may SET ROLE to `of`: it is that role, a direct or indirect member of it, or a superuser.
     pub fn is_member(&self, role: RoleId, of: RoleId) -> bool {
         self.is_superuser(role) || self.leads_to(role, of, |_| true)
     }
 
-    /// Whether a role has the rights of another without SET ROLE.
+    /// Whether `role` has the privileges of the role `of` without SET ROLE.
     pub fn has_rights_of(&self, role: RoleId, of: RoleId) -> bool {
         self.is_superuser(role) || self.leads_to(role, of, |role| role.inherits)
     }
 
-    /// Whether memberships lead from a role to another, by way of those that `passes`.
+    /// Whether a chain of memberships leads from `role` to `to`, following only the memberships of roles that `passes` accepts.
     pub fn leads_to(&self, role: RoleId, to: RoleId, passes: impl Fn(&RoleDef) -> bool) -> bool {
         let mut reached = vec![role];
         let mut next = 0;
@@ -253,7 +251,7 @@ impl Access {
         false
     }
 
-    /// What a change says must be there.
+    /// Whether the old value recorded in an access change is still current.
     pub fn is_as_it_was(&self, change: &AccessChange) -> bool {
         match change {
             AccessChange::Role { was, now } => {
@@ -267,7 +265,7 @@ impl Access {
         }
     }
 
-    /// Applies a change that was found valid.
+    /// Applies an access change that has already been validated.
     pub(crate) fn apply(&mut self, change: &AccessChange) {
         fn set<K: Ord + Copy, V: Clone>(map: &mut BTreeMap<K, V>, key: K, now: Option<&V>) {
             match now {
@@ -288,7 +286,7 @@ impl Access {
         }
     }
 
-    /// The changes that lead here from [`Access::initial`].
+    /// Returns the changes that turn [`Access::initial`] into this state.
     pub(crate) fn dump(&self) -> Vec<AccessChange> {
         let initial = Access::initial();
         let mut changes = vec![];
@@ -310,38 +308,38 @@ impl Access {
         changes
     }
 
-    /// What names a role: it cannot go before that does.
+    /// Returns the owners, grants and memberships that reference a role, and so prevent dropping it.
     pub fn uses(&self, role: RoleId) -> Uses<'_> {
         Uses { access: self, role }
     }
 }
 
-/// What names a role.
+/// The owners, grants and memberships that reference one role.
 pub struct Uses<'a> {
     access: &'a Access,
     role: RoleId,
 }
 
 impl<'a> Uses<'a> {
-    /// What it owns.
+    /// Returns the objects that the role owns.
     pub fn owned(&self) -> impl Iterator<Item = RightsTarget> + use<'a> {
         let role = self.role;
         self.access.owners.iter().filter(move |(_, owner)| **owner == role).map(|(of, _)| *of)
     }
 
-    /// What it has rights on, or has given such to others.
+    /// Returns the objects on which the role is a grantee or a grantor.
     pub fn granted(&self) -> impl Iterator<Item = RightsTarget> + use<'a> {
         let role = self.role;
         self.access.grants.iter().filter(move |(_, grants)| Self::is_in(role, grants)).map(|(on, _)| *on)
     }
 
-    /// Default rights that are its own, or speak of it.
+    /// Returns the default privileges that belong to the role or mention it.
     pub fn defaults(&self) -> impl Iterator<Item = DefaultsFor> + use<'a> {
         let role = self.role;
         self.access.defaults.iter().filter(move |(of, grants)| of.owner == role || Self::is_in(role, grants)).map(|(of, _)| *of)
     }
 
-    /// Memberships, on either side.
+    /// Returns the memberships in which the role is the group or the member.
     pub fn memberships(&self) -> impl Iterator<Item = (RoleId, RoleId)> + use<'a> {
         let role = self.role;
         self.access.members.keys().filter(move |(group, member)| *group == role || *member == role).copied()

@@ -1,7 +1,7 @@
-//! Row ids into roaring bitmaps, a chunk at a time.
+//! Builds roaring bitmaps from row ids, one chunk at a time.
 //!
-//! A bitmap looks for its container anew for each id that is put in, which takes ten times as long as to set a bit. Every commit waits while a
-//! storage node does so for the millions of rows of one DELETE.
+//! Inserting ids one by one looks up the container each time, which takes ten times as long as setting a bit. Every commit would wait while
+//! a storage node did that for the millions of rows of one DELETE.
 
 use std::collections::BTreeMap;
 
@@ -9,15 +9,15 @@ use roaring::{RoaringBitmap, RoaringTreemap};
 
 use crate::RowId;
 
-/// Ids of one chunk: what one container of a roaring bitmap holds, 8 KiB at most.
+/// The number of low row id bits within one chunk. A chunk is one container of a roaring bitmap, 8 KiB at most.
 pub(crate) const CHUNK_BITS: u32 = 16;
-/// A container with more ids has a bit for each that there could be.
+/// The maximum number of ids in a roaring array container. Larger containers are bitmaps.
 const LISTED_MAX: usize = 4096;
 
-/// Gives the ids that come together and are of one chunk: its number, and their lower bits.
+/// Calls `each` for every run of row ids in the same chunk, with the chunk's number and the ids' low bits.
 pub(crate) fn by_chunks(rows: impl IntoIterator<Item = RowId>, mut each: impl FnMut(u64, &[u16])) {
     let (mut number, mut lows) = (0, vec![]);
-    // Not a loop: a bitmap's iterator is quick only so.
+    // A bitmap's iterator is fast only with `for_each`, not in a `for` loop.
     rows.into_iter().for_each(|RowId(row)| {
         if row >> CHUNK_BITS != number && !lows.is_empty() {
             each(number, &lows);
@@ -31,9 +31,10 @@ pub(crate) fn by_chunks(rows: impl IntoIterator<Item = RowId>, mut each: impl Fn
     }
 }
 
-/// Puts in ids of the chunk that begins at `first`.
+/// Inserts the low bits `lows` into the bitmap's chunk that begins at `first`.
 pub(crate) fn put(bitmap: &mut RoaringBitmap, first: u32, lows: &[u16]) {
-    // With an id twice there may be no more than a list holds; bits of just so many would be written as something that nobody can read.
+    // With duplicates the distinct ids may fit an array container. A bitmap container with so few ids would be serialized in an unreadable
+    // form.
     if lows.len() <= LISTED_MAX || !lows.is_sorted_by(|a, b| a < b) {
         bitmap.extend(lows.iter().map(|low| first | u32::from(*low)));
         return;
@@ -43,7 +44,7 @@ pub(crate) fn put(bitmap: &mut RoaringBitmap, first: u32, lows: &[u16]) {
     *bitmap |= &RoaringBitmap::from_lsb0_bytes(first, &bytes);
 }
 
-/// Ids as one roaring bitmap. Quick where they ascend.
+/// Collects row ids into a roaring bitmap. Fastest if the ids ascend.
 pub fn row_bitmap(rows: impl IntoIterator<Item = RowId>) -> RoaringTreemap {
     let mut parts: BTreeMap<u32, RoaringBitmap> = BTreeMap::new();
     by_chunks(rows, |number, lows| {
@@ -66,7 +67,7 @@ mod tests {
         bytes
     }
 
-    /// Few ids of a chunk, as many as a list holds, and more; at the borders of chunks and of what 32 bits hold.
+    /// Generates runs of ids with sizes around the array container's limit, near chunk borders and 2^32.
     fn any_runs() -> impl Strategy<Value = Vec<u64>> {
         let first = prop_oneof![Just(0u64), 60_000..70_000u64, (1 << 32) - 9_000..(1 << 32) + 1u64, Just(1 << 62)];
         let run = (first, 1..20usize, prop_oneof![0..9usize, 4_095..4_099usize, 5_000..9_000usize, Just(1 << 16)]);
@@ -77,7 +78,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(48))]
 
-        /// The bytes are stored, and compared between versions.
+        /// The serialized bitmap must not change: it is stored, and compared between versions.
         #[test]
         fn it_is_what_single_ids_make(ids in any_runs()) {
             let one_by_one: RoaringTreemap = ids.iter().copied().collect();

@@ -1,50 +1,47 @@
-//! What a compute node asks storage for in place of pages: some rows of a row group.
+//! Pushdown requests, by which a compute node asks storage for some rows of a row group instead of whole pages.
 
 use crate::{ColumnId, Comparison, Datum, SegmentId, SqlType, TableId};
 
-/// Values in one condition: each costs a pass over the page.
+/// The maximum number of values in one pushed-down condition. Each value costs a pass over the page.
 pub const CONDITION_VALUES_MAX: usize = 64;
-/// Conditions of one filter.
+/// The maximum number of conditions in one pushed-down filter.
 pub const CONDITIONS_MAX: usize = 64;
 
-/// Some columns of the rows that a selection leaves of a row group.
+/// A pushdown request for some columns of the selected rows of one row group.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RowFilter {
-    /// The table.
     pub table: TableId,
-    /// Its segment.
     pub segment: SegmentId,
     /// The row group's ordinal.
     pub row_group: u32,
     /// The columns to send. A selection names them by their positions in this list.
     pub columns: Vec<(ColumnId, SqlType)>,
-    /// Which rows.
+    /// The rows to return.
     pub selection: Selection,
-    /// For more rows than these, whole pages are cheaper.
+    /// The maximum number of rows to return. Beyond this limit, sending whole pages is cheaper.
     pub rows_max: u32,
 }
 
-/// Which rows of a row group are wanted.
+/// The rows of a row group that a pushdown request selects.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Selection {
-    /// The rows at these positions, which ascend.
+    /// The rows at these ascending positions.
     At(Vec<u32>),
-    /// The rows that satisfy all conditions, and of those perhaps only the first.
+    /// The rows that satisfy all conditions, optionally limited to the top rows in some order.
     Where(Vec<Condition>, Option<TopRows>),
 }
 
-/// A test of one column.
+/// A pushed-down predicate on one column.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Condition {
-    /// The column's position.
+    /// The tested column's position in the request's column list.
     pub column: usize,
-    /// The test.
     pub test: Test,
-    /// Of the column's type. The condition holds if the test holds for one of them. None for the tests of NULL.
+    /// The constants to test against, of the column's type. The condition holds if any of them matches. Empty for null tests.
     pub values: Vec<Datum>,
 }
 
-/// The tests that storage knows. Values are compared as Arrow compares them, and NULL passes only [`Test::Null`].
+/// The predicate operators that storage can evaluate. Values are compared as Arrow compares them, and NULL passes only [`Test::Null`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub enum Test {
@@ -55,21 +52,19 @@ pub enum Test {
     NotNull,
 }
 
-/// The first rows in the order of a column, and all rows that tie with the last of them.
+/// A pushed-down top-k limit: the first rows in the order of one column, plus all ties with the last of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TopRows {
-    /// The column's position.
+    /// The sort column's position in the request's column list.
     pub column: usize,
-    /// The direction.
     pub descending: bool,
-    /// Where NULLs are.
     pub nulls_first: bool,
-    /// How many rows.
+    /// The number of top rows to return, not counting ties.
     pub rows: usize,
 }
 
 impl Selection {
-    /// The positions of the columns that it reads, each once.
+    /// Returns the distinct positions of the columns that the selection's conditions and order read.
     pub fn columns(&self) -> Vec<usize> {
         let Selection::Where(conditions, top) = self else { return vec![] };
         let mut columns: Vec<usize> = conditions.iter().map(|condition| condition.column).chain(top.map(|top| top.column)).collect();

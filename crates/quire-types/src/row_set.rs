@@ -1,4 +1,4 @@
-//! A set of row ids of which copies are cheap.
+//! A set of row ids that is cheap to clone.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -13,11 +13,11 @@ use crate::RowId;
 use crate::row_bitmaps::{CHUNK_BITS, by_chunks, put};
 
 const CHUNK_MASK: u64 = (1 << CHUNK_BITS) - 1;
-/// Of a chunk with more ids, who asks for many rows gets a bit for each.
+/// The number of ids above which a chunk caches a plain bit array for bulk lookups.
 const DENSE_ABOVE: u64 = 256;
-/// So many single rows are asked for before that: a commit asks for one or two, and then changes the chunk.
+/// The number of single-row lookups in a chunk before its bit array is built. A commit looks up one or two rows and then changes the chunk.
 const LOOKS_MAX: u32 = 64;
-/// So many ids are put into a chunk one by one. For more a merge is quicker.
+/// The maximum number of ids that are inserted into a chunk one by one. For more ids a merge is faster.
 const INSERTED_MAX: u64 = 16;
 
 /// A set of row ids. A clone shares everything; a change afterwards copies one chunk (8 KiB at most) and a path of a shallow tree.
@@ -26,18 +26,18 @@ const INSERTED_MAX: u64 = 16;
 /// a version must not grow with the set. It is a roaring bitmap whose containers hang in a persistent map.
 #[derive(Clone, Default, PartialEq)]
 pub struct RowSet {
-    /// By the ids' upper bits; no chunk is empty.
+    /// The non-empty chunks, keyed by the high bits of their ids.
     chunks: OrdMap<u64, Arc<Chunk>>,
     len: u64,
 }
 
-/// The lower bits of some ids.
+/// The low bits of the row ids that share the same high bits.
 #[derive(Default)]
 struct Chunk {
     ids: RoaringBitmap,
-    /// A bit for each id that there could be, since somebody first asked for them. Scans ask again and again.
+    /// A lazily built bit array over all possible ids of the chunk, cached for repeated scans.
     words: OnceLock<Box<[u64]>>,
-    /// How often a row was asked for without them.
+    /// The number of lookups made without the cached bit array.
     looks: AtomicU32,
 }
 
@@ -47,7 +47,7 @@ impl From<RoaringBitmap> for Chunk {
     }
 }
 
-/// To be changed, so without what would not follow.
+/// A chunk is cloned in order to be changed, so the clone omits the cached bit array.
 impl Clone for Chunk {
     fn clone(&self) -> Chunk {
         self.ids.clone().into()
@@ -86,7 +86,7 @@ impl Chunk {
         })
     }
 
-    /// Clears the bits of the ids `from..to`, the first of which has the bit at `at`.
+    /// Clears the bit in `mask` of each id of the chunk in `from..to`. The id `from` corresponds to bit `at`.
     fn clear(&self, from: usize, to: usize, mask: &mut [u64], at: usize) {
         if self.ids.len() <= DENSE_ABOVE {
             for low in self.ids.range(from as u32..to as u32) {
@@ -98,7 +98,7 @@ impl Chunk {
         let words = self.words();
         let mut next = from;
         while next < to {
-            // As many as one word has of both.
+            // Take as many bits as remain in both the source word and the target word.
             let place = at + next - from;
             let bits = (64 - next % 64).min(64 - place % 64).min(to - next);
             let ids = words[next / 64] >> (next % 64) & (u64::MAX >> (64 - bits));
@@ -113,23 +113,22 @@ fn split(row: u64) -> (u64, u32) {
     (row >> CHUNK_BITS, (row & CHUNK_MASK) as u32)
 }
 
-/// Ids that come together and are of one chunk, with its number.
+/// Splits row ids into runs that lie in the same chunk, each with the chunk's number.
 fn together(rows: &[RowId]) -> impl Iterator<Item = (u64, &[RowId])> {
     rows.chunk_by(|a, b| split(a.0).0 == split(b.0).0).map(|rows| (split(rows[0].0).0, rows))
 }
 
 impl RowSet {
-    /// Number of ids.
+    /// Returns the number of row ids in the set.
     pub fn len(&self) -> u64 {
         self.len
     }
 
-    /// True when there is none.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// The id of a set that has exactly one.
+    /// Returns the only row id, if the set has exactly one.
     pub fn single(&self) -> Option<RowId> {
         let (number, chunk) = self.chunks.get_min().filter(|_| self.len == 1)?;
         Some(RowId((*number << CHUNK_BITS) | u64::from(chunk.ids.min()?)))
@@ -158,12 +157,12 @@ impl RowSet {
         })
     }
 
-    /// The memory of the ids at most, in words of 8 bytes: a word for each id, or a bit where a chunk has many.
+    /// Returns an upper bound of the set's memory in 8-byte words: one word per id, or one bit per possible id in a dense chunk.
     pub fn words(&self) -> u64 {
         self.chunks.values().map(|chunk| chunk.ids.len().min((1 << CHUNK_BITS) / 64)).sum()
     }
 
-    /// Puts an id in; false when it was there.
+    /// Inserts a row id. Returns false if the id was already in the set.
     pub fn insert(&mut self, row: RowId) -> bool {
         let (chunk, low) = split(row.0);
         let new = Arc::make_mut(self.chunks.entry(chunk).or_default()).insert(low);
@@ -176,7 +175,7 @@ impl RowSet {
         other.chunks.iter().all(|(number, chunk)| self.chunks.get(number).is_some_and(|own| own.ids.is_superset(&chunk.ids)))
     }
 
-    /// Puts in every id of `other`.
+    /// Inserts every id of `other`.
     pub fn add(&mut self, other: &RowSet) {
         for (number, chunk) in &other.chunks {
             match self.chunks.get_mut(number) {
@@ -198,7 +197,7 @@ impl RowSet {
         }
     }
 
-    /// Takes out every id of `other`; those that are not in the set do not matter.
+    /// Removes every id of `other` that is in the set.
     pub fn remove(&mut self, other: &RowSet) {
         for (number, chunk) in &other.chunks {
             let Some(own) = self.chunks.get(number) else { continue };
@@ -236,7 +235,7 @@ impl RowSet {
         self.iter_from(RowId(0))
     }
 
-    /// The ids from this one on, ascending.
+    /// Iterates over the ids from `row` on, ascending.
     pub fn iter_from(&self, row: RowId) -> impl Iterator<Item = RowId> + '_ {
         let (first, low) = split(row.0);
         self.chunks.range(first..).flat_map(move |(number, chunk)| {
@@ -245,7 +244,8 @@ impl RowSet {
         })
     }
 
-    /// Which of so many consecutive ids, from this one on, are not in the set. `None` when none is near.
+    /// Returns a mask over `rows` consecutive ids from `first`, true for the ids not in the set. `None` if no chunk of the set overlaps the
+    /// range.
     pub fn absent(&self, first: RowId, rows: usize) -> Option<BooleanBuffer> {
         let end = first.0.saturating_add(rows as u64);
         let (from, to) = (split(first.0).0, split(end.saturating_sub(1)).0);
@@ -260,9 +260,9 @@ impl RowSet {
         Some(BooleanBuffer::new(Buffer::from_vec(absent), 0, rows))
     }
 
-    /// Which of some ids are not in the set.
+    /// Returns for each of `ids` whether it is absent from the set.
     pub fn absent_of<'a>(&'a self, ids: &'a [i64]) -> impl Iterator<Item = bool> + 'a {
-        // Ids that were given out together lie together.
+        // Ids that were assigned together are adjacent, so cache the last chunk.
         let mut last: (u64, Option<&Arc<Chunk>>) = (u64::MAX, None);
         ids.iter().map(move |id| {
             let (number, low) = split(*id as u64);
@@ -273,12 +273,12 @@ impl RowSet {
         })
     }
 
-    /// The numbers of the chunks that hold ids. Chunks are the unit that a delete set is written down in.
+    /// Returns the numbers of the non-empty chunks. A delete set is persisted chunk by chunk.
     pub fn chunks(&self) -> impl Iterator<Item = u64> + '_ {
         self.chunks.keys().copied()
     }
 
-    /// The ids of one chunk as a set of their own; empty when there is none.
+    /// Returns the ids of one chunk as a separate set, which may be empty.
     pub fn chunk(&self, chunk: u64) -> RowSet {
         match self.chunks.get(&chunk) {
             Some(found) => RowSet { len: found.ids.len(), chunks: OrdMap::unit(chunk, found.clone()) },
@@ -324,7 +324,7 @@ mod tests {
 
     use super::*;
 
-    /// Ids near the borders of chunks, and of what 32 bits hold.
+    /// Generates ids near chunk borders and 2^32.
     fn any_rows() -> impl Strategy<Value = BTreeSet<u64>> {
         let row = prop_oneof![0..8u64, 65_530..65_546u64, 131_070..131_074u64, (1 << 32) - 3..(1 << 32) + 3u64];
         prop::collection::btree_set(row, 0..24)

@@ -2,49 +2,48 @@
 
 use crate::{ColumnId, SchemaId, SqlType, TableId};
 
-/// A sequence: numbers that are given out once each, in no promised order across compute nodes.
+/// The definition of a sequence. Each value is allocated once, in no guaranteed order across compute nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SequenceDef {
-    /// Its id.
     pub id: TableId,
-    /// The schema it is in.
     pub schema: SchemaId,
-    /// Its name, unique among the relations of the schema.
+    /// The sequence's name, unique among the relations of the schema.
     pub name: String,
-    /// smallint, integer or bigint.
+    /// The sequence's data type: smallint, integer or bigint.
     pub ty: SqlType,
-    /// Where RESTART returns to.
+    /// The sequence's START value, to which RESTART returns.
     pub start: i64,
-    /// From one value to the next; never 0.
+    /// The step between the sequence's values; never 0.
     pub increment: i64,
-    /// The smallest value.
+    /// The sequence's MINVALUE.
     pub min: i64,
-    /// The largest.
+    /// The sequence's MAXVALUE.
     pub max: i64,
-    /// Values that a compute node takes at a time, at least.
+    /// The minimum number of sequence values that a compute node reserves at a time.
     pub cache: i64,
-    /// Begins again at the other end instead of failing.
+    /// Whether the sequence wraps around at its limit instead of failing.
     pub cycle: bool,
-    /// The column that takes the sequence along when it is dropped.
+    /// The OWNED BY column. Dropping that column drops the sequence.
     pub owner: Option<(TableId, ColumnId)>,
-    /// Where it is. Values up to here have been given to compute nodes.
+    /// The sequence's current position. Values up to this position have been allocated to compute nodes.
     pub position: SequencePosition,
-    /// Counts definition changes and `setval`s: what a compute node took under an earlier one is void. Its upper half may be
-    /// drawn when the sequence is made, to tell it from a dropped one that had its id.
+    /// A counter of definition changes and `setval` calls. Values that a compute node reserved in an earlier epoch are void. The upper half
+    /// may be chosen at random at creation, to distinguish the sequence from a dropped one with the same id.
     pub epoch: u64,
 }
 
-/// How far a sequence has come.
+/// The position of a sequence, like PostgreSQL's `last_value` and `is_called`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SequencePosition {
-    /// The value given out last, or the first one to give.
+    /// The sequence's last allocated value, or its first value if none has been allocated.
     pub last: i64,
-    /// Whether `last` has been given out.
+    /// Whether the sequence value `last` has been allocated.
     pub called: bool,
 }
 
 impl SequenceDef {
-    /// The next values, at most `count`: the first, how many, and where the sequence is afterwards. `None` when it has come to its end.
+    /// Computes the next block of at most `count` sequence values. Returns the first value, the number of values and the new position;
+    /// `None` if the sequence is exhausted.
     pub fn take(&self, count: u64) -> Option<(i64, u64, SequencePosition)> {
         let step = i128::from(self.increment);
         let first = match self.position.called {

@@ -18,129 +18,122 @@ pub fn is_catalog_vector(field: &Field) -> bool {
     field.metadata().get(FIELD_CATALOG_TYPE).is_some_and(|ty| matches!(ty.as_str(), "int2vector" | "oidvector"))
 }
 
-/// Before the id, in the name of an enum.
+/// The prefix of an enum's internal type name. The id follows.
 pub(crate) const ENUM: &str = "enum:";
-/// Before the id, in the name of a composite type.
+/// The prefix of a composite type's internal name. The id follows.
 pub(crate) const COMPOSITE: &str = "composite:";
-/// Bytes of an `inet` as it is kept: family, network, length of its prefix, address. They sort as addresses do.
+/// The stored width of an `inet`: family, network, prefix length and address. The bytes sort in address order.
 pub const INET_BYTES: i32 = 34;
-/// Bytes of a `cidr`: those of an `inet` without the address.
+/// The stored width of a `cidr`: an `inet` without the address.
 pub const CIDR_BYTES: i32 = 18;
-/// Bytes of a `macaddr`.
+/// The stored width of a `macaddr`.
 pub const MACADDR_BYTES: i32 = 6;
-/// Bytes of a `macaddr8`.
+/// The stored width of a `macaddr8`.
 pub const MACADDR8_BYTES: i32 = 8;
-/// Bytes of a `timetz`.
+/// The stored width of a `timetz`.
 pub const TIMETZ_BYTES: i32 = 12;
-/// Bytes of a `tid`: a block, a row within it, and one for nothing, since each width is of one type.
+/// The stored width of a `tid`: block, offset and one padding byte, because each fixed width identifies one type.
 pub const TID_BYTES: i32 = 7;
-/// Bytes of a `money`: one for the sign, so that they sort as amounts do. Each width is of one type.
+/// The stored width of a `money`, including a sign byte so that the bytes sort by amount. Each fixed width identifies one type.
 pub const MONEY_BYTES: i32 = 9;
 
-/// A column's type as SQL knows it. Two SQL types may share one Arrow type (text, varchar, json).
+/// A SQL data type. Several SQL types may share one Arrow type (text, varchar, json).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub enum SqlType {
-    /// boolean
     Bool,
-    /// smallint
+    /// The SQL type `smallint`.
     Int2,
-    /// integer
+    /// The SQL type `integer`.
     Int4,
-    /// bigint
+    /// The SQL type `bigint`.
     Int8,
-    /// real
+    /// The SQL type `real`.
     Float4,
-    /// double precision
+    /// The SQL type `double precision`.
     Float8,
-    /// numeric(precision, scale), precision at most 38.
+    /// The SQL type `numeric(precision, scale)` with a precision of at most 38.
     Numeric {
-        /// Digits in all, 1 to 38.
+        /// The total number of decimal digits, 1 to 38.
         precision: u8,
-        /// Digits after the point, 0 to `precision`.
+        /// The number of digits after the decimal point, 0 to `precision`.
         scale: i8,
     },
-    /// text
     Text,
-    /// varchar(n); without a length it is `None`
+    /// The SQL type `varchar(n)`; `None` if no length is declared.
     Varchar(Option<u32>),
-    /// char(n): kept without trailing blanks, which do not count in comparisons, and padded when shown
+    /// The SQL type `char(n)`. Stored without trailing blanks, which comparisons ignore, and padded on output.
     Char(u32),
-    /// bytea
     Bytea,
-    /// date
     Date,
-    /// time without time zone, microseconds
+    /// The SQL type `time without time zone`, in microseconds.
     Time,
-    /// timestamp without time zone, microseconds
+    /// The SQL type `timestamp without time zone`, in microseconds.
     Timestamp,
-    /// timestamp with time zone, microseconds UTC
+    /// The SQL type `timestamp with time zone`, in microseconds UTC.
     Timestamptz,
-    /// interval
     Interval,
-    /// uuid, kept in its canonical text form, which sorts as the bytes do
+    /// The SQL type `uuid`, stored as canonical text, which sorts like the binary form.
     Uuid,
-    /// json, kept as the text that was given
+    /// The SQL type `json`, stored as the input text.
     Json,
-    /// One that CREATE TYPE … AS ENUM made: kept as the value's label
+    /// A user-defined enum type. A value is stored as its label.
     Enum(TypeId),
-    /// One that CREATE TYPE … AS (…) made, or that of a relation's rows: kept as the row's text in the default style. A struct where it is about
-    /// to leave as a result, and where it was made of its parts.
+    /// A composite type or a relation's row type. A value is stored as the row's text in the default style. It is an Arrow struct when
+    /// built from its fields or about to be returned as a result.
     Composite(TypeId),
-    /// jsonb, kept in the form in which PostgreSQL prints it
+    /// The SQL type `jsonb`, stored as PostgreSQL's output text.
     Jsonb,
-    /// jsonpath, kept likewise
+    /// The SQL type `jsonpath`, stored as PostgreSQL's output text.
     Jsonpath,
-    /// inet: an address, with the network that it is in
+    /// The SQL type `inet`: an IP address with its network.
     Inet,
-    /// cidr: a network
+    /// The SQL type `cidr`: an IP network.
     Cidr,
-    /// macaddr
     Macaddr,
-    /// macaddr8
     Macaddr8,
-    /// citext, of the extension: text that is compared without regard to case
+    /// The extension type `citext`: case-insensitive text.
     Citext,
-    /// hstore, of the extension: keys with texts, kept in the form in which PostgreSQL prints them
+    /// The extension type `hstore`: key-value pairs, stored as PostgreSQL's output text.
     Hstore,
-    /// ltree, of the extension: labels with dots between them. A dot sorts before any label, so the bytes give the order.
+    /// The extension type `ltree`: a path of dot-separated labels. A dot sorts before any label, so byte order is value order.
     Ltree,
-    /// lquery: a pattern of such paths, kept as PostgreSQL prints it
+    /// The extension type `lquery`: a pattern for `ltree` paths, stored as PostgreSQL's output text.
     Lquery,
-    /// ltxtquery: a condition on their labels, likewise
+    /// The extension type `ltxtquery`: a condition on `ltree` labels, stored as PostgreSQL's output text.
     Ltxtquery,
-    /// tsvector: words with their places, likewise
+    /// The SQL type `tsvector`: lexemes with positions, stored as PostgreSQL's output text.
     Tsvector,
-    /// tsquery: words with operators between them, likewise
+    /// The SQL type `tsquery`: lexemes joined by operators, stored as PostgreSQL's output text.
     Tsquery,
-    /// bit(n), kept as its digits; without a length what literals and operators give
+    /// The SQL type `bit(n)`, stored as a string of digits. Literals and operator results have no length.
     Bit(Option<u32>),
-    /// bit varying(n), kept likewise
+    /// The SQL type `bit varying(n)`, stored as a string of digits.
     Varbit(Option<u32>),
-    /// time with time zone
+    /// The SQL type `time with time zone`.
     Timetz,
-    /// money
     Money,
-    /// An array of one dimension, whose first element has the number 1: `integer[]`
+    /// A one-dimensional array type with the lower bound 1, such as `integer[]`.
     Array(Element),
-    /// numeric with all the digits that were written, NaN and infinities: without a precision, or with one that 128 bits have no room for
+    /// Arbitrary-precision `numeric`, including NaN and infinities. Used if no precision is declared or the precision does not fit into 128
+    /// bits.
     Exact(Option<Digits>),
-    /// int4range and its kind: all values between two
+    /// A range type, such as `int4range`.
     Range(RangeOver),
-    /// int4multirange and its kind: ranges with something between them
+    /// A multirange type, such as `int4multirange`: a set of disjoint ranges.
     Multirange(RangeOver),
-    /// point and its kind, kept in the form in which PostgreSQL prints them
+    /// A geometric type such as `point`, stored as PostgreSQL's output text.
     Figure(Figure),
-    /// oid: the number of something that the catalogs name, of 32 bits without a sign
+    /// The SQL type `oid`: an unsigned 32-bit object identifier.
     Oid,
-    /// tid: where a row is, as the column `ctid` says it
+    /// The SQL type `tid`: a row's location, as in the column `ctid`.
     Tid,
-    /// name: text of at most 63 bytes, as names in the catalogs are
+    /// The SQL type `name`: an identifier of at most 63 bytes.
     Name,
-    /// "char": text of one byte
+    /// The single-byte SQL type `"char"`.
     QuotedChar,
-    /// void: what a function gives that gives nothing. Never a column's.
+    /// The pseudo-type `void`, for functions without a result. No column has this type.
     Void,
-    /// regclass and its kind: an oid that is read and shown as a name
+    /// An oid alias type such as `regclass`, which is parsed and printed as an object name.
     Reg(Reg),
 }
 
@@ -148,7 +141,7 @@ impl SqlType {
     /// `numeric` without a precision.
     pub const NUMERIC: SqlType = SqlType::Exact(None);
 
-    /// Arrays of this type; of an array the type itself, which says nothing of dimensions.
+    /// Returns the array type of this type. An array type is returned unchanged, since types do not record dimensions.
     pub fn array(self) -> SqlType {
         SqlType::Array(Element::of(self))
     }
@@ -158,7 +151,7 @@ impl SqlType {
         if let SqlType::Array(element) = self { Some(element.ty()) } else { None }
     }
 
-    /// The type of a user's that values, or the elements of an array, are of.
+    /// Returns the id of the user-defined type, if this is such a type or an array of one.
     pub fn of_user(self) -> Option<TypeId> {
         match self.element().unwrap_or(self) {
             SqlType::Enum(id) | SqlType::Composite(id) => Some(id).filter(|id| id.is_defined()),
@@ -189,7 +182,7 @@ impl SqlType {
             SqlType::Timestamp => DataType::Timestamp(TimeUnit::Microsecond, None),
             SqlType::Timestamptz => DataType::Timestamp(TimeUnit::Microsecond, Some(Arc::from("UTC"))),
             SqlType::Interval => DataType::Interval(IntervalUnit::MonthDayNano),
-            // Of this Arrow type nothing else is, so that it says by itself what the bytes are.
+            // No other SQL type maps to this Arrow type, so the Arrow type alone identifies the encoding.
             SqlType::Exact(_) => DataType::LargeBinary,
             SqlType::Inet => DataType::FixedSizeBinary(INET_BYTES),
             SqlType::Cidr => DataType::FixedSizeBinary(CIDR_BYTES),
@@ -203,7 +196,7 @@ impl SqlType {
         }
     }
 
-    /// The type without length and digits: `character varying[]`.
+    /// Returns the type's name without length or precision, such as `character varying[]`.
     pub fn unbounded_name(self) -> String {
         match self {
             SqlType::Array(element) => format!("{}[]", element.ty().unbounded_name()),
@@ -238,7 +231,7 @@ impl SqlType {
             SqlType::Interval => "interval".into(),
             SqlType::Uuid => "uuid".into(),
             SqlType::Json => "json".into(),
-            // Users may rename it: who shows it to them puts its name there.
+            // Users may rename the type, so its name replaces the id only when shown to users.
             SqlType::Enum(id) => format!("{ENUM}{id}"),
             SqlType::Composite(TypeId::RECORD) => "record".into(),
             SqlType::Composite(id) => format!("{COMPOSITE}{id}"),
@@ -273,7 +266,7 @@ impl SqlType {
         }
     }
 
-    /// The inverse of [`SqlType::name`]; `None` for anything it never prints.
+    /// Parses a type name that [`SqlType::name`] returned; `None` for any other text.
     pub fn parse_name(name: &str) -> Option<SqlType> {
         if let Some(element) = name.strip_suffix("[]") {
             return SqlType::parse_name(element).filter(|element| element.element().is_none()).map(SqlType::array);
@@ -343,12 +336,13 @@ impl SqlType {
         })
     }
 
-    /// An Arrow field of this type that remembers the SQL type.
+    /// Builds an Arrow field of this type, with the SQL type in its metadata.
     pub fn field(self, name: &str, nullable: bool) -> Field {
         Field::new(name, self.arrow(), nullable).with_metadata([(FIELD_SQL_TYPE.to_string(), self.name())].into_iter().collect())
     }
 
-    /// Likewise one of what is computed, which remembers the type only where Arrow's does not say it: rows of VALUES must remember the same.
+    /// Builds a nullable Arrow field for a computed value. The metadata has the SQL type only if the Arrow type does not imply it, because
+    /// the rows of VALUES must have equal metadata.
     pub fn computed_field(self, name: &str) -> Field {
         match SqlType::of_arrow(&self.arrow()) == Some(self) {
             true => Field::new(name, self.arrow(), true),
@@ -356,8 +350,8 @@ impl SqlType {
         }
     }
 
-    /// The SQL type of a field: what [`SqlType::field`] noted, else the nearest for its Arrow type.
-    /// `None` for lists of lists, structs and other types that no column can have.
+    /// Returns a field's SQL type from its metadata, or else the nearest type for its Arrow type. `None` for nested lists, structs and
+    /// other types that no column can have.
     pub fn of_field(field: &Field) -> Option<SqlType> {
         field
             .metadata()
@@ -367,7 +361,7 @@ impl SqlType {
             .or_else(|| SqlType::of_arrow(field.data_type()))
     }
 
-    /// The type of a field of rows that were made of their parts, or of arrays of such: `None` for any other.
+    /// Returns the composite type of an Arrow struct field, or the array type for a list of structs; `None` for any other field.
     pub fn of_rows(field: &Field) -> Option<SqlType> {
         match field.data_type() {
             DataType::Struct(_) if !is_range(field.data_type()) => {
@@ -420,7 +414,7 @@ impl SqlType {
         })
     }
 
-    /// Whether Arrow's type is that of text, and a field notes which other type it is.
+    /// Whether the type is represented as Arrow text but is not `text`, so that a field's metadata must name the type.
     pub fn is_noted_text(self) -> bool {
         self.is_document()
             || matches!(
@@ -430,29 +424,29 @@ impl SqlType {
             || matches!(self, SqlType::Name | SqlType::QuotedChar | SqlType::Void)
     }
 
-    /// Whether values are kept as text, in a form of their type, and are none to operators and functions.
+    /// Whether values are stored as text in a type-specific format, but operators and functions do not treat them as text.
     pub fn is_document(self) -> bool {
         matches!(self, SqlType::Json | SqlType::Jsonb | SqlType::Jsonpath | SqlType::Hstore | SqlType::Tsvector | SqlType::Tsquery)
             || matches!(self, SqlType::Figure(_) | SqlType::Ltree | SqlType::Lquery | SqlType::Ltxtquery)
             || self.is_bits()
     }
 
-    /// Whether Arrow's type is that of text, and operators mean something else for values of this one.
+    /// Whether the type is represented as Arrow text but has operators of its own.
     pub fn goes_by_note(self) -> bool {
         self.is_document() || self == SqlType::Citext
     }
 
-    /// Whether an array of such values is to Arrow one of texts or bigints, and what makes one has to note whose it is.
+    /// Whether an array of this type looks like an array of text or bigint in Arrow, so that field metadata must name the element type.
     pub fn is_noted_in_arrays(self) -> bool {
         self.goes_by_note() || matches!(self, SqlType::Uuid | SqlType::Enum(_) | SqlType::Composite(_) | SqlType::Oid | SqlType::Reg(_))
     }
 
-    /// Whether values may be equal and be kept in different bytes, or are ordered otherwise than these are, or not at all.
+    /// Whether the stored bytes do not give the type's equality and order, or the type has no order.
     pub fn has_own_order(self) -> bool {
         self.is_document() && !self.is_bits() && self != SqlType::Ltree || self == SqlType::Citext
     }
 
-    /// Whether any text is a value, or becomes one as it comes into a column.
+    /// Whether the type is a character type that accepts any text as input, possibly after truncation or padding.
     pub fn is_read_as_text(self) -> bool {
         matches!(self, SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Name | SqlType::QuotedChar)
     }
@@ -467,7 +461,7 @@ impl SqlType {
         matches!(self, SqlType::Bit(_) | SqlType::Varbit(_))
     }
 
-    /// Whether values are compared by keys that are made of them.
+    /// Whether values are compared through derived comparison keys instead of their stored bytes.
     pub fn has_keys(self) -> bool {
         matches!(self, SqlType::Jsonb | SqlType::Citext | SqlType::Hstore | SqlType::Tsvector | SqlType::Tsquery)
     }

@@ -5,37 +5,34 @@ use std::sync::Arc;
 use crate::text_search::{DictionaryDef, Mappings};
 use crate::{Catalog, Collation, DatabaseId, RoleId, SchemaId};
 
-/// A collation, a configuration or a dictionary. No privileges are granted on it.
+/// A user-defined collation, text search configuration or text search dictionary. Such objects have no privileges.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TextObject {
-    /// Its oid, unique in its database. A branch keeps the oid, and so the meaning of stored `regconfig` values.
+    /// The object's oid, unique in its database. A branch keeps the oid, so stored `regconfig` values keep their meaning.
     pub oid: u32,
-    /// Its database.
     pub database: DatabaseId,
-    /// Its schema.
     pub schema: SchemaId,
-    /// Its name, unique among the schema's objects of its kind.
+    /// The object's name, unique among the schema's objects of the same kind.
     pub name: String,
-    /// The role that may alter and drop it.
+    /// The role that may alter and drop the object.
     pub owner: RoleId,
-    /// COMMENT ON
+    /// The object's COMMENT ON text.
     pub comment: Option<String>,
-    /// What it is.
     pub def: TextObjectDef,
 }
 
-/// What a text object is.
+/// The definition of a collation, text search configuration or text search dictionary.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TextObjectDef {
-    /// CREATE COLLATION, with LC_COLLATE and LC_CTYPE as they were written. For ICU both are the locale.
+    /// A collation, with LC_COLLATE and LC_CTYPE as the user wrote them. For ICU both are the locale.
     Collation { rules: Collation, collate: String, ctype: String },
-    /// CREATE TEXT SEARCH CONFIGURATION
+    /// A text search configuration.
     Configuration(Mappings),
-    /// CREATE TEXT SEARCH DICTIONARY
+    /// A text search dictionary.
     Dictionary(DictionaryDef),
 }
 
-/// The kinds of text objects. Each has names of its own.
+/// Whether an object is a collation, a text search configuration or a dictionary. Each kind has its own namespace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TextObjectKind {
     Collation,
@@ -43,12 +40,12 @@ pub enum TextObjectKind {
     Dictionary,
 }
 
-/// A text object that is new, changed or gone.
+/// The creation, alteration or drop of a collation, text search configuration or dictionary.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TextObjectChange {
-    /// The object as it must still be; `None` for a new one.
+    /// The old definition, which must still be current at commit; `None` if the object is being created.
     pub was: Option<Arc<TextObject>>,
-    /// The object afterwards; `None` if it is dropped.
+    /// The new definition; `None` if the object is being dropped.
     pub now: Option<Arc<TextObject>>,
 }
 
@@ -64,7 +61,6 @@ impl TextObjectKind {
 }
 
 impl TextObject {
-    /// The object's kind.
     pub fn kind(&self) -> TextObjectKind {
         match self.def {
             TextObjectDef::Collation { .. } => TextObjectKind::Collation,
@@ -88,28 +84,28 @@ impl TextObjectChange {
 }
 
 impl Catalog {
-    /// The text objects of a database.
+    /// Returns the user-defined collations and text search objects of a database.
     pub fn text_objects_in(&self, database: DatabaseId) -> impl Iterator<Item = &Arc<TextObject>> {
         self.text_objects.range((database, 0)..=(database, u32::MAX)).map(|(_, object)| object)
     }
 
-    /// The text objects of the database whose sessions see this catalog.
+    /// Returns the user-defined collations and text search objects of the current database.
     pub fn own_text_objects(&self) -> impl Iterator<Item = &Arc<TextObject>> {
         self.text_objects_in(self.database)
     }
 
-    /// That database's text object with an oid.
+    /// Looks up a user-defined collation or text search object by oid in the current database.
     pub fn text_object(&self, oid: u32) -> Option<&Arc<TextObject>> {
         self.text_objects.get(&(self.database, oid))
     }
 
-    /// The text object with a name in a schema.
+    /// Looks up a user-defined collation or text search object by kind, schema and name.
     pub fn text_object_named(&self, kind: TextObjectKind, schema: SchemaId, name: &str) -> Option<&Arc<TextObject>> {
         self.text_objects_in(self.schemas.get(&schema)?.database)
             .find(|object| object.schema == schema && object.kind() == kind && object.name == name)
     }
 
-    /// Says which definition needs a text object that is gone. Concurrent definitions can lead there.
+    /// Returns an error message if a definition references a collation or dictionary that no longer exists. Concurrent DDL can cause this.
     pub fn missing_text_object(&self) -> Option<String> {
         let is_gone = |collation: &Collation| collation.builtin_name().is_none() && self.text_object(collation.oid).is_none();
         let tables = self.tables.values().filter(|table| table.collations().any(is_gone)).map(|table| &table.name);
@@ -123,7 +119,7 @@ impl Catalog {
 
     pub(crate) fn change_text_object(&mut self, change: &TextObjectChange) {
         let Some(key) = change.key() else { return };
-        // Cached plans hold the results of configurations, and serve only as long as the types are the same ones.
+        // Cached plans contain results of text search configurations, and stay valid only while the `types` pointer is unchanged.
         self.types = Arc::new(self.types.as_ref().clone());
         match &change.now {
             Some(now) => self.text_objects.insert(key, now.clone()),

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use crate::{Catalog, TextObjectDef};
 
-/// The oid of the only parser, `default`.
+/// The oid of the only text search parser, `default`.
 pub const PARSER: u32 = 3722;
 /// The oid of the dictionary that the extension `unaccent` brings.
 pub const UNACCENT: u32 = 14_758;
 const SIMPLE_CONFIGURATION: u32 = 3748;
 const SIMPLE_DICTIONARY: u32 = 3765;
-/// From this oid on, each language has one for its dictionary and the next one for its configuration.
+/// The first oid of the Snowball languages. Each language has one oid for its dictionary and the next for its configuration.
 const FIRST_STEMMER: u32 = 13_151;
 const ENGLISH_STEMMER: u32 = 13_163;
 
@@ -36,7 +36,7 @@ pub const STOP_LISTS: [(&str, &str); 15] = [
     ("turkish", "tr"),
 ];
 
-/// What the parser takes a token for. The numbers are those of `ts_token_type`.
+/// The type of a token from the text search parser. The numbers are those of `ts_token_type`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TokenType {
     AsciiWord = 1,
@@ -65,7 +65,7 @@ pub enum TokenType {
 }
 
 impl TokenType {
-    /// All types, with their aliases and descriptions.
+    /// All token types, with their aliases and descriptions.
     pub const ALL: [(TokenType, &str, &str); 23] = [
         (TokenType::AsciiWord, "asciiword", "Word, all ASCII"),
         (TokenType::Word, "word", "Word, all letters"),
@@ -92,16 +92,16 @@ impl TokenType {
         (TokenType::Entity, "entity", "XML entity"),
     ];
 
-    /// Whether the parser leaves such tokens out.
+    /// Whether built-in text search configurations ignore tokens of this type.
     pub fn is_skipped(self) -> bool {
         matches!(self, TokenType::Blank | TokenType::Tag | TokenType::Protocol | TokenType::Entity)
     }
 }
 
-/// A configuration: for each type of token, the oids of the dictionaries that are asked in turn.
+/// A text search configuration's mappings: for each token type, the oids of the dictionaries to consult in order.
 pub type Mappings = BTreeMap<TokenType, Vec<u32>>;
 
-/// How a dictionary works. The numbers are the oids in `pg_ts_template`.
+/// A text search dictionary template. The numbers are the oids in `pg_ts_template`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Template {
     Simple = 3727,
@@ -115,10 +115,9 @@ impl Template {
         [(Template::Simple, "simple"), (Template::Snowball, "snowball"), (Template::Unaccent, "unaccent")];
 }
 
-/// A dictionary.
+/// The definition of a text search dictionary.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DictionaryDef {
-    /// How it works.
     pub template: Template,
     /// The template's options, with their values.
     pub options: Vec<(String, String)>,
@@ -139,7 +138,7 @@ pub fn builtin_dictionaries() -> impl Iterator<Item = (u32, String)> {
 }
 
 impl Catalog {
-    /// The configuration with an oid, built in or not.
+    /// Looks up a built-in or user-defined text search configuration by oid.
     pub fn configuration(&self, oid: u32) -> Option<Mappings> {
         if let Some(TextObjectDef::Configuration(mappings)) = self.text_object(oid).map(|object| &object.def) {
             return Some(mappings.clone());
@@ -161,7 +160,7 @@ impl Catalog {
         )
     }
 
-    /// The dictionary with an oid, built in or not.
+    /// Looks up a built-in or user-defined text search dictionary by oid.
     pub fn dictionary(&self, oid: u32) -> Option<DictionaryDef> {
         if let Some(TextObjectDef::Dictionary(dictionary)) = self.text_object(oid).map(|object| &object.def) {
             return Some(dictionary.clone());
@@ -178,7 +177,8 @@ impl Catalog {
         Some(DictionaryDef { template, options: options.into_iter().map(|(name, value)| (name.into(), value.into())).collect() })
     }
 
-    /// A text that changes whenever a user's configuration or dictionary changes its results; empty if the database has none.
+    /// Returns a fingerprint of the user-defined text search configurations and dictionaries, which changes whenever their results do.
+    /// Empty if the database has none.
     pub fn text_search_rules(&self) -> String {
         let rules = |object: &std::sync::Arc<crate::TextObject>| {
             let parts: Vec<String> = match &object.def {

@@ -8,93 +8,88 @@ use crate::range::{MULTIRANGE, RANGE};
 use crate::sql_type::{COMPOSITE, ENUM};
 use crate::{Catalog, Element, GroupedMap, RangeOver, SchemaId, SqlType, TableId, TypeId};
 
-/// A type that users define.
+/// The definition of a user-defined type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TypeDef {
-    /// Its id.
     pub id: TypeId,
-    /// The schema it is in.
     pub schema: SchemaId,
-    /// Its name, unique among the types of the schema.
+    /// The type's name, unique among the types of the schema.
     pub name: String,
-    /// What it is.
     pub kind: TypeKind,
 }
 
-/// What a type that users define is.
+/// The kind of a user-defined type, with its definition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TypeKind {
-    /// CREATE TYPE … AS ENUM: its labels, in the order of its values.
+    /// An enum type, with its labels in sort order.
     Enum(Vec<String>),
-    /// CREATE DOMAIN: values of another type of which more is asked.
+    /// A domain: a base type with additional constraints.
     Domain(DomainDef),
-    /// CREATE TYPE … AS (…): the parts of its values, in their order. One that was dropped keeps its place.
+    /// A composite type, with its attributes in order. A dropped attribute keeps its position.
     Composite(Vec<AttributeDef>),
-    /// CREATE TYPE … AS RANGE
+    /// A user-defined range type.
     Range(RangeDef),
-    /// Sets of these ranges: made with the range, under [its id](TypeId::multirange), and over the same type.
+    /// The multirange type that is created with a range type, under [a derived id](TypeId::multirange). Holds the range's subtype.
     Multirange(SqlType),
 }
 
-/// What CREATE TYPE … AS RANGE says.
+/// The definition of a user-defined range type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RangeDef {
-    /// The type of the bounds.
+    /// The type of the range's bounds.
     pub element: SqlType,
-    /// SUBTYPE_DIFF: the oid of the function, which only tools ask for.
+    /// The oid of the range's SUBTYPE_DIFF function, stored only for tools that read the catalogs.
     pub difference: Option<u32>,
 }
 
-/// A part of a composite type.
+/// An attribute of a composite type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AttributeDef {
-    /// Its name, unique among those that were not dropped.
+    /// The attribute's name, unique among the attributes that are not dropped.
     pub name: String,
-    /// The type of its values.
     pub ty: SqlType,
-    /// The domain that it is of, whose type `ty` is then.
+    /// The attribute's domain, if any. `ty` is then the domain's base type.
     pub domain: Option<TypeId>,
-    /// DROP ATTRIBUTE: values from before may still have it.
+    /// Whether the attribute was dropped. Values stored earlier may still contain it.
     pub is_dropped: bool,
 }
 
-/// What CREATE DOMAIN says.
+/// The definition of a domain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DomainDef {
-    /// The type that its values are of.
+    /// The domain's base type.
     pub ty: SqlType,
-    /// The domain that it is over, which asks for more itself.
+    /// The parent domain, whose constraints also apply.
     pub over: Option<TypeId>,
-    /// Its own collation or that of the domain below it; `None` for the database's.
+    /// The collation of the domain or of its parent domain; `None` for the database's default.
     pub collation: Option<crate::Collation>,
-    /// NOT NULL
     pub not_null: bool,
     /// The DEFAULT expression as SQL text.
     pub default: Option<String>,
-    /// CHECKs: their names, and expressions over VALUE as SQL text.
+    /// The domain's CHECK constraints, as names and SQL expressions over VALUE.
     pub checks: Vec<(String, String)>,
 }
 
-/// Before the id, in a domain's name in syntax trees and in what is kept of them.
+/// The prefix of a domain's internal name in syntax trees and stored SQL. The id follows.
 const DOMAIN: &str = "domain:";
 
-/// Set in the oids of relations' row types, and in no id that is handed out.
+/// The bit that is set in the oids of relations' row types, and in no allocated id.
 const OF_ROWS: u32 = 1 << 31;
-/// The other bits in which the oid of a relation's row type differs from the relation's own.
+/// The XOR mask that, with the marker bit, turns a relation's oid into the oid of its row type.
 const RELATION_TO_ROWS: u32 = 0x17AF_29AC;
-/// The bits in which the oid of a relation's row type and that of its arrays differ.
+/// The XOR mask that turns the oid of a relation's row type into the oid of its array type.
 const ROWS_TO_ARRAYS: u32 = 0x2C9A_C182;
 
-/// A type that is new, changed or gone: as it was, which it must still be, and as it is then.
+/// The creation, alteration or drop of a type, as its old and new definitions. The old definition must still be current at commit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TypeChange {
-    /// As it was; `None` for a new one.
+    /// The old definition; `None` if the type is being created.
     pub was: Option<Arc<TypeDef>>,
-    /// As it is; `None` when it goes.
+    /// The new definition; `None` if the type is being dropped.
     pub now: Option<Arc<TypeDef>>,
 }
 
-/// The types that users define, by id.
+/// User-defined types by id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UserTypes(pub GroupedMap<TypeId, Arc<TypeDef>>);
 
@@ -102,33 +97,33 @@ impl TypeId {
     /// `record`: rows of no declared type.
     pub const RECORD: TypeId = TypeId(2249);
 
-    /// That of a relation's rows: `pg_class.reltype`.
+    /// Returns the id of a relation's row type, as in `pg_class.reltype`.
     pub fn of_rows(relation: TableId) -> TypeId {
         TypeId((relation.0 ^ RELATION_TO_ROWS) | OF_ROWS)
     }
 
-    /// The multirange that was made with a range.
+    /// Returns the id of the multirange type that was created with this range type.
     pub fn multirange(self) -> TypeId {
         TypeId(self.0 + 2)
     }
 
-    /// The type of relations' rows whose arrays have this oid.
+    /// Returns the relation row type whose array type has the oid `arrays`.
     pub fn of_rows_in(arrays: u32) -> TypeId {
         TypeId(arrays ^ ROWS_TO_ARRAYS)
     }
 
-    /// The relation whose rows are of this type, if one's are.
+    /// Returns the relation whose row type this is, if any.
     pub fn relation(self) -> Option<TableId> {
         let relation = TableId((self.0 ^ RELATION_TO_ROWS) & !OF_ROWS);
         (TypeId::of_rows(relation) == self).then_some(relation)
     }
 
-    /// Whether CREATE TYPE or CREATE DOMAIN made it: it is no `record`, and not the type of a relation's rows.
+    /// Whether the type comes from CREATE TYPE or CREATE DOMAIN, as opposed to `record` or a relation's row type.
     pub fn is_defined(self) -> bool {
         self != TypeId::RECORD && self.0 & OF_ROWS == 0
     }
 
-    /// The oid of arrays of it.
+    /// Returns the oid of this type's array type.
     pub fn of_arrays(self) -> u32 {
         match self {
             TypeId::RECORD => 2287,
@@ -139,7 +134,7 @@ impl TypeId {
 }
 
 impl TypeDef {
-    /// The labels of an enum; none of anything else.
+    /// Returns the labels of an enum; empty for other types.
     pub fn labels(&self) -> &[String] {
         match &self.kind {
             TypeKind::Enum(labels) => labels,
@@ -147,12 +142,12 @@ impl TypeDef {
         }
     }
 
-    /// The parts of a composite type's values, those that were dropped among them; none of anything else.
+    /// Returns the attributes of a composite type, including dropped ones; empty for other types.
     pub fn attributes(&self) -> &[AttributeDef] {
         if let TypeKind::Composite(attributes) = &self.kind { attributes } else { &[] }
     }
 
-    /// The type of its values.
+    /// Returns the SQL type of this type's values. For a domain that is the base type.
     pub fn sql_type(&self) -> SqlType {
         match &self.kind {
             TypeKind::Enum(_) => SqlType::Enum(self.id),
@@ -165,12 +160,13 @@ impl TypeDef {
         }
     }
 
-    /// What CREATE DOMAIN said, if it made it.
+    /// Returns the domain definition, if the type is a domain.
     pub fn domain(&self) -> Option<&DomainDef> {
         if let TypeKind::Domain(domain) = &self.kind { Some(domain) } else { None }
     }
 
-    /// By what syntax trees name it, and what is kept of them: its id, and of a domain the type of its values.
+    /// Returns the type's internal name for syntax trees and stored SQL, which survives renames. The name contains the id and, for a
+    /// domain, the base type.
     pub fn lasting_name(&self) -> String {
         match &self.kind {
             TypeKind::Enum(_) | TypeKind::Composite(_) | TypeKind::Range(_) | TypeKind::Multirange(_) => self.sql_type().name(),
@@ -190,7 +186,7 @@ impl UserTypes {
         self.0.values_of(schema).find(|ty| ty.name == name)
     }
 
-    /// A domain and those that it is over, the innermost first.
+    /// Returns a domain and its parent domains, the innermost first.
     pub fn domains(&self, id: TypeId) -> Vec<&Arc<TypeDef>> {
         let mut found = vec![];
         let mut next = Some(id);
@@ -202,7 +198,7 @@ impl UserTypes {
         found
     }
 
-    /// Likewise for domains, which stand in quotes.
+    /// Replaces quoted internal domain names in `text` with the names that `shown` returns. `None` if the text has no such name.
     fn with_domains(&self, text: &str, shown: &impl Fn(&TypeDef) -> String) -> Option<String> {
         let (before, rest) = text.split_once(&format!("\"{DOMAIN}"))?;
         let (name, after) = rest.split_once('"')?;
@@ -211,7 +207,8 @@ impl UserTypes {
         Some(format!("{before}{shown_name}{}", self.with_domains(after, shown).unwrap_or_else(|| after.to_string())))
     }
 
-    /// A text with the types' names, as `shown` writes them, in the places where [`SqlType::name`] left their ids, with or without quotes around.
+    /// Replaces the internal names of user-defined types in `text`, quoted or not, with the names that `shown` returns. `None` if nothing
+    /// is replaced.
     pub fn named_in(&self, text: &str, shown: impl Fn(&TypeDef) -> String) -> Option<String> {
         let with_domains = self.with_domains(text, &shown);
         let name = |id| self.get(id).map(|ty| shown(ty));
@@ -222,19 +219,19 @@ impl UserTypes {
     }
 }
 
-/// Likewise for the types of relations' rows, whose names `name` knows.
+/// Replaces the internal names of relations' row types in `text` with the names that `name` returns. `None` if nothing is replaced.
 pub fn row_types_named_in(text: &str, name: impl Fn(TypeId) -> Option<String>) -> Option<String> {
     with_names(text, COMPOSITE, name)
 }
 
-/// A text with names in the places of ids that stand behind `kind`.
+/// Replaces each `kind` prefix and its following type id in `text` with the type's name. `None` if nothing is replaced.
 fn with_names(text: &str, kind: &str, name: impl Fn(TypeId) -> Option<String>) -> Option<String> {
     let (mut out, mut rest, mut found) = (String::new(), text, false);
     while let Some(at) = rest.find(kind) {
         let (before, after) = (&rest[..at], &rest[at + kind.len()..]);
         let digits = after.len() - after.trim_start_matches(|c: char| c.is_ascii_digit()).len();
         let (number, after) = after.split_at(digits);
-        // A range's name says what it is over.
+        // A range's internal name ends with its subtype in angle brackets.
         let is_over = matches!(kind, RANGE | MULTIRANGE) && after.starts_with('<');
         let after = after.split_once('>').filter(|_| is_over).map_or(after, |(_, after)| after);
         match number.parse().ok().and_then(|id| name(TypeId(id))) {
@@ -255,21 +252,21 @@ fn with_names(text: &str, kind: &str, name: impl Fn(TypeId) -> Option<String>) -
     found.then_some(out)
 }
 
-/// The domain that [`TypeDef::lasting_name`] names, and the type of its values.
+/// Parses a domain's internal name, from [`TypeDef::lasting_name`], into its id and base type.
 pub fn domain_named(name: &str) -> Option<(TypeId, SqlType)> {
     let (id, ty) = name.strip_prefix(DOMAIN)?.split_once(':')?;
     Some((TypeId(id.parse().ok()?), SqlType::parse_name(ty)?))
 }
 
 impl TypeChange {
-    /// The type.
+    /// Returns the id of the changed type.
     pub fn id(&self) -> Option<TypeId> {
         self.now.as_ref().or(self.was.as_ref()).map(|ty| ty.id)
     }
 }
 
 impl Catalog {
-    /// The parts of a composite type's values, or of a relation's rows.
+    /// Returns the attributes of a composite type or of a relation's row type.
     pub fn attributes(&self, id: TypeId) -> Option<Cow<'_, [AttributeDef]>> {
         if let Some(ty) = self.types.get(id) {
             return matches!(ty.kind, TypeKind::Composite(_)).then(|| ty.attributes().into());
@@ -282,7 +279,8 @@ impl Catalog {
         Some(self.views.get(&relation)?.columns.iter().map(|(name, ty)| attribute(name, *ty, None)).collect())
     }
 
-    /// A column whose type is gone, and its relation: concurrent definitions can lead there, each valid alone.
+    /// Finds a column whose type no longer exists, and returns the relation's and the column's names. Concurrent DDL statements that are
+    /// each valid can cause this.
     pub fn column_without_type(&self) -> Option<(&str, &str)> {
         let is_gone = |ty: SqlType| ty.of_user().is_some_and(|id| self.types.get(id).is_none());
         let without_domain = |domain: Option<TypeId>| domain.is_some_and(|id| self.types.get(id).is_none());
@@ -303,7 +301,7 @@ impl Catalog {
         })
     }
 
-    /// Applies a change that was found valid.
+    /// Applies a type change that has already been validated.
     pub(crate) fn change_type(&mut self, change: &TypeChange) {
         let types = &mut Arc::make_mut(&mut self.types).0;
         match (&change.now, &change.was) {
@@ -315,7 +313,7 @@ impl Catalog {
 }
 
 impl SqlType {
-    /// The same type with other ids for the types that users define.
+    /// Returns this type with the ids of user-defined types mapped through `new`.
     pub fn with_ids(self, new: &impl Fn(TypeId) -> TypeId) -> SqlType {
         let over = |over| match over {
             RangeOver::User { range, element } => RangeOver::User { range: new(range), element: Element::kept(element.ty().with_ids(new)) },

@@ -10,98 +10,74 @@ use crate::{
     TriggerChange, TypeChange,
 };
 
-/// What a log entry did, in the order it did it: the unit that a state machine persists and that a compute
-/// node is told. Applying the same changes to the same [`View`] gives the same view everywhere.
+/// One effect of a log entry, which the state machine persists and sends to compute nodes. Applying the same changes in order to the same
+/// [`View`] gives the same view everywhere.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Change {
-    /// The catalog changed. A created table begins empty; a dropped one takes its rows along.
+    /// The catalog changed. A created table starts empty; dropping a table drops its rows.
     Catalog(CatalogChange),
-    /// All rows of the table went; ids go on from where they were.
+    /// All rows of the table were removed. Row ids are not reset.
     Truncated(TableId),
-    /// Committed rows that are in no segment yet.
-    DeltaAdded {
-        /// The table.
-        table: TableId,
-        /// The batch.
-        delta: DeltaMeta,
-    },
+    /// A batch of committed rows was added to a table's delta.
+    DeltaAdded { table: TableId, delta: DeltaMeta },
     /// Delta batches with `first <= row id < end` are now in segments (whole batches only).
     DeltaSealed {
-        /// The table.
         table: TableId,
-        /// First row id.
+        /// The first sealed row id.
         first: RowId,
-        /// One past the last.
+        /// The row id after the last sealed row.
         end: RowId,
     },
-    /// A segment joined the manifest.
+    /// A segment was added to its table's manifest.
     SegmentAdded(Arc<SegmentMeta>),
-    /// A segment that another table has joined this table's manifest too.
+    /// A segment from another table's manifest was added to this table's manifest too.
     SegmentShared {
-        /// The table.
+        /// The table that gains the shared segment.
         table: TableId,
-        /// The other table.
+        /// The table that already has the segment.
         from: TableId,
-        /// The segment.
         segment: SegmentId,
     },
-    /// A segment that was written for another table joined this table's manifest, with its description.
+    /// A segment written for another table was added to this table's manifest, with its full metadata.
     SegmentAdopted {
-        /// The table.
+        /// The table that gains the segment.
         table: TableId,
-        /// The segment.
         segment: Arc<SegmentMeta>,
     },
-    /// A segment left the manifest.
-    SegmentRemoved {
-        /// The table.
-        table: TableId,
-        /// The segment.
-        segment: SegmentId,
-    },
+    /// A segment was removed from a table's manifest.
+    SegmentRemoved { table: TableId, segment: SegmentId },
     /// Rows were deleted.
-    RowsDeleted {
-        /// The table.
-        table: TableId,
-        /// Their ids.
-        rows: RowSet,
-    },
-    /// Deleted rows that are in no segment and no delta batch any more: a seal or a compaction left them out.
-    RowsPurged {
-        /// The table.
-        table: TableId,
-        /// Their ids.
-        rows: RowSet,
-    },
-    /// The next row id that the table will hand out: every visible row is below it.
+    RowsDeleted { table: TableId, rows: RowSet },
+    /// A seal or compaction physically removed deleted rows, which are now in no segment or delta batch.
+    RowsPurged { table: TableId, rows: RowSet },
+    /// Sets the next row id that a table will assign. Every visible row has a lower id.
     RowLimit {
-        /// The table.
         table: TableId,
-        /// One past the last row id handed out.
+        /// The next row id to assign.
         next: RowId,
     },
 }
 
 impl Change {
-    /// The change by which a described segment joins a table's manifest.
+    /// Returns the change that adds a segment with its metadata to a table's manifest.
     pub fn joined(table: TableId, segment: Arc<SegmentMeta>) -> Change {
         if segment.table == table { Change::SegmentAdded(segment) } else { Change::SegmentAdopted { table, segment } }
     }
 }
 
-/// A table's segments as whoever keeps a view knows them: storage nodes and scans with their descriptions, others perhaps by name only.
+/// A table's list of segments. Storage nodes and scans hold full metadata; other implementations may hold only ids.
 pub trait Manifest: Clone + Default {
-    /// One joins.
+    /// Adds a segment to the manifest.
     fn add(&mut self, segment: &Arc<SegmentMeta>);
-    /// One of another manifest joins.
+    /// Adds a segment of the manifest `from` to this manifest.
     fn share(&mut self, from: &Self, segment: SegmentId);
-    /// One leaves.
+    /// Removes a segment from the manifest.
     fn remove(&mut self, segment: SegmentId);
-    /// Rows in all of them.
+    /// Returns the total number of rows in the manifest's segments.
     fn rows(&self) -> u64;
 }
 
-/// With their descriptions, in the order they joined.
+/// A manifest with full segment metadata, in the order the segments were added.
 pub type Segments = Vec<Arc<SegmentMeta>>;
 
 impl Manifest for Segments {
@@ -126,11 +102,10 @@ impl Manifest for Segments {
 /// Everything a reader may see at one LSN. Immutable and cheap to clone; an old view stays readable.
 #[derive(Clone, Debug, PartialEq)]
 pub struct View<M = Segments> {
-    /// The LSN: every commit up to and including it is here, no other.
+    /// The view's LSN. The view contains exactly the commits up to and including this LSN.
     pub lsn: Lsn,
-    /// Definitions.
     pub catalog: Arc<Catalog>,
-    /// Rows, for each table of the catalog.
+    /// The stored rows of each table in the catalog.
     pub tables: OrdMap<TableId, Arc<TableView<M>>>,
 }
 
@@ -138,9 +113,9 @@ pub struct View<M = Segments> {
 /// new one while readers keep the old.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TableView<M = Segments> {
-    /// One past the last row id handed out.
+    /// The next row id that the table will assign.
     pub next_row_id: RowId,
-    /// The manifest.
+    /// The table's manifest.
     pub segments: Arc<M>,
     /// Delta batches by ascending row id.
     pub delta: Delta,
@@ -155,7 +130,7 @@ impl<M> Default for View<M> {
 }
 
 impl<M: Manifest> TableView<M> {
-    /// Rows visible: those in segments and delta less the deleted ones.
+    /// Returns the number of visible rows: the rows in segments and delta minus the deleted rows.
     pub fn row_count(&self) -> u64 {
         let stored = self.segments.rows() + self.delta_rows();
         stored.saturating_sub(self.deleted.len())
@@ -173,7 +148,7 @@ impl<M: Manifest> TableView<M> {
 }
 
 impl<M: Manifest> View<M> {
-    /// Applies what one or more log entries did, and moves to their LSN.
+    /// Applies the changes of one or more log entries, and advances the view to `lsn`.
     pub fn apply(&mut self, lsn: Lsn, changes: &[Change]) {
         for change in changes {
             self.apply_one(change);
@@ -233,7 +208,7 @@ impl View {
         changes
     }
 
-    /// The entries of all manifests, table by table.
+    /// Iterates over every (table, segment) pair of all manifests.
     pub fn places(&self) -> impl Iterator<Item = (TableId, &Arc<SegmentMeta>)> {
         self.tables.iter().flat_map(|(table, rows)| rows.segments.iter().map(|segment| (*table, segment)))
     }
@@ -246,7 +221,7 @@ impl View {
 }
 
 impl<M: Manifest> View<M> {
-    /// The same without segments.
+    /// Returns the changes that rebuild this view from an empty one, except those that add segments.
     pub fn outline(&self) -> Vec<Change> {
         let initial = Catalog::initial();
         let mut changes = Vec::new();

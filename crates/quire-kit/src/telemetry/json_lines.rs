@@ -1,5 +1,5 @@
-//! Events as lines of JSON, the same as tracing-subscriber writes. That hands over each quote and comma by itself, which was a twelfth of a compute
-//! node's time for small statements: each of them is an event.
+//! Formats log events as JSON lines, identical to tracing-subscriber's. The library writes each quote and comma separately, which took a
+//! twelfth of a compute node's time for small statements, since each statement is an event.
 
 use std::fmt;
 
@@ -10,16 +10,16 @@ use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent};
 use tracing_subscriber::registry::LookupSpan;
 
-/// Room for a statement's event.
+/// The initial buffer size of a log line, enough for a statement's event.
 const LINE_BYTES: usize = 512;
 
-/// Has the library's format for what is rare.
+/// A fast JSON formatter for log events. Falls back to the wrapped library formatter for rare cases.
 pub(super) struct JsonLines(pub(super) Format<Json>);
 
 impl<S: Subscriber + for<'a> LookupSpan<'a>> FormatEvent<S, JsonFields> for JsonLines {
     fn format_event(&self, context: &FmtContext<'_, S, JsonFields>, mut writer: Writer<'_>, event: &Event<'_>) -> fmt::Result {
         let about = event.metadata();
-        // What comes by the `log` crate has its true target in a field.
+        // Events from the `log` crate have their real target in a field.
         if context.parent_span().is_some() || about.target() == "log" {
             return self.0.format_event(context, writer, event);
         }
@@ -102,7 +102,7 @@ mod tests {
     }
 
     impl Written {
-        /// With zeros for the digits of their times.
+        /// Returns the logged lines, with the digits of their timestamps replaced by zeros.
         fn lines(&self) -> Vec<String> {
             let timeless = |line: &str| {
                 let (time, rest) = line.split_once(',').expect("a line has several fields");
