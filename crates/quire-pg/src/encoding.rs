@@ -4,7 +4,6 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use pgwire::messages::{data, response, startup};
-use quire_error::sqlstate;
 use quire_sql::{Encoding, SqlError};
 
 use crate::frame::{HEADER_BYTES, utf8};
@@ -100,8 +99,8 @@ mod tests {
     fn text_is_read_in_the_clients_encoding() {
         let latin = Encoding::named("LATIN1").unwrap();
         assert_eq!(decoded(b"\xe9", Some(&latin)).unwrap(), "é");
-        assert_eq!(decoded(b"\xe9", None).unwrap_err().code, sqlstate::CHARACTER_NOT_IN_REPERTOIRE);
+        assert_eq!(decoded(b"\xe9", None).unwrap_err().code, "22021");
         let mut out = "é€".as_bytes().to_vec();
-        assert_eq!(encode_end(&mut out, 2, &latin).unwrap_err().code, sqlstate::UNTRANSLATABLE_CHARACTER);
+        assert_eq!(encode_end(&mut out, 2, &latin).unwrap_err().code, "22P05");
     }
 }
