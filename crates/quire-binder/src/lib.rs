@@ -17,7 +17,6 @@ mod environment;
 mod expr;
 mod inlining;
 mod leniency;
-pub mod marks;
 pub mod names;
 mod query;
 mod scope;

@@ -1,11 +1,12 @@
 //! The names of collations, text search configurations and text search dictionaries.
 
 use quire_error::{quoted, sqlstate};
+use quire_syntax::identifiers::split;
 use quire_types::text_search::{UNACCENT, builtin_configurations, builtin_dictionaries};
 use quire_types::{Catalog, Collation, TextObjectDef, TextObjectKind};
 use sqlparser::ast::ObjectName;
 
-use crate::names::{schema_named, searched, split};
+use crate::names::{schema_named, searched};
 use crate::{Result, SqlError, Type};
 
 /// Stands before the oid of a user's collation in stored text.

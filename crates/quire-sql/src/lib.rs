@@ -1,7 +1,7 @@
 //! Sessions, catalog, planning and writes: everything between a SQL string and storage.
 //!
 //! An [`Engine`] is a compute node's, a [`Session`] a connection's. A statement goes down through the folders: `session` (which way it goes),
-//! `syntax` (its text), quire-binder (its names and types), `lower` and `planner` or, for few rows, `program`,
+//! quire-syntax (its text), quire-binder (its names and types), `lower` and `planner` or, for few rows, `program`,
 //! then `table` (reads) and `transaction` (what is committed). Each folder uses only those below it: `tests/tidy.rs` has the list.
 #![forbid(unsafe_code)]
 // The compiler proves `Send` through all nested futures of a statement, from the session down to the reading of a page.
@@ -13,7 +13,6 @@ pub use quire_values::encodings::Encoding;
 mod base;
 mod postgres;
 mod program;
-mod syntax;
 
 mod execution;
 mod names;
@@ -48,13 +47,13 @@ pub use lower::kernels::missing_functions;
 pub use node::notifications::Inbox;
 pub use node::open_sessions::terminated;
 pub use planner::engine::Engine;
+pub use quire_syntax::depth_limit::STACK_BYTES;
+pub use quire_syntax::outline::{StatementKind, statement_kinds};
+pub use quire_syntax::parse::Parsed;
+pub use quire_syntax::short_texts::is_short;
 pub use session::connection::Session;
 pub use session::cursors::PortalCommand;
 pub use session::engine::peers::RelayedSession;
 pub use session::moving::{STATEMENT_KEY, StateEntry, lost_transaction, statement_text};
 pub use session::prepared::{Prepared, Request};
 pub use session::transactions::transaction_block::{Shared, TransactionStatus};
-pub use syntax::depth_limit::STACK_BYTES;
-pub use syntax::outline::{StatementKind, statement_kinds};
-pub use syntax::parse::Parsed;
-pub use syntax::short_texts::is_short;

@@ -1,12 +1,10 @@
-//! Walks through syntax trees, expressions and plans, each compiled once.
+//! Walks through expressions and plans, each compiled once.
 //!
-//! The walks of sqlparser and DataFusion are generic over the visitor or the closure: for each of those the compiler writes the whole walk
+//! The walks of DataFusion are generic over the visitor or the closure: for each of those the compiler writes the whole walk
 //! anew, in the crate that has it. Ours reach them through a trait object, so that a crate which walks in two hundred ways compiles two hundred
 //! calls. Nothing here knows what a tree means.
 #![forbid(unsafe_code)]
 
 mod plans;
-mod syntax;
 
 pub use plans::{PlanWalk, Walk};
-pub use syntax::{Visit, VisitMut, visit_expressions, visit_relations};

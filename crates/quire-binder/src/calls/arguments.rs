@@ -1,14 +1,15 @@
 //! The arguments of a call: as written, and as the chosen function takes them.
 
 use quire_error::sqlstate;
+use quire_syntax::identifiers::fold;
+use quire_syntax::marks;
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr};
 
 use super::candidates::{Candidate, parameters_of};
 use crate::coerce::Substitution;
 use crate::expr::{syntax_error, words};
-use crate::names::fold;
 use crate::tree::{Call, CallForm, CastContext, Expr, ExprKind, Function};
-use crate::{Binder, Clause, Dependency, Result, SqlError, Type, marks};
+use crate::{Binder, Clause, Dependency, Result, SqlError, Type};
 
 /// PostgreSQL's limit for the arguments of a call.
 const ARGUMENTS_MAX: usize = 100;

@@ -3,11 +3,12 @@
 use std::fmt;
 
 use quire_error::sqlstate;
+use quire_syntax::identifiers::fold;
 use quire_types::Catalog;
 use sqlparser::ast;
 
 use crate::Result;
-use crate::names::{fold, schemas};
+use crate::names::schemas;
 use crate::tree::Position;
 
 /// A name in the case in which the catalog has it.

@@ -1,13 +1,14 @@
 //! Calls of functions, aggregates and window functions.
 
 use quire_error::quoted;
+use quire_syntax::marks;
 use quire_types::FunctionDef;
 
 use super::{Printer, Style, when};
+use crate::Type;
 use crate::builtins::{self, FunctionKind};
 use crate::stored::{FUNCTION, sequence_of};
 use crate::tree::{Aggregate, Call, Constant, Expr, ExprKind, FrameBound, FrameUnits, Function, SortKey, Window};
-use crate::{Type, marks};
 
 /// Whether an expression needs no parentheses as a key of an index, or can stand in FROM.
 pub fn looks_like_call(expr: &Expr) -> bool {

@@ -1,13 +1,14 @@
 //! The spellings that releases without a binder need in stored text, so that their nodes can use a new definition during an upgrade.
 //! They hand the text to DataFusion without resolving it again.
 
+use quire_syntax::marks;
 use quire_types::{LockMode, SqlType, TextObjectKind, TypeId};
 
 use super::calls::ends_with_array;
 use super::{Printer, Referent, Style, when};
+use crate::Type;
 use crate::text_objects::builtin_name;
 use crate::tree::{Call, Constant, Expr, ExprKind, Function, HiddenColumn, Relation, RowLock, Sample, Source, SubqueryKind, TableFunction};
-use crate::{Type, marks};
 
 impl<'a> Printer<'a> {
     /// Spells a whole row by its columns, and marks the documents that a function returns.

@@ -11,9 +11,10 @@ use std::collections::{HashMap, HashSet};
 
 pub use calls::looks_like_call;
 use quire_error::quoted;
+use quire_syntax::marks::RETURNED;
 use quire_types::{Catalog, Collation, FunctionBody, FunctionDef, SchemaId, SqlType, TextObjectKind, ViewRead};
 
-use crate::stored::{RETURNED, Site, joined};
+use crate::stored::{Site, joined};
 use crate::text_objects::{TextNames, stored_collation};
 use crate::tree::{Aggregate, Body, Column, Expr, Id, Query, Relation, Statement, Window};
 use crate::{Environment, Result, SqlError, Type};

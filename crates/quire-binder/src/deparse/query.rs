@@ -220,7 +220,9 @@ impl<'a> Printer<'a> {
         });
         let mut text = format!("{}{keys}{}", when(!keys.is_empty(), &self.keyword("ORDER BY", 1)), self.clause("OFFSET", 0, &query.offset));
         text += &match &query.limit {
-            Some(count) if query.with_ties && self.is_stored() => format!(" LIMIT {}({})", crate::marks::WITH_TIES, self.hidden(count)),
+            Some(count) if query.with_ties && self.is_stored() => {
+                format!(" LIMIT {}({})", quire_syntax::marks::WITH_TIES, self.hidden(count))
+            }
             Some(count) if query.with_ties => format!("{}({}) ROWS WITH TIES", self.keyword("FETCH FIRST", 0), self.hidden(count)),
             Some(count) if count.as_constant() == Some(&Constant::Null) && !self.is_stored() => self.keyword("LIMIT", 0) + "ALL",
             limit => self.clause("LIMIT", 0, limit),

@@ -1,13 +1,15 @@
 //! The columns that INSERT and SET name, and the values that they assign to columns or to parts of them.
 
 use quire_error::sqlstate;
+use quire_syntax::identifiers::{fold, without_parentheses};
+use quire_syntax::marks;
 use sqlparser::ast::{self, AccessExpr, Subscript};
 
 use super::{definition, marked_arguments, quoted_text};
 use crate::expr::{is_default, start};
-use crate::names::{fold, position, without_parentheses};
+use crate::names::position;
 use crate::tree::{Assignments, Column, DEFAULT, Expr, ExprKind, Position, Relation, Step, SubqueryKind};
-use crate::{Binder, Clause, Result, SqlError, Type, marks};
+use crate::{Binder, Clause, Result, SqlError, Type};
 
 /// A column, or a part of one, that gets a value.
 pub(super) struct Destination {

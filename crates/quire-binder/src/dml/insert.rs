@@ -1,13 +1,14 @@
 //! INSERT: its columns, its rows and ON CONFLICT.
 
 use quire_error::sqlstate;
+use quire_syntax::identifiers::split;
+use quire_syntax::marks;
 use sqlparser::ast;
 
 use super::assignments::Destination;
 use super::{hidden_column_in, quoted_text};
-use crate::names::split;
 use crate::tree::{Action, Body, Change, ConflictTarget, ConflictUpdate, Expr, HiddenColumn, Insert, OnConflict, Overriding, Relation};
-use crate::{Binder, Clause, Result, SqlError, Type, Visibility, marks};
+use crate::{Binder, Clause, Result, SqlError, Type, Visibility};
 
 /// The columns of an INSERT.
 pub(super) struct ColumnList<'t> {

@@ -1,11 +1,12 @@
 //! MERGE. A clause for unmatched rows sees only the source.
 
 use quire_error::sqlstate;
+use quire_syntax::marks;
 use sqlparser::ast;
 
 use super::is_mark;
 use crate::tree::{Action, Change, FromItem, MergeAction, MergeClause, Relation, Source};
-use crate::{Binder, Clause, Result, SqlError, Visibility, marks};
+use crate::{Binder, Clause, Result, SqlError, Visibility};
 
 impl Binder<'_> {
     pub(super) fn merge_statement(&mut self, merge: &ast::Merge) -> Result<Change> {

@@ -14,6 +14,7 @@ pub mod updatable;
 use std::sync::Arc;
 
 use quire_error::sqlstate;
+use quire_syntax::marks;
 use quire_types::TableDef;
 use sqlparser::ast;
 
@@ -21,7 +22,7 @@ pub use self::arbiter::BoundIndex;
 use crate::names::position;
 use crate::tree::walk::Node;
 use crate::tree::{Action, Change, Expr, HiddenColumn, Id, Relation, Returning, Source};
-use crate::{Binder, Clause, Result, SqlError, Type, marks};
+use crate::{Binder, Clause, Result, SqlError, Type};
 
 impl Binder<'_> {
     /// Binds a change in the current level, which has no relations yet.

@@ -1,11 +1,11 @@
 //! The name of a result column that has no alias.
 
+use quire_syntax::identifiers::fold;
 use sqlparser::ast::{self, Expr as E, SelectItem, SetExpr};
 
 use super::keyword_calls::function_of;
 use super::parts::field_word;
 use crate::Binder;
-use crate::names::fold;
 use crate::types::TypeName;
 
 impl Binder<'_> {

@@ -17,9 +17,9 @@ use std::fmt::Display;
 
 pub(crate) use positions::start;
 use quire_error::sqlstate;
+use quire_syntax::identifiers::without_parentheses;
 use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
 
-use crate::names::without_parentheses;
 use crate::tree::{Expr, ExprKind, Quantifier, Test};
 use crate::{Binder, Clause, Result, SqlError, Type};
 

@@ -1,13 +1,14 @@
 //! Subscripts and fields behind a value: read, and assigned.
 
 use quire_error::sqlstate;
+use quire_syntax::identifiers::fold;
+use quire_syntax::marks;
 use sqlparser::ast::{self, AccessExpr, Subscript};
 
 use super::{only_word, syntax_error};
 use crate::builtins::type_info;
-use crate::names::fold;
 use crate::tree::{CastContext, Expr, ExprKind, Position, Step};
-use crate::{Binder, Result, SqlError, Type, marks};
+use crate::{Binder, Result, SqlError, Type};
 
 /// PostgreSQL's limit for the dimensions of an array.
 const DIMENSIONS_MAX: usize = 6;

@@ -1,11 +1,12 @@
 //! Row constructors, the fields of rows, and `.*`.
 
 use quire_error::sqlstate;
+use quire_syntax::marks;
 use sqlparser::ast::{self, AccessExpr};
 
 use super::{is_keyword, only_word, without_parentheses, words};
 use crate::tree::{Expr, ExprKind, Position, Step};
-use crate::{Binder, Result, Type, marks};
+use crate::{Binder, Result, Type};
 
 /// PostgreSQL's limit for the fields of a row constructor.
 const FIELDS_MAX: usize = 1664;

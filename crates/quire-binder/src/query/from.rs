@@ -1,10 +1,11 @@
 //! The items of FROM: their aliases, and what each of them may see.
 
 use quire_error::sqlstate;
+use quire_syntax::identifiers::{fold, syntax_error};
 use sqlparser::ast::{self, TableAlias, TableFactor, TableSampleKind, TableSampleMethod};
 
 use super::UNNAMED;
-use crate::names::{fold, position, syntax_error};
+use crate::names::position;
 use crate::scope::{Item, Sight, Visibility};
 use crate::tree::{Column, FromItem, HiddenColumn, Position, Relation, Sample, Source};
 use crate::{Binder, Clause, Result, SqlError, Type};

@@ -1,15 +1,16 @@
 //! Functions in FROM: one call, `unnest` of several arrays, or ROWS FROM.
 
 use quire_error::sqlstate;
+use quire_syntax::identifiers::{fold, is_named, split, syntax_error};
+use quire_syntax::marks;
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, TableAlias};
 
 use super::select::check_width;
 use super::{arguments_of, plain_argument, plain_arguments, rename_columns};
 use crate::expr::start;
-use crate::names::{fold, is_named, split, syntax_error};
 use crate::scope::Item;
 use crate::tree::{Expr, ExprKind, Relation, Source, TableFunction};
-use crate::{Binder, Result, SqlError, Type, marks};
+use crate::{Binder, Result, SqlError, Type};
 
 pub(super) struct TableCall {
     name: String,

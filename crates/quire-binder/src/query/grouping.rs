@@ -3,16 +3,17 @@
 use std::collections::{BTreeSet, HashSet};
 
 use quire_error::sqlstate;
+use quire_syntax::identifiers::{fold, without_parentheses};
+use quire_syntax::marks;
 use sqlparser::ast;
 
 use super::aggregates::key_of;
 use super::select::{TargetList, check_width};
 use super::{arguments_of, plain_arguments};
 use crate::expr::start;
-use crate::names::{fold, without_parentheses};
 use crate::scope::ValueKind;
 use crate::tree::{Expr, Grouping, GroupingSet, Id};
-use crate::{Binder, Clause, Result, SqlError, marks};
+use crate::{Binder, Clause, Result, SqlError};
 
 /// The elements of a CUBE, and the sets of a query, as in PostgreSQL.
 const CUBE_ELEMENTS_MAX: usize = 12;

@@ -3,13 +3,14 @@
 use std::ops::Range;
 
 use quire_error::sqlstate;
+use quire_syntax::identifiers::{fold, idents, syntax_error};
+use quire_syntax::marks;
 use sqlparser::ast::{self, JoinConstraint, JoinOperator};
 
 use super::from::rename_columns_of;
-use crate::names::{fold, idents, syntax_error};
 use crate::scope::{Item, Sight, Visibility};
 use crate::tree::{CastContext, Choice, Expr, ExprKind, FromItem, Join, JoinKind, Position};
-use crate::{Binder, Clause, Result, SqlError, marks};
+use crate::{Binder, Clause, Result, SqlError};
 
 /// The columns that a join may have, as in PostgreSQL.
 const JOIN_COLUMNS_MAX: usize = 32_767;

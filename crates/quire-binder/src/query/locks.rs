@@ -1,13 +1,15 @@
 //! Locking clauses. A clause reaches the tables of its query, and those of the subqueries and views in that query's FROM.
 
 use quire_error::sqlstate;
+use quire_syntax::identifiers::{fold, idents};
+use quire_syntax::marks;
 use quire_types::{LockMode, PolicyCommand, RoleId};
 use sqlparser::ast::{self, LockType, NonBlock};
 
 use super::first_present;
-use crate::names::{fold, idents, role_within};
+use crate::names::role_within;
 use crate::tree::{Body, FromItem, Id, JoinKind, LockWait, Position, Query, Relation, RowLock, Source};
-use crate::{Binder, LockedRelation, Result, SqlError, marks};
+use crate::{Binder, LockedRelation, Result, SqlError};
 
 /// A locking clause on its way to the tables.
 #[derive(Clone, Copy)]

@@ -16,15 +16,16 @@ mod with;
 
 pub(crate) use from::rename_columns;
 use quire_error::sqlstate;
+use quire_syntax::identifiers::{is_named, syntax_error};
+use quire_syntax::marks;
 pub(crate) use results::NamedResult;
 use sqlparser::ast::{self, SetExpr};
 pub(crate) use with::WithQueries;
 
 use crate::leniency::Leniency;
-use crate::names::{is_named, syntax_error};
 use crate::scope::{Item, ValueKind};
 use crate::tree::{Body, Column, Constant, Expr, FromItem, Position, Query, Relation, Select, Source, Statement};
-use crate::{Binder, Clause, Result, SqlError, Type, marks};
+use crate::{Binder, Clause, Result, SqlError, Type};
 
 /// The name of a subquery that has no alias.
 const UNNAMED: &str = "unnamed_subquery";

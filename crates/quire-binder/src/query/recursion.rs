@@ -1,16 +1,17 @@
 //! The form that a recursive query must have, and its SEARCH and CYCLE clauses, which become columns of both terms.
 
 use quire_error::sqlstate;
+use quire_syntax::identifiers::{fold, syntax_error};
+use quire_syntax::marks;
 use sqlparser::ast;
 
 use super::set_operations::result_value;
 use super::{first_present, named_values};
-use crate::names::{fold, syntax_error};
 use crate::tree::walk::{Node, Visit};
 use crate::tree::{
     Body, Case, Column, Expr, ExprKind, FromItem, Id, JoinKind, Position, Quantifier, Query, Relation, SetOperator, Source, Step,
 };
-use crate::{Binder, Result, SqlError, Type, builtins, marks};
+use crate::{Binder, Result, SqlError, Type, builtins};
 
 /// A SEARCH or CYCLE clause.
 pub(super) struct Traversal {

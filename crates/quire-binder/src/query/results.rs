@@ -1,11 +1,11 @@
 //! Uses of a query's result columns that PostgreSQL refuses and [`crate::leniency`] accepts.
 
 use quire_error::sqlstate;
+use quire_syntax::identifiers::fold;
 use sqlparser::ast::{self, SelectItem};
 
 use super::select::TargetList;
 use crate::leniency::Leniency;
-use crate::names::fold;
 use crate::scope::ValueKind;
 use crate::tree::walk::replacing;
 use crate::tree::{Body, Expr, ExprKind, Function, Grouping, Position, Query, Volatility};

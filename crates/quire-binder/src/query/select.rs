@@ -1,12 +1,12 @@
 //! SELECT and VALUES: target lists, ORDER BY and DISTINCT.
 
 use quire_error::sqlstate;
+use quire_syntax::identifiers::{fold, idents, syntax_error, without_parentheses};
 use sqlparser::ast::{self, SelectItem, SelectItemQualifiedWildcardKind as Qualifier};
 
 use super::results::unselected_key;
 use crate::expr::start;
 use crate::leniency::Leniency;
-use crate::names::{fold, idents, syntax_error, without_parentheses};
 use crate::tree::{Body, Column, Distinct, Expr, ExprKind, Position, Query, Select, SortKey};
 use crate::{Binder, Clause, Result, SqlError};
 

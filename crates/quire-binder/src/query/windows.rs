@@ -1,9 +1,9 @@
 //! Windows and their frames.
 
 use quire_error::sqlstate;
+use quire_syntax::identifiers::fold;
 use sqlparser::ast::{self, WindowFrameBound, WindowFrameUnits};
 
-use crate::names::fold;
 use crate::scope::ValueKind;
 use crate::tree::{Aggregate, CastContext, Expr, Frame, FrameBound, FrameUnits, Position, SortKey, Window};
 use crate::{Binder, Clause, Result, SqlError, Type, builtins};

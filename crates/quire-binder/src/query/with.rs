@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use quire_error::sqlstate;
+use quire_syntax::identifiers::fold;
 use sqlparser::ast::{self, SetExpr};
 
 use super::from::rename_columns_of;
@@ -10,7 +11,6 @@ use super::recursion::{Traversal, check_recursion, is_traversal};
 use super::set_operations::result_value;
 use super::{Clauses, change_in, named_values};
 use crate::leniency::Leniency;
-use crate::names::fold;
 use crate::scope::Item;
 use crate::tree::{CastContext, Column, Cte, Id, Position, Query, Relation, Source, Statement};
 use crate::{Binder, Result, SqlError, Type};

@@ -1,10 +1,11 @@
 //! What a name means where a value stands: a column, a whole row or a variable.
 
 use quire_error::sqlstate;
+use quire_syntax::identifiers::{fold, refuse_reserved};
 use sqlparser::ast::Ident;
 
 use super::{Item, Level, Sight, Visibility};
-use crate::names::{fold, refuse_reserved, schema_named};
+use crate::names::schema_named;
 use crate::tree::{Expr, HiddenColumn, Position};
 use crate::{Binder, Result, SqlError, Type, VariableConflict};
 

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use quire_syntax::identifiers::{self, fold, idents, split};
 use quire_types::{ColumnId, PolicyCommand, SchemaId, TableDef, TableId, TypeId, ViewRead};
 use sqlparser::ast::{Ident, ObjectName, TableAlias};
 
 use super::{Item, StoredPart};
-use crate::names::{self, RelationDef, find_relation, fold, idents, position, schema_named, searched, split};
+use crate::names::{self, RelationDef, find_relation, position, schema_named, searched};
 use crate::query::rename_columns;
 use crate::tree::{Defined, HiddenColumn, Purpose, Relation, Source, Table};
 use crate::{Binder, Dependency, ExternalRelation, Result, Type};
@@ -99,15 +100,15 @@ impl<'a> Binder<'a> {
     fn look_up_relation(&self, written: &ObjectName) -> Result<(Option<String>, String, Found<'a>)> {
         let ((schema, name), catalog) = (split(written)?, self.catalog);
         match (written.0.len(), idents(written).next()) {
-            (1, Some(ident)) => names::refuse_reserved(ident, &name)?,
-            (3, Some(database)) if fold(database) != catalog.own_name() => return Err(names::in_other_database(written)),
+            (1, Some(ident)) => identifiers::refuse_reserved(ident, &name)?,
+            (3, Some(database)) if fold(database) != catalog.own_name() => return Err(identifiers::in_other_database(written)),
             _ => {}
         }
         if let Some(read) = self.scope.text.reads.iter().find(|read| Some(&read.schema) == schema.as_ref() && read.name == name) {
             let view = || catalog.views.get(&read.id).map(RelationDef::View);
             let sequence = || catalog.sequences.get(&read.id).map(RelationDef::Sequence);
             let def = catalog.tables.get(&read.id).map(RelationDef::Table).or_else(view).or_else(sequence);
-            return Ok((schema, name, Found::Defined(def.ok_or_else(|| names::missing_relation(written))?, Some(read.clone()))));
+            return Ok((schema, name, Found::Defined(def.ok_or_else(|| identifiers::missing_relation(written))?, Some(read.clone()))));
         }
         if schema.is_none()
             && let Some(rows) = self.env.external_relation(None, &name)
@@ -115,7 +116,7 @@ impl<'a> Binder<'a> {
             return Ok((None, name, Found::External(Box::new(rows))));
         }
         let found = searched(self.env.search_path(), schema.as_deref()).find_map(|schema| Some((schema, self.relation_in(schema, &name)?)));
-        let (schema, found) = found.ok_or_else(|| names::missing_relation(written))?;
+        let (schema, found) = found.ok_or_else(|| identifiers::missing_relation(written))?;
         Ok((Some(schema.to_string()), name, found))
     }
 

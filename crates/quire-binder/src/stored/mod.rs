@@ -16,8 +16,6 @@ use sqlparser::ast;
 use crate::tree::{Constant, Expr, ExprKind, Function, Position, Query};
 use crate::{Binder, Clause, Dependency, Environment, Findings, Options, Result, SqlError, Type};
 
-/// The body `RETURN x` is stored as a SELECT whose one column has this name.
-pub const RETURNED: &str = "quire:return";
 /// Stands before the id of a user's function.
 pub(crate) const FUNCTION: &str = "function:";
 const COMMENT: &str = "-- ";

@@ -5,8 +5,8 @@ use datafusion::error::DataFusionError;
 use quire_client::ClientError;
 use quire_error::sqlstate;
 use quire_scan::ScanError;
+use quire_syntax::errors::parser_error;
 use quire_types::{Outcome, PageError, TableDef};
-use sqlparser::parser::ParserError;
 
 use crate::SqlError;
 
@@ -103,50 +103,6 @@ pub(crate) fn outcome_error(outcome: &Outcome, tables: impl Fn(quire_types::Tabl
 /// True when a fresh snapshot may help.
 pub(crate) fn is_retryable(error: &SqlError) -> bool {
     error.code == sqlstate::SERIALIZATION_FAILURE
-}
-
-/// 42601, with the position in the text that was parsed.
-pub(crate) fn parser_error(error: &ParserError, sql: &str) -> SqlError {
-    let mut out = syntax_error(error).located_in(sql);
-    if out.message == AT_END {
-        out.position = Some(sql.chars().count() + 1);
-    }
-    out
-}
-
-const AT_END: &str = "syntax error at end of input";
-
-/// 42601, at the line and column that the parser reports.
-pub(crate) fn syntax_error(error: &ParserError) -> SqlError {
-    let text = match error {
-        ParserError::TokenizerError(text) | ParserError::ParserError(text) => text.clone(),
-        ParserError::RecursionLimitExceeded => return crate::base::errors::too_deep(),
-    };
-    // The parser may have tried another reading since it was told.
-    if quire_kit::cancel::check().is_err() {
-        return SqlError::cancelled();
-    }
-    let found = text.split("found: ").nth(1).map(|f| f.split(" at Line").next().unwrap_or(f).trim().to_string());
-    let message = match found.as_deref() {
-        Some("EOF" | "") => return SqlError::syntax(AT_END),
-        Some(token) => format!("syntax error at or near \"{token}\""),
-        None => {
-            let plain = text.split(" at Line").next().unwrap_or(&text);
-            format!("syntax error: {plain}")
-        }
-    };
-    let out = SqlError::syntax(message);
-    match line_and_column(&text) {
-        Some((line, column)) => out.or_at_place(line, column),
-        None => out,
-    }
-}
-
-fn line_and_column(text: &str) -> Option<(u64, u64)> {
-    let rest = text.rsplit_once("Line: ")?.1;
-    let (line, rest) = rest.split_once(", Column: ")?;
-    let column: String = rest.chars().take_while(char::is_ascii_digit).collect();
-    Some((line.trim().parse().ok()?, column.parse().ok()?))
 }
 
 /// An error of planning or execution.
@@ -318,8 +274,4 @@ fn arrow_message(message: &str) -> SqlError {
         return SqlError::new(sqlstate::CARDINALITY_VIOLATION, "more than one row returned by a subquery used as an expression");
     }
     SqlError::internal(text)
-}
-
-pub(crate) fn too_deep() -> SqlError {
-    SqlError::new(sqlstate::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded")
 }

@@ -1,6 +1,7 @@
 //! A run-time parameter: what values it takes, when it may be set, and how its values are shown.
 
 use quire_error::sqlstate;
+use quire_syntax::option_values::truth;
 use quire_types::text_search::builtin_configurations;
 use quire_values::encodings::Encoding;
 
@@ -388,19 +389,6 @@ impl Unit {
             Unit::Milliseconds | Unit::Seconds | Unit::Minutes => Some("\"us\", \"ms\", \"s\", \"min\", \"h\", and \"d\""),
             Unit::Bare(unit) => unit.valid(),
         }
-    }
-}
-
-/// A word for true or false, or as much of its beginning as tells it from the others.
-pub(crate) fn truth(word: &str) -> Option<bool> {
-    let word = word.to_lowercase();
-    let begins = |whole: &str, least: usize| word.len() >= least && whole.starts_with(&word);
-    if begins("true", 1) || begins("yes", 1) || word == "on" || word == "1" {
-        Some(true)
-    } else if begins("false", 1) || begins("no", 1) || begins("off", 2) || word == "0" {
-        Some(false)
-    } else {
-        None
     }
 }
 

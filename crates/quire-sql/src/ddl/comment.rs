@@ -1,6 +1,9 @@
 //! COMMENT ON.
 
 use quire_error::sqlstate;
+use quire_syntax::identifiers::{fold, not_a, split};
+use quire_syntax::statements::Commented;
+use quire_syntax::statements::access::RoleName;
 use quire_types::{CatalogChange, ColumnId, CommentTarget, DEFAULT_SCHEMA, Rights, RightsTarget, RoleId, TypeKind};
 use sqlparser::ast::{Ident, ObjectName};
 
@@ -13,9 +16,6 @@ use crate::names::resolver::{Relation, Resolver};
 use crate::names::user_types::missing_type;
 use crate::planner::statement_context::StatementContext;
 use crate::postgres::builtin_types;
-use crate::syntax::access::RoleName;
-use crate::syntax::identifiers::{fold, not_a, split};
-use crate::syntax::pg_statement::Commented;
 use crate::transaction::state::Transaction;
 
 impl StatementContext {

@@ -3,6 +3,10 @@
 use std::sync::Arc;
 
 use quire_error::sqlstate;
+use quire_syntax::identifiers::fold;
+use quire_syntax::option_values::truth;
+use quire_syntax::statements::access::{RoleName, RoleSetting};
+use quire_syntax::statements::{CreateDatabase, DatabaseAction, DropDatabase, OptionValue};
 use quire_types::{
     Access, AccessChange, Catalog, CatalogChange, CommentTarget, DatabaseChange, DatabaseDef, DatabaseId, FunctionChange, Grant,
     ICEBERG_SETTING, ICU_LOCALE_SETTING, ObjectKind, PUBLIC, Rights, RightsTarget, RoleId, SchemaDef, SchemaId, TEMPLATE_DATABASE,
@@ -14,15 +18,11 @@ use crate::SqlError;
 use crate::base::errors::client_error;
 use crate::base::locale::{self, Category};
 use crate::base::oids::new_oid;
-use crate::base::parameter::truth;
 use crate::ddl::access::roles::change;
 use crate::ddl::stored_settings::Applied;
 use crate::ddl::text_objects;
 use crate::dml::response::Response;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::access::{RoleName, RoleSetting};
-use crate::syntax::identifiers::fold;
-use crate::syntax::pg_statement::{CreateDatabase, DatabaseAction, DropDatabase, OptionValue};
 use crate::transaction::state::Transaction;
 
 pub(super) fn missing(name: &str) -> SqlError {

@@ -1,6 +1,8 @@
 //! CREATE, ALTER and DROP EXTENSION. The functions of those that are built in are always there: these say which a database is to have.
 
 use quire_error::sqlstate;
+use quire_syntax::identifiers::fold;
+use quire_syntax::statements::extensions::{ExtensionAction, ExtensionStatement};
 use quire_types::{Catalog, CatalogChange, Rights, RightsTarget, TriggerChange, TypeId};
 use sqlparser::ast::{DropExtension, Ident, ReferentialAction};
 
@@ -12,8 +14,6 @@ use crate::names::dependencies::described;
 use crate::names::extension_types;
 use crate::planner::statement_context::StatementContext;
 use crate::postgres::builtin_functions::MODDATETIME_OID;
-use crate::syntax::extensions::{ExtensionAction, ExtensionStatement};
-use crate::syntax::identifiers::fold;
 use crate::transaction::state::Transaction;
 use crate::{SqlError, values};
 

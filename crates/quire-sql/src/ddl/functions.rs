@@ -6,6 +6,13 @@ use std::sync::Arc;
 use quire_binder::stored::Site;
 use quire_binder::{Binder, FunctionArguments, Options, Type, deparse};
 use quire_error::sqlstate;
+use quire_syntax::expressions::parse_sql_expression;
+use quire_syntax::identifiers::{fold, split};
+use quire_syntax::parse::{TextSource, parse_from};
+use quire_syntax::statements::access::RoleSetting;
+use quire_syntax::statements::routines::{
+    ArgumentSyntax, BodySyntax, CreateAggregate, CreateRoutine, RoutineAction, RoutineKind, RoutineName, RoutineOption, RoutineStatement,
+};
 use quire_types::{
     AggregateDef, ArgumentDef, ArgumentMode, CatalogChange, FunctionBody, FunctionChange, FunctionDef, FunctionId, FunctionKind,
     FunctionType, FunctionVolatility, Rights, RightsTarget, SchemaId,
@@ -21,13 +28,6 @@ use crate::lower::environment::SessionEnvironment;
 use crate::names::functions::{check_result, function_type, missing_routine, shown_type, signature, value_type};
 use crate::names::resolver::Resolver;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::access::RoleSetting;
-use crate::syntax::expressions::parse_sql_expression;
-use crate::syntax::identifiers::{fold, split};
-use crate::syntax::parse::{TextSource, parse_from};
-use crate::syntax::routines::{
-    ArgumentSyntax, BodySyntax, CreateAggregate, CreateRoutine, RoutineAction, RoutineKind, RoutineName, RoutineOption, RoutineStatement,
-};
 use crate::transaction::state::Transaction;
 use crate::transaction::temporary_tables::is_temporary_relation;
 

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use quire_binder::Privilege;
 use quire_client::IfLocked;
 use quire_error::sqlstate;
+use quire_syntax::identifiers::{fold, missing_relation, split};
+use quire_syntax::statements::maintenance::{Cluster, Reindex, Reindexed, Vacuum};
 use quire_types::{Catalog, LockMode, Rights, RightsTarget, TableDef};
 
 use crate::SqlError;
@@ -12,8 +14,6 @@ use crate::ddl::locks::lock_waits::{missing, release};
 use crate::dml::response::Response;
 use crate::names::resolver::Relation;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::identifiers::{fold, missing_relation, split};
-use crate::syntax::maintenance::{Cluster, Reindex, Reindexed, Vacuum};
 use crate::transaction::scope::Scope;
 use crate::transaction::state::Transaction;
 

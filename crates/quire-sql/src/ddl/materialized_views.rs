@@ -5,6 +5,9 @@ use std::sync::Arc;
 
 use quire_binder::tree::Statement;
 use quire_error::sqlstate;
+use quire_syntax::identifiers::{fold, split};
+use quire_syntax::rewrite::create_table_as;
+use quire_syntax::statements::Refresh;
 use quire_types::{CatalogChange, ConstraintKind, Rights, RightsTarget, TableDef, TableId, ViewDef, ViewOptions};
 use sqlparser::ast::{CreateView, ObjectName};
 
@@ -18,9 +21,6 @@ use crate::names::materialized_views::query_of;
 use crate::names::resolver::Relation;
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::create_table_as;
-use crate::syntax::identifiers::{fold, split};
-use crate::syntax::pg_statement::Refresh;
 use crate::table::permits::Purpose;
 use crate::transaction::state::Transaction;
 

@@ -1,10 +1,11 @@
 //! Runs statements that the parser does not know.
 
+use quire_syntax::statements::PgStatement;
+
 use crate::SqlError;
 use crate::dml::response::Response;
 use crate::names::required_rights;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::pg_statement::PgStatement;
 use crate::transaction::state::Transaction;
 
 impl StatementContext {

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use quire_binder::tree::Statement;
 use quire_binder::{Binder, Options, Type, deparse, stored};
 use quire_error::sqlstate;
+use quire_syntax::identifiers::{fold, split};
+use quire_syntax::statements::access::RoleName;
 use quire_types::{
     Catalog, CatalogChange, ColumnDef, ColumnId, ConstraintKind, Rights, RightsTarget, SchemaDef, SchemaId, SqlType, TableDef, TableId,
     TypeId, ViewDef, ViewRead,
@@ -28,8 +30,6 @@ use crate::names::required_rights;
 use crate::names::user_types::domain_default;
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::access::RoleName;
-use crate::syntax::identifiers::{fold, split};
 use crate::table::permits::Purpose;
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quire_error::sqlstate;
+use quire_syntax::identifiers::{fold, missing_relation, split};
+use quire_syntax::statements::sequence_options::{SequenceAction, SequenceOptions, SequenceStatement};
 use quire_types::{
     CatalogChange, ColumnId, Generated, Rights, RightsTarget, SchemaId, SequenceDef, SequencePosition, SqlType, TableDef, TableId,
 };
@@ -17,8 +19,6 @@ use crate::names::resolver::{Relation, Resolver};
 use crate::names::sequence_defaults::{not_a_sequence, sequences_of};
 use crate::names::sequence_definitions;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::identifiers::{fold, missing_relation, split};
-use crate::syntax::sequence_options::{SequenceAction, SequenceOptions, SequenceStatement};
 use crate::transaction::state::Transaction;
 
 impl StatementContext {

@@ -1,5 +1,6 @@
 //! SET and RESET in ALTER ROLE, ALTER DATABASE and the definition of a function.
 
+use quire_syntax::statements::access::RoleSetting;
 use quire_types::Access;
 
 use crate::SqlError;
@@ -8,7 +9,6 @@ use crate::base::settings::Settings;
 use crate::base::settings::start::assignments;
 use crate::base::stored_settings::{Entry, entries, put, remove};
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::access::RoleSetting;
 
 /// When stored settings take effect.
 #[derive(Clone, Copy, PartialEq)]

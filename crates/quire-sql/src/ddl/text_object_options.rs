@@ -2,6 +2,9 @@
 
 use quire_binder::text_objects::TextNames;
 use quire_error::sqlstate;
+use quire_syntax::identifiers::{fold, split};
+use quire_syntax::option_values::truth;
+use quire_syntax::statements::text_objects::{MappingChange, Options};
 use quire_types::text_search::{DictionaryDef, Mappings, Template, TokenType};
 use quire_types::{Collation, TextObjectDef, TextObjectKind};
 use quire_values::{check_dictionary, collation};
@@ -9,9 +12,6 @@ use sqlparser::ast::ObjectName;
 
 use crate::SqlError;
 use crate::base::locale;
-use crate::base::parameter::truth;
-use crate::syntax::identifiers::{fold, split};
-use crate::syntax::text_objects::{MappingChange, Options};
 
 /// The dictionaries for one type of token, as in PostgreSQL.
 const DICTIONARIES_MAX: usize = 100;

@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use quire_binder::text_objects::TextNames;
 use quire_error::sqlstate;
+use quire_syntax::identifiers::{fold, split};
+use quire_syntax::statements::text_objects::{Alteration, TextAction, TextStatement};
 use quire_types::text_search::{Template, UNACCENT};
 use quire_types::{
     Catalog, CatalogChange, Rights, RightsTarget, RoleId, SchemaId, TableDef, TextObject, TextObjectChange, TextObjectDef, TextObjectKind,
@@ -18,8 +20,6 @@ use crate::ddl::tables::alter_table::depended_on;
 use crate::ddl::text_object_options::{change_mappings, change_options, definition};
 use crate::dml::response::Response;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::identifiers::{fold, split};
-use crate::syntax::text_objects::{Alteration, TextAction, TextStatement};
 use crate::transaction::state::Transaction;
 
 impl StatementContext {

@@ -6,6 +6,9 @@ use quire_binder::stored::Site;
 use quire_binder::tree::HiddenColumn;
 use quire_binder::updatable::as_table;
 use quire_error::sqlstate;
+use quire_syntax::expressions::parse_sql_expression;
+use quire_syntax::identifiers::{fold, not_a, split};
+use quire_syntax::statements::triggers::{CreateTrigger, TriggerStatement};
 use quire_types::{
     Catalog, CatalogChange, ColumnId, FunctionDef, FunctionId, FunctionType, Rights, RightsTarget, TableDef, TableId, TriggerChange,
     TriggerDef, TriggerEnabled, TriggerEvents, TriggerTiming,
@@ -21,9 +24,6 @@ use crate::lower::environment::SessionEnvironment;
 use crate::names::resolver::Relation;
 use crate::planner::statement_context::StatementContext;
 use crate::postgres::builtin_functions;
-use crate::syntax::expressions::parse_sql_expression;
-use crate::syntax::identifiers::{fold, not_a, split};
-use crate::syntax::trigger_parser::{CreateTrigger, TriggerStatement};
 use crate::transaction::row_events::Operation;
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;

@@ -9,6 +9,9 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::stream;
 use quire_binder::tree::{Column, Expr, ExprKind, Function, Id, Statement};
 use quire_binder::{Binder, Type};
+use quire_syntax::parse::Parsed;
+use quire_syntax::statements::routines::RoutineStatement;
+use quire_syntax::statements::{Command, PgStatement};
 use quire_types::{Catalog, FunctionDef};
 use sqlparser::ast;
 
@@ -20,9 +23,6 @@ use crate::names::user_function::FunctionCall;
 use crate::planner::binding::{Bound, select_values};
 use crate::planner::parameters::Parameters;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::parse::Parsed;
-use crate::syntax::pg_statement::{Command, PgStatement};
-use crate::syntax::routines::RoutineStatement;
 use crate::transaction::state::Transaction;
 
 /// The procedure of a bound CALL.

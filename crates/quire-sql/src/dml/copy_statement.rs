@@ -10,6 +10,9 @@ use futures::stream::{self, StreamExt};
 use quire_binder::updatable::{as_table, has_instead};
 use quire_binder::{Binder, Clause, Options};
 use quire_error::sqlstate;
+use quire_syntax::identifiers::{fold, split};
+use quire_syntax::parse::parse;
+use quire_syntax::statements::copy::{Copied, CopyOption, CopyStatement, CopyValue};
 use quire_types::{PolicyCommand, TableDef};
 use sqlparser::ast::{Expr, Ident, Statement};
 
@@ -24,9 +27,6 @@ use crate::dml::triggers::firing::has_triggers;
 use crate::lower::environment::SessionEnvironment;
 use crate::node::progress::{Done, Progress, Work};
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::copy::{Copied, CopyOption, CopyStatement, CopyValue};
-use crate::syntax::identifiers::{fold, split};
-use crate::syntax::parse::parse;
 use crate::transaction::state::Transaction;
 use crate::values::TimeContext;
 

@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use quire_binder::tree::{Constant, Expr, Source};
 use quire_binder::{Environment, ExternalRelation, ForeignSignature, Type};
+use quire_syntax::expressions::parse_sql_expression;
+use quire_syntax::parse;
 use quire_types::{Catalog, FunctionBody, FunctionDef, Need, PolicyDef, Rights, RightsTarget, RoleId, SqlType, TableDef};
 use sqlparser::ast;
 
@@ -13,8 +15,6 @@ use crate::base::constants;
 use crate::base::settings::Planning;
 use crate::lower::kernels::foreign_signature;
 use crate::postgres::relations;
-use crate::syntax::expressions::parse_sql_expression;
-use crate::syntax::parse;
 use crate::transaction::scope::ScopeCell;
 use crate::values::TimeContext;
 

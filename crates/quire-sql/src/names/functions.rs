@@ -7,14 +7,14 @@ use quire_binder::Type;
 use quire_binder::builtins::{Signature, functions_named, type_info};
 use quire_error::sqlstate;
 use quire_functions::functions::{MULTIRANGE_CONSTRUCTORS, RANGE_CONSTRUCTORS};
+use quire_syntax::identifiers::{fold, split};
+use quire_syntax::statements::routines::{NamedType, RoutineKind, RoutineName, TypeSyntax};
 use quire_types::{Catalog, FunctionBody, FunctionDef, FunctionKind, FunctionType, SchemaDef, SqlType, TypeId};
 use sqlparser::ast::ObjectName;
 
 use crate::SqlError;
 use crate::names::function_calls;
 use crate::names::resolver::Resolver;
-use crate::syntax::identifiers::{fold, split};
-use crate::syntax::routines::{NamedType, RoutineKind, RoutineName, TypeSyntax};
 
 /// Declarations name these types by their oids, although columns can have them too.
 const BY_OID: [Type; 3] = [Type::VOID, Type::NAME, Type::OID];

@@ -2,6 +2,10 @@
 
 use quire_binder::{Columns, Privilege, Type};
 use quire_error::sqlstate;
+use quire_syntax::identifiers::{fold, split};
+use quire_syntax::rewrite::foreign_keys::referenced_and_set;
+use quire_syntax::statements::PgStatement;
+use quire_syntax::statements::copy::Copied;
 use quire_types::{ConstraintKind, Rights, RightsTarget, SqlType, TableDef, TableId};
 use sqlparser::ast::{
     AlterTableOperation, ColumnDef, ColumnOption, CreateTable, CreateTableLikeKind, ForeignKeyConstraint, ObjectName, ObjectType,
@@ -12,10 +16,6 @@ use crate::SqlError;
 use crate::base::builtin::{TEMP_ALIAS, TEMP_SCHEMA};
 use crate::names::resolver::{Relation, Resolver};
 use crate::names::sequence_defaults::sequences_of;
-use crate::syntax::copy::Copied;
-use crate::syntax::identifiers::{fold, split};
-use crate::syntax::pg_statement::PgStatement;
-use crate::syntax::tokens_foreign_keys::referenced_and_set;
 
 fn ownership(relation: TableId) -> Privilege {
     Privilege::whole(RightsTarget::Relation(relation), Rights::OWNERSHIP)

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use quire_binder::text_objects::TextNames;
 use quire_error::sqlstate;
+use quire_syntax::identifiers::{missing_relation, not_a, split};
 use quire_types::{Catalog, Collation, SchemaDef, SequenceDef, SqlType, TableDef, TypeDef, ViewDef};
 use sqlparser::ast::ObjectName;
 
 use crate::SqlError;
 use crate::names::materialized_views;
-use crate::syntax::identifiers::{missing_relation, not_a, split};
 
 /// Where unqualified names are looked up and made.
 #[derive(Clone, Debug)]

@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
+use quire_syntax::identifiers::{missing_relation, not_a, object_name};
 use quire_types::{Catalog, SequenceDef, TableId};
 use sqlparser::ast::ObjectName;
 
 use crate::SqlError;
 use crate::names::resolver::Resolver;
-use crate::syntax::ast::object_name;
-use crate::syntax::identifiers::{missing_relation, not_a};
 
 /// The sequence that a name stands for. 42P01, 42809.
 pub(crate) fn sequence_named(name: &str, catalog: &Catalog, path: &[String]) -> Result<Arc<SequenceDef>, SqlError> {

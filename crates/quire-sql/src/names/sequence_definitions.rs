@@ -2,11 +2,11 @@
 
 use quire_binder::Type;
 use quire_error::sqlstate;
+use quire_syntax::statements::sequence_options::{SequenceOptions, SequenceType};
 use quire_types::{SchemaId, SequenceDef, SequencePosition, SqlType, TableId};
 
 use crate::SqlError;
 use crate::base::oids::new_oid;
-use crate::syntax::sequence_options::{SequenceOptions, SequenceType};
 
 /// A new sequence. Without AS it has the type given.
 pub(crate) fn create(options: &SequenceOptions, schema: SchemaId, name: String, ty: SqlType) -> Result<SequenceDef, SqlError> {
@@ -135,11 +135,12 @@ fn check_inside(word: &str, value: i64, sequence: &SequenceDef) -> Result<(), Sq
 
 #[cfg(test)]
 mod tests {
+    use quire_syntax::dialect::PgDialect;
+    use quire_syntax::statements::sequence_options;
+    use quire_syntax::statements::sequence_options::SequenceStatement;
     use sqlparser::parser::Parser;
 
     use super::*;
-    use crate::syntax::dialect::PgDialect;
-    use crate::syntax::sequence_options::{self, SequenceStatement};
 
     fn parse(text: &str) -> Result<SequenceStatement, SqlError> {
         sequence_options::parse(Parser::new(&PgDialect).try_with_sql(text).expect("it has tokens"))

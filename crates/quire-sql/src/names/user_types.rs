@@ -1,8 +1,8 @@
 //! The names and defaults of the types that users define. Below the binder these types are known by their ids.
 
 use quire_binder::Type;
-use quire_binder::names::split;
 use quire_error::{ErrorFields, sqlstate};
+use quire_syntax::identifiers::split;
 use quire_types::{Catalog, TypeDef, TypeId, UserTypes, row_types_named_in};
 use sqlparser::ast::ObjectName;
 

@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use quire_client::{Peers, is_same_secret};
 use quire_error::sqlstate;
 use quire_kit::{Shutdown, clock};
+use quire_syntax::source_text::SourceText;
 use quire_types::{Lsn, RoleId};
 use tokio::sync::Notify;
 
@@ -25,7 +26,6 @@ use crate::base::settings::SharedSettings;
 use crate::node::profiles::Profiles;
 use crate::node::progress::Progress;
 use crate::node::statement_totals::StatementTotals;
-use crate::syntax::source_text::SourceText;
 
 /// Bytes of a statement's text that are shown: PostgreSQL's `track_activity_query_size` of 1 KiB, in which a zero ends the text.
 const SHOWN_BYTES_MAX: usize = 1023;
@@ -418,9 +418,10 @@ impl Drop for Entered {
 mod tests {
     use std::sync::Arc;
 
+    use quire_syntax::source_text::SourceText;
+
     use super::{OpenSession, OpenSessions, State};
     use crate::base::options::SessionOptions;
-    use crate::syntax::source_text::SourceText;
 
     fn session(pid: i32) -> OpenSession {
         let options = SessionOptions { backend_pid: pid, peer: "127.0.0.1:4000".into(), ..SessionOptions::default() };

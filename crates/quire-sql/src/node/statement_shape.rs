@@ -3,9 +3,8 @@
 use std::fmt::Write;
 use std::sync::Arc;
 
+use quire_syntax::source_text::{Remembered, SourceText};
 use xxhash_rust::xxh3::Xxh3;
-
-use crate::syntax::source_text::{Remembered, SourceText};
 
 /// Bytes of the text that are kept; the rest still tells shapes apart.
 const TEXT_BYTES_MAX: usize = 4 << 10;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use quire_binder::text_objects::TextNames;
 use quire_client::View;
 use quire_error::quoted;
+use quire_syntax::identifiers::split;
 use quire_types::{Catalog, SchemaId};
 use sqlparser::ast::ObjectName;
 
@@ -13,7 +14,6 @@ use crate::base::builtin::{TEMP_ALIAS, TEMP_SCHEMA};
 use crate::pg_catalog::row_cache::{Known, system_relation};
 use crate::postgres::oids::{schema_name, system_class_oid};
 use crate::postgres::relations;
-use crate::syntax::identifiers::split;
 use crate::transaction::scope::{Scope, ScopeCell};
 
 pub(crate) struct Seen<'a> {

@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use quire_binder::{Binder, FunctionArguments, Options, Type};
 use quire_error::sqlstate;
+use quire_syntax::parse;
+use quire_syntax::parse::{Parsed, TextSource};
 use quire_types::{FunctionBody, FunctionDef, FunctionKind, FunctionType};
 use sqlparser::ast;
 
@@ -11,7 +13,6 @@ use crate::SqlError;
 use crate::lower::environment::SessionEnvironment;
 use crate::names::functions::{is_polymorphic, shown_type};
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::parse::{self, Parsed, TextSource};
 
 /// The statements of a function's body. The body of BEGIN ATOMIC is always Quire's own text.
 pub(crate) fn statements_of(function: &FunctionDef, from: TextSource) -> Result<Vec<Parsed>, SqlError> {

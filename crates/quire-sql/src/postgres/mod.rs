@@ -6,4 +6,3 @@ pub(crate) mod fixed_rows;
 pub(crate) mod oids;
 pub(crate) mod operator_classes;
 pub(crate) mod relations;
-pub(crate) mod storage_parameters;

@@ -3,6 +3,9 @@
 use std::sync::{Arc, LazyLock};
 
 use quire_binder::{Options, Type};
+use quire_syntax::identifiers::{fold, split};
+use quire_syntax::parse::Parsed;
+use quire_syntax::statements::Command;
 use sqlparser::ast::Statement;
 
 use crate::SqlError;
@@ -18,9 +21,6 @@ use crate::session::executable::Executable;
 use crate::session::explain::statement;
 use crate::session::prepared::{Analysed, KeptStatement, Prepared};
 use crate::session::show;
-use crate::syntax::identifiers::{fold, split};
-use crate::syntax::parse::Parsed;
-use crate::syntax::pg_statement::Command;
 
 impl Session {
     /// Prepares a client's statement. `given` are the types that the client has fixed. A statement without a name runs at once, so

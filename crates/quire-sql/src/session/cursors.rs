@@ -6,6 +6,8 @@ use datafusion::execution::memory_pool::MemoryConsumer;
 use futures::stream::StreamExt;
 use quire_binder::tree::Query;
 use quire_error::sqlstate;
+use quire_syntax::identifiers::fold;
+use quire_syntax::statements::{Command, PgStatement};
 use sqlparser::ast::{CloseCursor, Declare, FetchDirection, Ident, Statement, Value, ValueWithSpan};
 use tokio::sync::Mutex;
 
@@ -19,8 +21,6 @@ use crate::program::prepared_query::{Inputs, PreparedQuery};
 use crate::session::connection::Session;
 use crate::session::prepared::Request;
 use crate::session::transactions::transaction_block::Block;
-use crate::syntax::identifiers::fold;
-use crate::syntax::pg_statement::{Command, PgStatement};
 use crate::transaction::cursor_places::CursorPlace;
 use crate::transaction::cursor_rows::{Behind, Cursor, ScrolledRows, Wanted, wanted_rows};
 use crate::transaction::named_statements::ListedCursor;

@@ -6,6 +6,11 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_error::sqlstate;
 use quire_kit::cancel;
+use quire_syntax::source_text::SourceText;
+use quire_syntax::statements::access::AccessStatement;
+use quire_syntax::statements::copy::CopyStatement;
+use quire_syntax::statements::routines::RoutineStatement;
+use quire_syntax::statements::{Command, PgStatement};
 use sqlparser::ast::{ResetStatement, Statement};
 
 use crate::SqlError;
@@ -18,11 +23,6 @@ use crate::session::explain::statement;
 use crate::session::prepared::Job;
 use crate::session::show;
 use crate::session::transactions::transaction_block::{Block, is_transaction_control, leaves_failure};
-use crate::syntax::access::AccessStatement;
-use crate::syntax::copy::CopyStatement;
-use crate::syntax::pg_statement::{Command, PgStatement};
-use crate::syntax::routines::RoutineStatement;
-use crate::syntax::source_text::SourceText;
 use crate::transaction::state::Transaction;
 
 impl Session {

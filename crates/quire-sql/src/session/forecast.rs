@@ -8,8 +8,10 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use quire_binder::Findings;
+use quire_syntax::parse::Parsed;
+use quire_syntax::short_texts::is_short;
+use quire_syntax::walk::{visit_expressions, visit_relations};
 use quire_types::Catalog;
-use quire_walk::{visit_expressions, visit_relations};
 use sqlparser::ast::{Expr, Statement};
 
 use crate::base::row_printer::are_small;
@@ -19,8 +21,6 @@ use crate::session::connection::Session;
 use crate::session::executable::Executable;
 use crate::session::prepared::{KeptStatement, Request};
 use crate::session::transactions::transaction_block::{Block, is_transaction_control};
-use crate::syntax::parse::Parsed;
-use crate::syntax::short_texts::is_short;
 
 /// A longer text is bound only on its snapshot, because a statement that fails here is bound twice.
 const TEXT_BYTES_MAX: usize = 16 << 10;

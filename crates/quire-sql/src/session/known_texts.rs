@@ -5,6 +5,10 @@ use std::sync::Arc;
 use quire_binder::Type;
 use quire_binder::tree::walk::Node;
 use quire_binder::tree::{Source, Statement};
+use quire_syntax::parse;
+use quire_syntax::parse::Parsed;
+use quire_syntax::short_texts::is_short;
+use quire_syntax::tokens::long_names;
 use quire_types::{ConstraintKind, SqlType};
 
 use crate::base::constants::is_transient;
@@ -18,9 +22,6 @@ use crate::session::prepared::{KeptStatement, Prepared, Request};
 use crate::session::templates::Template;
 use crate::session::text_cache::{TEXT_BYTES_MAX, TriedTemplate};
 use crate::session::transactions::transaction_block::is_transaction_control;
-use crate::syntax::long_names;
-use crate::syntax::parse::{self, Parsed};
-use crate::syntax::short_texts::is_short;
 use crate::values::parse_text;
 
 /// Forms of one template: for `5` and `5.5`, and for a few roles in turn.

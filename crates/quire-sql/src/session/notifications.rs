@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use quire_error::sqlstate;
+use quire_syntax::identifiers::fold;
 use quire_types::{Lsn, Notification};
 use sqlparser::ast::{Ident, Statement};
 
@@ -12,7 +13,6 @@ use crate::dml::response::Response;
 use crate::node::notifications::{Before, Inbox, Said};
 use crate::pg_catalog::functions::session_functions::notification;
 use crate::session::connection::Session;
-use crate::syntax::identifiers::fold;
 use crate::transaction::state::Transaction;
 
 /// All that a transaction says of channels, from before it commits until its outcome is known.

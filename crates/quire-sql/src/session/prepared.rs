@@ -5,6 +5,10 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use quire_binder::Type;
+use quire_syntax::outline::StatementKind;
+use quire_syntax::parse::Parsed;
+use quire_syntax::source_text::SourceText;
+use quire_syntax::statements::{Command, PgStatement};
 use sqlparser::ast::Statement;
 
 use crate::base::result::OutputColumn;
@@ -16,10 +20,6 @@ use crate::planner::binding_context::BindingContext;
 use crate::planner::parameters::Parameters;
 use crate::planner::statement_context::StatementContext;
 use crate::session::executable::Executable;
-use crate::syntax::outline::StatementKind;
-use crate::syntax::parse::Parsed;
-use crate::syntax::pg_statement::{Command, PgStatement};
-use crate::syntax::source_text::SourceText;
 
 /// A statement of a client or of a function. A query or a change is prepared when it first runs, and again when its context has changed.
 pub(crate) struct KeptStatement {
@@ -116,7 +116,7 @@ impl Request {
 
     /// The statement's text, shortened, for logs.
     pub fn summary(&self) -> String {
-        crate::syntax::parse::summary(&self.source)
+        quire_syntax::parse::summary(&self.source)
     }
 }
 

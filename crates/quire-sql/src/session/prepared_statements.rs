@@ -5,6 +5,9 @@ use std::sync::Arc;
 use quire_binder::tree::{self, CastContext};
 use quire_binder::{Binder, Clause, Options, Type};
 use quire_error::sqlstate;
+use quire_syntax::identifiers::fold;
+use quire_syntax::parse::Parsed;
+use quire_syntax::statements::Command;
 use sqlparser::ast::{self, DataType, Expr, Ident, Statement};
 
 use crate::SqlError;
@@ -18,9 +21,6 @@ use crate::planner::binding::select_values;
 use crate::planner::parameters::Parameters;
 use crate::session::connection::Session;
 use crate::session::prepared::{Prepared, Request};
-use crate::syntax::identifiers::fold;
-use crate::syntax::parse::Parsed;
-use crate::syntax::pg_statement::Command;
 use crate::transaction::named_statements::ListedStatement;
 use crate::transaction::state::Transaction;
 use crate::values::TimeContext;
@@ -103,7 +103,7 @@ impl Session {
 
     /// The prepared statement that an EXECUTE with so many expressions names.
     fn meant_by(&self, name: &ast::ObjectName, given: usize) -> Result<Arc<Prepared>, SqlError> {
-        let (_, name) = crate::syntax::identifiers::split(name)?;
+        let (_, name) = quire_syntax::identifiers::split(name)?;
         let Some(prepared) = self.statement_named(&name)? else { return Err(SqlError::syntax("the prepared statement is empty")) };
         let wanted = prepared.parameters.len();
         if given != wanted {

@@ -7,6 +7,7 @@ use futures::future::BoxFuture;
 use quire_binder::Findings;
 use quire_client::IfLocked;
 use quire_kit::cancel;
+use quire_syntax::parse;
 use sqlparser::ast::Statement;
 
 use crate::SqlError;
@@ -19,7 +20,6 @@ use crate::program::prepared_query::QueryRows;
 use crate::session::connection::Session;
 use crate::session::executable::{Body, Executable};
 use crate::session::prepared::{Job, KeptStatement};
-use crate::syntax::parse;
 use crate::transaction::locks::table_locks::Stage;
 use crate::transaction::state::Transaction;
 

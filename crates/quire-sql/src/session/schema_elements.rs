@@ -1,6 +1,9 @@
 //! CREATE SCHEMA with what it is to hold: each is made in it, by its owner.
 
 use quire_error::{quoted, sqlstate};
+use quire_syntax::identifiers::split;
+use quire_syntax::parse::Parsed;
+use quire_syntax::statements::{Command, FilledSchema, PgStatement};
 use quire_types::{RightsTarget, SchemaId};
 use sqlparser::ast::{ObjectName, SchemaName, Statement};
 
@@ -8,9 +11,6 @@ use crate::SqlError;
 use crate::dml::response::Response;
 use crate::session::connection::Session;
 use crate::session::prepared::{Job, KeptStatement};
-use crate::syntax::identifiers::split;
-use crate::syntax::parse::Parsed;
-use crate::syntax::pg_statement::{Command, FilledSchema, PgStatement};
 use crate::transaction::access::identity::ActingAs;
 use crate::transaction::state::Transaction;
 

@@ -7,6 +7,7 @@ use arrow::datatypes::{DataType, Field, Schema};
 use arrow::record_batch::RecordBatch;
 use futures::stream::{self, StreamExt};
 use quire_error::{quoted, sqlstate};
+use quire_syntax::identifiers::fold;
 use quire_types::SqlType;
 use sqlparser::ast::{Expr, Ident, UnaryOperator, Value};
 
@@ -17,7 +18,6 @@ use crate::base::result::{OutputColumn, Rows, Run};
 use crate::base::wire_type::WireType;
 use crate::dml::response::Response;
 use crate::session::connection::Session;
-use crate::syntax::identifiers::fold;
 use crate::values::Style;
 
 /// A setting's value as the syntax tree has it, as text.

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use quire_syntax::source_text::SourceText;
 
 use crate::base::wire_type::WireType;
-use crate::syntax::source_text::SourceText;
 use crate::transaction::cursor_places::CursorPlace;
 
 #[derive(Default)]

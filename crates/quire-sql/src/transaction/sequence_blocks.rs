@@ -117,11 +117,11 @@ impl Blocks {
 mod tests {
     use std::sync::Arc;
 
+    use quire_syntax::statements::sequence_options::SequenceOptions;
     use quire_types::{Catalog, SchemaId, SequenceDef, SqlType};
 
     use super::{Blocks, DROPPED_MAX};
     use crate::names::sequence_definitions;
-    use crate::syntax::sequence_options::SequenceOptions;
 
     fn created() -> SequenceDef {
         sequence_definitions::create(&SequenceOptions::default(), SchemaId(1), "s".into(), SqlType::Int8).expect("it fits")

@@ -4,6 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quire_error::sqlstate;
+use quire_syntax::identifiers::{fold, missing_relation, not_a};
+use quire_syntax::statements::access::{GrantStatement, Granted, GrantedOn, RoleName};
+use quire_syntax::statements::routines::{RoutineKind, RoutineName};
 use quire_types::{
     AccessChange, Catalog, ColumnId, DefaultsFor, Grant, Need, ObjectKind, PUBLIC, Rights, RightsTarget, RoleId, SchemaId, TableId,
 };
@@ -16,9 +19,6 @@ use crate::names::functions::missing_routine;
 use crate::names::resolver::{Relation, Resolver};
 use crate::names::user_types::missing_type;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::access::{GrantStatement, Granted, GrantedOn, RoleName};
-use crate::syntax::identifiers::{fold, missing_relation, not_a};
-use crate::syntax::routines::{RoutineKind, RoutineName};
 use crate::transaction::state::Transaction;
 
 /// What happens to a list of grants.
@@ -348,7 +348,7 @@ fn relation(name: &ObjectName, is_sequence: bool, resolver: &Resolver<'_>) -> Re
         Some(Relation::Table(table) | Relation::MaterializedView(table)) => Ok(RightsTarget::Relation(table.id)),
         Some(Relation::View(view)) => Ok(RightsTarget::Relation(view.id)),
         Some(Relation::Index(..)) => {
-            Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("\"{}\" is an index", crate::syntax::identifiers::split(name)?.1)))
+            Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("\"{}\" is an index", quire_syntax::identifiers::split(name)?.1)))
         }
         None => Err(missing_relation(name)),
     }

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 
 use quire_error::sqlstate;
+use quire_syntax::identifiers::{missing_relation, not_a, split};
+use quire_syntax::statements::access::{Owned, RoleName};
 use quire_types::{AccessChange, Catalog, FIRST_ROLE, Rights, RightsTarget, RoleId, TableId};
 use sqlparser::ast::{Ident, ObjectName, Owner as SyntaxOwner};
 
@@ -14,8 +16,6 @@ use crate::names::materialized_views::query_of;
 use crate::names::resolver::Relation;
 use crate::names::user_types::missing_type;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::access::{Owned, RoleName};
-use crate::syntax::identifiers::{missing_relation, not_a, split};
 use crate::transaction::state::Transaction;
 
 impl StatementContext {

@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use quire_binder::stored::Site;
 use quire_error::sqlstate;
+use quire_syntax::identifiers::fold;
+use quire_syntax::statements::access::RoleName;
 use quire_types::{Catalog, PUBLIC, PolicyCommand, PolicyDef, PolicyExpr, RoleId, TableDef, TableId};
 use sqlparser::ast::{
     AlterPolicy, AlterPolicyOperation, AlterTableOperation, CreatePolicy, CreatePolicyCommand, CreatePolicyType, DropPolicy, Expr, Ident,
@@ -17,8 +19,6 @@ use crate::dml::response::Response;
 use crate::lower::environment::SessionEnvironment;
 use crate::names::dependencies;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::access::RoleName;
-use crate::syntax::identifiers::fold;
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
 

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use arrow::array::AsArray;
 use arrow::datatypes::TimestampMicrosecondType;
 use quire_error::sqlstate;
+use quire_syntax::identifiers::fold;
+use quire_syntax::statements::access::{AccessStatement, MembershipStatement, RoleName, RoleOption, RoleSetting, Secret};
 use quire_types::{
     AccessChange, Catalog, CatalogChange, FIRST_ROLE, Membership, PUBLIC, RightsTarget, RoleDef, RoleId, SqlType, StoredPassword,
 };
@@ -15,8 +17,6 @@ use crate::base::password::Verifier;
 use crate::ddl::stored_settings::Applied;
 use crate::dml::response::Response;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::access::{AccessStatement, MembershipStatement, RoleName, RoleOption, RoleSetting, Secret};
-use crate::syntax::identifiers::fold;
 use crate::transaction::state::Transaction;
 use crate::{SqlError, values};
 

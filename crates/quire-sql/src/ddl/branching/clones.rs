@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use quire_client::View;
 use quire_error::sqlstate;
+use quire_syntax::identifiers::{relation_exists, split};
+use quire_syntax::statements::CloneTable;
 use quire_types::{
     Catalog, CatalogChange, CommentTarget, ConstraintKind, Inheritance, Rights, RightsTarget, SchemaId, SequenceDef, SqlType, TableDef,
     TypeId, TypeKind,
@@ -18,8 +20,6 @@ use crate::ddl::relations::check_row_type;
 use crate::dml::response::Response;
 use crate::names::resolver::Resolver;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::identifiers::{relation_exists, split};
-use crate::syntax::pg_statement::CloneTable;
 use crate::transaction::access::earlier_rights::owns;
 use crate::transaction::state::Transaction;
 

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use quire_error::sqlstate;
+use quire_syntax::identifiers::fold;
 use quire_types::{
     AccessChange, Catalog, CatalogChange, CommentTarget, DatabaseChange, DatabaseDef, DatabaseId, FIRST_ROLE, ICEBERG_SETTING, PUBLIC,
     Rights, RightsTarget, RoleId,
@@ -19,7 +20,6 @@ use crate::ddl::access::roles::change;
 use crate::ddl::databases::{check_creates_databases, missing, set_owner};
 use crate::dml::response::Response;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::identifiers::fold;
 use crate::transaction::access::earlier_rights::owns;
 use crate::transaction::state::Transaction;
 

@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use quire_client::PastPoint;
 use quire_error::{quoted, sqlstate};
+use quire_syntax::identifiers::split;
+use quire_syntax::parse::parse;
 use quire_types::{Catalog, ConstraintKind, Event, Lsn, Rights, RightsTarget, TableDef, TableId};
 use sqlparser::ast::{ObjectName, Statement};
 
@@ -16,8 +18,6 @@ use crate::names::inherited::constraint_above;
 use crate::pg_catalog::objects::constraints::foreign_key_definition;
 use crate::planner::statement_context::StatementContext;
 use crate::postgres::oids::schema_name;
-use crate::syntax::identifiers::split;
-use crate::syntax::parse::parse;
 use crate::transaction::state::Transaction;
 
 const WHAT: &str = "UNDROP TABLE";

@@ -4,12 +4,12 @@ use arrow::array::AsArray;
 use arrow::compute::cast;
 use arrow::datatypes::DataType;
 use quire_error::sqlstate;
+use quire_syntax::statements::absent_objects::{DropAbsent, Kind};
 
 use crate::SqlError;
 use crate::dml::response::Response;
 use crate::planner::statement_context::StatementContext;
 use crate::postgres::{fixed_rows, relations};
-use crate::syntax::absent_objects::{DropAbsent, Kind};
 use crate::transaction::state::Transaction;
 
 impl StatementContext {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quire_error::sqlstate;
+use quire_syntax::identifiers::split;
 use quire_types::{CatalogChange, ConstraintKind, TableDef, TableId};
 use sqlparser::ast::{ObjectName, ObjectType};
 
@@ -20,7 +21,6 @@ use crate::names::materialized_views::owner;
 use crate::names::resolver::Relation;
 use crate::names::user_types::shown;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::identifiers::split;
 use crate::transaction::state::Transaction;
 
 impl StatementContext {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use quire_binder::builtins;
+use quire_syntax::dialect::PgDialect;
 use quire_types::{
     Collation, ColumnDef, ConstraintKind, FunctionBody, FunctionDef, FunctionId, FunctionType, Generated, IndexKey, IndexMethod, KeyPart,
     SqlType, TableDef, TypeDef, TypeId, TypeKind,
@@ -14,7 +15,6 @@ use crate::ddl::indexes::index_forms::type_of;
 use crate::names::function_calls::calls;
 use crate::names::functions::makes_ranges;
 use crate::postgres::operator_classes::{class_named, default_class, method_oid};
-use crate::syntax::dialect::PgDialect;
 use crate::values;
 
 /// An object that definitions can use.

@@ -1,11 +1,12 @@
 //! WITH (…) of an index: PostgreSQL's parameters of storage. None makes a difference here; who asks the catalogs gets them back.
 
+use quire_syntax::identifiers::fold;
+use quire_syntax::storage_parameters;
+use quire_syntax::storage_parameters::Owner;
 use quire_types::IndexMethod;
 use sqlparser::ast::{BinaryOperator, Expr, Ident, UnaryOperator, Value};
 
 use crate::SqlError;
-use crate::postgres::storage_parameters::{self, Owner};
-use crate::syntax::identifiers::fold;
 
 /// Names and values, as they were written.
 pub(crate) fn index_options(method: IndexMethod, with: &[Expr]) -> Result<Vec<(String, String)>, SqlError> {

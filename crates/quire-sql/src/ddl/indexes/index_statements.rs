@@ -6,6 +6,12 @@
 
 use quire_binder::Clause;
 use quire_error::sqlstate;
+use quire_syntax::identifiers::{fold, not_a, relation_exists, split};
+use quire_syntax::rewrite::indexes::{ONLY, collation_and_class};
+use quire_syntax::statements::exclusions::Exclusion;
+use quire_syntax::statements::{DropIndexes, IndexAction};
+use quire_syntax::storage_parameters;
+use quire_syntax::storage_parameters::Owner;
 use quire_types::{Collation, ColumnDef, ColumnId, ConstraintKind, IndexForm, IndexKey, IndexMethod, KeyPart, SqlType, TableDef, TableId};
 use quire_values::terms::Scheme;
 use sqlparser::ast::{CastKind, CreateIndex, Expr, Ident, IndexColumn, IndexType, ObjectName};
@@ -28,11 +34,6 @@ use crate::names::resolver::{Relation, Resolver};
 use crate::node::progress::{Progress, Work};
 use crate::planner::statement_context::StatementContext;
 use crate::postgres::operator_classes::{OperatorClass, class_named, default_class, method_name, method_oid};
-use crate::postgres::storage_parameters::{self, Owner};
-use crate::syntax::exclusions::Exclusion;
-use crate::syntax::identifiers::{fold, not_a, relation_exists, split};
-use crate::syntax::pg_statement::{DropIndexes, IndexAction};
-use crate::syntax::tokens_ddl::{ONLY, collation_and_class};
 use crate::transaction::state::Transaction;
 
 /// Columns of an index, as in Postgres.

@@ -6,6 +6,12 @@
 use std::sync::Arc;
 
 use quire_binder::{Columns, Privilege};
+use quire_syntax::identifiers::{fold, split};
+use quire_syntax::rewrite::indexes::ONLY;
+use quire_syntax::rewrite::like;
+use quire_syntax::statements::alter_table::{FurtherAction, PlaceChange};
+use quire_syntax::statements::triggers::TriggerStatement;
+use quire_syntax::statements::{IndexAction, PgStatement};
 use quire_types::LockMode::{AccessExclusive, AccessShare, Exclusive, RowShare, ShareRowExclusive, ShareUpdateExclusive};
 use quire_types::{ColumnId, ConstraintKind, LockMode, PartitionBound, Rights, RightsTarget, TableDef, TableId};
 use sqlparser::ast::{
@@ -16,12 +22,6 @@ use sqlparser::ast::{
 use crate::names::materialized_views::query_of;
 use crate::names::resolver::{Relation, Resolver};
 use crate::planner::locks::table_locks::add_relation;
-use crate::syntax::alter_table::{FurtherAction, PlaceChange};
-use crate::syntax::identifiers::{fold, split};
-use crate::syntax::pg_statement::{IndexAction, PgStatement};
-use crate::syntax::tokens_ddl::ONLY;
-use crate::syntax::tokens_like;
-use crate::syntax::trigger_parser::TriggerStatement;
 
 /// The locks of a definition.
 #[derive(Default)]
@@ -215,7 +215,7 @@ impl Collector<'_> {
 
     fn add_column(&mut self, column: &ColumnDef) {
         // LIKE is spelled as a column with a foreign key, but only reads its source's definition.
-        if let Some((source, _)) = tokens_like::source_of(column) {
+        if let Some((source, _)) = like::source_of(column) {
             return self.named(source, Rights::SELECT, AccessShare, Below::Nothing);
         }
         for option in &column.options {

@@ -4,6 +4,7 @@ use quire_binder::Privilege;
 use quire_binder::names::role_within;
 use quire_client::IfLocked;
 use quire_error::sqlstate;
+use quire_syntax::identifiers::split;
 use quire_types::{Catalog, LockMode, Need, Rights, RightsTarget, RoleId, TableId, ViewDef};
 use sqlparser::ast::{Lock, LockTableMode};
 
@@ -13,7 +14,6 @@ use crate::names::materialized_views::query_of;
 use crate::names::resolver::Relation;
 use crate::planner::locks::table_locks::add_relation;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::identifiers::split;
 use crate::transaction::locks::table_locks::Stage;
 use crate::transaction::state::Transaction;
 

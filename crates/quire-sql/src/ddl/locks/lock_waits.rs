@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use quire_client::{IfLocked, WantedLock};
 use quire_error::sqlstate;
+use quire_syntax::statements::PgStatement;
 use quire_types::{LockMode, LockName, TableId};
 use sqlparser::ast::Statement;
 
 use crate::SqlError;
 use crate::ddl::locks::lock_modes::{self, DefinitionLocks};
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::pg_statement::PgStatement;
 use crate::transaction::locks::table_locks::Stage;
 use crate::transaction::scope::Scope;
 use crate::transaction::state::Transaction;

@@ -9,6 +9,10 @@ use std::sync::Arc;
 
 use quire_binder::stored::Site;
 use quire_error::sqlstate;
+use quire_syntax::identifiers::{fold, missing_relation, relation_exists, split};
+use quire_syntax::statements::ViewAction;
+use quire_syntax::statements::alter_table::FurtherAction;
+use quire_syntax::statements::sequence_options::SequenceOptions;
 use quire_types::{
     CatalogChange, ColumnId, ConstraintKind, Generated, KeyPart, Rights, RightsTarget, SchemaId, SqlType, TableDef, TableId, TriggerChange,
     TriggerDef, TriggerEnabled, ViewDef,
@@ -34,10 +38,6 @@ use crate::names::dependencies;
 use crate::names::materialized_views::{query_of, relation_of};
 use crate::names::resolver::{Relation, Resolver};
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::alter_table::FurtherAction;
-use crate::syntax::identifiers::{fold, missing_relation, relation_exists, split};
-use crate::syntax::pg_statement::ViewAction;
-use crate::syntax::sequence_options::SequenceOptions;
 use crate::transaction::state::Transaction;
 
 impl StatementContext {

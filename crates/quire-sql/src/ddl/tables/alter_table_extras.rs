@@ -3,6 +3,12 @@
 use std::sync::Arc;
 
 use quire_error::sqlstate;
+use quire_syntax::identifiers::fold;
+use quire_syntax::statements::alter_table::{FurtherAction, FurtherAlteration, PlaceChange};
+use quire_syntax::statements::exclusions::ExcludingTable;
+use quire_syntax::statements::sequence_options::SequenceOptions;
+use quire_syntax::storage_parameters;
+use quire_syntax::storage_parameters::Owner;
 use quire_types::{ColumnDef, ColumnId, ConstraintKind, Generated, IndexForm, TableDef};
 use sqlparser::ast::{ConstraintUsingIndex, Ident, Statement};
 
@@ -13,11 +19,6 @@ use crate::ddl::tables::table_builder::deferrable;
 use crate::dml::response::Response;
 use crate::names::resolver::Resolver;
 use crate::planner::statement_context::StatementContext;
-use crate::postgres::storage_parameters::{self, Owner};
-use crate::syntax::alter_table::{FurtherAction, FurtherAlteration, PlaceChange};
-use crate::syntax::exclusions::ExcludingTable;
-use crate::syntax::identifiers::fold;
-use crate::syntax::sequence_options::SequenceOptions;
 use crate::transaction::state::Transaction;
 
 impl StatementContext {

@@ -4,6 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quire_error::sqlstate;
+use quire_syntax::expressions::parse_sql_expression;
+use quire_syntax::identifiers::fold;
+use quire_syntax::statements::sequence_options::serial_type;
 use quire_types::{ConstraintKind, SqlType, TableDef, TableId};
 use sqlparser::ast::{
     AlterColumnOperation, AlterTable, AlterTableOperation, ColumnOption, ColumnOptionDef, DataType, Ident, ObjectName, TableConstraint,
@@ -19,9 +22,6 @@ use crate::lower::definitions::if_meaningful;
 use crate::names::inherited::{constraints_below, kind_in};
 use crate::names::resolver::Resolver;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::expressions::parse_sql_expression;
-use crate::syntax::identifiers::fold;
-use crate::syntax::sequence_options::serial_type;
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
 

@@ -7,6 +7,8 @@ use quire_binder::stored::Site;
 use quire_binder::tree::CastContext;
 use quire_binder::{Binder, Environment, Options, Type};
 use quire_error::sqlstate;
+use quire_syntax::identifiers::{fold, relation_exists};
+use quire_syntax::rewrite::collations::collation_and_using;
 use quire_types::{ColumnDef, ColumnId, ConstraintDef, ConstraintKind, Generated, SqlType, TableDef};
 use sqlparser::ast::{self, DataType, Expr, Ident};
 
@@ -19,8 +21,6 @@ use crate::lower::definitions::columns_read;
 use crate::lower::environment::SessionEnvironment;
 use crate::names::resolver::Resolver;
 use crate::names::sequence_defaults::sequences_of;
-use crate::syntax::collations::collation_and_using;
-use crate::syntax::identifiers::{fold, relation_exists};
 use crate::transaction::scope::ScopeCell;
 
 /// A definition on its way from the old one to the new one.

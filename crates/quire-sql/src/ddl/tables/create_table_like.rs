@@ -1,14 +1,14 @@
 //! `LIKE source INCLUDING …` among the columns of CREATE TABLE.
 
 use quire_error::sqlstate;
+use quire_syntax::identifiers::{missing_relation, split};
+use quire_syntax::statements::sequence_options::SequenceOptions;
 use quire_types::{ColumnId, CommentTarget, ConstraintKind, Generated, IndexForm, TableDef};
 use sqlparser::ast::ObjectName;
 
 use crate::SqlError;
 use crate::ddl::tables::table_builder::TableBuilder;
 use crate::names::resolver::Relation;
-use crate::syntax::identifiers::{missing_relation, split};
-use crate::syntax::sequence_options::SequenceOptions;
 
 impl TableBuilder<'_> {
     /// Columns like those of a relation, and what else of it is included.

@@ -5,6 +5,7 @@ use quire_binder::tree::walk::NodeMut;
 use quire_binder::tree::{Constant, Expr, ExprKind, Function, HiddenColumn, Volatility};
 use quire_binder::{Clause, Environment, Type};
 use quire_error::sqlstate;
+use quire_syntax::expressions::parse_sql_expression;
 use quire_types::{Catalog, ColumnDef, ColumnId, ConstraintKind, Generated, KeyPart, TableDef};
 use sqlparser::ast;
 
@@ -14,7 +15,6 @@ use crate::ddl::types::composite_types::check_column_type;
 use crate::lower::definitions::{collation_of, columns_read, compile_default, compile_generated, compile_stored};
 use crate::lower::environment::SessionEnvironment;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::expressions::parse_sql_expression;
 use crate::transaction::scope::ScopeCell;
 
 /// The stored text of a default. NULL is no default, unless it sets aside that of a domain.

@@ -1,13 +1,13 @@
 //! The columns that a foreign key's ON DELETE sets, and the foreign keys that DISABLE TRIGGER ALL switches off.
 
 use quire_error::sqlstate;
+use quire_syntax::identifiers::fold;
+use quire_syntax::rewrite::foreign_keys::referenced_and_set;
 use quire_types::{ColumnId, ConstraintKind, TableDef};
 use sqlparser::ast::{ForeignKeyConstraint, Ident};
 
 use crate::SqlError;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::identifiers::fold;
-use crate::syntax::tokens_foreign_keys::referenced_and_set;
 use crate::transaction::state::Transaction;
 
 /// The places among a foreign key's columns of those that its ON DELETE lists.

@@ -1,6 +1,7 @@
 //! What a new table has from those above it: PARTITION OF and INHERITS.
 
 use quire_error::sqlstate;
+use quire_syntax::rewrite::indexes::UNTYPED;
 use quire_types::{ColumnDef, ColumnId, ConstraintDef, ConstraintKind, Generated, IndexForm, TableDef};
 use sqlparser::ast::{self, ColumnOption, CreateTable};
 
@@ -9,7 +10,6 @@ use crate::ddl::tables::column_types::ColumnType;
 use crate::ddl::tables::partitions::{check_parent, check_permanence};
 use crate::ddl::tables::table_builder::TableBuilder;
 use crate::names::inherited::kind_in;
-use crate::syntax::tokens_ddl::UNTYPED;
 
 impl TableBuilder<'_> {
     /// What a new table has from those that PARTITION OF and INHERITS name.

@@ -6,6 +6,7 @@ use quire_binder::tree::CastContext;
 use quire_binder::{Binder, Clause, Options, Type};
 use quire_error::sqlstate;
 use quire_segment::missing_datum;
+use quire_syntax::identifiers::fold;
 use quire_types::{
     Catalog, Collation, ColumnDef, ColumnId, ConstraintKind, Datum, IndexKey, KeyPart, PartitionBound, PartitionKey, PartitionStrategy,
     RangeEnd, SqlType, TableDef, TableId,
@@ -21,7 +22,6 @@ use crate::lower::definitions::{collation_of, columns_read};
 use crate::lower::environment::SessionEnvironment;
 use crate::pg_catalog::objects::partitions::range_ends;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::identifiers::fold;
 use crate::table::partitions::{Partitions, can_be_part, part_type};
 use crate::transaction::scope::ScopeCell;
 

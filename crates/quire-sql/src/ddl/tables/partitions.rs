@@ -8,6 +8,7 @@ use std::sync::Arc;
 use futures::StreamExt;
 use quire_binder::tree::Column;
 use quire_error::sqlstate;
+use quire_syntax::identifiers::not_a;
 use quire_types::{ConstraintDef, ConstraintKind, Inheritance, PartitionBound, Rights, RightsTarget, TableDef, TableId};
 use sqlparser::ast::{ForValues, ObjectName};
 
@@ -22,7 +23,6 @@ use crate::names::inherited::{constraint_above, constraints_below, kind_in, refe
 use crate::names::resolver::{Relation, Resolver};
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::identifiers::not_a;
 use crate::table::partitions::Partitions;
 use crate::transaction::state::Transaction;
 

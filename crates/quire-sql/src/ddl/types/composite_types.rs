@@ -6,6 +6,9 @@ use quire_binder::Type;
 use quire_binder::tree::{Expr, ExprKind, Step};
 use quire_error::sqlstate;
 use quire_functions::functions::is_spelled_once;
+use quire_syntax::identifiers::fold;
+use quire_syntax::rewrite::collations;
+use quire_syntax::statements::user_types::AttributeAction;
 use quire_types::{AttributeDef, Catalog, CatalogChange, Rights, RightsTarget, SqlType, TableDef, TypeChange, TypeDef, TypeId, TypeKind};
 use sqlparser::ast::{DataType, Ident, UserDefinedTypeCompositeAttributeDef};
 
@@ -19,9 +22,6 @@ use crate::names::dependencies::described;
 use crate::names::resolver::Resolver;
 use crate::names::user_types::shown;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::collations;
-use crate::syntax::identifiers::fold;
-use crate::syntax::user_types::AttributeAction;
 use crate::transaction::state::Transaction;
 
 /// Attributes of a type, as PostgreSQL has for columns.

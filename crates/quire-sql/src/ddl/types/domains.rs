@@ -6,6 +6,8 @@ use quire_binder::stored::Site;
 use quire_binder::tree::walk::replacing;
 use quire_binder::{Clause, Type};
 use quire_error::sqlstate;
+use quire_syntax::identifiers::{fold, split};
+use quire_syntax::statements::user_types::{CreateDomain, DomainAction};
 use quire_types::{
     CatalogChange, ColumnDef, ColumnId, CommentTarget, DomainDef, Rights, RightsTarget, TableDef, TypeChange, TypeDef, TypeKind,
 };
@@ -21,8 +23,6 @@ use crate::lower::domain_checks::DomainChecks;
 use crate::lower::environment::SessionEnvironment;
 use crate::names::user_types::domain_default;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::identifiers::{fold, split};
-use crate::syntax::user_types::{CreateDomain, DomainAction};
 use crate::transaction::state::Transaction;
 
 pub(crate) fn not_a_domain(name: &str) -> SqlError {

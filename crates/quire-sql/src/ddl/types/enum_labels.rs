@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use quire_binder::Type;
 use quire_binder::tree::{Constant, Expr, ExprKind};
+use quire_syntax::expressions::parse_sql_expression;
 use quire_types::{Catalog, ColumnDef, SqlType, TypeId};
 use sqlparser::ast;
 
@@ -13,7 +14,6 @@ use crate::ddl::tables::altered_definition::Alteration;
 use crate::lower::environment::SessionEnvironment;
 use crate::names::resolver::Resolver;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::expressions::parse_sql_expression;
 use crate::transaction::state::Transaction;
 
 impl StatementContext {

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use quire_binder::{Type, builtins};
 use quire_error::sqlstate;
 use quire_functions::functions::{MULTIRANGE_CONSTRUCTORS, RANGE_CONSTRUCTORS};
+use quire_syntax::identifiers::{fold, split};
+use quire_syntax::rewrite::collations;
 use quire_types::{
     ArgumentDef, ArgumentMode, CatalogChange, FunctionBody, FunctionChange, FunctionDef, FunctionId, FunctionType, FunctionVolatility,
     IndexMethod, RangeDef, SqlType, TypeChange, TypeDef, TypeId, TypeKind,
@@ -18,8 +20,6 @@ use crate::names::functions::{makes_ranges, shown_type, without_length};
 use crate::names::resolver::Resolver;
 use crate::planner::statement_context::StatementContext;
 use crate::postgres::operator_classes;
-use crate::syntax::collations;
-use crate::syntax::identifiers::{fold, split};
 use crate::transaction::state::Transaction;
 use crate::{SqlError, values};
 

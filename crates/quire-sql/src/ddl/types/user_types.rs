@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use quire_error::sqlstate;
+use quire_syntax::identifiers::{fold, split};
+use quire_syntax::statements::user_types::TypeAction;
 use quire_types::{CatalogChange, RangeOver, Rights, RightsTarget, SqlType, TypeChange, TypeDef, TypeId, TypeKind};
 use sqlparser::ast::{
     AlterType, AlterTypeAddValue, AlterTypeAddValuePosition, AlterTypeOperation, Ident, ObjectName, UserDefinedTypeRepresentation,
@@ -16,8 +18,6 @@ use crate::ddl::types::composite_types;
 use crate::dml::response::Response;
 use crate::names::user_types::{missing_type, shown};
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::identifiers::{fold, split};
-use crate::syntax::user_types::TypeAction;
 use crate::transaction::state::Transaction;
 
 /// Bytes of a label, as in Postgres.

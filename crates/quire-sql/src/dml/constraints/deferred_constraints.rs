@@ -12,6 +12,7 @@ use arrow::compute::{concat_batches, filter_record_batch};
 use arrow::record_batch::RecordBatch;
 use quire_client::{IfLocked, WantedLock};
 use quire_error::sqlstate;
+use quire_syntax::identifiers::split;
 use quire_types::{Catalog, ConstraintKind, Deferrable, LockMode, TableDef};
 use sqlparser::ast::ObjectName;
 
@@ -21,7 +22,6 @@ use crate::dml::constraints::foreign_keys::{parent_key, points_nowhere};
 use crate::dml::constraints::key_effects::distinct;
 use crate::dml::response::Response;
 use crate::planner::statement_context::StatementContext;
-use crate::syntax::identifiers::split;
 use crate::table::unique_key::arrow_error;
 use crate::transaction::deferred_checks::{Key, Waiting};
 use crate::transaction::locks::key_locks::{KEY_LOCKS_MAX, KeyValues, key_names};

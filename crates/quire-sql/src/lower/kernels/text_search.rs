@@ -4,10 +4,10 @@ use datafusion::common::ScalarValue;
 use quire_binder::Type;
 use quire_binder::text_objects::{TextNames, builtin_name};
 use quire_binder::tree::Constant;
+use quire_syntax::identifiers::object_name;
 use quire_types::TextObjectKind;
 
 use crate::lower::{Lowering, Result, Value};
-use crate::syntax::ast::object_name;
 
 /// `get_current_ts_config`. A plan serves only as long as the setting and the catalog stay the same.
 pub(super) fn current_config(this: &mut Lowering<'_>, _: &str, _: Vec<Value>, ty: Type) -> Result<Value> {

@@ -8,6 +8,9 @@ use arrow::datatypes::DataType;
 use datafusion::prelude::SessionContext;
 use quire_binder::Type;
 use quire_error::{quoted, sqlstate};
+use quire_syntax::dialect::PgDialect;
+use quire_syntax::identifiers::{missing_relation, object_name, split};
+use quire_syntax::statements::routine_parser::routine_named;
 use quire_types::{Catalog, FunctionId, Reg, RoleId, TextObjectKind};
 use sqlparser::parser::Parser;
 
@@ -21,10 +24,6 @@ use crate::pg_catalog::functions::udf::{Body, register_all};
 use crate::pg_catalog::objects::procs;
 use crate::pg_catalog::visible_catalog::Seen;
 use crate::postgres::{builtin_types, oids};
-use crate::syntax::ast::object_name;
-use crate::syntax::dialect::PgDialect;
-use crate::syntax::identifiers::{missing_relation, split};
-use crate::syntax::routine_parser::routine_named;
 use crate::transaction::scope::ScopeCell;
 use crate::values::{ObjectNames, ValueError};
 

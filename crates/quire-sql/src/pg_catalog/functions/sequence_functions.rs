@@ -8,13 +8,13 @@ use arrow::datatypes::{DataType, Int64Type};
 use datafusion::prelude::SessionContext;
 use quire_error::{quoted, sqlstate};
 use quire_kit::task;
+use quire_syntax::identifiers::object_name;
 use quire_types::{Rights, RightsTarget, SqlType, TableId};
 
 use crate::SqlError;
 use crate::names::resolver::Resolver;
 use crate::names::sequence_defaults::sequence_named;
 use crate::pg_catalog::functions::udf::{argument, read_as, register_function, text_of};
-use crate::syntax::ast::object_name;
 use crate::transaction::scope::ScopeCell;
 
 pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {

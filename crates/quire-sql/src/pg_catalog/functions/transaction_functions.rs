@@ -15,13 +15,13 @@ use futures::future::BoxFuture;
 use quire_client::StorageClient;
 use quire_error::sqlstate;
 use quire_scan::OWN_BATCH_ROWS;
+use quire_syntax::marks::CURRENT_OF;
 use quire_types::{RowId, TableId, TxnId};
 
 use crate::SqlError;
 use crate::base::errors::client_error;
 use crate::pg_catalog::functions::udf::{of_session, text_of, truths, wrong_argument};
 use crate::transaction::scope::ScopeCell;
-use quire_binder::marks::CURRENT_OF;
 
 pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>, client: &StorageClient) {
     let id = of_session("quire_txn_id", DataType::Utf8, cell, |cell, _, rows| {

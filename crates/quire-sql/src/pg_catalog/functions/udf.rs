@@ -9,6 +9,7 @@ use arrow::compute::{CastOptions, cast, cast_with_options};
 use arrow::datatypes::{DataType, Field, Int64Type};
 use datafusion::common::Result;
 use datafusion::error::DataFusionError;
+use quire_syntax::identifiers;
 
 use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility};
 use datafusion::prelude::SessionContext;
@@ -17,7 +18,6 @@ use quire_types::SqlType;
 
 use crate::SqlError;
 use crate::pg_catalog::visible_catalog::Seen;
-use crate::syntax::ast;
 use crate::transaction::scope::ScopeCell;
 
 /// From the session, the arguments as arrays, and how many rows they have.
@@ -110,9 +110,9 @@ pub(crate) fn oids(seen: &Seen<'_>, array: &ArrayRef) -> Result<Int64Array, SqlE
         if let Ok(number) = name.parse() {
             return Ok(Some(number));
         }
-        let parsed = ast::object_name(name)?;
+        let parsed = identifiers::object_name(name)?;
         let found = seen.class_oid(&parsed)?;
-        found.map(Some).ok_or_else(|| crate::syntax::identifiers::missing_relation(&parsed))
+        found.map(Some).ok_or_else(|| quire_syntax::identifiers::missing_relation(&parsed))
     };
     names.as_string::<i32>().iter().map(oid).collect()
 }

@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use quire_binder::tree::{Constant, Expr, ExprKind, Function, Volatility};
 use quire_binder::{Environment, FunctionArguments, Type, builtins};
+use quire_syntax::dialect::PgDialect;
 use quire_types::{Catalog, FunctionBody, FunctionDef};
 use sqlparser::tokenizer::{Token, Tokenizer};
 
 use crate::base::parameters::parameter;
-use crate::syntax::dialect::PgDialect;
 use crate::table::index_settings::IndexSettings;
 
 pub(super) const TEXT_SEARCH_CONFIG: &str = "default_text_search_config";

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use quire_binder::Findings;
+use quire_syntax::parse;
 use quire_types::FIRST_DATABASE;
 
 use crate::SqlError;
@@ -10,7 +11,6 @@ use crate::base::options::SessionOptions;
 use crate::planner::engine::Engine;
 use crate::planner::statement_context::StatementContext;
 use crate::session::executable::Executable;
-use crate::syntax::parse;
 
 /// These statements are prepared and never run, so storage need not answer yet.
 const STATEMENTS: &str = "

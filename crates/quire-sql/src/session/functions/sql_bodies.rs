@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use quire_binder::FunctionArguments;
+use quire_syntax::parse::TextSource;
 use quire_types::{FunctionDef, FunctionId};
 
 use crate::SqlError;
@@ -11,7 +12,6 @@ use crate::base::row_value::RowValue;
 use crate::planner::function_bodies::statements_of;
 use crate::planner::parameters::{Parameters, Sender, is_anonymous};
 use crate::session::prepared::KeptStatement;
-use crate::syntax::parse::TextSource;
 use crate::transaction::scope::ScopeCell;
 
 /// More than an application calls. Only a session that keeps defining functions gets here, and then begins anew.

@@ -11,6 +11,7 @@ use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use futures::TryStreamExt;
 use quire_error::sqlstate;
 use quire_kit::cancel;
+use quire_syntax::parse;
 use quire_types::SqlType;
 use sqlparser::ast::Statement;
 
@@ -20,7 +21,6 @@ use crate::dml::response::Response;
 use crate::planner::parameters::Parameters;
 use crate::session::connection::Session;
 use crate::session::prepared::{Job, KeptStatement};
-use crate::syntax::parse;
 use crate::table::unique_key::arrow_error;
 use crate::values::{ColumnBuilder, TimeContext};
 use crate::{SqlError, values};

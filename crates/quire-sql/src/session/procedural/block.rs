@@ -6,6 +6,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_error::{character_position, sqlstate};
 use quire_plpgsql::{Call, Error, Function, Returned, Signature};
+use quire_syntax::statements::DoBlock;
 
 use crate::SqlError;
 use crate::dml::response::Response;
@@ -14,7 +15,6 @@ use crate::session::procedural::errors::outer;
 use crate::session::procedural::host::SessionHost;
 use crate::session::procedural::types::KnownTo;
 use crate::session::transactions::transaction_block::{Block, Shared};
-use crate::syntax::pg_statement::DoBlock;
 
 /// Calls within each other, each of which takes some of the stack.
 const DEPTH_MAX: usize = 64;

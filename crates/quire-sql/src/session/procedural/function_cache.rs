@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use foldhash::HashMap;
 use quire_plpgsql::{Error, Function, RowType, Sql};
+use quire_syntax::parse::TextSource;
 use quire_types::{Catalog, FunctionDef, FunctionId, TableId, TypeId};
 use tokio::time::Instant;
 
@@ -15,7 +16,6 @@ use crate::session::procedural::sql_text::Text;
 use crate::session::procedural::types::row_type;
 use crate::session::procedural::variants::Variants;
 use crate::session::text_cache::TextCache;
-use crate::syntax::parse::TextSource;
 
 /// More than an application calls. A session that gets here begins anew.
 const FUNCTIONS_MAX: usize = 1024;

@@ -10,6 +10,7 @@ use quire_error::sqlstate;
 use quire_plpgsql::{
     Computed, Conflict, Direction, Error, Host, Mention, Notice, Outcome, Part, Prepared, Query, RowSource, Severity, Sql, Value,
 };
+use quire_syntax::parse::TextSource;
 use quire_types::{SqlType, TypeId};
 
 use crate::SqlError;
@@ -29,7 +30,6 @@ use crate::session::procedural::sql_text::Text;
 use crate::session::procedural::values::{expanded, items, shown};
 use crate::session::procedural::variants::Variant;
 use crate::session::transactions::transaction_block::Block;
-use crate::syntax::parse::TextSource;
 use crate::transaction::cursor_rows::Wanted;
 
 /// What a message for the client takes beside its texts.

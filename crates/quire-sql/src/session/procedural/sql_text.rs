@@ -5,6 +5,10 @@ use std::sync::Arc;
 use quire_binder::{Type, VariableConflict};
 use quire_error::sqlstate;
 use quire_plpgsql::{Conflict, Error, Mention, Sql};
+use quire_syntax::parse;
+use quire_syntax::parse::{Parsed, TextSource};
+use quire_syntax::source_text::SourceText;
+use quire_syntax::statements::Command;
 use sqlparser::ast::{Declare, DeclareType, Ident, Statement};
 
 use crate::SqlError;
@@ -13,9 +17,6 @@ use crate::planner::statement_context::StatementContext;
 use crate::session::procedural::errors::{inner, inner_in};
 use crate::session::procedural::variants::Variants;
 use crate::session::transactions::transaction_block::is_transaction_control;
-use crate::syntax::parse::{self, Parsed, TextSource};
-use crate::syntax::pg_statement::Command;
-use crate::syntax::source_text::SourceText;
 
 /// What stands before an expression, to make a query of it.
 const SELECT: &str = "SELECT ";

@@ -6,6 +6,8 @@ use quire_binder::Type as BoundType;
 use quire_binder::text_objects::TextNames;
 use quire_error::sqlstate;
 use quire_plpgsql::{CollationSource, Conflict, Error, Known, Mention, RowType, Scalar, Sql, Type};
+use quire_syntax::identifiers::{fold, object_name};
+use quire_syntax::parse;
 use quire_types::{Catalog, Collation, SqlType, TypeId};
 use sqlparser::ast::{DataType, Expr, SelectItem, SetExpr, Statement};
 
@@ -16,9 +18,6 @@ use crate::pg_catalog::definitions::view_collations;
 use crate::planner::statement_context::StatementContext;
 use crate::session::procedural::errors::inner;
 use crate::session::procedural::sql_text::Text;
-use crate::syntax::ast::object_name;
-use crate::syntax::identifiers::fold;
-use crate::syntax::parse;
 
 impl StatementContext {
     /// A variable's collation, unless that is the database's.

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use quire_binder::Type;
 use quire_error::sqlstate;
 use quire_plpgsql::{Columns, Datum, Query, Sqlstate};
+use quire_syntax::parse::Parsed;
 use quire_types::SqlType;
 
 use crate::SqlError;
@@ -21,7 +22,6 @@ use crate::session::procedural::errors::outer;
 use crate::session::procedural::expressions::Compilation;
 use crate::session::procedural::results::columns_of;
 use crate::session::procedural::values::RECORD;
-use crate::syntax::parse::Parsed;
 
 /// A trigger's SQL sees three shapes, since NEW or OLD may be NULL. Beyond this many the oldest variant but the first goes.
 const VARIANTS_MAX: usize = 8;

@@ -6,6 +6,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_client::{PastPoint, View};
 use quire_error::sqlstate;
+use quire_syntax::statements::PgStatement;
 use quire_types::{Catalog, Isolation, TEMPLATE_DATABASE};
 use sqlparser::ast::Statement;
 
@@ -17,7 +18,6 @@ use crate::session::connection::Session;
 use crate::session::executable::Executable;
 use crate::session::prepared::Job;
 use crate::session::transactions::transaction_block::Block;
-use crate::syntax::pg_statement::PgStatement;
 use crate::transaction::state::Transaction;
 
 /// Fresh snapshots that a single statement is tried on before its client is told of the conflict. Locks leave few conflicts: deadlocks,

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use quire_error::sqlstate;
+use quire_syntax::identifiers::fold;
 use quire_types::Isolation;
 use sqlparser::ast::Ident;
 
@@ -14,7 +15,6 @@ use crate::dml::batches::new_segments::Before;
 use crate::dml::response::Response;
 use crate::session::connection::Session;
 use crate::session::transactions::transaction_block::{Block, Savepoint};
-use crate::syntax::identifiers::fold;
 
 /// Savepoints in one block. Drivers that set one before every statement keep them all: far more statements than a block should have.
 const SAVEPOINTS_MAX: usize = 65_536;

@@ -6,6 +6,8 @@
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_error::sqlstate;
+use quire_syntax::parse::Parsed;
+use quire_syntax::rewrite::is_deferrable;
 use quire_types::Isolation;
 use sqlparser::ast::{DiscardObject, Statement, TransactionAccessMode, TransactionIsolationLevel, TransactionMode};
 
@@ -15,8 +17,6 @@ use crate::session::connection::Session;
 use crate::session::moving::lost_transaction;
 use crate::session::transactions::as_of::AS_OF;
 use crate::session::transactions::transaction_block::{Block, Shared};
-use crate::syntax::parse::Parsed;
-use crate::syntax::respelled::is_deferrable;
 use crate::transaction::state::Transaction;
 
 /// A BEGIN without modes, or a COMMIT without a chain. These two are spared the large future of all other utility statements.

@@ -1,12 +1,12 @@
 //! Two-phase commit, which is switched off as it is in PostgreSQL unless somebody asks for it.
 
 use quire_error::sqlstate;
+use quire_syntax::statements::TwoPhase;
 
 use crate::SqlError;
 use crate::dml::response::Response;
 use crate::session::connection::Session;
 use crate::session::transactions::transaction_block::Block;
-use crate::syntax::pg_statement::TwoPhase;
 
 /// Bytes of a name that PostgreSQL has room for.
 const NAME_BYTES_MAX: usize = 199;

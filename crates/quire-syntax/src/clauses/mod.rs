@@ -1,0 +1,89 @@
+//! Refuses the clauses that sqlparser reads and Quire does not carry out.
+//!
+//! sqlparser reads many dialects into one syntax tree, and the code that runs a statement looks only at the fields that it needs. This check
+//! runs once, on a statement that has just been parsed, and names every field and every variant. An upgrade of the parser that adds a field
+//! does not compile until the field is decided here, and a new variant is refused. `tests/tidy.rs` keeps rest patterns and accepting
+//! catch-all arms out of this folder.
+//!
+//! A field bound to `_` is carried out, is refused by the code that runs the statement, or is only a choice of spelling.
+//!
+//! The syntax of other databases gets 42601, as in PostgreSQL. PostgreSQL's own syntax gets 0A000. The check changes nothing in the tree.
+
+mod changes;
+mod expressions;
+mod queries;
+mod statements;
+mod tables;
+mod tokens;
+
+use std::fmt::Display;
+use std::ops::ControlFlow;
+
+use quire_error::SqlError;
+use sqlparser::ast::{CheckConstraint, ColumnDef, DataType, Expr, Query, Select, Statement, TableFactor, Visitor};
+
+use crate::walk::Visit;
+
+pub(crate) use tokens::{check_ordinality, check_tokens};
+
+/// Checks a statement or an expression, with everything in it.
+pub(crate) fn check(tree: &impl Visit) -> Result<(), SqlError> {
+    tree.visit(&mut Checker).break_value().map_or(Ok(()), Err)
+}
+
+/// Checks the type and the constraints of a domain, which are parsed as a column.
+pub(crate) fn check_column(column: &ColumnDef) -> Result<(), SqlError> {
+    tables::column(column)?;
+    column.options.iter().filter_map(|option| tables::expression_of(&option.option)).try_for_each(check)
+}
+
+/// Checks a CHECK that is added to a domain.
+pub(crate) fn check_condition(condition: &CheckConstraint) -> Result<(), SqlError> {
+    tables::check(condition).and_then(|()| check(&condition.expr))
+}
+
+/// Checks the modifiers of a type.
+pub(crate) fn check_type(ty: &DataType) -> Result<(), SqlError> {
+    expressions::data_type(ty)
+}
+
+struct Checker;
+
+impl Visitor for Checker {
+    type Break = SqlError;
+
+    fn pre_visit_statement(&mut self, statement: &Statement) -> ControlFlow<Self::Break> {
+        flow(statements::statement(statement))
+    }
+
+    fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<Self::Break> {
+        flow(queries::query(query))
+    }
+
+    fn pre_visit_select(&mut self, select: &Select) -> ControlFlow<Self::Break> {
+        flow(queries::select(select))
+    }
+
+    fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<Self::Break> {
+        flow(queries::table_factor(factor))
+    }
+
+    fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<Self::Break> {
+        flow(expressions::expression(expr))
+    }
+}
+
+fn flow(checked: Result<(), SqlError>) -> ControlFlow<SqlError> {
+    checked.map_or_else(ControlFlow::Break, ControlFlow::Continue)
+}
+
+/// 42601 for the first clause that is present. Each clause is given with the word that the error names.
+fn refuse(clauses: &[(bool, &str)]) -> Result<(), SqlError> {
+    clauses.iter().find(|(is_present, _)| *is_present).map_or(Ok(()), |(_, word)| Err(syntax_error(word)))
+}
+
+/// 42601 at the first word of a clause.
+fn syntax_error(clause: impl Display) -> SqlError {
+    let text = clause.to_string();
+    SqlError::syntax(format!("syntax error at or near \"{}\"", text.split_whitespace().next().unwrap_or_default()))
+}

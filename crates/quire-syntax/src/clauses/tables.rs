@@ -1,0 +1,365 @@
+//! The clauses of CREATE TABLE, ALTER TABLE, CREATE INDEX and CREATE VIEW, and of columns and constraints.
+
+use quire_error::{SqlError, sqlstate};
+use sqlparser::ast::{
+    AlterColumnOperation, AlterTable, AlterTableOperation, CheckConstraint, ColumnDef, ColumnOption, ColumnOptionDef,
+    ConstraintCharacteristics, ConstraintUsingIndex, CreateIndex, CreateTable, CreateTableOptions, CreateView, Expr, ForValues,
+    ForeignKeyConstraint, HiveDistributionStyle, IndexColumn, IndexOption, IndexType, KeyOrIndexDisplay, OrderByExpr, OrderByOptions,
+    PrimaryKeyConstraint, RenameTableNameKind, TableConstraint, UniqueConstraint, ViewColumnDef,
+};
+
+use crate::clauses::{expressions, refuse, syntax_error};
+use crate::rewrite::indexes::UNTYPED;
+
+pub(super) fn create_table(create: &CreateTable) -> Result<(), SqlError> {
+    let CreateTable {
+        or_replace,
+        temporary: _,
+        external,
+        dynamic,
+        // GLOBAL and LOCAL before TEMPORARY have no effect in PostgreSQL either.
+        global: _,
+        if_not_exists: _,
+        transient,
+        volatile,
+        iceberg,
+        snapshot,
+        name: _,
+        columns,
+        constraints,
+        hive_distribution,
+        hive_formats,
+        table_options,
+        file_format,
+        location,
+        query,
+        without_rowid,
+        like,
+        clone,
+        version,
+        comment,
+        on_commit: _,
+        on_cluster,
+        primary_key,
+        order_by,
+        partition_by,
+        cluster_by,
+        clustered_by,
+        inherits,
+        partition_of,
+        for_values:
+            None
+            | Some(ForValues::In(_) | ForValues::From { from: _, to: _ } | ForValues::With { modulus: _, remainder: _ } | ForValues::Default),
+        strict,
+        copy_grants,
+        enable_schema_evolution,
+        change_tracking,
+        data_retention_time_in_days,
+        max_data_extension_time_in_days,
+        default_ddl_collation,
+        with_aggregation_policy,
+        with_row_access_policy,
+        with_storage_lifecycle_policy,
+        with_tags,
+        external_volume,
+        base_location,
+        catalog,
+        catalog_sync,
+        storage_serialization_policy,
+        target_lag,
+        warehouse,
+        refresh_mode,
+        initialize,
+        require_user,
+        diststyle,
+        distkey,
+        sortkey,
+        backup,
+    } = create;
+    refuse(&[
+        (*or_replace, "TABLE"),
+        (*external, "EXTERNAL"),
+        (*dynamic, "DYNAMIC"),
+        (*transient, "TRANSIENT"),
+        (*volatile, "VOLATILE"),
+        (*iceberg, "ICEBERG"),
+        (*snapshot, "SNAPSHOT"),
+        (*hive_distribution != HiveDistributionStyle::NONE, "PARTITIONED"),
+        (hive_formats.is_some() || file_format.is_some(), "STORED"),
+        (location.is_some(), "LOCATION"),
+        (*without_rowid, "ROWID"),
+        // `tokens_like` has made a column of PostgreSQL's LIKE.
+        (like.is_some(), "LIKE"),
+        (clone.is_some(), "CLONE"),
+        (version.is_some(), "FOR"),
+        (comment.is_some(), "COMMENT"),
+        (on_cluster.is_some() || cluster_by.is_some(), "CLUSTER"),
+        (primary_key.is_some(), "PRIMARY"),
+        (order_by.is_some(), "ORDER"),
+        (clustered_by.is_some(), "CLUSTERED"),
+        (partition_of.is_some() && inherits.is_some(), "INHERITS"),
+        (*strict, "STRICT"),
+        (*copy_grants, "COPY"),
+        (enable_schema_evolution.is_some(), "ENABLE_SCHEMA_EVOLUTION"),
+        (change_tracking.is_some(), "CHANGE_TRACKING"),
+        (data_retention_time_in_days.is_some(), "DATA_RETENTION_TIME_IN_DAYS"),
+        (max_data_extension_time_in_days.is_some(), "MAX_DATA_EXTENSION_TIME_IN_DAYS"),
+        (default_ddl_collation.is_some(), "DEFAULT_DDL_COLLATION"),
+        (with_aggregation_policy.is_some(), "AGGREGATION"),
+        (with_row_access_policy.is_some(), "ROW"),
+        (with_storage_lifecycle_policy.is_some(), "STORAGE"),
+        (with_tags.is_some(), "TAG"),
+        (external_volume.is_some(), "EXTERNAL_VOLUME"),
+        (base_location.is_some(), "BASE_LOCATION"),
+        (catalog.is_some(), "CATALOG"),
+        (catalog_sync.is_some(), "CATALOG_SYNC"),
+        (storage_serialization_policy.is_some(), "STORAGE_SERIALIZATION_POLICY"),
+        (target_lag.is_some(), "TARGET_LAG"),
+        (warehouse.is_some(), "WAREHOUSE"),
+        (refresh_mode.is_some(), "REFRESH_MODE"),
+        (initialize.is_some(), "INITIALIZE"),
+        (*require_user, "REQUIRE"),
+        (diststyle.is_some(), "DISTSTYLE"),
+        (distkey.is_some(), "DISTKEY"),
+        (sortkey.is_some(), "SORTKEY"),
+        (backup.is_some(), "BACKUP"),
+    ])?;
+    no_options(table_options)?;
+    let is_untyped = |column: &ColumnDef| column.data_type == UNTYPED;
+    if query.is_some() {
+        // CREATE TABLE AS takes only the names of its columns.
+        let has_definitions = !constraints.is_empty() || columns.iter().any(|column| !is_untyped(column) || !column.options.is_empty());
+        return refuse(&[(has_definitions || partition_by.is_some() || inherits.is_some() || partition_of.is_some(), "AS")]);
+    }
+    if partition_of.is_none() && !columns.is_empty() && columns.iter().all(is_untyped) {
+        return Err(SqlError::syntax("syntax error at end of input"));
+    }
+    columns.iter().try_for_each(column)?;
+    constraints.iter().try_for_each(constraint)
+}
+
+/// `storage_clauses` has checked PostgreSQL's parameters and TABLESPACE, and has taken them out.
+fn no_options(options: &CreateTableOptions) -> Result<(), SqlError> {
+    if *options == CreateTableOptions::None { Ok(()) } else { Err(syntax_error(options)) }
+}
+
+pub(super) fn column(ColumnDef { name: _, data_type, options }: &ColumnDef) -> Result<(), SqlError> {
+    expressions::data_type(data_type)?;
+    options.iter().try_for_each(|ColumnOptionDef { name: _, option }| match option {
+        ColumnOption::Null
+        | ColumnOption::NotNull
+        | ColumnOption::Default(_)
+        | ColumnOption::Collation(_)
+        | ColumnOption::Generated {
+            generated_as: _,
+            sequence_options: _,
+            generation_expr: _,
+            generation_expr_mode: _,
+            generated_keyword: _,
+        } => Ok(()),
+        ColumnOption::PrimaryKey(key) => primary_key(key),
+        ColumnOption::Unique(key) => unique(key),
+        ColumnOption::ForeignKey(key) => foreign_key(key),
+        ColumnOption::Check(condition) => check(condition),
+        other => Err(syntax_error(other)),
+    })
+}
+
+/// The expression of a DEFAULT or a CHECK.
+pub(super) fn expression_of(option: &ColumnOption) -> Option<&Expr> {
+    if let ColumnOption::Check(condition) = option {
+        return Some(&condition.expr);
+    }
+    if let ColumnOption::Default(value) = option { Some(value) } else { None }
+}
+
+fn constraint(constraint: &TableConstraint) -> Result<(), SqlError> {
+    match constraint {
+        TableConstraint::PrimaryKey(key) => primary_key(key),
+        TableConstraint::Unique(key) => unique(key),
+        TableConstraint::ForeignKey(key) => foreign_key(key),
+        TableConstraint::Check(condition) => check(condition),
+        TableConstraint::PrimaryKeyUsingIndex(key) | TableConstraint::UniqueUsingIndex(key) => {
+            let ConstraintUsingIndex { name: _, index_name: _, characteristics } = key;
+            characteristics.iter().try_for_each(enforced)
+        }
+        other => Err(syntax_error(other)),
+    }
+}
+
+fn primary_key(key: &PrimaryKeyConstraint) -> Result<(), SqlError> {
+    let PrimaryKeyConstraint { name: _, index_name, index_type, columns, index_options, characteristics } = key;
+    index_name.as_ref().map_or(Ok(()), |name| Err(syntax_error(name)))?;
+    key_index(index_type.as_ref(), columns, index_options)?;
+    characteristics.iter().try_for_each(enforced)
+}
+
+fn unique(key: &UniqueConstraint) -> Result<(), SqlError> {
+    let UniqueConstraint {
+        name: _,
+        index_name,
+        index_type_display,
+        index_type,
+        columns,
+        index_options,
+        characteristics,
+        nulls_distinct: _,
+    } = key;
+    refuse(&[(*index_type_display != KeyOrIndexDisplay::None, "KEY")])?;
+    index_name.as_ref().map_or(Ok(()), |name| Err(syntax_error(name)))?;
+    key_index(index_type.as_ref(), columns, index_options)?;
+    characteristics.iter().try_for_each(enforced)
+}
+
+/// A key lists columns, and says nothing else of its index.
+fn key_index(method: Option<&IndexType>, columns: &[IndexColumn], options: &[IndexOption]) -> Result<(), SqlError> {
+    refuse(&[(method.is_some(), "USING")])?;
+    for IndexColumn { column, operator_class } in columns {
+        let OrderByExpr { expr: _, options: OrderByOptions { asc, nulls_first }, with_fill } = column;
+        refuse(&[(*asc == Some(false), "DESC"), (nulls_first.is_some(), "NULLS"), (with_fill.is_some(), "WITH")])?;
+        operator_class.as_ref().map_or(Ok(()), |class| Err(syntax_error(class)))?;
+    }
+    options.first().map_or(Ok(()), |option| Err(syntax_error(option)))
+}
+
+fn foreign_key(key: &ForeignKeyConstraint) -> Result<(), SqlError> {
+    let ForeignKeyConstraint {
+        name: _,
+        index_name,
+        columns: _,
+        foreign_table: _,
+        referred_columns: _,
+        on_delete: _,
+        on_update: _,
+        match_kind: _,
+        characteristics,
+    } = key;
+    index_name.as_ref().map_or(Ok(()), |name| Err(syntax_error(name)))?;
+    characteristics.iter().try_for_each(enforced)
+}
+
+pub(super) fn check(CheckConstraint { name: _, expr: _, enforced }: &CheckConstraint) -> Result<(), SqlError> {
+    refuse(&[(*enforced == Some(false), "ENFORCED")])
+}
+
+fn enforced(ConstraintCharacteristics { deferrable: _, initially: _, enforced }: &ConstraintCharacteristics) -> Result<(), SqlError> {
+    refuse(&[(*enforced == Some(false), "ENFORCED")])
+}
+
+pub(super) fn alter_table(alter: &AlterTable) -> Result<(), SqlError> {
+    let AlterTable { name: _, if_exists: _, only: _, operations, location, on_cluster, table_type, end_token: _ } = alter;
+    refuse(&[(table_type.is_some(), "TABLE"), (on_cluster.is_some(), "ON"), (location.is_some(), "LOCATION")])?;
+    operations.iter().try_for_each(alter_action)
+}
+
+fn alter_action(action: &AlterTableOperation) -> Result<(), SqlError> {
+    use AlterTableOperation as Action;
+    match action {
+        Action::AddColumn { column_keyword: _, if_not_exists: _, column_def, column_position } => {
+            column_position.as_ref().map_or(Ok(()), |position| Err(syntax_error(position)))?;
+            column(column_def)
+        }
+        Action::AddConstraint { constraint: TableConstraint::PrimaryKeyUsingIndex(_), not_valid: true } => {
+            Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "PRIMARY KEY constraints cannot be marked NOT VALID"))
+        }
+        Action::AddConstraint { constraint: TableConstraint::UniqueUsingIndex(_), not_valid: true } => {
+            Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "UNIQUE constraints cannot be marked NOT VALID"))
+        }
+        Action::AddConstraint { constraint: added, not_valid: _ } => constraint(added),
+        Action::AlterColumn { column_name: _, op } => match op {
+            AlterColumnOperation::SetDataType { data_type, using: _, had_set: _ } => expressions::data_type(data_type),
+            AlterColumnOperation::SetNotNull
+            | AlterColumnOperation::DropNotNull
+            | AlterColumnOperation::SetDefault { value: _ }
+            | AlterColumnOperation::DropDefault
+            | AlterColumnOperation::AddGenerated { generated_as: _, sequence_options: _ } => Ok(()),
+        },
+        Action::RenameTable { table_name } => match table_name {
+            RenameTableNameKind::To(name) => refuse(&[(name.0.len() > 1, ".")]),
+            RenameTableNameKind::As(_) => Err(syntax_error("AS")),
+        },
+        Action::DropColumn { has_column_keyword: _, column_names: _, if_exists: _, drop_behavior: _ }
+        | Action::DropConstraint { if_exists: _, name: _, drop_behavior: _ }
+        | Action::RenameColumn { old_column_name: _, new_column_name: _ }
+        | Action::RenameConstraint { old_name: _, new_name: _ }
+        | Action::ValidateConstraint { name: _ }
+        | Action::OwnerTo { new_owner: _ }
+        | Action::EnableRowLevelSecurity
+        | Action::DisableRowLevelSecurity
+        | Action::ForceRowLevelSecurity
+        | Action::NoForceRowLevelSecurity
+        | Action::ReplicaIdentity { identity: _ }
+        | Action::EnableTrigger { name: _ }
+        | Action::EnableAlwaysTrigger { name: _ }
+        | Action::EnableReplicaTrigger { name: _ }
+        | Action::DisableTrigger { name: _ } => Ok(()),
+        // `ddl/alter_table` refuses these with 0A000.
+        Action::EnableRule { name: _ }
+        | Action::EnableAlwaysRule { name: _ }
+        | Action::EnableReplicaRule { name: _ }
+        | Action::DisableRule { name: _ } => Ok(()),
+        other => Err(syntax_error(other)),
+    }
+}
+
+pub(super) fn create_index(create: &CreateIndex) -> Result<(), SqlError> {
+    let CreateIndex {
+        name: _,
+        table_name: _,
+        using: _,
+        columns,
+        unique: _,
+        concurrently: _,
+        if_not_exists: _,
+        include: _,
+        nulls_distinct: _,
+        with: _,
+        predicate: _,
+        index_options,
+        alter_options,
+    } = create;
+    index_options.first().map_or(Ok(()), |option| Err(syntax_error(option)))?;
+    alter_options.first().map_or(Ok(()), |option| Err(syntax_error(option)))?;
+    columns.iter().try_for_each(|IndexColumn { column, operator_class: _ }| expressions::sort_key(column))
+}
+
+pub(super) fn create_view(create: &CreateView) -> Result<(), SqlError> {
+    let CreateView {
+        or_alter,
+        or_replace,
+        materialized,
+        secure,
+        name: _,
+        name_before_not_exists: _,
+        columns,
+        query: _,
+        options,
+        cluster_by,
+        comment,
+        with_no_schema_binding,
+        if_not_exists,
+        temporary,
+        copy_grants,
+        to,
+        params,
+    } = create;
+    refuse(&[
+        (*or_alter, "ALTER"),
+        (*materialized && (*or_replace || *temporary), "MATERIALIZED"),
+        (*secure, "SECURE"),
+        (*if_not_exists && !*materialized, "NOT"),
+        (!cluster_by.is_empty(), "CLUSTER"),
+        (comment.is_some(), "COMMENT"),
+        (*with_no_schema_binding, "WITH"),
+        (*copy_grants, "COPY"),
+        (to.is_some(), "TO"),
+        (params.is_some(), "ALGORITHM"),
+    ])?;
+    for ViewColumnDef { name, data_type, options } in columns {
+        if data_type.is_some() || options.is_some() {
+            return Err(syntax_error(name));
+        }
+    }
+    // `ddl/views` reads the parameters of a plain view.
+    if !*materialized && matches!(options, CreateTableOptions::With(_)) { Ok(()) } else { no_options(options) }
+}

@@ -1,0 +1,403 @@
+//! The dialect that statements are parsed in.
+
+use std::any::TypeId;
+
+use sqlparser::ast::{BinaryOperator, CastKind, ColumnOption, Expr, UnaryOperator, Value};
+use sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
+use sqlparser::keywords::Keyword;
+use sqlparser::parser::{Parser, ParserError};
+use sqlparser::tokenizer::Token;
+
+use crate::tokens::string_constants::can_be_plain;
+
+const POSTGRES: PostgreSqlDialect = PostgreSqlDialect {};
+
+/// Postgres', with the names of named arguments being plain names. Where they may be expressions (`json_object('a': 1)`, which Postgres has since
+/// version 16), the parser reads each argument of a call twice, and one within 20 calls a million times.
+#[derive(Debug)]
+pub struct PgDialect;
+
+/// The same, for a text in which a join stands unparenthesized within another: `a JOIN b JOIN c ON … ON …`. The parser expects one or the other.
+#[derive(Debug)]
+pub struct NestedJoins;
+
+/// What the parser asks Postgres' dialect without more to say.
+macro_rules! as_in_postgres {
+    ($($question:ident)*) => {
+        $(fn $question(&self) -> bool {
+            POSTGRES.$question()
+        })*
+    };
+}
+
+macro_rules! dialect {
+    ($name:ident, joins_from_left: $joins_from_left:literal) => {
+        impl Dialect for $name {
+            fn dialect(&self) -> TypeId {
+                TypeId::of::<PostgreSqlDialect>()
+            }
+
+            fn identifier_quote_style(&self, identifier: &str) -> Option<char> {
+                POSTGRES.identifier_quote_style(identifier)
+            }
+
+            fn is_delimited_identifier_start(&self, ch: char) -> bool {
+                POSTGRES.is_delimited_identifier_start(ch)
+            }
+
+            fn is_identifier_start(&self, ch: char) -> bool {
+                POSTGRES.is_identifier_start(ch)
+            }
+
+            fn is_identifier_part(&self, ch: char) -> bool {
+                POSTGRES.is_identifier_part(ch)
+            }
+
+            /// `SELECT 1 FOR UPDATE`, `SELECT 1 ON CONFLICT`: the word is no name for the column.
+            fn is_column_alias(&self, keyword: &Keyword, parser: &mut Parser) -> bool {
+                !matches!(keyword, Keyword::FOR | Keyword::ON | Keyword::WINDOW)
+                    && (POSTGRES.is_column_alias(keyword, parser) || is_free_word(*keyword, parser))
+            }
+
+            fn is_table_alias(&self, keyword: &Keyword, parser: &mut Parser) -> bool {
+                POSTGRES.is_table_alias(keyword, parser) || is_free_word(*keyword, parser)
+            }
+
+            fn parse_prefix(&self, parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+                typed_constant(parser)
+                    .or_else(|| constant_or_column(parser))
+                    .or_else(|| plain_name(parser))
+                    .or_else(|| negated_name(parser))
+                    .or_else(|| prefix_operation(parser))
+                    .or_else(|| quantified_query(parser))
+                    .or_else(|| query_as_value(parser))
+            }
+
+            /// What fails to be read behind another word is read again with that word as a name, and so twice for each such word around it.
+            fn is_reserved_for_identifier(&self, keyword: Keyword) -> bool {
+                matches!(keyword, Keyword::NOT | Keyword::CASE | Keyword::CAST) || POSTGRES.is_reserved_for_identifier(keyword)
+            }
+
+            fn is_custom_operator_part(&self, ch: char) -> bool {
+                POSTGRES.is_custom_operator_part(ch)
+            }
+
+            fn get_next_precedence(&self, parser: &Parser) -> Option<Result<u8, ParserError>> {
+                // Asked after each operand: here a long text can be given up.
+                match quire_kit::cancel::check() {
+                    Ok(()) => POSTGRES.get_next_precedence(parser),
+                    Err(cancelled) => Some(Err(ParserError::ParserError(cancelled.to_string()))),
+                }
+            }
+
+            fn parse_infix(&self, parser: &mut Parser, expr: &Expr, _: u8) -> Option<Result<Expr, ParserError>> {
+                collated(parser, expr)
+                    .or_else(|| distinct_from(parser, expr))
+                    .or_else(|| between_symmetric(parser, expr))
+                    .or_else(|| among_subqueries(parser, expr))
+                    .or_else(|| quantified_operator(parser, expr))
+            }
+
+            fn parse_column_option(&self, parser: &mut Parser) -> Result<Option<Result<Option<ColumnOption>, ParserError>>, ParserError> {
+                no_dropped_column_option(parser).map(|()| None)
+            }
+
+            fn prec_value(&self, precedence: Precedence) -> u8 {
+                POSTGRES.prec_value(precedence)
+            }
+
+            as_in_postgres! {
+                supports_unicode_string_literal
+                supports_filter_during_aggregation
+                supports_group_by_expr
+                allow_extract_custom
+                allow_extract_single_quotes
+                supports_create_index_with_clause
+                supports_explain_with_utility_options
+                supports_listen_notify
+                supports_factorial_operator
+                supports_bitwise_shift_operators
+                supports_comment_on
+                supports_load_extension
+                supports_named_fn_args_with_colon_operator
+                supports_empty_projections
+                supports_nested_comments
+                supports_string_escape_constant
+                supports_numeric_literal_underscores
+                supports_array_typedef_with_brackets
+                supports_geometric_types
+                supports_set_names
+                supports_alter_column_type_using
+                supports_notnull_operator
+                supports_interval_options
+                supports_insert_table_alias
+                supports_create_table_like_parenthesized
+                supports_select_wildcard_with_alias
+                supports_comma_separated_trim
+                supports_xml_expressions
+                supports_comment_optimizer_hint
+            }
+
+            /// `make_interval(days := 2)`
+            fn supports_named_fn_args_with_assignment_operator(&self) -> bool {
+                true
+            }
+
+            fn supports_left_associative_joins_without_parens(&self) -> bool {
+                $joins_from_left
+            }
+        }
+    };
+}
+
+/// Whether a word that begins a clause of other databases is a name here; the parser is behind it.
+fn is_free_word(word: Keyword, parser: &Parser) -> bool {
+    use Keyword as K;
+    let is_free = matches!(word, K::TOP | K::VIEW | K::SORT | K::CLUSTER | K::DISTRIBUTE | K::GLOBAL | K::OUTPUT | K::SETTINGS | K::FORMAT)
+        || matches!(word, K::START | K::CONNECT | K::SAMPLE | K::OPEN | K::PARTITION | K::EXPLAIN | K::PIVOT | K::EXCLUDE)
+        || matches!(word, K::SEMI | K::ANTI | K::ASOF | K::QUALIFY | K::MINUS | K::PREWHERE | K::UNPIVOT);
+    is_free && !parser.peek_keyword(K::BY)
+}
+
+/// Refuses the column options of other databases that the parser reads and leaves out of the tree: `id int AUTO_INCREMENT`.
+fn no_dropped_column_option(parser: &Parser) -> Result<(), ParserError> {
+    use Keyword as K;
+    let next = |ahead: usize| keyword(&parser.peek_nth_token_ref(ahead).token);
+    let is_dropped = match next(0) {
+        K::AUTO_INCREMENT | K::AUTOINCREMENT | K::ASC | K::DESC | K::ON | K::AS | K::SRID | K::IDENTITY => true,
+        K::GENERATED => match (next(1), next(2), next(3)) {
+            (K::BY, _, _) | (K::ALWAYS, K::AS, K::IDENTITY) => false,
+            (K::ALWAYS, K::AS, _) => parser.peek_nth_token_ref(3).token != Token::LParen,
+            _ => true,
+        },
+        _ => false,
+    };
+    if is_dropped { parser.expected_ref("a column option", parser.peek_token_ref()) } else { Ok(()) }
+}
+
+/// `mood 'ok'`, `pg_catalog.int4 '1'`: the parser knows only the standard's types before a constant.
+fn typed_constant(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+    let Token::Word(word) = &parser.peek_token_ref().token else { return None };
+    let is_qualified = parser.peek_nth_token_ref(1).token == Token::Period;
+    let has_constant = matches!(parser.peek_nth_token_ref(if is_qualified { 3 } else { 1 }).token, Token::SingleQuotedString(_));
+    (has_constant && (is_qualified || word.keyword == Keyword::NoKeyword)).then(|| {
+        let (data_type, expr) = (parser.parse_data_type()?, Box::new(Expr::Value(parser.parse_value()?)));
+        Ok(Expr::Cast { kind: CastKind::DoubleColon, expr, data_type, array: false, format: None })
+    })
+}
+
+/// `x @> ANY (…)`: the parser takes only comparisons and matches before ANY and ALL.
+fn quantified_operator(parser: &mut Parser, expr: &Expr) -> Option<Result<Expr, ParserError>> {
+    let (operator, quantifier) = (&parser.peek_token_ref().token, keyword(&parser.peek_nth_token_ref(1).token));
+    let symbol = matches!(quantifier, Keyword::ANY | Keyword::SOME | Keyword::ALL).then(|| operator.to_string())?;
+    if !symbol.contains(['@', '&', '|', '?', '%']) && !symbol.starts_with("<<") && !symbol.starts_with(">>") {
+        return None;
+    }
+    (0..2).for_each(|_| parser.advance_token());
+    let (left, compare_op) = (Box::new(expr.clone()), BinaryOperator::Custom(symbol));
+    Some(parser.parse_prefix().map(Box::new).map(|right| match quantifier {
+        Keyword::ALL => Expr::AllOp { left, compare_op, right },
+        _ => Expr::AnyOp { left, compare_op, right, is_some: false },
+    }))
+}
+
+/// What most operands are. The parser would first try each for a type before a constant, and word an error for that.
+fn constant_or_column(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+    let ends_name = |token: &Token| match token {
+        Token::Word(word) => word.keyword != Keyword::ARRAY && word.quote_style.is_none(),
+        Token::Comma | Token::RParen | Token::DoubleColon | Token::SemiColon | Token::EOF | Token::Period => true,
+        Token::Eq | Token::Neq | Token::Lt | Token::LtEq | Token::Gt | Token::GtEq | Token::Plus | Token::Minus | Token::Mul => true,
+        _ => false,
+    };
+    match &parser.peek_token_ref().token {
+        Token::Number(..) | Token::SingleQuotedString(_) | Token::Placeholder(_) => Some(parser.parse_value().map(Expr::Value)),
+        Token::DollarQuotedString(text) if can_be_plain(&text.value) => {
+            let value = Value::SingleQuotedString(text.value.clone());
+            Some(Ok(Expr::Value(value.with_span(parser.next_token().span))))
+        }
+        Token::Word(word) if matches!(word.keyword, Keyword::NoKeyword | Keyword::ID | Keyword::NAME) => {
+            ends_name(&parser.peek_nth_token_ref(1).token).then(|| parser.parse_identifier().map(Expr::Identifier))
+        }
+        _ => None,
+    }
+}
+
+/// `interval - 1`, `trim`: columns, where nothing follows that would make more of the word.
+fn plain_name(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+    let Token::Word(word) = &parser.peek_token_ref().token else { return None };
+    if !matches!(word.keyword, Keyword::INTERVAL | Keyword::TRIM | Keyword::EXISTS | Keyword::STRUCT) {
+        return None;
+    }
+    let says_more = matches!(
+        parser.peek_nth_token_ref(1).token,
+        Token::LParen
+            | Token::SingleQuotedString(_)
+            | Token::EscapedStringLiteral(_)
+            | Token::DollarQuotedString(_)
+            | Token::Number(..)
+            | Token::Placeholder(_)
+    );
+    (!says_more).then(|| parser.parse_identifier().map(Expr::Identifier))
+}
+
+/// `NOT exists`, of a column or a variable of that name.
+fn negated_name(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+    let token = |n| &parser.peek_nth_token_ref(n).token;
+    if keyword(token(0)) != Keyword::NOT || keyword(token(1)) != Keyword::EXISTS || *token(2) == Token::LParen {
+        return None;
+    }
+    parser.advance_token();
+    let operand = parser.parse_subexpr(POSTGRES.prec_value(Precedence::UnaryNot));
+    Some(operand.map(|operand| Expr::UnaryOp { op: UnaryOperator::Not, expr: Box::new(operand) }))
+}
+
+/// `-2 ^ 2` is `(-2) ^ 2`, and in `~1 + 1` the operator takes the whole sum. An operand that begins with such an operator gets parentheses:
+/// definitions are kept as text, where `- -1` would be written as a comment.
+fn prefix_operation(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+    let (op, precedence) = prefix_operator(&parser.peek_token_ref().token)?;
+    parser.advance_token();
+    let has_another = prefix_operator(&parser.peek_token_ref().token).is_some();
+    let operand = parser.parse_subexpr(POSTGRES.prec_value(precedence)).map(Box::new);
+    Some(operand.map(|operand| Expr::UnaryOp { op, expr: if has_another { Box::new(Expr::Nested(operand)) } else { operand } }))
+}
+
+/// With what ends its operand.
+fn prefix_operator(token: &Token) -> Option<(UnaryOperator, Precedence)> {
+    Some(match token {
+        Token::Minus => (UnaryOperator::Minus, Precedence::AtTz),
+        Token::Plus => (UnaryOperator::Plus, Precedence::AtTz),
+        Token::Tilde => (UnaryOperator::BitwiseNot, Precedence::PgOther),
+        Token::AtSign => (UnaryOperator::PGAbs, Precedence::PgOther),
+        Token::PGSquareRoot => (UnaryOperator::PGSquareRoot, Precedence::PgOther),
+        Token::PGCubeRoot => (UnaryOperator::PGCubeRoot, Precedence::PgOther),
+        _ => return None,
+    })
+}
+
+fn keyword(token: &Token) -> Keyword {
+    if let Token::Word(word) = token { word.keyword } else { Keyword::NoKeyword }
+}
+
+/// The tokens that are still to be read.
+fn ahead<'p>(parser: &'p Parser) -> impl Iterator<Item = &'p Token> {
+    let all = (parser.index()..).map(|at| &parser.token_at(at).token);
+    all.filter(|token| !matches!(token, Token::Whitespace(_))).take_while(|token| **token != Token::EOF)
+}
+
+/// What follows the parenthesis that closes one which has been read.
+fn behind_parentheses<'p>(mut tokens: impl Iterator<Item = &'p Token>) -> Option<&'p Token> {
+    let mut depth = 1;
+    tokens.find(|token| {
+        depth += i32::from(**token == Token::LParen) - i32::from(**token == Token::RParen);
+        depth == 0
+    })?;
+    tokens.next()
+}
+
+/// Whether a query goes on with this token.
+fn continues_query(token: &Token) -> bool {
+    use Keyword as K;
+    matches!(keyword(token), K::UNION | K::INTERSECT | K::EXCEPT | K::ORDER | K::LIMIT | K::OFFSET | K::FETCH | K::FOR)
+}
+
+/// `((SELECT 1) UNION SELECT 2)`, `(VALUES (1) ORDER BY 1)`: the parser knows a subquery by a SELECT or WITH right behind its parenthesis.
+fn query_as_value(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+    use Keyword as K;
+    let depth = ahead(parser).take_while(|token| **token == Token::LParen).count();
+    let is_query = match (depth, keyword(ahead(parser).nth(depth)?)) {
+        (1, K::VALUES) => *ahead(parser).nth(2)? == Token::LParen,
+        (2.., K::SELECT | K::WITH | K::VALUES) => continues_query(behind_parentheses(ahead(parser).skip(2))?),
+        _ => false,
+    };
+    is_query.then(|| {
+        parser.advance_token();
+        let query = parser.parse_query()?;
+        parser.expect_token(&Token::RParen).map(|_| Expr::Subquery(query))
+    })
+}
+
+/// `x = ANY ((SELECT 1) UNION SELECT 2)`, `x = ANY (VALUES (1))`: the parser has read the outer parenthesis and will look for its end.
+fn quantified_query(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+    use Keyword as K;
+    let is_values = parser.peek_keyword(Keyword::VALUES) && parser.peek_nth_token_ref(1).token == Token::LParen;
+    if !is_values && parser.peek_token_ref().token != Token::LParen {
+        return None;
+    }
+    let mut read = (0..parser.index()).rev().map(|at| &parser.token_at(at).token).filter(|token| !matches!(token, Token::Whitespace(_)));
+    let is_quantified = *read.next()? == Token::LParen && matches!(keyword(read.next()?), K::ANY | K::ALL | K::SOME);
+    // `UNION ALL ((…) …)` and `SELECT ALL ((…) …)` have no operator before them.
+    let is_compared = is_quantified && !matches!(keyword(read.next()?), K::UNION | K::INTERSECT | K::EXCEPT | K::SELECT);
+    let is_query = is_compared && (is_values || continues_query(behind_parentheses(ahead(parser).skip(1))?));
+    is_query.then(|| parser.parse_query().map(Expr::Subquery))
+}
+
+/// `x IN ((SELECT 1), 2)`: the parser takes a list that begins with a subquery for that subquery.
+fn among_subqueries(parser: &mut Parser, expr: &Expr) -> Option<Result<Expr, ParserError>> {
+    use Keyword as K;
+    let mut tokens = ahead(parser).peekable();
+    let negated = tokens.next_if(|token| keyword(token) == K::NOT).is_some();
+    if keyword(tokens.next()?) != K::IN || *tokens.next()? != Token::LParen || *tokens.next()? != Token::LParen {
+        return None;
+    }
+    let next = behind_parentheses(tokens)?;
+    if *next == Token::RParen || continues_query(next) {
+        return None;
+    }
+    (0..2 + usize::from(negated)).for_each(|_| parser.advance_token());
+    let list = parser.parse_comma_separated(Parser::parse_expr).and_then(|list| parser.expect_token(&Token::RParen).map(|_| list));
+    Some(list.map(|list| Expr::InList { expr: Box::new(expr.clone()), list, negated }))
+}
+
+/// `x::text COLLATE "C"`: behind a cast the parser does not expect it.
+fn collated(parser: &mut Parser, expr: &Expr) -> Option<Result<Expr, ParserError>> {
+    parser.parse_keyword(Keyword::COLLATE).then(|| {
+        let collation = parser.parse_object_name(false)?;
+        Ok(Expr::Collate { expr: Box::new(expr.clone()), collation })
+    })
+}
+
+/// `a IS DISTINCT FROM b AND c`: the parser would take all that follows for the right side.
+fn distinct_from(parser: &mut Parser, expr: &Expr) -> Option<Result<Expr, ParserError>> {
+    use Keyword as K;
+    let compared = if parser.parse_keywords(&[K::IS, K::DISTINCT, K::FROM]) {
+        Expr::IsDistinctFrom
+    } else if parser.parse_keywords(&[K::IS, K::NOT, K::DISTINCT, K::FROM]) {
+        Expr::IsNotDistinctFrom
+    } else {
+        return None;
+    };
+    Some(parser.parse_subexpr(POSTGRES.prec_value(Precedence::UnaryNot)).map(|right| compared(Box::new(expr.clone()), Box::new(right))))
+}
+
+/// `x BETWEEN SYMMETRIC a AND b`, which holds with the bounds in either order.
+fn between_symmetric(parser: &mut Parser, expr: &Expr) -> Option<Result<Expr, ParserError>> {
+    let words = [Keyword::NOT, Keyword::BETWEEN];
+    let is_symmetric =
+        |at: usize| matches!(&parser.peek_nth_token_ref(at).token, Token::Word(word) if word.value.eq_ignore_ascii_case("symmetric"));
+    let keyword = |at: usize| keyword(&parser.peek_nth_token_ref(at).token);
+    let negated = keyword(0) == words[0];
+    let before = usize::from(negated);
+    if keyword(before) != words[1] || !is_symmetric(before + 1) {
+        return None;
+    }
+    (0..before + 2).for_each(|_| parser.advance_token());
+    let mut bounds = || {
+        let low = parser.parse_subexpr(POSTGRES.prec_value(Precedence::Between))?;
+        parser.expect_keyword(Keyword::AND)?;
+        Ok((low, parser.parse_subexpr(POSTGRES.prec_value(Precedence::Between))?))
+    };
+    Some(bounds().map(|(low, high): (Expr, Expr)| {
+        let between = |low: &Expr, high: &Expr| Expr::Between {
+            expr: Box::new(expr.clone()),
+            negated,
+            low: Box::new(low.clone()),
+            high: Box::new(high.clone()),
+        };
+        let op = if negated { BinaryOperator::And } else { BinaryOperator::Or };
+        let either = Expr::BinaryOp { left: Box::new(between(&low, &high)), op, right: Box::new(between(&high, &low)) };
+        Expr::Nested(Box::new(either))
+    }))
+}
+
+dialect!(PgDialect, joins_from_left: true);
+dialect!(NestedJoins, joins_from_left: false);

@@ -1,0 +1,19 @@
+//! Parses the text of one expression.
+
+use quire_error::SqlError;
+use sqlparser::ast::Expr;
+use sqlparser::parser::Parser;
+use sqlparser::tokenizer::{Token, Tokenizer};
+
+use crate::depth_limit::PARSER_LEVELS;
+use crate::dialect::PgDialect;
+use crate::errors::parser_error;
+use crate::rewrite::respelled_part;
+
+/// The expression of a DEFAULT, a CHECK or another definition, which is kept as text.
+pub fn parse_sql_expression(sql: &str) -> Result<Expr, SqlError> {
+    let mut tokens = Tokenizer::new(&PgDialect, sql).tokenize_with_location().map_err(|e| parser_error(&e.into(), sql))?;
+    tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)));
+    let mut parser = Parser::new(&PgDialect).with_recursion_limit(PARSER_LEVELS).with_tokens_with_locations(respelled_part(tokens));
+    parser.parse_expr().map_err(|e| parser_error(&e, sql))
+}

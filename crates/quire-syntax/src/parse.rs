@@ -1,0 +1,165 @@
+//! SQL text to statements.
+
+use std::sync::Arc;
+
+use quire_error::SqlError;
+use sqlparser::ast::Statement;
+use sqlparser::dialect::Dialect;
+use sqlparser::keywords::Keyword;
+use sqlparser::parser::{Parser, ParserError};
+use sqlparser::tokenizer::{Span, TokenWithSpan};
+
+use crate::dialect::{NestedJoins, PgDialect};
+use crate::errors::parser_error;
+use crate::source_text::SourceText;
+use crate::statements::{Command, FilledSchema, PgStatement};
+use crate::tokens::Piece;
+use crate::tokens::own_database::OwnDatabase;
+use crate::words::keyword;
+use crate::{clauses, depth_limit, tokens};
+
+/// Characters of SQL text in logs.
+const LOGGED_CHARACTERS: usize = 500;
+
+/// One statement of a query string.
+#[derive(Clone, Debug)]
+pub struct Parsed {
+    pub command: Command,
+    /// The query string it came from, for positions in errors. Passwords in it are masked.
+    pub source: SourceText,
+}
+
+impl Parsed {
+    /// The statement's text, shortened, for logs.
+    pub fn summary(&self) -> String {
+        summary(&self.source)
+    }
+}
+
+/// A text, shortened, for logs.
+pub fn summary(text: &str) -> String {
+    let text = text.trim();
+    match text.char_indices().nth(LOGGED_CHARACTERS) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text.to_string(),
+    }
+}
+
+/// Where a text comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TextSource {
+    /// A user has just written it. Clauses that Quire does not carry out are refused.
+    User,
+    /// The catalog, or Quire's own code. An earlier release may have stored a query with a clause that it ignored, and that query still runs.
+    Stored,
+}
+
+/// The statements of a text of our own.
+pub fn parse(sql: &str) -> Result<Vec<Statement>, SqlError> {
+    parse_from(sql, TextSource::Stored)
+}
+
+/// The statements of a text that has only statements which the parser knows.
+pub fn parse_from(sql: &str, from: TextSource) -> Result<Vec<Statement>, SqlError> {
+    let statement = |parsed: Parsed| match parsed.command {
+        Command::Sql(statement) => Ok(*statement),
+        Command::Pg(_) => Err(SqlError::syntax("such a statement cannot stand here")),
+    };
+    split_from(&Arc::<str>::from(sql).into(), from)?.into_iter().map(statement).collect()
+}
+
+/// Splits a user's query string. 42601 when it does not parse, 54001 when it is nested too deeply.
+pub fn split(source: &SourceText) -> Result<Vec<Parsed>, SqlError> {
+    split_in(source, None)
+}
+
+/// Like `split`, for a session, whose database may be named in the text.
+pub fn split_in(source: &SourceText, own: Option<&OwnDatabase>) -> Result<Vec<Parsed>, SqlError> {
+    split_text(source, own, TextSource::User)
+}
+
+/// Like `split`, for the body of a function.
+pub fn split_from(source: &SourceText, from: TextSource) -> Result<Vec<Parsed>, SqlError> {
+    split_text(source, None, from)
+}
+
+fn split_text(source: &SourceText, own: Option<&OwnDatabase>, from: TextSource) -> Result<Vec<Parsed>, SqlError> {
+    let sql: &str = source;
+    let pieces = match tokens::pieces(sql, own, from) {
+        Ok(pieces) => pieces.map_err(|e| e.located_in(sql))?,
+        Err(error) => return Err(parser_error(&ParserError::from(error), sql)),
+    };
+    let kept = if pieces.passwords.is_empty() { source.clone() } else { Arc::<str>::from(masked(sql, &pieces.passwords)).into() };
+    let mut parsed = vec![];
+    for piece in pieces.pieces {
+        parsed.extend(commands(sql, piece, from)?.into_iter().map(|command| Parsed { command, source: kept.clone() }));
+    }
+    Ok(parsed)
+}
+
+fn commands(sql: &str, piece: Piece, from: TextSource) -> Result<Vec<Command>, SqlError> {
+    let command = |statement| Command::Sql(Box::new(statement));
+    Ok(match piece {
+        Piece::Sql(tokens) => sql_statements(sql, tokens, from)?.into_iter().map(command).collect(),
+        Piece::Pg(statement) => vec![Command::Pg(Arc::new(statement))],
+        Piece::Schema(parts) => {
+            let mut parts = parts.into_iter().map(|part| commands(sql, part, from)).collect::<Result<Vec<_>, _>>()?.into_iter().flatten();
+            let Some(create) = parts.next() else { return Ok(vec![]) };
+            let filled = FilledSchema { create, elements: parts.collect() };
+            vec![Command::Pg(Arc::new(PgStatement::CreateSchema(Box::new(filled))))]
+        }
+    })
+}
+
+fn sql_statements(sql: &str, tokens: Vec<TokenWithSpan>, from: TextSource) -> Result<Vec<Statement>, SqlError> {
+    depth_limit::check(&tokens)?;
+    let joins = tokens.iter().filter(|token| keyword(Some(token)) == Keyword::JOIN).count();
+    let parsed = match joins {
+        0 | 1 => statements(&PgDialect, tokens),
+        _ => statements(&PgDialect, tokens.clone()).or_else(|error| statements(&NestedJoins, tokens).map_err(|_| error)),
+    };
+    let statements = parsed.map_err(|e| parser_error(&e, sql))?;
+    statements.iter().filter(|statement| from == TextSource::User || !reads_or_changes_rows(statement)).try_for_each(clauses::check)?;
+    Ok(statements)
+}
+
+fn reads_or_changes_rows(statement: &Statement) -> bool {
+    matches!(statement, Statement::Query(_) | Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) | Statement::Merge(_))
+}
+
+/// The text with stars for what stands at these places, which are string constants. Everything keeps its place.
+fn masked(sql: &str, secrets: &[Span]) -> String {
+    let (mut line, mut column) = (1, 1);
+    let mask = |c: char| {
+        let at = (line, column);
+        if c == '\n' {
+            (line, column) = (line + 1, 1)
+        } else {
+            column += 1
+        }
+        let is_secret = |span: &Span| (span.start.line, span.start.column) <= at && at < (span.end.line, span.end.column);
+        if secrets.iter().any(is_secret) && !matches!(c, '\'' | '\n') { '*' } else { c }
+    };
+    sql.chars().map(mask).collect()
+}
+
+fn statements(dialect: &dyn Dialect, tokens: Vec<TokenWithSpan>) -> Result<Vec<Statement>, ParserError> {
+    Parser::new(dialect).with_recursion_limit(depth_limit::PARSER_LEVELS).with_tokens_with_locations(tokens).parse_statements()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::split;
+    use crate::statements::Command;
+
+    #[test]
+    fn passwords_are_masked_in_the_text_that_is_kept() {
+        let text = "SELECT 1;\nCREATE USER a PASSWORD 'it''s\nso' LOGIN; ALTER ROLE a SET x.y = 'z'";
+        let parsed = split(&std::sync::Arc::<str>::from(text).into()).expect("it parses");
+        assert_eq!(parsed.len(), 3);
+        assert!(matches!(parsed[1].command, Command::Pg(_)));
+        for statement in parsed {
+            assert_eq!(statement.summary(), "SELECT 1;\nCREATE USER a PASSWORD '**''*\n**' LOGIN; ALTER ROLE a SET x.y = 'z'");
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! `ON CONFLICT (lower(email)) WHERE active`: the parser takes only names of columns, so each of these is one to it, with its text.
+
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use crate::marks::{CONFLICT_KEY, CONFLICT_WHERE};
+use crate::tokens::string_constants::spelled;
+use crate::words::{at, closing, is, keyword, listed};
+
+/// Respells the target of an ON CONFLICT whose word CONFLICT is at a place.
+pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>, conflict: usize) {
+    let open = conflict + 1;
+    let Some(close) = is(tokens.get(open), &Token::LParen).then(|| closing(tokens, open)).flatten() else { return };
+    let condition = (keyword(tokens.get(close + 1)) == Keyword::WHERE).then(|| {
+        let end = (close + 2..tokens.len()).find(|i| keyword(tokens.get(*i)) == Keyword::DO).unwrap_or(tokens.len());
+        (end, text(&tokens[close + 2..end]))
+    });
+    let elements: Vec<&[TokenWithSpan]> = listed(&tokens[open + 1..close]);
+    let is_name = |element: &[TokenWithSpan]| matches!(element, [TokenWithSpan { token: Token::Word(_), .. }]);
+    if condition.is_none() && elements.iter().all(|element| is_name(element)) {
+        return;
+    }
+    let span = tokens[open].span;
+    let mut names: Vec<Token> = elements
+        .iter()
+        .map(|element| match element {
+            [name] if is_name(element) => name.token.clone(),
+            _ => Token::make_word(&format!("{CONFLICT_KEY}{}", text(element)), Some('"')),
+        })
+        .collect();
+    let end = match condition {
+        Some((end, condition)) => {
+            names.push(Token::make_word(&format!("{CONFLICT_WHERE}{condition}"), Some('"')));
+            end
+        }
+        None => close + 1,
+    };
+    let mut target = vec![at(span, Token::LParen)];
+    for (i, name) in names.into_iter().enumerate() {
+        if i > 0 {
+            target.push(at(span, Token::Comma));
+        }
+        target.push(at(span, name));
+    }
+    target.push(at(span, Token::RParen));
+    tokens.splice(open..end, target);
+}
+
+fn text(tokens: &[TokenWithSpan]) -> String {
+    tokens.iter().map(|token| spelled(&token.token)).collect::<Vec<_>>().join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::tokens::check;
+
+    #[test]
+    fn what_is_no_name_becomes_one() {
+        check("INSERT INTO t VALUES (1) ON CONFLICT (a, b) DO NOTHING", "INSERT INTO t VALUES (1) ON CONFLICT(a, b) DO NOTHING");
+        check(
+            "INSERT INTO t VALUES (1) ON CONFLICT (a, coalesce(b, 'it''s')) WHERE c DO NOTHING",
+            r#"INSERT INTO t VALUES (1) ON CONFLICT(a, "quire:key coalesce ( b , 'it''s' )", "quire:where c") DO NOTHING"#,
+        );
+    }
+}

@@ -1,0 +1,113 @@
+//! CREATE TABLE … AS and CREATE MATERIALIZED VIEW in the parser's spelling: it wants types for the columns, and does not know WITH NO DATA.
+
+use quire_error::SqlError;
+use sqlparser::ast::{Query, SetExpr, TableFactor};
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use crate::rewrite::indexes::UNTYPED;
+use crate::rewrite::like;
+use crate::words::{at, closing, is, is_word, keyword, word, words};
+
+/// What a query is called within the one without rows that WITH NO DATA makes of it. Only this file knows.
+const NO_DATA: &str = "quire:source";
+
+/// `CREATE TABLE x (a, b) AS query WITH NO DATA`.
+pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>) -> Result<(), SqlError> {
+    if is_word(tokens.get(1), "MATERIALIZED") {
+        with_data(tokens);
+        return Ok(());
+    }
+    // The log is where rows are: there are no tables without it.
+    if is_word(tokens.get(1), "UNLOGGED") && keyword(tokens.get(2)) == Keyword::TABLE {
+        tokens.remove(1);
+    }
+    let mut i = 1;
+    while ["TEMP", "TEMPORARY", "UNLOGGED", "LOCAL", "GLOBAL"].iter().any(|w| is_word(tokens.get(i), w)) {
+        i += 1;
+    }
+    if keyword(tokens.get(i)) != Keyword::TABLE {
+        return Ok(());
+    }
+    i += 1;
+    if keyword(tokens.get(i)) == Keyword::IF {
+        i += 3;
+    }
+    // The name, with its schema.
+    i += 1;
+    while is(tokens.get(i), &Token::Period) {
+        i += 2;
+    }
+    if i == tokens.len() {
+        return Err(SqlError::syntax("syntax error at end of input"));
+    }
+    if is(tokens.get(i), &Token::LParen) {
+        like::rewrite(tokens, i);
+    }
+    if is(tokens.get(i), &Token::LParen)
+        && let Some(end) = closing(tokens, i)
+        && tokens[i + 1..end].iter().enumerate().all(|(n, t)| match t.token {
+            Token::Word(_) => n % 2 == 0,
+            Token::Comma => n % 2 == 1,
+            _ => false,
+        })
+        && end > i + 1
+    {
+        // Names without types, so a query must follow. The parser wants types; CREATE TABLE AS takes the query's.
+        let mut typed = vec![];
+        for token in &tokens[i + 1..end] {
+            typed.push(token.clone());
+            if token.token != Token::Comma {
+                typed.push(word(token.span, &UNTYPED.to_string()));
+            }
+        }
+        tokens.splice(i + 1..end, typed);
+    }
+    with_data(tokens);
+    Ok(())
+}
+
+/// `AS query WITH DATA`, `AS query WITH NO DATA`.
+fn with_data(tokens: &mut Vec<TokenWithSpan>) {
+    let Some(query) = tokens.iter().position(|t| keyword(Some(t)) == Keyword::AS) else { return };
+    let count = tokens.len();
+    if keyword(tokens.last()) == Keyword::DATA && keyword(tokens.get(count.wrapping_sub(2))) == Keyword::WITH {
+        tokens.truncate(count - 2);
+    } else if keyword(tokens.last()) == Keyword::DATA
+        && keyword(tokens.get(count.wrapping_sub(2))) == Keyword::NO
+        && keyword(tokens.get(count.wrapping_sub(3))) == Keyword::WITH
+    {
+        tokens.truncate(count - 3);
+        let span = tokens[query].span;
+        let mut select = words(span, "SELECT * FROM");
+        select.push(at(span, Token::LParen));
+        tokens.splice(query + 1..query + 1, select);
+        tokens.push(at(span, Token::RParen));
+        tokens.push(word(span, "AS"));
+        tokens.push(at(span, Token::make_word(NO_DATA, Some('"'))));
+        tokens.push(word(span, "LIMIT"));
+        tokens.push(at(span, Token::Number("0".into(), false)));
+    }
+}
+
+/// The query that WITH NO DATA was said of.
+pub fn whole_query(query: Query) -> Box<Query> {
+    if let SetExpr::Select(select) = query.body.as_ref()
+        && let [from] = select.from.as_slice()
+        && let TableFactor::Derived { subquery, alias: Some(alias), .. } = &from.relation
+        && alias.name.value == NO_DATA
+    {
+        return subquery.clone();
+    }
+    Box::new(query)
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::tokens::check;
+
+    #[test]
+    fn without_data_a_query_has_no_rows() {
+        check("CREATE TABLE t AS SELECT 1 WITH NO DATA", "CREATE TABLE t AS SELECT * FROM (SELECT 1) AS \"quire:source\" LIMIT 0");
+    }
+}

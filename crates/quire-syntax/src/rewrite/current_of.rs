@@ -1,0 +1,30 @@
+//! `WHERE CURRENT OF c`: a call, for the parser.
+
+use sqlparser::ast::Ident;
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use crate::identifiers::fold;
+use crate::marks::CURRENT_OF;
+use crate::words::{at, keyword};
+
+/// Puts a call with the cursor's name where `CURRENT OF c` begins, in a statement that changes rows.
+pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>, begin: usize) {
+    let changes_rows = tokens[..begin].iter().any(|token| matches!(keyword(Some(token)), Keyword::UPDATE | Keyword::DELETE));
+    let Some(TokenWithSpan { token: Token::Word(cursor), span }) = tokens.get(begin + 2).filter(|_| changes_rows) else { return };
+    let span = *span;
+    let name = fold(&Ident { value: cursor.value.clone(), quote_style: cursor.quote_style, span });
+    let call = [Token::make_word(CURRENT_OF, None), Token::LParen, Token::SingleQuotedString(name), Token::RParen];
+    tokens.splice(begin..begin + 3, call.map(|token| at(span, token)));
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::tokens::check;
+
+    #[test]
+    fn a_call_has_the_cursors_name() {
+        check("UPDATE t SET a = 1 WHERE CURRENT OF C RETURNING a", "UPDATE t SET a = 1 WHERE quire_current_of('c') RETURNING a");
+        check("DELETE FROM t WHERE CURRENT OF \"C\"", "DELETE FROM t WHERE quire_current_of('C')");
+    }
+}

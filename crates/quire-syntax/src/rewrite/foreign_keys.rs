@@ -1,0 +1,57 @@
+//! `ON DELETE SET NULL (columns)`, which the parser does not know. The columns move behind a marker in the list of referenced columns.
+
+use quire_error::{SqlError, sqlstate};
+use sqlparser::ast::{ForeignKeyConstraint, Ident};
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use crate::words::{at, closing, is, keyword};
+
+const MARKER: &str = "quire:set";
+
+pub(crate) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, SqlError> {
+    if !matches!(keyword(tokens.first()), Keyword::CREATE | Keyword::ALTER) {
+        return Ok(tokens);
+    }
+    let (mut next, mut references) = (0, None);
+    while next < tokens.len() {
+        match [0, 1, 2, 3].map(|ahead| keyword(tokens.get(next + ahead))) {
+            [Keyword::REFERENCES, ..] => references = Some(next),
+            [Keyword::ON, event @ (Keyword::DELETE | Keyword::UPDATE), Keyword::SET, value @ (Keyword::NULL | Keyword::DEFAULT)]
+                if is(tokens.get(next + 4), &Token::LParen) =>
+            {
+                if event == Keyword::UPDATE {
+                    let message = format!("a column list with SET {value:?} is only supported for ON DELETE actions");
+                    return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message).at_span(tokens[next].span));
+                }
+                if let Some(references) = references.take() {
+                    move_list(&mut tokens, references, next + 4);
+                }
+            }
+            _ => {}
+        }
+        next += 1;
+    }
+    Ok(tokens)
+}
+
+/// Moves the list that opens at `open`. A malformed clause stays as it is, for the parser to refuse.
+fn move_list(tokens: &mut Vec<TokenWithSpan>, references: usize, open: usize) {
+    let mut after_name = references + 2;
+    while is(tokens.get(after_name), &Token::Period) {
+        after_name += 2;
+    }
+    let has_list = is(tokens.get(after_name), &Token::LParen);
+    let place = if has_list { closing(tokens, after_name) } else { Some(after_name) };
+    let Some((place, close)) = place.filter(|place| *place < open).zip(closing(tokens, open)) else { return };
+    let span = tokens[open].span;
+    let head = [if has_list { Token::Comma } else { Token::LParen }, Token::make_word(MARKER, Some('"')), Token::Comma];
+    let list: Vec<_> = head.into_iter().map(|token| at(span, token)).chain(tokens.drain(open..=close).skip(1)).collect();
+    tokens.splice(place..place + usize::from(has_list), list);
+}
+
+/// The referenced columns of a foreign key, and the columns that its ON DELETE sets.
+pub fn referenced_and_set(key: &ForeignKeyConstraint) -> (&[Ident], &[Ident]) {
+    let mut lists = key.referred_columns.splitn(2, |name| name.value == MARKER);
+    (lists.next().unwrap_or_default(), lists.next().unwrap_or_default())
+}

@@ -1,0 +1,104 @@
+//! Identity columns in the parser's spelling: it knows their options in one order only, and does not know SEQUENCE NAME.
+
+use sqlparser::ast::Ident;
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use crate::identifiers::fold;
+use crate::words::{at, closing, is, is_word, keyword, word};
+
+/// `GENERATED … AS IDENTITY (SEQUENCE NAME s)` becomes `CONSTRAINT "<this>s" GENERATED … AS IDENTITY ()`. Only this file knows.
+const NAMED: &str = "quire:sequence ";
+
+/// The statement in the parser's spelling, when it is one of these.
+pub(crate) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
+    if matches!(keyword(tokens.first()), Keyword::CREATE | Keyword::ALTER) {
+        mark_sequence_names(&mut tokens);
+        sort_identity_options(&mut tokens);
+    }
+    tokens
+}
+
+/// Moves SEQUENCE NAME from the options of identity columns into the name of their constraint.
+fn mark_sequence_names(tokens: &mut Vec<TokenWithSpan>) {
+    for identity in (2..tokens.len()).rev() {
+        if !is_word(tokens.get(identity), "IDENTITY") || !is(tokens.get(identity + 1), &Token::LParen) {
+            continue;
+        }
+        let Some(close) = closing(tokens, identity + 1) else { continue };
+        let is_option = |at: &usize| is_word(tokens.get(*at), "SEQUENCE") && is_word(tokens.get(at + 1), "NAME");
+        let Some(option) = (identity..close).find(is_option) else { continue };
+        let mut last = option + 2;
+        while is(tokens.get(last + 1), &Token::Period) {
+            last += 2;
+        }
+        let Some(TokenWithSpan { token: Token::Word(name), span }) = tokens.get(last) else { continue };
+        let (mark, span) = (format!("{NAMED}{}", fold(&name.to_ident(*span))), *span);
+        let Some(generated) = (identity.saturating_sub(4)..identity).find(|at| is_word(tokens.get(*at), "GENERATED")) else { continue };
+        tokens.drain(option..=last);
+        // Of ALTER COLUMN … ADD GENERATED, `alter_table` has taken the name.
+        if !is_word(tokens.get(generated.wrapping_sub(1)), "ADD") {
+            // A name that the user gave the constraint is not kept in PostgreSQL either.
+            let begin = if is_word(tokens.get(generated.wrapping_sub(2)), "CONSTRAINT") { generated - 2 } else { generated };
+            tokens.splice(begin..generated, [word(span, "CONSTRAINT"), at(span, Token::make_word(&mark, Some('"')))]);
+        }
+    }
+}
+
+/// The name that SEQUENCE NAME gave, from the name of an identity column's constraint.
+pub fn sequence_name(constraint: &Ident) -> Option<&str> {
+    constraint.value.strip_prefix(NAMED)
+}
+
+/// AS IDENTITY (START WITH 5 INCREMENT BY 2): in the order that the parser wants.
+fn sort_identity_options(tokens: &mut [TokenWithSpan]) {
+    let mut i = 0;
+    while i < tokens.len() {
+        i += 1;
+        if !is_word(tokens.get(i - 1), "IDENTITY") || !is(tokens.get(i), &Token::LParen) {
+            continue;
+        }
+        let Some(end) = closing(tokens, i) else { return };
+        let mut options: Vec<(usize, Vec<TokenWithSpan>)> = vec![];
+        for token in &tokens[i + 1..end] {
+            let negated = options.last().is_some_and(|(_, option)| option.len() == 1 && is_word(option.first(), "NO"));
+            let rank = rank(token);
+            match rank {
+                Some(rank) if !negated => options.push((rank, vec![token.clone()])),
+                Some(rank) => {
+                    if let Some(last) = options.last_mut() {
+                        last.0 = rank;
+                        last.1.push(token.clone());
+                    }
+                }
+                None => match options.last_mut() {
+                    Some((_, option)) => option.push(token.clone()),
+                    None => return,
+                },
+            }
+        }
+        options.sort_by_key(|(rank, _)| *rank);
+        for (place, token) in tokens[i + 1..end].iter_mut().zip(options.into_iter().flat_map(|(_, option)| option)) {
+            *place = token;
+        }
+    }
+}
+
+/// The place of an option's first word among the parser's; NO takes that of the word after it.
+fn rank(token: &TokenWithSpan) -> Option<usize> {
+    const ORDER: [&str; 7] = ["INCREMENT", "MINVALUE", "MAXVALUE", "START", "CACHE", "CYCLE", "NO"];
+    ORDER.iter().position(|word| is_word(Some(token), word))
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::tokens::check;
+
+    #[test]
+    fn what_the_parser_lacks_is_respelled() {
+        check(
+            "CREATE TABLE t (a INT GENERATED ALWAYS AS IDENTITY (START WITH 5 NO CYCLE INCREMENT BY 2 NO MINVALUE))",
+            "CREATE TABLE t (a INT GENERATED ALWAYS AS IDENTITY ( INCREMENT BY 2 NO MINVALUE START WITH 5 NO CYCLE ))",
+        );
+    }
+}

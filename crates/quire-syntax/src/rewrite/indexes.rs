@@ -1,0 +1,191 @@
+//! CREATE INDEX in the parser's spelling.
+
+use quire_error::SqlError;
+use sqlparser::ast::{DataType, ObjectName};
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use crate::identifiers::{fold, split};
+use crate::rewrite::views;
+use crate::words::{at, closing, is, is_word, keyword, listed, word};
+
+/// CREATE INDEX ON t (a COLLATE x y) becomes ON t (a this.x.y). Only this file knows.
+const COLLATED: &str = "quire:collated";
+/// Likewise for a collation with its schema.
+const COLLATED_IN: &str = "quire:collated in";
+
+/// The type of a column that PARTITION OF or CREATE TABLE AS names without one: the parser knows this one, which Postgres has not.
+pub const UNTYPED: DataType = DataType::TinyBlob;
+
+/// The statement in the parser's spelling, when it is one.
+pub(crate) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
+    if keyword(tokens.first()) == Keyword::CREATE {
+        without_tablespace(&mut tokens);
+        inherited_columns(&mut tokens);
+        unique_columns(&mut tokens);
+        create_index(&mut tokens);
+        views::rewrite(&mut tokens);
+    }
+    tokens
+}
+
+/// `TABLESPACE pg_default` is where all is.
+fn without_tablespace(tokens: &mut Vec<TokenWithSpan>) {
+    let is_default =
+        |token: Option<&TokenWithSpan>| matches!(token.map(|t| &t.token), Some(Token::Word(word)) if word.value == "pg_default");
+    let mut i = 3;
+    while i < tokens.len() {
+        let from = if is_word(tokens.get(i), "USING") && is_word(tokens.get(i + 1), "INDEX") { i + 2 } else { i };
+        match is_word(tokens.get(from), "TABLESPACE") && is_default(tokens.get(from + 1)) {
+            true => drop(tokens.drain(i..from + 2)),
+            false => i += 1,
+        }
+    }
+}
+
+/// `PARTITION OF t (a WITH OPTIONS NOT NULL, b DEFAULT 1)`: the columns have the types that they have in `t`, and are given one here.
+fn inherited_columns(tokens: &mut Vec<TokenWithSpan>) {
+    const CONSTRAINTS: [&str; 7] = ["CONSTRAINT", "CHECK", "PRIMARY", "UNIQUE", "FOREIGN", "EXCLUDE", "LIKE"];
+    let Some(of) =
+        tokens.iter().take(12).position(|token| is_word(Some(token), "PARTITION")).filter(|at| is_word(tokens.get(at + 1), "OF"))
+    else {
+        return;
+    };
+    let mut open = of + 3;
+    while is(tokens.get(open), &Token::Period) {
+        open += 2;
+    }
+    if !is(tokens.get(open), &Token::LParen) {
+        return;
+    }
+    let Some(close) = closing(tokens, open) else { return };
+    let mut elements = vec![];
+    for element in listed(&tokens[open + 1..close]) {
+        let mut element = element.to_vec();
+        if !CONSTRAINTS.iter().any(|word| is_word(element.first(), word)) && !element.is_empty() {
+            if is_word(element.get(1), "WITH") && is_word(element.get(2), "OPTIONS") {
+                element.drain(1..3);
+            }
+            let span = element[0].span;
+            element.insert(1, word(span, "TINYBLOB"));
+        }
+        elements.push(element);
+    }
+    tokens.splice(open + 1..close, elements.join(&TokenWithSpan::wrap(Token::Comma)));
+}
+
+/// Of a column, `b int UNIQUE NULLS NOT DISTINCT` becomes UNIQUE NULLS NOT DISTINCT (b) of the table.
+fn unique_columns(tokens: &mut Vec<TokenWithSpan>) {
+    let is_unique = |at: usize, tokens: &[TokenWithSpan]| is_word(tokens.get(at), "UNIQUE") && is_word(tokens.get(at + 1), "NULLS");
+    // Most statements have none.
+    if !tokens.iter().take(5).any(|token| is_word(Some(token), "TABLE")) || !(0..tokens.len()).any(|at| is_unique(at, tokens)) {
+        return;
+    }
+    let open = tokens.iter().position(|t| t.token == Token::LParen);
+    let Some((open, close)) = open.and_then(|open| Some((open, closing(tokens, open)?))) else { return };
+    let (mut elements, mut added) = (vec![], vec![]);
+    for element in listed(&tokens[open + 1..close]) {
+        let mut element = element.to_vec();
+        let unique = (2..element.len()).find(|i| is_unique(*i, &element));
+        let begin = unique.map(|i| if is_word(element.get(i - 2), "CONSTRAINT") { i - 2 } else { i });
+        if let (Some(unique), Some(begin)) = (unique, begin.filter(|begin| *begin > 0)) {
+            let end = if is_word(element.get(unique + 2), "NOT") { unique + 4 } else { unique + 3 };
+            let end = end.min(element.len());
+            let mut constraint: Vec<_> = element.drain(begin..end).collect();
+            let column = element[0].clone();
+            constraint.extend([at(column.span, Token::LParen), column.clone(), at(column.span, Token::RParen)]);
+            added.push(constraint);
+        }
+        elements.push(element);
+    }
+    elements.extend(added);
+    tokens.splice(open + 1..close, elements.join(&TokenWithSpan::wrap(Token::Comma)));
+}
+
+/// Of ON ONLY t the index's name keeps note: it has this as its schema.
+pub const ONLY: &str = "quire:only";
+
+fn create_index(tokens: &mut Vec<TokenWithSpan>) {
+    let index = if is_word(tokens.get(1), "UNIQUE") { 2 } else { 1 };
+    if !is_word(tokens.get(index), "INDEX") {
+        return;
+    }
+    let Some(on) = tokens.iter().position(|t| keyword(Some(t)) == Keyword::ON) else { return };
+    let mut on = on;
+    if is_word(tokens.get(on + 1), "ONLY") {
+        tokens.remove(on + 1);
+        let span = tokens[on].span;
+        if on > index + 1 {
+            tokens.splice(on - 1..on - 1, [at(span, Token::make_word(ONLY, Some('"'))), at(span, Token::Period)]);
+            on += 2;
+        }
+    }
+    if let Some(open) = (on..tokens.len()).find(|i| tokens[*i].token == Token::LParen) {
+        // WITH (fastupdate = on): no expression begins so.
+        for i in open + 2..tokens.len() {
+            if keyword(tokens.get(i)) == Keyword::ON && is(tokens.get(i - 1), &Token::Eq) {
+                tokens[i].token = Token::SingleQuotedString("on".into());
+            }
+        }
+        collations(tokens, open);
+    }
+}
+
+/// A column's COLLATE x y becomes the operator class this.x.y.
+fn collations(tokens: &mut Vec<TokenWithSpan>, open: usize) {
+    let (mut depth, mut i) = (0, open);
+    while i < tokens.len() {
+        match tokens[i].token {
+            Token::LParen => depth += 1,
+            Token::RParen if depth == 1 => return,
+            Token::RParen => depth -= 1,
+            _ if depth == 1 && keyword(tokens.get(i)) == Keyword::COLLATE => {
+                let span = tokens[i].span;
+                let (mark, behind) = if is(tokens.get(i + 2), &Token::Period) { (COLLATED_IN, i + 4) } else { (COLLATED, i + 2) };
+                let ends = matches!(keyword(tokens.get(behind)), Keyword::ASC | Keyword::DESC | Keyword::NULLS);
+                if !ends && matches!(tokens.get(behind).map(|t| &t.token), Some(Token::Word(_))) {
+                    tokens.insert(behind, at(span, Token::Period));
+                }
+                tokens.splice(i..=i, [at(span, Token::make_word(mark, Some('"'))), at(span, Token::Period)]);
+            }
+            _ => {}
+        }
+        i += 1;
+    }
+}
+
+/// What is written behind a key: a collation, and a class of operators.
+pub fn collation_and_class(written: Option<&ObjectName>) -> Result<(Option<ObjectName>, Option<String>), SqlError> {
+    let Some(written) = written else { return Ok((None, None)) };
+    let names: Vec<String> = written.0.iter().filter_map(|part| part.as_ident()).map(fold).collect();
+    match names.as_slice() {
+        [marker, _, class @ ..] if marker == COLLATED => Ok((Some(ObjectName(written.0[1..2].to_vec())), class.last().cloned())),
+        [marker, _, _, class @ ..] if marker == COLLATED_IN => Ok((Some(ObjectName(written.0[1..3].to_vec())), class.last().cloned())),
+        _ => Ok((None, Some(split(written)?.1))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::tokens::check;
+
+    #[test]
+    fn what_the_parser_lacks_is_respelled() {
+        check("CREATE UNIQUE INDEX ON ONLY t (a)", "CREATE UNIQUE INDEX ON t(a)");
+        check("CREATE INDEX i ON ONLY t (a)", "CREATE INDEX \"quire:only\".i ON t(a)");
+        check(
+            "CREATE INDEX ON t (a COLLATE pg_catalog.\"C\" text_ops DESC, b COLLATE \"C\", lower(c))",
+            "CREATE INDEX ON t(a DESC \"quire:collated in\".pg_catalog.\"C\".text_ops, b \"quire:collated\".\"C\", lower(c))",
+        );
+        check(
+            "CREATE TABLE t PARTITION OF s.u (a WITH OPTIONS NOT NULL, b DEFAULT 1, CHECK (a > 0)) DEFAULT",
+            "CREATE TABLE t PARTITION OF s.u (a TINYBLOB NOT NULL, b TINYBLOB DEFAULT 1, CHECK (a > 0)) DEFAULT",
+        );
+        check("CREATE INDEX i ON t (a) TABLESPACE \"pg_default\" WHERE b", "CREATE INDEX i ON t(a) WHERE b");
+        check(
+            "CREATE TABLE t (a int CONSTRAINT c UNIQUE NULLS NOT DISTINCT NOT NULL, b int, UNIQUE NULLS DISTINCT (b))",
+            "CREATE TABLE t (a INT NOT NULL, b INT, UNIQUE NULLS DISTINCT (b), CONSTRAINT c UNIQUE NULLS NOT DISTINCT (a))",
+        );
+        check("CREATE TABLE t (a int UNIQUE USING INDEX TABLESPACE pg_default)", "CREATE TABLE t (a INT UNIQUE)");
+    }
+}

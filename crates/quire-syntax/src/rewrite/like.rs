@@ -1,0 +1,111 @@
+//! `LIKE source INCLUDING …` among the columns of CREATE TABLE, in the parser's spelling: a column of a name that no other has, whose options say what is meant.
+
+use sqlparser::ast::{ColumnDef, ColumnOption, Expr, ObjectName, Value};
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use crate::words::{at, closing, is, is_word, word};
+
+/// The column's name. It references the source, and its default is a list of what is included.
+pub(crate) const LIKE: &str = "quire:like";
+
+/// What INCLUDING takes beside ALL. The first ones are nothing here.
+pub(crate) const PARTS: [&str; 9] =
+    ["STORAGE", "COMPRESSION", "STATISTICS", "COMMENTS", "CONSTRAINTS", "DEFAULTS", "GENERATED", "IDENTITY", "INDEXES"];
+
+/// Respells such elements of the list of columns that begins at a position.
+pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>, open: usize) {
+    let mut element = open + 1;
+    while let Some(end) = closing(tokens, open)
+        && element < end
+    {
+        if is_word(tokens.get(element), "LIKE")
+            && let Some((after, respelled)) = respelled(tokens, element)
+        {
+            tokens.splice(element..after, respelled);
+        }
+        let Some(comma) = next_comma(tokens, element) else { return };
+        element = comma + 1;
+    }
+}
+
+/// Where the element ends, and what it becomes.
+pub(crate) fn respelled(tokens: &[TokenWithSpan], like: usize) -> Option<(usize, Vec<TokenWithSpan>)> {
+    let mut i = like + 1;
+    let is_name = |i: usize| matches!(tokens.get(i).map(|t| &t.token), Some(Token::Word(_)));
+    while is_name(i) && is(tokens.get(i + 1), &Token::Period) {
+        i += 2;
+    }
+    if !is_name(i) {
+        return None;
+    }
+    i += 1;
+    let name = &tokens[like + 1..i];
+    let mut included = [false; PARTS.len()];
+    while is_word(tokens.get(i), "INCLUDING") || is_word(tokens.get(i), "EXCLUDING") {
+        let including = is_word(tokens.get(i), "INCLUDING");
+        match PARTS.iter().position(|part| is_word(tokens.get(i + 1), part)) {
+            Some(part) => included[part] = including,
+            None if is_word(tokens.get(i + 1), "ALL") => included = [including; PARTS.len()],
+            None => return None,
+        }
+        i += 2;
+    }
+    if !is(tokens.get(i), &Token::Comma) && !is(tokens.get(i), &Token::RParen) {
+        return None;
+    }
+    let span = tokens[like].span;
+    let list: Vec<&str> = PARTS.iter().zip(included).filter(|(_, included)| *included).map(|(part, _)| *part).collect();
+    let mut column = vec![at(span, Token::make_word(LIKE, Some('"'))), word(span, "INT"), word(span, "DEFAULT")];
+    column.extend([at(span, Token::SingleQuotedString(list.join(" "))), word(span, "REFERENCES")]);
+    column.extend_from_slice(name);
+    Some((i, column))
+}
+
+/// The next comma of the list that an element is in.
+pub(crate) fn next_comma(tokens: &[TokenWithSpan], element: usize) -> Option<usize> {
+    let mut depth = 0usize;
+    for (i, token) in tokens.iter().enumerate().skip(element) {
+        match token.token {
+            Token::LParen => depth += 1,
+            Token::RParen => depth = depth.checked_sub(1)?,
+            Token::Comma if depth == 0 => return Some(i),
+            _ => {}
+        }
+    }
+    None
+}
+
+/// The source, and what is included of it, when a column stands for LIKE.
+pub fn source_of(column: &ColumnDef) -> Option<(&ObjectName, Vec<&str>)> {
+    if column.name.value != LIKE {
+        return None;
+    }
+    let mut source = None;
+    let mut included = vec![];
+    for option in &column.options {
+        match &option.option {
+            ColumnOption::ForeignKey(key) => source = Some(&key.foreign_table),
+            ColumnOption::Default(Expr::Value(value)) => {
+                if let Value::SingleQuotedString(list) = &value.value {
+                    included = list.split_whitespace().collect();
+                }
+            }
+            _ => {}
+        }
+    }
+    Some((source?, included))
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::tokens::check;
+
+    #[test]
+    fn like_is_a_column_to_the_parser() {
+        check("CREATE TABLE t (LIKE s.u)", "CREATE TABLE t (\"quire:like\" INT DEFAULT '' REFERENCES s.u)");
+        check(
+            "CREATE TABLE t (a INT, LIKE u INCLUDING DEFAULTS INCLUDING INDEXES EXCLUDING DEFAULTS, CHECK (a > 0))",
+            "CREATE TABLE t (a INT, \"quire:like\" INT DEFAULT 'INDEXES' REFERENCES u, CHECK (a > 0))",
+        );
+    }
+}

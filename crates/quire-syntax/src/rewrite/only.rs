@@ -1,0 +1,76 @@
+//! `ONLY t` in FROM, UPDATE and the like, in the parser's spelling: `t WITH ORDINALITY`, which no table can have otherwise. `t*` is `t`.
+
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use crate::words::{closing, is, is_word, keyword, word};
+
+/// Functions that have FROM among their arguments. There, and behind IS DISTINCT FROM, `a * b` is a product.
+const FROM_VALUE: [&str; 4] = ["EXTRACT", "OVERLAY", "SUBSTRING", "TRIM"];
+
+pub(crate) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
+    // Of these the parser knows it, or it says nothing.
+    const OTHERS: [&str; 6] = ["ALTER", "TRUNCATE", "LOCK", "GRANT", "REVOKE", "VACUUM"];
+    if OTHERS.iter().any(|first| is_word(tokens.first(), first)) && !is_word(tokens.get(1), "POLICY") {
+        return tokens;
+    }
+    // For each parenthesis that is open, whether a FROM in it comes before a value.
+    let mut of_values = vec![];
+    let mut at = 1;
+    while at < tokens.len() {
+        let before = tokens.get(at.wrapping_sub(2));
+        match tokens[at - 1].token {
+            Token::LParen => of_values.push(FROM_VALUE.iter().any(|function| is_word(before, function))),
+            Token::RParen => of_values.truncate(of_values.len().saturating_sub(1)),
+            _ => {}
+        }
+        let names_table = match keyword(tokens.get(at - 1)) {
+            Keyword::FROM => keyword(before) != Keyword::DISTINCT && of_values.last() != Some(&true),
+            other => matches!(other, Keyword::JOIN | Keyword::UPDATE | Keyword::INTO | Keyword::USING),
+        };
+        if is_word(tokens.get(at), "ONLY") && (names_table || is(tokens.get(at - 1), &Token::Comma)) {
+            only(&mut tokens, at);
+        } else if names_table
+            && let Some(end) = name_end(&tokens, at)
+            && is(tokens.get(end), &Token::Mul)
+        {
+            tokens.remove(end);
+        }
+        at += 1;
+    }
+    tokens
+}
+
+fn only(tokens: &mut Vec<TokenWithSpan>, at: usize) {
+    let span = tokens[at].span;
+    if is(tokens.get(at + 1), &Token::LParen)
+        && let Some(close) = closing(tokens, at + 1)
+    {
+        tokens.remove(close);
+        tokens.remove(at + 1);
+    }
+    let Some(end) = name_end(tokens, at + 1) else { return };
+    tokens.splice(end..end, [word(span, "WITH"), word(span, "ORDINALITY")]);
+    tokens.remove(at);
+}
+
+/// Where a name ends that begins here.
+fn name_end(tokens: &[TokenWithSpan], mut at: usize) -> Option<usize> {
+    let is_name = |at: usize| matches!(tokens.get(at).map(|token| &token.token), Some(Token::Word(_)));
+    while is_name(at) && is(tokens.get(at + 1), &Token::Period) {
+        at += 2;
+    }
+    is_name(at).then_some(at + 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::tokens::check;
+
+    #[test]
+    fn only_stands_behind_the_name() {
+        check("SELECT * FROM ONLY s.t AS x, ONLY (u)", "SELECT * FROM s.t WITH ORDINALITY AS x, u WITH ORDINALITY");
+        check("UPDATE ONLY t SET a = 1", "UPDATE t WITH ORDINALITY SET a = 1");
+        check("SELECT a FROM t* x ORDER BY a FETCH FIRST 1 ROWS ONLY", "SELECT a FROM t x ORDER BY a FETCH FIRST 1 ROWS ONLY");
+    }
+}

@@ -1,0 +1,49 @@
+//! `OVERRIDING SYSTEM VALUE` of an INSERT, which the parser does not know: where it wants partitions or an alias it is given a mark.
+
+use sqlparser::ast::{Expr, Value};
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use crate::marks::{OVERRIDING_SYSTEM, OVERRIDING_USER};
+use crate::words::{at, is, is_word, word};
+
+/// Marks an INSERT that says it.
+pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>) {
+    let Some(i) = tokens.iter().position(|t| is_word(Some(t), "OVERRIDING")) else { return };
+    let marker = match tokens.get(i + 1) {
+        next if is_word(next, "SYSTEM") => OVERRIDING_SYSTEM,
+        next if is_word(next, "USER") => OVERRIDING_USER,
+        _ => return,
+    };
+    if !is_word(tokens.get(i + 2), "VALUE") {
+        return;
+    }
+    let span = tokens[i].span;
+    // After a list of columns the parser takes partitions, right after the table's name an alias.
+    let marked = match i > 0 && is(tokens.get(i - 1), &Token::RParen) {
+        true => vec![
+            word(span, "PARTITION"),
+            at(span, Token::LParen),
+            at(span, Token::SingleQuotedString(marker.into())),
+            at(span, Token::RParen),
+        ],
+        false => vec![word(span, "AS"), at(span, Token::make_word(marker, Some('"')))],
+    };
+    tokens.splice(i..i + 3, marked);
+}
+
+/// Whether an INSERT's partitions are the mark.
+pub(crate) fn is_mark(partitions: &[Expr]) -> bool {
+    let [Expr::Value(value)] = partitions else { return false };
+    matches!(&value.value, Value::SingleQuotedString(text) if text == OVERRIDING_SYSTEM || text == OVERRIDING_USER)
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::tokens::check;
+
+    #[test]
+    fn it_is_marked_where_the_parser_takes_a_mark() {
+        check("INSERT INTO t (a) OVERRIDING SYSTEM VALUE VALUES (1)", "INSERT INTO t (a) PARTITION ('quire:overriding_system') VALUES (1)");
+        check("INSERT INTO t OVERRIDING USER VALUE SELECT 1", "INSERT INTO t AS \"quire:overriding_user\" SELECT 1");
+    }
+}

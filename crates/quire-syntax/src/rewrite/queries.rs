@@ -1,0 +1,160 @@
+//! The forms of FROM, WITH and GROUP BY that the parser lacks, as the binder's [`marks`].
+
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
+
+use crate::marks;
+use crate::words::{at, closing, is, is_word, keyword, listed, word, words};
+
+type Tokens = Vec<TokenWithSpan>;
+
+pub(crate) fn rewrite(mut tokens: Tokens) -> Tokens {
+    let mut i = 1;
+    while i < tokens.len() {
+        let (before, rest) = tokens.split_at(i);
+        let replacement = match keyword(rest.first()) {
+            Keyword::DISTINCT | Keyword::ALL if i > 1 && keyword(before.get(i - 2)) == Keyword::GROUP => set_quantifier(rest),
+            Keyword::USING => using_alias(before, rest),
+            Keyword::ROWS => rows_from(before, rest),
+            Keyword::FETCH => offset_after_fetch(rest),
+            Keyword::TABLESAMPLE => offset_after_sample(rest),
+            Keyword::SEARCH if is(before.last(), &Token::RParen) => search(rest),
+            Keyword::CYCLE if is(before.last(), &Token::RParen) => cycle(rest),
+            _ => None,
+        };
+        if let Some((replaced, new)) = replacement {
+            tokens.splice(i..i + replaced, new);
+        }
+        i += 1;
+    }
+    tokens
+}
+
+fn mark(span: Span, name: &str) -> TokenWithSpan {
+    at(span, Token::make_word(name, Some('"')))
+}
+
+/// `head (items, …)`
+fn call(head: TokenWithSpan, items: &[&[TokenWithSpan]]) -> Tokens {
+    let span = head.span;
+    [vec![head, at(span, Token::LParen)], items.join(&at(span, Token::Comma)), vec![at(span, Token::RParen)]].concat()
+}
+
+/// The place behind a list of names that begins at `first`.
+fn names_end(tokens: &[TokenWithSpan], mut first: usize) -> Option<usize> {
+    while matches!(tokens.get(first)?.token, Token::Word(_)) {
+        if !is(tokens.get(first + 1), &Token::Comma) {
+            return Some(first + 1);
+        }
+        first += 2;
+    }
+    None
+}
+
+/// The place behind the parentheses that open at `open`.
+fn parentheses_end(tokens: &[TokenWithSpan], open: usize) -> Option<usize> {
+    if is(tokens.get(open), &Token::LParen) { Some(closing(tokens, open)? + 1) } else { None }
+}
+
+/// GROUP BY DISTINCT, and GROUP BY ALL before a key. Each of these functions returns how many tokens it replaces, and by which.
+fn set_quantifier(rest: &[TokenWithSpan]) -> Option<(usize, Tokens)> {
+    const CLAUSES: &str = "HAVING WINDOW QUALIFY ORDER LIMIT OFFSET FETCH FOR UNION INTERSECT EXCEPT ON RETURNING WITH";
+    let (span, next) = (rest[0].span, rest.get(1).filter(|next| next.token != Token::RParen)?);
+    match keyword(rest.first()) {
+        Keyword::DISTINCT => Some((1, vec![mark(span, marks::DISTINCT_SETS), at(span, Token::Comma)])),
+        _ => CLAUSES.split(' ').all(|clause| !is_word(Some(next), clause)).then_some((1, vec![])),
+    }
+}
+
+/// `USING (a, b) AS j`. In MERGE and DELETE a query stands in these parentheses.
+fn using_alias(before: &[TokenWithSpan], rest: &[TokenWithSpan]) -> Option<(usize, Tokens)> {
+    let end = names_end(rest, 2)?;
+    let has_alias = rest[1].token == Token::LParen && is(rest.get(end), &Token::RParen) && keyword(rest.get(end + 1)) == Keyword::AS;
+    let alias = rest.get(end + 2..end + 3).filter(|_| has_alias && before.iter().any(|token| keyword(Some(token)) == Keyword::JOIN))?;
+    Some((end + 3, call(rest[0].clone(), &[&rest[2..end], &[mark(rest[0].span, marks::USING_ALIAS)], alias])))
+}
+
+fn rows_from(before: &[TokenWithSpan], rest: &[TokenWithSpan]) -> Option<(usize, Tokens)> {
+    if keyword(rest.get(1)) != Keyword::FROM || !begins_relation(before) {
+        return None;
+    }
+    let end = parentheses_end(rest, 2)?;
+    let functions: Vec<Tokens> =
+        listed(&rest[3..end - 1]).into_iter().map(|item| definition_list(item).unwrap_or_else(|| item.to_vec())).collect();
+    Some((end, call(mark(rest[0].span, marks::ROWS_FROM), &functions.iter().map(Vec::as_slice).collect::<Vec<_>>())))
+}
+
+/// Whether a relation follows these tokens. In `SELECT a, rows FROM (…)` and `substring(rows FROM (1))` a column does.
+fn begins_relation(before: &[TokenWithSpan]) -> bool {
+    let Some(last) = before.iter().rposition(|token| token.token != Token::LParen) else { return false };
+    let opens_from = |at: usize| match keyword(before.get(at)) {
+        Keyword::FROM => keyword(before.get(at.wrapping_sub(1))) != Keyword::DISTINCT,
+        other => matches!(other, Keyword::JOIN | Keyword::LATERAL | Keyword::USING),
+    };
+    let mut depth = 0;
+    let ends_list = |at: &usize| {
+        depth += i32::from(before[*at].token == Token::RParen) - i32::from(before[*at].token == Token::LParen);
+        depth < 0 || depth == 0 && (opens_from(*at) || keyword(before.get(*at)) == Keyword::SELECT)
+    };
+    opens_from(last) || before[last].token == Token::Comma && (0..last).rev().find(ends_list).is_some_and(opens_from)
+}
+
+/// `f(x) AS (a int, b text)`
+fn definition_list(item: &[TokenWithSpan]) -> Option<Tokens> {
+    let end = parentheses_end(item, item.iter().position(|token| token.token == Token::LParen)?)?;
+    if keyword(item.get(end)) != Keyword::AS || parentheses_end(item, end + 1)? != item.len() {
+        return None;
+    }
+    let (span, mut arguments) = (item[end].span, item[..end].to_vec());
+    for column in listed(&item[end + 2..item.len() - 1]) {
+        let (name, ty) = column.split_first()?;
+        arguments.extend([at(span, Token::Comma), name.clone(), at(span, Token::RArrow), word(span, "NULL"), at(span, Token::DoubleColon)]);
+        arguments.extend_from_slice(ty);
+    }
+    Some(call(mark(span, marks::DEFINITION_LIST), &[&arguments]))
+}
+
+/// The parser would take the query's OFFSET for a part of the sample, so a clause without effect comes between them.
+fn offset_after_sample(rest: &[TokenWithSpan]) -> Option<(usize, Tokens)> {
+    let mut end = parentheses_end(rest, 2)?;
+    if keyword(rest.get(end)) == Keyword::REPEATABLE {
+        end = parentheses_end(rest, end + 1)?;
+    }
+    (keyword(rest.get(end)) == Keyword::OFFSET).then(|| (end, [rest[..end].to_vec(), words(rest[end].span, "WHERE TRUE")].concat()))
+}
+
+/// `FETCH FIRST 1 ROW ONLY OFFSET 2`: the parser wants OFFSET first.
+fn offset_after_fetch(rest: &[TokenWithSpan]) -> Option<(usize, Tokens)> {
+    let ends_fetch = |at: usize| matches!(keyword(rest.get(at - 1)), Keyword::ONLY | Keyword::TIES);
+    let offset = (4..7).find(|at| ends_fetch(*at) && keyword(rest.get(*at)) == Keyword::OFFSET)?;
+    let mut end = parentheses_end(rest, offset + 1).unwrap_or(offset + 2);
+    end += usize::from(matches!(keyword(rest.get(end)), Keyword::ROW | Keyword::ROWS));
+    Some((end, [rest.get(offset..end)?, &rest[..offset]].concat()))
+}
+
+/// `SEARCH DEPTH FIRST BY a, b SET o`
+fn search(rest: &[TokenWithSpan]) -> Option<(usize, Tokens)> {
+    let (_, name) =
+        [("DEPTH", marks::DEPTH_FIRST), ("BREADTH", marks::BREADTH_FIRST)].into_iter().find(|(word, _)| is_word(rest.get(1), word))?;
+    let set =
+        names_end(rest, 4).filter(|set| is_word(rest.get(2), "FIRST") && is_word(rest.get(3), "BY") && is_word(rest.get(*set), "SET"))?;
+    let span = rest[0].span;
+    Some((set + 2, as_with_query(mark(span, name), &[&rest[4..set], rest.get(set + 1..set + 2)?], &[&[word(span, "NULL")]])))
+}
+
+/// `CYCLE a, b SET c [TO x DEFAULT y] USING p`
+fn cycle(rest: &[TokenWithSpan]) -> Option<(usize, Tokens)> {
+    let set = names_end(rest, 1).filter(|set| is_word(rest.get(*set), "SET"))?;
+    let using = (set + 2..rest.len()).find(|at| keyword(rest.get(*at)) == Keyword::USING)?;
+    let booleans = words(rest[0].span, "TO TRUE DEFAULT FALSE");
+    let (to, values) = rest[set + 2..using].split_first().or(booleans.split_first())?;
+    let values: Vec<_> = values.split(|token| keyword(Some(token)) == Keyword::DEFAULT).collect();
+    let columns = [&rest[1..set], &rest[set + 1..set + 2], rest.get(using + 1..using + 2)?];
+    (keyword(Some(to)) == Keyword::TO).then(|| (using + 2, as_with_query(mark(rest[0].span, marks::CYCLE), &columns, &values)))
+}
+
+/// `, name (columns) AS (VALUES (values))`
+fn as_with_query(name: TokenWithSpan, columns: &[&[TokenWithSpan]], values: &[&[TokenWithSpan]]) -> Tokens {
+    let span = name.span;
+    [vec![at(span, Token::Comma)], call(name, columns), call(word(span, "AS"), &[&call(word(span, "VALUES"), values)])].concat()
+}

@@ -1,0 +1,200 @@
+//! `SET a[2] = 5`, `SET j['key'][0] = 5` and `SET a[1:2] = '{…}'`, which the parser takes for nothing: calls that say what is set where, as
+//! `SET a = quire_part(2, 5)`. What they mean is decided where the column is known.
+
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
+
+use crate::marks::{INSERTED_PART, PART, SLICE};
+use crate::tokens::string_constants::spelled;
+use crate::words::{at, is, keyword, word};
+
+pub(crate) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
+    let mut i = 0;
+    while i < tokens.len() {
+        if matches!([i, i + 1].map(|at| keyword(tokens.get(at))), [Keyword::INSERT, Keyword::INTO] | [Keyword::THEN, Keyword::INSERT]) {
+            inserted(&mut tokens, i + 2);
+        }
+        if keyword(tokens.get(i)) == Keyword::SET {
+            let mut target = i + 1;
+            loop {
+                if is(tokens.get(target), &Token::LParen) {
+                    inserted(&mut tokens, target);
+                }
+                respell(&mut tokens, target);
+                let end = value_end(&tokens, target);
+                if !is(tokens.get(end), &Token::Comma) {
+                    break;
+                }
+                target = end + 1;
+            }
+        }
+        i += 1;
+    }
+    tokens
+}
+
+/// Columns of an INSERT: `a[1]` gets a name of two parts, of which the second says what is set.
+fn inserted(tokens: &mut Vec<TokenWithSpan>, table: usize) {
+    let begins = |token: &TokenWithSpan| !matches!(token.token, Token::Word(_) | Token::Period);
+    let Some(open) = tokens.iter().skip(table).position(begins).map(|at| table + at) else { return };
+    // Parentheses behind these are no list of columns.
+    let is_source =
+        |token: &TokenWithSpan| matches!(keyword(Some(token)), Keyword::VALUES | Keyword::SELECT | Keyword::DEFAULT | Keyword::WITH);
+    if tokens[table..open].iter().any(is_source) {
+        return;
+    }
+    let Some(mut end) = depth_0(&tokens[open + 1..], &Token::RParen).map(|at| open + 1 + at) else { return };
+    // Behind the first word of a query there is something else.
+    let is_listed = matches!(tokens.get(open + 2).map(|t| &t.token), Some(Token::Comma | Token::RParen | Token::LBracket | Token::Period));
+    if !is(tokens.get(open), &Token::LParen) || !is_listed {
+        return;
+    }
+    let mut next = open + 1;
+    while next < end {
+        let (Some(subscripts), close) = subscripts(tokens, next) else { return };
+        if subscripts.is_empty() {
+            next += 1;
+            continue;
+        }
+        let span = tokens[next].span;
+        let (function, arguments) = called(span, subscripts);
+        let written = |argument: &Vec<TokenWithSpan>| argument.iter().map(|token| spelled(&token.token)).collect::<Vec<_>>().join(" ");
+        let text = format!("{INSERTED_PART}{function}({}", arguments.iter().map(written).collect::<Vec<_>>().join(", "));
+        tokens.splice(next..close, [at(span, Token::Period), at(span, Token::make_word(&text, Some('"')))]);
+        end = end + 2 - (close - next);
+        next += 2;
+    }
+}
+
+/// What stands in the brackets from here on, and where they end. `None` if one is not closed.
+fn subscripts(tokens: &[TokenWithSpan], open: usize) -> (Option<Vec<Vec<TokenWithSpan>>>, usize) {
+    let (mut subscripts, mut next) = (vec![], open);
+    while is(tokens.get(next), &Token::LBracket) {
+        let Some(close) = matching_bracket(tokens, next) else { return (None, next) };
+        subscripts.push(tokens[next + 1..close].to_vec());
+        next = close + 1;
+    }
+    (Some(subscripts), next)
+}
+
+/// The function that sets such a part, and its arguments before the value.
+fn called(span: Span, subscripts: Vec<Vec<TokenWithSpan>>) -> (&'static str, Vec<Vec<TokenWithSpan>>) {
+    let is_slice = |subscript: &Vec<TokenWithSpan>| depth_0(subscript, &Token::Colon).is_some();
+    match subscripts.iter().any(is_slice) {
+        true => (SLICE, bounds(span, subscripts)),
+        false => (PART, subscripts),
+    }
+}
+
+/// One assignment, if it is to a part of a column.
+fn respell(tokens: &mut Vec<TokenWithSpan>, target: usize) {
+    let mut open = target + 1;
+    while is(tokens.get(open), &Token::Period) {
+        open += 2;
+    }
+    let is_name = matches!(tokens.get(target).map(|t| &t.token), Some(Token::Word(_)));
+    if !is_name || !is(tokens.get(open), &Token::LBracket) {
+        return;
+    }
+    let span = tokens[open].span;
+    let (Some(subscripts), next) = subscripts(tokens, open) else { return };
+    if !is(tokens.get(next), &Token::Eq) {
+        return;
+    }
+    let (function, mut arguments) = called(span, subscripts);
+    let end = value_end(tokens, next + 1);
+    arguments.push(tokens[next + 1..end].to_vec());
+    let mut call = vec![tokens[next].clone(), word(span, function), at(span, Token::LParen)];
+    for (i, argument) in arguments.into_iter().enumerate() {
+        call.extend((i > 0).then(|| at(span, Token::Comma)));
+        call.extend(argument);
+    }
+    call.push(at(span, Token::RParen));
+    tokens.splice(open..end, call);
+}
+
+/// Which bounds are given, and these. Of what is no slice beside slices, the numbers from 1 up to it are meant.
+fn bounds(span: Span, subscripts: Vec<Vec<TokenWithSpan>>) -> Vec<Vec<TokenWithSpan>> {
+    let (mut given, mut bounds) = (String::new(), vec![]);
+    for subscript in subscripts {
+        let (lower, upper) = match depth_0(&subscript, &Token::Colon) {
+            Some(colon) => (subscript[..colon].to_vec(), subscript[colon + 1..].to_vec()),
+            None => (vec![at(span, Token::Number("1".into(), false))], subscript),
+        };
+        for (bound, letter) in [(lower, 'l'), (upper, 'u')] {
+            given.push(if bound.is_empty() { '-' } else { letter });
+            bounds.extend(Some(bound).filter(|bound| !bound.is_empty()));
+        }
+    }
+    bounds.insert(0, vec![at(span, Token::SingleQuotedString(given))]);
+    bounds
+}
+
+fn matching_bracket(tokens: &[TokenWithSpan], open: usize) -> Option<usize> {
+    depth_0(&tokens[open + 1..], &Token::RBracket).map(|at| open + 1 + at)
+}
+
+/// The first such token that is in no parentheses or brackets.
+fn depth_0(tokens: &[TokenWithSpan], wanted: &Token) -> Option<usize> {
+    let mut depth = 0usize;
+    for (i, token) in tokens.iter().enumerate() {
+        match &token.token {
+            token if depth == 0 && token == wanted => return Some(i),
+            Token::LParen | Token::LBracket => depth += 1,
+            Token::RParen | Token::RBracket => depth = depth.checked_sub(1)?,
+            _ => {}
+        }
+    }
+    None
+}
+
+/// Where an assignment ends: at a comma, at the next clause, or with the statement.
+fn value_end(tokens: &[TokenWithSpan], from: usize) -> usize {
+    let mut depth = 0usize;
+    for (i, token) in tokens.iter().enumerate().skip(from) {
+        let ends = match (&token.token, keyword(Some(token))) {
+            (Token::LParen | Token::LBracket, _) | (_, Keyword::CASE) => {
+                depth += 1;
+                false
+            }
+            (Token::RParen | Token::RBracket, _) if depth == 0 => true,
+            (Token::RParen | Token::RBracket, _) | (_, Keyword::END) => {
+                depth = depth.saturating_sub(1);
+                false
+            }
+            (Token::Comma, _) | (_, Keyword::WHERE | Keyword::RETURNING | Keyword::WHEN) => depth == 0,
+            // a IS DISTINCT FROM b
+            (_, Keyword::FROM) => depth == 0 && keyword(tokens.get(i.wrapping_sub(1))) != Keyword::DISTINCT,
+            _ => false,
+        };
+        if ends {
+            return i;
+        }
+    }
+    tokens.len()
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::tokens::check;
+
+    #[test]
+    fn parts_of_columns_are_set_by_calls() {
+        check("UPDATE t SET a[2] = 5, b = 1 WHERE c[1] = 2", "UPDATE t SET a = quire_part(2, 5), b = 1 WHERE c[1] = 2");
+        check(
+            "UPDATE t SET b = f(1, 2), a[i + 1] = CASE WHEN x THEN 1 ELSE 2 END FROM u",
+            "UPDATE t SET b = f(1, 2), a = quire_part(i + 1, CASE WHEN x THEN 1 ELSE 2 END) FROM u",
+        );
+        check(
+            "UPDATE t SET a[1:2] = '{1,2}', a[:x[1]] = b RETURNING a[1]",
+            "UPDATE t SET a = quire_slice('lu', 1, 2, '{1,2}'), a = quire_slice('-u', x[1], b) RETURNING a[1]",
+        );
+        check("UPDATE t SET j['a'][b || 'c'][0] = '1'", "UPDATE t SET j = quire_part('a', b || 'c', 0, '1')");
+        check("UPDATE t SET a[1][2] = 5, a[2][:][3:] = b", "UPDATE t SET a = quire_part(1, 2, 5), a = quire_slice('lu--l-', 1, 2, 3, b)");
+        check("SELECT 1, a[1] = 2", "SELECT 1, a[1] = 2");
+        check(
+            "INSERT INTO s.t AS u (a[1:2], b, j['k']) VALUES (1, 2, 3)",
+            "INSERT INTO s.t AS u (a.\"quire:part:quire_slice('lu', 1, 2\", b, j.\"quire:part:quire_part('k'\") VALUES (1, 2, 3)",
+        );
+    }
+}

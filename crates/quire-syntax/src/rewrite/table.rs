@@ -1,0 +1,63 @@
+//! `TABLE t`, wherever it stands for a query, in the parser's spelling: `SELECT * FROM t`.
+
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use crate::words::{is, keyword, words};
+
+pub(crate) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
+    for at in (0..tokens.len()).rev() {
+        if keyword(tokens.get(at)) != Keyword::TABLE {
+            continue;
+        }
+        let next = tokens.get(at + 1);
+        let has_name = matches!(next.map(|next| &next.token), Some(Token::Word(_))) && keyword(next) != Keyword::FROM;
+        if has_name && begins_query(&tokens[..at]) {
+            tokens.splice(at..=at, words(tokens[at].span, "SELECT * FROM"));
+        }
+    }
+    tokens
+}
+
+/// Whether a query begins behind these tokens.
+fn begins_query(before: &[TokenWithSpan]) -> bool {
+    use Keyword as K;
+    let Some((last, earlier)) = before.split_last() else { return true };
+    let is_set_operator = |token: Option<&TokenWithSpan>| matches!(keyword(token), K::UNION | K::INTERSECT | K::EXCEPT);
+    let first = keyword(before.first());
+    match keyword(Some(last)) {
+        _ if last.token == Token::LParen || is_set_operator(Some(last)) => true,
+        // Behind WITH's queries, a list of columns, or EXPLAIN's options.
+        _ if last.token == Token::RParen => {
+            matches!(first, K::WITH | K::INSERT | K::EXPLAIN | K::CREATE | K::SELECT) || is(before.first(), &Token::LParen)
+        }
+        K::ALL | K::DISTINCT => is_set_operator(earlier.last()),
+        K::AS => matches!(first, K::CREATE | K::PREPARE) && !earlier.iter().any(|token| keyword(Some(token)) == K::AS),
+        K::FOR => first == K::DECLARE,
+        K::EXPLAIN | K::ANALYZE | K::VERBOSE => first == K::EXPLAIN,
+        // Behind the name of INSERT's table.
+        _ => {
+            let name = before.iter().rposition(|token| keyword(Some(token)) == K::INTO).map(|into| before.split_at(into));
+            name.is_some_and(|(head, name)| keyword(head.last()) == K::INSERT && is_name(&name[1..]))
+        }
+    }
+}
+
+fn is_name(tokens: &[TokenWithSpan]) -> bool {
+    tokens.len() % 2 == 1 && tokens.iter().skip(1).step_by(2).all(|token| token.token == Token::Period)
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::tokens::check;
+
+    #[test]
+    fn it_is_a_select_where_a_query_stands() {
+        check("TABLE t UNION ALL TABLE u", "SELECT * FROM t UNION ALL SELECT * FROM u");
+        check("WITH x AS (TABLE t) TABLE x", "WITH x AS (SELECT * FROM t) SELECT * FROM x");
+        check("SELECT (WITH x AS (SELECT 1) TABLE x)", "SELECT (WITH x AS (SELECT 1) SELECT * FROM x)");
+        check("INSERT INTO s.t TABLE u", "INSERT INTO s.t SELECT * FROM u");
+        check("CREATE TABLE t AS TABLE u", "CREATE TABLE t AS SELECT * FROM u");
+        check("SELECT 1 AS table FROM t", "SELECT 1 AS table FROM t");
+    }
+}

@@ -1,0 +1,305 @@
+//! Actions of ALTER TABLE that the parser does not know.
+
+use quire_error::SqlError;
+use quire_types::Deferrable;
+use sqlparser::ast::helpers::attached_token::AttachedToken;
+use sqlparser::ast::{AlterTable, CreateTable, ForValues, Ident, ObjectName, Statement};
+use sqlparser::parser::Parser;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use crate::dialect::PgDialect;
+use crate::errors::syntax_error;
+use crate::statements::exclusions::Exclusion;
+use crate::statements::reader::Reader;
+use crate::statements::sequence_options::SequenceOptions;
+use crate::statements::{exclusions, storage_clauses};
+use crate::storage_parameters::Owner;
+use crate::words::{is, is_word, listed};
+use crate::{clauses, rewrite, storage_parameters};
+
+/// A statement that has such actions, perhaps among others.
+#[derive(Clone, Debug)]
+pub struct FurtherAlteration {
+    /// The table, and the actions that the parser knows.
+    pub known: AlterTable,
+    pub further: Vec<FurtherAction>,
+}
+
+#[derive(Clone, Debug)]
+pub enum FurtherAction {
+    /// How PostgreSQL stores a table or a column, and what it counts there: here nothing of it can be chosen.
+    Storage {
+        column: Option<Ident>,
+    },
+    /// SET (…) of a table's storage parameters. They are checked when the relation is known to be a table, and are not kept.
+    Parameters(Vec<(String, String)>),
+    /// ADD CONSTRAINT … EXCLUDE
+    Exclude(Box<Exclusion>),
+    /// CLUSTER ON an index
+    ClusterOn(Ident),
+    SetSchema(Ident),
+    AlterConstraint {
+        name: Ident,
+        deferrable: Deferrable,
+    },
+    /// SET GENERATED, and options of the sequence.
+    AlterIdentity {
+        column: Ident,
+        always: Option<bool>,
+        options: Box<SequenceOptions>,
+    },
+    /// SEQUENCE NAME among the options of an ADD GENERATED, of which the parser knows the rest.
+    NameIdentity {
+        column: Ident,
+        name: Ident,
+    },
+    DropIdentity {
+        column: Ident,
+        if_exists: bool,
+    },
+    DropExpression {
+        column: Ident,
+        if_exists: bool,
+    },
+    /// Which table is whose parent.
+    Place(Box<PlaceChange>),
+}
+
+#[derive(Clone, Debug)]
+pub enum PlaceChange {
+    /// ATTACH PARTITION
+    Attach { partition: ObjectName, bound: ForValues },
+    /// DETACH PARTITION
+    Detach { partition: ObjectName, concurrently: bool },
+    /// INHERIT
+    Inherit(ObjectName),
+    /// NO INHERIT
+    NoInherit(ObjectName),
+}
+
+/// ALTER TABLE, if it has any of these; the reader stands behind these words.
+pub(crate) fn parse(reader: &mut Reader<'_>) -> Result<Option<FurtherAlteration>, SqlError> {
+    let tokens = reader.tokens;
+    let if_exists = reader.words(&["IF", "EXISTS"]);
+    let only = reader.word("ONLY");
+    // What is no name, the parser tells.
+    let Ok(name) = reader.name() else { return Ok(None) };
+    let begin = reader.at;
+    let (mut known, mut further) = (vec![], vec![]);
+    for action in listed(&tokens[begin..]) {
+        match parse_action(action)? {
+            Some(action) => further.push(action),
+            None => {
+                further.extend(named_identity(action));
+                known.push(action);
+            }
+        }
+    }
+    if further.is_empty() {
+        return Ok(None);
+    }
+    reader.at = tokens.len();
+    let comma = TokenWithSpan::wrap(Token::Comma);
+    let known = match known.is_empty() {
+        true => {
+            let (operations, end_token) = (vec![], AttachedToken::empty());
+            AlterTable { name, if_exists, only, operations, location: None, on_cluster: None, table_type: None, end_token }
+        }
+        false => known_to_parser([&tokens[..begin], &known.join(&comma)].concat())?,
+    };
+    Ok(Some(FurtherAlteration { known, further }))
+}
+
+fn named_identity(tokens: &[TokenWithSpan]) -> Option<FurtherAction> {
+    let mut reader = Reader { tokens, at: 0 };
+    reader.word("ALTER").then(|| reader.word("COLUMN"))?;
+    let column = reader.ident().ok()?;
+    reader.at = tokens.windows(2).position(|pair| is_word(pair.first(), "SEQUENCE") && is_word(pair.last(), "NAME"))? + 2;
+    Some(FurtherAction::NameIdentity { column, name: reader.name().ok()?.0.last()?.as_ident()?.clone() })
+}
+
+fn known_to_parser(tokens: Vec<TokenWithSpan>) -> Result<AlterTable, SqlError> {
+    match rewrite::parsed(tokens)? {
+        Statement::AlterTable(alter) => Ok(alter),
+        _ => Err(SqlError::internal("an ALTER TABLE was read as something else")),
+    }
+}
+
+fn parse_action(tokens: &[TokenWithSpan]) -> Result<Option<FurtherAction>, SqlError> {
+    const OF_TABLE: [&[&str]; 4] = [&["SET", "LOGGED"], &["SET", "UNLOGGED"], &["SET", "WITHOUT", "CLUSTER"], &["SET", "WITHOUT", "OIDS"]];
+    let mut reader = Reader { tokens, at: 0 };
+    let action = if OF_TABLE.iter().any(|words| reader.words(words)) {
+        FurtherAction::Storage { column: None }
+    } else if reader.words(&["SET", "TABLESPACE"]) {
+        storage_clauses::tablespace(&mut reader)?;
+        FurtherAction::Storage { column: None }
+    } else if reader.words(&["SET", "ACCESS", "METHOD"]) {
+        storage_clauses::access_method(&mut reader)?;
+        FurtherAction::Storage { column: None }
+    } else if is(tokens.get(1), &Token::LParen) && reader.word("SET") {
+        FurtherAction::Parameters(storage_clauses::parameters(&mut reader)?)
+    } else if reader.word("RESET") {
+        reader.in_parentheses(Reader::name)?;
+        FurtherAction::Storage { column: None }
+    } else if let Some(exclusion) = exclusions::added(&mut reader)? {
+        FurtherAction::Exclude(Box::new(exclusion))
+    } else if reader.words(&["CLUSTER", "ON"]) {
+        FurtherAction::ClusterOn(reader.ident()?)
+    } else if reader.words(&["SET", "SCHEMA"]) {
+        FurtherAction::SetSchema(reader.ident()?)
+    } else if reader.words(&["ALTER", "CONSTRAINT"]) {
+        FurtherAction::AlterConstraint { name: reader.ident()?, deferrable: deferrable(&mut reader)? }
+    } else if reader.words(&["ATTACH", "PARTITION"]) {
+        let partition = reader.name()?;
+        let bound = for_values(&tokens[reader.at..])?;
+        reader.at = tokens.len();
+        FurtherAction::Place(Box::new(PlaceChange::Attach { partition, bound }))
+    } else if reader.words(&["DETACH", "PARTITION"]) {
+        let partition = reader.name()?;
+        let concurrently = reader.word("CONCURRENTLY") || reader.word("FINALIZE");
+        FurtherAction::Place(Box::new(PlaceChange::Detach { partition, concurrently }))
+    } else if reader.word("INHERIT") {
+        FurtherAction::Place(Box::new(PlaceChange::Inherit(reader.name()?)))
+    } else if reader.words(&["NO", "INHERIT"]) {
+        FurtherAction::Place(Box::new(PlaceChange::NoInherit(reader.name()?)))
+    } else if reader.word("ALTER") {
+        reader.word("COLUMN");
+        let column = reader.ident()?;
+        match of_column(&mut reader, column)? {
+            Some(action) => action,
+            None => return Ok(None),
+        }
+    } else {
+        return Ok(None);
+    };
+    reader.end()?;
+    Ok(Some(action))
+}
+
+/// `FOR VALUES …` and DEFAULT, which the parser knows of CREATE TABLE.
+fn for_values(said: &[TokenWithSpan]) -> Result<ForValues, SqlError> {
+    let table = ["CREATE", "TABLE", "a", "PARTITION", "OF", "b"].map(|word| TokenWithSpan::wrap(Token::make_word(word, None)));
+    let mut parser = Parser::new(&PgDialect).with_tokens_with_locations([&table, said].concat());
+    let statement = parser.parse_statement().map_err(|error| syntax_error(&error))?;
+    clauses::check(&statement)?;
+    match statement {
+        Statement::CreateTable(CreateTable { for_values: Some(bound), query: None, partition_by: None, on_commit: None, .. })
+            if parser.peek_token_ref().token == Token::EOF =>
+        {
+            Ok(bound)
+        }
+        _ => Err(SqlError::syntax("syntax error in the bound of a partition")),
+    }
+}
+
+fn of_column(reader: &mut Reader<'_>, column: Ident) -> Result<Option<FurtherAction>, SqlError> {
+    let is_list = |reader: &Reader<'_>| reader.tokens.get(reader.at + 1).is_some_and(|token| token.token == Token::LParen);
+    Ok(Some(if reader.words(&["SET", "STATISTICS"]) {
+        storage_clauses::statistics_target(reader)?;
+        FurtherAction::Storage { column: Some(column) }
+    } else if reader.words(&["SET", "STORAGE"]) {
+        storage_clauses::choice(reader, storage_clauses::STORAGE_TYPES, "storage type")?;
+        FurtherAction::Storage { column: Some(column) }
+    } else if reader.words(&["SET", "COMPRESSION"]) {
+        storage_clauses::choice(reader, storage_clauses::COMPRESSION_METHODS, "compression method")?;
+        FurtherAction::Storage { column: Some(column) }
+    } else if is_list(reader) && reader.word("SET") {
+        storage_parameters::check(Owner::Column, &storage_clauses::parameters(reader)?)?;
+        FurtherAction::Storage { column: Some(column) }
+    } else if is_list(reader) && reader.word("RESET") {
+        reader.in_parentheses(Reader::name)?;
+        FurtherAction::Storage { column: Some(column) }
+    } else if reader.words(&["DROP", "IDENTITY"]) {
+        FurtherAction::DropIdentity { column, if_exists: reader.words(&["IF", "EXISTS"]) }
+    } else if reader.words(&["DROP", "EXPRESSION"]) {
+        FurtherAction::DropExpression { column, if_exists: reader.words(&["IF", "EXISTS"]) }
+    } else if reader.is("RESTART") || reader.is("SET") && !["DEFAULT", "NOT", "DATA"].iter().any(|word| follows(reader, word)) {
+        let (always, options) = identity(reader)?;
+        FurtherAction::AlterIdentity { column, always, options: Box::new(options) }
+    } else {
+        return Ok(None);
+    }))
+}
+
+fn follows(reader: &Reader<'_>, word: &str) -> bool {
+    is_word(reader.tokens.get(reader.at + 1), word)
+}
+
+/// `SET GENERATED ALWAYS SET INCREMENT BY 2 RESTART`: of the sequence's options each has a SET of its own.
+fn identity(reader: &mut Reader<'_>) -> Result<(Option<bool>, SequenceOptions), SqlError> {
+    let (mut always, mut options) = (None, vec![]);
+    while let Some(token) = reader.next().cloned() {
+        if reader.words(&["SET", "GENERATED"]) {
+            let is_always = reader.word("ALWAYS");
+            if !is_always {
+                reader.expect(&["BY", "DEFAULT"])?;
+            }
+            if always.replace(is_always).is_some() {
+                return Err(SqlError::syntax("conflicting or redundant options"));
+            }
+        } else if !reader.word("SET") {
+            options.push(token);
+            reader.at += 1;
+        }
+    }
+    Ok((always, SequenceOptions::of_tokens(options)?))
+}
+
+/// `DEFERRABLE INITIALLY DEFERRED` and its kind; nothing said is NOT DEFERRABLE.
+pub(crate) fn deferrable(reader: &mut Reader<'_>) -> Result<Deferrable, SqlError> {
+    let (mut deferrable, mut deferred) = (None, None);
+    while reader.next().is_some() {
+        if reader.words(&["NOT", "DEFERRABLE"]) {
+            deferrable = Some(false);
+        } else if reader.word("DEFERRABLE") {
+            deferrable = Some(true);
+        } else if reader.words(&["INITIALLY", "DEFERRED"]) {
+            deferred = Some(true);
+        } else if reader.words(&["INITIALLY", "IMMEDIATE"]) {
+            deferred = Some(false);
+        } else {
+            return reader.unexpected();
+        }
+    }
+    match (deferrable, deferred) {
+        (Some(false), Some(true)) => Err(SqlError::syntax("constraint declared INITIALLY DEFERRED must be DEFERRABLE")),
+        (_, Some(true)) => Ok(Deferrable::InitiallyDeferred),
+        (Some(true), _) => Ok(Deferrable::InitiallyImmediate),
+        _ => Ok(Deferrable::Not),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use crate::parse::split;
+    use crate::statements::{Command, PgStatement};
+
+    /// The actions that the parser knows, and the others.
+    fn read(sql: &str) -> (String, String) {
+        let parsed = split(&Arc::<str>::from(sql).into()).map(|mut parsed| parsed.remove(0).command);
+        match parsed {
+            Ok(Command::Pg(statement)) => match statement.as_ref() {
+                PgStatement::AlterTable(alter) => (alter.known.to_string(), format!("{:?}", alter.further)),
+                other => (format!("{other:?}"), String::new()),
+            },
+            Ok(Command::Sql(statement)) => (statement.to_string(), String::new()),
+            Err(error) => (error.into_fields().message, String::new()),
+        }
+    }
+
+    #[test]
+    fn each_reads_what_it_knows() {
+        assert_eq!(read("ALTER TABLE t ADD a int, ALTER b SET DEFAULT 1").1, "");
+        let (known, further) =
+            read("ALTER TABLE s.t ADD c numeric(5, 2), ALTER a SET STATISTICS -1, SET SCHEMA x, ALTER b DROP IDENTITY IF EXISTS");
+        assert!(known.starts_with("ALTER TABLE s.t ADD c NUMERIC(5,2)"), "{known}");
+        assert!(further.contains("Storage") && further.contains("DropIdentity") && further.contains("if_exists: true"), "{further}");
+        let (known, further) = read("ALTER TABLE t ALTER a SET GENERATED ALWAYS SET INCREMENT BY 5 RESTART");
+        assert_eq!(known.trim(), "ALTER TABLE t");
+        assert!(further.contains("always: Some(true)") && further.contains("increment: Some(5)"), "{further}");
+        assert!(read("ALTER TABLE t ALTER CONSTRAINT c DEFERRABLE INITIALLY DEFERRED").1.contains("InitiallyDeferred"));
+        assert_eq!(read("ALTER TABLE t CLUSTER ON i j").0, "syntax error at or near \"j\"");
+    }
+}

@@ -1,0 +1,260 @@
+//! COPY: what it says, in the form of today and in those of older versions.
+
+use quire_error::{SqlError, sqlstate};
+use sqlparser::ast::{Expr, Ident, ObjectName, Statement};
+use sqlparser::tokenizer::{Location, Token};
+
+use crate::identifiers::fold;
+use crate::rewrite;
+use crate::statements::reader::{Reader, text};
+use crate::words::closing;
+
+#[derive(Clone, Debug)]
+pub struct CopyStatement {
+    pub what: Copied,
+    /// Not TO.
+    pub is_from: bool,
+    /// STDIN or STDOUT, and no file or program of the server.
+    pub is_clients: bool,
+    pub options: Vec<CopyOption>,
+    /// WHERE
+    pub condition: Option<Expr>,
+}
+
+#[derive(Clone, Debug)]
+pub enum Copied {
+    /// Without columns: all of them.
+    Table { name: ObjectName, columns: Vec<Ident> },
+    /// What gives rows.
+    Query(Box<Statement>),
+}
+
+#[derive(Clone, Debug)]
+pub struct CopyOption {
+    /// As it is called within parentheses, in lower case.
+    pub name: String,
+    pub value: CopyValue,
+    pub place: Location,
+}
+
+impl CopyOption {
+    pub fn text(&self) -> Result<String, SqlError> {
+        match &self.value {
+            CopyValue::Text(text) => Ok(text.clone()),
+            _ => Err(SqlError::syntax(format!("{} requires a parameter", self.name))),
+        }
+    }
+
+    pub fn character(&self) -> Result<char, SqlError> {
+        let text = self.text()?;
+        let mut characters = text.chars();
+        match (characters.next(), characters.next()) {
+            (Some(character), None) => Ok(character),
+            _ => Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("COPY {} must be a single one-byte character", self.name))),
+        }
+    }
+
+    pub fn boolean(&self) -> Result<bool, SqlError> {
+        let value = match &self.value {
+            CopyValue::Nothing => Some(true),
+            CopyValue::Text(text) => match text.to_lowercase().as_str() {
+                "true" | "on" | "1" => Some(true),
+                "false" | "off" | "0" => Some(false),
+                _ => None,
+            },
+            CopyValue::All | CopyValue::List(_) => None,
+        };
+        value.ok_or_else(|| SqlError::syntax(format!("{} requires a Boolean value", self.name)))
+    }
+
+    /// `*` stands for all of them.
+    pub fn columns(&self) -> Result<Vec<String>, SqlError> {
+        match &self.value {
+            CopyValue::List(columns) => Ok(columns.clone()),
+            CopyValue::All if self.name == "force_quote" => Ok(vec!["*".into()]),
+            _ => Err(SqlError::new(
+                sqlstate::INVALID_PARAMETER_VALUE,
+                format!("argument to option \"{}\" must be a list of column names", self.name),
+            )),
+        }
+    }
+}
+
+/// What stands behind an option's name.
+#[derive(Clone, Debug, PartialEq)]
+pub enum CopyValue {
+    Nothing,
+    /// A word, a text or a number.
+    Text(String),
+    /// `*`
+    All,
+    List(Vec<String>),
+}
+
+impl CopyStatement {
+    /// Whether rows come from the client.
+    pub fn is_in(&self) -> bool {
+        self.is_from && self.is_clients
+    }
+}
+
+/// All behind the word COPY.
+pub(crate) fn parse(reader: &mut Reader<'_>) -> Result<CopyStatement, SqlError> {
+    let mut options = vec![];
+    older_option(reader, &["BINARY"], "format", |_| Ok(CopyValue::Text("binary".into())), &mut options)?;
+    let what = match closing(reader.tokens, reader.at).filter(|_| reader.next().is_some_and(|token| token.token == Token::LParen)) {
+        Some(end) => {
+            let query = rewrite::parsed(reader.tokens[reader.at + 1..end].to_vec())?;
+            reader.at = end + 1;
+            Copied::Query(Box::new(query))
+        }
+        None => {
+            let name = reader.name()?;
+            let has_columns = reader.next().is_some_and(|token| token.token == Token::LParen);
+            Copied::Table { name, columns: if has_columns { reader.in_parentheses(Reader::ident)? } else { vec![] } }
+        }
+    };
+    let is_from = reader.word("FROM");
+    if !is_from {
+        reader.expect(&["TO"])?;
+    }
+    if is_from && matches!(what, Copied::Query(_)) {
+        reader.at -= 1;
+        return reader.unexpected();
+    }
+    let is_program = reader.word("PROGRAM");
+    let is_clients = !is_program && (reader.word("STDIN") || reader.word("STDOUT"));
+    if !is_clients {
+        reader.string()?;
+    }
+    reader.word("USING");
+    older_option(reader, &["DELIMITERS"], "delimiter", older_text, &mut options)?;
+    reader.word("WITH");
+    match reader.next().is_some_and(|token| token.token == Token::LParen) {
+        true => options.extend(reader.in_parentheses(option)?),
+        false => older_options(reader, &mut options)?,
+    }
+    let condition = match reader.next().map(|token| token.span) {
+        Some(span) if reader.word("WHERE") => {
+            if !is_from {
+                return Err(SqlError::syntax("WHERE clause not allowed with COPY TO").at_span(span));
+            }
+            Some(reader.expression()?)
+        }
+        _ => None,
+    };
+    Ok(CopyStatement { what, is_from, is_clients, options, condition })
+}
+
+/// One of `(FORMAT csv, HEADER)`.
+fn option(reader: &mut Reader<'_>) -> Result<CopyOption, SqlError> {
+    let place = reader.next().map_or(Location::empty(), |token| token.span.start);
+    let name = fold(&reader.ident()?).to_lowercase();
+    let value = match reader.next().map(|token| &token.token) {
+        None | Some(Token::Comma | Token::RParen) => CopyValue::Nothing,
+        Some(Token::Mul) => {
+            reader.at += 1;
+            CopyValue::All
+        }
+        Some(Token::LParen) => CopyValue::List(reader.in_parentheses(Reader::ident)?.iter().map(fold).collect()),
+        Some(Token::Number(digits, _)) => {
+            let digits = digits.clone();
+            reader.at += 1;
+            CopyValue::Text(digits)
+        }
+        Some(token) if text(token).is_some() => CopyValue::Text(reader.string()?),
+        Some(_) => CopyValue::Text(fold(&reader.ident()?)),
+    };
+    Ok(CopyOption { name, value, place })
+}
+
+type Value = fn(&mut Reader<'_>) -> Result<CopyValue, SqlError>;
+
+/// `DELIMITER AS ';' CSV HEADER FORCE QUOTE a, b`
+fn older_options(reader: &mut Reader<'_>, options: &mut Vec<CopyOption>) -> Result<(), SqlError> {
+    const KNOWN: [(&[&str], &str, Value); 12] = [
+        (&["BINARY"], "format", |_| Ok(CopyValue::Text("binary".into()))),
+        (&["CSV"], "format", |_| Ok(CopyValue::Text("csv".into()))),
+        (&["FREEZE"], "freeze", |_| Ok(CopyValue::Nothing)),
+        (&["HEADER"], "header", |_| Ok(CopyValue::Nothing)),
+        (&["DELIMITER"], "delimiter", older_text),
+        (&["NULL"], "null", older_text),
+        (&["QUOTE"], "quote", older_text),
+        (&["ESCAPE"], "escape", older_text),
+        (&["ENCODING"], "encoding", |reader| reader.string().map(CopyValue::Text)),
+        (&["FORCE", "QUOTE"], "force_quote", older_columns),
+        (&["FORCE", "NOT", "NULL"], "force_not_null", older_columns),
+        (&["FORCE", "NULL"], "force_null", older_columns),
+    ];
+    loop {
+        let count = options.len();
+        for (words, name, value) in KNOWN {
+            older_option(reader, words, name, value, options)?;
+        }
+        if options.len() == count {
+            return Ok(());
+        }
+    }
+}
+
+fn older_option(
+    reader: &mut Reader<'_>,
+    words: &[&str],
+    name: &str,
+    value: impl Fn(&mut Reader<'_>) -> Result<CopyValue, SqlError>,
+    options: &mut Vec<CopyOption>,
+) -> Result<(), SqlError> {
+    let place = reader.next().map_or(Location::empty(), |token| token.span.start);
+    if reader.words(words) {
+        options.push(CopyOption { name: name.into(), value: value(reader)?, place });
+    }
+    Ok(())
+}
+
+fn older_text(reader: &mut Reader<'_>) -> Result<CopyValue, SqlError> {
+    reader.word("AS");
+    reader.string().map(CopyValue::Text)
+}
+
+fn older_columns(reader: &mut Reader<'_>) -> Result<CopyValue, SqlError> {
+    match reader.sign(&Token::Mul) {
+        true => Ok(CopyValue::All),
+        false => Ok(CopyValue::List(reader.list(Reader::ident)?.iter().map(fold).collect())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{CopyStatement, CopyValue, parse};
+    use crate::statements::reader::Reader;
+    use crate::words::tokens;
+
+    fn read(sql: &str) -> Result<CopyStatement, String> {
+        let tokens = tokens(sql);
+        let mut reader = Reader { tokens: &tokens, at: 1 };
+        parse(&mut reader).and_then(|copy| reader.end().map(|()| copy)).map_err(|error| error.into_fields().message)
+    }
+
+    fn options(sql: &str) -> Vec<(String, CopyValue)> {
+        read(sql).expect(sql).options.into_iter().map(|option| (option.name, option.value)).collect()
+    }
+
+    #[test]
+    fn both_forms_say_the_same() {
+        let text = |text: &str| CopyValue::Text(text.into());
+        let today = "COPY t (a, b) FROM STDIN WITH (FORMAT csv, DELIMITER ';', HEADER, force_not_null (a, b))";
+        let older = "COPY t (a, b) FROM STDIN CSV DELIMITER AS ';' HEADER FORCE NOT NULL a, b";
+        assert_eq!(options(today), options(older));
+        assert_eq!(options("COPY BINARY t TO STDOUT"), [("format".to_string(), text("binary"))]);
+        assert_eq!(options("COPY t TO STDOUT USING DELIMITERS '|' NULL ''"), [("delimiter".into(), text("|")), ("null".into(), text(""))]);
+        assert_eq!(options("COPY t TO STDOUT (FORCE_QUOTE *, HEADER Match)")[0].1, CopyValue::All);
+    }
+
+    #[test]
+    fn what_cannot_be_said_is_an_error() {
+        assert_eq!(read("COPY (SELECT 1) FROM STDIN").expect_err("no table"), "syntax error at or near \"FROM\"");
+        assert_eq!(read("COPY t TO STDOUT WHERE a").expect_err("TO"), "WHERE clause not allowed with COPY TO");
+        assert_eq!(read("COPY t TO STDOUT (FORMAT csv) x").expect_err("more"), "syntax error at or near \"x\"");
+        assert!(read("COPY t FROM STDIN (FORMAT csv) WHERE a > 1 AND b").expect("it is one").condition.is_some());
+    }
+}

@@ -1,0 +1,159 @@
+//! VACUUM, ANALYZE, REINDEX and CLUSTER. Their options are checked; only those that decide about locks make a difference here.
+
+use quire_error::{SqlError, sqlstate};
+use sqlparser::ast::{Ident, ObjectName};
+use sqlparser::tokenizer::Token;
+
+use crate::identifiers::fold;
+use crate::option_values::truth;
+use crate::statements::reader::Reader;
+use crate::statements::storage_clauses::{option_value, tablespace};
+use crate::words::is;
+
+/// VACUUM or ANALYZE
+#[derive(Clone, Debug)]
+pub struct Vacuum {
+    /// Which of the two.
+    pub tag: &'static str,
+    pub is_full: bool,
+    pub analyzes: bool,
+    pub skips_locked: bool,
+    /// With the columns that are named of each.
+    pub tables: Vec<(ObjectName, Vec<Ident>)>,
+}
+
+pub(crate) const VACUUM: &str = "VACUUM";
+
+/// The options of PostgreSQL 15, and from `process_main` on those of version 16.
+const OF_VACUUM: &[&str] = &[
+    "verbose",
+    "skip_locked",
+    "analyze",
+    "analyse",
+    "freeze",
+    "full",
+    "disable_page_skipping",
+    "index_cleanup",
+    "process_toast",
+    "truncate",
+    "parallel",
+    "process_main",
+    "skip_database_stats",
+    "only_database_stats",
+    "buffer_usage_limit",
+];
+const OF_ANALYZE: &[&str] = &["verbose", "skip_locked", "buffer_usage_limit"];
+
+/// CLUSTER of a table, by an index; of all of them without one.
+#[derive(Clone, Debug)]
+pub struct Cluster {
+    pub table: Option<ObjectName>,
+    pub index: Option<Ident>,
+}
+
+/// REINDEX
+#[derive(Clone, Debug)]
+pub struct Reindex {
+    pub what: Reindexed,
+    pub is_concurrent: bool,
+    pub name: ObjectName,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reindexed {
+    Index,
+    Table,
+    Schema,
+    Database,
+}
+
+impl Reindex {
+    /// What cannot be a part of a transaction.
+    pub fn alone(&self) -> Option<&'static str> {
+        match self.what {
+            _ if self.is_concurrent => Some("REINDEX CONCURRENTLY"),
+            Reindexed::Schema => Some("REINDEX SCHEMA"),
+            Reindexed::Database => Some("REINDEX DATABASE"),
+            Reindexed::Index | Reindexed::Table => None,
+        }
+    }
+}
+
+/// `VACUUM (VERBOSE) ANALYZE t (a, b), u`, from its first word.
+pub(crate) fn vacuum(reader: &mut Reader<'_>) -> Result<Vacuum, SqlError> {
+    let tag = if reader.is(VACUUM) { VACUUM } else { "ANALYZE" };
+    reader.at += 1;
+    let mut enabled = options(reader, tag, if tag == VACUUM { OF_VACUUM } else { OF_ANALYZE })?;
+    while let Some(word) =
+        ["full", "freeze", "verbose", "analyze", "analyse", "table"].into_iter().find(|word| reader.word(&word.to_uppercase()))
+    {
+        enabled.push(word);
+    }
+    let (is_full, skips_locked) = (tag == VACUUM && enabled.contains(&"full"), enabled.contains(&"skip_locked"));
+    let analyzes = tag != VACUUM || enabled.contains(&"analyze") || enabled.contains(&"analyse");
+    let table = |reader: &mut Reader<'_>| {
+        let name = reader.name()?;
+        Ok((name, if is(reader.next(), &Token::LParen) { reader.in_parentheses(Reader::ident)? } else { vec![] }))
+    };
+    Ok(Vacuum { tag, is_full, analyzes, skips_locked, tables: if reader.next().is_some() { reader.list(table)? } else { vec![] } })
+}
+
+/// `REINDEX (VERBOSE) TABLE CONCURRENTLY t`
+pub(crate) fn reindex(reader: &mut Reader<'_>) -> Result<Reindex, SqlError> {
+    const KINDS: [(&str, Reindexed); 5] = [
+        ("INDEX", Reindexed::Index),
+        ("TABLE", Reindexed::Table),
+        ("SCHEMA", Reindexed::Schema),
+        ("DATABASE", Reindexed::Database),
+        ("SYSTEM", Reindexed::Database),
+    ];
+    let enabled = options(reader, "REINDEX", &["verbose", "concurrently", "tablespace"])?;
+    let Some((word, what)) = KINDS.iter().find(|(word, _)| reader.is(word)) else { return reader.unexpected() };
+    reader.word(word);
+    let is_concurrent = reader.word("CONCURRENTLY") || enabled.contains(&"concurrently");
+    Ok(Reindex { what: *what, is_concurrent, name: reader.name()? })
+}
+
+/// `CLUSTER VERBOSE t USING i`, and the older `CLUSTER i ON t`.
+pub(crate) fn cluster(reader: &mut Reader<'_>) -> Result<Cluster, SqlError> {
+    options(reader, "CLUSTER", &["verbose"])?;
+    reader.word("VERBOSE");
+    if reader.next().is_none() {
+        return Ok(Cluster { table: None, index: None });
+    }
+    let name = reader.name()?;
+    if reader.word("ON") {
+        let index = name.0.last().and_then(|part| part.as_ident().cloned());
+        return Ok(Cluster { table: Some(reader.name()?), index });
+    }
+    let index = if reader.word("USING") { Some(reader.ident()?) } else { None };
+    Ok(Cluster { table: Some(name), index })
+}
+
+/// Reads and checks `(VERBOSE, PARALLEL 2)`, if it comes next. Returns the options that are switched on.
+fn options(reader: &mut Reader<'_>, statement: &str, known: &[&'static str]) -> Result<Vec<&'static str>, SqlError> {
+    if !is(reader.next(), &Token::LParen) {
+        return Ok(vec![]);
+    }
+    let enabled = reader.in_parentheses(|reader| {
+        let written = reader.ident()?;
+        let refused = |message: String| SqlError::syntax(message).at_span(written.span);
+        let name = fold(&written);
+        let name =
+            *known.iter().find(|known| **known == name).ok_or_else(|| refused(format!("unrecognized {statement} option \"{name}\"")))?;
+        if name == "tablespace" {
+            return tablespace(reader).map(|()| None);
+        }
+        let has_value = !is(reader.next(), &Token::Comma) && !is(reader.next(), &Token::RParen);
+        let value = if has_value { option_value(reader)? } else { "true".into() };
+        match name {
+            "parallel" if matches!(value.parse::<u16>(), Ok(0..=1024)) => Ok(None),
+            "parallel" => Err(refused("parallel workers for vacuum must be between 0 and 1024".into())),
+            "buffer_usage_limit" if value.starts_with(|c: char| c.is_ascii_digit()) => Ok(None),
+            "buffer_usage_limit" => Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "BUFFER_USAGE_LIMIT option must be a size")),
+            "index_cleanup" if value.eq_ignore_ascii_case("auto") => Ok(None),
+            _ => truth(&value).map(|is_on| is_on.then_some(name)).ok_or_else(|| refused(format!("{name} requires a Boolean value"))),
+        }
+    })?;
+    Ok(enabled.into_iter().flatten().collect())
+}

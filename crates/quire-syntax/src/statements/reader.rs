@@ -1,0 +1,157 @@
+//! Reads the tokens of statements that the parser does not know, with its help where they have types and expressions.
+
+use quire_error::SqlError;
+use sqlparser::ast::{Expr, Ident, ObjectName};
+use sqlparser::parser::{Parser, ParserError};
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use crate::dialect::PgDialect;
+use crate::errors::syntax_error;
+use crate::rewrite::respelled_part;
+use crate::words::is_word;
+use crate::{clauses, depth_limit};
+
+/// What a string constant says.
+pub(crate) fn text(token: &Token) -> Option<&str> {
+    match token {
+        Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) => Some(text),
+        Token::DollarQuotedString(quoted) => Some(&quoted.value),
+        _ => None,
+    }
+}
+
+/// The tokens of a statement, and how far they are read.
+pub(crate) struct Reader<'a> {
+    pub(crate) tokens: &'a [TokenWithSpan],
+    pub(crate) at: usize,
+}
+
+impl Reader<'_> {
+    pub(crate) fn next(&self) -> Option<&TokenWithSpan> {
+        self.tokens.get(self.at)
+    }
+
+    /// 42601 at the next token.
+    pub(crate) fn unexpected<T>(&self) -> Result<T, SqlError> {
+        Err(match self.next() {
+            Some(token) => SqlError::syntax(format!("syntax error at or near \"{}\"", token.token)).at_span(token.span),
+            None => SqlError::syntax("syntax error at end of input"),
+        })
+    }
+
+    pub(crate) fn end(&self) -> Result<(), SqlError> {
+        if self.at < self.tokens.len() { self.unexpected() } else { Ok(()) }
+    }
+
+    pub(crate) fn is(&self, word: &str) -> bool {
+        is_word(self.next(), word)
+    }
+
+    /// Takes a word if it is the next.
+    pub(crate) fn word(&mut self, word: &str) -> bool {
+        let found = self.is(word);
+        self.at += usize::from(found);
+        found
+    }
+
+    /// Takes several, or none.
+    pub(crate) fn words(&mut self, words: &[&str]) -> bool {
+        let found = words.iter().enumerate().all(|(i, word)| is_word(self.tokens.get(self.at + i), word));
+        self.at += if found { words.len() } else { 0 };
+        found
+    }
+
+    pub(crate) fn expect(&mut self, words: &[&str]) -> Result<(), SqlError> {
+        if self.words(words) { Ok(()) } else { self.unexpected() }
+    }
+
+    pub(crate) fn sign(&mut self, sign: &Token) -> bool {
+        let found = self.next().is_some_and(|token| token.token == *sign);
+        self.at += usize::from(found);
+        found
+    }
+
+    pub(crate) fn ident(&mut self) -> Result<Ident, SqlError> {
+        match self.next() {
+            Some(TokenWithSpan { token: Token::Word(word), span }) => {
+                let ident = Ident { value: word.value.clone(), quote_style: word.quote_style, span: *span };
+                self.at += 1;
+                Ok(ident)
+            }
+            _ => self.unexpected(),
+        }
+    }
+
+    pub(crate) fn string(&mut self) -> Result<String, SqlError> {
+        match self.next().and_then(|token| text(&token.token)).map(str::to_string) {
+            Some(text) => {
+                self.at += 1;
+                Ok(text)
+            }
+            None => self.unexpected(),
+        }
+    }
+
+    pub(crate) fn name(&mut self) -> Result<ObjectName, SqlError> {
+        let mut parts = vec![self.ident()?];
+        while self.sign(&Token::Period) {
+            parts.push(self.ident()?);
+        }
+        Ok(ObjectName::from(parts))
+    }
+
+    /// `CASCADE`, or `RESTRICT`, which is the same as nothing.
+    pub(crate) fn is_cascade(&mut self) -> bool {
+        let is_cascade = self.word("CASCADE");
+        if !is_cascade {
+            self.word("RESTRICT");
+        }
+        is_cascade
+    }
+
+    /// Reads the rest with the parser.
+    pub(crate) fn parsed<T>(&mut self, part: impl FnOnce(&mut Parser<'_>) -> Result<T, ParserError>) -> Result<T, SqlError> {
+        self.parsed_after(vec![], part)
+    }
+
+    /// Reads the rest as an expression, and checks its clauses.
+    pub(crate) fn expression(&mut self) -> Result<Expr, SqlError> {
+        let expr = self.parsed(|parser| parser.parse_expr())?;
+        clauses::check(&expr).map(|()| expr)
+    }
+
+    /// Like `parsed`, with other tokens in front.
+    pub(crate) fn parsed_after<T>(
+        &mut self,
+        mut tokens: Vec<TokenWithSpan>,
+        part: impl FnOnce(&mut Parser<'_>) -> Result<T, ParserError>,
+    ) -> Result<T, SqlError> {
+        tokens.extend_from_slice(&self.tokens[self.at..]);
+        depth_limit::check(&tokens)?;
+        let parser = Parser::new(&PgDialect).with_recursion_limit(depth_limit::PARSER_LEVELS);
+        let mut parser = parser.with_tokens_with_locations(respelled_part(tokens));
+        let parsed = part(&mut parser).map_err(|error| syntax_error(&error))?;
+        let next = parser.next_token();
+        if next.token != Token::EOF {
+            return Err(SqlError::syntax(format!("syntax error at or near \"{}\"", next.token)).at_span(next.span));
+        }
+        self.at = self.tokens.len();
+        Ok(parsed)
+    }
+
+    pub(crate) fn in_parentheses<T>(&mut self, item: impl Fn(&mut Self) -> Result<T, SqlError>) -> Result<Vec<T>, SqlError> {
+        if !self.sign(&Token::LParen) {
+            return self.unexpected();
+        }
+        let items = self.list(item)?;
+        if self.sign(&Token::RParen) { Ok(items) } else { self.unexpected() }
+    }
+
+    pub(crate) fn list<T>(&mut self, item: impl Fn(&mut Self) -> Result<T, SqlError>) -> Result<Vec<T>, SqlError> {
+        let mut items = vec![item(self)?];
+        while self.sign(&Token::Comma) {
+            items.push(item(self)?);
+        }
+        Ok(items)
+    }
+}

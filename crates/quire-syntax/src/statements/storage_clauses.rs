@@ -1,0 +1,243 @@
+//! Clauses that say how PostgreSQL stores a table, a column or a key. Nothing of that can be chosen here: they are checked, and left out.
+
+use quire_error::{SqlError, sqlstate};
+use quire_types::IndexMethod;
+use sqlparser::ast::{Expr, FunctionArg, FunctionArgExpr, FunctionArguments, IndexColumn};
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use crate::identifiers::fold;
+use crate::rewrite::collations;
+use crate::statements::reader::Reader;
+use crate::storage_parameters;
+use crate::storage_parameters::Owner;
+use crate::words::{at, closing, is, is_word, listed};
+
+/// `UNIQUE (a) INCLUDE (b)` becomes `UNIQUE (a, this(b))`. Only this file knows.
+const INCLUDED: &str = "quire:included";
+
+pub(crate) const STORAGE_TYPES: &[&str] = &["plain", "external", "extended", "main"];
+pub(crate) const COMPRESSION_METHODS: &[&str] = &["pglz", "lz4"];
+
+/// CREATE TABLE, CREATE MATERIALIZED VIEW and ALTER TABLE without them.
+pub(crate) fn leave_out(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, SqlError> {
+    const KINDS: [&str; 5] = ["TEMP", "TEMPORARY", "UNLOGGED", "LOCAL", "GLOBAL"];
+    let mut reader = Reader { tokens: &tokens, at: 0 };
+    if reader.words(&["ALTER", "TABLE"]) {
+        reader.words(&["IF", "EXISTS"]);
+        reader.word("ONLY");
+        // What is no name, the parser tells.
+        let Ok(_) = reader.name() else { return Ok(tokens) };
+        let head = &tokens[..reader.at];
+        reader.sign(&Token::Mul);
+        return Ok([head, &of_elements(&tokens[reader.at..])?].concat());
+    }
+    if !reader.word("CREATE") {
+        return Ok(tokens);
+    }
+    while KINDS.iter().any(|kind| reader.word(kind)) {}
+    if !reader.word("TABLE") && !reader.words(&["MATERIALIZED", "VIEW"]) {
+        return Ok(tokens);
+    }
+    reader.words(&["IF", "NOT", "EXISTS"]);
+    if reader.name().is_err() || reader.words(&["PARTITION", "OF"]) && reader.name().is_err() {
+        return Ok(tokens);
+    }
+    let mut kept = tokens[..reader.at].to_vec();
+    if let Some([open, elements @ .., close]) = parentheses(&mut reader) {
+        kept.extend(std::iter::once(open.clone()).chain(of_elements(elements)?).chain([close.clone()]));
+    }
+    of_table(&mut reader, &mut kept)?;
+    Ok(kept)
+}
+
+/// Takes a parenthesis, if it is the next, and all up to the one that closes it.
+fn parentheses<'t>(reader: &mut Reader<'t>) -> Option<&'t [TokenWithSpan]> {
+    let close = is(reader.next(), &Token::LParen).then(|| closing(reader.tokens, reader.at))??;
+    Some(&reader.tokens[std::mem::replace(&mut reader.at, close + 1)..=close])
+}
+
+/// Keeps the next token, or what is in the parentheses that it opens.
+fn keep(reader: &mut Reader<'_>, kept: &mut Vec<TokenWithSpan>) {
+    match parentheses(reader) {
+        Some(within) => kept.extend_from_slice(within),
+        None => {
+            kept.extend(reader.next().cloned());
+            reader.at += 1;
+        }
+    }
+}
+
+/// Takes a word and the parentheses behind it.
+fn with_list<'t>(reader: &mut Reader<'t>, word: &str) -> Option<&'t [TokenWithSpan]> {
+    let mut ahead = Reader { tokens: reader.tokens, at: reader.at };
+    let list = ahead.word(word).then(|| parentheses(&mut ahead))??;
+    reader.at = ahead.at;
+    Some(list)
+}
+
+/// Takes and checks `WITH (…)`, if it comes next.
+fn with_parameters(reader: &mut Reader<'_>, owner: Owner) -> Result<bool, SqlError> {
+    let Some(tokens) = with_list(reader, "WITH") else { return Ok(false) };
+    storage_parameters::check(owner, &parameters(&mut Reader { tokens, at: 0 })?).map(|()| true)
+}
+
+/// Reads `(fillfactor = 70, toast.autovacuum_enabled)`. A parameter without a value is `true`.
+pub(crate) fn parameters(reader: &mut Reader<'_>) -> Result<Vec<(String, String)>, SqlError> {
+    reader.in_parentheses(|reader| {
+        let mut name = fold(&reader.ident()?);
+        if reader.sign(&Token::Period) {
+            name = format!("{name}.{}", fold(&reader.ident()?));
+        }
+        Ok((name, if reader.sign(&Token::Eq) { option_value(reader)? } else { "true".into() }))
+    })
+}
+
+/// Reads a number with its sign, a word or a string.
+pub(crate) fn option_value(reader: &mut Reader<'_>) -> Result<String, SqlError> {
+    let is_negative = !reader.sign(&Token::Plus) && reader.sign(&Token::Minus);
+    match reader.next().map(|token| &token.token) {
+        Some(Token::Number(digits, _)) => {
+            let number = format!("{}{digits}", if is_negative { "-" } else { "" });
+            reader.at += 1;
+            Ok(number)
+        }
+        _ if is_negative => reader.unexpected(),
+        Some(Token::Word(_)) => Ok(fold(&reader.ident()?)),
+        _ => reader.string(),
+    }
+}
+
+/// Reads what follows SET STATISTICS.
+pub(crate) fn statistics_target(reader: &mut Reader<'_>) -> Result<(), SqlError> {
+    if reader.word("DEFAULT") {
+        return Ok(());
+    }
+    let begin = reader.at;
+    match option_value(reader)?.parse::<i32>() {
+        Ok(-1..) => Ok(()),
+        Ok(target) => Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("statistics target {target} is too low"))),
+        Err(_) => Reader { tokens: reader.tokens, at: begin }.unexpected(),
+    }
+}
+
+/// Reads one of the choices of SET STORAGE or SET COMPRESSION. `what` is their name in the error.
+pub(crate) fn choice(reader: &mut Reader<'_>, choices: &[&str], what: &str) -> Result<(), SqlError> {
+    match fold(&reader.ident()?) {
+        chosen if chosen == "default" || choices.contains(&chosen.to_lowercase().as_str()) => Ok(()),
+        chosen => Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("invalid {what} \"{chosen}\""))),
+    }
+}
+
+/// What stands behind the columns.
+fn of_table(reader: &mut Reader<'_>, kept: &mut Vec<TokenWithSpan>) -> Result<(), SqlError> {
+    while reader.next().is_some() && !reader.is("AS") {
+        // FOR VALUES WITH (MODULUS 2, REMAINDER 0)
+        let has_parameters = !is_word(kept.last(), "VALUES") && with_parameters(reader, Owner::Table)?;
+        if has_parameters || reader.words(&["WITHOUT", "OIDS"]) {
+            continue;
+        }
+        if reader.word("USING") {
+            access_method(reader)?;
+        } else if reader.word("TABLESPACE") {
+            tablespace(reader)?;
+        } else {
+            keep(reader, kept);
+        }
+    }
+    kept.extend_from_slice(&reader.tokens[reader.at..]);
+    Ok(())
+}
+
+/// Columns and constraints, or the actions of ALTER TABLE.
+fn of_elements(tokens: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>, SqlError> {
+    let elements = listed(tokens).into_iter().map(of_element).collect::<Result<Vec<_>, _>>()?;
+    let mut kept = Vec::with_capacity(tokens.len());
+    let mut read = 0;
+    for (element, written) in elements.into_iter().zip(listed(tokens)) {
+        read += written.len() + 1;
+        // Commas keep their places, for errors.
+        kept.extend(element.into_iter().chain(tokens.get(read - 1).cloned()));
+    }
+    Ok(kept)
+}
+
+fn of_element(tokens: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>, SqlError> {
+    const OF_VALUES: [(&str, &[&str]); 2] = [("COMPRESSION", COMPRESSION_METHODS), ("STORAGE", STORAGE_TYPES)];
+    let mut reader = Reader { tokens, at: 0 };
+    let changes_type = reader.is("ALTER") && tokens.iter().take(6).any(|token| is_word(Some(token), "TYPE"));
+    let (mut kept, mut is_key) = (Vec::with_capacity(tokens.len()), false);
+    while reader.next().is_some() {
+        is_key |= reader.is("UNIQUE") || reader.is("PRIMARY");
+        let has_type = kept.len() > 1 && !is_word(kept.last(), "SET") && !is_word(kept.last(), "COLUMN");
+        if has_type && OF_VALUES.iter().any(|(word, choices)| choices.iter().any(|choice| reader.words(&[word, choice]))) {
+            continue;
+        }
+        if is_key && with_parameters(&mut reader, Owner::Index(IndexMethod::Btree))? {
+            continue;
+        }
+        if reader.words(&["USING", "INDEX", "TABLESPACE"]) {
+            tablespace(&mut reader)?;
+        } else if changes_type && reader.is("COLLATE") && !kept.iter().any(|token| is_word(Some(token), "USING")) {
+            kept.extend(collations::respell_retyped(&mut reader)?);
+        } else if is_key
+            && is(kept.last(), &Token::RParen)
+            && let Some(columns) = with_list(&mut reader, "INCLUDE")
+        {
+            let (span, end) = (columns[0].span, kept.len() - 1);
+            let mark = [at(span, Token::Comma), at(span, Token::make_word(INCLUDED, Some('"')))];
+            kept.splice(end..end, mark.into_iter().chain(columns.iter().cloned()));
+        } else {
+            keep(&mut reader, &mut kept);
+        }
+    }
+    Ok(kept)
+}
+
+/// The columns of a key, and what INCLUDE adds to them.
+pub fn key_and_included(columns: &[IndexColumn]) -> (Vec<&Expr>, Vec<&Expr>) {
+    let mut key: Vec<&Expr> = columns.iter().map(|column| &column.column.expr).collect();
+    let Some(Expr::Function(call)) = key.last().copied() else { return (key, vec![]) };
+    let is_mark = call.name.0.last().and_then(|part| part.as_ident()).is_some_and(|name| name.value == INCLUDED);
+    let (true, FunctionArguments::List(list)) = (is_mark, &call.args) else { return (key, vec![]) };
+    key.pop();
+    let included = list.args.iter().filter_map(|argument| match argument {
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(column)) => Some(column),
+        _ => None,
+    });
+    (key, included.collect())
+}
+
+/// Reads the name of a tablespace: all is in `pg_default`.
+pub(crate) fn tablespace(reader: &mut Reader<'_>) -> Result<(), SqlError> {
+    match fold(&reader.ident()?).as_str() {
+        "pg_default" => Ok(()),
+        other => Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("tablespace \"{other}\" does not exist"))),
+    }
+}
+
+/// Checks the name of a table's access method.
+pub(crate) fn access_method(reader: &mut Reader<'_>) -> Result<(), SqlError> {
+    match fold(&reader.ident()?).as_str() {
+        "heap" => Ok(()),
+        other => Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("access method \"{other}\" does not exist"))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::tokens::check;
+
+    #[test]
+    fn what_is_left_is_the_definition() {
+        check(
+            "CREATE TABLE t (a text COMPRESSION lz4 UNIQUE WITH (fillfactor = 70), storage main) USING heap WITH (toast.vacuum_truncate = on, autovacuum_enabled)",
+            "CREATE TABLE t (a TEXT UNIQUE, storage main)",
+        );
+        check("CREATE TABLE t (a int) WITHOUT OIDS TABLESPACE pg_default", "CREATE TABLE t (a INT)");
+        check(
+            "ALTER TABLE t * ALTER a TYPE text COLLATE \"C\" USING a",
+            "ALTER TABLE t ALTER COLUMN a TYPE TEXT USING (\"quire:retyped\" COLLATE \"C\", a)",
+        );
+        check("ALTER TABLE t ADD UNIQUE (a) INCLUDE (b, c)", "ALTER TABLE t ADD UNIQUE (a, \"quire:included\"(b, c))");
+    }
+}

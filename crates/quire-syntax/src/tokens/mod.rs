@@ -1,0 +1,214 @@
+//! A query string as tokens, statement by statement.
+
+pub mod long_names;
+pub mod own_database;
+pub(crate) mod schema_elements;
+pub(crate) mod string_constants;
+pub(crate) mod unicode_escapes;
+
+use std::vec::IntoIter;
+
+use quire_error::{SqlError, sqlstate};
+use quire_values::bit_digits;
+use sqlparser::tokenizer::{Span, Token, TokenWithSpan, Tokenizer, TokenizerError, Whitespace};
+
+use crate::dialect::PgDialect;
+use crate::parse::TextSource;
+use crate::rewrite::respelled;
+use crate::statements::{PgStatement, access_parser, routine_parser};
+use crate::tokens::own_database::OwnDatabase;
+use crate::tokens::string_constants::can_be_plain;
+use crate::words::at;
+use crate::{clauses, statements};
+
+/// Statements of a query string that follow each other.
+pub(crate) enum Piece {
+    /// For the parser: tokens without white space, in its spelling.
+    Sql(Vec<TokenWithSpan>),
+    /// One that it does not know.
+    Pg(PgStatement),
+    /// CREATE SCHEMA, and the statements in it.
+    Schema(Vec<Piece>),
+}
+
+/// What a query string says.
+pub(crate) struct Pieces {
+    pub(crate) pieces: Vec<Piece>,
+    /// Where in the text passwords stand.
+    pub(crate) passwords: Vec<Span>,
+}
+
+/// The statements of a query string.
+pub(crate) fn pieces(sql: &str, own: Option<&OwnDatabase>, from: TextSource) -> Result<Result<Pieces, SqlError>, TokenizerError> {
+    let mut tokens = Tokenizer::new(&PgDialect, sql).tokenize_with_location()?;
+    Ok(unicode_escapes::decode(&mut tokens).and_then(|()| join_strings(tokens)).map(signs_apart).and_then(|tokens| match own {
+        Some(own) => rewrite(own.leave_out(tokens), from),
+        None => rewrite(tokens, from),
+    }))
+}
+
+fn rewrite(tokens: Vec<TokenWithSpan>, from: TextSource) -> Result<Pieces, SqlError> {
+    let (mut pieces, mut passwords) = (vec![], vec![]);
+    let mut rest = tokens.into_iter();
+    while !rest.as_slice().is_empty() {
+        let mut body = next_statement(&mut rest);
+        let end = body.pop_if(|last| last.token == Token::SemiColon);
+        let parts = schema_elements::parts(&body);
+        parts.iter().try_for_each(|part| clauses::check_tokens(part))?;
+        if from == TextSource::User {
+            clauses::check_ordinality(&body)?;
+        }
+        if parts.len() > 1 {
+            let part = |part: &[TokenWithSpan]| match statements::parse(part)? {
+                Some(statement) => Ok(Piece::Pg(statement)),
+                None => respelled(part.to_vec()).map(Piece::Sql),
+            };
+            pieces.push(Piece::Schema(parts.into_iter().map(part).collect::<Result<_, SqlError>>()?));
+        } else if let Some(statement) = statements::parse(&body)? {
+            pieces.push(Piece::Pg(statement));
+            passwords.extend(access_parser::passwords(&body));
+        } else {
+            let mut tokens = respelled(body)?;
+            tokens.extend(end);
+            match pieces.last_mut() {
+                Some(Piece::Sql(before)) => before.append(&mut tokens),
+                _ => pieces.push(Piece::Sql(tokens)),
+            }
+        }
+    }
+    Ok(Pieces { pieces, passwords })
+}
+
+/// With its semicolon. The last one stays where it is: it may be of millions of tokens.
+fn next_statement(rest: &mut IntoIter<TokenWithSpan>) -> Vec<TokenWithSpan> {
+    let tokens = rest.as_slice();
+    let from = routine_parser::atomic_body(tokens).unwrap_or_default();
+    match tokens[from..].iter().position(|t| t.token == Token::SemiColon).map(|at| from + at + 1) {
+        Some(length) if length < tokens.len() => rest.take(length).collect(),
+        _ => std::mem::take(rest).collect(),
+    }
+}
+
+/// The tokens without white space. String constants that only such with a line break separates are one; on one line they are an error.
+fn join_strings(mut tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, SqlError> {
+    let (mut kept, mut new_line, mut after_number) = (0, false, false);
+    for next in 0..tokens.len() {
+        let (before, after) = tokens.split_at_mut(next);
+        let token = &mut after[0];
+        let follows_number = std::mem::replace(&mut after_number, matches!(token.token, Token::Number(..)));
+        if let Token::EscapedStringLiteral(text) = &mut token.token
+            && can_be_plain(text)
+        {
+            token.token = Token::SingleQuotedString(std::mem::take(text));
+        }
+        match &mut token.token {
+            Token::EOF => continue,
+            // The tokenizer cuts the operators of `ltree` after their first character.
+            Token::AtSign | Token::AtArrow | Token::ArrowAt | Token::Tilde => {
+                if let Some(last) =
+                    before[..kept].last_mut().filter(|last| last.token == Token::Question && last.span.end == token.span.start)
+                {
+                    (last.token, last.span.end) = (Token::CustomBinaryOperator(format!("?{}", token.token)), token.span.end);
+                    continue;
+                }
+            }
+            Token::Word(word) if follows_number && word.quote_style.is_none() => {
+                let junk = format!("trailing junk after numeric literal at or near \"{}\"", word.value);
+                return Err(SqlError::syntax(junk).at_span(token.span));
+            }
+            Token::Whitespace(space) => {
+                new_line |= matches!(space, Whitespace::Newline | Whitespace::SingleLineComment { .. });
+                continue;
+            }
+            Token::SingleQuotedString(more) => {
+                if let Some(Token::SingleQuotedString(first) | Token::EscapedStringLiteral(first)) =
+                    before[..kept].last_mut().map(|last| &mut last.token)
+                {
+                    if !std::mem::take(&mut new_line) {
+                        return Err(SqlError::syntax(format!("syntax error at or near \"'{more}'\"")).at_span(token.span));
+                    }
+                    first.push_str(more);
+                    continue;
+                }
+            }
+            Token::UnicodeStringLiteral(text) | Token::NationalStringLiteral(text) => {
+                token.token = Token::SingleQuotedString(std::mem::take(text));
+            }
+            // X'1F' are bits, too.
+            Token::HexStringLiteral(hex) => *token = bits(&format!("x{hex}"), token.span)?,
+            Token::SingleQuotedByteStringLiteral(digits) => *token = bits(digits, token.span)?,
+            _ => {}
+        }
+        new_line = false;
+        tokens.swap(kept, next);
+        kept += 1;
+    }
+    tokens.truncate(kept);
+    Ok(tokens)
+}
+
+/// The tokens with signs apart from the operators before them.
+fn signs_apart(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
+    let parts = |token: &TokenWithSpan| match &token.token {
+        Token::CustomBinaryOperator(operator) => with_signs_apart(operator),
+        _ => None,
+    };
+    if tokens.iter().all(|token| parts(token).is_none()) {
+        return tokens;
+    }
+    let mut out = Vec::with_capacity(tokens.len());
+    for token in tokens {
+        match parts(&token) {
+            Some(parts) => out.extend(parts.into_iter().map(|part| at(token.span, part))),
+            None => out.push(token),
+        }
+    }
+    out
+}
+
+/// `a>-1`: signs at the end of an operator belong to what follows, unless it has a character that the standard's operators lack.
+fn with_signs_apart(operator: &str) -> Option<Vec<Token>> {
+    let (own, signs) = operator.split_at(operator.trim_end_matches(['+', '-']).len());
+    if signs.is_empty() || own.is_empty() || operator.contains(['~', '!', '@', '#', '%', '^', '&', '|', '`', '?']) {
+        return None;
+    }
+    let mut parts = Tokenizer::new(&PgDialect, own).tokenize().ok().filter(|_| !signs.contains("--"))?;
+    parts.extend(signs.chars().map(|sign| if sign == '+' { Token::Plus } else { Token::Minus }));
+    Some(parts)
+}
+
+fn bits(text: &str, span: Span) -> Result<TokenWithSpan, SqlError> {
+    let digits = bit_digits(text).map_err(|error| SqlError::from(error).at_span(span))?;
+    Ok(at(span, Token::SingleQuotedByteStringLiteral(digits)))
+}
+
+/// For tests: the tokens of a query string that the parser knows.
+#[cfg(test)]
+pub(crate) fn tokens(sql: &str) -> Result<Vec<TokenWithSpan>, SqlError> {
+    let pieces = pieces(sql, None, TextSource::User).expect("it has tokens")?.pieces;
+    let tokens = |piece| match piece {
+        Piece::Sql(tokens) => tokens,
+        Piece::Pg(_) | Piece::Schema(_) => vec![],
+    };
+    Ok(pieces.into_iter().flat_map(tokens).collect())
+}
+
+/// For tests: what the parser makes of a query string's tokens.
+#[cfg(test)]
+pub(crate) fn check(sql: &str, expected: &str) {
+    use sqlparser::parser::Parser;
+
+    let tokens = tokens(sql).expect("it is well spelled");
+    let mut parser = Parser::new(&PgDialect).with_tokens_with_locations(tokens);
+    let statements = parser.parse_statements().expect(sql);
+    assert_eq!(statements.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "), expected);
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    #[test]
+    fn strings_on_one_line_are_not_joined() {
+        assert_eq!(super::tokens("SELECT 'a' 'b'").unwrap_err().code, sqlstate::SYNTAX_ERROR);
+    }
+}

@@ -1,0 +1,74 @@
+//! Names that begin with the session's database, as dbt writes them: `shop.public.orders` is `public.orders`.
+
+use quire_types::{Catalog, DatabaseId};
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+/// The session's database, as statements name it.
+pub struct OwnDatabase {
+    name: String,
+    /// Its schemas, if one of them is called as it is: then `shop.orders.id` is a column of a table in that.
+    schemas: Vec<String>,
+}
+
+impl OwnDatabase {
+    pub fn of(catalog: &Catalog, database: DatabaseId) -> OwnDatabase {
+        let name = catalog.database_name(database);
+        let schemas = match catalog.schema_in(database, &name) {
+            Some(_) => catalog.schemas.values().filter(|schema| schema.database == database).map(|schema| schema.name.clone()).collect(),
+            None => vec![],
+        };
+        OwnDatabase { name, schemas }
+    }
+
+    /// The tokens without its name in front of a schema.
+    pub(crate) fn leave_out(&self, tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
+        let is_point = |at: usize| tokens.get(at).is_some_and(|token| token.token == Token::Period);
+        let is_in_front = |at: usize| {
+            let is_schema = |name: String| self.schemas.is_empty() || self.schemas.contains(&name);
+            is_point(at + 1)
+                && is_point(at + 3)
+                && (at == 0 || !is_point(at - 1))
+                && word(&tokens[at]).is_some_and(|name| name == self.name)
+                && tokens.get(at + 2).and_then(word).is_some_and(is_schema)
+        };
+        let places: Vec<usize> = (0..tokens.len()).filter(|at| is_in_front(*at)).collect();
+        if places.is_empty() {
+            return tokens;
+        }
+        let is_left_out = |at: usize| places.binary_search(&at).is_ok() || at > 0 && places.binary_search(&(at - 1)).is_ok();
+        tokens.into_iter().enumerate().filter(|(at, _)| !is_left_out(*at)).map(|(_, token)| token).collect()
+    }
+}
+
+fn word(token: &TokenWithSpan) -> Option<String> {
+    match &token.token {
+        Token::Word(word) if word.quote_style.is_none() => Some(word.value.to_lowercase()),
+        Token::Word(word) => Some(word.value.clone()),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use sqlparser::tokenizer::{Token, Tokenizer};
+
+    use super::OwnDatabase;
+    use crate::dialect::PgDialect;
+
+    #[test]
+    fn the_name_of_the_database_goes_in_front_of_schemas_only() {
+        let plain = OwnDatabase { name: "shop".into(), schemas: vec![] };
+        let ambiguous = OwnDatabase { name: "shop".into(), schemas: vec!["shop".into(), "public".into()] };
+        for (own, sql, expected) in [
+            (&plain, "SELECT * FROM Shop.public.t, \"shop\".\"s\".\"t\"", "SELECT*FROMpublic.t,\"s\".\"t\""),
+            (&plain, "SELECT shop.a, other.shop.b.c FROM shop.t", "SELECTshop.a,other.shop.b.cFROMshop.t"),
+            (&plain, "COMMENT ON COLUMN shop.public.t.c IS ''", "COMMENTONCOLUMNpublic.t.cIS''"),
+            (&ambiguous, "SELECT shop.orders.id FROM shop.shop.orders", "SELECTshop.orders.idFROMshop.orders"),
+        ] {
+            let tokens = Tokenizer::new(&PgDialect, sql).tokenize_with_location().expect("it is cut");
+            let tokens = tokens.into_iter().filter(|token| !matches!(token.token, Token::Whitespace(_))).collect();
+            let left: String = own.leave_out(tokens).iter().map(|token| token.token.to_string()).collect();
+            assert_eq!(left, expected);
+        }
+    }
+}

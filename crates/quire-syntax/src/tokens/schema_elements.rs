@@ -1,0 +1,51 @@
+//! `CREATE SCHEMA s CREATE TABLE t (…) GRANT SELECT ON t TO r`: the statements that one is made of, which nothing stands between.
+
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use crate::words::keyword;
+
+/// CREATE SCHEMA, and what it is to hold. All of any other statement.
+pub(crate) fn parts(statement: &[TokenWithSpan]) -> Vec<&[TokenWithSpan]> {
+    if keyword(statement.first()) != Keyword::CREATE || keyword(statement.get(1)) != Keyword::SCHEMA {
+        return vec![statement];
+    }
+    let (mut parts, mut begin, mut depth, mut lists_rights) = (vec![], 0, 0, false);
+    for (at, token) in statement.iter().enumerate().skip(2) {
+        match &token.token {
+            Token::LParen => depth += 1,
+            Token::RParen => depth -= 1,
+            _ => {}
+        }
+        let (word, before) = (keyword(Some(token)), keyword(statement.get(at - 1)));
+        lists_rights &= word != Keyword::ON;
+        let begins = word == Keyword::CREATE || word == Keyword::GRANT && before != Keyword::WITH;
+        if begins && depth == 0 && !lists_rights {
+            parts.push(&statement[begin..at]);
+            (begin, lists_rights) = (at, word == Keyword::GRANT);
+        }
+    }
+    parts.push(&statement[begin..]);
+    parts
+}
+
+#[cfg(test)]
+mod tests {
+    use sqlparser::tokenizer::{Token, Tokenizer};
+
+    use super::parts;
+    use crate::dialect::PgDialect;
+
+    #[test]
+    fn a_schema_is_told_from_what_it_holds() {
+        let counted = |sql: &str| {
+            let mut tokens = Tokenizer::new(&PgDialect, sql).tokenize_with_location().expect("these are all tokens");
+            tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)));
+            parts(&tokens).iter().map(|part| part.len()).collect::<Vec<_>>()
+        };
+        assert_eq!(counted("CREATE SCHEMA s"), [3]);
+        assert_eq!(counted("CREATE TABLE t (a int)"), [7]);
+        let filled = "CREATE SCHEMA s CREATE TABLE t (a int) GRANT SELECT, CREATE ON t TO r WITH GRANT OPTION CREATE VIEW v AS TABLE t";
+        assert_eq!(counted(filled), [3, 7, 11, 6]);
+    }
+}

@@ -1,0 +1,77 @@
+//! `U&"d\0061t"`, and `UESCAPE '!'` behind such names and constants.
+
+use quire_error::SqlError;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use crate::words::is_word;
+
+/// Has such names and constants stand as what they mean. White space is still among the tokens.
+pub(crate) fn decode(tokens: &mut Vec<TokenWithSpan>) -> Result<(), SqlError> {
+    let mut at = 0;
+    while at < tokens.len() {
+        let (text, quote, length) = match (&tokens[at].token, tokens.get(at + 1).map(|t| &t.token), tokens.get(at + 2).map(|t| &t.token)) {
+            (Token::UnicodeStringLiteral(text), ..) => (text.clone(), None, 1),
+            (_, Some(Token::Ampersand), Some(Token::Word(name))) if name.quote_style == Some('"') && is_word(tokens.get(at), "U") => {
+                (name.value.clone(), Some('"'), 3)
+            }
+            _ => {
+                at += 1;
+                continue;
+            }
+        };
+        let span = tokens[at].span;
+        let said = escape_behind(&tokens[at + length..]);
+        let value = match (quote, said) {
+            // With the backslash the constant has been read already.
+            (None, None) => text,
+            (_, said) => decoded(&text, said.map_or('\\', |(escape, _)| escape)).map_err(|error| error.at_span(span))?,
+        };
+        let token = match quote {
+            Some(_) => Token::make_word(&value, quote),
+            None => Token::SingleQuotedString(value),
+        };
+        tokens.splice(at..at + length + said.map_or(0, |(_, length)| length), [TokenWithSpan { token, span }]);
+        at += 1;
+    }
+    Ok(())
+}
+
+/// The character of UESCAPE, and how many tokens say so.
+fn escape_behind(tokens: &[TokenWithSpan]) -> Option<(char, usize)> {
+    let mut words = tokens.iter().enumerate().filter(|(_, token)| !matches!(token.token, Token::Whitespace(_)));
+    words.next().filter(|(_, token)| is_word(Some(*token), "UESCAPE"))?;
+    let (at, TokenWithSpan { token: Token::SingleQuotedString(escape), .. }) = words.next()? else { return None };
+    let mut characters = escape.chars();
+    let escape = characters.next()?;
+    characters.next().is_none().then_some((escape, at + 1))
+}
+
+fn decoded(text: &str, escape: char) -> Result<String, SqlError> {
+    let invalid = || {
+        let error = SqlError::syntax("invalid Unicode escape");
+        error.with_hint("Unicode escapes must be \\XXXX or \\+XXXXXX.")
+    };
+    let (mut out, mut rest, mut high) = (String::new(), text, None);
+    while let Some(c) = rest.chars().next() {
+        rest = &rest[c.len_utf8()..];
+        if c != escape || rest.starts_with(escape) {
+            rest = if c == escape { &rest[escape.len_utf8()..] } else { rest };
+            out.push(c);
+            continue;
+        }
+        let (digits, length) = rest.strip_prefix('+').map_or((rest, 4), |long| (long, 6));
+        let (digits, after) = digits.split_at_checked(length).ok_or_else(invalid)?;
+        let number = u32::from_str_radix(digits, 16).map_err(|_| invalid())?;
+        rest = after;
+        // Two of 16 bits may be one character together.
+        match (high.take(), number) {
+            (None, 0xd800..=0xdbff) => high = Some(number),
+            (Some(high), 0xdc00..=0xdfff) => {
+                out.extend(char::from_u32(0x10000 + ((high - 0xd800) << 10) + (number - 0xdc00)));
+            }
+            (None, _) => out.push(char::from_u32(number).filter(|c| *c != '\0').ok_or_else(invalid)?),
+            (Some(_), _) => return Err(SqlError::syntax("invalid Unicode surrogate pair")),
+        }
+    }
+    if high.is_some() { Err(SqlError::syntax("invalid Unicode surrogate pair")) } else { Ok(out) }
+}

@@ -1,0 +1,73 @@
+//! Helpers that inspect and build tokens.
+
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Span, Token, TokenWithSpan, Word};
+
+pub(crate) fn keyword(token: Option<&TokenWithSpan>) -> Keyword {
+    match token.map(|t| &t.token) {
+        Some(Token::Word(Word { keyword, quote_style: None, .. })) => *keyword,
+        _ => Keyword::NoKeyword,
+    }
+}
+
+/// An unquoted word, whether or not the parser has it as a keyword.
+pub(crate) fn is_word(token: Option<&TokenWithSpan>, text: &str) -> bool {
+    matches!(token.map(|t| &t.token), Some(Token::Word(w)) if w.quote_style.is_none() && w.value.eq_ignore_ascii_case(text))
+}
+
+pub(crate) fn is(token: Option<&TokenWithSpan>, wanted: &Token) -> bool {
+    token.is_some_and(|t| t.token == *wanted)
+}
+
+pub(crate) fn at(span: Span, token: Token) -> TokenWithSpan {
+    TokenWithSpan { token, span }
+}
+
+pub(crate) fn word(span: Span, text: &str) -> TokenWithSpan {
+    at(span, Token::make_keyword(text))
+}
+
+pub(crate) fn words(span: Span, text: &str) -> Vec<TokenWithSpan> {
+    text.split(' ').map(|w| if w == "*" { at(span, Token::Mul) } else { word(span, w) }).collect()
+}
+
+/// The position of the parenthesis that closes the one at `open`.
+pub(crate) fn closing(tokens: &[TokenWithSpan], open: usize) -> Option<usize> {
+    let mut depth = 0usize;
+    for (i, token) in tokens.iter().enumerate().skip(open) {
+        match token.token {
+            Token::LParen => depth += 1,
+            Token::RParen => {
+                depth = depth.checked_sub(1)?;
+                if depth == 0 {
+                    return Some(i);
+                }
+            }
+            _ => {}
+        }
+    }
+    None
+}
+
+/// What commas divide that are in no parentheses.
+pub(crate) fn listed(tokens: &[TokenWithSpan]) -> Vec<&[TokenWithSpan]> {
+    let mut depth = 0;
+    let is_between = |token: &TokenWithSpan| {
+        match token.token {
+            Token::LParen | Token::LBracket => depth += 1,
+            Token::RParen | Token::RBracket => depth -= 1,
+            _ => {}
+        }
+        depth == 0 && token.token == Token::Comma
+    };
+    tokens.split(is_between).collect()
+}
+
+/// For tests: a text's tokens as they are written.
+#[cfg(test)]
+pub(crate) fn tokens(sql: &str) -> Vec<TokenWithSpan> {
+    use sqlparser::tokenizer::Tokenizer;
+
+    let tokens = Tokenizer::new(&crate::dialect::PgDialect, sql).tokenize_with_location().expect("it has tokens");
+    tokens.into_iter().filter(|token| !matches!(token.token, Token::Whitespace(_) | Token::EOF)).collect()
+}
