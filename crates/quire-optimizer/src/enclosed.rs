@@ -24,6 +24,7 @@ use datafusion::logical_expr::{
 };
 use datafusion::physical_expr::expressions::Column as PhysicalColumn;
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr, create_physical_expr};
+use quire_types::function_properties::{Properties, Property};
 use quire_walk::Walk;
 
 use crate::sizes::subquery_plan;
@@ -71,10 +72,10 @@ pub fn is_enclosed(call: &ScalarFunctionExpr) -> bool {
     call.fun().inner().is::<Enclosed>()
 }
 
-/// Whether a function has one of these names, or encloses a call of such a function.
-pub fn is_or_encloses(function: &ScalarUDF, names: &[&str]) -> bool {
-    let Some(enclosing) = function.inner().downcast_ref::<Enclosed>() else { return names.contains(&function.name()) };
-    let is_call = |part: &Expr| matches!(part, Expr::ScalarFunction(call) if is_or_encloses(&call.func, names));
+/// Whether a function has a property, or encloses a call of such a function.
+pub fn is_or_encloses(function: &ScalarUDF, property: Property) -> bool {
+    let Some(enclosing) = function.inner().downcast_ref::<Enclosed>() else { return Properties::of(function.name()).has(property) };
+    let is_call = |part: &Expr| matches!(part, Expr::ScalarFunction(call) if is_or_encloses(&call.func, property));
     enclosing.operands.iter().any(|operand| operand.exists(|part| Ok(is_call(part))).unwrap_or(true))
 }
 

@@ -10,16 +10,12 @@ use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{BinaryExpr, Case, Expr, ExprSchemable, LogicalPlan, Operator, lit};
+use quire_types::function_properties::{Properties, Property};
 use quire_walk::{PlanWalk, Walk};
 
 use crate::contains::{contains_node, has_expression};
-use crate::volatile_expressions::{USER_FUNCTION, is_advisory, varies};
+use crate::volatile_expressions::{USER_FUNCTION, varies};
 
-/// Functions that refuse values which people test for first: by their last argument, and by any.
-const BY_LAST: &str = "quire_divide quire_exact_divide quire_exact_modulo quire_interval_divide quire_money_divide mod div substr substring \
-    split_part";
-const BY_ANY: &str = "quire_assign quire_domain ln log log10 sqrt power pow asin acos chr decode make_date make_time make_timestamp make_timestamptz \
-    to_date to_timestamp to_number json_array_length jsonb_array_length";
 pub(crate) const CAST: &str = "quire_cast";
 
 /// Where a value is asked for, operands are written twice. That is done to so many levels, one within the other.
@@ -29,23 +25,18 @@ fn is_negative(constant: &Expr) -> bool {
     matches!(constant, Expr::Literal(ScalarValue::Int32(Some(..0)) | ScalarValue::Int64(Some(..0)), _))
 }
 
-/// Whether a function of this name is one of those.
-pub(crate) fn refuses_values(function: &str) -> bool {
-    BY_LAST.split(' ').chain(BY_ANY.split(' ')).any(|name| name == function)
-}
-
 /// The operands of which the outermost operator or function refuses some values: a divisor, the value of a cast.
 pub fn checked_operands(expr: &Expr) -> &[Expr] {
     match expr {
         Expr::BinaryExpr(BinaryExpr { op: Operator::Divide | Operator::Modulo, right, .. }) => std::slice::from_ref(right),
         Expr::ScalarFunction(ScalarFunction { func, args }) => {
-            let is_among = |names: &str| names.split(' ').any(|name| name == func.name());
+            let properties = Properties::of(func.name());
             match args.as_slice() {
                 [value, Expr::Literal(to, _)] if func.name() == CAST && to.try_as_str().flatten() != Some("text") => {
                     std::slice::from_ref(value)
                 }
-                [.., last] if is_among(BY_LAST) => std::slice::from_ref(last),
-                all if is_among(BY_ANY) || func.name().starts_with(USER_FUNCTION) => all,
+                [.., last] if properties.has(Property::FailsOnLastArgument) => std::slice::from_ref(last),
+                all if properties.has(Property::FailsOnAnyArgument) || func.name().starts_with(USER_FUNCTION) => all,
                 _ => &[],
             }
         }
@@ -57,11 +48,14 @@ pub fn checked_operands(expr: &Expr) -> &[Expr] {
 /// wait, and must lock nothing that the statement has held back.
 pub fn may_fail(expr: &Expr) -> bool {
     let fails_with_constants = |call: &ScalarFunction| {
-        call.name().starts_with(USER_FUNCTION) || call.name().starts_with("substr") && call.args.last().is_some_and(is_negative)
+        let properties = Properties::of(call.name());
+        call.name().starts_with(USER_FUNCTION)
+            || properties.has(Property::UsesAdvisoryLocks)
+            || properties.has(Property::FailsOnNegativeLength) && call.args.last().is_some_and(is_negative)
     };
     let fails = |expr: &Expr| {
         checked_operands(expr).iter().any(|operand| !matches!(operand, Expr::Literal(..)))
-            || matches!(expr, Expr::ScalarFunction(call) if fails_with_constants(call) || is_advisory(call.name()))
+            || matches!(expr, Expr::ScalarFunction(call) if fails_with_constants(call))
     };
     expr.exists(|expr| Ok(fails(expr))).unwrap_or(true)
 }

@@ -55,7 +55,7 @@ mod sizes;
 pub use sizes::{expression_size, plan_size};
 
 mod volatile_expressions;
-pub use volatile_expressions::{OncePlanner, USER_FUNCTION, copy_of, is_advisory, is_fence, is_once, is_varying_call, once, varies};
+pub use volatile_expressions::{OncePlanner, USER_FUNCTION, copy_of, is_fence, is_once, is_varying_call, once, varies};
 
 mod security_barrier;
 pub use security_barrier::{GuardPlanner, guarded, is_guard};

@@ -2,13 +2,9 @@
 
 use datafusion::common::{Column, NullEquality};
 use datafusion::logical_expr::{BinaryExpr, Expr, Join, Operator};
+use quire_types::function_properties::{Properties, Property};
 
 use crate::shape::{Input, resolve};
-
-/// Arithmetic, casts and the keys of comparisons are calls of these functions, which do not declare that they are strict.
-const STRICT: &str = "quire_add quire_subtract quire_multiply quire_divide quire_negative quire_exact_add quire_exact_subtract \
-    quire_exact_multiply quire_exact_divide quire_with_scale quire_cast quire_represent quire_canonical quire_key quire_jsonb_key \
-    quire_floor_bound quire_ceiling_bound quire_exact_bound";
 
 /// The columns whose NULL makes a condition false or NULL.
 pub(crate) fn rejected_by(condition: &Expr) -> Vec<&Column> {
@@ -37,7 +33,7 @@ fn strict_in(value: &Expr) -> Vec<&Column> {
         Expr::Cast(cast) => strict_in(&cast.expr),
         Expr::Like(like) => strict_in(&like.expr),
         Expr::InList(among) if !among.list.is_empty() => strict_in(&among.expr),
-        Expr::ScalarFunction(call) if call.func.is_strict() || STRICT.split(' ').any(|name| name == call.name()) => {
+        Expr::ScalarFunction(call) if call.func.is_strict() || Properties::of(call.name()).has(Property::Strict) => {
             call.args.iter().flat_map(strict_in).collect()
         }
         _ => vec![],

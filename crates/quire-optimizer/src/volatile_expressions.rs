@@ -28,55 +28,22 @@ use datafusion::physical_expr::expressions::Column as PhysicalColumn;
 use datafusion::physical_plan::projection::{ProjectionExec, ProjectionExpr};
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
 use datafusion::physical_planner::{ExtensionPlanner, PhysicalPlanner};
+use quire_types::function_properties::{Properties, Property};
 use quire_walk::Walk;
-
-/// What may give another value at each call, or does something. Signatures call more functions volatile: those that hold their session, and
-/// those that have to stay where they are.
-const VARYING: [&str; 20] = [
-    "random",
-    "setseed",
-    "gen_random_uuid",
-    "uuid_generate_v1",
-    "uuid_generate_v1mc",
-    "uuid_generate_v4",
-    "gen_random_bytes",
-    "gen_salt",
-    "uuid",
-    "clock_timestamp",
-    "timeofday",
-    "nextval",
-    "currval",
-    "lastval",
-    "setval",
-    "set_config",
-    "pg_sleep",
-    "pg_notify",
-    "pg_cancel_backend",
-    "pg_terminate_backend",
-];
 
 /// What the names of users' functions begin with in a plan.
 pub const USER_FUNCTION: &str = "function:";
 
-/// Whether a function of this name is one of them.
-pub(crate) fn is_varying(name: &str) -> bool {
-    VARYING.contains(&name) || is_advisory(name)
-}
-
-/// Whether a function of this name takes or releases advisory locks.
-pub fn is_advisory(name: &str) -> bool {
-    name.starts_with("pg_advisory_") || name.starts_with("pg_try_advisory_")
-}
-
-/// Whether an expression calls such a function anywhere.
+/// Whether any part of an expression [is a varying call](is_varying_call).
 pub fn varies(expr: &Expr) -> bool {
     expr.exists(|expr| Ok(is_varying_call(expr))).unwrap_or(true)
 }
 
-/// Whether an expression is a call of a function that `is_varying`, or of a user's volatile function.
+/// Whether an expression is a call of a function that [varies](Property::Varies), or of a user's volatile function.
 pub fn is_varying_call(expr: &Expr) -> bool {
     let Expr::ScalarFunction(call) = expr else { return false };
-    is_varying(call.name()) || call.name().starts_with(USER_FUNCTION) && call.func.signature().volatility == Volatility::Volatile
+    Properties::of(call.name()).has(Property::Varies)
+        || call.name().starts_with(USER_FUNCTION) && call.func.signature().volatility == Volatility::Volatile
 }
 
 /// The plan with its values computed once for each row. `varying` are the columns that may differ from call to call.

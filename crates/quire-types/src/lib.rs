@@ -64,6 +64,8 @@ pub use function::{
     TriggerChange, TriggerDef, TriggerEnabled, TriggerEvents, TriggerTiming, UserFunctions,
 };
 
+pub mod function_properties;
+
 mod collation;
 pub use collation::{COLLATION_SETTING, Collation, ICU_LOCALE_SETTING};
 

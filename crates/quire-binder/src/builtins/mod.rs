@@ -6,6 +6,8 @@ use std::collections::HashMap;
 use std::hash::{Hash, Hasher};
 use std::sync::LazyLock;
 
+use quire_types::function_properties::Properties;
+
 use crate::Type;
 use crate::tree::{CastContext, Volatility};
 
@@ -55,6 +57,7 @@ pub struct Signature {
     pub result: Type,
     pub kind: FunctionKind,
     pub volatility: Volatility,
+    pub properties: Properties,
     pub is_strict: bool,
     pub returns_set: bool,
     /// The element type of the last argument, if that is VARIADIC.
@@ -237,6 +240,7 @@ fn read_function([name, arguments, result, flags, variadic, names, defaults, col
             _ => FunctionKind::Scalar,
         },
         volatility: volatility(&flags[1..2]),
+        properties: Properties::of(name),
         is_strict: flags.contains('!'),
         returns_set: flags.contains('*'),
         variadic: listed(variadic).map(known_type).next(),

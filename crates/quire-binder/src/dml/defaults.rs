@@ -1,9 +1,10 @@
 //! Expands DEFAULT and OVERRIDING, and refuses values for generated columns (428C9).
 
 use quire_error::sqlstate;
+use quire_types::function_properties::Property;
 use quire_types::{ColumnDef, Generated, Rights, RightsTarget, TableDef, TableId};
 
-use crate::tree::{Action, Assignments, Change, DEFAULT, Expr, ExprKind, Insert, MergeAction, Overriding};
+use crate::tree::{Action, Assignments, Change, DEFAULT, Expr, Insert, MergeAction, Overriding};
 use crate::{Binder, Privilege, Result, SqlError, Type};
 
 impl Binder<'_> {
@@ -39,8 +40,7 @@ impl Binder<'_> {
 
     /// Leaves out the columns that get their default in every row, unless another value reads the numbers that they draw.
     fn insert_defaults(&mut self, insert: &mut Insert, table: &TableDef) -> Result<()> {
-        let mut is_reading =
-            |expr: &Expr| matches!(&expr.kind, ExprKind::Call(call) if matches!(call.function.name(), "currval" | "lastval"));
+        let mut is_reading = |expr: &Expr| expr.calls(Property::ReadsSequence);
         let reads_numbers = insert.rows.iter().flatten().any(|value| value.as_constant().is_none() && value.any(&mut is_reading));
         let mut stays = vec![];
         for (place, position) in insert.columns.iter().enumerate() {

@@ -1,6 +1,7 @@
 //! What the value of an expression depends on beside its columns.
 
 use quire_types::Catalog;
+use quire_types::function_properties::Property;
 
 use crate::Type;
 use crate::builtins::{self, Signature, type_info};
@@ -38,13 +39,11 @@ impl Expr {
 }
 
 fn of_builtin(signature: &Signature, args: &[Expr], catalog: &Catalog) -> Volatility {
-    match signature.name {
-        // PostgreSQL inlines these functions, which only add a cast to `text`. So `id || 'x'` may be indexed.
-        "anytextcat" | "textanycat" | "quote_literal" | "quote_nullable" => {
-            args.iter().map(|arg| of_cast(arg.ty, Type::TEXT, catalog)).fold(Volatility::Immutable, Ord::max)
-        }
-        _ => signature.volatility,
+    if !signature.properties.has(Property::CastsToText) {
+        return signature.volatility;
     }
+    // PostgreSQL inlines these functions, which only add a cast to `text`. So `id || 'x'` may be indexed.
+    args.iter().map(|arg| of_cast(arg.ty, Type::TEXT, catalog)).fold(Volatility::Immutable, Ord::max)
 }
 
 fn of_cast(from: Type, to: Type, catalog: &Catalog) -> Volatility {

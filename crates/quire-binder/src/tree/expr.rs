@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quire_types::function_properties::{Properties, Property};
 use quire_types::{ArgumentMode, FunctionDef, FunctionVolatility};
 
 use super::{Defined, Id, Position, Query};
@@ -217,6 +218,15 @@ impl Function {
         }
     }
 
+    /// The properties of a built-in or foreign function. A user's function has none, whatever its name.
+    pub fn properties(&self) -> Properties {
+        match self {
+            Function::Builtin(signature) => signature.properties,
+            Function::User(_) => Properties::default(),
+            Function::Foreign(name, _) => Properties::of(name),
+        }
+    }
+
     pub fn volatility(&self) -> Volatility {
         match self {
             Function::Builtin(signature) => signature.volatility,
@@ -237,6 +247,11 @@ impl Call {
 }
 
 impl Expr {
+    /// Whether the expression's top node calls a function with this property.
+    pub fn calls(&self, property: Property) -> bool {
+        matches!(&self.kind, ExprKind::Call(call) if call.function.properties().has(property))
+    }
+
     /// An expression without a position.
     pub fn new(kind: ExprKind, ty: Type) -> Expr {
         Expr { kind, ty, at: Position::default() }

@@ -20,9 +20,10 @@ use datafusion::physical_plan::scalar_subquery::ScalarSubqueryExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use datafusion::physical_plan::{ExecutionPlan, StatisticsArgs, StatisticsContext, replace_children_if_necessary};
+use quire_types::function_properties::{Properties, Property};
 use quire_walk::Walk;
 
-use crate::held_back::{CAST, refuses_values};
+use crate::held_back::CAST;
 use crate::{OptimizerOptions, USER_FUNCTION, is_enclosed};
 
 type Plan = Arc<dyn ExecutionPlan>;
@@ -100,7 +101,9 @@ fn sorted_first(sort: &SortExec, rows_min: usize) -> Result<Option<Plan>> {
 
 fn must_stay(expr: &Arc<dyn PhysicalExpr>) -> bool {
     let refuses = |name: &str| {
-        refuses_values(name) || matches!(name, CAST | "quire_add" | "quire_subtract" | "quire_multiply") || name.starts_with(USER_FUNCTION)
+        Properties::of(name).has_any(&[Property::FailsOnLastArgument, Property::FailsOnAnyArgument, Property::MayOverflow])
+            || name == CAST
+            || name.starts_with(USER_FUNCTION)
     };
     expr.is_volatile_node()
         || expr.downcast_ref::<ScalarFunctionExpr>().is_some_and(|call| refuses(call.name()) || is_enclosed(call))

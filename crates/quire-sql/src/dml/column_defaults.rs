@@ -1,11 +1,12 @@
 //! The defaults of the columns that a statement omits.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use arrow::array::{Array, ArrayRef, Int64Array, new_null_array};
 use arrow::compute::concat_batches;
 use arrow::datatypes::Field;
 use arrow::record_batch::RecordBatch;
+use quire_types::function_properties::{Property, listed_functions};
 use quire_types::{ColumnDef, Generated, TableDef};
 
 use crate::dml::own_queries::{batch_of, columns_of, evaluate, numbered, numbered_rows, select};
@@ -78,6 +79,9 @@ impl StatementContext {
 
 /// Whether the default of an omitted column may read the number that another column draws. Such rows are completed one by one.
 pub(super) fn read_drawn_numbers(table: &TableDef, given: &[usize]) -> bool {
-    let may_read = |sql: &String| ["currval", "lastval"].iter().any(|name| sql.to_ascii_lowercase().contains(name));
+    static READERS: LazyLock<Vec<&str>> = LazyLock::new(|| {
+        listed_functions().filter(|(_, properties)| properties.has(Property::ReadsSequence)).map(|(name, _)| name).collect()
+    });
+    let may_read = |sql: &String| READERS.iter().any(|name| sql.to_ascii_lowercase().contains(name));
     table.columns.iter().enumerate().any(|(at, column)| column.default.as_ref().is_some_and(may_read) && !given.contains(&at))
 }

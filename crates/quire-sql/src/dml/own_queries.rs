@@ -6,6 +6,7 @@ use std::sync::Arc;
 use arrow::array::{ArrayRef, Int64Array};
 use arrow::datatypes::{FieldRef, Schema};
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
+use quire_types::function_properties::Property;
 
 use datafusion::physical_expr::PhysicalExpr;
 use futures::StreamExt;
@@ -72,7 +73,7 @@ pub(super) fn needs_plan(expr: &Expr) -> bool {
     expr.any(&mut |expr| match &expr.kind {
         ExprKind::Subquery(..) => true,
         ExprKind::Call(call) => {
-            matches!(call.function, Function::User(_)) || call.function.returns_set() || quire_optimizer::is_advisory(call.function.name())
+            matches!(call.function, Function::User(_)) || call.function.returns_set() || expr.calls(Property::UsesAdvisoryLocks)
         }
         _ => false,
     })

@@ -4,6 +4,7 @@ use arrow::array::ArrayRef;
 use arrow::record_batch::RecordBatch;
 use quire_binder::tree::walk::{Node, replacing};
 use quire_binder::tree::{Change, Column, Expr, ExprKind, HiddenColumn, Query, Source};
+use quire_types::function_properties::Property;
 use quire_types::{SqlType, TableDef};
 
 use crate::SqlError;
@@ -21,8 +22,7 @@ const STORED_ROWS_MAX: usize = 64;
 
 /// Compiles an expression over a row of these columns. One that would block its thread is left to a plan.
 pub(super) fn compile_over(cx: &StatementContext, expr: &Expr, columns: &[Column]) -> Result<RowExpr, SqlError> {
-    let waits = |name: &str| name.starts_with("pg_sleep") || name == "quire_txn_status" || quire_optimizer::is_advisory(name);
-    match expr.any(&mut |expr| matches!(&expr.kind, ExprKind::Call(call) if waits(call.function.name()))) {
+    match expr.any(&mut |expr| expr.calls(Property::BlocksThread) || expr.calls(Property::UsesAdvisoryLocks)) {
         true => Err(SqlError::unsupported("a wait in an expression over one row")),
         false => RowExpr::over(&cx.cell, expr, columns),
     }

@@ -3,6 +3,7 @@
 use quire_binder::tree::walk::Node;
 use quire_binder::tree::{Body, Column, Expr, ExprKind, Query, Select, Statement};
 use quire_binder::{Binder, Columns, Dependency, Findings, Options, Privilege};
+use quire_types::function_properties::Property;
 use quire_types::{Rights, RightsTarget};
 use sqlparser::ast;
 
@@ -48,9 +49,9 @@ pub(crate) fn has_expression(statement: &Statement, test: &dyn Fn(&Expr) -> bool
     found
 }
 
-/// Whether a statement calls a function whose name passes the test.
-pub(crate) fn has_call(statement: &Statement, test: fn(&str) -> bool) -> bool {
-    has_expression(statement, &|expr| matches!(&expr.kind, ExprKind::Call(call) if test(call.function.name())))
+/// Whether a statement calls a function that has one of these properties.
+pub(crate) fn has_call(statement: &Statement, properties: &[Property]) -> bool {
+    has_expression(statement, &|expr| matches!(&expr.kind, ExprKind::Call(call) if call.function.properties().has_any(properties)))
 }
 
 impl Parameters {

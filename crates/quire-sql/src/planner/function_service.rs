@@ -13,7 +13,8 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{ExecutionPlan, SendableRecordBatchStream};
 use futures::future::{BoxFuture, Either, select};
 use futures::{StreamExt, stream};
-use quire_optimizer::{contains_expression, is_advisory};
+use quire_optimizer::contains_expression;
+use quire_types::function_properties::{Properties, Property};
 use quire_types::{FunctionDef, FunctionVolatility, RoleId, SqlType, TableDef, TriggerDef};
 
 use crate::SqlError;
@@ -85,7 +86,7 @@ pub(crate) trait RunFunctions: Send + Sync {
 /// they must be taken before the statement's transaction ends.
 pub(super) fn calls_functions(plan: &LogicalPlan) -> bool {
     let is_call = |expr: &Expr| match expr {
-        Expr::ScalarFunction(call) if is_advisory(call.func.name()) => true,
+        Expr::ScalarFunction(call) if Properties::of(call.name()).has(Property::UsesAdvisoryLocks) => true,
         Expr::ScalarFunction(call) => call.func.inner().downcast_ref::<UserFunction>().is_some_and(UserFunction::is_volatile),
         _ => false,
     };

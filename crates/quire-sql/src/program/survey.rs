@@ -6,9 +6,9 @@ use foldhash::HashSet;
 use quire_binder::tree::walk::Node;
 use quire_binder::tree::{Body, ExprKind, Function, HiddenColumn, Id, Query, SetOperator, Source, Volatility};
 use quire_types::TableDef;
+use quire_types::function_properties::Property;
 
 use super::conditions::is_effect;
-use crate::transaction::locks::advisory_calls::LockFunction;
 
 /// A statement with more nodes is mostly constants, which Arrow handles better.
 const NODES_MAX: usize = 20_000;
@@ -79,13 +79,15 @@ impl Survey {
     }
 
     fn note_call(&mut self, function: &Function) -> bool {
+        let properties = function.properties();
         self.calls_users |= matches!(function, Function::User(_));
         self.changes_settings |= match function {
             Function::User(_) => function.volatility() == Volatility::Volatile,
-            _ => matches!(function.name(), "set_config" | "set_limit"),
+            _ => properties.has(Property::ChangesSetting),
         };
-        self.takes_locks |= LockFunction::named(function.name()).is_some();
-        !blocks_thread(function.name())
+        self.takes_locks |= properties.has(Property::TakesAdvisoryLock);
+        // A program runs in its session's task, which has to stay responsive.
+        !properties.has(Property::BlocksThread)
     }
 
     fn note_source(&mut self, source: &Source) -> bool {
@@ -105,9 +107,4 @@ fn has_operators_for(body: &Body) -> bool {
         Body::Values(_) => true,
         Body::SetOperation(operation) => operation.operator == SetOperator::Union || !operation.all,
     }
-}
-
-/// These functions may wait for long. A program runs in its session's task, which has to stay responsive.
-fn blocks_thread(function: &str) -> bool {
-    ["pg_sleep", "pg_terminate_backend", "quire_txn_status"].iter().any(|start| function.starts_with(start))
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quire_binder::tree::walk::{Node, replacing};
 use quire_binder::tree::{CastContext, Expr, ExprKind, Source, Statement};
 use quire_binder::{Environment, Findings, Options, Type};
-use quire_optimizer::is_advisory;
+use quire_types::function_properties::Property;
 use quire_types::{Catalog, LockMode, SqlType, TableDef, TableId};
 use sqlparser::ast;
 
@@ -18,7 +18,6 @@ use crate::dml::modifying_ctes::changes_rows;
 use crate::dml::prepared_change::PreparedChange;
 use crate::dml::rows::named_rows::{NamedRows, RowNamer};
 use crate::lower::environment::SessionEnvironment;
-use crate::pg_catalog::functions::session_functions::PG_NOTIFY;
 use crate::planner::binding::{Bound, has_call};
 use crate::planner::binding_context::BindingContext;
 use crate::planner::locks::table_locks::used_tables;
@@ -94,8 +93,8 @@ impl Executable {
             true => Validity::Transaction(cx.cell.moments.transaction()),
             false => Validity::Always,
         };
-        let has_effects = statement.columns().is_some() && has_call(&statement, |name| name == PG_NOTIFY || is_advisory(name));
-        let exports_snapshot = has_call(&statement, |name| name == "pg_export_snapshot");
+        let has_effects = statement.columns().is_some() && has_call(&statement, &[Property::Notifies, Property::UsesAdvisoryLocks]);
+        let exports_snapshot = has_call(&statement, &[Property::ExportsSnapshot]);
         let body = Body::new(cx, statement, catalog);
         let first_schema = env.search_path().iter().find_map(|name| catalog.schema_by_name(name));
         Ok(Executable {

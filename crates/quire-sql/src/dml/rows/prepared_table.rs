@@ -5,8 +5,9 @@ use std::sync::Arc;
 use arrow::datatypes::SchemaRef;
 use arrow::record_batch::RecordBatch;
 use quire_binder::stored::{Site, sequence_of};
-use quire_binder::tree::{CastContext, Expr, ExprKind, Function, Id};
+use quire_binder::tree::{CastContext, Expr, ExprKind, Id};
 use quire_binder::{Clause, Type};
+use quire_types::function_properties::Property;
 use quire_types::{Catalog, ColumnDef, ColumnId, ConstraintKind, SqlType, TableDef};
 
 use crate::SqlError;
@@ -216,8 +217,8 @@ pub(crate) fn differs(old: Option<&[RowValue]>, new: Option<&[RowValue]>, positi
 
 /// Whether a default is a random UUID, or the next value of a sequence without CYCLE.
 fn never_repeats(default: &Expr, catalog: &Catalog) -> bool {
-    let is_random = matches!(&default.kind, ExprKind::Call(call) if matches!(call.function, Function::Builtin(known) if matches!(known.name, "gen_random_uuid" | "uuid_generate_v4")));
-    is_random || sequence_of(default).and_then(|id| catalog.sequences.get(&id)).is_some_and(|sequence| !sequence.cycle)
+    default.calls(Property::Unique)
+        || sequence_of(default).and_then(|id| catalog.sequences.get(&id)).is_some_and(|sequence| !sequence.cycle)
 }
 
 impl Reference {

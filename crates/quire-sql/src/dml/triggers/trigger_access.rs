@@ -5,6 +5,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use quire_types::function_properties::{Properties, Property};
 use quire_types::{Catalog, FunctionBody, FunctionDef, TriggerDef};
 
 /// What a function may do to tables.
@@ -88,8 +89,8 @@ fn access_by_keywords(words: &[Word<'_>]) -> TableAccess {
         return TableAccess::Reads;
     }
     let tells = has(&"raise") && ["debug", "log", "info", "notice", "warning"].iter().any(has);
-    let locks = words.iter().any(|word| quire_optimizer::is_advisory(word.text));
-    if tells || locks || ["nextval", "setval", "notify", "pg_notify", "set_config", "set_limit"].iter().any(has) {
+    let effects = [Property::ChangesSequence, Property::ChangesSetting, Property::Notifies, Property::UsesAdvisoryLocks];
+    if tells || has(&"notify") || words.iter().any(|word| Properties::of(word.text).has_any(&effects)) {
         TableAccess::Ordered
     } else {
         TableAccess::None

@@ -23,14 +23,15 @@ use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Pla
 use futures::{TryStreamExt, stream};
 use quire_kit::cancel;
 use quire_optimizer::{USER_FUNCTION, is_less_known, is_or_encloses};
+use quire_types::function_properties::Property;
 use quire_walk::Walk;
 use tokio::sync::Mutex;
 
-/// Functions that do something, and those that tell of it.
-const TELLING: [(&[&str], &[&str]); 3] = [
-    (&["nextval", "setval"], &["currval", "lastval"]),
-    (&["set_config"], &["current_setting"]),
-    (&["pg_sleep"], &["clock_timestamp", "timeofday"]),
+/// Pairs of an effect and the property of the functions that observe it.
+const TELLING: [(Property, Property); 3] = [
+    (Property::ChangesSequence, Property::ReadsSequence),
+    (Property::ChangesSetting, Property::ReadsSetting),
+    (Property::Sleeps, Property::ReadsClock),
 ];
 
 /// An operator that handles each row by itself.
@@ -76,9 +77,11 @@ fn may_read_own_change(filter: &FilterExec) -> Result<bool> {
     filter.predicate().apply(|expr| {
         if let Some(call) = expr.downcast_ref::<ScalarFunctionExpr>() {
             let is_of_user = call.name().starts_with(USER_FUNCTION);
-            if is_of_user && call.fun().signature().volatility == Volatility::Volatile || is_or_encloses(call.fun(), &["set_config"]) {
+            if is_of_user && call.fun().signature().volatility == Volatility::Volatile
+                || is_or_encloses(call.fun(), Property::ChangesSetting)
+            {
                 changing += 1;
-            } else if is_of_user || is_or_encloses(call.fun(), &["current_setting"]) {
+            } else if is_of_user || is_or_encloses(call.fun(), Property::ReadsSetting) {
                 reading += 1;
             }
         }
@@ -87,19 +90,19 @@ fn may_read_own_change(filter: &FilterExec) -> Result<bool> {
     Ok(changing > 0 && changing + reading > 1)
 }
 
-/// Whether an operator calls one of these functions for each row. PostgreSQL evaluates a condition once if it reads no column and calls no
+/// Whether an operator calls a function with this property for each row. PostgreSQL evaluates a condition once if it reads no column and calls no
 /// function that is `doing` something.
-fn calls(operator: &dyn ExecutionPlan, names: &[&str], doing: &[&str]) -> Result<bool> {
-    let is_call = |expr: &Arc<dyn PhysicalExpr>, names: &[&str]| {
-        expr.downcast_ref::<ScalarFunctionExpr>().is_some_and(|call| is_or_encloses(call.fun(), names))
+fn calls(operator: &dyn ExecutionPlan, property: Property, doing: Property) -> Result<bool> {
+    let is_call = |expr: &Arc<dyn PhysicalExpr>, property: Property| {
+        expr.downcast_ref::<ScalarFunctionExpr>().is_some_and(|call| is_or_encloses(call.fun(), property))
     };
     for item in operator.downcast_ref::<ProjectionExec>().into_iter().flat_map(ProjectionExec::expr) {
-        if item.expr.exists(|expr| Ok(is_call(expr, names)))? {
+        if item.expr.exists(|expr| Ok(is_call(expr, property)))? {
             return Ok(true);
         }
     }
     for part in operator.downcast_ref::<FilterExec>().into_iter().flat_map(|filter| split_conjunction(filter.predicate())) {
-        if part.exists(|expr| Ok(is_call(expr, names)))? && part.exists(|expr| Ok(expr.is::<Column>() || is_call(expr, doing)))? {
+        if part.exists(|expr| Ok(is_call(expr, property)))? && part.exists(|expr| Ok(expr.is::<Column>() || is_call(expr, doing)))? {
             return Ok(true);
         }
     }

@@ -21,7 +21,8 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, SendableRecordBatchStream};
 use futures::{TryStreamExt, stream};
 use quire_kit::cancel;
-use quire_optimizer::{USER_FUNCTION, is_advisory, is_less_known};
+use quire_optimizer::{USER_FUNCTION, is_less_known};
+use quire_types::function_properties::{Properties, Property};
 use quire_walk::Walk;
 
 /// An operator that limits its rows, with such a condition below it told of that: DataFusion's `LimitPushdown` does not get past ours.
@@ -65,9 +66,8 @@ fn does_something(filter: &FilterExec) -> Result<bool> {
 
 fn may_change(call: &ScalarFunctionExpr) -> bool {
     let is_of_user = call.name().starts_with(USER_FUNCTION) && call.fun().signature().volatility == Volatility::Volatile;
-    is_of_user
-        || is_advisory(call.name())
-        || ["nextval", "setval", "set_config", "pg_cancel_backend", "pg_terminate_backend"].contains(&call.name())
+    let effects = [Property::ChangesSequence, Property::ChangesSetting, Property::SignalsBackend, Property::UsesAdvisoryLocks];
+    is_of_user || Properties::of(call.name()).has_any(&effects)
 }
 
 #[derive(Debug)]

@@ -15,8 +15,6 @@ use crate::pg_catalog::functions::udf::{Body, argument, describe, flags, nothing
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::session_calls::{change_setting, setting, transaction_number};
 
-/// Says something to those who listen, once the transaction has committed.
-pub(crate) const PG_NOTIFY: &str = "pg_notify";
 /// A payload that PostgreSQL takes is shorter, and so is a channel's name.
 const PAYLOAD_BYTES: usize = 8000;
 const CHANNEL_BYTES: usize = 64;
@@ -59,7 +57,7 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
         ("current_database", DataType::Utf8, |cell, _, n| Ok(repeat(Some(&cell.catalog().database_name(cell.database())), n))),
         ("current_schema", DataType::Utf8, |cell, _, n| Ok(repeat(existing_path(cell).first().map(String::as_str), n))),
         ("current_schemas", texts.clone(), current_schemas),
-        (PG_NOTIFY, DataType::Utf8View, notify),
+        ("pg_notify", DataType::Utf8View, notify),
         ("pg_listening_channels", texts, listening_channels),
         // The log holds them up before there are too many.
         ("pg_notification_queue_usage", DataType::Float64, |_, _, n| Ok(Arc::new(Float64Array::from(vec![0.0; n])))),

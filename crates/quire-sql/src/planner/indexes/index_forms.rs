@@ -10,6 +10,7 @@ use quire_binder::tree::walk::Node;
 use quire_binder::tree::{Expr, ExprKind, Function};
 use quire_binder::{Clause, Type};
 use quire_functions::functions::InStyle;
+use quire_types::function_properties::Property;
 use quire_types::{Catalog, FunctionDef, IndexForm, KeyPart, SqlType, TableDef};
 
 use crate::SqlError;
@@ -181,12 +182,7 @@ fn may_fail(expr: &Expr) -> bool {
             (from, Type::TEXT) => !is_text(from) && !from.is_integer(),
             _ => true,
         },
-        ExprKind::Call(call) => {
-            let is_safe = |name: &str| {
-                matches!(name, "lower" | "upper" | "btrim" | "ltrim" | "rtrim" | "md5" | "left" | "right" | "quire_collation_key")
-            };
-            !matches!(call.function, Function::Builtin(signature) if is_safe(signature.name))
-        }
+        ExprKind::Call(call) => !matches!(call.function, Function::Builtin(signature) if signature.properties.has(Property::NeverFails)),
         _ => true,
     }
 }

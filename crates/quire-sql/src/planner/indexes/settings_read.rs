@@ -8,6 +8,7 @@ use std::sync::Arc;
 use quire_binder::tree::{Constant, Expr, ExprKind, Function, Volatility};
 use quire_binder::{Environment, FunctionArguments, Type, builtins};
 use quire_syntax::dialect::PgDialect;
+use quire_types::function_properties::{Properties, Property};
 use quire_types::{Catalog, FunctionBody, FunctionDef};
 use sqlparser::tokenizer::{Token, Tokenizer};
 
@@ -23,22 +24,8 @@ const TRIGRAM_SETTINGS: [&str; 3] =
 
 /// Words by which a body can reach any parameter.
 const DYNAMIC_WORDS: [&str; 4] = ["execute", "show", "pg_settings", "pg_show_all_settings"];
-/// Words by which a body reads the role or the clock.
-const SESSION_WORDS: [&str; 13] = [
-    "current_user",
-    "current_role",
-    "session_user",
-    "user",
-    "now",
-    "current_date",
-    "current_time",
-    "current_timestamp",
-    "localtime",
-    "localtimestamp",
-    "clock_timestamp",
-    "statement_timestamp",
-    "transaction_timestamp",
-];
+/// Keywords that read the role and are not the names of functions.
+const ROLE_KEYWORDS: [&str; 2] = ["current_role", "user"];
 
 /// The texts of a function that run when it is called.
 pub(super) fn function_texts(function: &FunctionDef) -> impl Iterator<Item = &str> {
@@ -123,15 +110,13 @@ fn is_proven_immutable(env: &dyn Environment, function: &FunctionDef) -> bool {
 /// Adds the parameters by which an expression converts values. PostgreSQL calls some of these conversions immutable.
 fn add_conversions(expr: &Expr, catalog: &Catalog, read: &mut IndexSettings) {
     expr.any(&mut |part| {
-        let (name, args) = match &part.kind {
-            ExprKind::Cast(value, _) => ("cast", std::slice::from_ref(&**value)),
-            ExprKind::Operator(operator, operands) => (operator.function.name, operands.as_slice()),
-            ExprKind::Call(call) => (call.function.name(), call.args.as_slice()),
+        let converted = match &part.kind {
+            ExprKind::Cast(value, _) => std::slice::from_ref(&**value),
+            ExprKind::Operator(operator, operands) if operator.function.properties.has(Property::CastsToText) => operands.as_slice(),
+            ExprKind::Call(call) if part.calls(Property::CastsToText) => call.args.as_slice(),
             _ => return false,
         };
-        if matches!(name, "cast" | "anytextcat" | "textanycat" | "quote_literal" | "quote_nullable") {
-            args.iter().for_each(|arg| add_conversion(arg.ty.base(catalog), part.ty.base(catalog), catalog, read));
-        }
+        converted.iter().for_each(|arg| add_conversion(arg.ty.base(catalog), part.ty.base(catalog), catalog, read));
         false
     });
 }
@@ -220,7 +205,7 @@ impl Words {
             ("from" | "join", [Token::Word(_), ..]) | ("type" | "rowtype", _) => self.has_time = true,
             (name, _) => {
                 self.is_dynamic |= DYNAMIC_WORDS.contains(&name);
-                self.reads_session |= SESSION_WORDS.contains(&name);
+                self.reads_session |= ROLE_KEYWORDS.contains(&name) || Properties::of(name).has(Property::ReadsRoleOrTime);
                 self.reads_path |= matches!(name, "current_schema" | "current_schemas")
                     || name.starts_with("to_reg")
                     || name.starts_with("reg")

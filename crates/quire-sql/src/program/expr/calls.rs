@@ -4,6 +4,7 @@ use quire_binder::builtins::Operator;
 use quire_binder::tree::{Call, CastContext, Constant, Expr, ExprKind, Function, Volatility};
 use quire_binder::{Result, Type};
 use quire_functions::scalar::{JsonTemplate, ScalarForm};
+use quire_types::function_properties::Property;
 use quire_types::{SqlType, TypeId};
 use smallvec::SmallVec;
 
@@ -17,9 +18,6 @@ use crate::program::expr::kernel::Extent;
 use crate::program::expr::node::{Node, Operation, Traits};
 use crate::program::expr::session_values;
 use crate::transaction::locks::advisory_calls::LockFunction;
-
-/// Functions with scalar forms whose results can be much longer than their arguments.
-const GROWING: [&str; 5] = ["format", "lpad", "repeat", "replace", "rpad"];
 
 impl Compiler<'_> {
     pub(super) fn operator(&mut self, operator: &'static Operator, operands: &[Expr], expr: &Expr) -> Result<Node> {
@@ -104,7 +102,8 @@ impl Compiler<'_> {
         let Some(form) = types.and_then(|(types, result)| ScalarForm::of_function(name, &types, result, &|| self.home())) else {
             return self.kernel(expr, Extent::Node);
         };
-        let traits = Traits::VARIES.when(call.function.volatility() == Volatility::Volatile) | Traits::COSTLY.when(GROWING.contains(&name));
+        let traits =
+            Traits::VARIES.when(call.function.volatility() == Volatility::Volatile) | Traits::COSTLY.when(expr.calls(Property::Grows));
         self.form(
             form,
             &call.args,

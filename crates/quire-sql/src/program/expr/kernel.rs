@@ -9,6 +9,7 @@ use quire_binder::tree::{Expr, ExprKind, Function, Volatility};
 use quire_binder::{Result, Type};
 use quire_functions::scalar::ScalarForm;
 use quire_types::SqlType;
+use quire_types::function_properties::Property;
 use smallvec::SmallVec;
 
 use crate::base::row_value::RowValue;
@@ -16,17 +17,10 @@ use crate::lower::row_kernels::{RowKernel, input};
 use crate::planner::parameters::is_anonymous;
 use crate::program::expr::compiler::{Compiler, not_compiled};
 use crate::program::expr::node::{Node, Operation, Traits};
-use crate::transaction::locks::advisory_calls::LockFunction;
 use crate::transaction::scope::ScopeCell;
 
 /// The last arguments and result are kept up to this size. Nobody counts their memory.
 const REMEMBERED_BYTES_MAX: usize = 16 << 10;
-
-/// Functions without a scalar form that never wait, and whose time is in proportion to their arguments.
-const CHEAP_FUNCTIONS: &str = "age array_position array_remove btrim current_database current_schema current_setting current_time \
-    current_timestamp current_user currval date date_part date_trunc decode encode extract hashtext initcap json_extract_path_text \
-    jsonb_extract_path jsonb_extract_path_text jsonb_set lastval length localtime localtimestamp lower ltrim make_date make_interval \
-    pg_backend_pid quire_collation_key rtrim session_user timezone to_char to_date to_timestamp upper version";
 
 /// How much of an expression one kernel computes.
 #[derive(Clone, Copy, PartialEq)]
@@ -147,7 +141,7 @@ fn split(expr: &Expr, extent: Extent) -> (Expr, Vec<Expr>) {
             _ if extent == Extent::Node => is_constructed(part),
             ExprKind::Column(id) => case_operands.contains(id),
             ExprKind::Parameter(_) | ExprKind::Subquery(..) => false,
-            ExprKind::Call(call) if LockFunction::named(call.function.name()).is_some() => false,
+            ExprKind::Call(_) if part.calls(Property::TakesAdvisoryLock) => false,
             ExprKind::Call(call) => !matches!(call.function, Function::User(_)) && !call.function.returns_set(),
             _ => true,
         };
@@ -172,7 +166,7 @@ fn is_constructed(mut expr: &Expr) -> bool {
 
 fn is_costly(expr: &Expr) -> bool {
     match &expr.kind {
-        ExprKind::Call(call) => !CHEAP_FUNCTIONS.split(' ').any(|name| name == call.function.name()),
+        ExprKind::Call(_) => !expr.calls(Property::Cheap),
         // These match patterns, compare trigrams or shapes, or compute powers.
         ExprKind::Operator(operator, _) | ExprKind::Quantified(operator, ..) => {
             operator.name.contains(['~', '%', '^'])

@@ -3,6 +3,7 @@
 use quire_binder::Type;
 use quire_binder::tree::walk::NodeMut;
 use quire_binder::tree::{Body, Column, Expr, ExprKind, Function, HiddenColumn, Id, Quantifier, Query, Relation, Source, SubqueryKind};
+use quire_types::function_properties::Property;
 
 use super::{Goal, Planner, is_volatile};
 use crate::program::conditions::{conjuncts, equality, has_column, is_anonymous, is_leakproof};
@@ -43,7 +44,7 @@ impl Planner<'_> {
         condition.walk_mut(&mut |node| {
             if let NodeMut::Expr(expr) = node
                 && let ExprKind::Call(call) = &expr.kind
-                && (matches!(call.function, Function::User(_)) || call.function.name() == "current_setting")
+                && (matches!(call.function, Function::User(_)) || expr.calls(Property::ReadsSetting))
                 && !(has_column(expr) || expr.is_volatile() || is_anonymous(expr.ty))
             {
                 let (plan, value) = (Plan::one_row(), expr.take());

@@ -6,6 +6,7 @@ use parking_lot::{MappedMutexGuard, MutexGuard};
 use quire_binder::tree::{Expr, ExprKind, Function, Volatility};
 use quire_binder::{Options, Type};
 use quire_plpgsql::{Column, Columns, Computed, Outcome, Query, Value};
+use quire_types::function_properties::Property;
 use quire_types::{Catalog, SqlType};
 
 use crate::SqlError;
@@ -20,12 +21,6 @@ use crate::session::procedural::sql_text::Text;
 use crate::session::procedural::variants::Variant;
 use crate::session::transactions::transaction_block::Block;
 use crate::transaction::scope::ScopeCell;
-
-/// Built-in functions that are volatile or ask the server, and yet need no snapshot and leave nothing for a statement's end.
-const SELF_CONTAINED: &str = "clock_timestamp currval gen_random_bytes gen_random_uuid lastval nextval pg_backend_pid pg_trigger_depth \
-    pg_typeof random uuid_generate_v1 uuid_generate_v1mc uuid_generate_v4";
-/// The names of the stable functions that ask the server begin with one of these.
-const SERVER_PREFIXES: [&str; 4] = ["has_", "pg_", "quire_", "txid_"];
 
 /// A compiled expression, or the finding that it needs a query; and for how long that holds.
 pub(super) struct Compilation {
@@ -72,13 +67,13 @@ impl Compiled {
 
 fn needs_statement(expr: &Expr) -> bool {
     let ExprKind::Call(call) = &expr.kind else { return false };
-    let name = call.function.name();
+    let properties = call.function.properties();
     let may_need = match call.function.volatility() {
         Volatility::Immutable => false,
-        Volatility::Stable => SERVER_PREFIXES.iter().any(|prefix| name.starts_with(prefix)),
+        Volatility::Stable => properties.has(Property::AsksServer),
         Volatility::Volatile => true,
     };
-    may_need && !matches!(call.function, Function::User(_)) && !SELF_CONTAINED.split(' ').any(|known| known == name)
+    may_need && !matches!(call.function, Function::User(_)) && !properties.has(Property::SelfContained)
 }
 
 impl Compilation {
