@@ -25,6 +25,9 @@ pub use sql_type::{
     TID_BYTES, TIMETZ_BYTES, is_catalog_vector,
 };
 
+mod key_rule;
+pub use key_rule::{KeyKind, KeyRule};
+
 mod operators;
 pub use operators::{Arithmetic, Comparison};
 

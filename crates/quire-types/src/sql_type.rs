@@ -441,11 +441,6 @@ impl SqlType {
         self.goes_by_note() || matches!(self, SqlType::Uuid | SqlType::Enum(_) | SqlType::Composite(_) | SqlType::Oid | SqlType::Reg(_))
     }
 
-    /// Whether the stored bytes do not give the type's equality and order, or the type has no order.
-    pub fn has_own_order(self) -> bool {
-        self.is_document() && !self.is_bits() && self != SqlType::Ltree || self == SqlType::Citext
-    }
-
     /// Whether the type is a character type that accepts any text as input, possibly after truncation or padding.
     pub fn is_read_as_text(self) -> bool {
         matches!(self, SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Name | SqlType::QuotedChar)
@@ -459,11 +454,6 @@ impl SqlType {
     /// Whether values are strings of bits.
     pub fn is_bits(self) -> bool {
         matches!(self, SqlType::Bit(_) | SqlType::Varbit(_))
-    }
-
-    /// Whether values are compared through derived comparison keys instead of their stored bytes.
-    pub fn has_keys(self) -> bool {
-        matches!(self, SqlType::Jsonb | SqlType::Citext | SqlType::Hstore | SqlType::Tsvector | SqlType::Tsquery)
     }
 
     /// True when min/max bounds are kept for pages of this type.

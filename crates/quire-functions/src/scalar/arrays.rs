@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quire_types::SqlType::{self, Array, Int4};
-use quire_types::TypeId;
+use quire_types::{KeyKind, TypeId};
 use quire_values::{Dimension, ITEMS_MAX};
 
 use super::RowValue;
@@ -51,7 +51,7 @@ impl RowValue {
 pub(super) fn operator(name: &str, operands: &[SqlType], result: SqlType) -> Option<ScalarForm> {
     match (name, operands) {
         ("||", &[left, right]) => concatenation([left, right], result.element()?),
-        ("@>" | "<@" | "&&", [Array(left), Array(right)]) if RowValue::is_own_key(left.ty()) => {
+        ("@>" | "<@" | "&&", [Array(left), Array(right)]) if RowValue::is_own_key(left.ty(), KeyKind::Order) => {
             let test: fn(&[RowValue], &[RowValue]) -> bool = match name {
                 "@>" => |a, b| b.iter().all(|value| !value.is_null() && a.contains(value)),
                 "<@" => |a, b| a.iter().all(|value| !value.is_null() && b.contains(value)),

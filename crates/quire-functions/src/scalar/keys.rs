@@ -7,7 +7,7 @@ use std::sync::Arc;
 use arrow::array::{Array, AsArray, BinaryViewArray, make_comparator};
 use arrow::compute::SortOptions;
 use quire_error::{SqlError, sqlstate};
-use quire_types::{Catalog, SqlType};
+use quire_types::{Catalog, KeyKind, KeyRule, SqlType};
 use quire_values::exact::{self, Short};
 use quire_values::interval::comparison_key;
 
@@ -17,34 +17,34 @@ use crate::functions::comparison::enums::none_of;
 use crate::functions::{as_compared, compared_keys, has_blanks};
 
 impl RowValue {
-    /// Whether values of a type compare as PostgreSQL compares them. NULL equals NULL, and comes last. Other types need [`RowValue::key`].
+    /// Whether values of a type can be compared without [`RowValue::key`]. The order of `RowValue` itself compares numbers and intervals
+    /// by magnitude. In that order NULL equals NULL and comes last.
     #[inline]
-    pub fn is_own_key(ty: SqlType) -> bool {
-        let is_composed = matches!(ty, SqlType::Array(_) | SqlType::Composite(_) | SqlType::Range(_) | SqlType::Multirange(_));
-        !is_composed && !matches!(ty, SqlType::Enum(_)) && !ty.has_keys() && !ty.has_own_order()
+    pub fn is_own_key(ty: SqlType, kind: KeyKind) -> bool {
+        matches!(ty.key_rule(kind), KeyRule::Value | KeyRule::Number | KeyRule::Interval)
     }
 
     /// A value that compares with other keys as this one does with the values of its type. `trims` is for `bpchar` and its arrays.
     pub fn key(&self, ty: SqlType, trims: bool, catalog: &Arc<Catalog>) -> Result<RowValue, SqlError> {
-        Ok(match ty {
+        Ok(match ty.key_rule(KeyKind::Order) {
             _ if self.is_null() => RowValue::Null,
-            SqlType::Array(element) => self.array_key(element.ty(), trims, catalog)?,
-            SqlType::Composite(_) => self.row_key(ty, catalog)?,
+            KeyRule::Elements(element) => self.array_key(element, trims, catalog)?,
+            KeyRule::Fields(_) => self.row_key(ty, catalog)?,
             _ if trims => self.without_blanks(),
-            _ if RowValue::is_own_key(ty) => self.clone(),
+            KeyRule::Value | KeyRule::Number | KeyRule::Interval => self.clone(),
             // The binder decides whether `json` may be compared.
-            SqlType::Json => self.clone(),
-            SqlType::Enum(id) => {
+            KeyRule::Incomparable if ty == SqlType::Json => self.clone(),
+            KeyRule::Label(id) => {
                 let label = self.as_str().unwrap_or_default();
                 let place = catalog.types.get(id).and_then(|def| def.labels().iter().position(|known| known == label));
                 RowValue::Int(place.ok_or_else(|| none_of(label))? as i64)
             }
-            SqlType::Range(_) | SqlType::Multirange(_) => {
+            KeyRule::Bounds => {
                 let bytes = as_compared(&self.to_array(ty)?).map_err(|error| SqlError::internal(error.to_string()))?;
                 RowValue::Other(Arc::new(BinaryViewArray::from(bytes.as_binary::<i64>())), 0)
             }
-            _ if ty.has_keys() => RowValue::from_array(&compared_keys(&self.to_array(ty)?, ty), 0, SqlType::Bytea),
-            _ => {
+            KeyRule::Derived => RowValue::from_array(&compared_keys(&self.to_array(ty)?, ty), 0, SqlType::Bytea),
+            KeyRule::Incomparable => {
                 return Err(SqlError::new(
                     sqlstate::UNDEFINED_FUNCTION,
                     format!("could not identify a comparison function for type {}", ty.name()),
@@ -64,7 +64,7 @@ impl RowValue {
     /// Arrays are ordered by their elements, their number of dimensions, the lengths, and the lower bounds.
     fn array_key(&self, element: SqlType, trims: bool, catalog: &Arc<Catalog>) -> Result<RowValue, SqlError> {
         let (shape, mut elements) = (self.shape(), self.elements(element));
-        if trims || !RowValue::is_own_key(element) {
+        if trims || !RowValue::is_own_key(element, KeyKind::Order) {
             elements = Arc::new(elements.iter().map(|value| value.key(element, trims, catalog)).collect::<Result<_, _>>()?);
         }
         let dimensions = shape.dimensions();

@@ -1,7 +1,7 @@
-//! The one function for a type's equality and order. Comparisons, joins, groups, DISTINCT, sorts, windows and set operations call it.
+//! Computes keys in plans, as [`SqlType::key_rule`] prescribes. Comparisons, joins, groups, DISTINCT, sorts, windows and set operations
+//! use them.
 //!
-//! Arrow compares bytes. Some values are equal with different bytes (`1.0` and `1`, `1 day` and `24 hours`), and some types have an order
-//! of their own. Arrow compares the keys of such values as PostgreSQL compares the values.
+//! A key is left out where the value's Arrow representation already compares correctly.
 
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::Expr;
@@ -9,20 +9,11 @@ use quire_binder::Result;
 use quire_functions::functions::{
     CANONICAL, FIELD_UNIFORM_SCALE, KEY, has_blanks, has_twin_items, has_twins, is_spelled_once, key_type, operator_call,
 };
-use quire_types::SqlType;
+use quire_types::{KeyKind, KeyRule, SqlType};
 
 use crate::lower::Lowering;
 use crate::lower::numeric::{has_own_scale, without_scale};
 use crate::lower::value::{Value, pinned, plain_field};
-
-/// What a key is used for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum KeyKind {
-    Equality,
-    Order,
-    /// The last key of a sort, which may put equal values in any order.
-    LastOrder,
-}
 
 impl Lowering<'_> {
     /// The key by which the values of one expression are compared with each other; `None` if the value is its own key.
@@ -38,23 +29,25 @@ impl Lowering<'_> {
     /// A key that also compares with those of other expressions in the same representation.
     pub(super) fn shared_key(&self, value: &Value, kind: KeyKind) -> Result<Option<Value>> {
         let by = |name: &str, key: DataType| Some(pinned(name, vec![value.clone()], value.ty, plain_field(key)));
-        Ok(match value.sql_type() {
-            ty @ SqlType::Array(_) if kind == KeyKind::Equality && is_spelled_once(ty) && !has_twin_items(value.data_type()) => {
+        let ty = value.sql_type();
+        Ok(match ty.key_rule(kind) {
+            KeyRule::Elements(_) if kind == KeyKind::Equality && is_spelled_once(ty) && !has_twin_items(value.data_type()) => {
                 has_blanks(&value.field).then(|| self.trimmed(value.clone())).transpose()?
             }
-            SqlType::Array(_) | SqlType::Composite(_) => by(KEY, DataType::BinaryView),
+            KeyRule::Elements(_) | KeyRule::Fields(_) => by(KEY, DataType::BinaryView),
             _ if has_blanks(&value.field) => Some(self.trimmed(value.clone())?),
             _ if has_own_scale(value) => Some(without_scale(value.clone())),
             // A stored float has only the NaN that Arrow sorts last.
-            SqlType::Float4 | SqlType::Float8 if kind == KeyKind::LastOrder && value.is_stored() => None,
-            SqlType::Exact(_) if kind == KeyKind::LastOrder => None,
-            _ if has_twins(value.data_type()) => Some(self.folded(value.with_expr(operator_call(CANONICAL, vec![value.expr.clone()])))),
-            SqlType::Enum(_) if kind != KeyKind::Equality => by(KEY, DataType::Int32),
-            SqlType::Interval => by(KEY, DataType::Decimal128(38, 0)),
+            KeyRule::Number if kind == KeyKind::LastOrder && value.is_stored() => None,
+            KeyRule::Number | KeyRule::Bounds => {
+                has_twins(value.data_type()).then(|| self.folded(value.with_expr(operator_call(CANONICAL, vec![value.expr.clone()]))))
+            }
+            KeyRule::Label(_) => by(KEY, DataType::Int32),
+            KeyRule::Interval => by(KEY, DataType::Decimal128(38, 0)),
             // Scans know this name, and have such keys for the members of documents.
-            SqlType::Jsonb => by("quire_jsonb_key", DataType::BinaryView),
-            ty if ty.has_keys() => by(KEY, key_type(ty)),
-            _ => None,
+            KeyRule::Derived if ty == SqlType::Jsonb => by("quire_jsonb_key", DataType::BinaryView),
+            KeyRule::Derived => by(KEY, key_type(ty)),
+            KeyRule::Value | KeyRule::Incomparable => None,
         })
     }
 }

@@ -16,10 +16,10 @@ use datafusion::logical_expr::{AggregateUDF, Case, Expr, Operator, binary_expr, 
 use quire_binder::tree::{self, Aggregate, ExprKind};
 use quire_binder::{Result, Type, builtins};
 use quire_functions::functions::{HALF_DIGITS, HALVES, QUOTIENT_SCALE, WITH_SCALE, narrowest, operator_call, sum};
+use quire_types::KeyKind;
 use quire_walk::Walk;
 
 use crate::lower::Lowering;
-use crate::lower::keys::KeyKind;
 use crate::lower::value::{Value, arguments_of, is_repeatable, pinned, plain_field, widened};
 
 /// PostgreSQL gives a quotient at least this many significant digits.

@@ -5,11 +5,10 @@ use std::cmp::Ordering;
 use quire_binder::builtins::{self, FunctionKind};
 use quire_binder::tree::{Aggregate, CastContext, Expr, ExprKind, Function, SortKey};
 use quire_binder::{Result, Type};
-use quire_types::SqlType;
+use quire_types::{KeyKind, SqlType};
 use smallvec::SmallVec;
 
 use crate::base::row_value::RowValue;
-use crate::lower::keys::KeyKind;
 use crate::lower::row_kernels::AggregateKernel;
 use crate::planner::parameters::is_anonymous;
 use crate::program::expr::compiler::{Compiler, not_compiled};

@@ -9,7 +9,7 @@ use arrow::row::{RowConverter, SortField};
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
-use quire_types::{Collation, SqlType, is_range};
+use quire_types::{Collation, KeyKind, KeyRule, SqlType, is_range};
 use quire_values::collation::Collator;
 use quire_values::{Arrays, TimeContext, map_elements};
 

@@ -7,11 +7,10 @@ use datafusion::logical_expr::{Expr, Operator, binary_expr};
 use quire_binder::{Result, SqlError, Type, builtins, tree};
 use quire_error::sqlstate;
 use quire_functions::functions::{CEILING_BOUND, DAYS_OFF, EXACT_BOUND, FLOOR_BOUND};
-use quire_types::SqlType;
+use quire_types::{KeyKind, SqlType};
 use quire_values::DAY_MICROS;
 
 use crate::lower::Lowering;
-use crate::lower::keys::KeyKind;
 use crate::lower::numeric::{Digits, without_scale};
 use crate::lower::value::{Value, is_constant, pinned, plain_field, widened};
 

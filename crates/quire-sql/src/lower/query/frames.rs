@@ -15,11 +15,11 @@ use datafusion::logical_expr::{
 use quire_binder::tree::{self, CastContext, ExprKind, Frame, FrameBound, FrameUnits, SortKey, Window};
 use quire_binder::{Type, builtins};
 use quire_error::sqlstate;
+use quire_types::KeyKind;
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
 use crate::execution::framed::Framed;
-use crate::lower::keys::KeyKind;
 use crate::lower::numeric::{narrowed, without_scale};
 use crate::lower::{Lowering, Result, Value};
 use crate::values::DAY_MICROS;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use quire_binder::tree::walk::Node;
 use quire_binder::tree::{Aggregate, Expr, Function, Grouping, Id, LockWait, SortKey, Window};
+use quire_types::KeyKind;
 
 use super::Compiler;
-use crate::lower::keys::KeyKind;
 use crate::program::aggregates::RowAggregate;
 use crate::program::code::{Demand, Instruction, Label, LockCode, Slot, WindowCode, WindowFunction};
 use crate::program::conditions::{has_effects, is_effect};

@@ -11,14 +11,13 @@ use foldhash::HashMap;
 use quire_binder::Type;
 use quire_binder::tree::walk::{VisitMut, replacing};
 use quire_binder::tree::{Body, Column, Expr, ExprKind, Id, Query, SubqueryKind};
-use quire_types::Catalog;
+use quire_types::{Catalog, KeyKind};
 
 use super::code::{Demand, Instruction, Label, Program, Slot};
 use super::conditions::has_effects;
 use super::expr::{Resolver, RowExpr};
 use super::plan::{Plan, QueryPlan};
 use crate::base::row_value::RowValue;
-use crate::lower::keys::KeyKind;
 use crate::transaction::scope::ScopeCell;
 
 /// A run may do so many times the work up to which a program is planned. It has then lost little more than DataFusion's start.

@@ -1,10 +1,10 @@
 //! The code of the operators that pass rows on one by one.
 
 use quire_binder::tree::{Expr, Id, TableFunction};
+use quire_types::KeyKind;
 
 use super::Compiler;
 use crate::base::row_value::RowValue;
-use crate::lower::keys::KeyKind;
 use crate::program::code::{Demand, Instruction, Label, ScanCode};
 use crate::program::expr::{RowFunction, ValueKey};
 use crate::program::plan::{Operator, Plan, Scan};

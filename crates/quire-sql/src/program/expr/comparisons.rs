@@ -9,10 +9,9 @@ use quire_binder::builtins::Operator;
 use quire_binder::tree::{Expr, ExprKind, Quantifier};
 use quire_binder::{Result, Type};
 use quire_functions::scalar::Comparison;
-use quire_types::{Catalog, SqlType};
+use quire_types::{Catalog, KeyKind, SqlType};
 
 use crate::base::row_value::RowValue;
-use crate::lower::keys::KeyKind;
 use crate::planner::parameters::is_anonymous;
 use crate::program::expr::compiler::Compiler;
 use crate::program::expr::kernel::Extent;
@@ -32,8 +31,7 @@ pub(crate) struct ValueKey {
 impl ValueKey {
     pub(crate) fn of(ty: Type, kind: KeyKind, catalog: &Catalog) -> Option<ValueKey> {
         let (held, trims) = (ty.sql_type(catalog)?, matches!(ty.base(catalog), Type::BPCHAR | Type::BPCHAR_ARRAY));
-        let is_own = RowValue::is_own_key(held) || kind == KeyKind::Equality && matches!(held, SqlType::Enum(_));
-        (trims || !is_own).then_some(ValueKey { ty: held, trims })
+        (trims || !RowValue::is_own_key(held, kind)).then_some(ValueKey { ty: held, trims })
     }
 
     pub(crate) fn of_value(&self, value: &RowValue, cell: &ScopeCell) -> Result<RowValue> {

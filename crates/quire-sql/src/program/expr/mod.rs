@@ -21,6 +21,7 @@ use std::borrow::Cow;
 
 use quire_binder::Result;
 use quire_binder::tree::{Column, Expr, Id};
+use quire_types::KeyKind;
 
 pub(crate) use self::comparisons::ValueKey;
 use self::compiler::Compiler;
@@ -28,7 +29,6 @@ use self::node::{Node, Traits};
 pub(crate) use self::runtime::Runtime;
 pub(crate) use self::sets::RowFunction;
 use crate::base::row_value::RowValue;
-use crate::lower::keys::KeyKind;
 use crate::transaction::scope::ScopeCell;
 
 /// Says where the values of columns and subqueries come from. After `None` the expression is not compiled.
