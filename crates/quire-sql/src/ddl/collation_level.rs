@@ -11,50 +11,44 @@ use crate::planner::statement_context::StatementContext;
 /// The first level of the log that stores the collations of columns, domains and databases.
 const COLLATIONS_LEVEL: u32 = 9;
 
-impl StatementContext {
-    /// Asks the leader, because a snapshot does not tell the level.
-    pub(super) async fn log_keeps_collations(&mut self) -> Result<bool, SqlError> {
-        Ok(Box::pin(self.engine.client.leader_status()).await.map_err(client_error)?.level >= COLLATIONS_LEVEL)
-    }
+/// Asks the leader, because a snapshot does not tell the level.
+pub(super) async fn log_keeps_collations(cx: &mut StatementContext) -> Result<bool, SqlError> {
+    Ok(Box::pin(cx.engine.client.leader_status()).await.map_err(client_error)?.level >= COLLATIONS_LEVEL)
+}
 
-    /// Drops built-in collations that the log cannot store, with a notice where that changes the order.
-    pub(super) async fn fit_collations_to_level(&mut self, columns: &mut [ColumnDef]) -> Result<(), SqlError> {
-        if columns.iter().all(|column| column.collation.is_none()) || self.log_keeps_collations().await? {
-            return Ok(());
-        }
-        for column in columns {
-            let Some(name) = column.collation.as_ref().and_then(Collation::builtin_name) else { continue };
-            if column.collation.take().is_some_and(|dropped| dropped.is_linguistic()) {
-                let message = format!("collation \"{name}\" is not supported: column \"{}\" is ordered by its bytes", column.name);
-                self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, message);
-            }
-        }
-        Ok(())
+/// Drops built-in collations that the log cannot store, with a notice where that changes the order.
+pub(super) async fn fit_collations_to_level(cx: &mut StatementContext, columns: &mut [ColumnDef]) -> Result<(), SqlError> {
+    if columns.iter().all(|column| column.collation.is_none()) || log_keeps_collations(cx).await? {
+        return Ok(());
     }
+    for column in columns {
+        let Some(name) = column.collation.as_ref().and_then(Collation::builtin_name) else { continue };
+        if column.collation.take().is_some_and(|dropped| dropped.is_linguistic()) {
+            let message = format!("collation \"{name}\" is not supported: column \"{}\" is ordered by its bytes", column.name);
+            cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, message);
+        }
+    }
+    Ok(())
+}
 
-    /// Drops the collations of a partition key that the log cannot store. Bytes then compare the bounds.
-    pub(super) async fn fit_partition_key_to_level(&mut self, key: Option<&mut PartitionKey>) -> Result<(), SqlError> {
-        let Some(key) = key.filter(|key| key.parts.iter().any(|part| part.collation.is_some())) else { return Ok(()) };
-        if !self.log_keeps_collations().await? {
-            key.parts.iter_mut().for_each(|part| part.collation = None);
-        }
-        Ok(())
+/// Drops the collations of a partition key that the log cannot store. Bytes then compare the bounds.
+pub(super) async fn fit_partition_key_to_level(cx: &mut StatementContext, key: Option<&mut PartitionKey>) -> Result<(), SqlError> {
+    let Some(key) = key.filter(|key| key.parts.iter().any(|part| part.collation.is_some())) else { return Ok(()) };
+    if !log_keeps_collations(cx).await? {
+        key.parts.iter_mut().for_each(|part| part.collation = None);
     }
+    Ok(())
+}
 
-    /// Drops, with a notice, a language's locale of libc. An ICU locale stays, for the log to refuse.
-    pub(super) async fn fit_locale_to_level(&mut self, database: &mut DatabaseDef) -> Result<(), SqlError> {
-        let language = database.settings.iter().find(|(name, value)| name != COLLATION_SETTING && names_language(name, value));
-        let Some((_, language)) = language.cloned() else { return Ok(()) };
-        if database.setting(ICU_LOCALE_SETTING).is_none() && !self.log_keeps_collations().await? {
-            database.settings.retain(|(name, value)| !names_language(name, value));
-            self.notice(
-                "NOTICE",
-                sqlstate::SUCCESSFUL_COMPLETION,
-                format!("text is ordered by its bytes, not as in locale \"{language}\""),
-            );
-        }
-        Ok(())
+/// Drops, with a notice, a language's locale of libc. An ICU locale stays, for the log to refuse.
+pub(super) async fn fit_locale_to_level(cx: &mut StatementContext, database: &mut DatabaseDef) -> Result<(), SqlError> {
+    let language = database.settings.iter().find(|(name, value)| name != COLLATION_SETTING && names_language(name, value));
+    let Some((_, language)) = language.cloned() else { return Ok(()) };
+    if database.setting(ICU_LOCALE_SETTING).is_none() && !log_keeps_collations(cx).await? {
+        database.settings.retain(|(name, value)| !names_language(name, value));
+        cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("text is ordered by its bytes, not as in locale \"{language}\""));
     }
+    Ok(())
 }
 
 /// Whether a setting of a database holds a locale other than `C`.

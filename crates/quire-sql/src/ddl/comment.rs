@@ -8,7 +8,9 @@ use quire_types::{CatalogChange, ColumnId, CommentTarget, DEFAULT_SCHEMA, Rights
 use sqlparser::ast::{Ident, ObjectName};
 
 use crate::SqlError;
+use crate::ddl::access::roles::role_named;
 use crate::ddl::databases;
+use crate::ddl::extensions::comment_on_extension;
 use crate::ddl::types::domains::not_a_domain;
 use crate::dml::response::Response;
 use crate::names::functions::missing_routine;
@@ -18,50 +20,53 @@ use crate::planner::statement_context::StatementContext;
 use crate::postgres::builtin_types;
 use crate::transaction::state::Transaction;
 
-impl StatementContext {
-    pub(crate) fn comment_on(&mut self, on: &Commented, text: Option<&str>, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        let done = Response::Complete("COMMENT".into());
-        let target = match on {
-            Commented::Extension(name) => return self.comment_on_extension(name, text, transaction.catalog()),
-            Commented::Database(name) => match databases::named(name, transaction.catalog()) {
-                Ok(database) => CommentTarget::Database(database.id),
-                // A dump may be of a database with another name.
-                Err(error) => {
-                    self.notice("WARNING", sqlstate::INVALID_CATALOG_NAME, error.into_fields().message);
-                    return Ok(done);
-                }
-            },
-            Commented::Role(name) => CommentTarget::Role(self.commented_role(name, transaction)?),
-            other => {
-                let path = self.search_path();
-                target(other, &self.resolver(transaction, &path))?
+pub(crate) fn comment_on(
+    cx: &mut StatementContext,
+    on: &Commented,
+    text: Option<&str>,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    let done = Response::Complete("COMMENT".into());
+    let target = match on {
+        Commented::Extension(name) => return comment_on_extension(name, text, transaction.catalog()),
+        Commented::Database(name) => match databases::named(name, transaction.catalog()) {
+            Ok(database) => CommentTarget::Database(database.id),
+            // A dump may be of a database with another name.
+            Err(error) => {
+                cx.notice("WARNING", sqlstate::INVALID_CATALOG_NAME, error.into_fields().message);
+                return Ok(done);
             }
-        };
-        if let Some(owned) = owned(&target) {
-            self.require(owned, Rights::OWNERSHIP, transaction)?;
+        },
+        Commented::Role(name) => CommentTarget::Role(commented_role(cx, name, transaction)?),
+        other => {
+            let path = cx.search_path();
+            target(other, &cx.resolver(transaction, &path))?
         }
-        // An empty text is none.
-        let text = text.filter(|text| !text.is_empty());
-        let text = match &target {
-            // There is one from the beginning, which this one hides.
-            CommentTarget::Schema(id) if *id == DEFAULT_SCHEMA.0 => Some(text.unwrap_or_default()),
-            _ => text,
-        };
-        transaction.change("COMMENT", CatalogChange::SetComment { target, text: text.map(Into::into) })?;
-        Ok(done)
+    };
+    if let Some(owned) = owned(&target) {
+        cx.require(owned, Rights::OWNERSHIP, transaction)?;
     }
+    // An empty text is none.
+    let text = text.filter(|text| !text.is_empty());
+    let text = match &target {
+        // There is one from the beginning, which this one hides.
+        CommentTarget::Schema(id) if *id == DEFAULT_SCHEMA.0 => Some(text.unwrap_or_default()),
+        _ => text,
+    };
+    transaction.change("COMMENT", CatalogChange::SetComment { target, text: text.map(Into::into) })?;
+    Ok(done)
+}
 
-    /// A role that the session's may say something of.
-    fn commented_role(&self, name: &Ident, transaction: &Transaction) -> Result<RoleId, SqlError> {
-        let access = &transaction.catalog().access;
-        let id = self.role_named(&RoleName::Named(name.clone()), transaction.catalog())?;
-        let current = self.cell.identity()?.current;
-        let makes_roles = access.roles.get(&current).is_some_and(|role| role.creates_roles);
-        match (access.is_superuser(current), access.is_superuser(id), makes_roles) {
-            (true, ..) | (_, false, true) => Ok(id),
-            (_, true, _) => Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, "must be superuser")),
-            (_, false, false) => Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, "must have CREATEROLE privilege")),
-        }
+/// A role that the session's may say something of.
+fn commented_role(cx: &StatementContext, name: &Ident, transaction: &Transaction) -> Result<RoleId, SqlError> {
+    let access = &transaction.catalog().access;
+    let id = role_named(cx, &RoleName::Named(name.clone()), transaction.catalog())?;
+    let current = cx.cell.identity()?.current;
+    let makes_roles = access.roles.get(&current).is_some_and(|role| role.creates_roles);
+    match (access.is_superuser(current), access.is_superuser(id), makes_roles) {
+        (true, ..) | (_, false, true) => Ok(id),
+        (_, true, _) => Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, "must be superuser")),
+        (_, false, false) => Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, "must have CREATEROLE privilege")),
     }
 }
 

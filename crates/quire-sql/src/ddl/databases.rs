@@ -18,8 +18,10 @@ use crate::SqlError;
 use crate::base::errors::client_error;
 use crate::base::locale::{self, Category};
 use crate::base::oids::new_oid;
-use crate::ddl::access::roles::change;
-use crate::ddl::stored_settings::Applied;
+use crate::ddl::access::roles::{change, role_named};
+use crate::ddl::branching::branches::{branch, branch_source};
+use crate::ddl::collation_level::fit_locale_to_level;
+use crate::ddl::stored_settings::{Applied, change_stored_settings};
 use crate::ddl::text_objects;
 use crate::dml::response::Response;
 use crate::planner::statement_context::StatementContext;
@@ -83,211 +85,211 @@ fn set_locale(database: &mut DatabaseDef, create: &CreateDatabase, template: Opt
     locale::set_collation(database, icu_locale)
 }
 
-impl StatementContext {
-    pub(crate) async fn create_database(&mut self, create: &CreateDatabase, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        const WHAT: &str = "CREATE DATABASE";
-        transaction.roles_only = false;
-        let role = self.cell.identity()?.current;
-        check_creates_databases(role, &transaction.catalog().access, "create")?;
-        let name = fold(&create.name);
-        if transaction.catalog().database_named(&name).is_some() {
-            return Err(SqlError::new(sqlstate::DUPLICATE_DATABASE, format!("database \"{name}\" already exists")));
-        }
-        let mut def = DatabaseDef::new(DatabaseId(new_oid()), &name);
-        let mut owner = role;
-        for (option, value) in &create.options {
-            match option.as_str() {
-                "owner" if value.text().eq_ignore_ascii_case("default") => {}
-                "owner" => owner = self.role_named(&RoleName::Named(value.ident()), transaction.catalog())?,
-                "template" | "as of" | "icu_locale" => {}
-                "locale_provider" if value.text().eq_ignore_ascii_case("icu") => {}
-                "locale" | "lc_collate" | "lc_ctype" if locale::language_tag(&value.text()).is_some() => {}
-                "locale" if create.option("locale_provider").is_some_and(|provider| provider.eq_ignore_ascii_case("icu")) => {}
-                "is_template" => def.is_template = create.option(option).map_or(Ok(false), |value| boolean(option, &value))?,
-                "connection_limit" => def.connection_limit = connection_limit(value)?,
-                other => self.check_option(other, value)?,
-            }
-        }
-
-        let access = &transaction.catalog().access;
-        if !access.is_member(role, owner) {
-            return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, format!("must be member of role \"{}\"", access.name_of(owner))));
-        }
-        let template = create.option("template").filter(|name| name != "template0");
-        let source = match (&template, create.option("as of")) {
-            (Some(name), as_of) => self.branch_source(name, as_of.as_deref(), role).await?,
-            (None, None) => None,
-            (None, Some(_)) => return Err(SqlError::syntax("AS OF needs a TEMPLATE")),
-        };
-        let of_source = source.as_ref().and_then(|source| source.catalog.databases.get(&source.catalog.database));
-        set_locale(&mut def, create, of_source.or_else(|| transaction.catalog().database_named(template.as_ref()?)))?;
-        self.fit_locale_to_level(&mut def).await?;
-        if of_source.is_some_and(|source| source.collation() != def.collation()) {
-            return Err(SqlError::new(
-                sqlstate::INVALID_PARAMETER_VALUE,
-                "new collation is incompatible with the collation of the template database",
-            )
-            .with_hint("Use the same collation as in the template database, or use template0 as template."));
-        }
-        def.origin = template.zip(source.as_ref().map(|source| source.lsn));
-        let id = def.id;
-        transaction.change(WHAT, CatalogChange::Database(DatabaseChange { was: None, now: Some(Arc::new(def)) }))?;
-        set_owner(RightsTarget::Database(id), owner, transaction)?;
-        match source {
-            Some(source) => self.branch(&source, id, transaction).await?,
-            None => create_public(id, owner, transaction)?,
-        }
-        Ok(Response::Complete(WHAT.into()))
+pub(crate) async fn create_database(
+    cx: &mut StatementContext,
+    create: &CreateDatabase,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    const WHAT: &str = "CREATE DATABASE";
+    transaction.roles_only = false;
+    let role = cx.cell.identity()?.current;
+    check_creates_databases(role, &transaction.catalog().access, "create")?;
+    let name = fold(&create.name);
+    if transaction.catalog().database_named(&name).is_some() {
+        return Err(SqlError::new(sqlstate::DUPLICATE_DATABASE, format!("database \"{name}\" already exists")));
     }
-
-    /// Options that change nothing, and locales that Quire does not know.
-    fn check_option(&mut self, option: &str, value: &OptionValue) -> Result<(), SqlError> {
-        let text = value.text();
-        let is = |known: &[&str]| known.iter().any(|known| known.eq_ignore_ascii_case(&text));
-        if is(&["default"]) {
-            return Ok(());
-        }
-        match option {
-            "encoding" if is(&["utf8", "utf-8", "unicode", "6"]) => Ok(()),
-            "encoding" => Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("encoding \"{text}\" is not supported"))
-                .with_hint("Databases are in UTF8.")),
-            "locale" | "lc_collate" | "lc_ctype" => {
-                if !is(&["c", "posix", "c.utf8", "c.utf-8"]) {
-                    self.notice(
-                        "NOTICE",
-                        sqlstate::SUCCESSFUL_COMPLETION,
-                        format!("text is ordered by its bytes, not as in locale \"{text}\""),
-                    );
-                }
-                Ok(())
-            }
-            "locale_provider" if is(&["libc", "builtin"]) => Ok(()),
-            "tablespace" if is(&["pg_default"]) => Ok(()),
-            "tablespace" => Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("tablespace \"{text}\" does not exist"))),
-
-            "allow_connections" if is(&["true", "on", "1"]) => Ok(()),
-            "strategy" if is(&["wal_log", "file_copy"]) => Ok(()),
-            "collation_version" | "oid" | "icu_locale" | "icu_rules" | "locale_provider" | "allow_connections" => {
-                Err(SqlError::unsupported(format!("{} {text}", option.to_uppercase())))
-            }
-            _ => Err(SqlError::syntax(format!("option \"{option}\" not recognized"))),
+    let mut def = DatabaseDef::new(DatabaseId(new_oid()), &name);
+    let mut owner = role;
+    for (option, value) in &create.options {
+        match option.as_str() {
+            "owner" if value.text().eq_ignore_ascii_case("default") => {}
+            "owner" => owner = role_named(cx, &RoleName::Named(value.ident()), transaction.catalog())?,
+            "template" | "as of" | "icu_locale" => {}
+            "locale_provider" if value.text().eq_ignore_ascii_case("icu") => {}
+            "locale" | "lc_collate" | "lc_ctype" if locale::language_tag(&value.text()).is_some() => {}
+            "locale" if create.option("locale_provider").is_some_and(|provider| provider.eq_ignore_ascii_case("icu")) => {}
+            "is_template" => def.is_template = create.option(option).map_or(Ok(false), |value| boolean(option, &value))?,
+            "connection_limit" => def.connection_limit = connection_limit(value)?,
+            other => check_option(cx, other, value)?,
         }
     }
 
-    pub(crate) async fn drop_database(&mut self, drop: &DropDatabase, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        const WHAT: &str = "DROP DATABASE";
-        transaction.roles_only = false;
-        let done = Response::Complete(WHAT.into());
-        let name = fold(&drop.name);
-        let Some(database) = transaction.catalog().database_named(&name).cloned() else {
-            if !drop.if_exists {
-                return Err(missing(&name));
-            }
-            self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("database \"{name}\" does not exist, skipping"));
-            return Ok(done);
-        };
-        self.require(RightsTarget::Database(database.id), Rights::OWNERSHIP, transaction)?;
-        self.drop_contents(WHAT, &database, drop.force, transaction).await?;
-        transaction.change(WHAT, CatalogChange::Database(DatabaseChange { was: Some(database), now: None }))?;
-        Ok(done)
+    let access = &transaction.catalog().access;
+    if !access.is_member(role, owner) {
+        return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, format!("must be member of role \"{}\"", access.name_of(owner))));
     }
+    let template = create.option("template").filter(|name| name != "template0");
+    let source = match (&template, create.option("as of")) {
+        (Some(name), as_of) => branch_source(cx, name, as_of.as_deref(), role).await?,
+        (None, None) => None,
+        (None, Some(_)) => return Err(SqlError::syntax("AS OF needs a TEMPLATE")),
+    };
+    let of_source = source.as_ref().and_then(|source| source.catalog.databases.get(&source.catalog.database));
+    set_locale(&mut def, create, of_source.or_else(|| transaction.catalog().database_named(template.as_ref()?)))?;
+    fit_locale_to_level(cx, &mut def).await?;
+    if of_source.is_some_and(|source| source.collation() != def.collation()) {
+        return Err(SqlError::new(
+            sqlstate::INVALID_PARAMETER_VALUE,
+            "new collation is incompatible with the collation of the template database",
+        )
+        .with_hint("Use the same collation as in the template database, or use template0 as template."));
+    }
+    def.origin = template.zip(source.as_ref().map(|source| source.lsn));
+    let id = def.id;
+    transaction.change(WHAT, CatalogChange::Database(DatabaseChange { was: None, now: Some(Arc::new(def)) }))?;
+    set_owner(RightsTarget::Database(id), owner, transaction)?;
+    match source {
+        Some(source) => branch(cx, &source, id, transaction).await?,
+        None => create_public(id, owner, transaction)?,
+    }
+    Ok(Response::Complete(WHAT.into()))
+}
 
-    /// Drops all that is in a database, for the statement `what`. With `force` the database's sessions on this node end.
-    pub(super) async fn drop_contents(
-        &mut self,
-        what: &str,
-        database: &DatabaseDef,
-        force: bool,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        let verb = what.trim_end_matches(" DATABASE").to_lowercase();
-        if database.id == transaction.catalog().database {
-            return Err(SqlError::new(sqlstate::OBJECT_IN_USE, format!("cannot {verb} the currently open database")));
-        }
-        if database.is_template || database.id == TEMPLATE_DATABASE.0 {
-            return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("cannot {verb} a template database")));
-        }
-        self.leave_database(&database.name, force)?;
-        // Its definitions are not among those of this session's database.
-        let view = self.engine.client.snapshot().await.map_err(client_error)?;
-        contents(&view.catalog.of_database(database.id)).into_iter().try_for_each(|change| transaction.change(what, change))
+/// Options that change nothing, and locales that Quire does not know.
+fn check_option(cx: &mut StatementContext, option: &str, value: &OptionValue) -> Result<(), SqlError> {
+    let text = value.text();
+    let is = |known: &[&str]| known.iter().any(|known| known.eq_ignore_ascii_case(&text));
+    if is(&["default"]) {
+        return Ok(());
     }
+    match option {
+        "encoding" if is(&["utf8", "utf-8", "unicode", "6"]) => Ok(()),
+        "encoding" => Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("encoding \"{text}\" is not supported"))
+            .with_hint("Databases are in UTF8.")),
+        "locale" | "lc_collate" | "lc_ctype" => {
+            if !is(&["c", "posix", "c.utf8", "c.utf-8"]) {
+                cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("text is ordered by its bytes, not as in locale \"{text}\""));
+            }
+            Ok(())
+        }
+        "locale_provider" if is(&["libc", "builtin"]) => Ok(()),
+        "tablespace" if is(&["pg_default"]) => Ok(()),
+        "tablespace" => Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("tablespace \"{text}\" does not exist"))),
 
-    /// 55006 while others are in a database, unless they are to go. Those of other compute nodes find it gone with their next statement.
-    fn leave_database(&self, name: &str, force: bool) -> Result<(), SqlError> {
-        let sessions = self.engine.open_sessions.all();
-        let sessions: Vec<_> = sessions.iter().filter(|session| session.database == name).collect();
-        if force {
-            sessions.iter().for_each(|session| session.end());
-            return Ok(());
+        "allow_connections" if is(&["true", "on", "1"]) => Ok(()),
+        "strategy" if is(&["wal_log", "file_copy"]) => Ok(()),
+        "collation_version" | "oid" | "icu_locale" | "icu_rules" | "locale_provider" | "allow_connections" => {
+            Err(SqlError::unsupported(format!("{} {text}", option.to_uppercase())))
         }
-        let detail = match sessions.len() {
-            0 => return Ok(()),
-            1 => "There is 1 other session using the database.".to_string(),
-            count => format!("There are {count} other sessions using the database."),
-        };
-        Err(SqlError::new(sqlstate::OBJECT_IN_USE, format!("database \"{name}\" is being accessed by other users")).with_detail(detail))
+        _ => Err(SqlError::syntax(format!("option \"{option}\" not recognized"))),
     }
+}
 
-    pub(crate) fn alter_database(
-        &mut self,
-        name: &Ident,
-        action: &DatabaseAction,
-        transaction: &mut Transaction,
-    ) -> Result<Response, SqlError> {
-        const WHAT: &str = "ALTER DATABASE";
-        transaction.roles_only = false;
-        let was = named(name, transaction.catalog())?;
-        self.require(RightsTarget::Database(was.id), Rights::OWNERSHIP, transaction)?;
-        let mut now = was.as_ref().clone();
-        match action {
-            DatabaseAction::RenameTo(to) => {
-                if was.id == TEMPLATE_DATABASE.0 {
-                    return Err(SqlError::unsupported(format!("renaming the database \"{}\"", was.name)));
-                }
-                if was.id == transaction.catalog().database {
-                    return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "current database cannot be renamed"));
-                }
-                self.leave_database(&was.name, false)?;
-                now.name = fold(to);
-                if transaction.catalog().database_named(&now.name).is_some() {
-                    return Err(SqlError::new(sqlstate::DUPLICATE_DATABASE, format!("database \"{}\" already exists", now.name)));
-                }
+pub(crate) async fn drop_database(
+    cx: &mut StatementContext,
+    drop: &DropDatabase,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    const WHAT: &str = "DROP DATABASE";
+    transaction.roles_only = false;
+    let done = Response::Complete(WHAT.into());
+    let name = fold(&drop.name);
+    let Some(database) = transaction.catalog().database_named(&name).cloned() else {
+        if !drop.if_exists {
+            return Err(missing(&name));
+        }
+        cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("database \"{name}\" does not exist, skipping"));
+        return Ok(done);
+    };
+    cx.require(RightsTarget::Database(database.id), Rights::OWNERSHIP, transaction)?;
+    drop_contents(cx, WHAT, &database, drop.force, transaction).await?;
+    transaction.change(WHAT, CatalogChange::Database(DatabaseChange { was: Some(database), now: None }))?;
+    Ok(done)
+}
+
+/// Drops all that is in a database, for the statement `what`. With `force` the database's sessions on this node end.
+pub(super) async fn drop_contents(
+    cx: &mut StatementContext,
+    what: &str,
+    database: &DatabaseDef,
+    force: bool,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let verb = what.trim_end_matches(" DATABASE").to_lowercase();
+    if database.id == transaction.catalog().database {
+        return Err(SqlError::new(sqlstate::OBJECT_IN_USE, format!("cannot {verb} the currently open database")));
+    }
+    if database.is_template || database.id == TEMPLATE_DATABASE.0 {
+        return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("cannot {verb} a template database")));
+    }
+    leave_database(cx, &database.name, force)?;
+    // Its definitions are not among those of this session's database.
+    let view = cx.engine.client.snapshot().await.map_err(client_error)?;
+    contents(&view.catalog.of_database(database.id)).into_iter().try_for_each(|change| transaction.change(what, change))
+}
+
+/// 55006 while others are in a database, unless they are to go. Those of other compute nodes find it gone with their next statement.
+fn leave_database(cx: &StatementContext, name: &str, force: bool) -> Result<(), SqlError> {
+    let sessions = cx.engine.open_sessions.all();
+    let sessions: Vec<_> = sessions.iter().filter(|session| session.database == name).collect();
+    if force {
+        sessions.iter().for_each(|session| session.end());
+        return Ok(());
+    }
+    let detail = match sessions.len() {
+        0 => return Ok(()),
+        1 => "There is 1 other session using the database.".to_string(),
+        count => format!("There are {count} other sessions using the database."),
+    };
+    Err(SqlError::new(sqlstate::OBJECT_IN_USE, format!("database \"{name}\" is being accessed by other users")).with_detail(detail))
+}
+
+pub(crate) fn alter_database(
+    cx: &mut StatementContext,
+    name: &Ident,
+    action: &DatabaseAction,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    const WHAT: &str = "ALTER DATABASE";
+    transaction.roles_only = false;
+    let was = named(name, transaction.catalog())?;
+    cx.require(RightsTarget::Database(was.id), Rights::OWNERSHIP, transaction)?;
+    let mut now = was.as_ref().clone();
+    match action {
+        DatabaseAction::RenameTo(to) => {
+            if was.id == TEMPLATE_DATABASE.0 {
+                return Err(SqlError::unsupported(format!("renaming the database \"{}\"", was.name)));
             }
-            DatabaseAction::Options(options) => {
-                for (option, value) in options {
-                    match option.as_str() {
-                        "connection_limit" => now.connection_limit = connection_limit(value)?,
-                        "is_template" => now.is_template = value.text() != "default" && boolean(option, &value.text())?,
-                        other => self.check_option(other, value)?,
-                    }
-                }
+            if was.id == transaction.catalog().database {
+                return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "current database cannot be renamed"));
             }
-            DatabaseAction::Setting(RoleSetting::Reset(parameter) | RoleSetting::Set(parameter, _))
-                if locale::is_stored_name(parameter) =>
-            {
-                return Err(SqlError::new(sqlstate::CANT_CHANGE_RUNTIME_PARAM, format!("parameter \"{parameter}\" cannot be changed")));
-            }
-            DatabaseAction::Setting(RoleSetting::Set(parameter, value)) if parameter.eq_ignore_ascii_case(ICEBERG_SETTING) => {
-                // No right holds for those who read the bucket.
-                if !transaction.catalog().access.is_superuser(self.cell.identity()?.current) {
-                    return Err(SqlError::new(
-                        sqlstate::INSUFFICIENT_PRIVILEGE,
-                        format!("permission denied to set parameter \"{ICEBERG_SETTING}\""),
-                    ));
-                }
-                now.settings.retain(|(name, _)| name != ICEBERG_SETTING);
-                now.settings.extend(boolean(parameter, value)?.then(|| (ICEBERG_SETTING.into(), "on".into())));
-            }
-            DatabaseAction::Setting(change) => {
-                let mut others: Vec<_> = now.settings.extract_if(.., |(name, _)| !locale::is_stored_name(name)).collect();
-                self.change_stored_settings(&mut others, change, Applied::AtLogin, &transaction.catalog().access)?;
-                now.settings.append(&mut others);
+            leave_database(cx, &was.name, false)?;
+            now.name = fold(to);
+            if transaction.catalog().database_named(&now.name).is_some() {
+                return Err(SqlError::new(sqlstate::DUPLICATE_DATABASE, format!("database \"{}\" already exists", now.name)));
             }
         }
-        transaction.change(WHAT, CatalogChange::Database(DatabaseChange { was: Some(was), now: Some(Arc::new(now)) }))?;
-        Ok(Response::Complete(WHAT.into()))
+        DatabaseAction::Options(options) => {
+            for (option, value) in options {
+                match option.as_str() {
+                    "connection_limit" => now.connection_limit = connection_limit(value)?,
+                    "is_template" => now.is_template = value.text() != "default" && boolean(option, &value.text())?,
+                    other => check_option(cx, other, value)?,
+                }
+            }
+        }
+        DatabaseAction::Setting(RoleSetting::Reset(parameter) | RoleSetting::Set(parameter, _)) if locale::is_stored_name(parameter) => {
+            return Err(SqlError::new(sqlstate::CANT_CHANGE_RUNTIME_PARAM, format!("parameter \"{parameter}\" cannot be changed")));
+        }
+        DatabaseAction::Setting(RoleSetting::Set(parameter, value)) if parameter.eq_ignore_ascii_case(ICEBERG_SETTING) => {
+            // No right holds for those who read the bucket.
+            if !transaction.catalog().access.is_superuser(cx.cell.identity()?.current) {
+                return Err(SqlError::new(
+                    sqlstate::INSUFFICIENT_PRIVILEGE,
+                    format!("permission denied to set parameter \"{ICEBERG_SETTING}\""),
+                ));
+            }
+            now.settings.retain(|(name, _)| name != ICEBERG_SETTING);
+            now.settings.extend(boolean(parameter, value)?.then(|| (ICEBERG_SETTING.into(), "on".into())));
+        }
+        DatabaseAction::Setting(change) => {
+            let mut others: Vec<_> = now.settings.extract_if(.., |(name, _)| !locale::is_stored_name(name)).collect();
+            change_stored_settings(cx, &mut others, change, Applied::AtLogin, &transaction.catalog().access)?;
+            now.settings.append(&mut others);
+        }
     }
+    transaction.change(WHAT, CatalogChange::Database(DatabaseChange { was: Some(was), now: Some(Arc::new(now)) }))?;
+    Ok(Response::Complete(WHAT.into()))
 }
 
 /// The comment that the schema `public` begins with.

@@ -7,8 +7,11 @@ use quire_types::{Catalog, CatalogChange, Rights, RightsTarget, TriggerChange, T
 use sqlparser::ast::{DropExtension, Ident, ReferentialAction};
 
 use crate::base::builtin::{EXTENSIONS, Extension, MODDATETIME, PLPGSQL, extension};
+use crate::ddl::dropping::dependents::notice_cascade;
+use crate::ddl::dropping::object_dependents::drop_users_of;
 use crate::ddl::dropping::used_objects::Used;
 use crate::ddl::tables::alter_table::depended_on;
+use crate::ddl::text_objects::drop_users_of_unaccent;
 use crate::dml::response::Response;
 use crate::names::dependencies::described;
 use crate::names::extension_types;
@@ -17,150 +20,149 @@ use crate::postgres::builtin_functions::MODDATETIME_OID;
 use crate::transaction::state::Transaction;
 use crate::{SqlError, values};
 
-impl StatementContext {
-    pub(crate) fn change_extension(&mut self, statement: &ExtensionStatement, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        const ALTER: &str = "ALTER EXTENSION";
-        let name = &statement.name;
-        match &statement.action {
-            ExtensionAction::Create { if_not_exists, schema, version } => {
-                let done = self.create_extension(name.clone(), *if_not_exists, schema.as_ref(), transaction)?;
-                self.tell_version(name, version.as_deref());
-                return Ok(done);
-            }
-            ExtensionAction::Update { version } => {
-                let has = installed(name, transaction.catalog())?.version;
-                self.tell_version(name, version.as_deref());
-                self.notice(
-                    "NOTICE",
-                    sqlstate::SUCCESSFUL_COMPLETION,
-                    format!("version \"{has}\" of extension \"{name}\" is already installed"),
-                );
-            }
-            ExtensionAction::SetSchema(schema) => {
-                installed(name, transaction.catalog())?;
-                let (database, was) = (transaction.catalog().database, transaction.catalog().extension(name));
-                if was.is_none() {
-                    return Err(SqlError::new(
-                        sqlstate::FEATURE_NOT_SUPPORTED,
-                        format!("extension \"{name}\" does not support SET SCHEMA"),
-                    ));
-                }
-                self.require(RightsTarget::Database(database), Rights::CREATE, transaction)?;
-                let path = self.search_path();
-                let schema = self.resolver(transaction, &path).target_schema(Some(&fold(schema)))?.id;
-                self.require(RightsTarget::Schema(schema), Rights::CREATE, transaction)?;
-                transaction.change(ALTER, CatalogChange::Extension { database, name: name.clone(), was, now: Some(schema) })?;
-            }
-        }
-        Ok(Response::Complete(ALTER.into()))
-    }
-
-    /// Of each there is one version.
-    fn tell_version(&mut self, name: &str, wanted: Option<&str>) {
-        if let Some(known) = extension(name).filter(|known| wanted.is_some_and(|wanted| wanted != known.version)) {
-            self.notice(
-                "NOTICE",
-                sqlstate::SUCCESSFUL_COMPLETION,
-                format!("extension \"{name}\" is built in with version \"{}\" only", known.version),
-            );
-        }
-    }
-
-    fn create_extension(
-        &mut self,
-        name: String,
-        if_not_exists: bool,
-        schema: Option<&Ident>,
-        transaction: &mut Transaction,
-    ) -> Result<Response, SqlError> {
-        let done = Response::Complete("CREATE EXTENSION".into());
-        if name == PLPGSQL || transaction.catalog().extension(&name).is_some() {
-            if !if_not_exists {
-                return Err(SqlError::new(sqlstate::DUPLICATE_OBJECT, format!("extension \"{name}\" already exists")));
-            }
-            self.notice("NOTICE", sqlstate::DUPLICATE_OBJECT, format!("extension \"{name}\" already exists, skipping"));
+pub(crate) fn change_extension(
+    cx: &mut StatementContext,
+    statement: &ExtensionStatement,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    const ALTER: &str = "ALTER EXTENSION";
+    let name = &statement.name;
+    match &statement.action {
+        ExtensionAction::Create { if_not_exists, schema, version } => {
+            let done = create_extension(cx, name.clone(), *if_not_exists, schema.as_ref(), transaction)?;
+            tell_version(cx, name, version.as_deref());
             return Ok(done);
         }
-        if extension(&name).is_none() {
-            let known: Vec<&str> = EXTENSIONS.iter().map(|extension| extension.name).collect();
-            return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("extension \"{name}\" is not available"))
-                .with_hint(format!("Built in are {}.", known.join(", "))));
+        ExtensionAction::Update { version } => {
+            let has = installed(name, transaction.catalog())?.version;
+            tell_version(cx, name, version.as_deref());
+            cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("version \"{has}\" of extension \"{name}\" is already installed"));
         }
-        let database = transaction.catalog().database;
-        self.require(RightsTarget::Database(database), Rights::CREATE, transaction)?;
-        let path = self.search_path();
-        let schema = self.resolver(transaction, &path).target_schema(schema.map(fold).as_deref())?;
-        transaction.change("CREATE EXTENSION", CatalogChange::Extension { database, name, was: None, now: Some(schema.id) })?;
-        Ok(done)
+        ExtensionAction::SetSchema(schema) => {
+            installed(name, transaction.catalog())?;
+            let (database, was) = (transaction.catalog().database, transaction.catalog().extension(name));
+            if was.is_none() {
+                return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("extension \"{name}\" does not support SET SCHEMA")));
+            }
+            cx.require(RightsTarget::Database(database), Rights::CREATE, transaction)?;
+            let path = cx.search_path();
+            let schema = cx.resolver(transaction, &path).target_schema(Some(&fold(schema)))?.id;
+            cx.require(RightsTarget::Schema(schema), Rights::CREATE, transaction)?;
+            transaction.change(ALTER, CatalogChange::Extension { database, name: name.clone(), was, now: Some(schema) })?;
+        }
     }
+    Ok(Response::Complete(ALTER.into()))
+}
 
-    pub(crate) async fn drop_extensions(&mut self, drop: &DropExtension, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        let database = transaction.catalog().database;
-        for name in drop.names.iter().map(fold) {
-            let Some(schema) = transaction.catalog().extension(&name) else {
-                if name == PLPGSQL {
-                    return Err(SqlError::unsupported(format!("DROP EXTENSION {PLPGSQL}")));
-                }
-                if !drop.if_exists {
-                    return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("extension \"{name}\" does not exist")));
-                }
-                self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("extension \"{name}\" does not exist, skipping"));
-                continue;
-            };
-            self.require(RightsTarget::Database(database), Rights::CREATE, transaction)?;
-            let cascade = matches!(drop.cascade_or_restrict, Some(ReferentialAction::Cascade));
-            let dropped = self.drop_users_of_extension(&name, cascade, transaction).await?;
-            self.notice_cascade(&dropped);
-            transaction.change("DROP EXTENSION", CatalogChange::Extension { database, name, was: Some(schema), now: None })?;
-        }
-        Ok(Response::Complete("DROP EXTENSION".into()))
+/// Of each there is one version.
+fn tell_version(cx: &mut StatementContext, name: &str, wanted: Option<&str>) {
+    if let Some(known) = extension(name).filter(|known| wanted.is_some_and(|wanted| wanted != known.version)) {
+        cx.notice(
+            "NOTICE",
+            sqlstate::SUCCESSFUL_COMPLETION,
+            format!("extension \"{name}\" is built in with version \"{}\" only", known.version),
+        );
     }
+}
 
-    /// Drops what uses the types, functions and other objects of an extension; 2BP01 without CASCADE. Gives what went, described.
-    pub(super) async fn drop_users_of_extension(
-        &mut self,
-        name: &str,
-        cascade: bool,
-        transaction: &mut Transaction,
-    ) -> Result<Vec<String>, SqlError> {
-        if name == MODDATETIME {
-            return self.drop_moddatetime_triggers(cascade, transaction);
+fn create_extension(
+    cx: &mut StatementContext,
+    name: String,
+    if_not_exists: bool,
+    schema: Option<&Ident>,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    let done = Response::Complete("CREATE EXTENSION".into());
+    if name == PLPGSQL || transaction.catalog().extension(&name).is_some() {
+        if !if_not_exists {
+            return Err(SqlError::new(sqlstate::DUPLICATE_OBJECT, format!("extension \"{name}\" already exists")));
         }
-        let mut all = if name == "unaccent" { Box::pin(self.drop_users_of_unaccent(cascade, transaction)).await? } else { vec![] };
-        for ty in extension_types::of_extension(name) {
-            let shown = format!("type {}", ty.name());
-            let dropped = self.drop_users_of(Used::Type(TypeId(values::oid_of(ty))), &shown, cascade, transaction).await;
-            all.extend(dropped.map_err(|mut error| {
-                error.message = error.message.replacen(&format!("cannot drop {shown}"), &format!("cannot drop extension {name}"), 1);
-                error
-            })?);
-        }
-        all.extend(self.drop_users_of(Used::Extension(name), &format!("extension {name}"), cascade, transaction).await?);
-        Ok(all)
+        cx.notice("NOTICE", sqlstate::DUPLICATE_OBJECT, format!("extension \"{name}\" already exists, skipping"));
+        return Ok(done);
     }
+    if extension(&name).is_none() {
+        let known: Vec<&str> = EXTENSIONS.iter().map(|extension| extension.name).collect();
+        return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("extension \"{name}\" is not available"))
+            .with_hint(format!("Built in are {}.", known.join(", "))));
+    }
+    let database = transaction.catalog().database;
+    cx.require(RightsTarget::Database(database), Rights::CREATE, transaction)?;
+    let path = cx.search_path();
+    let schema = cx.resolver(transaction, &path).target_schema(schema.map(fold).as_deref())?;
+    transaction.change("CREATE EXTENSION", CatalogChange::Extension { database, name, was: None, now: Some(schema.id) })?;
+    Ok(done)
+}
 
-    fn drop_moddatetime_triggers(&self, cascade: bool, transaction: &mut Transaction) -> Result<Vec<String>, SqlError> {
-        let (catalog, path) = (transaction.catalog().clone(), self.search_path());
-        let triggers = || catalog.triggers.values().filter(|trigger| trigger.function.0 == MODDATETIME_OID);
-        let users: Vec<String> =
-            triggers().map(|trigger| format!("trigger {} on {}", trigger.name, described(&catalog, &path, trigger.table))).collect();
-        if !cascade && !users.is_empty() {
-            let lines: Vec<String> = users.iter().map(|user| format!("{user} depends on function {MODDATETIME}()")).collect();
-            return Err(depended_on(&format!("extension {MODDATETIME}"), &lines));
-        }
-        for trigger in triggers() {
-            transaction.change("DROP EXTENSION", CatalogChange::Trigger(TriggerChange { was: Some(trigger.clone()), now: None }))?;
-        }
-        Ok(users)
+pub(crate) async fn drop_extensions(
+    cx: &mut StatementContext,
+    drop: &DropExtension,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    let database = transaction.catalog().database;
+    for name in drop.names.iter().map(fold) {
+        let Some(schema) = transaction.catalog().extension(&name) else {
+            if name == PLPGSQL {
+                return Err(SqlError::unsupported(format!("DROP EXTENSION {PLPGSQL}")));
+            }
+            if !drop.if_exists {
+                return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("extension \"{name}\" does not exist")));
+            }
+            cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("extension \"{name}\" does not exist, skipping"));
+            continue;
+        };
+        cx.require(RightsTarget::Database(database), Rights::CREATE, transaction)?;
+        let cascade = matches!(drop.cascade_or_restrict, Some(ReferentialAction::Cascade));
+        let dropped = drop_users_of_extension(cx, &name, cascade, transaction).await?;
+        notice_cascade(cx, &dropped);
+        transaction.change("DROP EXTENSION", CatalogChange::Extension { database, name, was: Some(schema), now: None })?;
     }
+    Ok(Response::Complete("DROP EXTENSION".into()))
+}
 
-    /// What is said about an extension is its own: dumps say it again.
-    pub(crate) fn comment_on_extension(&self, name: &Ident, text: Option<&str>, catalog: &Catalog) -> Result<Response, SqlError> {
-        if text != Some(installed(&fold(name), catalog)?.comment) {
-            return Err(SqlError::unsupported("another comment on an extension"));
-        }
-        Ok(Response::Complete("COMMENT".into()))
+/// Drops what uses the types, functions and other objects of an extension; 2BP01 without CASCADE. Gives what went, described.
+pub(super) async fn drop_users_of_extension(
+    cx: &mut StatementContext,
+    name: &str,
+    cascade: bool,
+    transaction: &mut Transaction,
+) -> Result<Vec<String>, SqlError> {
+    if name == MODDATETIME {
+        return drop_moddatetime_triggers(cx, cascade, transaction);
     }
+    let mut all = if name == "unaccent" { Box::pin(drop_users_of_unaccent(cx, cascade, transaction)).await? } else { vec![] };
+    for ty in extension_types::of_extension(name) {
+        let shown = format!("type {}", ty.name());
+        let dropped = drop_users_of(cx, Used::Type(TypeId(values::oid_of(ty))), &shown, cascade, transaction).await;
+        all.extend(dropped.map_err(|mut error| {
+            error.message = error.message.replacen(&format!("cannot drop {shown}"), &format!("cannot drop extension {name}"), 1);
+            error
+        })?);
+    }
+    all.extend(drop_users_of(cx, Used::Extension(name), &format!("extension {name}"), cascade, transaction).await?);
+    Ok(all)
+}
+
+fn drop_moddatetime_triggers(cx: &StatementContext, cascade: bool, transaction: &mut Transaction) -> Result<Vec<String>, SqlError> {
+    let (catalog, path) = (transaction.catalog().clone(), cx.search_path());
+    let triggers = || catalog.triggers.values().filter(|trigger| trigger.function.0 == MODDATETIME_OID);
+    let users: Vec<String> =
+        triggers().map(|trigger| format!("trigger {} on {}", trigger.name, described(&catalog, &path, trigger.table))).collect();
+    if !cascade && !users.is_empty() {
+        let lines: Vec<String> = users.iter().map(|user| format!("{user} depends on function {MODDATETIME}()")).collect();
+        return Err(depended_on(&format!("extension {MODDATETIME}"), &lines));
+    }
+    for trigger in triggers() {
+        transaction.change("DROP EXTENSION", CatalogChange::Trigger(TriggerChange { was: Some(trigger.clone()), now: None }))?;
+    }
+    Ok(users)
+}
+
+/// What is said about an extension is its own: dumps say it again.
+pub(crate) fn comment_on_extension(name: &Ident, text: Option<&str>, catalog: &Catalog) -> Result<Response, SqlError> {
+    if text != Some(installed(&fold(name), catalog)?.comment) {
+        return Err(SqlError::unsupported("another comment on an extension"));
+    }
+    Ok(Response::Complete("COMMENT".into()))
 }
 
 /// 42704 for one that the database has not.

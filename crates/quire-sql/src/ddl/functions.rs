@@ -22,7 +22,11 @@ use sqlparser::ast::ObjectName;
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::oids::new_oid;
-use crate::ddl::stored_settings::Applied;
+use crate::ddl::access::ownership::give;
+use crate::ddl::access::roles::role_named;
+use crate::ddl::dropping::dependents::notice_cascade;
+use crate::ddl::dropping::object_dependents::drop_users_of_function;
+use crate::ddl::stored_settings::{Applied, change_stored_settings};
 use crate::dml::response::Response;
 use crate::lower::environment::SessionEnvironment;
 use crate::names::functions::{check_result, function_type, missing_routine, shown_type, signature, value_type};
@@ -40,322 +44,320 @@ fn invalid(message: impl Into<String>) -> SqlError {
     SqlError::new(sqlstate::INVALID_FUNCTION_DEFINITION, message)
 }
 
-impl StatementContext {
-    pub(crate) async fn change_routine(
-        &mut self,
-        statement: &RoutineStatement,
-        transaction: &mut Transaction,
-    ) -> Result<Response, SqlError> {
-        match statement {
-            RoutineStatement::Create(create) => self.create_routine(create, transaction),
-            RoutineStatement::CreateAggregate(create) => self.create_aggregate(create, transaction),
-            RoutineStatement::Alter { routine, action } => self.alter_routine(routine, action, transaction),
-            RoutineStatement::Drop { routines, if_exists, cascade } => {
-                Box::pin(self.drop_routines(routines, *if_exists, *cascade, transaction)).await
-            }
-            RoutineStatement::Call { .. } => Err(SqlError::internal("CALL runs elsewhere")),
+pub(crate) async fn change_routine(
+    cx: &mut StatementContext,
+    statement: &RoutineStatement,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    match statement {
+        RoutineStatement::Create(create) => create_routine(cx, create, transaction),
+        RoutineStatement::CreateAggregate(create) => create_aggregate(cx, create, transaction),
+        RoutineStatement::Alter { routine, action } => alter_routine(cx, routine, action, transaction),
+        RoutineStatement::Drop { routines, if_exists, cascade } => {
+            Box::pin(drop_routines(cx, routines, *if_exists, *cascade, transaction)).await
+        }
+        RoutineStatement::Call { .. } => Err(SqlError::internal("CALL runs elsewhere")),
+    }
+}
+
+fn create_routine(cx: &mut StatementContext, create: &CreateRoutine, transaction: &mut Transaction) -> Result<Response, SqlError> {
+    let what = if create.is_procedure { "CREATE PROCEDURE" } else { "CREATE FUNCTION" };
+    let schema = schema_for_routine(cx, &create.name, transaction)?;
+    let path = cx.search_path();
+    let resolver = cx.resolver(transaction, &path);
+    let arguments = arguments_of(&create.arguments, create.is_procedure, &resolver)?;
+    let returns = returns_of(create, &arguments, &resolver)?;
+    let returns_set = create.returns.as_ref().is_some_and(|ty| ty.is_set) || arguments.iter().any(|a| a.mode == ArgumentMode::Table);
+    let body = create.body.as_ref().ok_or_else(|| invalid("no function body specified"))?;
+    let language = match (&create.language, body) {
+        (Some(language), _) => language.clone(),
+        (None, BodySyntax::Parsed(_)) => "sql".to_string(),
+        (None, _) => return Err(invalid("no language specified")),
+    };
+    if !LANGUAGES.contains(&language.as_str()) {
+        return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("language \"{language}\" does not exist"))
+            .with_hint("Use CREATE EXTENSION to load the language into the database."));
+    }
+    let body = match body {
+        BodySyntax::Text(text) => FunctionBody::Text(text.clone()),
+        BodySyntax::Linked => return Err(invalid(format!("only one AS item needed for language \"{language}\""))),
+        BodySyntax::Parsed(_) if language != "sql" => return Err(invalid("inline SQL function body only valid for language SQL")),
+        BodySyntax::Parsed(sql) => FunctionBody::Parsed { sql: sql.clone(), reads: vec![] },
+    };
+    let mut function = FunctionDef {
+        kind: if create.is_procedure { FunctionKind::Procedure } else { FunctionKind::Function },
+        arguments,
+        returns_set,
+        language,
+        ..FunctionDef::new(FunctionId(new_oid()), schema, split(&create.name)?.1, returns, body)
+    };
+    check_result(&function)?;
+    if function.types().filter_map(FunctionType::relation).any(|id| is_temporary_relation(id, transaction.catalog())) {
+        return Err(SqlError::unsupported("a function over the rows of a temporary table"));
+    }
+    create.options.iter().try_for_each(|option| set_option(cx, &mut function, option))?;
+    if function.rows.is_some() && !function.returns_set {
+        return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "ROWS is not applicable when function does not return a set"));
+    }
+    bind_routine(cx, &mut function).map_err(SqlError::without_place)?;
+    put_routine(cx, what, function, create.or_replace, transaction)?;
+    Ok(Response::Complete(what.into()))
+}
+
+/// Replaces the defaults of arguments, and a body that is not in quotes, by their stored texts.
+fn bind_routine(cx: &StatementContext, function: &mut FunctionDef) -> Result<(), SqlError> {
+    let env = SessionEnvironment::new(&cx.cell);
+    for argument in &mut function.arguments {
+        if let Some(sql) = &mut argument.default {
+            *sql = Site::Default("", Type::of_function(argument.ty)).bind(&env, &parse_sql_expression(sql)?)?.stored(&env)?;
         }
     }
-
-    fn create_routine(&mut self, create: &CreateRoutine, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        let what = if create.is_procedure { "CREATE PROCEDURE" } else { "CREATE FUNCTION" };
-        let schema = self.schema_for_routine(&create.name, transaction)?;
-        let path = self.search_path();
-        let resolver = self.resolver(transaction, &path);
-        let arguments = arguments_of(&create.arguments, create.is_procedure, &resolver)?;
-        let returns = returns_of(create, &arguments, &resolver)?;
-        let returns_set = create.returns.as_ref().is_some_and(|ty| ty.is_set) || arguments.iter().any(|a| a.mode == ArgumentMode::Table);
-        let body = create.body.as_ref().ok_or_else(|| invalid("no function body specified"))?;
-        let language = match (&create.language, body) {
-            (Some(language), _) => language.clone(),
-            (None, BodySyntax::Parsed(_)) => "sql".to_string(),
-            (None, _) => return Err(invalid("no language specified")),
-        };
-        if !LANGUAGES.contains(&language.as_str()) {
-            return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("language \"{language}\" does not exist"))
-                .with_hint("Use CREATE EXTENSION to load the language into the database."));
-        }
-        let body = match body {
-            BodySyntax::Text(text) => FunctionBody::Text(text.clone()),
-            BodySyntax::Linked => return Err(invalid(format!("only one AS item needed for language \"{language}\""))),
-            BodySyntax::Parsed(_) if language != "sql" => return Err(invalid("inline SQL function body only valid for language SQL")),
-            BodySyntax::Parsed(sql) => FunctionBody::Parsed { sql: sql.clone(), reads: vec![] },
-        };
-        let mut function = FunctionDef {
-            kind: if create.is_procedure { FunctionKind::Procedure } else { FunctionKind::Function },
-            arguments,
-            returns_set,
-            language,
-            ..FunctionDef::new(FunctionId(new_oid()), schema, split(&create.name)?.1, returns, body)
-        };
-        check_result(&function)?;
-        if function.types().filter_map(FunctionType::relation).any(|id| is_temporary_relation(id, transaction.catalog())) {
-            return Err(SqlError::unsupported("a function over the rows of a temporary table"));
-        }
-        create.options.iter().try_for_each(|option| self.set_option(&mut function, option))?;
-        if function.rows.is_some() && !function.returns_set {
-            return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "ROWS is not applicable when function does not return a set"));
-        }
-        self.bind_routine(&mut function).map_err(SqlError::without_place)?;
-        self.put_routine(what, function, create.or_replace, transaction)?;
-        Ok(Response::Complete(what.into()))
+    let FunctionBody::Parsed { sql, .. } = &function.body else { return Ok(()) };
+    let arguments = FunctionArguments(function);
+    if arguments.types().iter().any(|ty| ty.is_polymorphic()) {
+        return Err(invalid("SQL function with unquoted function body cannot have polymorphic arguments"));
     }
+    let options = Options { variables: Some(&arguments), ..Options::default() };
+    let written = parse_from(sql, TextSource::User)?;
+    let statements = written.iter().map(|statement| Binder::new(&env, options, arguments.types()).statement(statement));
+    let statements = statements.collect::<Result<Vec<_>, _>>()?;
+    function.body = deparse::stored_body(&env, &statements)?;
+    Ok(())
+}
 
-    /// Replaces the defaults of arguments, and a body that is not in quotes, by their stored texts.
-    fn bind_routine(&self, function: &mut FunctionDef) -> Result<(), SqlError> {
-        let env = SessionEnvironment::new(&self.cell);
-        for argument in &mut function.arguments {
-            if let Some(sql) = &mut argument.default {
-                *sql = Site::Default("", Type::of_function(argument.ty)).bind(&env, &parse_sql_expression(sql)?)?.stored(&env)?;
-            }
-        }
-        let FunctionBody::Parsed { sql, .. } = &function.body else { return Ok(()) };
-        let arguments = FunctionArguments(function);
-        if arguments.types().iter().any(|ty| ty.is_polymorphic()) {
-            return Err(invalid("SQL function with unquoted function body cannot have polymorphic arguments"));
-        }
-        let options = Options { variables: Some(&arguments), ..Options::default() };
-        let written = parse_from(sql, TextSource::User)?;
-        let statements = written.iter().map(|statement| Binder::new(&env, options, arguments.types()).statement(statement));
-        let statements = statements.collect::<Result<Vec<_>, _>>()?;
-        function.body = deparse::stored_body(&env, &statements)?;
-        Ok(())
-    }
-
-    /// Makes a function, or puts it in the place of the one that there is.
-    fn put_routine(
-        &mut self,
-        what: &str,
-        mut function: FunctionDef,
-        or_replace: bool,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        let was = transaction.catalog().functions.with_signature(function.schema, &function.name, &function.signature()).cloned();
-        if let Some(was) = &was {
-            if !or_replace {
-                return Err(SqlError::new(
-                    sqlstate::DUPLICATE_FUNCTION,
-                    format!("function \"{}\" already exists with same argument types", function.name),
-                ));
-            }
-            self.require(RightsTarget::Function(was.id), Rights::OWNERSHIP, transaction)?;
-            let path = self.search_path();
-            check_replacement(was, &function, &signature(transaction.catalog(), &path, was))?;
-            function.id = was.id;
-        }
-        let now = Arc::new(function);
-        transaction.change(what, CatalogChange::Function(FunctionChange { was, now: Some(now.clone()) }))?;
-        if self.settings.lock().get("check_function_bodies")? == "on" {
-            // It may call itself.
-            self.cell.set(transaction.scope());
-            match now.language.as_str() {
-                "sql" => self.check_body(&now)?,
-                _ => self.check_procedural(&now, transaction)?,
-            }
-        }
-        Ok(())
-    }
-
-    fn create_aggregate(&mut self, create: &CreateAggregate, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        const WHAT: &str = "CREATE AGGREGATE";
-        let schema = self.schema_for_routine(&create.name, transaction)?;
-        let path = self.search_path();
-        let resolver = self.resolver(transaction, &path);
-        let arguments = arguments_of(&create.arguments, false, &resolver)?;
-        let state = function_type(&create.state, &resolver)?;
-        let called = |name: &ObjectName, types: &[FunctionType]| -> Result<Arc<FunctionDef>, SqlError> {
-            let found = resolver.functions(name, |function| function.signature() == types)?;
-            let types = || types.iter().map(|ty| shown_type(resolver.catalog, &path, *ty)).collect::<Vec<_>>().join(", ");
-            let missing = || SqlError::new(sqlstate::UNDEFINED_FUNCTION, format!("function {}({}) does not exist", name, types()));
-            found.into_iter().next().ok_or_else(missing)
-        };
-        let taken: Vec<FunctionType> = std::iter::once(state).chain(arguments.iter().map(|argument| argument.ty)).collect();
-        let transition = called(&create.transition, &taken)?;
-        if transition.returns != state {
+/// Makes a function, or puts it in the place of the one that there is.
+fn put_routine(
+    cx: &mut StatementContext,
+    what: &str,
+    mut function: FunctionDef,
+    or_replace: bool,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let was = transaction.catalog().functions.with_signature(function.schema, &function.name, &function.signature()).cloned();
+    if let Some(was) = &was {
+        if !or_replace {
             return Err(SqlError::new(
-                sqlstate::DATATYPE_MISMATCH,
-                format!("return type of transition function {} is not {}", transition.name, shown_type(resolver.catalog, &path, state)),
+                sqlstate::DUPLICATE_FUNCTION,
+                format!("function \"{}\" already exists with same argument types", function.name),
             ));
         }
-        let finish = create.finish.as_ref().map(|name| called(name, &[state])).transpose()?;
-        let returns = finish.as_ref().map_or(state, |finish| finish.returns);
-        let kind = FunctionKind::Aggregate(AggregateDef {
-            transition: transition.id,
-            state,
-            finish: finish.map(|finish| finish.id),
-            initial: create.initial.clone(),
-        });
-        let body = FunctionBody::Text("aggregate_dummy".into());
-        let function = FunctionDef {
-            kind,
-            arguments,
-            language: "internal".into(),
-            volatility: FunctionVolatility::Immutable,
-            ..FunctionDef::new(FunctionId(new_oid()), schema, split(&create.name)?.1, returns, body)
-        };
-        let was = transaction.catalog().functions.with_signature(schema, &function.name, &function.signature()).cloned();
-        if let Some(was) = &was {
-            if !create.or_replace {
-                return Err(SqlError::new(
-                    sqlstate::DUPLICATE_FUNCTION,
-                    format!("function \"{}\" already exists with same argument types", function.name),
-                ));
-            }
-            self.require(RightsTarget::Function(was.id), Rights::OWNERSHIP, transaction)?;
+        cx.require(RightsTarget::Function(was.id), Rights::OWNERSHIP, transaction)?;
+        let path = cx.search_path();
+        check_replacement(was, &function, &signature(transaction.catalog(), &path, was))?;
+        function.id = was.id;
+    }
+    let now = Arc::new(function);
+    transaction.change(what, CatalogChange::Function(FunctionChange { was, now: Some(now.clone()) }))?;
+    if cx.settings.lock().get("check_function_bodies")? == "on" {
+        // It may call itself.
+        cx.cell.set(transaction.scope());
+        match now.language.as_str() {
+            "sql" => cx.check_body(&now)?,
+            _ => cx.check_procedural(&now, transaction)?,
         }
-        let id = was.as_ref().map_or(function.id, |was| was.id);
-        let now = Some(Arc::new(FunctionDef { id, ..function }));
-        transaction.change(WHAT, CatalogChange::Function(FunctionChange { was, now }))?;
-        Ok(Response::Complete(WHAT.into()))
     }
+    Ok(())
+}
 
-    /// The schema that a name says, in which the session's role may make something.
-    fn schema_for_routine(&mut self, name: &ObjectName, transaction: &mut Transaction) -> Result<SchemaId, SqlError> {
-        let path = self.search_path();
-        let schema = self.resolver(transaction, &path).target_schema(split(name)?.0.as_deref())?;
-        if schema.id == TEMP_SCHEMA {
-            return Err(SqlError::unsupported("a temporary function"));
+fn create_aggregate(cx: &mut StatementContext, create: &CreateAggregate, transaction: &mut Transaction) -> Result<Response, SqlError> {
+    const WHAT: &str = "CREATE AGGREGATE";
+    let schema = schema_for_routine(cx, &create.name, transaction)?;
+    let path = cx.search_path();
+    let resolver = cx.resolver(transaction, &path);
+    let arguments = arguments_of(&create.arguments, false, &resolver)?;
+    let state = function_type(&create.state, &resolver)?;
+    let called = |name: &ObjectName, types: &[FunctionType]| -> Result<Arc<FunctionDef>, SqlError> {
+        let found = resolver.functions(name, |function| function.signature() == types)?;
+        let types = || types.iter().map(|ty| shown_type(resolver.catalog, &path, *ty)).collect::<Vec<_>>().join(", ");
+        let missing = || SqlError::new(sqlstate::UNDEFINED_FUNCTION, format!("function {}({}) does not exist", name, types()));
+        found.into_iter().next().ok_or_else(missing)
+    };
+    let taken: Vec<FunctionType> = std::iter::once(state).chain(arguments.iter().map(|argument| argument.ty)).collect();
+    let transition = called(&create.transition, &taken)?;
+    if transition.returns != state {
+        return Err(SqlError::new(
+            sqlstate::DATATYPE_MISMATCH,
+            format!("return type of transition function {} is not {}", transition.name, shown_type(resolver.catalog, &path, state)),
+        ));
+    }
+    let finish = create.finish.as_ref().map(|name| called(name, &[state])).transpose()?;
+    let returns = finish.as_ref().map_or(state, |finish| finish.returns);
+    let kind = FunctionKind::Aggregate(AggregateDef {
+        transition: transition.id,
+        state,
+        finish: finish.map(|finish| finish.id),
+        initial: create.initial.clone(),
+    });
+    let body = FunctionBody::Text("aggregate_dummy".into());
+    let function = FunctionDef {
+        kind,
+        arguments,
+        language: "internal".into(),
+        volatility: FunctionVolatility::Immutable,
+        ..FunctionDef::new(FunctionId(new_oid()), schema, split(&create.name)?.1, returns, body)
+    };
+    let was = transaction.catalog().functions.with_signature(schema, &function.name, &function.signature()).cloned();
+    if let Some(was) = &was {
+        if !create.or_replace {
+            return Err(SqlError::new(
+                sqlstate::DUPLICATE_FUNCTION,
+                format!("function \"{}\" already exists with same argument types", function.name),
+            ));
         }
-        self.require(RightsTarget::Schema(schema.id), Rights::CREATE, transaction)?;
-        Ok(schema.id)
+        cx.require(RightsTarget::Function(was.id), Rights::OWNERSHIP, transaction)?;
     }
+    let id = was.as_ref().map_or(function.id, |was| was.id);
+    let now = Some(Arc::new(FunctionDef { id, ..function }));
+    transaction.change(WHAT, CatalogChange::Function(FunctionChange { was, now }))?;
+    Ok(Response::Complete(WHAT.into()))
+}
 
-    fn set_option(&self, function: &mut FunctionDef, option: &RoutineOption) -> Result<(), SqlError> {
-        let is_procedure = function.kind == FunctionKind::Procedure;
-        match option {
-            RoutineOption::SecurityDefiner(definer) => function.security_definer = *definer,
-            RoutineOption::Setting(setting) => {
-                self.change_stored_settings(&mut function.settings, setting, Applied::AtCall, &self.cell.catalog().access)?
-            }
-            RoutineOption::SettingOfNow(parameter) => {
-                let now = RoleSetting::Set(parameter.clone(), self.settings.lock().get(parameter)?);
-                self.change_stored_settings(&mut function.settings, &now, Applied::AtCall, &self.cell.catalog().access)?;
-            }
-            _ if is_procedure => return Err(invalid("invalid attribute in procedure definition")),
-            RoutineOption::Volatility(volatility) => function.volatility = *volatility,
-            RoutineOption::Strict(strict) => function.is_strict = *strict,
-            RoutineOption::Leakproof(leakproof) => {
-                let role = self.cell.identity()?.current;
-                if *leakproof && !self.cell.catalog().access.is_superuser(role) {
-                    return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, "only superuser can define a leakproof function"));
-                }
-                function.is_leakproof = *leakproof;
-            }
-            RoutineOption::Parallel(word) => {
-                function.parallel = match fold(word).as_str() {
-                    "safe" => 's',
-                    "restricted" => 'r',
-                    "unsafe" => 'u',
-                    _ => return Err(SqlError::syntax("parameter \"parallel\" must be SAFE, RESTRICTED, or UNSAFE")),
-                }
-            }
-            RoutineOption::Cost(cost) => function.cost = Some(*cost),
-            RoutineOption::Rows(rows) => function.rows = Some(*rows),
-            RoutineOption::Window => return Err(SqlError::unsupported("a window function of your own")),
+/// The schema that a name says, in which the session's role may make something.
+fn schema_for_routine(cx: &mut StatementContext, name: &ObjectName, transaction: &mut Transaction) -> Result<SchemaId, SqlError> {
+    let path = cx.search_path();
+    let schema = cx.resolver(transaction, &path).target_schema(split(name)?.0.as_deref())?;
+    if schema.id == TEMP_SCHEMA {
+        return Err(SqlError::unsupported("a temporary function"));
+    }
+    cx.require(RightsTarget::Schema(schema.id), Rights::CREATE, transaction)?;
+    Ok(schema.id)
+}
+
+fn set_option(cx: &StatementContext, function: &mut FunctionDef, option: &RoutineOption) -> Result<(), SqlError> {
+    let is_procedure = function.kind == FunctionKind::Procedure;
+    match option {
+        RoutineOption::SecurityDefiner(definer) => function.security_definer = *definer,
+        RoutineOption::Setting(setting) => {
+            change_stored_settings(cx, &mut function.settings, setting, Applied::AtCall, &cx.cell.catalog().access)?
         }
-        Ok(())
+        RoutineOption::SettingOfNow(parameter) => {
+            let now = RoleSetting::Set(parameter.clone(), cx.settings.lock().get(parameter)?);
+            change_stored_settings(cx, &mut function.settings, &now, Applied::AtCall, &cx.cell.catalog().access)?;
+        }
+        _ if is_procedure => return Err(invalid("invalid attribute in procedure definition")),
+        RoutineOption::Volatility(volatility) => function.volatility = *volatility,
+        RoutineOption::Strict(strict) => function.is_strict = *strict,
+        RoutineOption::Leakproof(leakproof) => {
+            let role = cx.cell.identity()?.current;
+            if *leakproof && !cx.cell.catalog().access.is_superuser(role) {
+                return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, "only superuser can define a leakproof function"));
+            }
+            function.is_leakproof = *leakproof;
+        }
+        RoutineOption::Parallel(word) => {
+            function.parallel = match fold(word).as_str() {
+                "safe" => 's',
+                "restricted" => 'r',
+                "unsafe" => 'u',
+                _ => return Err(SqlError::syntax("parameter \"parallel\" must be SAFE, RESTRICTED, or UNSAFE")),
+            }
+        }
+        RoutineOption::Cost(cost) => function.cost = Some(*cost),
+        RoutineOption::Rows(rows) => function.rows = Some(*rows),
+        RoutineOption::Window => return Err(SqlError::unsupported("a window function of your own")),
     }
+    Ok(())
+}
 
-    /// The routine that a statement names, of which the session's role must be the owner. 42883.
-    fn owned_routine(&mut self, routine: &RoutineName, transaction: &mut Transaction) -> Result<Arc<FunctionDef>, SqlError> {
-        let path = self.search_path();
-        let resolver = self.resolver(transaction, &path);
-        let found = resolver.find_routine(routine)?.ok_or_else(|| missing_routine(&resolver, routine))?;
-        self.require(RightsTarget::Function(found.id), Rights::OWNERSHIP, transaction)?;
-        Ok(found)
-    }
+/// The routine that a statement names, of which the session's role must be the owner. 42883.
+fn owned_routine(cx: &mut StatementContext, routine: &RoutineName, transaction: &mut Transaction) -> Result<Arc<FunctionDef>, SqlError> {
+    let path = cx.search_path();
+    let resolver = cx.resolver(transaction, &path);
+    let found = resolver.find_routine(routine)?.ok_or_else(|| missing_routine(&resolver, routine))?;
+    cx.require(RightsTarget::Function(found.id), Rights::OWNERSHIP, transaction)?;
+    Ok(found)
+}
 
-    fn alter_routine(
-        &mut self,
-        routine: &RoutineName,
-        action: &RoutineAction,
-        transaction: &mut Transaction,
-    ) -> Result<Response, SqlError> {
-        let what = format!("ALTER {}", routine.kind.name().to_uppercase());
-        let was = self.owned_routine(routine, transaction)?;
-        let mut now = was.as_ref().clone();
-        match action {
-            RoutineAction::OwnerTo(owner) => {
-                let owner = self.role_named(owner, transaction.catalog())?;
-                self.give(&what, RightsTarget::Function(was.id), owner, transaction)?;
+fn alter_routine(
+    cx: &mut StatementContext,
+    routine: &RoutineName,
+    action: &RoutineAction,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    let what = format!("ALTER {}", routine.kind.name().to_uppercase());
+    let was = owned_routine(cx, routine, transaction)?;
+    let mut now = was.as_ref().clone();
+    match action {
+        RoutineAction::OwnerTo(owner) => {
+            let owner = role_named(cx, owner, transaction.catalog())?;
+            give(cx, &what, RightsTarget::Function(was.id), owner, transaction)?;
+            return Ok(Response::Complete(what));
+        }
+        RoutineAction::RenameTo(name) => now.name = fold(name),
+        RoutineAction::SetSchema(schema) => {
+            let name = ObjectName::from(vec![schema.clone(), schema.clone()]);
+            now.schema = schema_for_routine(cx, &name, transaction)?;
+            if now.schema == was.schema {
                 return Ok(Response::Complete(what));
             }
-            RoutineAction::RenameTo(name) => now.name = fold(name),
-            RoutineAction::SetSchema(schema) => {
-                let name = ObjectName::from(vec![schema.clone(), schema.clone()]);
-                now.schema = self.schema_for_routine(&name, transaction)?;
-                if now.schema == was.schema {
-                    return Ok(Response::Complete(what));
-                }
-            }
-            RoutineAction::Options(options) => options.iter().try_for_each(|option| self.set_option(&mut now, option))?,
         }
-        let other = transaction.catalog().functions.with_signature(now.schema, &now.name, &now.signature());
-        if other.is_some_and(|other| other.id != now.id) {
-            let catalog = transaction.catalog();
-            let types: Vec<String> = now.given().map(|argument| shown_type(catalog, &self.search_path(), argument.ty)).collect();
-            let schema = catalog.schemas.get(&now.schema).map(|schema| schema.name.clone()).unwrap_or_default();
-            let message = format!("function {}({}) already exists in schema \"{schema}\"", now.name, types.join(", "));
-            return Err(SqlError::new(sqlstate::DUPLICATE_FUNCTION, message));
-        }
-        transaction.change(&what, CatalogChange::Function(FunctionChange { was: Some(was), now: Some(Arc::new(now)) }))?;
-        Ok(Response::Complete(what))
+        RoutineAction::Options(options) => options.iter().try_for_each(|option| set_option(cx, &mut now, option))?,
     }
+    let other = transaction.catalog().functions.with_signature(now.schema, &now.name, &now.signature());
+    if other.is_some_and(|other| other.id != now.id) {
+        let catalog = transaction.catalog();
+        let types: Vec<String> = now.given().map(|argument| shown_type(catalog, &cx.search_path(), argument.ty)).collect();
+        let schema = catalog.schemas.get(&now.schema).map(|schema| schema.name.clone()).unwrap_or_default();
+        let message = format!("function {}({}) already exists in schema \"{schema}\"", now.name, types.join(", "));
+        return Err(SqlError::new(sqlstate::DUPLICATE_FUNCTION, message));
+    }
+    transaction.change(&what, CatalogChange::Function(FunctionChange { was: Some(was), now: Some(Arc::new(now)) }))?;
+    Ok(Response::Complete(what))
+}
 
-    async fn drop_routines(
-        &mut self,
-        routines: &[RoutineName],
-        if_exists: bool,
-        cascade: bool,
-        transaction: &mut Transaction,
-    ) -> Result<Response, SqlError> {
-        let kind = routines.first().map_or(RoutineKind::Function, |routine| routine.kind);
-        let mut going = BTreeSet::new();
-        for routine in routines {
-            let path = self.search_path();
-            let resolver = self.resolver(transaction, &path);
-            let found = match resolver.find_routine(routine) {
-                // A type that is not there has no functions either.
-                Err(error) if if_exists && [sqlstate::UNDEFINED_OBJECT, sqlstate::INVALID_SCHEMA_NAME].contains(&error.code) => {
-                    self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("{}, skipping", error.message));
-                    continue;
-                }
-                found => found?,
-            };
-            if if_exists && found.is_none() {
-                let missing = missing_routine(&resolver, routine).into_fields().message;
-                let missing = match &routine.arguments {
-                    Some(_) => missing,
-                    None => format!("{} {}() does not exist", kind.name(), split(&routine.name)?.1),
-                };
-                self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("{missing}, skipping"));
+async fn drop_routines(
+    cx: &mut StatementContext,
+    routines: &[RoutineName],
+    if_exists: bool,
+    cascade: bool,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    let kind = routines.first().map_or(RoutineKind::Function, |routine| routine.kind);
+    let mut going = BTreeSet::new();
+    for routine in routines {
+        let path = cx.search_path();
+        let resolver = cx.resolver(transaction, &path);
+        let found = match resolver.find_routine(routine) {
+            // A type that is not there has no functions either.
+            Err(error) if if_exists && [sqlstate::UNDEFINED_OBJECT, sqlstate::INVALID_SCHEMA_NAME].contains(&error.code) => {
+                cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("{}, skipping", error.message));
                 continue;
             }
-            going.insert(self.owned_routine(routine, transaction)?.id);
+            found => found?,
+        };
+        if if_exists && found.is_none() {
+            let missing = missing_routine(&resolver, routine).into_fields().message;
+            let missing = match &routine.arguments {
+                Some(_) => missing,
+                None => format!("{} {}() does not exist", kind.name(), split(&routine.name)?.1),
+            };
+            cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("{missing}, skipping"));
+            continue;
         }
-        self.drop_functions(&going, cascade, transaction).await?;
-        Ok(Response::Complete(format!("DROP {}", kind.name().to_uppercase())))
+        going.insert(owned_routine(cx, routine, transaction)?.id);
     }
+    drop_functions(cx, &going, cascade, transaction).await?;
+    Ok(Response::Complete(format!("DROP {}", kind.name().to_uppercase())))
+}
 
-    /// 2BP01 while something is made with them, or with CASCADE that goes, too.
-    pub(crate) async fn drop_functions(
-        &mut self,
-        going: &BTreeSet<FunctionId>,
-        cascade: bool,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        let mut dropped = vec![];
-        for id in going {
-            // With CASCADE one may have gone with another.
-            let Some(function) = transaction.catalog().functions.get(*id).cloned() else { continue };
-            dropped.extend(Box::pin(self.drop_users_of_function(&function, going, cascade, transaction)).await?);
-            if transaction.catalog().functions.get(*id).is_some() {
-                transaction.change("DROP FUNCTION", CatalogChange::Function(FunctionChange { was: Some(function), now: None }))?;
-            }
+/// 2BP01 while something is made with them, or with CASCADE that goes, too.
+pub(crate) async fn drop_functions(
+    cx: &mut StatementContext,
+    going: &BTreeSet<FunctionId>,
+    cascade: bool,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let mut dropped = vec![];
+    for id in going {
+        // With CASCADE one may have gone with another.
+        let Some(function) = transaction.catalog().functions.get(*id).cloned() else { continue };
+        dropped.extend(Box::pin(drop_users_of_function(cx, &function, going, cascade, transaction)).await?);
+        if transaction.catalog().functions.get(*id).is_some() {
+            transaction.change("DROP FUNCTION", CatalogChange::Function(FunctionChange { was: Some(function), now: None }))?;
         }
-        self.notice_cascade(&dropped);
-        Ok(())
     }
+    notice_cascade(cx, &dropped);
+    Ok(())
 }
 
 fn arguments_of(given: &[ArgumentSyntax], is_procedure: bool, resolver: &Resolver<'_>) -> Result<Vec<ArgumentDef>, SqlError> {

@@ -21,142 +21,142 @@ use crate::transaction::state::Transaction;
 /// use the old index, before it is retired and before it is dropped.
 const REINDEX_PHASES: [LockMode; 3] = [LockMode::Share, LockMode::AccessExclusive, LockMode::AccessExclusive];
 
-impl StatementContext {
-    /// REINDEX. Indexes are in memory, and made of the rows when they are first used: names and their owner are checked.
-    pub(crate) async fn reindex(&self, reindex: &Reindex, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        let owned = self.reindexed(reindex, transaction)?;
-        self.require(owned, Rights::OWNERSHIP, transaction)?;
+/// REINDEX. Indexes are in memory, and made of the rows when they are first used: names and their owner are checked.
+pub(crate) async fn run_reindex(cx: &StatementContext, reindex: &Reindex, transaction: &mut Transaction) -> Result<Response, SqlError> {
+    let owned = reindexed(cx, reindex, transaction)?;
+    cx.require(owned, Rights::OWNERSHIP, transaction)?;
+    let scope = transaction.scope();
+    let tables: Vec<Arc<TableDef>> = match owned {
+        RightsTarget::Relation(id) => scope.catalog.tables.get(&id).map(|table| with_partitions(&scope.catalog, table)).unwrap_or_default(),
+        RightsTarget::Schema(id) => scope.catalog.tables.values().filter(|table| table.schema == id).cloned().collect(),
+        _ => scope.catalog.tables.values().cloned().collect(),
+    };
+    let (mode, phases) =
+        if reindex.is_concurrent { (LockMode::ShareUpdateExclusive, &REINDEX_PHASES[..]) } else { (LockMode::Share, &[][..]) };
+    for table in &tables {
+        lock_in_turn(cx, &scope, table, mode, IfLocked::Wait).await?;
+        for phase in phases {
+            scope.locks.take(&missing(&scope, &[(table.id, *phase)]), IfLocked::Outwait, scope.view.lsn).await?;
+        }
+    }
+    Ok(Response::Complete("REINDEX".into()))
+}
+
+fn reindexed(cx: &StatementContext, reindex: &Reindex, transaction: &Transaction) -> Result<RightsTarget, SqlError> {
+    let path = cx.search_path();
+    let resolver = cx.resolver(transaction, &path);
+    let shown = split(&reindex.name)?.1;
+    let found = |what: Reindexed| match (what, resolver.find_relation(&reindex.name)?) {
+        (Reindexed::Index, Some(Relation::Index(table, _))) => Ok(RightsTarget::Relation(table.id)),
+        (Reindexed::Table, Some(Relation::Table(table) | Relation::MaterializedView(table))) => Ok(RightsTarget::Relation(table.id)),
+        (Reindexed::Index, Some(_)) => Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("\"{shown}\" is not an index"))),
+        (_, Some(_)) => Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("\"{shown}\" is not a table or materialized view"))),
+        (_, None) => Err(missing_relation(&reindex.name)),
+    };
+    match reindex.what {
+        Reindexed::Index | Reindexed::Table => found(reindex.what),
+        Reindexed::Schema => resolver.target_schema(Some(&shown)).map(|schema| RightsTarget::Schema(schema.id)),
+        Reindexed::Database if transaction.catalog().own_name() == shown => Ok(RightsTarget::Database(transaction.catalog().database)),
+        Reindexed::Database => Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "can only reindex the currently open database")),
+    }
+}
+
+/// CLUSTER: rows are sorted by the primary key anyway, and only by it. Names and their owner are checked.
+pub(crate) async fn run_cluster(
+    cx: &StatementContext,
+    Cluster { table, index }: &Cluster,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    let path = cx.search_path();
+    if let Some(name) = table {
+        let table = cx.resolver(transaction, &path).table(name)?;
+        cx.require(RightsTarget::Relation(table.id), Rights::OWNERSHIP, transaction)?;
+        let index = index.as_ref().map(fold);
+        if let Some(index) = index.filter(|index| !table.indexes().any(|(_, name, _)| name == index)) {
+            return Err(SqlError::new(
+                sqlstate::UNDEFINED_OBJECT,
+                format!("index \"{index}\" for table \"{}\" does not exist", table.name),
+            ));
+        }
         let scope = transaction.scope();
-        let tables: Vec<Arc<TableDef>> = match owned {
-            RightsTarget::Relation(id) => {
-                scope.catalog.tables.get(&id).map(|table| with_partitions(&scope.catalog, table)).unwrap_or_default()
-            }
-            RightsTarget::Schema(id) => scope.catalog.tables.values().filter(|table| table.schema == id).cloned().collect(),
-            _ => scope.catalog.tables.values().cloned().collect(),
-        };
-        let (mode, phases) =
-            if reindex.is_concurrent { (LockMode::ShareUpdateExclusive, &REINDEX_PHASES[..]) } else { (LockMode::Share, &[][..]) };
-        for table in &tables {
-            self.lock_in_turn(&scope, table, mode, IfLocked::Wait).await?;
-            for phase in phases {
-                scope.locks.take(&missing(&scope, &[(table.id, *phase)]), IfLocked::Outwait, scope.view.lsn).await?;
+        for table in with_partitions(&scope.catalog, &table) {
+            if owns(cx, RightsTarget::Relation(table.id)) {
+                lock_in_turn(cx, &scope, &table, LockMode::AccessExclusive, IfLocked::Wait).await?;
             }
         }
-        Ok(Response::Complete("REINDEX".into()))
     }
+    Ok(Response::Complete("CLUSTER".into()))
+}
 
-    fn reindexed(&self, reindex: &Reindex, transaction: &Transaction) -> Result<RightsTarget, SqlError> {
-        let path = self.search_path();
-        let resolver = self.resolver(transaction, &path);
-        let shown = split(&reindex.name)?.1;
-        let found = |what: Reindexed| match (what, resolver.find_relation(&reindex.name)?) {
-            (Reindexed::Index, Some(Relation::Index(table, _))) => Ok(RightsTarget::Relation(table.id)),
-            (Reindexed::Table, Some(Relation::Table(table) | Relation::MaterializedView(table))) => Ok(RightsTarget::Relation(table.id)),
-            (Reindexed::Index, Some(_)) => Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("\"{shown}\" is not an index"))),
-            (_, Some(_)) => Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("\"{shown}\" is not a table or materialized view"))),
-            (_, None) => Err(missing_relation(&reindex.name)),
-        };
-        match reindex.what {
-            Reindexed::Index | Reindexed::Table => found(reindex.what),
-            Reindexed::Schema => resolver.target_schema(Some(&shown)).map(|schema| RightsTarget::Schema(schema.id)),
-            Reindexed::Database if transaction.catalog().own_name() == shown => Ok(RightsTarget::Database(transaction.catalog().database)),
-            Reindexed::Database => Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "can only reindex the currently open database")),
+/// VACUUM and ANALYZE. Storage compacts by itself, and the writers of segments keep statistics.
+pub(crate) async fn run_vacuum(cx: &mut StatementContext, vacuum: &Vacuum, transaction: &Transaction) -> Result<Response, SqlError> {
+    let (path, scope, what) = (cx.search_path(), transaction.scope(), vacuum.tag.to_lowercase());
+    let resolver = cx.resolver(transaction, &path);
+    let mut named = vec![];
+    for (name, columns) in &vacuum.tables {
+        let table = resolver.find_table(name)?.ok_or_else(|| missing_relation(name))?;
+        if let Some(column) = columns.iter().map(fold).find(|column| table.column_index(column).is_none()) {
+            return Err(SqlError::new(
+                sqlstate::UNDEFINED_COLUMN,
+                format!("column \"{column}\" of relation \"{}\" does not exist", table.name),
+            ));
+        }
+        named.push(table);
+    }
+    let owns_database = owns(cx, RightsTarget::Database(scope.catalog.database));
+    for whole in &named {
+        for table in with_partitions(&scope.catalog, whole) {
+            if !owns_database && !owns(cx, RightsTarget::Relation(table.id)) {
+                cx.notice(
+                    "WARNING",
+                    sqlstate::WARNING,
+                    format!("skipping \"{}\" --- only table or database owner can {what} it", table.name),
+                );
+            } else if let Some((code, why)) = lock_for_vacuum(cx, vacuum, &scope, &table).await?.filter(|_| table.id == whole.id) {
+                cx.notice("WARNING", code, format!("skipping {what} of \"{}\" --- {why}", table.name));
+            }
         }
     }
+    Ok(Response::Complete(vacuum.tag.into()))
+}
 
-    /// CLUSTER: rows are sorted by the primary key anyway, and only by it. Names and their owner are checked.
-    pub(crate) async fn cluster(&self, Cluster { table, index }: &Cluster, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        let path = self.search_path();
-        if let Some(name) = table {
-            let table = self.resolver(transaction, &path).table(name)?;
-            self.require(RightsTarget::Relation(table.id), Rights::OWNERSHIP, transaction)?;
-            let index = index.as_ref().map(fold);
-            if let Some(index) = index.filter(|index| !table.indexes().any(|(_, name, _)| name == index)) {
-                return Err(SqlError::new(
-                    sqlstate::UNDEFINED_OBJECT,
-                    format!("index \"{index}\" for table \"{}\" does not exist", table.name),
-                ));
-            }
-            let scope = transaction.scope();
-            for table in with_partitions(&scope.catalog, &table) {
-                if self.owns(RightsTarget::Relation(table.id)) {
-                    self.lock_in_turn(&scope, &table, LockMode::AccessExclusive, IfLocked::Wait).await?;
-                }
-            }
+/// Gives the SQLSTATE and the reason if the table is skipped.
+async fn lock_for_vacuum(
+    cx: &StatementContext,
+    vacuum: &Vacuum,
+    scope: &Scope,
+    table: &Arc<TableDef>,
+) -> Result<Option<(&'static str, &'static str)>, SqlError> {
+    let mode = if vacuum.is_full { LockMode::AccessExclusive } else { LockMode::ShareUpdateExclusive };
+    match lock_in_turn(cx, scope, table, mode, if vacuum.skips_locked { IfLocked::Fail } else { IfLocked::Wait }).await {
+        Err(error) if vacuum.skips_locked && error.code == sqlstate::LOCK_NOT_AVAILABLE => {
+            return Ok(Some((sqlstate::LOCK_NOT_AVAILABLE, "lock not available")));
         }
-        Ok(Response::Complete("CLUSTER".into()))
+        locked => locked?,
     }
+    if vacuum.analyzes && !table.stands_alone() {
+        // ANALYZE reads the tables below, and waits for them also with SKIP_LOCKED.
+        for below in scope.catalog.descendants(table) {
+            lock_in_turn(cx, scope, &below, LockMode::AccessShare, IfLocked::Wait).await?;
+        }
+    }
+    let is_gone = scope.locks.newest(scope.view.lsn).is_some_and(|newest| !newest.catalog.tables.contains_key(&table.id));
+    Ok((is_gone && scope.is_shared(table.id)).then_some((sqlstate::UNDEFINED_TABLE, "relation no longer exists")))
+}
 
-    /// VACUUM and ANALYZE. Storage compacts by itself, and the writers of segments keep statistics.
-    pub(crate) async fn vacuum(&mut self, vacuum: &Vacuum, transaction: &Transaction) -> Result<Response, SqlError> {
-        let (path, scope, what) = (self.search_path(), transaction.scope(), vacuum.tag.to_lowercase());
-        let resolver = self.resolver(transaction, &path);
-        let mut named = vec![];
-        for (name, columns) in &vacuum.tables {
-            let table = resolver.find_table(name)?.ok_or_else(|| missing_relation(name))?;
-            if let Some(column) = columns.iter().map(fold).find(|column| table.column_index(column).is_none()) {
-                return Err(SqlError::new(
-                    sqlstate::UNDEFINED_COLUMN,
-                    format!("column \"{column}\" of relation \"{}\" does not exist", table.name),
-                ));
-            }
-            named.push(table);
-        }
-        let owns_database = self.owns(RightsTarget::Database(scope.catalog.database));
-        for whole in &named {
-            for table in with_partitions(&scope.catalog, whole) {
-                if !owns_database && !self.owns(RightsTarget::Relation(table.id)) {
-                    self.notice(
-                        "WARNING",
-                        sqlstate::WARNING,
-                        format!("skipping \"{}\" --- only table or database owner can {what} it", table.name),
-                    );
-                } else if let Some((code, why)) = self.lock_for_vacuum(vacuum, &scope, &table).await?.filter(|_| table.id == whole.id) {
-                    self.notice("WARNING", code, format!("skipping {what} of \"{}\" --- {why}", table.name));
-                }
-            }
-        }
-        Ok(Response::Complete(vacuum.tag.into()))
+/// Locks a table until the end of the block. Outside a block each table has a transaction of its own in PostgreSQL, so the lock is
+/// released at once.
+async fn lock_in_turn(cx: &StatementContext, scope: &Scope, table: &TableDef, mode: LockMode, if_locked: IfLocked) -> Result<(), SqlError> {
+    let wanted = missing(scope, &[(table.id, mode)]);
+    scope.locks.take(&wanted, if_locked, scope.view.lsn).await?;
+    if !cx.is_in_block {
+        release(scope, &wanted);
     }
+    Ok(())
+}
 
-    /// Gives the SQLSTATE and the reason if the table is skipped.
-    async fn lock_for_vacuum(
-        &self,
-        vacuum: &Vacuum,
-        scope: &Scope,
-        table: &Arc<TableDef>,
-    ) -> Result<Option<(&'static str, &'static str)>, SqlError> {
-        let mode = if vacuum.is_full { LockMode::AccessExclusive } else { LockMode::ShareUpdateExclusive };
-        match self.lock_in_turn(scope, table, mode, if vacuum.skips_locked { IfLocked::Fail } else { IfLocked::Wait }).await {
-            Err(error) if vacuum.skips_locked && error.code == sqlstate::LOCK_NOT_AVAILABLE => {
-                return Ok(Some((sqlstate::LOCK_NOT_AVAILABLE, "lock not available")));
-            }
-            locked => locked?,
-        }
-        if vacuum.analyzes && !table.stands_alone() {
-            // ANALYZE reads the tables below, and waits for them also with SKIP_LOCKED.
-            for below in scope.catalog.descendants(table) {
-                self.lock_in_turn(scope, &below, LockMode::AccessShare, IfLocked::Wait).await?;
-            }
-        }
-        let is_gone = scope.locks.newest(scope.view.lsn).is_some_and(|newest| !newest.catalog.tables.contains_key(&table.id));
-        Ok((is_gone && scope.is_shared(table.id)).then_some((sqlstate::UNDEFINED_TABLE, "relation no longer exists")))
-    }
-
-    /// Locks a table until the end of the block. Outside a block each table has a transaction of its own in PostgreSQL, so the lock is
-    /// released at once.
-    async fn lock_in_turn(&self, scope: &Scope, table: &TableDef, mode: LockMode, if_locked: IfLocked) -> Result<(), SqlError> {
-        let wanted = missing(scope, &[(table.id, mode)]);
-        scope.locks.take(&wanted, if_locked, scope.view.lsn).await?;
-        if !self.is_in_block {
-            release(scope, &wanted);
-        }
-        Ok(())
-    }
-
-    fn owns(&self, target: RightsTarget) -> bool {
-        self.allows(&[Privilege::whole(target, Rights::OWNERSHIP)]).is_ok()
-    }
+fn owns(cx: &StatementContext, target: RightsTarget) -> bool {
+    cx.allows(&[Privilege::whole(target, Rights::OWNERSHIP)]).is_ok()
 }
 
 fn with_partitions(catalog: &Catalog, table: &Arc<TableDef>) -> Vec<Arc<TableDef>> {

@@ -16,7 +16,14 @@ use sqlparser::ast::{self, CascadeOption, CreateTable, CreateView, Ident, Schema
 use crate::SqlError;
 use crate::base::builtin::{TEMP_ALIAS, TEMP_SCHEMA};
 use crate::base::oids;
+use crate::ddl::access::ownership::give;
+use crate::ddl::access::roles::role_named;
+use crate::ddl::collation_level::{fit_collations_to_level, fit_partition_key_to_level};
+use crate::ddl::sequences::restart_owned_sequences;
 use crate::ddl::tables::column_types::ColumnType;
+use crate::ddl::tables::expressions::check_computable;
+use crate::ddl::tables::partition_bounds::{bound_of, check_partition_key};
+use crate::ddl::tables::partitions::place_below;
 use crate::ddl::tables::{plain_table, table_builder};
 use crate::ddl::types::composite_types::check_column_type;
 use crate::ddl::views;
@@ -44,315 +51,327 @@ pub(crate) struct NewView {
     columns: Vec<(String, Type)>,
 }
 
-impl StatementContext {
-    pub(crate) async fn create_table(&mut self, create: CreateTable, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        let path = self.search_path();
-        let resolver = self.resolver(transaction, &path);
-        let (schema, name) = split(&create.name)?;
-        let schema = match schema.as_deref() {
-            Some(TEMP_ALIAS) => transaction.temp_schema(self.options.backend_pid),
-            None if create.temporary => transaction.temp_schema(self.options.backend_pid),
-            Some(_) if create.temporary => {
-                return Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, "cannot create temporary relation in non-temporary schema"));
-            }
-            other => resolver.target_schema(other)?,
+pub(crate) async fn create_table(
+    cx: &mut StatementContext,
+    create: CreateTable,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    let path = cx.search_path();
+    let resolver = cx.resolver(transaction, &path);
+    let (schema, name) = split(&create.name)?;
+    let schema = match schema.as_deref() {
+        Some(TEMP_ALIAS) => transaction.temp_schema(cx.options.backend_pid),
+        None if create.temporary => transaction.temp_schema(cx.options.backend_pid),
+        Some(_) if create.temporary => {
+            return Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, "cannot create temporary relation in non-temporary schema"));
+        }
+        other => resolver.target_schema(other)?,
+    };
+    check_creates_in(cx, schema.id)?;
+    if create.on_commit.is_some() && schema.id != TEMP_SCHEMA {
+        return Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, "ON COMMIT can only be used on temporary tables"));
+    }
+    if transaction.catalog().name_taken(schema.id, &name) {
+        if create.if_not_exists {
+            cx.notice("NOTICE", sqlstate::DUPLICATE_TABLE, format!("relation \"{name}\" already exists, skipping"));
+            return Ok(Response::Complete(if create.query.is_some() { "CREATE TABLE AS" } else { "CREATE TABLE" }.into()));
+        }
+        return Err(SqlError::new(sqlstate::DUPLICATE_TABLE, format!("relation \"{name}\" already exists")));
+    }
+    check_row_type(transaction.catalog(), schema.id, &name)?;
+    if create.query.is_some() {
+        return create_table_as(cx, create, schema.id, name, transaction).await;
+    }
+    let resolver = cx.resolver(transaction, &path);
+    let mut new = table_builder::create_table(&create, schema.id, name, &resolver, &cx.cell)?;
+    fit_collations_to_level(cx, &mut new.def.columns).await?;
+    fit_partition_key_to_level(cx, new.def.inheritance.key.as_mut()).await?;
+    if let (Some(bound), Some(parent)) = (&create.for_values, new.def.inheritance.parents.first()) {
+        let parent = transaction.catalog().tables.get(parent).ok_or_else(|| SqlError::internal("a new partition has no table"))?;
+        new.def.inheritance.bound = Some(bound_of(cx, parent, &new.def.name, bound, transaction.catalog())?);
+    }
+
+    check_partition_key(&new.def)?;
+    for notice in std::mem::take(&mut new.notices) {
+        cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, notice);
+    }
+    check_references(&new.def, transaction.catalog())?;
+    check_computable(cx, &new.def)?;
+    if let Some(on_commit) = create.on_commit {
+        transaction.on_commit(new.def.id, on_commit);
+    }
+    for sequence in new.sequences {
+        transaction.change("CREATE TABLE", CatalogChange::CreateSequence(sequence))?;
+    }
+    transaction.touch_referenced("CREATE TABLE", &new.def, &new.def.constraints.iter().collect::<Vec<_>>())?;
+    let (id, is_below) = (new.def.id, !new.def.inheritance.parents.is_empty());
+    transaction.change("CREATE TABLE", CatalogChange::CreateTable(new.def))?;
+    if is_below {
+        for parent in transaction.catalog().tables.get(&id).map(|table| table.inheritance.parents.clone()).unwrap_or_default() {
+            cx.require(RightsTarget::Relation(parent), Rights::OWNERSHIP, transaction)?;
+        }
+        place_below(cx, "CREATE TABLE", id, transaction).await?;
+    }
+    transaction.say_again("CREATE TABLE", new.comments)?;
+    Ok(Response::Complete("CREATE TABLE".into()))
+}
+
+/// 42501 for a temporary relation within a security-restricted operation: the relation could hide one that the session uses later.
+pub(super) fn check_creates_in(cx: &StatementContext, schema: SchemaId) -> Result<(), SqlError> {
+    if schema == TEMP_SCHEMA { cx.cell.check_unrestricted("create temporary table") } else { Ok(()) }
+}
+
+async fn create_table_as(
+    cx: &mut StatementContext,
+    create: CreateTable,
+    schema: SchemaId,
+    name: String,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    let Some(source) = create.query else { return Err(SqlError::internal("CREATE TABLE AS without a query")) };
+    let names: Vec<String> = create.columns.iter().map(|column| fold(&column.name)).collect();
+    let (table, rows) = table_of_query(cx, &source, &names, schema, name, TABLE_AS, transaction).await?;
+    if let Some(on_commit) = create.on_commit {
+        transaction.on_commit(table.id, on_commit);
+    }
+    Ok(Response::Complete(format!("SELECT {rows}")))
+}
+
+/// A new table of a query's columns, with its rows, and how many they are.
+pub(crate) async fn table_of_query(
+    cx: &mut StatementContext,
+    source: &ast::Query,
+    names: &[String],
+    schema: SchemaId,
+    name: String,
+    what: &str,
+    transaction: &mut Transaction,
+) -> Result<(Arc<TableDef>, u64), SqlError> {
+    cx.fetch_rights(transaction).await?;
+    let bound = cx.bind_query(source)?;
+    if changes_rows(&bound.statement) {
+        return Err(SqlError::unsupported(format!("{what} with a WITH query that changes rows")));
+    }
+    cx.admit_also(&bound.findings, transaction).await?;
+    let query = bound.into_query()?;
+    if names.len() > query.columns.len() {
+        return Err(SqlError::syntax("too many column names were specified"));
+    }
+    let mut columns = Vec::with_capacity(query.columns.len());
+    for (i, column) in query.columns.iter().enumerate() {
+        let name = names.get(i).unwrap_or(&column.name).clone();
+        let declared = ColumnType::of(column.ty, transaction.catalog())?;
+        let default = declared.domain.and_then(|id| domain_default(&transaction.catalog().types, id));
+        let mut def = ColumnDef { default, ..ColumnDef::new(ColumnId(i as u32 + 1), name, declared.ty) };
+        declared.give_to(&mut def);
+        if def.ty != SqlType::Name {
+            def.collation.clone_from(&column.collation);
+        }
+        columns.push(def);
+    }
+    fit_collations_to_level(cx, &mut columns).await?;
+    let query = query::plan(&cx.context, &cx.cell, query).await?;
+    let def = plain_table::plain_table(schema, name, columns)?;
+    let id = def.id;
+    transaction.change(what, CatalogChange::CreateTable(def))?;
+    let table = transaction.catalog().tables.get(&id).cloned().ok_or_else(|| SqlError::internal("the new table is gone"))?;
+    cx.cell.permits.add_owned(id);
+    let order = (0..table.columns.len()).collect();
+    let rows = cx.insert_query(&table, order, query, what, transaction).await?;
+    Ok((table, rows))
+}
+
+/// Binds the query of a new view, and locks the relations that it reads. `kind` is `views` or `materialized views`.
+pub(super) async fn new_view(
+    cx: &StatementContext,
+    written: &ast::Query,
+    given: &[ViewColumnDef],
+    kind: &str,
+) -> Result<NewView, SqlError> {
+    let (view, findings) = {
+        let env = SessionEnvironment::new(&cx.cell);
+        let mut binder = Binder::new(&env, Options::default(), vec![]);
+        let statement = binder.statement(&ast::Statement::Query(Box::new(written.clone())))?;
+        let (Statement::Query(query), false) = (&statement, changes_rows(&statement)) else {
+            return Err(SqlError::new(
+                sqlstate::FEATURE_NOT_SUPPORTED,
+                format!("{kind} must not contain data-modifying statements in WITH"),
+            ));
         };
-        self.check_creates_in(schema.id)?;
-        if create.on_commit.is_some() && schema.id != TEMP_SCHEMA {
-            return Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, "ON COMMIT can only be used on temporary tables"));
-        }
-        if transaction.catalog().name_taken(schema.id, &name) {
-            if create.if_not_exists {
-                self.notice("NOTICE", sqlstate::DUPLICATE_TABLE, format!("relation \"{name}\" already exists, skipping"));
-                return Ok(Response::Complete(if create.query.is_some() { "CREATE TABLE AS" } else { "CREATE TABLE" }.into()));
+        refuse_missing(query, &cx.cell.catalog())?;
+        let names: Vec<String> = given
+            .iter()
+            .map(|column| fold(&column.name))
+            .chain(query.columns.iter().skip(given.len()).map(|column| column.name.clone()))
+            .collect();
+        let (sql, reads) = deparse::stored_view(&env, query, &names, &[])?;
+        (NewView { sql, reads, columns: names.into_iter().zip(query.columns.iter().map(|column| column.ty)).collect() }, binder.finish())
+    };
+    cx.lock_used_tables(&findings.privileges).await.map(|()| view)
+}
+
+pub(crate) async fn create_view(
+    cx: &mut StatementContext,
+    create: CreateView,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    let path = cx.search_path();
+    let (schema, name) = split(&create.name)?;
+    let NewView { sql, reads, columns: results } = new_view(cx, &create.query, &create.columns, "views").await?;
+    let is_over_temporary = reads.iter().any(|read| is_temporary(read, transaction.catalog()));
+    let needed = required_rights::creation(&create.name, create.temporary || is_over_temporary, &cx.resolver(transaction, &path));
+    needed.into_iter().try_for_each(|needed| cx.require(needed.on, needed.any_of, transaction))?;
+    let schema = match schema.as_deref() {
+        Some(TEMP_ALIAS) => transaction.temp_schema(cx.options.backend_pid),
+        None if create.temporary || is_over_temporary => {
+            if !create.temporary {
+                cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("view \"{name}\" will be a temporary view"));
             }
-            return Err(SqlError::new(sqlstate::DUPLICATE_TABLE, format!("relation \"{name}\" already exists")));
+            transaction.temp_schema(cx.options.backend_pid)
         }
-        check_row_type(transaction.catalog(), schema.id, &name)?;
-        if create.query.is_some() {
-            return self.create_table_as(create, schema.id, name, transaction).await;
+        Some(_) if create.temporary || is_over_temporary => {
+            return Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, "cannot create temporary relation in non-temporary schema"));
         }
-        let resolver = self.resolver(transaction, &path);
-        let mut new = table_builder::create_table(&create, schema.id, name, &resolver, &self.cell)?;
-        self.fit_collations_to_level(&mut new.def.columns).await?;
-        self.fit_partition_key_to_level(new.def.inheritance.key.as_mut()).await?;
-        if let (Some(bound), Some(parent)) = (&create.for_values, new.def.inheritance.parents.first()) {
-            let parent = transaction.catalog().tables.get(parent).ok_or_else(|| SqlError::internal("a new partition has no table"))?;
-            new.def.inheritance.bound = Some(self.bound_of(parent, &new.def.name, bound, transaction.catalog())?);
-        }
+        other => cx.resolver(transaction, &path).target_schema(other)?,
+    };
+    check_creates_in(cx, schema.id)?;
+    let catalog = transaction.catalog();
+    let existing = catalog.view_by_name(schema.id, &name).cloned();
+    if catalog.name_taken(schema.id, &name) && !(create.or_replace && existing.is_some()) {
+        return Err(SqlError::new(sqlstate::DUPLICATE_TABLE, format!("relation \"{name}\" already exists")));
+    }
+    check_row_type(catalog, schema.id, &name)?;
+    let options = views::created_with(&create.options)?;
 
-        self.check_partition_key(&new.def)?;
-        for notice in std::mem::take(&mut new.notices) {
-            self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, notice);
+    if create.columns.len() > results.len() {
+        return Err(SqlError::syntax("CREATE VIEW specifies more column names than columns"));
+    }
+    let mut columns = vec![];
+    for (name, ty) in results {
+        let ty = ColumnType::of(ty, catalog)?.ty;
+        if columns.iter().any(|(n, _)| *n == name) {
+            return Err(SqlError::new(sqlstate::DUPLICATE_COLUMN, format!("column \"{name}\" specified more than once")));
         }
-        check_references(&new.def, transaction.catalog())?;
-        self.check_computable(&new.def)?;
-        if let Some(on_commit) = create.on_commit {
-            transaction.on_commit(new.def.id, on_commit);
+        if ty == SqlType::Composite(TypeId::RECORD) {
+            check_column_type(&name, ty)?;
         }
-        for sequence in new.sequences {
-            transaction.change("CREATE TABLE", CatalogChange::CreateSequence(sequence))?;
+        columns.push((name, ty));
+    }
+    if let Some(old) = &existing {
+        check_replacement(&cx.cell, old, &mut columns)?;
+        if columns.len() > old.columns.len() {
+            views::note_columns(old, transaction)?;
         }
-        transaction.touch_referenced("CREATE TABLE", &new.def, &new.def.constraints.iter().collect::<Vec<_>>())?;
-        let (id, is_below) = (new.def.id, !new.def.inheritance.parents.is_empty());
-        transaction.change("CREATE TABLE", CatalogChange::CreateTable(new.def))?;
-        if is_below {
-            for parent in transaction.catalog().tables.get(&id).map(|table| table.inheritance.parents.clone()).unwrap_or_default() {
-                self.require(RightsTarget::Relation(parent), Rights::OWNERSHIP, transaction)?;
+    }
+
+    let id = existing.map_or_else(|| TableId(oids::new_oid()), |v| v.id);
+    let view = ViewDef { id, schema: schema.id, name, sql, columns, reads, options };
+    views::check_options(&view, &cx.cell)?;
+    transaction.change("CREATE VIEW", CatalogChange::CreateView { view, replace: create.or_replace })?;
+    Ok(Response::Complete("CREATE VIEW".into()))
+}
+
+pub(crate) fn create_schema(
+    cx: &mut StatementContext,
+    name: &SchemaName,
+    if_not_exists: bool,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    let (name, owner) = match name {
+        SchemaName::Simple(name) => (split(name)?.1, None),
+        SchemaName::NamedAuthorization(name, owner) => (split(name)?.1, Some(owner)),
+        SchemaName::UnnamedAuthorization(owner) => (fold(owner), Some(owner)),
+    };
+    let owner = owner.map(|owner| role_named(cx, &RoleName::Named(owner.clone()), transaction.catalog())).transpose()?;
+    match check_schema_name(&name, transaction.catalog()) {
+        Err(error) if error.code == sqlstate::DUPLICATE_SCHEMA && if_not_exists => {
+            cx.notice("NOTICE", sqlstate::DUPLICATE_SCHEMA, format!("{}, skipping", error.message));
+            return Ok(Response::Complete("CREATE SCHEMA".into()));
+        }
+        free => free?,
+    }
+    let id = SchemaId(oids::new_oid());
+    transaction.change("CREATE SCHEMA", CatalogChange::CreateSchema(SchemaDef { id, name, database: transaction.catalog().database }))?;
+    if let Some(owner) = owner {
+        give(cx, "CREATE SCHEMA", RightsTarget::Schema(id), owner, transaction)?;
+    }
+    Ok(Response::Complete("CREATE SCHEMA".into()))
+}
+
+/// ALTER SCHEMA … RENAME TO. What is in it knows it by its id.
+pub(crate) fn rename_schema(
+    cx: &mut StatementContext,
+    name: &Ident,
+    to: &Ident,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    const WHAT: &str = "ALTER SCHEMA";
+    let (from, to) = (fold(name), fold(to));
+    let known = transaction.catalog().schema_by_name(&from).cloned();
+    let known = known.ok_or_else(|| SqlError::new(sqlstate::INVALID_SCHEMA_NAME, format!("schema \"{from}\" does not exist")))?;
+    cx.require(RightsTarget::Schema(known.id), Rights::OWNERSHIP, transaction)?;
+    cx.require(RightsTarget::Database(transaction.catalog().database), Rights::CREATE, transaction)?;
+    check_schema_name(&to, transaction.catalog())?;
+    let schema = SchemaDef { name: to, ..known.as_ref().clone() };
+    transaction.change(WHAT, CatalogChange::RenameSchema { schema, from })?;
+    Ok(Response::Complete(WHAT.into()))
+}
+
+pub(crate) fn run_truncate(cx: &mut StatementContext, truncate: &Truncate, transaction: &mut Transaction) -> Result<Response, SqlError> {
+    let path = cx.search_path();
+    let resolver = cx.resolver(transaction, &path);
+    let mut tables = truncate.table_names.iter().map(|t| resolver.table(&t.name)).collect::<Result<Vec<_>, _>>()?;
+    if tables.iter().zip(&truncate.table_names).any(|(table, named)| named.only && table.is_partitioned()) {
+        return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, "cannot truncate only a partitioned table")
+            .with_hint("Do not specify the ONLY keyword, or use TRUNCATE ONLY on the partitions directly."));
+    }
+    let whole = tables.iter().zip(&truncate.table_names).filter(|(_, named)| !named.only).map(|(table, _)| table);
+    let below: Vec<_> = whole.flat_map(|table| transaction.catalog().descendants(table)).collect();
+    for table in below {
+        if !tables.iter().any(|other| other.id == table.id) {
+            tables.push(table);
+        }
+    }
+    let cascade = matches!(truncate.cascade, Some(CascadeOption::Cascade));
+    let mut cascaded = vec![];
+    let mut at = 0;
+    while let Some(table) = tables.get(at).cloned() {
+        let referenced = referenced_with(transaction.catalog(), &table);
+        let references_it = |other: &TableDef| {
+            let points_here =
+                |c: &ConstraintKind| matches!(c, ConstraintKind::ForeignKey { references, .. } if referenced.contains(references));
+            other.constraints.iter().any(|c| points_here(&c.kind))
+        };
+        let others: Vec<Arc<TableDef>> = transaction.catalog().tables.values().filter(|other| references_it(other)).cloned().collect();
+        for other in others {
+            if tables.iter().any(|t| t.id == other.id) {
+                continue;
             }
-            self.place_below("CREATE TABLE", id, transaction).await?;
-        }
-        transaction.say_again("CREATE TABLE", new.comments)?;
-        Ok(Response::Complete("CREATE TABLE".into()))
-    }
-
-    /// 42501 for a temporary relation within a security-restricted operation: the relation could hide one that the session uses later.
-    pub(super) fn check_creates_in(&self, schema: SchemaId) -> Result<(), SqlError> {
-        if schema == TEMP_SCHEMA { self.cell.check_unrestricted("create temporary table") } else { Ok(()) }
-    }
-
-    async fn create_table_as(
-        &mut self,
-        create: CreateTable,
-        schema: SchemaId,
-        name: String,
-        transaction: &mut Transaction,
-    ) -> Result<Response, SqlError> {
-        let Some(source) = create.query else { return Err(SqlError::internal("CREATE TABLE AS without a query")) };
-        let names: Vec<String> = create.columns.iter().map(|column| fold(&column.name)).collect();
-        let (table, rows) = self.table_of_query(&source, &names, schema, name, TABLE_AS, transaction).await?;
-        if let Some(on_commit) = create.on_commit {
-            transaction.on_commit(table.id, on_commit);
-        }
-        Ok(Response::Complete(format!("SELECT {rows}")))
-    }
-
-    /// A new table of a query's columns, with its rows, and how many they are.
-    pub(crate) async fn table_of_query(
-        &mut self,
-        source: &ast::Query,
-        names: &[String],
-        schema: SchemaId,
-        name: String,
-        what: &str,
-        transaction: &mut Transaction,
-    ) -> Result<(Arc<TableDef>, u64), SqlError> {
-        self.fetch_rights(transaction).await?;
-        let bound = self.bind_query(source)?;
-        if changes_rows(&bound.statement) {
-            return Err(SqlError::unsupported(format!("{what} with a WITH query that changes rows")));
-        }
-        self.admit_also(&bound.findings, transaction).await?;
-        let query = bound.into_query()?;
-        if names.len() > query.columns.len() {
-            return Err(SqlError::syntax("too many column names were specified"));
-        }
-        let mut columns = Vec::with_capacity(query.columns.len());
-        for (i, column) in query.columns.iter().enumerate() {
-            let name = names.get(i).unwrap_or(&column.name).clone();
-            let declared = ColumnType::of(column.ty, transaction.catalog())?;
-            let default = declared.domain.and_then(|id| domain_default(&transaction.catalog().types, id));
-            let mut def = ColumnDef { default, ..ColumnDef::new(ColumnId(i as u32 + 1), name, declared.ty) };
-            declared.give_to(&mut def);
-            if def.ty != SqlType::Name {
-                def.collation.clone_from(&column.collation);
-            }
-            columns.push(def);
-        }
-        self.fit_collations_to_level(&mut columns).await?;
-        let query = query::plan(&self.context, &self.cell, query).await?;
-        let def = plain_table::plain_table(schema, name, columns)?;
-        let id = def.id;
-        transaction.change(what, CatalogChange::CreateTable(def))?;
-        let table = transaction.catalog().tables.get(&id).cloned().ok_or_else(|| SqlError::internal("the new table is gone"))?;
-        self.cell.permits.add_owned(id);
-        let order = (0..table.columns.len()).collect();
-        let rows = self.insert_query(&table, order, query, what, transaction).await?;
-        Ok((table, rows))
-    }
-
-    /// Binds the query of a new view, and locks the relations that it reads. `kind` is `views` or `materialized views`.
-    pub(super) async fn new_view(&self, written: &ast::Query, given: &[ViewColumnDef], kind: &str) -> Result<NewView, SqlError> {
-        let (view, findings) = {
-            let env = SessionEnvironment::new(&self.cell);
-            let mut binder = Binder::new(&env, Options::default(), vec![]);
-            let statement = binder.statement(&ast::Statement::Query(Box::new(written.clone())))?;
-            let (Statement::Query(query), false) = (&statement, changes_rows(&statement)) else {
+            if !cascade {
                 return Err(SqlError::new(
                     sqlstate::FEATURE_NOT_SUPPORTED,
-                    format!("{kind} must not contain data-modifying statements in WITH"),
-                ));
-            };
-            refuse_missing(query, &self.cell.catalog())?;
-            let names: Vec<String> = given
-                .iter()
-                .map(|column| fold(&column.name))
-                .chain(query.columns.iter().skip(given.len()).map(|column| column.name.clone()))
-                .collect();
-            let (sql, reads) = deparse::stored_view(&env, query, &names, &[])?;
-            (
-                NewView { sql, reads, columns: names.into_iter().zip(query.columns.iter().map(|column| column.ty)).collect() },
-                binder.finish(),
-            )
-        };
-        self.lock_used_tables(&findings.privileges).await.map(|()| view)
+                    "cannot truncate a table referenced in a foreign key constraint",
+                )
+                .with_detail(format!("Table \"{}\" references \"{}\".", other.name, table.name))
+                .with_hint(format!("Truncate table \"{}\" at the same time, or use TRUNCATE ... CASCADE.", other.name)));
+            }
+            cx.require(RightsTarget::Relation(other.id), Rights::TRUNCATE, transaction)?;
+            cascaded.push(format!("truncate cascades to table \"{}\"", other.name));
+            tables.push(other);
+        }
+        at += 1;
     }
-
-    pub(crate) async fn create_view(&mut self, create: CreateView, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        let path = self.search_path();
-        let (schema, name) = split(&create.name)?;
-        let NewView { sql, reads, columns: results } = self.new_view(&create.query, &create.columns, "views").await?;
-        let is_over_temporary = reads.iter().any(|read| is_temporary(read, transaction.catalog()));
-        let needed = required_rights::creation(&create.name, create.temporary || is_over_temporary, &self.resolver(transaction, &path));
-        needed.into_iter().try_for_each(|needed| self.require(needed.on, needed.any_of, transaction))?;
-        let schema = match schema.as_deref() {
-            Some(TEMP_ALIAS) => transaction.temp_schema(self.options.backend_pid),
-            None if create.temporary || is_over_temporary => {
-                if !create.temporary {
-                    self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("view \"{name}\" will be a temporary view"));
-                }
-                transaction.temp_schema(self.options.backend_pid)
-            }
-            Some(_) if create.temporary || is_over_temporary => {
-                return Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, "cannot create temporary relation in non-temporary schema"));
-            }
-            other => self.resolver(transaction, &path).target_schema(other)?,
-        };
-        self.check_creates_in(schema.id)?;
-        let catalog = transaction.catalog();
-        let existing = catalog.view_by_name(schema.id, &name).cloned();
-        if catalog.name_taken(schema.id, &name) && !(create.or_replace && existing.is_some()) {
-            return Err(SqlError::new(sqlstate::DUPLICATE_TABLE, format!("relation \"{name}\" already exists")));
-        }
-        check_row_type(catalog, schema.id, &name)?;
-        let options = views::created_with(&create.options)?;
-
-        if create.columns.len() > results.len() {
-            return Err(SqlError::syntax("CREATE VIEW specifies more column names than columns"));
-        }
-        let mut columns = vec![];
-        for (name, ty) in results {
-            let ty = ColumnType::of(ty, catalog)?.ty;
-            if columns.iter().any(|(n, _)| *n == name) {
-                return Err(SqlError::new(sqlstate::DUPLICATE_COLUMN, format!("column \"{name}\" specified more than once")));
-            }
-            if ty == SqlType::Composite(TypeId::RECORD) {
-                check_column_type(&name, ty)?;
-            }
-            columns.push((name, ty));
-        }
-        if let Some(old) = &existing {
-            check_replacement(&self.cell, old, &mut columns)?;
-            if columns.len() > old.columns.len() {
-                views::note_columns(old, transaction)?;
-            }
-        }
-
-        let id = existing.map_or_else(|| TableId(oids::new_oid()), |v| v.id);
-        let view = ViewDef { id, schema: schema.id, name, sql, columns, reads, options };
-        views::check_options(&view, &self.cell)?;
-        transaction.change("CREATE VIEW", CatalogChange::CreateView { view, replace: create.or_replace })?;
-        Ok(Response::Complete("CREATE VIEW".into()))
+    for message in cascaded {
+        cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, message);
     }
-
-    pub(crate) fn create_schema(
-        &mut self,
-        name: &SchemaName,
-        if_not_exists: bool,
-        transaction: &mut Transaction,
-    ) -> Result<Response, SqlError> {
-        let (name, owner) = match name {
-            SchemaName::Simple(name) => (split(name)?.1, None),
-            SchemaName::NamedAuthorization(name, owner) => (split(name)?.1, Some(owner)),
-            SchemaName::UnnamedAuthorization(owner) => (fold(owner), Some(owner)),
-        };
-        let owner = owner.map(|owner| self.role_named(&RoleName::Named(owner.clone()), transaction.catalog())).transpose()?;
-        match check_schema_name(&name, transaction.catalog()) {
-            Err(error) if error.code == sqlstate::DUPLICATE_SCHEMA && if_not_exists => {
-                self.notice("NOTICE", sqlstate::DUPLICATE_SCHEMA, format!("{}, skipping", error.message));
-                return Ok(Response::Complete("CREATE SCHEMA".into()));
-            }
-            free => free?,
+    for table in tables {
+        if matches!(truncate.identity, Some(TruncateIdentityOption::Restart)) {
+            restart_owned_sequences(cx, table.id, transaction)?;
         }
-        let id = SchemaId(oids::new_oid());
-        transaction
-            .change("CREATE SCHEMA", CatalogChange::CreateSchema(SchemaDef { id, name, database: transaction.catalog().database }))?;
-        if let Some(owner) = owner {
-            self.give("CREATE SCHEMA", RightsTarget::Schema(id), owner, transaction)?;
-        }
-        Ok(Response::Complete("CREATE SCHEMA".into()))
+        let permit = cx.cell.permits.table(&table, Purpose::Write, transaction.catalog())?;
+        transaction.truncate("TRUNCATE TABLE", permit)?;
     }
-
-    /// ALTER SCHEMA … RENAME TO. What is in it knows it by its id.
-    pub(crate) fn rename_schema(&mut self, name: &Ident, to: &Ident, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        const WHAT: &str = "ALTER SCHEMA";
-        let (from, to) = (fold(name), fold(to));
-        let known = transaction.catalog().schema_by_name(&from).cloned();
-        let known = known.ok_or_else(|| SqlError::new(sqlstate::INVALID_SCHEMA_NAME, format!("schema \"{from}\" does not exist")))?;
-        self.require(RightsTarget::Schema(known.id), Rights::OWNERSHIP, transaction)?;
-        self.require(RightsTarget::Database(transaction.catalog().database), Rights::CREATE, transaction)?;
-        check_schema_name(&to, transaction.catalog())?;
-        let schema = SchemaDef { name: to, ..known.as_ref().clone() };
-        transaction.change(WHAT, CatalogChange::RenameSchema { schema, from })?;
-        Ok(Response::Complete(WHAT.into()))
-    }
-
-    pub(crate) fn truncate(&mut self, truncate: &Truncate, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        let path = self.search_path();
-        let resolver = self.resolver(transaction, &path);
-        let mut tables = truncate.table_names.iter().map(|t| resolver.table(&t.name)).collect::<Result<Vec<_>, _>>()?;
-        if tables.iter().zip(&truncate.table_names).any(|(table, named)| named.only && table.is_partitioned()) {
-            return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, "cannot truncate only a partitioned table")
-                .with_hint("Do not specify the ONLY keyword, or use TRUNCATE ONLY on the partitions directly."));
-        }
-        let whole = tables.iter().zip(&truncate.table_names).filter(|(_, named)| !named.only).map(|(table, _)| table);
-        let below: Vec<_> = whole.flat_map(|table| transaction.catalog().descendants(table)).collect();
-        for table in below {
-            if !tables.iter().any(|other| other.id == table.id) {
-                tables.push(table);
-            }
-        }
-        let cascade = matches!(truncate.cascade, Some(CascadeOption::Cascade));
-        let mut cascaded = vec![];
-        let mut at = 0;
-        while let Some(table) = tables.get(at).cloned() {
-            let referenced = referenced_with(transaction.catalog(), &table);
-            let references_it = |other: &TableDef| {
-                let points_here =
-                    |c: &ConstraintKind| matches!(c, ConstraintKind::ForeignKey { references, .. } if referenced.contains(references));
-                other.constraints.iter().any(|c| points_here(&c.kind))
-            };
-            let others: Vec<Arc<TableDef>> = transaction.catalog().tables.values().filter(|other| references_it(other)).cloned().collect();
-            for other in others {
-                if tables.iter().any(|t| t.id == other.id) {
-                    continue;
-                }
-                if !cascade {
-                    return Err(SqlError::new(
-                        sqlstate::FEATURE_NOT_SUPPORTED,
-                        "cannot truncate a table referenced in a foreign key constraint",
-                    )
-                    .with_detail(format!("Table \"{}\" references \"{}\".", other.name, table.name))
-                    .with_hint(format!("Truncate table \"{}\" at the same time, or use TRUNCATE ... CASCADE.", other.name)));
-                }
-                self.require(RightsTarget::Relation(other.id), Rights::TRUNCATE, transaction)?;
-                cascaded.push(format!("truncate cascades to table \"{}\"", other.name));
-                tables.push(other);
-            }
-            at += 1;
-        }
-        for message in cascaded {
-            self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, message);
-        }
-        for table in tables {
-            if matches!(truncate.identity, Some(TruncateIdentityOption::Restart)) {
-                self.restart_owned_sequences(table.id, transaction)?;
-            }
-            let permit = self.cell.permits.table(&table, Purpose::Write, transaction.catalog())?;
-            transaction.truncate("TRUNCATE TABLE", permit)?;
-        }
-        Ok(Response::Complete("TRUNCATE TABLE".into()))
-    }
+    Ok(Response::Complete("TRUNCATE TABLE".into()))
 }
 
 /// 42710 for a relation that is called like a type.

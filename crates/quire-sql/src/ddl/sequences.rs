@@ -13,6 +13,9 @@ use sqlparser::ast::{ObjectName, ObjectNamePart};
 
 use crate::SqlError;
 use crate::base::builtin::{TEMP_ALIAS, TEMP_SCHEMA};
+use crate::ddl::dropping::dependents::{drop_dependent_views, notice_cascade};
+use crate::ddl::dropping::drops::dropped;
+use crate::ddl::relations::check_creates_in;
 use crate::ddl::tables::alter_table::{check_free, depended_on};
 use crate::dml::response::Response;
 use crate::names::resolver::{Relation, Resolver};
@@ -21,215 +24,227 @@ use crate::names::sequence_definitions;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-impl StatementContext {
-    pub(crate) fn create_sequence(&mut self, statement: &SequenceStatement, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        let done = Response::Complete("CREATE SEQUENCE".into());
-        let path = self.search_path();
-        let resolver = self.resolver(transaction, &path);
-        let (schema, name) = split(&statement.name)?;
-        let schema = match schema.as_deref() {
-            None | Some(TEMP_ALIAS) if statement.is_temporary => transaction.temp_schema(self.options.backend_pid).id,
-            Some(TEMP_ALIAS) => transaction.temp_schema(self.options.backend_pid).id,
-            Some(_) if statement.is_temporary => {
-                return Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, "cannot create temporary relation in non-temporary schema"));
+pub(crate) fn create_sequence(
+    cx: &mut StatementContext,
+    statement: &SequenceStatement,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    let done = Response::Complete("CREATE SEQUENCE".into());
+    let path = cx.search_path();
+    let resolver = cx.resolver(transaction, &path);
+    let (schema, name) = split(&statement.name)?;
+    let schema = match schema.as_deref() {
+        None | Some(TEMP_ALIAS) if statement.is_temporary => transaction.temp_schema(cx.options.backend_pid).id,
+        Some(TEMP_ALIAS) => transaction.temp_schema(cx.options.backend_pid).id,
+        Some(_) if statement.is_temporary => {
+            return Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, "cannot create temporary relation in non-temporary schema"));
+        }
+        other => resolver.target_schema(other)?.id,
+    };
+    check_creates_in(cx, schema)?;
+    if transaction.catalog().name_taken(schema, &name) {
+        if statement.lenient {
+            cx.notice("NOTICE", sqlstate::DUPLICATE_TABLE, format!("relation \"{name}\" already exists, skipping"));
+            return Ok(done);
+        }
+        return Err(SqlError::new(sqlstate::DUPLICATE_TABLE, format!("relation \"{name}\" already exists")));
+    }
+    match schema {
+        TEMP_SCHEMA => cx.require(RightsTarget::Database(transaction.catalog().database), Rights::TEMPORARY, transaction)?,
+        schema => cx.require(RightsTarget::Schema(schema), Rights::CREATE, transaction)?,
+    }
+    let resolver = cx.resolver(transaction, &path);
+    let mut sequence = sequence_definitions::create(&statement.options, schema, name, SqlType::Int8)?;
+    if let Some(Some(owner)) = &statement.options.owned_by {
+        sequence.owner = Some(owner_named(owner, schema, &resolver)?);
+    }
+    transaction.change("CREATE SEQUENCE", CatalogChange::CreateSequence(sequence))?;
+    Ok(done)
+}
+
+pub(crate) fn alter_sequence(
+    cx: &mut StatementContext,
+    statement: &SequenceStatement,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    let done = Response::Complete("ALTER SEQUENCE".into());
+    let path = cx.search_path();
+    let resolver = cx.resolver(transaction, &path);
+    let Some(old) = resolver.find_sequence(&statement.name)? else {
+        if resolver.find_table(&statement.name)?.is_some() || resolver.find_view(&statement.name)?.is_some() {
+            return Err(not_a_sequence(&statement.name));
+        }
+        if statement.lenient {
+            let name = split(&statement.name)?.1;
+            cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("relation \"{name}\" does not exist, skipping"));
+            return Ok(done);
+        }
+        return Err(missing_relation(&statement.name));
+    };
+    cx.require(RightsTarget::Relation(old.id), Rights::OWNERSHIP, transaction)?;
+    let resolver = cx.resolver(transaction, &path);
+    match &statement.action {
+        SequenceAction::Rename(to) => {
+            rename_sequence(cx, &old, fold(to), transaction)?;
+            return Ok(done);
+        }
+        SequenceAction::SetSchema(schema) => {
+            let schema = resolver.target_schema(Some(&fold(schema)))?.id;
+            if old.owner.is_some() {
+                return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "cannot move an owned sequence into another schema"));
             }
-            other => resolver.target_schema(other)?.id,
-        };
-        self.check_creates_in(schema)?;
-        if transaction.catalog().name_taken(schema, &name) {
-            if statement.lenient {
-                self.notice("NOTICE", sqlstate::DUPLICATE_TABLE, format!("relation \"{name}\" already exists, skipping"));
-                return Ok(done);
-            }
-            return Err(SqlError::new(sqlstate::DUPLICATE_TABLE, format!("relation \"{name}\" already exists")));
+            check_free(transaction, schema, &old.name)?;
+            move_sequence_to(cx, &old, schema, transaction)?;
+            return Ok(done);
         }
-        match schema {
-            TEMP_SCHEMA => self.require(RightsTarget::Database(transaction.catalog().database), Rights::TEMPORARY, transaction)?,
-            schema => self.require(RightsTarget::Schema(schema), Rights::CREATE, transaction)?,
-        }
-        let resolver = self.resolver(transaction, &path);
-        let mut sequence = sequence_definitions::create(&statement.options, schema, name, SqlType::Int8)?;
-        if let Some(Some(owner)) = &statement.options.owned_by {
-            sequence.owner = Some(owner_named(owner, schema, &resolver)?);
-        }
-        transaction.change("CREATE SEQUENCE", CatalogChange::CreateSequence(sequence))?;
-        Ok(done)
+        SequenceAction::Options => {}
     }
+    let mut here = old.as_ref().clone();
+    here.position = cx.cell.own_sequences().lock().uncommitted(old.id).unwrap_or(old.position);
+    let mut sequence = sequence_definitions::alter(&statement.options, &here)?;
+    match &statement.options.owned_by {
+        None => {}
+        Some(None) => sequence.owner = None,
+        Some(Some(owner)) => sequence.owner = Some(owner_named(owner, sequence.schema, &resolver)?),
+    }
+    replace_sequence(cx, &old, sequence, transaction)?;
+    Ok(done)
+}
 
-    pub(crate) fn alter_sequence(&mut self, statement: &SequenceStatement, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        let done = Response::Complete("ALTER SEQUENCE".into());
-        let path = self.search_path();
-        let resolver = self.resolver(transaction, &path);
-        let Some(old) = resolver.find_sequence(&statement.name)? else {
-            if resolver.find_table(&statement.name)?.is_some() || resolver.find_view(&statement.name)?.is_some() {
-                return Err(not_a_sequence(&statement.name));
-            }
-            if statement.lenient {
-                let name = split(&statement.name)?.1;
-                self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("relation \"{name}\" does not exist, skipping"));
-                return Ok(done);
-            }
-            return Err(missing_relation(&statement.name));
-        };
-        self.require(RightsTarget::Relation(old.id), Rights::OWNERSHIP, transaction)?;
-        let resolver = self.resolver(transaction, &path);
-        match &statement.action {
-            SequenceAction::Rename(to) => {
-                self.rename_sequence(&old, fold(to), transaction)?;
-                return Ok(done);
-            }
-            SequenceAction::SetSchema(schema) => {
-                let schema = resolver.target_schema(Some(&fold(schema)))?.id;
-                if old.owner.is_some() {
-                    return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "cannot move an owned sequence into another schema"));
-                }
-                check_free(transaction, schema, &old.name)?;
-                self.move_sequence_to(&old, schema, transaction)?;
-                return Ok(done);
-            }
-            SequenceAction::Options => {}
+/// ALTER TABLE changes the sequence of an identity column.
+pub(crate) fn alter_identity(
+    cx: &mut StatementContext,
+    id: TableId,
+    options: &SequenceOptions,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let Some(old) = transaction.catalog().sequences.get(&id).cloned() else {
+        return Err(SqlError::internal("the sequence of an identity column is gone"));
+    };
+    let mut here = old.as_ref().clone();
+    here.position = cx.cell.own_sequences().lock().uncommitted(old.id).unwrap_or(old.position);
+    let sequence = sequence_definitions::alter(options, &here)?;
+    replace_sequence(cx, &old, sequence, transaction)
+}
+
+fn replace_sequence(cx: &mut StatementContext, old: &SequenceDef, new: SequenceDef, transaction: &mut Transaction) -> Result<(), SqlError> {
+    cx.cell.own_sequences().lock().defined(old.id);
+    transaction.redefine_sequence(old, new)
+}
+
+/// TRUNCATE … RESTART IDENTITY: the sequences of a table's columns begin again.
+pub(crate) fn restart_owned_sequences(cx: &mut StatementContext, table: TableId, transaction: &mut Transaction) -> Result<(), SqlError> {
+    let sequences = transaction.catalog().sequences.values();
+    let owned: Vec<_> = sequences.filter(|sequence| sequence.owner.is_some_and(|(owner, _)| owner == table)).cloned().collect();
+    for old in owned {
+        let position = SequencePosition { last: old.start, called: false };
+        let sequence = SequenceDef { position, epoch: old.epoch + 1, ..old.as_ref().clone() };
+        replace_sequence(cx, &old, sequence, transaction)?;
+    }
+    Ok(())
+}
+
+pub(crate) fn rename_sequence(
+    cx: &mut StatementContext,
+    old: &Arc<SequenceDef>,
+    name: String,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    check_free(transaction, old.schema, &name)?;
+    let here = cx.cell.own_sequences().lock().uncommitted(old.id).unwrap_or(old.position);
+    let sequence = SequenceDef { name, position: here, epoch: old.epoch + 1, ..old.as_ref().clone() };
+    replace_sequence(cx, old, sequence, transaction)
+}
+
+pub(crate) fn move_sequence_to(
+    cx: &mut StatementContext,
+    old: &Arc<SequenceDef>,
+    schema: SchemaId,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let here = cx.cell.own_sequences().lock().uncommitted(old.id).unwrap_or(old.position);
+    let sequence = SequenceDef { schema, position: here, epoch: old.epoch + 1, ..old.as_ref().clone() };
+    replace_sequence(cx, old, sequence, transaction)
+}
+
+pub(crate) fn drop_sequences(
+    cx: &mut StatementContext,
+    names: &[ObjectName],
+    if_exists: bool,
+    cascade: bool,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    let of_kind = |relation| if let Relation::Sequence(sequence) = relation { Ok(sequence) } else { Err(relation) };
+    let sequences = dropped(cx, "sequence", names, if_exists, of_kind, transaction)?;
+    let ids: BTreeSet<TableId> = sequences.iter().map(|s| s.id).collect();
+    let users = users_of(&ids, transaction);
+    for (table, column, sequence, identity) in &users {
+        if *identity {
+            let what = format!("column {column} of table {}", table.name);
+            return Err(SqlError::new(
+                sqlstate::DEPENDENT_OBJECTS_STILL_EXIST,
+                format!("cannot drop sequence {sequence} because {what} requires it"),
+            )
+            .with_hint(format!("You can drop {what} instead.")));
         }
-        let mut here = old.as_ref().clone();
-        here.position = self.cell.own_sequences().lock().uncommitted(old.id).unwrap_or(old.position);
-        let mut sequence = sequence_definitions::alter(&statement.options, &here)?;
-        match &statement.options.owned_by {
-            None => {}
-            Some(None) => sequence.owner = None,
-            Some(Some(owner)) => sequence.owner = Some(owner_named(owner, sequence.schema, &resolver)?),
-        }
-        self.replace_sequence(&old, sequence, transaction)?;
-        Ok(done)
     }
+    let what = match sequences.as_slice() {
+        [one] => format!("sequence {}", one.name),
+        _ => "desired object(s)".to_string(),
+    };
+    if !cascade && !users.is_empty() {
+        let lines: Vec<String> = users
+            .iter()
+            .map(|(table, column, sequence, _)| {
+                format!("default value for column {column} of table {} depends on sequence {sequence}", table.name)
+            })
+            .collect();
 
-    /// ALTER TABLE changes the sequence of an identity column.
-    pub(crate) fn alter_identity(&mut self, id: TableId, options: &SequenceOptions, transaction: &mut Transaction) -> Result<(), SqlError> {
-        let Some(old) = transaction.catalog().sequences.get(&id).cloned() else {
-            return Err(SqlError::internal("the sequence of an identity column is gone"));
-        };
-        let mut here = old.as_ref().clone();
-        here.position = self.cell.own_sequences().lock().uncommitted(old.id).unwrap_or(old.position);
-        let sequence = sequence_definitions::alter(options, &here)?;
-        self.replace_sequence(&old, sequence, transaction)
+        return Err(depended_on(&what, &lines));
     }
-
-    fn replace_sequence(&mut self, old: &SequenceDef, new: SequenceDef, transaction: &mut Transaction) -> Result<(), SqlError> {
-        self.cell.own_sequences().lock().defined(old.id);
-        transaction.redefine_sequence(old, new)
+    let dropped =
+        [drop_defaults(&ids, &BTreeSet::new(), transaction)?, drop_dependent_views(cx, &ids, &what, cascade, transaction)?].concat();
+    for sequence in sequences {
+        transaction.change("DROP SEQUENCE", CatalogChange::DropSequence(sequence.id))?;
     }
+    notice_cascade(cx, &dropped);
+    Ok(Response::Complete("DROP SEQUENCE".into()))
+}
 
-    /// TRUNCATE … RESTART IDENTITY: the sequences of a table's columns begin again.
-    pub(crate) fn restart_owned_sequences(&mut self, table: TableId, transaction: &mut Transaction) -> Result<(), SqlError> {
-        let sequences = transaction.catalog().sequences.values();
-        let owned: Vec<_> = sequences.filter(|sequence| sequence.owner.is_some_and(|(owner, _)| owner == table)).cloned().collect();
-        for old in owned {
-            let position = SequencePosition { last: old.start, called: false };
-            let sequence = SequenceDef { position, epoch: old.epoch + 1, ..old.as_ref().clone() };
-            self.replace_sequence(&old, sequence, transaction)?;
-        }
-        Ok(())
+/// Defaults of other tables that need a sequence which goes with its owner: 2BP01, or with CASCADE they go too. Gives what went, described.
+pub(crate) fn drop_foreign_users(
+    cx: &mut StatementContext,
+    owners: &[(TableId, Option<ColumnId>)],
+    what: &str,
+    cascade: bool,
+    transaction: &mut Transaction,
+) -> Result<Vec<String>, SqlError> {
+    let gone: BTreeSet<TableId> = owners.iter().map(|(table, _)| *table).collect();
+    let owned = transaction.catalog().sequences.values().filter(|s| s.owner.is_some_and(|(table, _)| gone.contains(&table)));
+    let ids: BTreeSet<TableId> = owned.map(|s| s.id).collect();
+    let users: Vec<_> = users_of(&ids, transaction).into_iter().filter(|(table, ..)| !gone.contains(&table.id)).collect();
+    if !cascade && !users.is_empty() {
+        let lines: Vec<String> = users
+            .iter()
+            .map(|(table, column, sequence, _)| {
+                format!("default value for column {column} of table {} depends on sequence {sequence}", table.name)
+            })
+            .collect();
+        return Err(depended_on(what, &lines));
     }
+    Ok([drop_defaults(&ids, &gone, transaction)?, drop_dependent_views(cx, &ids, what, cascade, transaction)?].concat())
+}
 
-    pub(crate) fn rename_sequence(&mut self, old: &Arc<SequenceDef>, name: String, transaction: &mut Transaction) -> Result<(), SqlError> {
-        check_free(transaction, old.schema, &name)?;
-        let here = self.cell.own_sequences().lock().uncommitted(old.id).unwrap_or(old.position);
-        let sequence = SequenceDef { name, position: here, epoch: old.epoch + 1, ..old.as_ref().clone() };
-        self.replace_sequence(old, sequence, transaction)
+/// Drops the sequences that these tables, or a column of one, own.
+pub(crate) fn drop_owned_sequences(owners: &[(TableId, Option<ColumnId>)], transaction: &mut Transaction) -> Result<(), SqlError> {
+    let owned = |s: &&Arc<SequenceDef>| {
+        s.owner.is_some_and(|(table, column)| owners.iter().any(|(t, c)| *t == table && c.is_none_or(|c| c == column)))
+    };
+    let ids: Vec<TableId> = transaction.catalog().sequences.values().filter(owned).map(|s| s.id).collect();
+    for id in ids {
+        transaction.change("DROP TABLE", CatalogChange::DropSequence(id))?;
     }
-
-    pub(crate) fn move_sequence_to(
-        &mut self,
-        old: &Arc<SequenceDef>,
-        schema: SchemaId,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        let here = self.cell.own_sequences().lock().uncommitted(old.id).unwrap_or(old.position);
-        let sequence = SequenceDef { schema, position: here, epoch: old.epoch + 1, ..old.as_ref().clone() };
-        self.replace_sequence(old, sequence, transaction)
-    }
-
-    pub(crate) fn drop_sequences(
-        &mut self,
-        names: &[ObjectName],
-        if_exists: bool,
-        cascade: bool,
-        transaction: &mut Transaction,
-    ) -> Result<Response, SqlError> {
-        let of_kind = |relation| if let Relation::Sequence(sequence) = relation { Ok(sequence) } else { Err(relation) };
-        let sequences = self.dropped("sequence", names, if_exists, of_kind, transaction)?;
-        let ids: BTreeSet<TableId> = sequences.iter().map(|s| s.id).collect();
-        let users = users_of(&ids, transaction);
-        for (table, column, sequence, identity) in &users {
-            if *identity {
-                let what = format!("column {column} of table {}", table.name);
-                return Err(SqlError::new(
-                    sqlstate::DEPENDENT_OBJECTS_STILL_EXIST,
-                    format!("cannot drop sequence {sequence} because {what} requires it"),
-                )
-                .with_hint(format!("You can drop {what} instead.")));
-            }
-        }
-        let what = match sequences.as_slice() {
-            [one] => format!("sequence {}", one.name),
-            _ => "desired object(s)".to_string(),
-        };
-        if !cascade && !users.is_empty() {
-            let lines: Vec<String> = users
-                .iter()
-                .map(|(table, column, sequence, _)| {
-                    format!("default value for column {column} of table {} depends on sequence {sequence}", table.name)
-                })
-                .collect();
-
-            return Err(depended_on(&what, &lines));
-        }
-        let dropped =
-            [drop_defaults(&ids, &BTreeSet::new(), transaction)?, self.drop_dependent_views(&ids, &what, cascade, transaction)?].concat();
-        for sequence in sequences {
-            transaction.change("DROP SEQUENCE", CatalogChange::DropSequence(sequence.id))?;
-        }
-        self.notice_cascade(&dropped);
-        Ok(Response::Complete("DROP SEQUENCE".into()))
-    }
-
-    /// Defaults of other tables that need a sequence which goes with its owner: 2BP01, or with CASCADE they go too. Gives what went, described.
-    pub(crate) fn drop_foreign_users(
-        &mut self,
-        owners: &[(TableId, Option<ColumnId>)],
-        what: &str,
-        cascade: bool,
-        transaction: &mut Transaction,
-    ) -> Result<Vec<String>, SqlError> {
-        let gone: BTreeSet<TableId> = owners.iter().map(|(table, _)| *table).collect();
-        let owned = transaction.catalog().sequences.values().filter(|s| s.owner.is_some_and(|(table, _)| gone.contains(&table)));
-        let ids: BTreeSet<TableId> = owned.map(|s| s.id).collect();
-        let users: Vec<_> = users_of(&ids, transaction).into_iter().filter(|(table, ..)| !gone.contains(&table.id)).collect();
-        if !cascade && !users.is_empty() {
-            let lines: Vec<String> = users
-                .iter()
-                .map(|(table, column, sequence, _)| {
-                    format!("default value for column {column} of table {} depends on sequence {sequence}", table.name)
-                })
-                .collect();
-            return Err(depended_on(what, &lines));
-        }
-        Ok([drop_defaults(&ids, &gone, transaction)?, self.drop_dependent_views(&ids, what, cascade, transaction)?].concat())
-    }
-
-    /// Drops the sequences that these tables, or a column of one, own.
-    pub(crate) fn drop_owned_sequences(
-        &mut self,
-        owners: &[(TableId, Option<ColumnId>)],
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        let owned = |s: &&Arc<SequenceDef>| {
-            s.owner.is_some_and(|(table, column)| owners.iter().any(|(t, c)| *t == table && c.is_none_or(|c| c == column)))
-        };
-        let ids: Vec<TableId> = transaction.catalog().sequences.values().filter(owned).map(|s| s.id).collect();
-        for id in ids {
-            transaction.change("DROP TABLE", CatalogChange::DropSequence(id))?;
-        }
-        Ok(())
-    }
+    Ok(())
 }
 
 /// Columns whose values come from any of the sequences: table, column, sequence, and whether it is an identity column.

@@ -19,47 +19,45 @@ pub(crate) enum Applied {
     AtCall,
 }
 
-impl StatementContext {
-    /// Changes the settings that a role, a database or a function stores. 42501 for a parameter that the current role may not set.
-    pub(super) fn change_stored_settings(
-        &self,
-        stored: &mut Vec<Entry>,
-        change: &RoleSetting,
-        applied: Applied,
-        access: &Access,
-    ) -> Result<(), SqlError> {
-        match change {
-            RoleSetting::ResetAll if access.is_superuser(self.cell.identity()?.current) => stored.clear(),
-            RoleSetting::ResetAll => {
-                let vouched = entries(stored).filter(|(_, is_vouched)| *is_vouched);
-                *stored = vouched.flat_map(|(entry, _)| [entry.clone(), entry.clone()]).collect();
-            }
-            RoleSetting::Reset(name) => {
-                if self.may_change_stored(stored, name, access)? {
-                    remove(stored, name);
-                }
-            }
-            RoleSetting::Set(name, value) => {
-                let entry = (name.clone(), value.clone());
-                let restricted = assignments(&entry).iter().find_map(|(name, _)| superusers_parameter(name));
-                let may_set = restricted.map_or(Ok(true), |parameter| self.cell.may_set(parameter, access))?;
-                if !may_set || !self.may_change_stored(stored, name, access)? {
-                    return Ok(());
-                }
-                // A value that no session could start with is refused now.
-                for notice in Settings::new(&self.options.user, std::slice::from_ref(&entry))?.take_notices() {
-                    self.settings.lock().tell_once(notice);
-                }
-                put(stored, entry, restricted.is_some() && applied == Applied::AtLogin);
+/// Changes the settings that a role, a database or a function stores. 42501 for a parameter that the current role may not set.
+pub(super) fn change_stored_settings(
+    cx: &StatementContext,
+    stored: &mut Vec<Entry>,
+    change: &RoleSetting,
+    applied: Applied,
+    access: &Access,
+) -> Result<(), SqlError> {
+    match change {
+        RoleSetting::ResetAll if access.is_superuser(cx.cell.identity()?.current) => stored.clear(),
+        RoleSetting::ResetAll => {
+            let vouched = entries(stored).filter(|(_, is_vouched)| *is_vouched);
+            *stored = vouched.flat_map(|(entry, _)| [entry.clone(), entry.clone()]).collect();
+        }
+        RoleSetting::Reset(name) => {
+            if may_change_stored(cx, stored, name, access)? {
+                remove(stored, name);
             }
         }
-        Ok(())
+        RoleSetting::Set(name, value) => {
+            let entry = (name.clone(), value.clone());
+            let restricted = assignments(&entry).iter().find_map(|(name, _)| superusers_parameter(name));
+            let may_set = restricted.map_or(Ok(true), |parameter| cx.cell.may_set(parameter, access))?;
+            if !may_set || !may_change_stored(cx, stored, name, access)? {
+                return Ok(());
+            }
+            // A value that no session could start with is refused now.
+            for notice in Settings::new(&cx.options.user, std::slice::from_ref(&entry))?.take_notices() {
+                cx.settings.lock().tell_once(notice);
+            }
+            put(stored, entry, restricted.is_some() && applied == Applied::AtLogin);
+        }
     }
+    Ok(())
+}
 
-    /// Whether the current role may replace or remove the entry of a name. An entry `options` sets other parameters.
-    fn may_change_stored(&self, stored: &[Entry], name: &str, access: &Access) -> Result<bool, SqlError> {
-        let mut set = stored.iter().filter(|(other, _)| other.eq_ignore_ascii_case(name)).flat_map(assignments);
-        let restricted = superusers_parameter(name).or_else(|| set.find_map(|(name, _)| superusers_parameter(&name)));
-        restricted.map_or(Ok(true), |parameter| self.cell.may_set(parameter, access))
-    }
+/// Whether the current role may replace or remove the entry of a name. An entry `options` sets other parameters.
+fn may_change_stored(cx: &StatementContext, stored: &[Entry], name: &str, access: &Access) -> Result<bool, SqlError> {
+    let mut set = stored.iter().filter(|(other, _)| other.eq_ignore_ascii_case(name)).flat_map(assignments);
+    let restricted = superusers_parameter(name).or_else(|| set.find_map(|(name, _)| superusers_parameter(&name)));
+    restricted.map_or(Ok(true), |parameter| cx.cell.may_set(parameter, access))
 }

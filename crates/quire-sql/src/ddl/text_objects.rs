@@ -15,6 +15,9 @@ use sqlparser::ast::ObjectName;
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::oids::new_oid;
+use crate::ddl::access::roles::role_named;
+use crate::ddl::dropping::dependents::notice_cascade;
+use crate::ddl::dropping::object_dependents::drop_users_of;
 use crate::ddl::dropping::used_objects::Used;
 use crate::ddl::tables::alter_table::depended_on;
 use crate::ddl::text_object_options::{change_mappings, change_options, definition};
@@ -22,174 +25,172 @@ use crate::dml::response::Response;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-impl StatementContext {
-    pub(super) async fn change_text_object(
-        &mut self,
-        statement: &TextStatement,
-        transaction: &mut Transaction,
-    ) -> Result<Response, SqlError> {
-        let (kind, tag, catalog, path) = (statement.kind, statement.tag(), transaction.catalog().clone(), self.search_path());
-        let names = TextNames { catalog: &catalog, path: &path };
-        transaction.check_writable(&tag)?;
-        match &statement.action {
-            TextAction::Create { name, if_not_exists, options } => {
-                let ((schema, name), oid, owner) = (split(name)?, new_oid(), self.cell.identity()?.current);
-                let (schema, def) = (self.schema_for_text_object(schema.as_deref(), transaction)?, definition(kind, oid, options, names)?);
-                let now = TextObject { oid, database: catalog.database, schema, name, owner, comment: None, def };
-                match check_name(&now, &catalog) {
-                    Err(taken) if *if_not_exists => {
-                        self.notice("NOTICE", sqlstate::DUPLICATE_OBJECT, format!("{}, skipping", taken.message))
-                    }
-                    free => free.and_then(|()| transaction.change(&tag, change(None, Some(now))))?,
-                }
-            }
-            TextAction::Alter(name, alteration) => {
-                let builtin =
-                    || SqlError::unsupported(format!("changing a built-in {}", kind.name())).with_hint("Create a copy, and change that.");
-                let was = self.owned_text_object(kind, name, names)?.ok_or_else(builtin)?;
-                let now = self.altered_text_object(was.as_ref().clone(), alteration, names, transaction)?;
-                check_name(&now, &catalog)?;
-                if now.def != was.def {
-                    outdate_indexes(&tag, transaction)?;
-                }
-                transaction.change(&tag, change(Some(was), Some(now)))?;
-            }
-            TextAction::Drop { names: written, if_exists, cascade } => {
-                let oids = self.dropped_text_objects(kind, written, *if_exists, names)?;
-                let dropped = self.drop_text_objects(&|object| oids.contains(&object.oid), *cascade, transaction).await?;
-                self.notice_cascade(&dropped);
+pub(super) async fn change_text_object(
+    cx: &mut StatementContext,
+    statement: &TextStatement,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    let (kind, tag, catalog, path) = (statement.kind, statement.tag(), transaction.catalog().clone(), cx.search_path());
+    let names = TextNames { catalog: &catalog, path: &path };
+    transaction.check_writable(&tag)?;
+    match &statement.action {
+        TextAction::Create { name, if_not_exists, options } => {
+            let ((schema, name), oid, owner) = (split(name)?, new_oid(), cx.cell.identity()?.current);
+            let (schema, def) = (schema_for_text_object(cx, schema.as_deref(), transaction)?, definition(kind, oid, options, names)?);
+            let now = TextObject { oid, database: catalog.database, schema, name, owner, comment: None, def };
+            match check_name(&now, &catalog) {
+                Err(taken) if *if_not_exists => cx.notice("NOTICE", sqlstate::DUPLICATE_OBJECT, format!("{}, skipping", taken.message)),
+                free => free.and_then(|()| transaction.change(&tag, change(None, Some(now))))?,
             }
         }
-        Ok(Response::Complete(tag))
+        TextAction::Alter(name, alteration) => {
+            let builtin =
+                || SqlError::unsupported(format!("changing a built-in {}", kind.name())).with_hint("Create a copy, and change that.");
+            let was = owned_text_object(cx, kind, name, names)?.ok_or_else(builtin)?;
+            let now = altered_text_object(cx, was.as_ref().clone(), alteration, names, transaction)?;
+            check_name(&now, &catalog)?;
+            if now.def != was.def {
+                outdate_indexes(&tag, transaction)?;
+            }
+            transaction.change(&tag, change(Some(was), Some(now)))?;
+        }
+        TextAction::Drop { names: written, if_exists, cascade } => {
+            let oids = dropped_text_objects(cx, kind, written, *if_exists, names)?;
+            let dropped = drop_text_objects(cx, &|object| oids.contains(&object.oid), *cascade, transaction).await?;
+            notice_cascade(cx, &dropped);
+        }
     }
+    Ok(Response::Complete(tag))
+}
 
-    fn schema_for_text_object(&mut self, name: Option<&str>, transaction: &mut Transaction) -> Result<SchemaId, SqlError> {
-        let schema = self.resolver(transaction, &self.search_path()).target_schema(name)?.id;
-        if schema == TEMP_SCHEMA {
-            return Err(SqlError::unsupported("a temporary collation or text search object"));
-        }
-        self.require(RightsTarget::Schema(schema), Rights::CREATE, transaction).map(|()| schema)
+fn schema_for_text_object(cx: &mut StatementContext, name: Option<&str>, transaction: &mut Transaction) -> Result<SchemaId, SqlError> {
+    let schema = cx.resolver(transaction, &cx.search_path()).target_schema(name)?.id;
+    if schema == TEMP_SCHEMA {
+        return Err(SqlError::unsupported("a temporary collation or text search object"));
     }
+    cx.require(RightsTarget::Schema(schema), Rights::CREATE, transaction).map(|()| schema)
+}
 
-    /// The object with a name, which the current role must own; `None` for a built-in one.
-    fn owned_text_object(
-        &self,
-        kind: TextObjectKind,
-        name: &ObjectName,
-        names: TextNames<'_>,
-    ) -> Result<Option<Arc<TextObject>>, SqlError> {
-        match names.catalog.text_object(names.oid(kind, name)?) {
-            Some(object) if !names.catalog.access.has_rights_of(self.cell.identity()?.current, object.owner) => {
-                Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, format!("must be owner of {} {}", kind.name(), object.name)))
-            }
-            found => Ok(found.cloned()),
+/// The object with a name, which the current role must own; `None` for a built-in one.
+fn owned_text_object(
+    cx: &StatementContext,
+    kind: TextObjectKind,
+    name: &ObjectName,
+    names: TextNames<'_>,
+) -> Result<Option<Arc<TextObject>>, SqlError> {
+    match names.catalog.text_object(names.oid(kind, name)?) {
+        Some(object) if !names.catalog.access.has_rights_of(cx.cell.identity()?.current, object.owner) => {
+            Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, format!("must be owner of {} {}", kind.name(), object.name)))
         }
+        found => Ok(found.cloned()),
     }
+}
 
-    fn altered_text_object(
-        &mut self,
-        mut object: TextObject,
-        alteration: &Alteration,
-        names: TextNames<'_>,
-        transaction: &mut Transaction,
-    ) -> Result<TextObject, SqlError> {
-        match (alteration, &mut object.def) {
-            (Alteration::RenameTo(name), _) => {
-                self.require(RightsTarget::Schema(object.schema), Rights::CREATE, transaction)?;
-                object.name = fold(name);
-            }
-            (Alteration::SetSchema(schema), _) => object.schema = self.schema_for_text_object(Some(&fold(schema)), transaction)?,
-            (Alteration::OwnerTo(role), _) => {
-                object.owner = self.role_named(role, names.catalog)?;
-                if !names.catalog.access.is_member(self.cell.identity()?.current, object.owner) {
-                    return Err(SqlError::new(
-                        sqlstate::INSUFFICIENT_PRIVILEGE,
-                        format!("must be member of role \"{}\"", names.catalog.access.name_of(object.owner)),
-                    ));
-                }
-            }
-            (Alteration::Comment(text), _) => object.comment = text.clone().filter(|text| !text.is_empty()),
-            // A collation has no stored version: indexes are made again when ICU changes.
-            (Alteration::RefreshVersion, _) => {
-                self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, "version has not changed".to_string())
-            }
-            (Alteration::Options(options), TextObjectDef::Dictionary(dictionary)) => change_options(dictionary, options)?,
-            (Alteration::Mapping(tokens, change), TextObjectDef::Configuration(mappings)) => {
-                change_mappings(mappings, tokens, change, names)?
-                    .into_iter()
-                    .for_each(|notice| self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, notice));
-            }
-            (Alteration::Options(_) | Alteration::Mapping(..), _) => return Err(SqlError::internal("a text object is of another kind")),
+fn altered_text_object(
+    cx: &mut StatementContext,
+    mut object: TextObject,
+    alteration: &Alteration,
+    names: TextNames<'_>,
+    transaction: &mut Transaction,
+) -> Result<TextObject, SqlError> {
+    match (alteration, &mut object.def) {
+        (Alteration::RenameTo(name), _) => {
+            cx.require(RightsTarget::Schema(object.schema), Rights::CREATE, transaction)?;
+            object.name = fold(name);
         }
-        Ok(object)
+        (Alteration::SetSchema(schema), _) => object.schema = schema_for_text_object(cx, Some(&fold(schema)), transaction)?,
+        (Alteration::OwnerTo(role), _) => {
+            object.owner = role_named(cx, role, names.catalog)?;
+            if !names.catalog.access.is_member(cx.cell.identity()?.current, object.owner) {
+                return Err(SqlError::new(
+                    sqlstate::INSUFFICIENT_PRIVILEGE,
+                    format!("must be member of role \"{}\"", names.catalog.access.name_of(object.owner)),
+                ));
+            }
+        }
+        (Alteration::Comment(text), _) => object.comment = text.clone().filter(|text| !text.is_empty()),
+        // A collation has no stored version: indexes are made again when ICU changes.
+        (Alteration::RefreshVersion, _) => cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, "version has not changed".to_string()),
+        (Alteration::Options(options), TextObjectDef::Dictionary(dictionary)) => change_options(dictionary, options)?,
+        (Alteration::Mapping(tokens, change), TextObjectDef::Configuration(mappings)) => {
+            change_mappings(mappings, tokens, change, names)?
+                .into_iter()
+                .for_each(|notice| cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, notice));
+        }
+        (Alteration::Options(_) | Alteration::Mapping(..), _) => return Err(SqlError::internal("a text object is of another kind")),
     }
+    Ok(object)
+}
 
-    /// The oids of the objects that a DROP names.
-    fn dropped_text_objects(
-        &mut self,
-        kind: TextObjectKind,
-        written: &[ObjectName],
-        if_exists: bool,
-        names: TextNames<'_>,
-    ) -> Result<Vec<u32>, SqlError> {
-        let mut oids = vec![];
-        for name in written {
-            let builtin = || {
-                SqlError::new(
-                    sqlstate::DEPENDENT_OBJECTS_STILL_EXIST,
-                    format!("cannot drop {} {name} because it is required by the database system", kind.name()),
-                )
-            };
-            match self.owned_text_object(kind, name, names) {
-                Err(error) if if_exists && matches!(error.code, sqlstate::UNDEFINED_OBJECT | sqlstate::INVALID_SCHEMA_NAME) => self.notice(
-                    "NOTICE",
-                    sqlstate::SUCCESSFUL_COMPLETION,
-                    format!("{} \"{}\" does not exist, skipping", kind.name(), split(name)?.1),
-                ),
-                found => oids.push(found?.ok_or_else(builtin)?.oid),
-            }
+/// The oids of the objects that a DROP names.
+fn dropped_text_objects(
+    cx: &mut StatementContext,
+    kind: TextObjectKind,
+    written: &[ObjectName],
+    if_exists: bool,
+    names: TextNames<'_>,
+) -> Result<Vec<u32>, SqlError> {
+    let mut oids = vec![];
+    for name in written {
+        let builtin = || {
+            SqlError::new(
+                sqlstate::DEPENDENT_OBJECTS_STILL_EXIST,
+                format!("cannot drop {} {name} because it is required by the database system", kind.name()),
+            )
+        };
+        match owned_text_object(cx, kind, name, names) {
+            Err(error) if if_exists && matches!(error.code, sqlstate::UNDEFINED_OBJECT | sqlstate::INVALID_SCHEMA_NAME) => cx.notice(
+                "NOTICE",
+                sqlstate::SUCCESSFUL_COMPLETION,
+                format!("{} \"{}\" does not exist, skipping", kind.name(), split(name)?.1),
+            ),
+            found => oids.push(found?.ok_or_else(builtin)?.oid),
         }
-        Ok(oids)
     }
+    Ok(oids)
+}
 
-    /// Drops the objects that pass a test, and with CASCADE what depends on them. Returns what else has gone, described.
-    pub(super) async fn drop_text_objects(
-        &mut self,
-        is_dropped: &(dyn Fn(&TextObject) -> bool + Sync),
-        cascade: bool,
-        transaction: &mut Transaction,
-    ) -> Result<Vec<String>, SqlError> {
-        let (catalog, path, mut dropped) = (transaction.catalog().clone(), self.search_path(), vec![]);
-        let (mut objects, others): (Vec<_>, Vec<_>) = catalog.own_text_objects().cloned().partition(|object| is_dropped(object));
-        for user in others {
-            let Some(dictionary) = objects.iter().find(|object| user.dictionaries().any(|oid| oid == object.oid)) else { continue };
-            let [what, of_user] = [dictionary, &user].map(|object| described(&catalog, &path, object));
-            if !cascade {
-                return Err(depended_on(&what, &[format!("{of_user} depends on {what}")]));
-            }
-            dropped.push(of_user);
-            objects.push(user);
+/// Drops the objects that pass a test, and with CASCADE what depends on them. Returns what else has gone, described.
+pub(super) async fn drop_text_objects(
+    cx: &mut StatementContext,
+    is_dropped: &(dyn Fn(&TextObject) -> bool + Sync),
+    cascade: bool,
+    transaction: &mut Transaction,
+) -> Result<Vec<String>, SqlError> {
+    let (catalog, path, mut dropped) = (transaction.catalog().clone(), cx.search_path(), vec![]);
+    let (mut objects, others): (Vec<_>, Vec<_>) = catalog.own_text_objects().cloned().partition(|object| is_dropped(object));
+    for user in others {
+        let Some(dictionary) = objects.iter().find(|object| user.dictionaries().any(|oid| oid == object.oid)) else { continue };
+        let [what, of_user] = [dictionary, &user].map(|object| described(&catalog, &path, object));
+        if !cascade {
+            return Err(depended_on(&what, &[format!("{of_user} depends on {what}")]));
         }
-        for object in objects {
-            let (used, what) = (Used::TextObject(object.oid), described(&catalog, &path, &object));
-            dropped.extend(self.drop_users_of(used, &what, cascade, transaction).await?);
-            transaction.change("DROP", change(Some(object), None))?;
-        }
-        Ok(dropped)
+        dropped.push(of_user);
+        objects.push(user);
     }
+    for object in objects {
+        let (used, what) = (Used::TextObject(object.oid), described(&catalog, &path, &object));
+        dropped.extend(drop_users_of(cx, used, &what, cascade, transaction).await?);
+        transaction.change("DROP", change(Some(object), None))?;
+    }
+    Ok(dropped)
+}
 
-    /// Drops the objects that need the extension `unaccent`; 2BP01 without CASCADE.
-    pub(super) async fn drop_users_of_unaccent(&mut self, cascade: bool, transaction: &mut Transaction) -> Result<Vec<String>, SqlError> {
-        const WHAT: &str = "extension unaccent";
-        let (catalog, path) = (transaction.catalog().clone(), self.search_path());
-        let mut users: Vec<String> =
-            catalog.own_text_objects().filter(|object| needs_unaccent(object)).map(|object| described(&catalog, &path, object)).collect();
-        if !cascade && !users.is_empty() {
-            return Err(depended_on(WHAT, &users.iter().map(|user| format!("{user} depends on {WHAT}")).collect::<Vec<_>>()));
-        }
-        users.extend(self.drop_text_objects(&needs_unaccent, true, transaction).await?);
-        Ok(users)
+/// Drops the objects that need the extension `unaccent`; 2BP01 without CASCADE.
+pub(super) async fn drop_users_of_unaccent(
+    cx: &mut StatementContext,
+    cascade: bool,
+    transaction: &mut Transaction,
+) -> Result<Vec<String>, SqlError> {
+    const WHAT: &str = "extension unaccent";
+    let (catalog, path) = (transaction.catalog().clone(), cx.search_path());
+    let mut users: Vec<String> =
+        catalog.own_text_objects().filter(|object| needs_unaccent(object)).map(|object| described(&catalog, &path, object)).collect();
+    if !cascade && !users.is_empty() {
+        return Err(depended_on(WHAT, &users.iter().map(|user| format!("{user} depends on {WHAT}")).collect::<Vec<_>>()));
     }
+    users.extend(drop_text_objects(cx, &needs_unaccent, true, transaction).await?);
+    Ok(users)
 }
 
 fn needs_unaccent(object: &TextObject) -> bool {

@@ -18,6 +18,7 @@ use sqlparser::ast::{Ident, ObjectName, Truncate};
 use crate::SqlError;
 use crate::base::builtin::MODDATETIME;
 use crate::base::oids::new_oid;
+use crate::ddl::relations::run_truncate;
 use crate::ddl::tables::expressions::renamed;
 use crate::dml::response::Response;
 use crate::lower::environment::SessionEnvironment;
@@ -28,186 +29,196 @@ use crate::transaction::row_events::Operation;
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
 
-impl StatementContext {
-    pub(crate) fn change_trigger(&mut self, statement: &TriggerStatement, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        match statement {
-            TriggerStatement::Create(create) => self.create_trigger(create, transaction),
-            TriggerStatement::Rename { name, table, to } => {
-                let was = self.owned_trigger(name, table, transaction)?;
-                let now = TriggerDef { name: fold(to), ..was.as_ref().clone() };
-                if transaction.catalog().triggers_on(was.table).any(|other| other.name == now.name) {
-                    return Err(taken(&now.name, table));
-                }
-                self.put_trigger("ALTER TRIGGER", Some(was), Some(now), transaction)
+pub(crate) fn change_trigger(
+    cx: &mut StatementContext,
+    statement: &TriggerStatement,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    match statement {
+        TriggerStatement::Create(create) => create_trigger(cx, create, transaction),
+        TriggerStatement::Rename { name, table, to } => {
+            let was = owned_trigger(cx, name, table, transaction)?;
+            let now = TriggerDef { name: fold(to), ..was.as_ref().clone() };
+            if transaction.catalog().triggers_on(was.table).any(|other| other.name == now.name) {
+                return Err(taken(&now.name, table));
             }
-            TriggerStatement::Drop { name, table, if_exists } => {
-                let missing = |error: &SqlError| {
-                    [sqlstate::UNDEFINED_TABLE, sqlstate::UNDEFINED_OBJECT, sqlstate::INVALID_SCHEMA_NAME].contains(&error.code)
-                };
-                match self.owned_trigger(name, table, transaction) {
-                    Err(error) if *if_exists && missing(&error) => {
-                        let message = match error.code {
-                            sqlstate::UNDEFINED_OBJECT => {
-                                format!("trigger \"{}\" for relation \"{}\" does not exist, skipping", fold(name), split(table)?.1)
-                            }
-                            _ => format!("{}, skipping", error.message),
-                        };
-                        self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, message);
-                        Ok(Response::Complete("DROP TRIGGER".into()))
-                    }
-                    was => self.put_trigger("DROP TRIGGER", Some(was?), None, transaction),
+            put_trigger("ALTER TRIGGER", Some(was), Some(now), transaction)
+        }
+        TriggerStatement::Drop { name, table, if_exists } => {
+            let missing = |error: &SqlError| {
+                [sqlstate::UNDEFINED_TABLE, sqlstate::UNDEFINED_OBJECT, sqlstate::INVALID_SCHEMA_NAME].contains(&error.code)
+            };
+            match owned_trigger(cx, name, table, transaction) {
+                Err(error) if *if_exists && missing(&error) => {
+                    let message = match error.code {
+                        sqlstate::UNDEFINED_OBJECT => {
+                            format!("trigger \"{}\" for relation \"{}\" does not exist, skipping", fold(name), split(table)?.1)
+                        }
+                        _ => format!("{}, skipping", error.message),
+                    };
+                    cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, message);
+                    Ok(Response::Complete("DROP TRIGGER".into()))
                 }
+                was => put_trigger("DROP TRIGGER", Some(was?), None, transaction),
             }
         }
     }
+}
 
-    /// The table or view that a statement about triggers names.
-    fn triggered(&mut self, name: &ObjectName, right: Rights, transaction: &mut Transaction) -> Result<(TableId, String, bool), SqlError> {
-        let path = self.search_path();
-        let resolver = self.resolver(transaction, &path);
-        let (id, name, is_view) = match resolver.find_relation(name)?.ok_or_else(|| resolver.missing(name))? {
-            Relation::Table(table) => (table.id, table.name.clone(), false),
-            Relation::View(view) => (view.id, view.name.clone(), true),
-            _ => return Err(not_a("a table or view", name)),
-        };
-        self.require(RightsTarget::Relation(id), right, transaction)?;
-        Ok((id, name, is_view))
+/// The table or view that a statement about triggers names.
+fn triggered(
+    cx: &mut StatementContext,
+    name: &ObjectName,
+    right: Rights,
+    transaction: &mut Transaction,
+) -> Result<(TableId, String, bool), SqlError> {
+    let path = cx.search_path();
+    let resolver = cx.resolver(transaction, &path);
+    let (id, name, is_view) = match resolver.find_relation(name)?.ok_or_else(|| resolver.missing(name))? {
+        Relation::Table(table) => (table.id, table.name.clone(), false),
+        Relation::View(view) => (view.id, view.name.clone(), true),
+        _ => return Err(not_a("a table or view", name)),
+    };
+    cx.require(RightsTarget::Relation(id), right, transaction)?;
+    Ok((id, name, is_view))
+}
+
+fn owned_trigger(
+    cx: &mut StatementContext,
+    name: &Ident,
+    table: &ObjectName,
+    transaction: &mut Transaction,
+) -> Result<Arc<TriggerDef>, SqlError> {
+    let (id, table, _) = triggered(cx, table, Rights::OWNERSHIP, transaction)?;
+    let name = fold(name);
+    let found = transaction.catalog().triggers_on(id).find(|trigger| trigger.name == name).cloned();
+    found.ok_or_else(|| SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("trigger \"{name}\" for table \"{table}\" does not exist")))
+}
+
+/// The function that a trigger calls: it takes nothing and returns `trigger`.
+fn trigger_function(cx: &StatementContext, name: &ObjectName, transaction: &Transaction) -> Result<FunctionId, SqlError> {
+    let path = cx.search_path();
+    let resolver = cx.resolver(transaction, &path);
+    let found = resolver.functions(name, |function: &FunctionDef| function.given().count() == 0)?.into_iter().next();
+    let shown = || split(name).map(|(_, name)| name).unwrap_or_default();
+    match found {
+        Some(function) if function.returns == FunctionType::TRIGGER => Ok(function.id),
+        Some(_) => Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, format!("function {} must return type trigger", shown()))),
+        None => {
+            let is_there = shown() != MODDATETIME || transaction.catalog().extension(MODDATETIME).is_some();
+            let builtin = builtin_functions::trigger_function(&shown()).filter(|_| is_there);
+            builtin.ok_or_else(|| SqlError::new(sqlstate::UNDEFINED_FUNCTION, format!("function {}() does not exist", shown())))
+        }
     }
+}
 
-    fn owned_trigger(&mut self, name: &Ident, table: &ObjectName, transaction: &mut Transaction) -> Result<Arc<TriggerDef>, SqlError> {
-        let (id, table, _) = self.triggered(table, Rights::OWNERSHIP, transaction)?;
+fn create_trigger(cx: &mut StatementContext, create: &CreateTrigger, transaction: &mut Transaction) -> Result<Response, SqlError> {
+    let (table, table_name, is_view) = triggered(cx, &create.table, Rights::TRIGGER, transaction)?;
+    check_kind(create, &table_name, is_view)?;
+    check_transition_tables(create, &table_name, is_view)?;
+    let function = trigger_function(cx, &create.function, transaction)?;
+    if transaction.catalog().functions.get(function).is_some() {
+        // Whoever fires it later is not asked.
+        cx.require(RightsTarget::Function(function), Rights::EXECUTE, transaction)?;
+    }
+    let catalog = transaction.catalog().clone();
+    let def = catalog.tables.get(&table);
+    let column = |name: &Ident| {
         let name = fold(name);
-        let found = transaction.catalog().triggers_on(id).find(|trigger| trigger.name == name).cloned();
-        found.ok_or_else(|| SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("trigger \"{name}\" for table \"{table}\" does not exist")))
+        let found = def.and_then(|def| def.columns.iter().find(|column| column.name == name)).map(|column| column.id);
+        found.ok_or_else(|| {
+            SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column \"{name}\" of relation \"{table_name}\" does not exist"))
+        })
+    };
+    let columns = create.columns.iter().map(column).collect::<Result<Vec<_>, _>>()?;
+    let rows = def.map(|def| def.as_ref().clone()).or_else(|| catalog.views.get(&table).map(|view| as_table(view)));
+    let condition = create.condition.as_ref().zip(rows).map(|(sql, rows)| condition_text(&cx.cell, create, &rows, sql)).transpose()?;
+    let from = match create.constraint.as_ref().and_then(|(_, from)| from.as_ref()) {
+        Some(from) => Some(triggered(cx, from, Rights::TRIGGER, transaction)?.0),
+        None => None,
+    };
+    let name = fold(&create.name);
+    let was = catalog.triggers_on(table).find(|trigger| trigger.name == name).cloned();
+    if was.is_some() && !create.or_replace {
+        return Err(taken(&name, &create.table));
     }
+    let trigger = TriggerDef {
+        id: was.as_ref().map_or_else(new_oid, |was| was.id),
+        table,
+        name,
+        function,
+        timing: create.timing,
+        for_each_row: create.for_each_row,
+        events: create.events,
+        columns,
+        condition,
+        arguments: create.arguments.clone(),
+        old_table: create.old_table.as_ref().map(fold),
+        new_table: create.new_table.as_ref().map(fold),
+        constraint: create.constraint.as_ref().map(|(deferrable, _)| (*deferrable, from)),
+        enabled: TriggerEnabled::Origin,
+    };
+    put_trigger("CREATE TRIGGER", was, Some(trigger), transaction)
+}
 
-    /// The function that a trigger calls: it takes nothing and returns `trigger`.
-    fn trigger_function(&self, name: &ObjectName, transaction: &Transaction) -> Result<FunctionId, SqlError> {
-        let path = self.search_path();
-        let resolver = self.resolver(transaction, &path);
-        let found = resolver.functions(name, |function: &FunctionDef| function.given().count() == 0)?.into_iter().next();
-        let shown = || split(name).map(|(_, name)| name).unwrap_or_default();
-        match found {
-            Some(function) if function.returns == FunctionType::TRIGGER => Ok(function.id),
-            Some(_) => Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, format!("function {} must return type trigger", shown()))),
-            None => {
-                let is_there = shown() != MODDATETIME || transaction.catalog().extension(MODDATETIME).is_some();
-                let builtin = builtin_functions::trigger_function(&shown()).filter(|_| is_there);
-                builtin.ok_or_else(|| SqlError::new(sqlstate::UNDEFINED_FUNCTION, format!("function {}() does not exist", shown())))
-            }
-        }
+/// TRUNCATE, with the triggers of the tables that it names.
+pub(crate) async fn truncate_tables(
+    cx: &mut StatementContext,
+    truncate: &Truncate,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    const TRUNCATES: [Operation; 1] = [Operation::Truncate];
+    let path = cx.search_path();
+    let mut fired = vec![];
+    for target in &truncate.table_names {
+        let Some(table) = cx.resolver(transaction, &path).find_table(&target.name)? else { continue };
+        fired.extend(cx.triggers(&table, &[], transaction)?);
     }
+    for triggers in &fired {
+        cx.begin_triggers(Some(triggers), &TRUNCATES, transaction).await?;
+    }
+    let done = run_truncate(cx, truncate, transaction)?;
+    for triggers in fired {
+        cx.end_triggers(Some(triggers), &TRUNCATES, transaction).await?;
+    }
+    Ok(done)
+}
 
-    fn create_trigger(&mut self, create: &CreateTrigger, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        let (table, table_name, is_view) = self.triggered(&create.table, Rights::TRIGGER, transaction)?;
-        check_kind(create, &table_name, is_view)?;
-        check_transition_tables(create, &table_name, is_view)?;
-        let function = self.trigger_function(&create.function, transaction)?;
-        if transaction.catalog().functions.get(function).is_some() {
-            // Whoever fires it later is not asked.
-            self.require(RightsTarget::Function(function), Rights::EXECUTE, transaction)?;
-        }
-        let catalog = transaction.catalog().clone();
-        let def = catalog.tables.get(&table);
-        let column = |name: &Ident| {
-            let name = fold(name);
-            let found = def.and_then(|def| def.columns.iter().find(|column| column.name == name)).map(|column| column.id);
-            found.ok_or_else(|| {
-                SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column \"{name}\" of relation \"{table_name}\" does not exist"))
-            })
-        };
-        let columns = create.columns.iter().map(column).collect::<Result<Vec<_>, _>>()?;
-        let rows = def.map(|def| def.as_ref().clone()).or_else(|| catalog.views.get(&table).map(|view| as_table(view)));
-        let condition =
-            create.condition.as_ref().zip(rows).map(|(sql, rows)| condition_text(&self.cell, create, &rows, sql)).transpose()?;
-        let from = match create.constraint.as_ref().and_then(|(_, from)| from.as_ref()) {
-            Some(from) => Some(self.triggered(from, Rights::TRIGGER, transaction)?.0),
-            None => None,
-        };
-        let name = fold(&create.name);
-        let was = catalog.triggers_on(table).find(|trigger| trigger.name == name).cloned();
-        if was.is_some() && !create.or_replace {
-            return Err(taken(&name, &create.table));
-        }
-        let trigger = TriggerDef {
-            id: was.as_ref().map_or_else(new_oid, |was| was.id),
-            table,
-            name,
-            function,
-            timing: create.timing,
-            for_each_row: create.for_each_row,
-            events: create.events,
-            columns,
-            condition,
-            arguments: create.arguments.clone(),
-            old_table: create.old_table.as_ref().map(fold),
-            new_table: create.new_table.as_ref().map(fold),
-            constraint: create.constraint.as_ref().map(|(deferrable, _)| (*deferrable, from)),
-            enabled: TriggerEnabled::Origin,
-        };
-        self.put_trigger("CREATE TRIGGER", was, Some(trigger), transaction)
+/// Records a change of a trigger. Its table gets a new version: whoever planned a change of its rows without it must plan it again.
+fn put_trigger(
+    what: &str,
+    was: Option<Arc<TriggerDef>>,
+    now: Option<TriggerDef>,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    let now = now.map(Arc::new);
+    if let Some(table) = now.as_ref().or(was.as_ref()).map(|trigger| trigger.table) {
+        transaction.touch(what, table)?;
     }
+    transaction.change(what, CatalogChange::Trigger(TriggerChange { was, now }))?;
+    Ok(Response::Complete(what.into()))
+}
 
-    /// TRUNCATE, with the triggers of the tables that it names.
-    pub(crate) async fn truncate_tables(&mut self, truncate: &Truncate, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        const TRUNCATES: [Operation; 1] = [Operation::Truncate];
-        let path = self.search_path();
-        let mut fired = vec![];
-        for target in &truncate.table_names {
-            let Some(table) = self.resolver(transaction, &path).find_table(&target.name)? else { continue };
-            fired.extend(self.triggers(&table, &[], transaction)?);
-        }
-        for triggers in &fired {
-            self.begin_triggers(Some(triggers), &TRUNCATES, transaction).await?;
-        }
-        let done = self.truncate(truncate, transaction)?;
-        for triggers in fired {
-            self.end_triggers(Some(triggers), &TRUNCATES, transaction).await?;
-        }
-        Ok(done)
+/// ALTER TABLE … ENABLE and DISABLE TRIGGER, of one or of all.
+pub(crate) fn enable_triggers(
+    table: TableId,
+    name: &Ident,
+    enabled: TriggerEnabled,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let is_all = name.quote_style.is_none() && ["all", "user"].contains(&fold(name).as_str());
+    let triggers: Vec<Arc<TriggerDef>> = transaction.catalog().triggers_on(table).cloned().collect();
+    let chosen: Vec<_> = triggers.into_iter().filter(|trigger| is_all || trigger.name == fold(name)).collect();
+    if chosen.is_empty() && !is_all {
+        let table = transaction.catalog().tables.get(&table).map(|table| table.name.clone()).unwrap_or_default();
+        return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("trigger \"{}\" for table \"{table}\" does not exist", fold(name))));
     }
-
-    /// Records a change of a trigger. Its table gets a new version: whoever planned a change of its rows without it must plan it again.
-    fn put_trigger(
-        &mut self,
-        what: &str,
-        was: Option<Arc<TriggerDef>>,
-        now: Option<TriggerDef>,
-        transaction: &mut Transaction,
-    ) -> Result<Response, SqlError> {
-        let now = now.map(Arc::new);
-        if let Some(table) = now.as_ref().or(was.as_ref()).map(|trigger| trigger.table) {
-            transaction.touch(what, table)?;
-        }
-        transaction.change(what, CatalogChange::Trigger(TriggerChange { was, now }))?;
-        Ok(Response::Complete(what.into()))
+    for was in chosen.into_iter().filter(|trigger| trigger.enabled != enabled) {
+        // ALTER TABLE gives the table a new version itself.
+        let now = Some(Arc::new(TriggerDef { enabled, ..was.as_ref().clone() }));
+        transaction.change("ALTER TABLE", CatalogChange::Trigger(TriggerChange { was: Some(was), now }))?;
     }
-
-    /// ALTER TABLE … ENABLE and DISABLE TRIGGER, of one or of all.
-    pub(crate) fn enable_triggers(
-        &mut self,
-        table: TableId,
-        name: &Ident,
-        enabled: TriggerEnabled,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        let is_all = name.quote_style.is_none() && ["all", "user"].contains(&fold(name).as_str());
-        let triggers: Vec<Arc<TriggerDef>> = transaction.catalog().triggers_on(table).cloned().collect();
-        let chosen: Vec<_> = triggers.into_iter().filter(|trigger| is_all || trigger.name == fold(name)).collect();
-        if chosen.is_empty() && !is_all {
-            let table = transaction.catalog().tables.get(&table).map(|table| table.name.clone()).unwrap_or_default();
-            return Err(SqlError::new(
-                sqlstate::UNDEFINED_OBJECT,
-                format!("trigger \"{}\" for table \"{table}\" does not exist", fold(name)),
-            ));
-        }
-        for was in chosen.into_iter().filter(|trigger| trigger.enabled != enabled) {
-            // ALTER TABLE gives the table a new version itself.
-            let now = Some(Arc::new(TriggerDef { enabled, ..was.as_ref().clone() }));
-            transaction.change("ALTER TABLE", CatalogChange::Trigger(TriggerChange { was: Some(was), now }))?;
-        }
-        Ok(())
-    }
+    Ok(())
 }
 
 fn unsupported(message: &str) -> Result<(), SqlError> {

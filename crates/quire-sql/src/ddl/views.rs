@@ -14,7 +14,7 @@ use sqlparser::ast::{AlterTable, AlterTableOperation, CreateTableOptions, Expr, 
 
 use crate::SqlError;
 use crate::ddl::indexes::index_options::named_values;
-use crate::ddl::tables::alter_table::check_free;
+use crate::ddl::tables::alter_table::{alter_table_with, check_free};
 use crate::dml::response::Response;
 use crate::lower::environment::SessionEnvironment;
 use crate::names::resolver::Relation;
@@ -101,69 +101,67 @@ pub(crate) fn check_options(view: &ViewDef, cell: &ScopeCell) -> Result<(), SqlE
     })
 }
 
-impl StatementContext {
-    pub(crate) async fn alter_view(&mut self, alter: &AlterView, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        let what = if alter.is_materialized { "ALTER MATERIALIZED VIEW" } else { "ALTER VIEW" };
-        let done = Response::Complete(what.into());
-        let path = self.search_path();
-        let resolver = self.resolver(transaction, &path);
-        match resolver.find_relation(&alter.view)? {
-            Some(Relation::View(view)) if !alter.is_materialized => self.alter_plain_view(what, &view, &alter.action, transaction)?,
-            Some(Relation::MaterializedView(table)) if alter.is_materialized => {
-                self.require(RightsTarget::Relation(table.id), Rights::OWNERSHIP, transaction)?;
-                let (alter, further) = as_table(alter);
-                self.alter_table_with(alter, &further, transaction).await?;
-            }
-            Some(_) => return Err(not_a(if alter.is_materialized { "a materialized view" } else { "a view" }, &alter.view)),
-            None if alter.if_exists => {
-                let name = split(&alter.view)?.1;
-                self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("relation \"{name}\" does not exist, skipping"));
-            }
-            None => return Err(resolver.missing(&alter.view)),
+pub(crate) async fn alter_view(cx: &mut StatementContext, alter: &AlterView, transaction: &mut Transaction) -> Result<Response, SqlError> {
+    let what = if alter.is_materialized { "ALTER MATERIALIZED VIEW" } else { "ALTER VIEW" };
+    let done = Response::Complete(what.into());
+    let path = cx.search_path();
+    let resolver = cx.resolver(transaction, &path);
+    match resolver.find_relation(&alter.view)? {
+        Some(Relation::View(view)) if !alter.is_materialized => alter_plain_view(cx, what, &view, &alter.action, transaction)?,
+        Some(Relation::MaterializedView(table)) if alter.is_materialized => {
+            cx.require(RightsTarget::Relation(table.id), Rights::OWNERSHIP, transaction)?;
+            let (alter, further) = as_table(alter);
+            alter_table_with(cx, alter, &further, transaction).await?;
         }
-        Ok(done)
+        Some(_) => return Err(not_a(if alter.is_materialized { "a materialized view" } else { "a view" }, &alter.view)),
+        None if alter.if_exists => {
+            let name = split(&alter.view)?.1;
+            cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("relation \"{name}\" does not exist, skipping"));
+        }
+        None => return Err(resolver.missing(&alter.view)),
     }
+    Ok(done)
+}
 
-    pub(super) fn alter_plain_view(
-        &mut self,
-        what: &str,
-        view: &Arc<ViewDef>,
-        action: &ViewAction,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        self.require(RightsTarget::Relation(view.id), Rights::OWNERSHIP, transaction)?;
-        let mut now = view.as_ref().clone();
-        match action {
-            ViewAction::RenameTo(name) => now.name = fold(name),
-            ViewAction::SetSchema(schema) => {
-                let path = self.search_path();
-                now.schema = self.resolver(transaction, &path).target_schema(Some(&fold(schema)))?.id;
-                if now.schema == view.schema {
-                    return Ok(());
-                }
-                self.require(RightsTarget::Schema(now.schema), Rights::CREATE, transaction)?;
+pub(super) fn alter_plain_view(
+    cx: &mut StatementContext,
+    what: &str,
+    view: &Arc<ViewDef>,
+    action: &ViewAction,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    cx.require(RightsTarget::Relation(view.id), Rights::OWNERSHIP, transaction)?;
+    let mut now = view.as_ref().clone();
+    match action {
+        ViewAction::RenameTo(name) => now.name = fold(name),
+        ViewAction::SetSchema(schema) => {
+            let path = cx.search_path();
+            now.schema = cx.resolver(transaction, &path).target_schema(Some(&fold(schema)))?.id;
+            if now.schema == view.schema {
+                return Ok(());
             }
-            ViewAction::Set(options) => {
-                options.iter().try_for_each(|(name, value)| set(&mut now.options, name, value.as_deref()))?;
-                check_options(&now, &self.cell)?;
-                return transaction.change(what, CatalogChange::CreateView { view: now, replace: true });
-            }
-            ViewAction::Reset(names) => {
-                names.iter().try_for_each(|name| reset(&mut now.options, name))?;
-                return transaction.change(what, CatalogChange::CreateView { view: now, replace: true });
-            }
-            ViewAction::RenameColumn { column, to } => {
-                let is_read = |other: &Arc<ViewDef>| other.reads.iter().any(|read| read.id == view.id);
-                if transaction.catalog().views.values().any(is_read) {
-                    return Err(SqlError::unsupported("ALTER VIEW … RENAME COLUMN of one that other views read"));
-                }
-                rename_column(&self.cell, &mut now, &fold(column), &fold(to))?;
-                return transaction.change(what, CatalogChange::CreateView { view: now, replace: true });
-            }
+            cx.require(RightsTarget::Schema(now.schema), Rights::CREATE, transaction)?;
         }
-        check_free(transaction, now.schema, &now.name)?;
-        transaction.move_view(what, now)
+        ViewAction::Set(options) => {
+            options.iter().try_for_each(|(name, value)| set(&mut now.options, name, value.as_deref()))?;
+            check_options(&now, &cx.cell)?;
+            return transaction.change(what, CatalogChange::CreateView { view: now, replace: true });
+        }
+        ViewAction::Reset(names) => {
+            names.iter().try_for_each(|name| reset(&mut now.options, name))?;
+            return transaction.change(what, CatalogChange::CreateView { view: now, replace: true });
+        }
+        ViewAction::RenameColumn { column, to } => {
+            let is_read = |other: &Arc<ViewDef>| other.reads.iter().any(|read| read.id == view.id);
+            if transaction.catalog().views.values().any(is_read) {
+                return Err(SqlError::unsupported("ALTER VIEW … RENAME COLUMN of one that other views read"));
+            }
+            rename_column(&cx.cell, &mut now, &fold(column), &fold(to))?;
+            return transaction.change(what, CatalogChange::CreateView { view: now, replace: true });
+        }
     }
+    check_free(transaction, now.schema, &now.name)?;
+    transaction.move_view(what, now)
 }
 
 /// The query that a view has says its columns' names.

@@ -14,7 +14,19 @@ use quire_syntax::statements::{Command, PgStatement};
 use sqlparser::ast::{ResetStatement, Statement};
 
 use crate::SqlError;
-use crate::ddl::access::policies::changes_policies;
+use crate::ddl::access::policies::{alter_policy, changes_policies, create_policy, drop_policy};
+use crate::ddl::dropping::drops::drop_objects;
+use crate::ddl::extensions::drop_extensions;
+use crate::ddl::indexes::index_statements::create_index;
+use crate::ddl::locks::lock_table::lock_tables;
+use crate::ddl::locks::lock_waits::lock_for_definition;
+use crate::ddl::materialized_views::create_materialized_view;
+use crate::ddl::pg_statements::run_pg;
+use crate::ddl::relations::{create_schema, create_table, create_view};
+use crate::ddl::tables::alter_table::alter_table;
+use crate::ddl::triggers::truncate_tables;
+use crate::ddl::types::domains::drop_domain;
+use crate::ddl::types::user_types::{alter_type, create_type};
 use crate::dml::call_statement::call_in;
 use crate::dml::copy_statement::copied_out;
 use crate::dml::response::Response;
@@ -185,7 +197,7 @@ impl Session {
             PgStatement::Copy(copy) if !copy.is_from => Box::pin(self.copy_to(copy, transaction)).await,
             PgStatement::Routine(RoutineStatement::Call { call }) => Box::pin(self.statement.call_procedure(call, transaction)).await,
             PgStatement::CreateSchema(made) => Box::pin(self.create_filled_schema(made, transaction)).await,
-            other => Box::pin(self.statement.run_pg(other, transaction)).await,
+            other => Box::pin(run_pg(&mut self.statement, other, transaction)).await,
         }
     }
 
@@ -227,34 +239,34 @@ impl Session {
 
     async fn run_utility(&mut self, statement: Statement, transaction: &mut Transaction) -> Result<Response, SqlError> {
         let privileges = self.statement.authorize(&statement, transaction).await?;
-        Box::pin(self.statement.lock_for_definition(&statement, transaction)).await?;
+        Box::pin(lock_for_definition(&self.statement, &statement, transaction)).await?;
         self.statement.lock_used_tables(&privileges).await?;
         cancel::check()?;
         match statement {
-            Statement::Lock(lock) => Box::pin(self.statement.lock_tables(&lock, transaction)).await,
-            Statement::DropDomain(dropped) => Box::pin(self.statement.drop_domain(dropped, transaction)).await,
-            Statement::CreateTable(create) => Box::pin(self.statement.create_table(create, transaction)).await,
-            Statement::CreateIndex(create) => Box::pin(self.statement.create_index(create, transaction)).await,
+            Statement::Lock(lock) => Box::pin(lock_tables(&mut self.statement, &lock, transaction)).await,
+            Statement::DropDomain(dropped) => Box::pin(drop_domain(&mut self.statement, dropped, transaction)).await,
+            Statement::CreateTable(create) => Box::pin(create_table(&mut self.statement, create, transaction)).await,
+            Statement::CreateIndex(create) => Box::pin(create_index(&mut self.statement, create, transaction)).await,
             Statement::CreateView(create) if create.materialized => {
-                Box::pin(self.statement.create_materialized_view(create, transaction)).await
+                Box::pin(create_materialized_view(&mut self.statement, create, transaction)).await
             }
-            Statement::CreateView(create) => self.statement.create_view(create, transaction).await,
-            Statement::DropExtension(drop) => Box::pin(self.statement.drop_extensions(&drop, transaction)).await,
+            Statement::CreateView(create) => create_view(&mut self.statement, create, transaction).await,
+            Statement::DropExtension(drop) => Box::pin(drop_extensions(&mut self.statement, &drop, transaction)).await,
             Statement::CreateSchema { schema_name, if_not_exists, .. } => {
-                self.statement.create_schema(&schema_name, if_not_exists, transaction)
+                create_schema(&mut self.statement, &schema_name, if_not_exists, transaction)
             }
             Statement::Drop { object_type, if_exists, names, cascade, .. } => {
-                Box::pin(self.statement.drop_objects(object_type, &names, if_exists, cascade, transaction)).await
+                Box::pin(drop_objects(&mut self.statement, object_type, &names, if_exists, cascade, transaction)).await
             }
-            Statement::CreateType { name, representation } => self.statement.create_type(&name, representation, transaction),
-            Statement::AlterType(alter) => Box::pin(self.statement.alter_type(alter, transaction)).await,
-            Statement::AlterTable(alter) => Box::pin(self.statement.alter_table(alter, transaction)).await,
-            Statement::CreatePolicy(create) => self.statement.create_policy(create, transaction),
-            Statement::AlterPolicy(alter) => self.statement.alter_policy(alter, transaction),
-            Statement::DropPolicy(drop) => self.statement.drop_policy(&drop, transaction),
+            Statement::CreateType { name, representation } => create_type(&mut self.statement, &name, representation, transaction),
+            Statement::AlterType(alter) => Box::pin(alter_type(&mut self.statement, alter, transaction)).await,
+            Statement::AlterTable(alter) => Box::pin(alter_table(&mut self.statement, alter, transaction)).await,
+            Statement::CreatePolicy(create) => create_policy(&mut self.statement, create, transaction),
+            Statement::AlterPolicy(alter) => alter_policy(&mut self.statement, alter, transaction),
+            Statement::DropPolicy(drop) => drop_policy(&mut self.statement, &drop, transaction),
             Statement::LISTEN { .. } | Statement::UNLISTEN { .. } => Ok(self.listen(&statement, transaction)),
             Statement::NOTIFY { channel, payload } => self.notify(&channel, payload, transaction),
-            Statement::Truncate(truncate) => Box::pin(self.statement.truncate_tables(&truncate, transaction)).await,
+            Statement::Truncate(truncate) => Box::pin(truncate_tables(&mut self.statement, &truncate, transaction)).await,
             other => {
                 let text = other.to_string();
                 let words: Vec<&str> = text.split_whitespace().take(2).collect();

@@ -13,7 +13,7 @@ use quire_types::{
 use sqlparser::ast::{Ident, ObjectName};
 
 use crate::SqlError;
-use crate::ddl::access::roles::change;
+use crate::ddl::access::roles::{change, grantee, role_named};
 use crate::ddl::databases;
 use crate::names::functions::missing_routine;
 use crate::names::resolver::{Relation, Resolver};
@@ -74,265 +74,262 @@ fn invalid(right: Rights, kind: &str) -> SqlError {
     SqlError::new(sqlstate::INVALID_GRANT_OPERATION, format!("invalid privilege type {name} for {kind}"))
 }
 
-impl StatementContext {
-    pub(crate) fn grant(&mut self, statement: &GrantStatement, transaction: &mut Transaction) -> Result<(), SqlError> {
-        let targets = self.granted_on(&statement.on, transaction)?;
-        let grant = &statement.grant;
-        let to = self.grantees(grant, transaction.catalog())?;
-        for target in targets {
-            let kind = transaction.catalog().kind_of(target);
-            let all = (grant.rights.is_none() && grant.columns_of_all.is_empty()).then_some(kind.rights());
-            let mut whole = all.unwrap_or_default();
-            let mut of_columns: Vec<(ColumnId, Rights)> = vec![];
-            let listed = grant.rights.iter().flatten().map(|(right, columns)| (*right, columns));
-            let columns_of_all = (!grant.columns_of_all.is_empty()).then_some((ObjectKind::Column.rights(), &grant.columns_of_all));
-            for (right, columns) in listed.chain(columns_of_all) {
-                let allowed = if columns.is_empty() { kind } else { ObjectKind::Column };
-                // GRANT … ON t may name a sequence.
-                if !allowed.rights().contains(right) {
-                    return Err(invalid(
-                        right,
-                        &if kind == ObjectKind::Table && columns.is_empty() { "relation".into() } else { allowed.to_string() },
-                    ));
-                }
-                if columns.is_empty() {
-                    whole = whole | right;
-                }
-                for column in columns {
-                    of_columns.push((column_of(target, column, transaction.catalog())?, right));
-                }
+pub(crate) fn grant(cx: &mut StatementContext, statement: &GrantStatement, transaction: &mut Transaction) -> Result<(), SqlError> {
+    let targets = granted_on(cx, &statement.on, transaction)?;
+    let grant = &statement.grant;
+    let to = grantees(cx, grant, transaction.catalog())?;
+    for target in targets {
+        let kind = transaction.catalog().kind_of(target);
+        let all = (grant.rights.is_none() && grant.columns_of_all.is_empty()).then_some(kind.rights());
+        let mut whole = all.unwrap_or_default();
+        let mut of_columns: Vec<(ColumnId, Rights)> = vec![];
+        let listed = grant.rights.iter().flatten().map(|(right, columns)| (*right, columns));
+        let columns_of_all = (!grant.columns_of_all.is_empty()).then_some((ObjectKind::Column.rights(), &grant.columns_of_all));
+        for (right, columns) in listed.chain(columns_of_all) {
+            let allowed = if columns.is_empty() { kind } else { ObjectKind::Column };
+            // GRANT … ON t may name a sequence.
+            if !allowed.rights().contains(right) {
+                return Err(invalid(
+                    right,
+                    &if kind == ObjectKind::Table && columns.is_empty() { "relation".into() } else { allowed.to_string() },
+                ));
             }
-            if !whole.is_empty() {
-                self.regrant(target, whole, grant, &to, transaction)?;
-                if let (true, RightsTarget::Relation(id)) = (grant.revokes, target) {
-                    self.revoke_of_columns(id, whole, grant, &to, transaction)?;
-                }
+            if columns.is_empty() {
+                whole = whole | right;
             }
-            if let RightsTarget::Relation(id) = target {
-                for (column, rights) in of_columns {
-                    self.regrant(RightsTarget::Column(id, column), rights, grant, &to, transaction)?;
-                }
+            for column in columns {
+                of_columns.push((column_of(target, column, transaction.catalog())?, right));
             }
         }
-        Ok(())
+        if !whole.is_empty() {
+            regrant(cx, target, whole, grant, &to, transaction)?;
+            if let (true, RightsTarget::Relation(id)) = (grant.revokes, target) {
+                revoke_of_columns(cx, id, whole, grant, &to, transaction)?;
+            }
+        }
+        if let RightsTarget::Relation(id) = target {
+            for (column, rights) in of_columns {
+                regrant(cx, RightsTarget::Column(id, column), rights, grant, &to, transaction)?;
+            }
+        }
     }
+    Ok(())
+}
 
-    /// Who loses a right on a table loses it on its columns.
-    fn revoke_of_columns(
-        &mut self,
-        id: TableId,
-        rights: Rights,
-        grant: &Granted,
-        to: &[RoleId],
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        let rights = rights & ObjectKind::Column.rights();
-        let columns = transaction.catalog().access.grants.keys().filter(|on| matches!(on, RightsTarget::Column(of, _) if *of == id));
-        let columns: Vec<RightsTarget> = columns.copied().collect();
-        for column in columns {
-            self.regrant(column, rights, grant, to, transaction)?;
-        }
-        Ok(())
+/// Who loses a right on a table loses it on its columns.
+fn revoke_of_columns(
+    cx: &mut StatementContext,
+    id: TableId,
+    rights: Rights,
+    grant: &Granted,
+    to: &[RoleId],
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let rights = rights & ObjectKind::Column.rights();
+    let columns = transaction.catalog().access.grants.keys().filter(|on| matches!(on, RightsTarget::Column(of, _) if *of == id));
+    let columns: Vec<RightsTarget> = columns.copied().collect();
+    for column in columns {
+        regrant(cx, column, rights, grant, to, transaction)?;
     }
+    Ok(())
+}
 
-    fn grantees(&self, grant: &Granted, catalog: &Catalog) -> Result<Vec<RoleId>, SqlError> {
-        let to = grant.roles.iter().map(|role| self.grantee(role, catalog)).collect::<Result<Vec<_>, _>>()?;
-        if grant.option && !grant.revokes && to.contains(&PUBLIC) {
-            return Err(SqlError::new(sqlstate::INVALID_GRANT_OPERATION, "grant options can only be granted to roles"));
-        }
-        Ok(to)
+fn grantees(cx: &StatementContext, grant: &Granted, catalog: &Catalog) -> Result<Vec<RoleId>, SqlError> {
+    let to = grant.roles.iter().map(|role| grantee(cx, role, catalog)).collect::<Result<Vec<_>, _>>()?;
+    if grant.option && !grant.revokes && to.contains(&PUBLIC) {
+        return Err(SqlError::new(sqlstate::INVALID_GRANT_OPERATION, "grant options can only be granted to roles"));
     }
+    Ok(to)
+}
 
-    /// Gives or takes rights on one thing, as far as the session's role may.
-    fn regrant(
-        &mut self,
-        on: RightsTarget,
-        rights: Rights,
-        grant: &Granted,
-        to: &[RoleId],
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        let catalog = transaction.catalog().clone();
-        let current = self.cell.identity()?.current;
-        let by = self.grantor(grant.by.as_ref(), current, on, rights, &catalog)?;
-        let given = catalog.grantable_by(by, on, rights);
-        if given.is_empty() {
-            let any = Need { role: current, on, any_of: catalog.kind_of(on).rights() };
-            if !catalog.allows(&any) {
-                return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, catalog.denial(&any)));
-            }
-        }
-        if given != rights {
-            let (how_many, verb) =
-                (if given.is_empty() { "no" } else { "not all" }, if grant.revokes { "could be revoked" } else { "were granted" });
-            let (code, name) =
-                (if grant.revokes { sqlstate::PRIVILEGE_NOT_REVOKED } else { sqlstate::PRIVILEGE_NOT_GRANTED }, catalog.called(on).1);
-            self.notice("WARNING", code, format!("{how_many} privileges {verb} for \"{name}\""));
-        }
-        if given.is_empty() {
-            return Ok(());
-        }
-        let step = Step { to: to.to_vec(), by, rights: given, revokes: grant.revokes, option: grant.option, cascade: grant.cascade };
-        let was = catalog.access.grants.get(&on).cloned();
-        let mut grants = catalog.grants_on(on).into_owned();
-        step.apply(&mut grants)?;
-        let now: Arc<[Grant]> = grants.into();
-        let now = Some(now).filter(|now| !(now.is_empty() && matches!(on, RightsTarget::Column(..))));
-        match was == now || was.is_none() && now.as_deref() == Some(&*catalog.grants_on(on)) {
-            true => Ok(()),
-            false => change(transaction, if grant.revokes { "REVOKE" } else { "GRANT" }, AccessChange::Grants { on, was, now }),
+/// Gives or takes rights on one thing, as far as the session's role may.
+fn regrant(
+    cx: &mut StatementContext,
+    on: RightsTarget,
+    rights: Rights,
+    grant: &Granted,
+    to: &[RoleId],
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let catalog = transaction.catalog().clone();
+    let current = cx.cell.identity()?.current;
+    let by = grantor(cx, grant.by.as_ref(), current, on, rights, &catalog)?;
+    let given = catalog.grantable_by(by, on, rights);
+    if given.is_empty() {
+        let any = Need { role: current, on, any_of: catalog.kind_of(on).rights() };
+        if !catalog.allows(&any) {
+            return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, catalog.denial(&any)));
         }
     }
+    if given != rights {
+        let (how_many, verb) =
+            (if given.is_empty() { "no" } else { "not all" }, if grant.revokes { "could be revoked" } else { "were granted" });
+        let (code, name) =
+            (if grant.revokes { sqlstate::PRIVILEGE_NOT_REVOKED } else { sqlstate::PRIVILEGE_NOT_GRANTED }, catalog.called(on).1);
+        cx.notice("WARNING", code, format!("{how_many} privileges {verb} for \"{name}\""));
+    }
+    if given.is_empty() {
+        return Ok(());
+    }
+    let step = Step { to: to.to_vec(), by, rights: given, revokes: grant.revokes, option: grant.option, cascade: grant.cascade };
+    let was = catalog.access.grants.get(&on).cloned();
+    let mut grants = catalog.grants_on(on).into_owned();
+    step.apply(&mut grants)?;
+    let now: Arc<[Grant]> = grants.into();
+    let now = Some(now).filter(|now| !(now.is_empty() && matches!(on, RightsTarget::Column(..))));
+    match was == now || was.is_none() && now.as_deref() == Some(&*catalog.grants_on(on)) {
+        true => Ok(()),
+        false => change(transaction, if grant.revokes { "REVOKE" } else { "GRANT" }, AccessChange::Grants { on, was, now }),
+    }
+}
 
-    /// In whose name rights are given: the owner's by who has his rights, else that of a role which may give most of them.
-    fn grantor(
-        &self,
-        named: Option<&RoleName>,
-        current: RoleId,
-        on: RightsTarget,
-        rights: Rights,
-        catalog: &Catalog,
-    ) -> Result<RoleId, SqlError> {
-        if let Some(named) = named
-            && self.role_named(named, catalog)? != current
-        {
-            return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "grantor must be current user"));
-        }
-        let owner = catalog.owner_of(on);
-        if catalog.access.has_rights_of(current, owner) {
-            return Ok(owner);
-        }
-        let roles = catalog.access.roles.keys().filter(|role| catalog.access.has_rights_of(current, **role));
-        let may = |role: &RoleId| {
-            let own = catalog.grants_on(on).iter().filter(|grant| grant.to == *role).fold(Rights::NONE, |all, grant| all | grant.grantable);
-            (own & rights).0.count_ones()
-        };
-        Ok(roles.copied().max_by_key(|role| (may(role), *role == current)).unwrap_or(current))
+/// In whose name rights are given: the owner's by who has his rights, else that of a role which may give most of them.
+fn grantor(
+    cx: &StatementContext,
+    named: Option<&RoleName>,
+    current: RoleId,
+    on: RightsTarget,
+    rights: Rights,
+    catalog: &Catalog,
+) -> Result<RoleId, SqlError> {
+    if let Some(named) = named
+        && role_named(cx, named, catalog)? != current
+    {
+        return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "grantor must be current user"));
     }
+    let owner = catalog.owner_of(on);
+    if catalog.access.has_rights_of(current, owner) {
+        return Ok(owner);
+    }
+    let roles = catalog.access.roles.keys().filter(|role| catalog.access.has_rights_of(current, **role));
+    let may = |role: &RoleId| {
+        let own = catalog.grants_on(on).iter().filter(|grant| grant.to == *role).fold(Rights::NONE, |all, grant| all | grant.grantable);
+        (own & rights).0.count_ones()
+    };
+    Ok(roles.copied().max_by_key(|role| (may(role), *role == current)).unwrap_or(current))
+}
 
-    fn granted_on(&self, on: &GrantedOn, transaction: &Transaction) -> Result<Vec<RightsTarget>, SqlError> {
-        let path = self.search_path();
-        let resolver = self.resolver(transaction, &path);
-        let catalog = transaction.catalog();
-        match on {
-            GrantedOn::Relations(names) => names.iter().map(|name| relation(name, false, &resolver)).collect(),
-            GrantedOn::Sequences(names) => names.iter().map(|name| relation(name, true, &resolver)).collect(),
-            GrantedOn::Schemas(names) => names.iter().map(|name| schema(name, catalog).map(RightsTarget::Schema)).collect(),
-            GrantedOn::Databases(names) => {
-                names.iter().map(|name| databases::named(name, catalog).map(|database| RightsTarget::Database(database.id))).collect()
-            }
-            GrantedOn::Types(names) => {
-                let ty =
-                    |name: &ObjectName| resolver.find_type(name)?.map(|ty| RightsTarget::Type(ty.id)).ok_or_else(|| missing_type(name));
-                names.iter().map(ty).collect()
-            }
-            GrantedOn::Routines(names) => {
-                let routine = |name: &RoutineName| {
-                    let found = resolver.find_routine(name)?.map(|function| RightsTarget::Function(function.id));
-                    found.ok_or_else(|| missing_routine(&resolver, name))
-                };
-                names.iter().map(routine).collect()
-            }
-            GrantedOn::AllRoutines(kind, schemas) => {
-                let schemas = schemas.iter().map(|name| schema(name, catalog)).collect::<Result<BTreeSet<_>, _>>()?;
-                let functions = catalog.functions.0.values().filter(|function| schemas.contains(&function.schema));
-                let functions = functions
-                    .filter(|function| *kind == RoutineKind::Routine || function.is_procedure() == (*kind == RoutineKind::Procedure));
-                Ok(functions.map(|function| RightsTarget::Function(function.id)).collect())
-            }
-            GrantedOn::All(kind, schemas) => {
-                let schemas = schemas.iter().map(|name| schema(name, catalog)).collect::<Result<BTreeSet<_>, _>>()?;
-                let tables = catalog.tables.values().map(|table| (table.schema, table.id));
-                let views = catalog.views.values().map(|view| (view.schema, view.id));
-                let sequences = catalog.sequences.values().map(|sequence| (sequence.schema, sequence.id));
-                let all: Vec<(SchemaId, TableId)> = match kind {
-                    ObjectKind::Table => tables.chain(views).collect(),
-                    ObjectKind::Sequence => sequences.collect(),
-                    // Nobody can make others.
-                    _ => vec![],
-                };
-                Ok(all.into_iter().filter(|(schema, _)| schemas.contains(schema)).map(|(_, id)| RightsTarget::Relation(id)).collect())
-            }
-            GrantedOn::Others(kind, name) => Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("{kind} {name} does not exist"))),
+fn granted_on(cx: &StatementContext, on: &GrantedOn, transaction: &Transaction) -> Result<Vec<RightsTarget>, SqlError> {
+    let path = cx.search_path();
+    let resolver = cx.resolver(transaction, &path);
+    let catalog = transaction.catalog();
+    match on {
+        GrantedOn::Relations(names) => names.iter().map(|name| relation(name, false, &resolver)).collect(),
+        GrantedOn::Sequences(names) => names.iter().map(|name| relation(name, true, &resolver)).collect(),
+        GrantedOn::Schemas(names) => names.iter().map(|name| schema(name, catalog).map(RightsTarget::Schema)).collect(),
+        GrantedOn::Databases(names) => {
+            names.iter().map(|name| databases::named(name, catalog).map(|database| RightsTarget::Database(database.id))).collect()
         }
+        GrantedOn::Types(names) => {
+            let ty = |name: &ObjectName| resolver.find_type(name)?.map(|ty| RightsTarget::Type(ty.id)).ok_or_else(|| missing_type(name));
+            names.iter().map(ty).collect()
+        }
+        GrantedOn::Routines(names) => {
+            let routine = |name: &RoutineName| {
+                let found = resolver.find_routine(name)?.map(|function| RightsTarget::Function(function.id));
+                found.ok_or_else(|| missing_routine(&resolver, name))
+            };
+            names.iter().map(routine).collect()
+        }
+        GrantedOn::AllRoutines(kind, schemas) => {
+            let schemas = schemas.iter().map(|name| schema(name, catalog)).collect::<Result<BTreeSet<_>, _>>()?;
+            let functions = catalog.functions.0.values().filter(|function| schemas.contains(&function.schema));
+            let functions =
+                functions.filter(|function| *kind == RoutineKind::Routine || function.is_procedure() == (*kind == RoutineKind::Procedure));
+            Ok(functions.map(|function| RightsTarget::Function(function.id)).collect())
+        }
+        GrantedOn::All(kind, schemas) => {
+            let schemas = schemas.iter().map(|name| schema(name, catalog)).collect::<Result<BTreeSet<_>, _>>()?;
+            let tables = catalog.tables.values().map(|table| (table.schema, table.id));
+            let views = catalog.views.values().map(|view| (view.schema, view.id));
+            let sequences = catalog.sequences.values().map(|sequence| (sequence.schema, sequence.id));
+            let all: Vec<(SchemaId, TableId)> = match kind {
+                ObjectKind::Table => tables.chain(views).collect(),
+                ObjectKind::Sequence => sequences.collect(),
+                // Nobody can make others.
+                _ => vec![],
+            };
+            Ok(all.into_iter().filter(|(schema, _)| schemas.contains(schema)).map(|(_, id)| RightsTarget::Relation(id)).collect())
+        }
+        GrantedOn::Others(kind, name) => Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("{kind} {name} does not exist"))),
     }
+}
 
-    pub(crate) fn change_defaults(
-        &mut self,
-        owners: &[RoleName],
-        schemas: &[Ident],
-        kind: ObjectKind,
-        grant: &Granted,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        let catalog = transaction.catalog().clone();
-        let current = self.cell.identity()?.current;
-        let owners = match owners {
-            [] => vec![current],
-            owners => owners.iter().map(|role| self.role_named(role, &catalog)).collect::<Result<_, _>>()?,
-        };
-        if let Some(other) = owners.iter().find(|owner| !catalog.access.has_rights_of(current, **owner)) {
-            return Err(SqlError::new(
-                sqlstate::INSUFFICIENT_PRIVILEGE,
-                format!("must be member of role \"{}\"", catalog.access.name_of(*other)),
-            ));
-        }
-        let to = self.grantees(grant, &catalog)?;
-        let rights = grant.rights.as_ref().map_or(kind.rights(), |rights| rights.iter().fold(Rights::NONE, |all, (right, _)| all | *right));
-        if !kind.rights().contains(rights) {
-            return Err(invalid(rights & !kind.rights(), &kind.to_string()));
-        }
-        if kind == ObjectKind::Schema && !schemas.is_empty() {
-            return Err(SqlError::new(sqlstate::INVALID_GRANT_OPERATION, "cannot use IN SCHEMA clause when using GRANT/REVOKE ON SCHEMAS"));
-        }
-        let schemas: Vec<Option<SchemaId>> = match schemas {
-            [] => vec![None],
-            schemas => schemas.iter().map(|name| schema(name, &catalog).map(Some)).collect::<Result<_, _>>()?,
-        };
-        for owner in owners {
-            for schema in &schemas {
-                let of = catalog.defaults_for(owner, *schema, kind);
-                let first = match catalog.access.defaults.get(&DefaultsFor { database: None, ..of }) {
-                    _ if schema.is_some() => vec![],
-                    Some(of_all_databases) => of_all_databases.to_vec(),
-                    None => kind.first_grants(owner),
-                };
-                let was = catalog.access.defaults.get(&of).cloned();
-                let mut grants = was.as_deref().map_or_else(|| first.clone(), <[Grant]>::to_vec);
-                let step = Step { to: to.clone(), by: owner, rights, revokes: grant.revokes, option: grant.option, cascade: grant.cascade };
-                step.apply(&mut grants)?;
-                // As it would be without: nothing is kept.
-                let now = (grants != first).then(|| Arc::from(grants));
-                if was != now {
-                    change(transaction, "ALTER DEFAULT PRIVILEGES", AccessChange::Defaults { of, was, now })?;
-                }
+pub(crate) fn change_defaults(
+    cx: &mut StatementContext,
+    owners: &[RoleName],
+    schemas: &[Ident],
+    kind: ObjectKind,
+    grant: &Granted,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let catalog = transaction.catalog().clone();
+    let current = cx.cell.identity()?.current;
+    let owners = match owners {
+        [] => vec![current],
+        owners => owners.iter().map(|role| role_named(cx, role, &catalog)).collect::<Result<_, _>>()?,
+    };
+    if let Some(other) = owners.iter().find(|owner| !catalog.access.has_rights_of(current, **owner)) {
+        return Err(SqlError::new(
+            sqlstate::INSUFFICIENT_PRIVILEGE,
+            format!("must be member of role \"{}\"", catalog.access.name_of(*other)),
+        ));
+    }
+    let to = grantees(cx, grant, &catalog)?;
+    let rights = grant.rights.as_ref().map_or(kind.rights(), |rights| rights.iter().fold(Rights::NONE, |all, (right, _)| all | *right));
+    if !kind.rights().contains(rights) {
+        return Err(invalid(rights & !kind.rights(), &kind.to_string()));
+    }
+    if kind == ObjectKind::Schema && !schemas.is_empty() {
+        return Err(SqlError::new(sqlstate::INVALID_GRANT_OPERATION, "cannot use IN SCHEMA clause when using GRANT/REVOKE ON SCHEMAS"));
+    }
+    let schemas: Vec<Option<SchemaId>> = match schemas {
+        [] => vec![None],
+        schemas => schemas.iter().map(|name| schema(name, &catalog).map(Some)).collect::<Result<_, _>>()?,
+    };
+    for owner in owners {
+        for schema in &schemas {
+            let of = catalog.defaults_for(owner, *schema, kind);
+            let first = match catalog.access.defaults.get(&DefaultsFor { database: None, ..of }) {
+                _ if schema.is_some() => vec![],
+                Some(of_all_databases) => of_all_databases.to_vec(),
+                None => kind.first_grants(owner),
+            };
+            let was = catalog.access.defaults.get(&of).cloned();
+            let mut grants = was.as_deref().map_or_else(|| first.clone(), <[Grant]>::to_vec);
+            let step = Step { to: to.clone(), by: owner, rights, revokes: grant.revokes, option: grant.option, cascade: grant.cascade };
+            step.apply(&mut grants)?;
+            // As it would be without: nothing is kept.
+            let now = (grants != first).then(|| Arc::from(grants));
+            if was != now {
+                change(transaction, "ALTER DEFAULT PRIVILEGES", AccessChange::Defaults { of, was, now })?;
             }
         }
-        Ok(())
     }
+    Ok(())
+}
 
-    /// Takes a role out of all grants.
-    pub(crate) fn forget_rights_of(&mut self, role: RoleId, transaction: &mut Transaction) -> Result<(), SqlError> {
-        let access = transaction.catalog().access.clone();
-        let without =
-            |grants: &Arc<[Grant]>| grants.iter().filter(|grant| grant.to != role && grant.by != role).copied().collect::<Arc<[Grant]>>();
-        // What is in other databases stays as it is.
-        let catalog = transaction.catalog().clone();
-        for on in access.uses(role).granted().filter(|on| catalog.has_target(*on)) {
-            let was = access.grants.get(&on).cloned();
-            let now = was.as_ref().map(without).filter(|now| !(now.is_empty() && matches!(on, RightsTarget::Column(..))));
-            change(transaction, "DROP OWNED", AccessChange::Grants { on, was, now })?;
-        }
-        let is_here = |of: &DefaultsFor| {
-            of.schema.is_none_or(|schema| catalog.schemas.contains_key(&schema)) && of.database.is_none_or(|id| id == catalog.database)
-        };
-        for of in access.uses(role).defaults().filter(is_here) {
-            let was = access.defaults.get(&of).cloned();
-            let now = was.as_ref().map(without).filter(|_| of.owner != role);
-            change(transaction, "DROP OWNED", AccessChange::Defaults { of, was, now })?;
-        }
-        Ok(())
+/// Takes a role out of all grants.
+pub(crate) fn forget_rights_of(role: RoleId, transaction: &mut Transaction) -> Result<(), SqlError> {
+    let access = transaction.catalog().access.clone();
+    let without =
+        |grants: &Arc<[Grant]>| grants.iter().filter(|grant| grant.to != role && grant.by != role).copied().collect::<Arc<[Grant]>>();
+    // What is in other databases stays as it is.
+    let catalog = transaction.catalog().clone();
+    for on in access.uses(role).granted().filter(|on| catalog.has_target(*on)) {
+        let was = access.grants.get(&on).cloned();
+        let now = was.as_ref().map(without).filter(|now| !(now.is_empty() && matches!(on, RightsTarget::Column(..))));
+        change(transaction, "DROP OWNED", AccessChange::Grants { on, was, now })?;
     }
+    let is_here = |of: &DefaultsFor| {
+        of.schema.is_none_or(|schema| catalog.schemas.contains_key(&schema)) && of.database.is_none_or(|id| id == catalog.database)
+    };
+    for of in access.uses(role).defaults().filter(is_here) {
+        let was = access.defaults.get(&of).cloned();
+        let now = was.as_ref().map(without).filter(|_| of.owner != role);
+        change(transaction, "DROP OWNED", AccessChange::Defaults { of, was, now })?;
+    }
+    Ok(())
 }
 
 fn schema(name: &Ident, catalog: &Catalog) -> Result<SchemaId, SqlError> {

@@ -9,8 +9,14 @@ use quire_types::{AccessChange, Catalog, FIRST_ROLE, Rights, RightsTarget, RoleI
 use sqlparser::ast::{Ident, ObjectName, Owner as SyntaxOwner};
 
 use crate::SqlError;
-use crate::ddl::access::roles::{change, denied};
-use crate::ddl::text_objects;
+use crate::ddl::access::grants::forget_rights_of;
+use crate::ddl::access::roles::{change, denied, role_named};
+use crate::ddl::dropping::drops::{drop_schemas, drop_tables, drop_views};
+use crate::ddl::functions::drop_functions;
+use crate::ddl::materialized_views::drop_materialized_views;
+use crate::ddl::sequences::drop_sequences;
+use crate::ddl::text_objects::{self, drop_text_objects};
+use crate::ddl::types::user_types::drop_types;
 use crate::dml::response::Response;
 use crate::names::materialized_views::query_of;
 use crate::names::resolver::Relation;
@@ -18,197 +24,221 @@ use crate::names::user_types::missing_type;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-impl StatementContext {
-    pub(super) fn change_owner(
-        &mut self,
-        kind: Owned,
-        name: &ObjectName,
-        if_exists: bool,
-        owner: &RoleName,
-        transaction: &mut Transaction,
-    ) -> Result<Response, SqlError> {
-        let path = self.search_path();
-        let resolver = self.resolver(transaction, &path);
-        let (tag, kind_name) = match kind {
-            Owned::Table => ("ALTER TABLE", "relation"),
-            Owned::View => ("ALTER VIEW", "relation"),
-            Owned::MaterializedView => ("ALTER MATERIALIZED VIEW", "relation"),
-            Owned::Sequence => ("ALTER SEQUENCE", "relation"),
-            Owned::Schema => ("ALTER SCHEMA", "schema"),
-            Owned::Database => ("ALTER DATABASE", "database"),
-            Owned::Type => ("ALTER TYPE", "type"),
-            Owned::Other(kind) => {
-                let what = split(name)?.1;
-                return Err(SqlError::new(
-                    if kind == "function" { sqlstate::UNDEFINED_FUNCTION } else { sqlstate::UNDEFINED_OBJECT },
-                    format!("{kind} \"{what}\" does not exist"),
-                ));
+pub(super) fn change_owner(
+    cx: &mut StatementContext,
+    kind: Owned,
+    name: &ObjectName,
+    if_exists: bool,
+    owner: &RoleName,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    let path = cx.search_path();
+    let resolver = cx.resolver(transaction, &path);
+    let (tag, kind_name) = match kind {
+        Owned::Table => ("ALTER TABLE", "relation"),
+        Owned::View => ("ALTER VIEW", "relation"),
+        Owned::MaterializedView => ("ALTER MATERIALIZED VIEW", "relation"),
+        Owned::Sequence => ("ALTER SEQUENCE", "relation"),
+        Owned::Schema => ("ALTER SCHEMA", "schema"),
+        Owned::Database => ("ALTER DATABASE", "database"),
+        Owned::Type => ("ALTER TYPE", "type"),
+        Owned::Other(kind) => {
+            let what = split(name)?.1;
+            return Err(SqlError::new(
+                if kind == "function" { sqlstate::UNDEFINED_FUNCTION } else { sqlstate::UNDEFINED_OBJECT },
+                format!("{kind} \"{what}\" does not exist"),
+            ));
+        }
+    };
+    let bare = split(name)?.1;
+    let target = match kind {
+        Owned::Schema => transaction.catalog().schema_by_name(&bare).map(|schema| RightsTarget::Schema(schema.id)),
+        Owned::Database => transaction.catalog().database_named(&bare).map(|database| RightsTarget::Database(database.id)),
+        Owned::Type => resolver.find_type(name)?.map(|ty| RightsTarget::Type(ty.id)),
+        _ => match resolver.find_relation(name)? {
+            None => None,
+            Some(Relation::Table(table)) if kind == Owned::Table => Some(RightsTarget::Relation(table.id)),
+            Some(Relation::MaterializedView(rows)) if matches!(kind, Owned::Table | Owned::MaterializedView) => {
+                Some(RightsTarget::Relation(rows.id))
             }
-        };
-        let bare = split(name)?.1;
-        let target = match kind {
-            Owned::Schema => transaction.catalog().schema_by_name(&bare).map(|schema| RightsTarget::Schema(schema.id)),
-            Owned::Database => transaction.catalog().database_named(&bare).map(|database| RightsTarget::Database(database.id)),
-            Owned::Type => resolver.find_type(name)?.map(|ty| RightsTarget::Type(ty.id)),
-            _ => match resolver.find_relation(name)? {
-                None => None,
-                Some(Relation::Table(table)) if kind == Owned::Table => Some(RightsTarget::Relation(table.id)),
-                Some(Relation::MaterializedView(rows)) if matches!(kind, Owned::Table | Owned::MaterializedView) => {
-                    Some(RightsTarget::Relation(rows.id))
-                }
-                Some(Relation::View(view)) if matches!(kind, Owned::Table | Owned::View) => Some(RightsTarget::Relation(view.id)),
-                Some(Relation::Sequence(sequence)) if matches!(kind, Owned::Table | Owned::Sequence) => {
-                    if let Some((table, _)) = sequence.owner {
-                        let table = transaction.catalog().tables.get(&table).map(|table| table.name.clone()).unwrap_or_default();
-                        let owner = self.role_named(owner, transaction.catalog())?;
-                        if transaction.catalog().owner_of(RightsTarget::Relation(sequence.id)) == owner {
-                            return Ok(Response::Complete(tag.into()));
-                        }
-                        return Err(SqlError::new(
-                            sqlstate::FEATURE_NOT_SUPPORTED,
-                            format!("cannot change owner of sequence \"{}\"", sequence.name),
-                        )
-                        .with_detail(format!("Sequence \"{}\" is linked to table \"{table}\".", sequence.name)));
+            Some(Relation::View(view)) if matches!(kind, Owned::Table | Owned::View) => Some(RightsTarget::Relation(view.id)),
+            Some(Relation::Sequence(sequence)) if matches!(kind, Owned::Table | Owned::Sequence) => {
+                if let Some((table, _)) = sequence.owner {
+                    let table = transaction.catalog().tables.get(&table).map(|table| table.name.clone()).unwrap_or_default();
+                    let owner = role_named(cx, owner, transaction.catalog())?;
+                    if transaction.catalog().owner_of(RightsTarget::Relation(sequence.id)) == owner {
+                        return Ok(Response::Complete(tag.into()));
                     }
-                    Some(RightsTarget::Relation(sequence.id))
+                    return Err(SqlError::new(
+                        sqlstate::FEATURE_NOT_SUPPORTED,
+                        format!("cannot change owner of sequence \"{}\"", sequence.name),
+                    )
+                    .with_detail(format!("Sequence \"{}\" is linked to table \"{table}\".", sequence.name)));
                 }
-                Some(_) => {
-                    let wanted = match kind {
-                        Owned::View => "a view",
-                        Owned::MaterializedView => "a materialized view",
-                        _ => "a table",
-                    };
-                    return Err(not_a(wanted, name));
-                }
-            },
-        };
-        let Some(target) = target else {
-            return match kind {
-                _ if if_exists => {
-                    self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("{kind_name} \"{bare}\" does not exist, skipping"));
-                    Ok(Response::Complete(tag.into()))
-                }
-                Owned::Schema => Err(SqlError::new(sqlstate::INVALID_SCHEMA_NAME, format!("schema \"{bare}\" does not exist"))),
-                Owned::Database => Err(SqlError::new(sqlstate::INVALID_CATALOG_NAME, format!("database \"{bare}\" does not exist"))),
-                Owned::Type => Err(missing_type(name)),
-                _ => Err(missing_relation(name)),
-            };
-        };
-        let owner = self.role_named(owner, transaction.catalog())?;
-        self.give(tag, target, owner, transaction)?;
-        Ok(Response::Complete(tag.into()))
-    }
-
-    /// The same within an ALTER TABLE that does more.
-    pub(crate) fn give_to(&mut self, table: TableId, owner: &SyntaxOwner, transaction: &mut Transaction) -> Result<(), SqlError> {
-        let owner = match owner {
-            SyntaxOwner::Ident(ident) => RoleName::Named(ident.clone()),
-            SyntaxOwner::CurrentRole | SyntaxOwner::CurrentUser => RoleName::Current,
-            SyntaxOwner::SessionUser => RoleName::Session,
-        };
-        let owner = self.role_named(&owner, transaction.catalog())?;
-        self.give("ALTER TABLE", RightsTarget::Relation(table), owner, transaction)
-    }
-
-    /// Gives something to another owner: by its owner, who must be a member of the new one.
-    pub(crate) fn give(&mut self, what: &str, target: RightsTarget, owner: RoleId, transaction: &mut Transaction) -> Result<(), SqlError> {
-        self.require(target, Rights::OWNERSHIP, transaction)?;
-        let current = self.cell.identity()?.current;
-        let access = &transaction.catalog().access;
-        if !access.is_member(current, owner) {
-            return Err(denied(format!("must be member of role \"{}\"", access.name_of(owner))));
-        }
-        for target in with_sequences(target, transaction.catalog()) {
-            set_owner(what, target, owner, transaction)?;
-        }
-        Ok(())
-    }
-
-    pub(super) fn reassign_owned(&mut self, from: &[RoleName], to: &RoleName, transaction: &mut Transaction) -> Result<(), SqlError> {
-        let to = self.role_named(to, transaction.catalog())?;
-        for from in from {
-            let from = self.role_named(from, transaction.catalog())?;
-            self.check_member(&[from, to], "reassign", transaction.catalog())?;
-            if from == FIRST_ROLE.0 {
-                return Err(SqlError::new(
-                    sqlstate::DEPENDENT_OBJECTS_STILL_EXIST,
-                    "cannot reassign ownership of objects owned by role quire because they are required by the database system",
-                ));
+                Some(RightsTarget::Relation(sequence.id))
             }
-            // What is in other databases stays as it is.
-            let catalog = transaction.catalog();
-            let owned: Vec<RightsTarget> = catalog.access.uses(from).owned().filter(|target| catalog.has_target(*target)).collect();
-            for target in owned {
-                set_owner("REASSIGN OWNED", target, to, transaction)?;
+            Some(_) => {
+                let wanted = match kind {
+                    Owned::View => "a view",
+                    Owned::MaterializedView => "a materialized view",
+                    _ => "a table",
+                };
+                return Err(not_a(wanted, name));
             }
-            text_objects::reassign(from, to, transaction)?;
-        }
-        Ok(())
-    }
-
-    pub(super) fn check_member(&self, of: &[RoleId], what: &str, catalog: &Catalog) -> Result<(), SqlError> {
-        let current = self.cell.identity()?.current;
-        match of.iter().all(|role| catalog.access.has_rights_of(current, *role)) {
-            true => Ok(()),
-            false => Err(denied(format!("permission denied to {what} objects"))),
-        }
-    }
-
-    /// DROP OWNED: what a role has in the database goes, and so do its rights.
-    pub(super) async fn drop_owned(&mut self, roles: &[RoleName], cascade: bool, transaction: &mut Transaction) -> Result<(), SqlError> {
-        for role in roles {
-            let role = self.role_named(role, transaction.catalog())?;
-            self.check_member(&[role], "drop", transaction.catalog())?;
-            if role == FIRST_ROLE.0 {
-                return Err(SqlError::new(
-                    sqlstate::DEPENDENT_OBJECTS_STILL_EXIST,
-                    "cannot drop objects owned by role quire because they are required by the database system",
-                ));
+        },
+    };
+    let Some(target) = target else {
+        return match kind {
+            _ if if_exists => {
+                cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("{kind_name} \"{bare}\" does not exist, skipping"));
+                Ok(Response::Complete(tag.into()))
             }
-            self.drop_relations_of(role, cascade, transaction).await?;
-            self.forget_rights_of(role, transaction)?;
-            transaction.forget_in_policies("DROP OWNED", role)?;
-        }
-        Ok(())
-    }
-
-    pub(super) async fn drop_relations_of(&mut self, role: RoleId, cascade: bool, transaction: &mut Transaction) -> Result<(), SqlError> {
-        let owned: BTreeSet<RightsTarget> = transaction.catalog().access.uses(role).owned().collect();
-        let catalog = transaction.catalog().clone();
-        let name = |schema, name: &str| {
-            let schema = catalog.schemas.get(&schema).map(|schema| schema.name.clone()).unwrap_or_default();
-            ObjectName::from(vec![Ident::with_quote('"', schema), Ident::with_quote('"', name)])
+            Owned::Schema => Err(SqlError::new(sqlstate::INVALID_SCHEMA_NAME, format!("schema \"{bare}\" does not exist"))),
+            Owned::Database => Err(SqlError::new(sqlstate::INVALID_CATALOG_NAME, format!("database \"{bare}\" does not exist"))),
+            Owned::Type => Err(missing_type(name)),
+            _ => Err(missing_relation(name)),
         };
-        let (mut tables, mut views, mut sequences, mut schemas, mut types) = (vec![], vec![], vec![], vec![], vec![]);
-        let (mut functions, mut materialized) = (BTreeSet::new(), vec![]);
+    };
+    let owner = role_named(cx, owner, transaction.catalog())?;
+    give(cx, tag, target, owner, transaction)?;
+    Ok(Response::Complete(tag.into()))
+}
+
+/// The same within an ALTER TABLE that does more.
+pub(crate) fn give_to(
+    cx: &mut StatementContext,
+    table: TableId,
+    owner: &SyntaxOwner,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let owner = match owner {
+        SyntaxOwner::Ident(ident) => RoleName::Named(ident.clone()),
+        SyntaxOwner::CurrentRole | SyntaxOwner::CurrentUser => RoleName::Current,
+        SyntaxOwner::SessionUser => RoleName::Session,
+    };
+    let owner = role_named(cx, &owner, transaction.catalog())?;
+    give(cx, "ALTER TABLE", RightsTarget::Relation(table), owner, transaction)
+}
+
+/// Gives something to another owner: by its owner, who must be a member of the new one.
+pub(crate) fn give(
+    cx: &mut StatementContext,
+    what: &str,
+    target: RightsTarget,
+    owner: RoleId,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    cx.require(target, Rights::OWNERSHIP, transaction)?;
+    let current = cx.cell.identity()?.current;
+    let access = &transaction.catalog().access;
+    if !access.is_member(current, owner) {
+        return Err(denied(format!("must be member of role \"{}\"", access.name_of(owner))));
+    }
+    for target in with_sequences(target, transaction.catalog()) {
+        set_owner(what, target, owner, transaction)?;
+    }
+    Ok(())
+}
+
+pub(super) fn reassign_owned(
+    cx: &mut StatementContext,
+    from: &[RoleName],
+    to: &RoleName,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let to = role_named(cx, to, transaction.catalog())?;
+    for from in from {
+        let from = role_named(cx, from, transaction.catalog())?;
+        check_member(cx, &[from, to], "reassign", transaction.catalog())?;
+        if from == FIRST_ROLE.0 {
+            return Err(SqlError::new(
+                sqlstate::DEPENDENT_OBJECTS_STILL_EXIST,
+                "cannot reassign ownership of objects owned by role quire because they are required by the database system",
+            ));
+        }
+        // What is in other databases stays as it is.
+        let catalog = transaction.catalog();
+        let owned: Vec<RightsTarget> = catalog.access.uses(from).owned().filter(|target| catalog.has_target(*target)).collect();
         for target in owned {
-            match target {
-                RightsTarget::Relation(id) => {
-                    let list = if query_of(&catalog, id).is_some() { &mut materialized } else { &mut tables };
-                    list.extend(catalog.tables.get(&id).map(|table| name(table.schema, &table.name)));
-                    views.extend(catalog.views.get(&id).filter(|view| view.rows_in().is_none()).map(|view| name(view.schema, &view.name)));
-                    let alone = catalog.sequences.get(&id).filter(|sequence| sequence.owner.is_none());
-                    sequences.extend(alone.map(|sequence| name(sequence.schema, &sequence.name)));
-                }
-                RightsTarget::Schema(id) => {
-                    schemas.extend(catalog.schemas.get(&id).map(|schema| ObjectName::from(vec![Ident::with_quote('"', &schema.name)])));
-                }
-                RightsTarget::Type(id) => types.extend(catalog.types.get(id).map(|ty| name(ty.schema, &ty.name))),
-                RightsTarget::Function(id) => functions.extend(catalog.functions.get(id).map(|function| function.id)),
-                RightsTarget::Database(_) | RightsTarget::Column(..) => {}
-            }
+            set_owner("REASSIGN OWNED", target, to, transaction)?;
         }
-        // What reads others goes first; with CASCADE it may be gone by then.
-        self.drop_views(&views, true, cascade, transaction)?;
-        self.drop_materialized_views(&materialized, true, cascade, transaction)?;
-        self.drop_tables(&tables, true, cascade, transaction)?;
-        self.drop_sequences(&sequences, true, cascade, transaction)?;
-        self.drop_functions(&functions, cascade, transaction).await?;
-        self.drop_types(&types, true, cascade, transaction).await?;
-        self.drop_text_objects(&|object| object.owner == role, cascade, transaction).await?;
-        self.drop_schemas(&schemas, true, cascade, transaction).await?;
-        Ok(())
+        text_objects::reassign(from, to, transaction)?;
     }
+    Ok(())
+}
+
+pub(super) fn check_member(cx: &StatementContext, of: &[RoleId], what: &str, catalog: &Catalog) -> Result<(), SqlError> {
+    let current = cx.cell.identity()?.current;
+    match of.iter().all(|role| catalog.access.has_rights_of(current, *role)) {
+        true => Ok(()),
+        false => Err(denied(format!("permission denied to {what} objects"))),
+    }
+}
+
+/// DROP OWNED: what a role has in the database goes, and so do its rights.
+pub(super) async fn drop_owned(
+    cx: &mut StatementContext,
+    roles: &[RoleName],
+    cascade: bool,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    for role in roles {
+        let role = role_named(cx, role, transaction.catalog())?;
+        check_member(cx, &[role], "drop", transaction.catalog())?;
+        if role == FIRST_ROLE.0 {
+            return Err(SqlError::new(
+                sqlstate::DEPENDENT_OBJECTS_STILL_EXIST,
+                "cannot drop objects owned by role quire because they are required by the database system",
+            ));
+        }
+        drop_relations_of(cx, role, cascade, transaction).await?;
+        forget_rights_of(role, transaction)?;
+        transaction.forget_in_policies("DROP OWNED", role)?;
+    }
+    Ok(())
+}
+
+pub(super) async fn drop_relations_of(
+    cx: &mut StatementContext,
+    role: RoleId,
+    cascade: bool,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let owned: BTreeSet<RightsTarget> = transaction.catalog().access.uses(role).owned().collect();
+    let catalog = transaction.catalog().clone();
+    let name = |schema, name: &str| {
+        let schema = catalog.schemas.get(&schema).map(|schema| schema.name.clone()).unwrap_or_default();
+        ObjectName::from(vec![Ident::with_quote('"', schema), Ident::with_quote('"', name)])
+    };
+    let (mut tables, mut views, mut sequences, mut schemas, mut types) = (vec![], vec![], vec![], vec![], vec![]);
+    let (mut functions, mut materialized) = (BTreeSet::new(), vec![]);
+    for target in owned {
+        match target {
+            RightsTarget::Relation(id) => {
+                let list = if query_of(&catalog, id).is_some() { &mut materialized } else { &mut tables };
+                list.extend(catalog.tables.get(&id).map(|table| name(table.schema, &table.name)));
+                views.extend(catalog.views.get(&id).filter(|view| view.rows_in().is_none()).map(|view| name(view.schema, &view.name)));
+                let alone = catalog.sequences.get(&id).filter(|sequence| sequence.owner.is_none());
+                sequences.extend(alone.map(|sequence| name(sequence.schema, &sequence.name)));
+            }
+            RightsTarget::Schema(id) => {
+                schemas.extend(catalog.schemas.get(&id).map(|schema| ObjectName::from(vec![Ident::with_quote('"', &schema.name)])));
+            }
+            RightsTarget::Type(id) => types.extend(catalog.types.get(id).map(|ty| name(ty.schema, &ty.name))),
+            RightsTarget::Function(id) => functions.extend(catalog.functions.get(id).map(|function| function.id)),
+            RightsTarget::Database(_) | RightsTarget::Column(..) => {}
+        }
+    }
+    // What reads others goes first; with CASCADE it may be gone by then.
+    drop_views(cx, &views, true, cascade, transaction)?;
+    drop_materialized_views(cx, &materialized, true, cascade, transaction)?;
+    drop_tables(cx, &tables, true, cascade, transaction)?;
+    drop_sequences(cx, &sequences, true, cascade, transaction)?;
+    drop_functions(cx, &functions, cascade, transaction).await?;
+    drop_types(cx, &types, true, cascade, transaction).await?;
+    drop_text_objects(cx, &|object| object.owner == role, cascade, transaction).await?;
+    drop_schemas(cx, &schemas, true, cascade, transaction).await?;
+    Ok(())
 }
 
 /// A table with the sequences that its columns own.

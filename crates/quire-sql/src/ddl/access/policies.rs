@@ -15,6 +15,7 @@ use sqlparser::ast::{
 
 use crate::SqlError;
 use crate::base::oids;
+use crate::ddl::access::roles::grantee;
 use crate::dml::response::Response;
 use crate::lower::environment::SessionEnvironment;
 use crate::names::dependencies;
@@ -43,142 +44,134 @@ pub(crate) fn changes_policies(statement: &Statement) -> bool {
 /// A policy, and the table that it is on.
 pub(crate) type PolicyOf = (TableId, String);
 
-impl StatementContext {
-    pub(crate) fn create_policy(&mut self, create: CreatePolicy, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        const WHAT: &str = "CREATE POLICY";
-        let CreatePolicy { name, table_name, policy_type, command, to, using, with_check } = create;
-        let table = self.table_with_policies(&table_name, transaction)?;
-        let name = free_name(&name, &table)?;
-        let command = match command {
-            None | Some(CreatePolicyCommand::All) => PolicyCommand::All,
-            Some(CreatePolicyCommand::Select) => PolicyCommand::Select,
-            Some(CreatePolicyCommand::Insert) => PolicyCommand::Insert,
-            Some(CreatePolicyCommand::Update) => PolicyCommand::Update,
-            Some(CreatePolicyCommand::Delete) => PolicyCommand::Delete,
-        };
-        if matches!(command, PolicyCommand::Select | PolicyCommand::Delete) && with_check.is_some() {
-            return Err(SqlError::syntax("WITH CHECK cannot be applied to SELECT or DELETE"));
-        }
-        if command == PolicyCommand::Insert && using.is_some() {
-            return Err(SqlError::syntax("only WITH CHECK expression allowed for INSERT"));
-        }
-        let policy = PolicyDef {
-            id: oids::new_oid(),
-            name,
-            command,
-            restrictive: policy_type == Some(CreatePolicyType::Restrictive),
-            roles: self.policy_roles(to, transaction)?,
-            using: condition(using, &table, &self.cell)?,
-            check: condition(with_check, &table, &self.cell)?,
-        };
-        self.replace_policy(WHAT, &table, None, Some(policy), transaction)?;
-
-        Ok(Response::Complete(WHAT.into()))
+pub(crate) fn create_policy(cx: &mut StatementContext, create: CreatePolicy, transaction: &mut Transaction) -> Result<Response, SqlError> {
+    const WHAT: &str = "CREATE POLICY";
+    let CreatePolicy { name, table_name, policy_type, command, to, using, with_check } = create;
+    let table = table_with_policies(cx, &table_name, transaction)?;
+    let name = free_name(&name, &table)?;
+    let command = match command {
+        None | Some(CreatePolicyCommand::All) => PolicyCommand::All,
+        Some(CreatePolicyCommand::Select) => PolicyCommand::Select,
+        Some(CreatePolicyCommand::Insert) => PolicyCommand::Insert,
+        Some(CreatePolicyCommand::Update) => PolicyCommand::Update,
+        Some(CreatePolicyCommand::Delete) => PolicyCommand::Delete,
+    };
+    if matches!(command, PolicyCommand::Select | PolicyCommand::Delete) && with_check.is_some() {
+        return Err(SqlError::syntax("WITH CHECK cannot be applied to SELECT or DELETE"));
     }
+    if command == PolicyCommand::Insert && using.is_some() {
+        return Err(SqlError::syntax("only WITH CHECK expression allowed for INSERT"));
+    }
+    let policy = PolicyDef {
+        id: oids::new_oid(),
+        name,
+        command,
+        restrictive: policy_type == Some(CreatePolicyType::Restrictive),
+        roles: policy_roles(cx, to, transaction)?,
+        using: condition(using, &table, &cx.cell)?,
+        check: condition(with_check, &table, &cx.cell)?,
+    };
+    replace_policy(WHAT, &table, None, Some(policy), transaction)?;
 
-    pub(crate) fn alter_policy(&mut self, alter: AlterPolicy, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        const WHAT: &str = "ALTER POLICY";
-        let table = self.table_with_policies(&alter.table_name, transaction)?;
-        let name = fold(&alter.name);
-        let old = table.row_security.policies.iter().find(|policy| policy.name == name).cloned();
-        let missing =
-            || SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("policy \"{name}\" for table \"{}\" does not exist", table.name));
-        let mut policy = old.ok_or_else(missing)?;
-        match alter.operation {
-            AlterPolicyOperation::Rename { new_name } => policy.name = free_name(&new_name, &table)?,
-            AlterPolicyOperation::Apply { to, using, with_check } => {
-                if matches!(policy.command, PolicyCommand::Select | PolicyCommand::Delete) && with_check.is_some() {
-                    return Err(SqlError::syntax("only USING expression allowed for SELECT, DELETE"));
-                }
-                if policy.command == PolicyCommand::Insert && using.is_some() {
-                    return Err(SqlError::syntax("only WITH CHECK expression allowed for INSERT"));
-                }
-                if to.is_some() {
-                    policy.roles = self.policy_roles(to, transaction)?;
-                }
-                policy.using = condition(using, &table, &self.cell)?.or(policy.using);
-                policy.check = condition(with_check, &table, &self.cell)?.or(policy.check);
+    Ok(Response::Complete(WHAT.into()))
+}
+
+pub(crate) fn alter_policy(cx: &mut StatementContext, alter: AlterPolicy, transaction: &mut Transaction) -> Result<Response, SqlError> {
+    const WHAT: &str = "ALTER POLICY";
+    let table = table_with_policies(cx, &alter.table_name, transaction)?;
+    let name = fold(&alter.name);
+    let old = table.row_security.policies.iter().find(|policy| policy.name == name).cloned();
+    let missing = || SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("policy \"{name}\" for table \"{}\" does not exist", table.name));
+    let mut policy = old.ok_or_else(missing)?;
+    match alter.operation {
+        AlterPolicyOperation::Rename { new_name } => policy.name = free_name(&new_name, &table)?,
+        AlterPolicyOperation::Apply { to, using, with_check } => {
+            if matches!(policy.command, PolicyCommand::Select | PolicyCommand::Delete) && with_check.is_some() {
+                return Err(SqlError::syntax("only USING expression allowed for SELECT, DELETE"));
             }
+            if policy.command == PolicyCommand::Insert && using.is_some() {
+                return Err(SqlError::syntax("only WITH CHECK expression allowed for INSERT"));
+            }
+            if to.is_some() {
+                policy.roles = policy_roles(cx, to, transaction)?;
+            }
+            policy.using = condition(using, &table, &cx.cell)?.or(policy.using);
+            policy.check = condition(with_check, &table, &cx.cell)?.or(policy.check);
         }
-        self.replace_policy(WHAT, &table, Some(&name), Some(policy), transaction)?;
-
-        Ok(Response::Complete(WHAT.into()))
     }
+    replace_policy(WHAT, &table, Some(&name), Some(policy), transaction)?;
 
-    pub(crate) fn drop_policy(&mut self, drop: &DropPolicy, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        const WHAT: &str = "DROP POLICY";
-        let name = fold(&drop.name);
-        let path = self.search_path();
-        if drop.if_exists && self.resolver(transaction, &path).find_relation(&drop.table_name)?.is_none() {
-            self.notice(
+    Ok(Response::Complete(WHAT.into()))
+}
+
+pub(crate) fn drop_policy(cx: &mut StatementContext, drop: &DropPolicy, transaction: &mut Transaction) -> Result<Response, SqlError> {
+    const WHAT: &str = "DROP POLICY";
+    let name = fold(&drop.name);
+    let path = cx.search_path();
+    if drop.if_exists && cx.resolver(transaction, &path).find_relation(&drop.table_name)?.is_none() {
+        cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("relation \"{}\" does not exist, skipping", shown(&drop.table_name)));
+        return Ok(Response::Complete(WHAT.into()));
+    }
+    let table = table_with_policies(cx, &drop.table_name, transaction)?;
+    match table.row_security.policies.iter().any(|policy| policy.name == name) {
+        true => replace_policy(WHAT, &table, Some(&name), None, transaction)?,
+        false if drop.if_exists => {
+            cx.notice(
                 "NOTICE",
                 sqlstate::SUCCESSFUL_COMPLETION,
-                format!("relation \"{}\" does not exist, skipping", shown(&drop.table_name)),
+                format!("policy \"{name}\" for relation \"{}\" does not exist, skipping", shown(&drop.table_name)),
             );
-            return Ok(Response::Complete(WHAT.into()));
         }
-        let table = self.table_with_policies(&drop.table_name, transaction)?;
-        match table.row_security.policies.iter().any(|policy| policy.name == name) {
-            true => self.replace_policy(WHAT, &table, Some(&name), None, transaction)?,
-            false if drop.if_exists => {
-                self.notice(
-                    "NOTICE",
-                    sqlstate::SUCCESSFUL_COMPLETION,
-                    format!("policy \"{name}\" for relation \"{}\" does not exist, skipping", shown(&drop.table_name)),
-                );
-            }
-            false => {
-                return Err(SqlError::new(
-                    sqlstate::UNDEFINED_OBJECT,
-                    format!("policy \"{name}\" for table \"{}\" does not exist", table.name),
-                ));
-            }
+        false => {
+            return Err(SqlError::new(
+                sqlstate::UNDEFINED_OBJECT,
+                format!("policy \"{name}\" for table \"{}\" does not exist", table.name),
+            ));
         }
-        Ok(Response::Complete(WHAT.into()))
     }
+    Ok(Response::Complete(WHAT.into()))
+}
 
-    fn table_with_policies(&self, name: &ObjectName, transaction: &Transaction) -> Result<Arc<TableDef>, SqlError> {
-        let path = self.search_path();
-        self.resolver(transaction, &path).table(name)
-    }
+fn table_with_policies(cx: &StatementContext, name: &ObjectName, transaction: &Transaction) -> Result<Arc<TableDef>, SqlError> {
+    let path = cx.search_path();
+    cx.resolver(transaction, &path).table(name)
+}
 
-    /// TO: everybody, if nobody is named.
-    fn policy_roles(&mut self, to: Option<Vec<Owner>>, transaction: &Transaction) -> Result<Vec<RoleId>, SqlError> {
-        let mut roles = vec![];
-        for role in to.into_iter().flatten() {
-            let name = match role {
-                Owner::Ident(ident) if ident.quote_style.is_none() && fold(&ident) == "public" => RoleName::Public,
-                Owner::Ident(ident) => RoleName::Named(ident),
-                Owner::CurrentRole | Owner::CurrentUser => RoleName::Current,
-                Owner::SessionUser => RoleName::Session,
-            };
-            roles.push(self.grantee(&name, transaction.catalog())?);
-        }
-        if roles.len() > 1 && roles.contains(&PUBLIC) {
-            self.notice("WARNING", sqlstate::INVALID_PARAMETER_VALUE, "ignoring specified roles other than PUBLIC");
-        }
-        if roles.is_empty() || roles.contains(&PUBLIC) {
-            return Ok(vec![PUBLIC]);
-        }
-        Ok(roles)
+/// TO: everybody, if nobody is named.
+fn policy_roles(cx: &mut StatementContext, to: Option<Vec<Owner>>, transaction: &Transaction) -> Result<Vec<RoleId>, SqlError> {
+    let mut roles = vec![];
+    for role in to.into_iter().flatten() {
+        let name = match role {
+            Owner::Ident(ident) if ident.quote_style.is_none() && fold(&ident) == "public" => RoleName::Public,
+            Owner::Ident(ident) => RoleName::Named(ident),
+            Owner::CurrentRole | Owner::CurrentUser => RoleName::Current,
+            Owner::SessionUser => RoleName::Session,
+        };
+        roles.push(grantee(cx, &name, transaction.catalog())?);
     }
+    if roles.len() > 1 && roles.contains(&PUBLIC) {
+        cx.notice("WARNING", sqlstate::INVALID_PARAMETER_VALUE, "ignoring specified roles other than PUBLIC");
+    }
+    if roles.is_empty() || roles.contains(&PUBLIC) {
+        return Ok(vec![PUBLIC]);
+    }
+    Ok(roles)
+}
 
-    /// Puts a policy in the place of another, or of none.
-    fn replace_policy(
-        &self,
-        what: &str,
-        table: &TableDef,
-        old: Option<&str>,
-        new: Option<PolicyDef>,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        let mut def = table.clone();
-        let policies = &mut def.row_security.policies;
-        policies.retain(|policy| Some(policy.name.as_str()) != old);
-        policies.extend(new);
-        policies.sort_by(|a, b| a.name.cmp(&b.name));
-        redefined(what, def, transaction)
-    }
+/// Puts a policy in the place of another, or of none.
+fn replace_policy(
+    what: &str,
+    table: &TableDef,
+    old: Option<&str>,
+    new: Option<PolicyDef>,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let mut def = table.clone();
+    let policies = &mut def.row_security.policies;
+    policies.retain(|policy| Some(policy.name.as_str()) != old);
+    policies.extend(new);
+    policies.sort_by(|a, b| a.name.cmp(&b.name));
+    redefined(what, def, transaction)
 }
 
 impl Transaction {

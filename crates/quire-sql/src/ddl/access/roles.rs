@@ -14,7 +14,9 @@ use sqlparser::ast::Ident;
 
 use crate::base::oids;
 use crate::base::password::Verifier;
-use crate::ddl::stored_settings::Applied;
+use crate::ddl::access::grants::{change_defaults, grant};
+use crate::ddl::access::ownership::{change_owner, drop_owned, reassign_owned};
+use crate::ddl::stored_settings::{Applied, change_stored_settings};
 use crate::dml::response::Response;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
@@ -29,320 +31,334 @@ pub(super) fn no_role(name: &str) -> SqlError {
     SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("role \"{name}\" does not exist"))
 }
 
-impl StatementContext {
-    /// Runs a statement about roles and rights.
-    pub(crate) async fn change_access(&mut self, statement: &AccessStatement, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        let role = self.cell.identity()?.current;
-        transaction.acts_as(role, []);
-        let tag = match statement {
-            AccessStatement::CreateRole { name, options } => {
-                self.create_role(name, options, transaction)?;
-                "CREATE ROLE"
-            }
-            AccessStatement::AlterRole { role, options } => {
-                self.alter_role(role, options, transaction)?;
-                "ALTER ROLE"
-            }
-            AccessStatement::RenameRole { role, to } => {
-                self.rename_role(role, to, transaction)?;
-                "ALTER ROLE"
-            }
-            AccessStatement::SetForRole { role, setting } => {
-                self.set_for_role(role, setting, transaction)?;
-                "ALTER ROLE"
-            }
-            AccessStatement::DropRoles { roles, if_exists } => {
-                self.drop_roles(roles, *if_exists, transaction)?;
-                "DROP ROLE"
-            }
-            AccessStatement::Membership(statement) => {
-                self.change_members(statement, transaction)?;
-                if statement.revokes { "REVOKE ROLE" } else { "GRANT ROLE" }
-            }
-            AccessStatement::Grant(statement) => {
-                self.grant(statement, transaction)?;
-                if statement.grant.revokes { "REVOKE" } else { "GRANT" }
-            }
-            AccessStatement::Defaults { owners, schemas, kind, grant } => {
-                self.change_defaults(owners, schemas, *kind, grant, transaction)?;
-                "ALTER DEFAULT PRIVILEGES"
-            }
-            AccessStatement::Reassign { from, to } => {
-                self.reassign_owned(from, to, transaction)?;
-                "REASSIGN OWNED"
-            }
-            AccessStatement::DropOwned { roles, cascade } => {
-                Box::pin(self.drop_owned(roles, *cascade, transaction)).await?;
-                "DROP OWNED"
-            }
-            AccessStatement::Owner { kind, name, if_exists, owner } => {
-                return self.change_owner(*kind, name, *if_exists, owner, transaction);
-            }
-            AccessStatement::Become { .. } => return Err(SqlError::internal("who a session is has nothing to do with the catalog")),
-        };
-        Ok(Response::Complete(tag.into()))
-    }
-
-    /// The role that a statement names.
-    pub(crate) fn role_named(&self, name: &RoleName, catalog: &Catalog) -> Result<RoleId, SqlError> {
-        let identity = self.cell.identity()?;
-        match name {
-            RoleName::Current => Ok(identity.current),
-            RoleName::Session => Ok(identity.session),
-            RoleName::Public => Err(no_role("public")),
-            RoleName::Named(ident) => {
-                let name = fold(ident);
-                let role = catalog.access.role_named(&name).map(|role| role.id);
-                role.ok_or_else(|| no_role(&name).at_span(ident.span))
-            }
+/// Runs a statement about roles and rights.
+pub(crate) async fn change_access(
+    cx: &mut StatementContext,
+    statement: &AccessStatement,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    let role = cx.cell.identity()?.current;
+    transaction.acts_as(role, []);
+    let tag = match statement {
+        AccessStatement::CreateRole { name, options } => {
+            create_role(cx, name, options, transaction)?;
+            "CREATE ROLE"
         }
-    }
-
-    /// Likewise, with everybody.
-    pub(crate) fn grantee(&self, name: &RoleName, catalog: &Catalog) -> Result<RoleId, SqlError> {
-        if matches!(name, RoleName::Public) { Ok(PUBLIC) } else { self.role_named(name, catalog) }
-    }
-
-    fn may_make_roles(&self, transaction: &Transaction) -> Result<(RoleId, bool), SqlError> {
-        let (role, access) = (self.cell.identity()?.current, &transaction.catalog().access);
-        let is_superuser = access.is_superuser(role);
-        match is_superuser || access.roles.get(&role).is_some_and(|role| role.creates_roles) {
-            true => Ok((role, is_superuser)),
-            false => Err(denied("permission denied")),
+        AccessStatement::AlterRole { role, options } => {
+            alter_role(cx, role, options, transaction)?;
+            "ALTER ROLE"
         }
-    }
-
-    fn create_role(&mut self, name: &Ident, options: &[RoleOption], transaction: &mut Transaction) -> Result<(), SqlError> {
-        let (maker, is_superuser) = self.may_make_roles(transaction).map_err(|_| denied("permission denied to create role"))?;
-        let name = free_name(name, transaction.catalog())?;
-        let mut role = RoleDef::new(RoleId(oids::new_oid()), name);
-        self.apply_options(&mut role, options, is_superuser)?;
-        let id = role.id;
-        change(transaction, "CREATE ROLE", AccessChange::Role { was: None, now: Some(Arc::new(role)) })?;
-        self.join(id, options, maker, transaction)
-    }
-
-    /// IN ROLE, ROLE and ADMIN.
-    fn join(&mut self, role: RoleId, options: &[RoleOption], by: RoleId, transaction: &mut Transaction) -> Result<(), SqlError> {
-        let named = |name: &String| RoleName::Named(Ident::with_quote('"', name));
-        for option in options {
-            let (names, admin) = match option {
-                RoleOption::In(names) | RoleOption::Members(names) => (names, false),
-                RoleOption::Admins(names) => (names, true),
-                _ => continue,
-            };
-            for name in names {
-                let other = self.role_named(&named(name), transaction.catalog())?;
-                let (group, member) = if matches!(option, RoleOption::In(_)) { (other, role) } else { (role, other) };
-                self.check_admin(group, by, transaction.catalog())?;
-                self.add_member(group, member, Membership { admin, grantor: by }, transaction)?;
-            }
+        AccessStatement::RenameRole { role, to } => {
+            rename_role(cx, role, to, transaction)?;
+            "ALTER ROLE"
         }
-        Ok(())
-    }
-
-    fn apply_options(&mut self, role: &mut RoleDef, options: &[RoleOption], is_superuser: bool) -> Result<(), SqlError> {
-        for option in options {
-            match option {
-                RoleOption::Superuser(_) | RoleOption::Replication(_) | RoleOption::BypassRls(_) if !is_superuser => {
-                    return Err(denied(match option {
-                        RoleOption::Superuser(_) => "must be superuser to alter superuser roles or change superuser attribute",
-                        RoleOption::Replication(_) => "must be superuser to alter replication roles or change replication attribute",
-                        _ => "must be superuser to change bypassrls attribute",
-                    }));
-                }
-                RoleOption::Superuser(false) if role.id == FIRST_ROLE.0 => {
-                    return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "permission denied to alter role")
-                        .with_detail("The bootstrap user must have the SUPERUSER attribute."));
-                }
-                RoleOption::Superuser(on) => role.superuser = *on,
-                RoleOption::Inherit(on) => role.inherits = *on,
-                RoleOption::CreateRole(on) => role.creates_roles = *on,
-                RoleOption::CreateDb(on) => role.creates_databases = *on,
-                RoleOption::Login(on) => role.logs_in = *on,
-                RoleOption::Replication(on) => role.replicates = *on,
-                RoleOption::BypassRls(on) => role.bypasses_row_security = *on,
-                RoleOption::ConnectionLimit(limit) => {
-                    let invalid = || SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("invalid connection limit: {limit}"));
-                    role.connection_limit = if *limit == -1 { None } else { Some(u32::try_from(*limit).map_err(|_| invalid())?) };
-                }
-                RoleOption::Password(password) => role.password = self.stored(password.as_ref())?,
-                RoleOption::ValidUntil(text) => role.valid_until = Some(self.moment(text)?),
-                RoleOption::In(_) | RoleOption::Members(_) | RoleOption::Admins(_) => {}
-            }
+        AccessStatement::SetForRole { role, setting } => {
+            set_for_role(cx, role, setting, transaction)?;
+            "ALTER ROLE"
         }
-        Ok(())
-    }
-
-    /// What is kept of a password.
-    fn stored(&mut self, password: Option<&Secret>) -> Result<Option<StoredPassword>, SqlError> {
-        let Some(Secret(password)) = password else { return Ok(None) };
-        if password.is_empty() {
-            self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, "empty string is not a valid password, clearing password");
-            return Ok(None);
+        AccessStatement::DropRoles { roles, if_exists } => {
+            drop_roles(cx, roles, *if_exists, transaction)?;
+            "DROP ROLE"
         }
-        if password.len() == 35 && password.starts_with("md5") && password[3..].bytes().all(|b| b.is_ascii_hexdigit()) {
-            self.notice("WARNING", sqlstate::WARNING, "passwords stored as MD5 are not supported: the role has no password");
-            return Ok(None);
+        AccessStatement::Membership(statement) => {
+            change_members(cx, statement, transaction)?;
+            if statement.revokes { "REVOKE ROLE" } else { "GRANT ROLE" }
         }
-        let verifier = Verifier::of(password.as_bytes()).map_err(|why| SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, why))?;
-        Ok(Some(StoredPassword(verifier.text())))
-    }
-
-    fn moment(&self, text: &str) -> Result<i64, SqlError> {
-        let value = values::parse_text(SqlType::Timestamptz, text, &self.statement_home())?;
-        let value = value.as_primitive_opt::<TimestampMicrosecondType>().map(|moments| moments.value(0));
-        value.ok_or_else(|| SqlError::internal("a moment is no timestamp"))
-    }
-
-    /// A role that is altered, by one who may. `None` is for what everybody may of himself.
-    fn altered(&self, name: &RoleName, transaction: &Transaction) -> Result<(Arc<RoleDef>, Option<bool>), SqlError> {
-        let catalog = transaction.catalog();
-        let id = self.role_named(name, catalog)?;
-        let role = catalog.access.roles.get(&id).cloned().ok_or_else(|| no_role(&id.to_string()))?;
-        let current = self.cell.identity()?.current;
-        let is_superuser = catalog.access.is_superuser(current);
-        if role.superuser && !is_superuser {
-            return Err(denied("must be superuser to alter superuser roles or change superuser attribute"));
+        AccessStatement::Grant(statement) => {
+            grant(cx, statement, transaction)?;
+            if statement.grant.revokes { "REVOKE" } else { "GRANT" }
         }
-        match self.may_make_roles(transaction) {
-            Ok(_) => Ok((role, Some(is_superuser))),
-            Err(_) if current == id => Ok((role, None)),
-            Err(error) => Err(error),
+        AccessStatement::Defaults { owners, schemas, kind, grant } => {
+            change_defaults(cx, owners, schemas, *kind, grant, transaction)?;
+            "ALTER DEFAULT PRIVILEGES"
         }
-    }
-
-    fn alter_role(&mut self, name: &RoleName, options: &[RoleOption], transaction: &mut Transaction) -> Result<(), SqlError> {
-        let (role, allowed) = self.altered(name, transaction)?;
-        if allowed.is_none() && !options.iter().all(|option| matches!(option, RoleOption::Password(_))) {
-            return Err(denied("permission denied"));
+        AccessStatement::Reassign { from, to } => {
+            reassign_owned(cx, from, to, transaction)?;
+            "REASSIGN OWNED"
         }
-        let mut new = role.as_ref().clone();
-        self.apply_options(&mut new, options, allowed == Some(true))?;
-        change(transaction, "ALTER ROLE", AccessChange::Role { was: Some(role.clone()), now: Some(Arc::new(new)) })?;
-        // ALTER GROUP … USER
-        let by = self.cell.identity()?.current;
-        self.join(role.id, options, by, transaction)
-    }
-
-    fn rename_role(&mut self, name: &RoleName, to: &Ident, transaction: &mut Transaction) -> Result<(), SqlError> {
-        let (role, allowed) = self.altered(name, transaction)?;
-        if allowed.is_none() {
-            return Err(denied("permission denied to rename role"));
+        AccessStatement::DropOwned { roles, cascade } => {
+            Box::pin(drop_owned(cx, roles, *cascade, transaction)).await?;
+            "DROP OWNED"
         }
-        if role.id == FIRST_ROLE.0 {
-            return Err(SqlError::unsupported("renaming the first role"));
+        AccessStatement::Owner { kind, name, if_exists, owner } => {
+            return change_owner(cx, *kind, name, *if_exists, owner, transaction);
         }
-        if role.id == self.cell.identity()?.session {
-            return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "session user cannot be renamed"));
-        }
-        let new = RoleDef { name: free_name(to, transaction.catalog())?, ..role.as_ref().clone() };
-        change(transaction, "ALTER ROLE", AccessChange::Role { was: Some(role), now: Some(Arc::new(new)) })
-    }
-
-    fn set_for_role(&mut self, name: &RoleName, setting: &RoleSetting, transaction: &mut Transaction) -> Result<(), SqlError> {
-        let (role, _) = self.altered(name, transaction)?;
-        let mut new = role.as_ref().clone();
-        self.change_stored_settings(&mut new.settings, setting, Applied::AtLogin, &transaction.catalog().access)?;
-        change(transaction, "ALTER ROLE", AccessChange::Role { was: Some(role), now: Some(Arc::new(new)) })
-    }
-
-    fn drop_roles(&mut self, names: &[RoleName], if_exists: bool, transaction: &mut Transaction) -> Result<(), SqlError> {
-        let (_, is_superuser) = self.may_make_roles(transaction).map_err(|_| denied("permission denied to drop role"))?;
-        for name in names {
-            let id = match (self.role_named(name, transaction.catalog()), name) {
-                (Ok(id), _) => id,
-                (Err(_), RoleName::Named(name)) if if_exists => {
-                    self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("role \"{}\" does not exist, skipping", fold(name)));
-                    continue;
-                }
-                (Err(error), _) => return Err(error),
-            };
-            let identity = self.cell.identity()?;
-            if [identity.current, identity.session].contains(&id) {
-                return Err(SqlError::new(sqlstate::OBJECT_IN_USE, "current user cannot be dropped"));
-            }
-            let catalog = transaction.catalog().clone();
-            let Some(role) = catalog.access.roles.get(&id) else { continue };
-            if role.superuser && !is_superuser {
-                return Err(denied("must be superuser to drop superusers"));
-            }
-            let lines = dependents(&catalog, id);
-            if id == FIRST_ROLE.0 || !lines.is_empty() {
-                let message = format!("role \"{}\" cannot be dropped because some objects depend on it", role.name);
-                return Err(SqlError::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, message).with_detail(lines.join("\n")));
-            }
-            for (group, member) in catalog.access.uses(id).memberships() {
-                let was = catalog.access.members.get(&(group, member)).copied();
-                change(transaction, "DROP ROLE", AccessChange::Member { group, member, was, now: None })?;
-            }
-            change(transaction, "DROP ROLE", AccessChange::Role { was: Some(role.clone()), now: None })?;
-        }
-        Ok(())
-    }
-
-    // --- members ------------------------------------------------------------------------------
-
-    /// Whether a role may say who is a member of a group.
-    fn check_admin(&self, group: RoleId, by: RoleId, catalog: &Catalog) -> Result<(), SqlError> {
-        let access = &catalog.access;
-        let is_maker = access.roles.get(&by).is_some_and(|role| role.creates_roles) && !access.is_superuser(group);
-        let mut admins = access.members.iter().filter(|((of, _), membership)| *of == group && membership.admin);
-        if access.is_superuser(by) || is_maker || admins.any(|((_, member), _)| access.is_member(by, *member)) {
-            return Ok(());
-        }
-        if access.is_superuser(group) {
-            return Err(denied("must be superuser to alter superusers"));
-        }
-        Err(denied(format!("must have admin option on role \"{}\"", access.name_of(group))))
-    }
-
-    fn add_member(&mut self, group: RoleId, member: RoleId, membership: Membership, transaction: &mut Transaction) -> Result<(), SqlError> {
-        let catalog = transaction.catalog().clone();
-        let access = &catalog.access;
-        if access.leads_to(group, member, |_| true) {
-            let message = format!("role \"{}\" is a member of role \"{}\"", access.name_of(group), access.name_of(member));
-            return Err(SqlError::new(sqlstate::INVALID_GRANT_OPERATION, message));
-        }
-        let was = access.members.get(&(group, member)).copied();
-        if was.is_some_and(|was| was.admin || !membership.admin) {
-            let message = format!("role \"{}\" is already a member of role \"{}\"", access.name_of(member), access.name_of(group));
-            self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, message);
-            return Ok(());
-        }
-        change(transaction, "GRANT ROLE", AccessChange::Member { group, member, was, now: Some(membership) })
-    }
-
-    fn change_members(&mut self, statement: &MembershipStatement, transaction: &mut Transaction) -> Result<(), SqlError> {
-        let current = self.cell.identity()?.current;
-        let by = match &statement.by {
-            Some(name) => self.role_named(name, transaction.catalog())?,
-            None => current,
-        };
-        for group in &statement.groups {
-            let group = self.role_named(&RoleName::Named(group.clone()), transaction.catalog())?;
-            self.check_admin(group, current, transaction.catalog())?;
-            for member in &statement.members {
-                let member = self.role_named(member, transaction.catalog())?;
-                if !statement.revokes {
-                    self.add_member(group, member, Membership { admin: statement.admin, grantor: by }, transaction)?;
-                    continue;
-                }
-                let access = transaction.catalog().access.clone();
-                let Some(was) = access.members.get(&(group, member)).copied() else {
-                    let message = format!("role \"{}\" is not a member of role \"{}\"", access.name_of(member), access.name_of(group));
-                    self.notice("WARNING", sqlstate::WARNING, message);
-                    continue;
-                };
-                let now = statement.admin.then_some(Membership { admin: false, ..was });
-                change(transaction, "REVOKE ROLE", AccessChange::Member { group, member, was: Some(was), now })?;
-            }
-        }
-        Ok(())
-    }
-
-    // --- owners -------------------------------------------------------------------------------
+        AccessStatement::Become { .. } => return Err(SqlError::internal("who a session is has nothing to do with the catalog")),
+    };
+    Ok(Response::Complete(tag.into()))
 }
+
+/// The role that a statement names.
+pub(crate) fn role_named(cx: &StatementContext, name: &RoleName, catalog: &Catalog) -> Result<RoleId, SqlError> {
+    let identity = cx.cell.identity()?;
+    match name {
+        RoleName::Current => Ok(identity.current),
+        RoleName::Session => Ok(identity.session),
+        RoleName::Public => Err(no_role("public")),
+        RoleName::Named(ident) => {
+            let name = fold(ident);
+            let role = catalog.access.role_named(&name).map(|role| role.id);
+            role.ok_or_else(|| no_role(&name).at_span(ident.span))
+        }
+    }
+}
+
+/// Likewise, with everybody.
+pub(crate) fn grantee(cx: &StatementContext, name: &RoleName, catalog: &Catalog) -> Result<RoleId, SqlError> {
+    if matches!(name, RoleName::Public) { Ok(PUBLIC) } else { role_named(cx, name, catalog) }
+}
+
+fn may_make_roles(cx: &StatementContext, transaction: &Transaction) -> Result<(RoleId, bool), SqlError> {
+    let (role, access) = (cx.cell.identity()?.current, &transaction.catalog().access);
+    let is_superuser = access.is_superuser(role);
+    match is_superuser || access.roles.get(&role).is_some_and(|role| role.creates_roles) {
+        true => Ok((role, is_superuser)),
+        false => Err(denied("permission denied")),
+    }
+}
+
+fn create_role(cx: &mut StatementContext, name: &Ident, options: &[RoleOption], transaction: &mut Transaction) -> Result<(), SqlError> {
+    let (maker, is_superuser) = may_make_roles(cx, transaction).map_err(|_| denied("permission denied to create role"))?;
+    let name = free_name(name, transaction.catalog())?;
+    let mut role = RoleDef::new(RoleId(oids::new_oid()), name);
+    apply_options(cx, &mut role, options, is_superuser)?;
+    let id = role.id;
+    change(transaction, "CREATE ROLE", AccessChange::Role { was: None, now: Some(Arc::new(role)) })?;
+    join(cx, id, options, maker, transaction)
+}
+
+/// IN ROLE, ROLE and ADMIN.
+fn join(
+    cx: &mut StatementContext,
+    role: RoleId,
+    options: &[RoleOption],
+    by: RoleId,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let named = |name: &String| RoleName::Named(Ident::with_quote('"', name));
+    for option in options {
+        let (names, admin) = match option {
+            RoleOption::In(names) | RoleOption::Members(names) => (names, false),
+            RoleOption::Admins(names) => (names, true),
+            _ => continue,
+        };
+        for name in names {
+            let other = role_named(cx, &named(name), transaction.catalog())?;
+            let (group, member) = if matches!(option, RoleOption::In(_)) { (other, role) } else { (role, other) };
+            check_admin(group, by, transaction.catalog())?;
+            add_member(cx, group, member, Membership { admin, grantor: by }, transaction)?;
+        }
+    }
+    Ok(())
+}
+
+fn apply_options(cx: &mut StatementContext, role: &mut RoleDef, options: &[RoleOption], is_superuser: bool) -> Result<(), SqlError> {
+    for option in options {
+        match option {
+            RoleOption::Superuser(_) | RoleOption::Replication(_) | RoleOption::BypassRls(_) if !is_superuser => {
+                return Err(denied(match option {
+                    RoleOption::Superuser(_) => "must be superuser to alter superuser roles or change superuser attribute",
+                    RoleOption::Replication(_) => "must be superuser to alter replication roles or change replication attribute",
+                    _ => "must be superuser to change bypassrls attribute",
+                }));
+            }
+            RoleOption::Superuser(false) if role.id == FIRST_ROLE.0 => {
+                return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "permission denied to alter role")
+                    .with_detail("The bootstrap user must have the SUPERUSER attribute."));
+            }
+            RoleOption::Superuser(on) => role.superuser = *on,
+            RoleOption::Inherit(on) => role.inherits = *on,
+            RoleOption::CreateRole(on) => role.creates_roles = *on,
+            RoleOption::CreateDb(on) => role.creates_databases = *on,
+            RoleOption::Login(on) => role.logs_in = *on,
+            RoleOption::Replication(on) => role.replicates = *on,
+            RoleOption::BypassRls(on) => role.bypasses_row_security = *on,
+            RoleOption::ConnectionLimit(limit) => {
+                let invalid = || SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("invalid connection limit: {limit}"));
+                role.connection_limit = if *limit == -1 { None } else { Some(u32::try_from(*limit).map_err(|_| invalid())?) };
+            }
+            RoleOption::Password(password) => role.password = stored(cx, password.as_ref())?,
+            RoleOption::ValidUntil(text) => role.valid_until = Some(moment(cx, text)?),
+            RoleOption::In(_) | RoleOption::Members(_) | RoleOption::Admins(_) => {}
+        }
+    }
+    Ok(())
+}
+
+/// What is kept of a password.
+fn stored(cx: &mut StatementContext, password: Option<&Secret>) -> Result<Option<StoredPassword>, SqlError> {
+    let Some(Secret(password)) = password else { return Ok(None) };
+    if password.is_empty() {
+        cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, "empty string is not a valid password, clearing password");
+        return Ok(None);
+    }
+    if password.len() == 35 && password.starts_with("md5") && password[3..].bytes().all(|b| b.is_ascii_hexdigit()) {
+        cx.notice("WARNING", sqlstate::WARNING, "passwords stored as MD5 are not supported: the role has no password");
+        return Ok(None);
+    }
+    let verifier = Verifier::of(password.as_bytes()).map_err(|why| SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, why))?;
+    Ok(Some(StoredPassword(verifier.text())))
+}
+
+fn moment(cx: &StatementContext, text: &str) -> Result<i64, SqlError> {
+    let value = values::parse_text(SqlType::Timestamptz, text, &cx.statement_home())?;
+    let value = value.as_primitive_opt::<TimestampMicrosecondType>().map(|moments| moments.value(0));
+    value.ok_or_else(|| SqlError::internal("a moment is no timestamp"))
+}
+
+/// A role that is altered, by one who may. `None` is for what everybody may of himself.
+fn altered(cx: &StatementContext, name: &RoleName, transaction: &Transaction) -> Result<(Arc<RoleDef>, Option<bool>), SqlError> {
+    let catalog = transaction.catalog();
+    let id = role_named(cx, name, catalog)?;
+    let role = catalog.access.roles.get(&id).cloned().ok_or_else(|| no_role(&id.to_string()))?;
+    let current = cx.cell.identity()?.current;
+    let is_superuser = catalog.access.is_superuser(current);
+    if role.superuser && !is_superuser {
+        return Err(denied("must be superuser to alter superuser roles or change superuser attribute"));
+    }
+    match may_make_roles(cx, transaction) {
+        Ok(_) => Ok((role, Some(is_superuser))),
+        Err(_) if current == id => Ok((role, None)),
+        Err(error) => Err(error),
+    }
+}
+
+fn alter_role(cx: &mut StatementContext, name: &RoleName, options: &[RoleOption], transaction: &mut Transaction) -> Result<(), SqlError> {
+    let (role, allowed) = altered(cx, name, transaction)?;
+    if allowed.is_none() && !options.iter().all(|option| matches!(option, RoleOption::Password(_))) {
+        return Err(denied("permission denied"));
+    }
+    let mut new = role.as_ref().clone();
+    apply_options(cx, &mut new, options, allowed == Some(true))?;
+    change(transaction, "ALTER ROLE", AccessChange::Role { was: Some(role.clone()), now: Some(Arc::new(new)) })?;
+    // ALTER GROUP … USER
+    let by = cx.cell.identity()?.current;
+    join(cx, role.id, options, by, transaction)
+}
+
+fn rename_role(cx: &mut StatementContext, name: &RoleName, to: &Ident, transaction: &mut Transaction) -> Result<(), SqlError> {
+    let (role, allowed) = altered(cx, name, transaction)?;
+    if allowed.is_none() {
+        return Err(denied("permission denied to rename role"));
+    }
+    if role.id == FIRST_ROLE.0 {
+        return Err(SqlError::unsupported("renaming the first role"));
+    }
+    if role.id == cx.cell.identity()?.session {
+        return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "session user cannot be renamed"));
+    }
+    let new = RoleDef { name: free_name(to, transaction.catalog())?, ..role.as_ref().clone() };
+    change(transaction, "ALTER ROLE", AccessChange::Role { was: Some(role), now: Some(Arc::new(new)) })
+}
+
+fn set_for_role(cx: &mut StatementContext, name: &RoleName, setting: &RoleSetting, transaction: &mut Transaction) -> Result<(), SqlError> {
+    let (role, _) = altered(cx, name, transaction)?;
+    let mut new = role.as_ref().clone();
+    change_stored_settings(cx, &mut new.settings, setting, Applied::AtLogin, &transaction.catalog().access)?;
+    change(transaction, "ALTER ROLE", AccessChange::Role { was: Some(role), now: Some(Arc::new(new)) })
+}
+
+fn drop_roles(cx: &mut StatementContext, names: &[RoleName], if_exists: bool, transaction: &mut Transaction) -> Result<(), SqlError> {
+    let (_, is_superuser) = may_make_roles(cx, transaction).map_err(|_| denied("permission denied to drop role"))?;
+    for name in names {
+        let id = match (role_named(cx, name, transaction.catalog()), name) {
+            (Ok(id), _) => id,
+            (Err(_), RoleName::Named(name)) if if_exists => {
+                cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("role \"{}\" does not exist, skipping", fold(name)));
+                continue;
+            }
+            (Err(error), _) => return Err(error),
+        };
+        let identity = cx.cell.identity()?;
+        if [identity.current, identity.session].contains(&id) {
+            return Err(SqlError::new(sqlstate::OBJECT_IN_USE, "current user cannot be dropped"));
+        }
+        let catalog = transaction.catalog().clone();
+        let Some(role) = catalog.access.roles.get(&id) else { continue };
+        if role.superuser && !is_superuser {
+            return Err(denied("must be superuser to drop superusers"));
+        }
+        let lines = dependents(&catalog, id);
+        if id == FIRST_ROLE.0 || !lines.is_empty() {
+            let message = format!("role \"{}\" cannot be dropped because some objects depend on it", role.name);
+            return Err(SqlError::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, message).with_detail(lines.join("\n")));
+        }
+        for (group, member) in catalog.access.uses(id).memberships() {
+            let was = catalog.access.members.get(&(group, member)).copied();
+            change(transaction, "DROP ROLE", AccessChange::Member { group, member, was, now: None })?;
+        }
+        change(transaction, "DROP ROLE", AccessChange::Role { was: Some(role.clone()), now: None })?;
+    }
+    Ok(())
+}
+
+// --- members ------------------------------------------------------------------------------
+
+/// Whether a role may say who is a member of a group.
+fn check_admin(group: RoleId, by: RoleId, catalog: &Catalog) -> Result<(), SqlError> {
+    let access = &catalog.access;
+    let is_maker = access.roles.get(&by).is_some_and(|role| role.creates_roles) && !access.is_superuser(group);
+    let mut admins = access.members.iter().filter(|((of, _), membership)| *of == group && membership.admin);
+    if access.is_superuser(by) || is_maker || admins.any(|((_, member), _)| access.is_member(by, *member)) {
+        return Ok(());
+    }
+    if access.is_superuser(group) {
+        return Err(denied("must be superuser to alter superusers"));
+    }
+    Err(denied(format!("must have admin option on role \"{}\"", access.name_of(group))))
+}
+
+fn add_member(
+    cx: &mut StatementContext,
+    group: RoleId,
+    member: RoleId,
+    membership: Membership,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let catalog = transaction.catalog().clone();
+    let access = &catalog.access;
+    if access.leads_to(group, member, |_| true) {
+        let message = format!("role \"{}\" is a member of role \"{}\"", access.name_of(group), access.name_of(member));
+        return Err(SqlError::new(sqlstate::INVALID_GRANT_OPERATION, message));
+    }
+    let was = access.members.get(&(group, member)).copied();
+    if was.is_some_and(|was| was.admin || !membership.admin) {
+        let message = format!("role \"{}\" is already a member of role \"{}\"", access.name_of(member), access.name_of(group));
+        cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, message);
+        return Ok(());
+    }
+    change(transaction, "GRANT ROLE", AccessChange::Member { group, member, was, now: Some(membership) })
+}
+
+fn change_members(cx: &mut StatementContext, statement: &MembershipStatement, transaction: &mut Transaction) -> Result<(), SqlError> {
+    let current = cx.cell.identity()?.current;
+    let by = match &statement.by {
+        Some(name) => role_named(cx, name, transaction.catalog())?,
+        None => current,
+    };
+    for group in &statement.groups {
+        let group = role_named(cx, &RoleName::Named(group.clone()), transaction.catalog())?;
+        check_admin(group, current, transaction.catalog())?;
+        for member in &statement.members {
+            let member = role_named(cx, member, transaction.catalog())?;
+            if !statement.revokes {
+                add_member(cx, group, member, Membership { admin: statement.admin, grantor: by }, transaction)?;
+                continue;
+            }
+            let access = transaction.catalog().access.clone();
+            let Some(was) = access.members.get(&(group, member)).copied() else {
+                let message = format!("role \"{}\" is not a member of role \"{}\"", access.name_of(member), access.name_of(group));
+                cx.notice("WARNING", sqlstate::WARNING, message);
+                continue;
+            };
+            let now = statement.admin.then_some(Membership { admin: false, ..was });
+            change(transaction, "REVOKE ROLE", AccessChange::Member { group, member, was: Some(was), now })?;
+        }
+    }
+    Ok(())
+}
+
+// --- owners -------------------------------------------------------------------------------
 
 /// Records a change.
 pub(crate) fn change(transaction: &mut Transaction, what: &str, change: AccessChange) -> Result<(), SqlError> {

@@ -17,7 +17,7 @@ use quire_types::{
 use crate::SqlError;
 use crate::base::as_of;
 use crate::base::errors::client_error;
-use crate::ddl::branching::cloned_rows::check_partition_key;
+use crate::ddl::branching::cloned_rows::{check_partition_key, clone_rows};
 use crate::ddl::branching::renumbering::Renumbering;
 use crate::ddl::databases::PUBLIC_COMMENT;
 use crate::ddl::text_objects;
@@ -26,197 +26,213 @@ use crate::planner::statement_context::StatementContext;
 use crate::transaction::access::earlier_rights::{check_copied, history_denied, owns, querying_policy_denied, reads_history, redefined};
 use crate::transaction::state::Transaction;
 
-impl StatementContext {
-    /// All databases now, and at the point of a clause AS OF.
-    pub(super) async fn now_and_then(&self, as_of: Option<&str>) -> Result<(Arc<View>, Arc<View>), SqlError> {
-        let now = self.engine.client.snapshot().await.map_err(client_error)?;
-        let Some(text) = as_of else { return Ok((now.clone(), now)) };
-        let point = as_of::of_clause(text, &self.statement_home(), self.cell.moments.statement())?;
-        if !reads_history(&now.catalog.access, self.cell.session_role(&now.catalog.access)?) {
-            return Err(history_denied());
-        }
-        let then = self.engine.client.past(point).await.map_err(client_error)?;
-        if then.lsn.0 == 0 {
-            return Err(SqlError::new(sqlstate::SNAPSHOT_TOO_OLD, format!("snapshot too old: \"{text}\" is before the first commit")));
-        }
-        Ok((now, then))
+/// All databases now, and at the point of a clause AS OF.
+pub(super) async fn now_and_then(cx: &StatementContext, as_of: Option<&str>) -> Result<(Arc<View>, Arc<View>), SqlError> {
+    let now = cx.engine.client.snapshot().await.map_err(client_error)?;
+    let Some(text) = as_of else { return Ok((now.clone(), now)) };
+    let point = as_of::of_clause(text, &cx.statement_home(), cx.cell.moments.statement())?;
+    if !reads_history(&now.catalog.access, cx.cell.session_role(&now.catalog.access)?) {
+        return Err(history_denied());
     }
-
-    /// The database to copy; `None` for an empty one, which everybody may have.
-    pub(crate) async fn branch_source(&mut self, name: &str, as_of: Option<&str>, role: RoleId) -> Result<Option<View>, SqlError> {
-        let (now, then) = self.now_and_then(as_of).await?;
-        let present = now.catalog.database_named(name).filter(|database| then.catalog.databases.contains_key(&database.id));
-        let Some(id) = present.or_else(|| then.catalog.database_named(name)).map(|database| database.id) else {
-            let when = if as_of.is_some() { format!("did not exist at LSN {}", then.lsn) } else { "does not exist".into() };
-            return Err(SqlError::new(sqlstate::INVALID_CATALOG_NAME, format!("template database \"{name}\" {when}")));
-        };
-        let catalog = then.catalog.of_database(id);
-        let is_owner = owns(role, RightsTarget::Database(id), &catalog, &now.catalog);
-        let may_copy = is_owner || as_of.is_none() && present.is_some_and(|database| database.is_template);
-        let has_extensions = catalog.extensions.keys().any(|(database, _)| *database == id);
-        if catalog.objects().count() + catalog.own_text_objects().count() <= 1
-            && !(may_copy && (has_extensions || catalog.own_defaults().any(|(of, _)| of.schema.is_some() || of.database.is_some())))
-        {
-            return Ok(None);
-        }
-        if !may_copy {
-            return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, format!("permission denied to copy database \"{name}\"")));
-        }
-        if as_of.is_some() {
-            return self.earlier_source(id, role, &then, &now).await.map(Some);
-        }
-        Ok(Some(View { lsn: then.lsn, catalog: Arc::new(catalog), tables: then.tables.clone() }))
+    let then = cx.engine.client.past(point).await.map_err(client_error)?;
+    if then.lsn.0 == 0 {
+        return Err(SqlError::new(sqlstate::SNAPSHOT_TOO_OLD, format!("snapshot too old: \"{text}\" is before the first commit")));
     }
+    Ok((now, then))
+}
 
-    /// A database at an earlier point, with the rights of now. 42501 unless its owner `role` may copy all its objects.
-    pub(super) async fn earlier_source(&mut self, id: DatabaseId, role: RoleId, then: &View, now: &View) -> Result<View, SqlError> {
-        let mut catalog = then.catalog.of_database(id);
-        let objects: Vec<_> = catalog.objects().chain([RightsTarget::Database(id)]).collect();
-        self.check_earlier_copy(&objects, &catalog, now).await?;
-        self.take_rights(&mut catalog, &then.catalog, &now.catalog);
-        self.check_copied_policies(role, &catalog)?;
-        Ok(View { lsn: then.lsn, catalog: Arc::new(catalog), tables: then.tables.clone() })
+/// The database to copy; `None` for an empty one, which everybody may have.
+pub(crate) async fn branch_source(
+    cx: &mut StatementContext,
+    name: &str,
+    as_of: Option<&str>,
+    role: RoleId,
+) -> Result<Option<View>, SqlError> {
+    let (now, then) = now_and_then(cx, as_of).await?;
+    let present = now.catalog.database_named(name).filter(|database| then.catalog.databases.contains_key(&database.id));
+    let Some(id) = present.or_else(|| then.catalog.database_named(name)).map(|database| database.id) else {
+        let when = if as_of.is_some() { format!("did not exist at LSN {}", then.lsn) } else { "does not exist".into() };
+        return Err(SqlError::new(sqlstate::INVALID_CATALOG_NAME, format!("template database \"{name}\" {when}")));
+    };
+    let catalog = then.catalog.of_database(id);
+    let is_owner = owns(role, RightsTarget::Database(id), &catalog, &now.catalog);
+    let may_copy = is_owner || as_of.is_none() && present.is_some_and(|database| database.is_template);
+    let has_extensions = catalog.extensions.keys().any(|(database, _)| *database == id);
+    if catalog.objects().count() + catalog.own_text_objects().count() <= 1
+        && !(may_copy && (has_extensions || catalog.own_defaults().any(|(of, _)| of.schema.is_some() || of.database.is_some())))
+    {
+        return Ok(None);
     }
-
-    /// 42501 unless the current role may copy these objects of one database at an earlier point.
-    pub(super) async fn check_earlier_copy(&self, objects: &[RightsTarget], then: &Catalog, now: &View) -> Result<(), SqlError> {
-        let (role, access) = (self.cell.identity()?.current, &now.catalog.access);
-        objects.iter().try_for_each(|object| check_copied(role, *object, then, &now.catalog))?;
-        let gone: BTreeSet<RightsTarget> = objects.iter().copied().filter(|object| !now.catalog.has_target(*object)).collect();
-        if gone.is_empty() || access.is_superuser(role) {
-            return Ok(());
-        }
-        // A table or a database may have passed to another role between the point and its drop.
-        for event in self.engine.client.history(then.database, now.lsn, None).await.map_err(client_error)?.events {
-            let Some(dropped) = event.dropped.filter(|dropped| !access.has_rights_of(role, dropped.owner)) else { continue };
-            let is_database = event.kind == EventKind::DropDatabase;
-            let object = if is_database { RightsTarget::Database(dropped.database) } else { RightsTarget::Relation(event.table) };
-            if gone.contains(&object) {
-                return Err(redefined(object, then));
-            }
-        }
-        Ok(())
+    if !may_copy {
+        return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, format!("permission denied to copy database \"{name}\"")));
     }
-
-    /// 42501 if a policy of another role's table would decide by the rows of an earlier point in a branch. The branch has the rights of now.
-    fn check_copied_policies(&self, role: RoleId, branch: &Catalog) -> Result<(), SqlError> {
-        let env = SessionEnvironment::new(&self.cell).with_catalog(Arc::new(branch.clone()));
-        let is_exempt = |table: &TableDef| {
-            branch.allows(&Need { role, on: RightsTarget::Relation(table.id), any_of: Rights::OWNERSHIP | Rights::ALL_ROWS })
-        };
-        for table in branch.tables.values().filter(|table| table.row_security.enabled && !is_exempt(table)) {
-            for condition in table.row_security.policies.iter().flat_map(PolicyDef::exprs) {
-                let bound = Site::Policy(table, &condition.reads).read(&env, &condition.sql)?.expr;
-                if bound.has_subquery() || bound.calls_user_function() {
-                    return Err(querying_policy_denied(&table.name));
-                }
-            }
-        }
-        Ok(())
+    if as_of.is_some() {
+        return earlier_source(cx, id, role, &then, &now).await.map(Some);
     }
+    Ok(Some(View { lsn: then.lsn, catalog: Arc::new(catalog), tables: then.tables.clone() }))
+}
 
-    /// Fills an empty database.
-    pub(crate) async fn branch(&mut self, source: &View, database: DatabaseId, transaction: &mut Transaction) -> Result<(), SqlError> {
-        let mut objects = source.catalog.as_ref().clone();
-        settle_public(&mut objects, transaction.catalog().owner_of(RightsTarget::Database(database)));
-        self.settle_sequences(&mut objects);
-        objects.tables.values().try_for_each(|table| check_partition_key(table))?;
-        let ids = Renumbering::of(&objects);
-        let schema = |id: SchemaId| SchemaId(ids.get(id.0));
-        let mut changes: Vec<_> = objects
-            .schemas
-            .values()
-            .map(|old| CatalogChange::CreateSchema(SchemaDef { id: schema(old.id), name: old.name.clone(), database }))
-            .collect();
-        let extensions = objects.extensions.iter().filter(|((of, _), _)| *of == objects.database);
-        changes.extend(extensions.map(|((_, name), at)| CatalogChange::Extension {
-            database,
-            name: name.clone(),
-            was: None,
-            now: Some(schema(*at)),
-        }));
-        for old in objects.own_text_objects() {
-            let owner = if objects.access.roles.contains_key(&old.owner) { old.owner } else { FIRST_ROLE.0 };
-            changes
-                .push(text_objects::change(None, Some(TextObject { database, schema: schema(old.schema), owner, ..old.as_ref().clone() })));
-        }
-        changes.extend(ids.definitions(&objects));
-        changes.extend(ids.rights(&objects));
-        for (old, grants) in objects.own_defaults().filter(|(of, _)| of.schema.is_some() || of.database.is_some()) {
-            let of = DefaultsFor { schema: old.schema.map(schema), database: old.database.map(|_| database), ..*old };
-            // A database that is rewound still has its own.
-            if of != *old {
-                changes.push(CatalogChange::Access(AccessChange::Defaults { of, was: None, now: Some(grants.clone()) }));
-            }
-        }
-        transaction.copy("CREATE DATABASE", changes)?;
-        self.clone_rows(source, &ids, transaction).await
+/// A database at an earlier point, with the rights of now. 42501 unless its owner `role` may copy all its objects.
+pub(super) async fn earlier_source(
+    cx: &mut StatementContext,
+    id: DatabaseId,
+    role: RoleId,
+    then: &View,
+    now: &View,
+) -> Result<View, SqlError> {
+    let mut catalog = then.catalog.of_database(id);
+    let objects: Vec<_> = catalog.objects().chain([RightsTarget::Database(id)]).collect();
+    check_earlier_copy(cx, &objects, &catalog, now).await?;
+    take_rights(cx, &mut catalog, &then.catalog, &now.catalog);
+    check_copied_policies(cx, role, &catalog)?;
+    Ok(View { lsn: then.lsn, catalog: Arc::new(catalog), tables: then.tables.clone() })
+}
+
+/// 42501 unless the current role may copy these objects of one database at an earlier point.
+pub(super) async fn check_earlier_copy(
+    cx: &StatementContext,
+    objects: &[RightsTarget],
+    then: &Catalog,
+    now: &View,
+) -> Result<(), SqlError> {
+    let (role, access) = (cx.cell.identity()?.current, &now.catalog.access);
+    objects.iter().try_for_each(|object| check_copied(role, *object, then, &now.catalog))?;
+    let gone: BTreeSet<RightsTarget> = objects.iter().copied().filter(|object| !now.catalog.has_target(*object)).collect();
+    if gone.is_empty() || access.is_superuser(role) {
+        return Ok(());
     }
-
-    /// Moves sequences back over the values that this node has reserved and not given out, as `last_value` does.
-    fn settle_sequences(&self, objects: &mut Catalog) {
-        for (id, sequence) in objects.sequences.clone().iter() {
-            objects
-                .sequences
-                .insert(*id, Arc::new(SequenceDef { position: self.cell.sequence_position(sequence), ..sequence.as_ref().clone() }));
+    // A table or a database may have passed to another role between the point and its drop.
+    for event in cx.engine.client.history(then.database, now.lsn, None).await.map_err(client_error)?.events {
+        let Some(dropped) = event.dropped.filter(|dropped| !access.has_rights_of(role, dropped.owner)) else { continue };
+        let is_database = event.kind == EventKind::DropDatabase;
+        let object = if is_database { RightsTarget::Database(dropped.database) } else { RightsTarget::Relation(event.table) };
+        if gone.contains(&object) {
+            return Err(redefined(object, then));
         }
     }
+    Ok(())
+}
 
-    /// Gives objects of the catalog `then` the owners, grants and policies of now.
-    pub(super) fn take_rights(&mut self, objects: &mut Catalog, then: &Catalog, now: &Catalog) {
-        let is_role = |role: RoleId| role == PUBLIC || now.access.roles.contains_key(&role);
-        let mut access = now.access.clone();
-        for gone in objects.objects().filter(|object| !now.has_target(*object)) {
-            if !is_role(then.owner_of(gone)) {
-                // It becomes a superuser's, and would lend those rights to the roles that may use it.
-                access
-                    .grants
-                    .insert(gone, then.kind_of(gone).first_grants(FIRST_ROLE.0).into_iter().filter(|grant| grant.to != PUBLIC).collect());
-                continue;
-            }
-            access.owners.extend(then.access.owners.of(gone));
-            for (on, grants) in then.access.grants.of(gone) {
-                access.grants.insert(*on, grants.iter().filter(|grant| is_role(grant.to) && is_role(grant.by)).copied().collect());
+/// 42501 if a policy of another role's table would decide by the rows of an earlier point in a branch. The branch has the rights of now.
+fn check_copied_policies(cx: &StatementContext, role: RoleId, branch: &Catalog) -> Result<(), SqlError> {
+    let env = SessionEnvironment::new(&cx.cell).with_catalog(Arc::new(branch.clone()));
+    let is_exempt = |table: &TableDef| {
+        branch.allows(&Need { role, on: RightsTarget::Relation(table.id), any_of: Rights::OWNERSHIP | Rights::ALL_ROWS })
+    };
+    for table in branch.tables.values().filter(|table| table.row_security.enabled && !is_exempt(table)) {
+        for condition in table.row_security.policies.iter().flat_map(PolicyDef::exprs) {
+            let bound = Site::Policy(table, &condition.reads).read(&env, &condition.sql)?.expr;
+            if bound.has_subquery() || bound.calls_user_function() {
+                return Err(querying_policy_denied(&table.name));
             }
         }
-        for (of, grants) in objects.own_defaults().filter(|(of, _)| is_role(of.owner)) {
-            if of.schema.map(RightsTarget::Schema).or(of.database.map(RightsTarget::Database)).is_some_and(|place| !now.has_target(place)) {
-                access.defaults.insert(*of, grants.iter().filter(|grant| is_role(grant.to)).copied().collect());
-            }
+    }
+    Ok(())
+}
+
+/// Fills an empty database.
+pub(crate) async fn branch(
+    cx: &mut StatementContext,
+    source: &View,
+    database: DatabaseId,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let mut objects = source.catalog.as_ref().clone();
+    settle_public(&mut objects, transaction.catalog().owner_of(RightsTarget::Database(database)));
+    settle_sequences(cx, &mut objects);
+    objects.tables.values().try_for_each(|table| check_partition_key(table))?;
+    let ids = Renumbering::of(&objects);
+    let schema = |id: SchemaId| SchemaId(ids.get(id.0));
+    let mut changes: Vec<_> = objects
+        .schemas
+        .values()
+        .map(|old| CatalogChange::CreateSchema(SchemaDef { id: schema(old.id), name: old.name.clone(), database }))
+        .collect();
+    let extensions = objects.extensions.iter().filter(|((of, _), _)| *of == objects.database);
+    changes.extend(extensions.map(|((_, name), at)| CatalogChange::Extension {
+        database,
+        name: name.clone(),
+        was: None,
+        now: Some(schema(*at)),
+    }));
+    for old in objects.own_text_objects() {
+        let owner = if objects.access.roles.contains_key(&old.owner) { old.owner } else { FIRST_ROLE.0 };
+        changes.push(text_objects::change(None, Some(TextObject { database, schema: schema(old.schema), owner, ..old.as_ref().clone() })));
+    }
+    changes.extend(ids.definitions(&objects));
+    changes.extend(ids.rights(&objects));
+    for (old, grants) in objects.own_defaults().filter(|(of, _)| of.schema.is_some() || of.database.is_some()) {
+        let of = DefaultsFor { schema: old.schema.map(schema), database: old.database.map(|_| database), ..*old };
+        // A database that is rewound still has its own.
+        if of != *old {
+            changes.push(CatalogChange::Access(AccessChange::Defaults { of, was: None, now: Some(grants.clone()) }));
         }
-        objects.access = access;
-        // A trigger would run such a function without any grant.
-        for (id, function) in objects.functions.0.clone().iter().filter(|(_, function)| function.security_definer) {
-            let on = RightsTarget::Function(*id);
-            if !now.has_target(on) && !is_role(then.owner_of(on)) {
-                self.notice(
-                    "WARNING",
-                    sqlstate::WARNING,
-                    format!("function {} becomes SECURITY INVOKER, because its owner has been dropped", function.name),
-                );
-                Arc::make_mut(&mut objects.functions)
-                    .0
-                    .insert(*id, Arc::new(FunctionDef { security_definer: false, ..function.as_ref().clone() }));
-            }
+    }
+    transaction.copy("CREATE DATABASE", changes)?;
+    clone_rows(cx, source, &ids, transaction).await
+}
+
+/// Moves sequences back over the values that this node has reserved and not given out, as `last_value` does.
+fn settle_sequences(cx: &StatementContext, objects: &mut Catalog) {
+    for (id, sequence) in objects.sequences.clone().iter() {
+        objects.sequences.insert(*id, Arc::new(SequenceDef { position: cx.cell.sequence_position(sequence), ..sequence.as_ref().clone() }));
+    }
+}
+
+/// Gives objects of the catalog `then` the owners, grants and policies of now.
+pub(super) fn take_rights(cx: &mut StatementContext, objects: &mut Catalog, then: &Catalog, now: &Catalog) {
+    let is_role = |role: RoleId| role == PUBLIC || now.access.roles.contains_key(&role);
+    let mut access = now.access.clone();
+    for gone in objects.objects().filter(|object| !now.has_target(*object)) {
+        if !is_role(then.owner_of(gone)) {
+            // It becomes a superuser's, and would lend those rights to the roles that may use it.
+            access
+                .grants
+                .insert(gone, then.kind_of(gone).first_grants(FIRST_ROLE.0).into_iter().filter(|grant| grant.to != PUBLIC).collect());
+            continue;
         }
-        for table in objects.tables.clone().values() {
-            let mut row_security = now.tables.get(&table.id).unwrap_or(table).row_security.clone();
-            row_security.policies.iter_mut().for_each(|policy| policy.roles.retain(|role| is_role(*role)));
-            row_security.policies.retain(|policy| !policy.roles.is_empty());
-            if !row_security.policies.iter().all(|policy| fits(policy, then, now)) {
-                self.notice(
-                    "WARNING",
-                    sqlstate::WARNING,
-                    format!("table \"{}\" gets no policies, because they need objects that did not exist then", table.name),
-                );
-                row_security = RowSecurity { policies: vec![], ..row_security };
-            }
-            objects.tables.insert(table.id, Arc::new(TableDef { row_security, ..table.as_ref().clone() }));
+        access.owners.extend(then.access.owners.of(gone));
+        for (on, grants) in then.access.grants.of(gone) {
+            access.grants.insert(*on, grants.iter().filter(|grant| is_role(grant.to) && is_role(grant.by)).copied().collect());
         }
-        for view in objects.views.clone().values() {
-            let options = ViewOptions { unpopulated: view.options.unpopulated, ..now.views.get(&view.id).unwrap_or(view).options };
-            objects.views.insert(view.id, Arc::new(ViewDef { options, ..view.as_ref().clone() }));
+    }
+    for (of, grants) in objects.own_defaults().filter(|(of, _)| is_role(of.owner)) {
+        if of.schema.map(RightsTarget::Schema).or(of.database.map(RightsTarget::Database)).is_some_and(|place| !now.has_target(place)) {
+            access.defaults.insert(*of, grants.iter().filter(|grant| is_role(grant.to)).copied().collect());
         }
+    }
+    objects.access = access;
+    // A trigger would run such a function without any grant.
+    for (id, function) in objects.functions.0.clone().iter().filter(|(_, function)| function.security_definer) {
+        let on = RightsTarget::Function(*id);
+        if !now.has_target(on) && !is_role(then.owner_of(on)) {
+            cx.notice(
+                "WARNING",
+                sqlstate::WARNING,
+                format!("function {} becomes SECURITY INVOKER, because its owner has been dropped", function.name),
+            );
+            Arc::make_mut(&mut objects.functions)
+                .0
+                .insert(*id, Arc::new(FunctionDef { security_definer: false, ..function.as_ref().clone() }));
+        }
+    }
+    for table in objects.tables.clone().values() {
+        let mut row_security = now.tables.get(&table.id).unwrap_or(table).row_security.clone();
+        row_security.policies.iter_mut().for_each(|policy| policy.roles.retain(|role| is_role(*role)));
+        row_security.policies.retain(|policy| !policy.roles.is_empty());
+        if !row_security.policies.iter().all(|policy| fits(policy, then, now)) {
+            cx.notice(
+                "WARNING",
+                sqlstate::WARNING,
+                format!("table \"{}\" gets no policies, because they need objects that did not exist then", table.name),
+            );
+            row_security = RowSecurity { policies: vec![], ..row_security };
+        }
+        objects.tables.insert(table.id, Arc::new(TableDef { row_security, ..table.as_ref().clone() }));
+    }
+    for view in objects.views.clone().values() {
+        let options = ViewOptions { unpopulated: view.options.unpopulated, ..now.views.get(&view.id).unwrap_or(view).options };
+        objects.views.insert(view.id, Arc::new(ViewDef { options, ..view.as_ref().clone() }));
     }
 }
 

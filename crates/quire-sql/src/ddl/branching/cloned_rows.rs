@@ -27,105 +27,116 @@ use crate::transaction::state::Transaction;
 const LOGGED_BYTES_MAX: usize = 16 << 20;
 const WHAT: &str = "CREATE TABLE";
 
-impl StatementContext {
-    /// Gives the copies of the tables in `source` their rows. The caller has checked the role's rights.
-    pub(super) async fn clone_rows(&self, source: &View, ids: &Renumbering, transaction: &mut Transaction) -> Result<(), SqlError> {
-        let (mut logged_bytes, mut shared) = (0, vec![]);
-        for old in source.catalog.tables.values() {
-            let Some(rows) = source.tables.get(&old.id).filter(|rows| rows.row_count() > 0) else { continue };
-            let new = transaction.catalog().tables.get(&TableId(ids.get(old.id.0))).cloned();
-            let new = new.ok_or_else(|| SqlError::internal("a clone has no definition"))?;
-            let of_branch = Some(ids).filter(|_| old.schema != new.schema);
-            if of_branch.is_some() && values_change(old, &new, &source.catalog)? {
-                for segment in self.engine.source.rows(source, Permit::for_constraint(old)).await.map_err(scan_error)?.segments.iter() {
-                    let batches = self.rows_of_segment(old, segment, &rows.deleted).await?;
-                    self.upload_rows(&new, renumbered(batches, &new, of_branch)?, transaction).await?;
-                }
-            } else if rows.segments.ids().next().is_some() {
-                shared.push((old, new.clone(), rows));
+/// Gives the copies of the tables in `source` their rows. The caller has checked the role's rights.
+pub(super) async fn clone_rows(
+    cx: &StatementContext,
+    source: &View,
+    ids: &Renumbering,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let (mut logged_bytes, mut shared) = (0, vec![]);
+    for old in source.catalog.tables.values() {
+        let Some(rows) = source.tables.get(&old.id).filter(|rows| rows.row_count() > 0) else { continue };
+        let new = transaction.catalog().tables.get(&TableId(ids.get(old.id.0))).cloned();
+        let new = new.ok_or_else(|| SqlError::internal("a clone has no definition"))?;
+        let of_branch = Some(ids).filter(|_| old.schema != new.schema);
+        if of_branch.is_some() && values_change(old, &new, &source.catalog)? {
+            for segment in cx.engine.source.rows(source, Permit::for_constraint(old)).await.map_err(scan_error)?.segments.iter() {
+                let batches = rows_of_segment(cx, old, segment, &rows.deleted).await?;
+                upload_rows(cx, &new, renumbered(batches, &new, of_branch)?, transaction).await?;
             }
-            let delta = TableView { delta: rows.delta.clone(), next_row_id: rows.next_row_id, ..TableView::default() };
-            let runs = self.engine.source.delta_runs(old, &delta, source.lsn).await.map_err(scan_error)?;
-            let batches = runs.iter().map(|run| live(&run.rows(), run.first(), &rows.deleted)).collect::<Result<_, _>>()?;
-            let batches = renumbered(batches, &new, of_branch)?;
-            let bytes: usize = batches.iter().map(bytes_of_rows).sum();
-            if logged_bytes + bytes > LOGGED_BYTES_MAX {
-                self.upload_rows(&new, batches, transaction).await?;
-                continue;
+        } else if rows.segments.ids().next().is_some() {
+            shared.push((old, new.clone(), rows));
+        }
+        let delta = TableView { delta: rows.delta.clone(), next_row_id: rows.next_row_id, ..TableView::default() };
+        let runs = cx.engine.source.delta_runs(old, &delta, source.lsn).await.map_err(scan_error)?;
+        let batches = runs.iter().map(|run| live(&run.rows(), run.first(), &rows.deleted)).collect::<Result<_, _>>()?;
+        let batches = renumbered(batches, &new, of_branch)?;
+        let bytes: usize = batches.iter().map(bytes_of_rows).sum();
+        if logged_bytes + bytes > LOGGED_BYTES_MAX {
+            upload_rows(cx, &new, batches, transaction).await?;
+            continue;
+        }
+        logged_bytes += bytes;
+        batches.into_iter().try_for_each(|batch| transaction.write(WHAT, new.id, new.version)?.push(batch, None))?;
+    }
+    // Last of all, so that compaction has little time to take a named segment from its table.
+    let now = cx.engine.client.snapshot().await.map_err(client_error)?;
+    let dropped = transaction.dropped_tables();
+    for (old, new, rows) in shared {
+        let mut deleted = rows.deleted.clone();
+        let in_delta =
+            rows.delta.iter().flat_map(|batch| rows.deleted.iter_from(batch.first).take_while(|row| row.0 < batch.first.0 + batch.rows));
+        deleted.remove(&in_delta.collect());
+        let segments = shared_segments(cx, old, source, Some(now.as_ref()).filter(|_| !dropped.contains(&old.id))).await?;
+        transaction.share(
+            WHAT,
+            &new,
+            Share { from: old.id, as_of: source.lsn, segments, deleted, next_row_id: rows.next_row_id },
+            source,
+        )?;
+    }
+    Ok(())
+}
+
+/// A table's segments by name, as far as the table still has them `now`. That is `None` if the same commit drops the table.
+async fn shared_segments(
+    cx: &StatementContext,
+    table: &TableDef,
+    source: &View,
+    now: Option<&View>,
+) -> Result<Vec<SharedSegment>, SqlError> {
+    let ids = |view: &View| view.tables.get(&table.id).into_iter().flat_map(|rows| rows.segments.ids()).collect::<Vec<_>>();
+    let (wanted, kept) = (ids(source), now.into_iter().flat_map(ids).collect::<HashSet<_>>());
+    if wanted.iter().all(|id| kept.contains(id)) {
+        return Ok(wanted.into_iter().map(SharedSegment::Named).collect());
+    }
+    let rows = cx.engine.source.rows(source, Permit::for_constraint(table)).await.map_err(scan_error)?;
+    let shared = |segment: &Arc<SegmentMeta>| {
+        if kept.contains(&segment.id) { SharedSegment::Named(segment.id) } else { SharedSegment::Described(segment.clone()) }
+    };
+    Ok(rows.segments.iter().map(shared).collect())
+}
+
+async fn rows_of_segment(
+    cx: &StatementContext,
+    table: &TableDef,
+    segment: &Arc<SegmentMeta>,
+    deleted: &RowSet,
+) -> Result<Vec<RecordBatch>, SqlError> {
+    let (source, mut batches, mut first) = (&cx.engine.source, vec![], 0);
+    for row_group in 0..segment.row_groups.len() {
+        let mut columns = vec![];
+        for column in &table.columns {
+            let (page, ..) = source.column(segment, row_group, column).await.map_err(scan_error)?;
+            columns.push(quire_segment::unpack(&page, &column.ty.arrow()).map_err(arrow_error)?);
+        }
+        let rows = RecordBatch::try_new(table.arrow_schema(), columns).map_err(arrow_error)?;
+        batches.push(match segment.row_ids {
+            RowIds::Base(base) => live(&rows, RowId(base.0 + first), deleted)?,
+            RowIds::Column => {
+                let ids = source.row_ids(segment, row_group).await.map_err(scan_error)?;
+                let ids = quire_segment::unpack(&ids, &SqlType::Int8.arrow()).map_err(arrow_error)?;
+                let kept = BooleanArray::new(deleted.absent_of(ids.as_primitive::<Int64Type>().values()).collect(), None);
+                filter_record_batch(&rows, &kept).map_err(arrow_error)?
             }
-            logged_bytes += bytes;
-            batches.into_iter().try_for_each(|batch| transaction.write(WHAT, new.id, new.version)?.push(batch, None))?;
-        }
-        // Last of all, so that compaction has little time to take a named segment from its table.
-        let now = self.engine.client.snapshot().await.map_err(client_error)?;
-        let dropped = transaction.dropped_tables();
-        for (old, new, rows) in shared {
-            let mut deleted = rows.deleted.clone();
-            let in_delta = rows
-                .delta
-                .iter()
-                .flat_map(|batch| rows.deleted.iter_from(batch.first).take_while(|row| row.0 < batch.first.0 + batch.rows));
-            deleted.remove(&in_delta.collect());
-            let segments = self.shared_segments(old, source, Some(now.as_ref()).filter(|_| !dropped.contains(&old.id))).await?;
-            transaction.share(
-                WHAT,
-                &new,
-                Share { from: old.id, as_of: source.lsn, segments, deleted, next_row_id: rows.next_row_id },
-                source,
-            )?;
-        }
-        Ok(())
+        });
+        first += rows.num_rows() as u64;
     }
+    Ok(batches)
+}
 
-    /// A table's segments by name, as far as the table still has them `now`. That is `None` if the same commit drops the table.
-    async fn shared_segments(&self, table: &TableDef, source: &View, now: Option<&View>) -> Result<Vec<SharedSegment>, SqlError> {
-        let ids = |view: &View| view.tables.get(&table.id).into_iter().flat_map(|rows| rows.segments.ids()).collect::<Vec<_>>();
-        let (wanted, kept) = (ids(source), now.into_iter().flat_map(ids).collect::<HashSet<_>>());
-        if wanted.iter().all(|id| kept.contains(id)) {
-            return Ok(wanted.into_iter().map(SharedSegment::Named).collect());
-        }
-        let rows = self.engine.source.rows(source, Permit::for_constraint(table)).await.map_err(scan_error)?;
-        let shared = |segment: &Arc<SegmentMeta>| {
-            if kept.contains(&segment.id) { SharedSegment::Named(segment.id) } else { SharedSegment::Described(segment.clone()) }
-        };
-        Ok(rows.segments.iter().map(shared).collect())
+async fn upload_rows(
+    cx: &StatementContext,
+    table: &Arc<TableDef>,
+    mut rows: VecDeque<RecordBatch>,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    while !rows.is_empty() {
+        let segment = upload(table.clone(), take_rows(&mut rows, SEGMENT_ROWS, SEGMENT_BYTES_MAX), &cx.engine.client).await?;
+        transaction.write(WHAT, table.id, table.version)?.add_segment(segment);
     }
-
-    async fn rows_of_segment(&self, table: &TableDef, segment: &Arc<SegmentMeta>, deleted: &RowSet) -> Result<Vec<RecordBatch>, SqlError> {
-        let (source, mut batches, mut first) = (&self.engine.source, vec![], 0);
-        for row_group in 0..segment.row_groups.len() {
-            let mut columns = vec![];
-            for column in &table.columns {
-                let (page, ..) = source.column(segment, row_group, column).await.map_err(scan_error)?;
-                columns.push(quire_segment::unpack(&page, &column.ty.arrow()).map_err(arrow_error)?);
-            }
-            let rows = RecordBatch::try_new(table.arrow_schema(), columns).map_err(arrow_error)?;
-            batches.push(match segment.row_ids {
-                RowIds::Base(base) => live(&rows, RowId(base.0 + first), deleted)?,
-                RowIds::Column => {
-                    let ids = source.row_ids(segment, row_group).await.map_err(scan_error)?;
-                    let ids = quire_segment::unpack(&ids, &SqlType::Int8.arrow()).map_err(arrow_error)?;
-                    let kept = BooleanArray::new(deleted.absent_of(ids.as_primitive::<Int64Type>().values()).collect(), None);
-                    filter_record_batch(&rows, &kept).map_err(arrow_error)?
-                }
-            });
-            first += rows.num_rows() as u64;
-        }
-        Ok(batches)
-    }
-
-    async fn upload_rows(
-        &self,
-        table: &Arc<TableDef>,
-        mut rows: VecDeque<RecordBatch>,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        while !rows.is_empty() {
-            let segment = upload(table.clone(), take_rows(&mut rows, SEGMENT_ROWS, SEGMENT_BYTES_MAX), &self.engine.client).await?;
-            transaction.write(WHAT, table.id, table.version)?.add_segment(segment);
-        }
-        Ok(())
-    }
+    Ok(())
 }
 
 /// Whether a copy in another database cannot share the segments. Values of `regclass` and its kind name other objects there, and cached

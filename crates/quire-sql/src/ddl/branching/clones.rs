@@ -15,6 +15,8 @@ use quire_values::cut_name;
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
+use crate::ddl::branching::branches::{check_earlier_copy, now_and_then, take_rights};
+use crate::ddl::branching::cloned_rows::clone_rows;
 use crate::ddl::branching::renumbering::Renumbering;
 use crate::ddl::relations::check_row_type;
 use crate::dml::response::Response;
@@ -23,97 +25,99 @@ use crate::planner::statement_context::StatementContext;
 use crate::transaction::access::earlier_rights::owns;
 use crate::transaction::state::Transaction;
 
-impl StatementContext {
-    pub(crate) async fn clone_table(&mut self, clone: &CloneTable, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        const WHAT: &str = "CREATE TABLE";
-        transaction.check_writable(WHAT)?;
-        let (path, (schema, name)) = (self.search_path(), split(&clone.name)?);
-        let resolver = self.resolver(transaction, &path);
-        let (schema, present) = (resolver.target_schema(schema.as_deref())?.id, resolver.find_table(&clone.source)?);
-        if schema == TEMP_SCHEMA || present.as_ref().is_some_and(|table| table.schema == TEMP_SCHEMA) {
-            return Err(SqlError::unsupported("CLONE with a temporary table").with_hint("Use CREATE TABLE AS."));
-        }
-        self.require(RightsTarget::Schema(schema), Rights::CREATE, transaction)?;
-        if clone.if_not_exists && transaction.catalog().name_taken(schema, &name) {
-            self.notice("NOTICE", sqlstate::DUPLICATE_TABLE, format!("relation \"{name}\" already exists, skipping"));
-            return Ok(Response::Complete(WHAT.into()));
-        }
-        let (newest, all) = self.now_and_then(clone.as_of.as_deref()).await?;
-        let (then, now) = (all.catalog.of_database(self.cell.database()), transaction.catalog().clone());
-        // The name means the table that has it now, unless that one is newer than the point.
-        let source = match present.and_then(|table| then.tables.get(&table.id).cloned()) {
-            Some(table) => table,
-            None => Resolver { catalog: &then, search_path: &path }.table(&clone.source).map_err(|error| match &clone.as_of {
-                Some(_) => error.with_detail(format!("AS OF names LSN {}.", all.lsn)),
-                None => error,
-            })?,
-        };
-        if now.schemas.contains_key(&source.schema) {
-            self.require(RightsTarget::Schema(source.schema), Rights::USAGE, transaction)?;
-        }
-        let tables = if source.is_partitioned() { then.descendants(&source) } else { vec![source] };
-        let objects = self.placed(&tables, (schema, &name), &then, &now)?;
-        if clone.as_of.is_some() {
-            self.check_earlier_copy(&objects.objects().collect::<Vec<_>>(), &then, &newest).await?;
-        }
-        let ids = Renumbering::of(&objects);
-        definitions(&objects, &ids, &then, &now)?.into_iter().try_for_each(|change| transaction.change(WHAT, change))?;
-        self.clone_rows(&source_of(&all, objects), &ids, transaction).await?;
-        Ok(Response::Complete(WHAT.into()))
+pub(crate) async fn clone_table(
+    cx: &mut StatementContext,
+    clone: &CloneTable,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    const WHAT: &str = "CREATE TABLE";
+    transaction.check_writable(WHAT)?;
+    let (path, (schema, name)) = (cx.search_path(), split(&clone.name)?);
+    let resolver = cx.resolver(transaction, &path);
+    let (schema, present) = (resolver.target_schema(schema.as_deref())?.id, resolver.find_table(&clone.source)?);
+    if schema == TEMP_SCHEMA || present.as_ref().is_some_and(|table| table.schema == TEMP_SCHEMA) {
+        return Err(SqlError::unsupported("CLONE with a temporary table").with_hint("Use CREATE TABLE AS."));
     }
+    cx.require(RightsTarget::Schema(schema), Rights::CREATE, transaction)?;
+    if clone.if_not_exists && transaction.catalog().name_taken(schema, &name) {
+        cx.notice("NOTICE", sqlstate::DUPLICATE_TABLE, format!("relation \"{name}\" already exists, skipping"));
+        return Ok(Response::Complete(WHAT.into()));
+    }
+    let (newest, all) = now_and_then(cx, clone.as_of.as_deref()).await?;
+    let (then, now) = (all.catalog.of_database(cx.cell.database()), transaction.catalog().clone());
+    // The name means the table that has it now, unless that one is newer than the point.
+    let source = match present.and_then(|table| then.tables.get(&table.id).cloned()) {
+        Some(table) => table,
+        None => Resolver { catalog: &then, search_path: &path }.table(&clone.source).map_err(|error| match &clone.as_of {
+            Some(_) => error.with_detail(format!("AS OF names LSN {}.", all.lsn)),
+            None => error,
+        })?,
+    };
+    if now.schemas.contains_key(&source.schema) {
+        cx.require(RightsTarget::Schema(source.schema), Rights::USAGE, transaction)?;
+    }
+    let tables = if source.is_partitioned() { then.descendants(&source) } else { vec![source] };
+    let objects = placed(cx, &tables, (schema, &name), &then, &now)?;
+    if clone.as_of.is_some() {
+        check_earlier_copy(cx, &objects.objects().collect::<Vec<_>>(), &then, &newest).await?;
+    }
+    let ids = Renumbering::of(&objects);
+    definitions(&objects, &ids, &then, &now)?.into_iter().try_for_each(|change| transaction.change(WHAT, change))?;
+    clone_rows(cx, &source_of(&all, objects), &ids, transaction).await?;
+    Ok(Response::Complete(WHAT.into()))
+}
 
-    /// Tables of `then` with their sequences, without foreign keys and triggers, in one schema under names that are free. The first table
-    /// gets the given name, and the others are below it. 42501 unless the role owns them.
-    pub(super) fn placed(
-        &mut self,
-        tables: &[Arc<TableDef>],
-        (schema, name): (SchemaId, &str),
-        then: &Catalog,
-        now: &Catalog,
-    ) -> Result<Catalog, SqlError> {
-        let role = self.cell.identity()?.current;
-        if let Some(table) = tables.iter().find(|table| !owns(role, RightsTarget::Relation(table.id), then, now)) {
-            return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, format!("must be owner of table {}", table.name)));
-        }
-        if now.name_taken(schema, name) {
-            return Err(relation_exists(name));
-        }
-        check_row_type(now, schema, name)?;
-        let (first, mut taken) = (&tables[0].name, BTreeSet::new());
-        let mut renamed = |old: &str| {
-            let wanted = old
-                .strip_prefix(first)
-                .map_or_else(|| if first == name { old.into() } else { format!("{name}_{old}") }, |rest| format!("{name}{rest}"));
-            free_name(&wanted, |name| !now.name_taken(schema, name) && taken.insert(name.to_string()))
-        };
-        let mut objects = Catalog::default();
-        objects.comments = then.comments.clone();
-        for old in tables {
-            let mut table = TableDef { schema, name: renamed(&old.name), inheritance: among(old, tables), ..old.as_ref().clone() };
-            table.constraints.retain(|constraint| !matches!(constraint.kind, ConstraintKind::ForeignKey { .. }));
-            for index in table.constraints.iter_mut().filter(|constraint| constraint.kind.index_columns().is_some()) {
-                let new = renamed(&index.name);
-                for target in [CommentTarget::Constraint, CommentTarget::Index] {
-                    objects.comments.set(target(old.id, new.clone()), then.comments.get(&target(old.id, index.name.clone())).cloned());
-                }
-                index.name = new;
-            }
-            objects.tables.insert(old.id, Arc::new(table));
-            for sequence in then.sequences.values().filter(|sequence| sequence.owner.is_some_and(|(owner, _)| owner == old.id)) {
-                objects.sequences.insert(
-                    sequence.id,
-                    Arc::new(SequenceDef {
-                        schema,
-                        name: renamed(&sequence.name),
-                        position: self.cell.sequence_position(sequence),
-                        ..sequence.as_ref().clone()
-                    }),
-                );
-            }
-        }
-        self.take_rights(&mut objects, then, now);
-        Ok(objects)
+/// Tables of `then` with their sequences, without foreign keys and triggers, in one schema under names that are free. The first table
+/// gets the given name, and the others are below it. 42501 unless the role owns them.
+pub(super) fn placed(
+    cx: &mut StatementContext,
+    tables: &[Arc<TableDef>],
+    (schema, name): (SchemaId, &str),
+    then: &Catalog,
+    now: &Catalog,
+) -> Result<Catalog, SqlError> {
+    let role = cx.cell.identity()?.current;
+    if let Some(table) = tables.iter().find(|table| !owns(role, RightsTarget::Relation(table.id), then, now)) {
+        return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, format!("must be owner of table {}", table.name)));
     }
+    if now.name_taken(schema, name) {
+        return Err(relation_exists(name));
+    }
+    check_row_type(now, schema, name)?;
+    let (first, mut taken) = (&tables[0].name, BTreeSet::new());
+    let mut renamed = |old: &str| {
+        let wanted = old
+            .strip_prefix(first)
+            .map_or_else(|| if first == name { old.into() } else { format!("{name}_{old}") }, |rest| format!("{name}{rest}"));
+        free_name(&wanted, |name| !now.name_taken(schema, name) && taken.insert(name.to_string()))
+    };
+    let mut objects = Catalog::default();
+    objects.comments = then.comments.clone();
+    for old in tables {
+        let mut table = TableDef { schema, name: renamed(&old.name), inheritance: among(old, tables), ..old.as_ref().clone() };
+        table.constraints.retain(|constraint| !matches!(constraint.kind, ConstraintKind::ForeignKey { .. }));
+        for index in table.constraints.iter_mut().filter(|constraint| constraint.kind.index_columns().is_some()) {
+            let new = renamed(&index.name);
+            for target in [CommentTarget::Constraint, CommentTarget::Index] {
+                objects.comments.set(target(old.id, new.clone()), then.comments.get(&target(old.id, index.name.clone())).cloned());
+            }
+            index.name = new;
+        }
+        objects.tables.insert(old.id, Arc::new(table));
+        for sequence in then.sequences.values().filter(|sequence| sequence.owner.is_some_and(|(owner, _)| owner == old.id)) {
+            objects.sequences.insert(
+                sequence.id,
+                Arc::new(SequenceDef {
+                    schema,
+                    name: renamed(&sequence.name),
+                    position: cx.cell.sequence_position(sequence),
+                    ..sequence.as_ref().clone()
+                }),
+            );
+        }
+    }
+    take_rights(cx, &mut objects, then, now);
+    Ok(objects)
 }
 
 /// The rows of these tables.

@@ -17,7 +17,8 @@ use crate::SqlError;
 use crate::base::oids::new_oid;
 use crate::base::parameters::superusers_parameter;
 use crate::ddl::access::roles::change;
-use crate::ddl::databases::{check_creates_databases, missing, set_owner};
+use crate::ddl::branching::branches::{branch, earlier_source, now_and_then};
+use crate::ddl::databases::{check_creates_databases, drop_contents, missing, set_owner};
 use crate::dml::response::Response;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::access::earlier_rights::owns;
@@ -25,73 +26,72 @@ use crate::transaction::state::Transaction;
 
 const WHAT: &str = "REWIND DATABASE";
 
-impl StatementContext {
-    pub(crate) async fn rewind_database(&mut self, name: &Ident, point: &str, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        transaction.roles_only = false;
-        let (name, role) = (fold(name), self.cell.identity()?.current);
-        let present = transaction.catalog().database_named(&name).cloned();
-        if let Some(database) = &present {
-            self.require(RightsTarget::Database(database.id), Rights::OWNERSHIP, transaction)?;
-        }
-        check_creates_databases(role, &transaction.catalog().access, "rewind")?;
-        let (now, then) = self.now_and_then(Some(point)).await?;
-        let earlier = match &present {
-            Some(database) => then.catalog.databases.get(&database.id).ok_or_else(|| {
-                SqlError::new(sqlstate::INVALID_CATALOG_NAME, format!("database \"{name}\" did not exist at LSN {}", then.lsn))
-            })?,
-            None => {
-                let dropped = then.catalog.database_named(&name).filter(|earlier| !now.catalog.databases.contains_key(&earlier.id));
-                dropped.ok_or_else(|| missing(&name))?
-            }
-        };
-        if !owns(role, RightsTarget::Database(earlier.id), &then.catalog, &now.catalog) {
-            return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, format!("must be owner of database {name}")));
-        }
-        let source = self.earlier_source(earlier.id, role, &then, &now).await?;
-        let database = match present {
-            Some(database) => {
-                self.drop_contents(WHAT, &database, false, transaction).await?;
-                database.id
-            }
-            None => self.create_again(earlier, &then.catalog, role, transaction)?,
-        };
-        self.branch(&source, database, transaction).await?;
-        Ok(Response::Complete(WHAT.into()))
+pub(crate) async fn rewind_database(
+    cx: &mut StatementContext,
+    name: &Ident,
+    point: &str,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    transaction.roles_only = false;
+    let (name, role) = (fold(name), cx.cell.identity()?.current);
+    let present = transaction.catalog().database_named(&name).cloned();
+    if let Some(database) = &present {
+        cx.require(RightsTarget::Database(database.id), Rights::OWNERSHIP, transaction)?;
     }
+    check_creates_databases(role, &transaction.catalog().access, "rewind")?;
+    let (now, then) = now_and_then(cx, Some(point)).await?;
+    let earlier = match &present {
+        Some(database) => then.catalog.databases.get(&database.id).ok_or_else(|| {
+            SqlError::new(sqlstate::INVALID_CATALOG_NAME, format!("database \"{name}\" did not exist at LSN {}", then.lsn))
+        })?,
+        None => {
+            let dropped = then.catalog.database_named(&name).filter(|earlier| !now.catalog.databases.contains_key(&earlier.id));
+            dropped.ok_or_else(|| missing(&name))?
+        }
+    };
+    if !owns(role, RightsTarget::Database(earlier.id), &then.catalog, &now.catalog) {
+        return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, format!("must be owner of database {name}")));
+    }
+    let source = earlier_source(cx, earlier.id, role, &then, &now).await?;
+    let database = match present {
+        Some(database) => {
+            drop_contents(cx, WHAT, &database, false, transaction).await?;
+            database.id
+        }
+        None => create_again(cx, earlier, &then.catalog, role, transaction)?,
+    };
+    branch(cx, &source, database, transaction).await?;
+    Ok(Response::Complete(WHAT.into()))
+}
 
-    /// Makes an empty database that is like the dropped one in the catalog `then`.
-    fn create_again(
-        &mut self,
-        dropped: &DatabaseDef,
-        then: &Catalog,
-        role: RoleId,
-        transaction: &mut Transaction,
-    ) -> Result<DatabaseId, SqlError> {
-        let roles = transaction.catalog().access.clone();
-        let mut database = DatabaseDef { id: DatabaseId(new_oid()), ..dropped.clone() };
-        if !roles.is_superuser(role) {
-            // A superuser may have reset such a parameter between the point and the drop.
-            let restricted = database.settings.extract_if(.., |(name, _)| name == ICEBERG_SETTING || superusers_parameter(name).is_some());
-            for (name, _) in restricted {
-                self.notice(
-                    "WARNING",
-                    sqlstate::WARNING,
-                    format!("parameter \"{name}\" is not restored, because only a superuser may set it"),
-                );
-            }
+/// Makes an empty database that is like the dropped one in the catalog `then`.
+fn create_again(
+    cx: &mut StatementContext,
+    dropped: &DatabaseDef,
+    then: &Catalog,
+    role: RoleId,
+    transaction: &mut Transaction,
+) -> Result<DatabaseId, SqlError> {
+    let roles = transaction.catalog().access.clone();
+    let mut database = DatabaseDef { id: DatabaseId(new_oid()), ..dropped.clone() };
+    if !roles.is_superuser(role) {
+        // A superuser may have reset such a parameter between the point and the drop.
+        let restricted = database.settings.extract_if(.., |(name, _)| name == ICEBERG_SETTING || superusers_parameter(name).is_some());
+        for (name, _) in restricted {
+            cx.notice("WARNING", sqlstate::WARNING, format!("parameter \"{name}\" is not restored, because only a superuser may set it"));
         }
-        let (id, old, on) = (database.id, RightsTarget::Database(dropped.id), RightsTarget::Database(database.id));
-        transaction.change(WHAT, CatalogChange::Database(DatabaseChange { was: None, now: Some(Arc::new(database)) }))?;
-        let is_role = |role: RoleId| role == PUBLIC || roles.roles.contains_key(&role);
-        set_owner(on, Some(then.owner_of(old)).filter(|owner| is_role(*owner)).unwrap_or(FIRST_ROLE.0), transaction)?;
-        if let Some(grants) = then.access.grants.get(&old) {
-            let now = Some(grants.iter().filter(|grant| is_role(grant.to) && is_role(grant.by)).copied().collect());
-            let was = transaction.catalog().access.grants.get(&on).cloned();
-            change(transaction, WHAT, AccessChange::Grants { on, was, now })?;
-        }
-        if let Some(text) = then.comments.get(&CommentTarget::Database(dropped.id)) {
-            transaction.change(WHAT, CatalogChange::SetComment { target: CommentTarget::Database(id), text: Some(text.clone()) })?;
-        }
-        Ok(id)
     }
+    let (id, old, on) = (database.id, RightsTarget::Database(dropped.id), RightsTarget::Database(database.id));
+    transaction.change(WHAT, CatalogChange::Database(DatabaseChange { was: None, now: Some(Arc::new(database)) }))?;
+    let is_role = |role: RoleId| role == PUBLIC || roles.roles.contains_key(&role);
+    set_owner(on, Some(then.owner_of(old)).filter(|owner| is_role(*owner)).unwrap_or(FIRST_ROLE.0), transaction)?;
+    if let Some(grants) = then.access.grants.get(&old) {
+        let now = Some(grants.iter().filter(|grant| is_role(grant.to) && is_role(grant.by)).copied().collect());
+        let was = transaction.catalog().access.grants.get(&on).cloned();
+        change(transaction, WHAT, AccessChange::Grants { on, was, now })?;
+    }
+    if let Some(text) = then.comments.get(&CommentTarget::Database(dropped.id)) {
+        transaction.change(WHAT, CatalogChange::SetComment { target: CommentTarget::Database(id), text: Some(text.clone()) })?;
+    }
+    Ok(id)
 }

@@ -12,33 +12,31 @@ use crate::planner::statement_context::StatementContext;
 use crate::postgres::{fixed_rows, relations};
 use crate::transaction::state::Transaction;
 
-impl StatementContext {
-    pub(crate) fn drop_absent(&mut self, drop: &DropAbsent, transaction: &Transaction) -> Result<Response, SqlError> {
-        let mut of = String::new();
-        if let Some(relation) = &drop.relation {
-            let path = self.search_path();
-            let resolver = self.resolver(transaction, &path);
-            match resolver.find_relation(relation)? {
-                Some(_) => of = format!(" for relation \"{relation}\""),
-                None if drop.if_exists => of = " for a relation that does not exist either".into(),
-                None => return Err(resolver.missing(relation)),
-            }
+pub(crate) fn drop_absent(cx: &mut StatementContext, drop: &DropAbsent, transaction: &Transaction) -> Result<Response, SqlError> {
+    let mut of = String::new();
+    if let Some(relation) = &drop.relation {
+        let path = cx.search_path();
+        let resolver = cx.resolver(transaction, &path);
+        match resolver.find_relation(relation)? {
+            Some(_) => of = format!(" for relation \"{relation}\""),
+            None if drop.if_exists => of = " for a relation that does not exist either".into(),
+            None => return Err(resolver.missing(relation)),
         }
-        for name in &drop.names {
-            let named = format!("{} \"{name}\"{of}", drop.kind.name);
-            if is_built_in(drop.kind, name) {
-                return Err(SqlError::new(
-                    sqlstate::DEPENDENT_OBJECTS_STILL_EXIST,
-                    format!("cannot drop {named} because it is required by the database system"),
-                ));
-            }
-            if !drop.if_exists {
-                return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("{named} does not exist")));
-            }
-            self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("{named} does not exist, skipping"));
-        }
-        Ok(Response::Complete(drop.tag()))
     }
+    for name in &drop.names {
+        let named = format!("{} \"{name}\"{of}", drop.kind.name);
+        if is_built_in(drop.kind, name) {
+            return Err(SqlError::new(
+                sqlstate::DEPENDENT_OBJECTS_STILL_EXIST,
+                format!("cannot drop {named} because it is required by the database system"),
+            ));
+        }
+        if !drop.if_exists {
+            return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("{named} does not exist")));
+        }
+        cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("{named} does not exist, skipping"));
+    }
+    Ok(Response::Complete(drop.tag()))
 }
 
 fn is_built_in(kind: &Kind, name: &str) -> bool {

@@ -18,109 +18,115 @@ use crate::names::materialized_views::owner;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-impl StatementContext {
-    /// Views on relations about to be dropped: 2BP01, or with CASCADE they go too. Gives what else was dropped, described.
-    pub(crate) fn drop_dependent_views(
-        &mut self,
-        of: &BTreeSet<TableId>,
-        what: &str,
-        cascade: bool,
-        transaction: &mut Transaction,
-    ) -> Result<Vec<String>, SqlError> {
-        let catalog = transaction.catalog().clone();
-        let path = self.search_path();
-        let views = dependent_views(&catalog, of);
-        let going: BTreeSet<TableId> = of.iter().copied().chain(views.iter().map(|(view, _)| view.id)).collect();
-        let policies = policies_reading(&catalog, &going);
-        if views.is_empty() && policies.is_empty() {
-            return Ok(vec![]);
-        }
-        let name = |id: TableId| described(&catalog, &path, id);
-        if !cascade {
-            let mut lines: Vec<String> = views.iter().map(|(view, on)| format!("{} depends on {}", name(view.id), name(*on))).collect();
-            for on in &going {
-                let reading = policies_reading(&catalog, &BTreeSet::from([*on]));
-                let reading = reading.iter().filter(|policy| policies.contains(policy));
-                lines.extend(reading.map(|policy| format!("{} depends on {}", described_policy(&catalog, &path, policy), name(*on))));
-            }
-            return Err(SqlError::new(
-                sqlstate::DEPENDENT_OBJECTS_STILL_EXIST,
-                format!("cannot drop {what} because other objects depend on it"),
-            )
-            .with_detail(lines.join("\n"))
-            .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
-        }
-        let mut dropped = transaction.drop_policies("DROP POLICY", &path, &policies)?;
-        for (view, _) in &views {
-            dropped.push(name(view.id));
-            transaction.change("DROP VIEW", CatalogChange::DropView(view.id))?;
-            if let Some(rows) = owner(view).and_then(|table| catalog.tables.get(&table)) {
-                transaction.change("DROP VIEW", CatalogChange::DropTable { id: rows.id, version: rows.version })?;
-            }
-        }
-        Ok(dropped)
+/// Views on relations about to be dropped: 2BP01, or with CASCADE they go too. Gives what else was dropped, described.
+pub(crate) fn drop_dependent_views(
+    cx: &mut StatementContext,
+    of: &BTreeSet<TableId>,
+    what: &str,
+    cascade: bool,
+    transaction: &mut Transaction,
+) -> Result<Vec<String>, SqlError> {
+    let catalog = transaction.catalog().clone();
+    let path = cx.search_path();
+    let views = dependent_views(&catalog, of);
+    let going: BTreeSet<TableId> = of.iter().copied().chain(views.iter().map(|(view, _)| view.id)).collect();
+    let policies = policies_reading(&catalog, &going);
+    if views.is_empty() && policies.is_empty() {
+        return Ok(vec![]);
     }
+    let name = |id: TableId| described(&catalog, &path, id);
+    if !cascade {
+        let mut lines: Vec<String> = views.iter().map(|(view, on)| format!("{} depends on {}", name(view.id), name(*on))).collect();
+        for on in &going {
+            let reading = policies_reading(&catalog, &BTreeSet::from([*on]));
+            let reading = reading.iter().filter(|policy| policies.contains(policy));
+            lines.extend(reading.map(|policy| format!("{} depends on {}", described_policy(&catalog, &path, policy), name(*on))));
+        }
+        return Err(SqlError::new(
+            sqlstate::DEPENDENT_OBJECTS_STILL_EXIST,
+            format!("cannot drop {what} because other objects depend on it"),
+        )
+        .with_detail(lines.join("\n"))
+        .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
+    }
+    let mut dropped = transaction.drop_policies("DROP POLICY", &path, &policies)?;
+    for (view, _) in &views {
+        dropped.push(name(view.id));
+        transaction.change("DROP VIEW", CatalogChange::DropView(view.id))?;
+        if let Some(rows) = owner(view).and_then(|table| catalog.tables.get(&table)) {
+            transaction.change("DROP VIEW", CatalogChange::DropTable { id: rows.id, version: rows.version })?;
+        }
+    }
+    Ok(dropped)
+}
 
-    /// The views that name a column.
-    pub(crate) fn views_using(&self, table: TableId, column: ColumnId, transaction: &Transaction) -> Result<Vec<Arc<ViewDef>>, SqlError> {
-        let (env, mut using) = (SessionEnvironment::new(&self.cell).with_catalog(transaction.catalog().clone()), vec![]);
-        for view in direct_views(transaction.catalog(), table) {
-            let bound = if_meaningful(stored::view(&env, &view))?;
-            using.extend(
-                bound.is_some_and(|(_, findings)| findings.dependencies.contains(&Dependency::Column(table, column))).then_some(view),
+/// The views that name a column.
+pub(crate) fn views_using(
+    cx: &StatementContext,
+    table: TableId,
+    column: ColumnId,
+    transaction: &Transaction,
+) -> Result<Vec<Arc<ViewDef>>, SqlError> {
+    let (env, mut using) = (SessionEnvironment::new(&cx.cell).with_catalog(transaction.catalog().clone()), vec![]);
+    for view in direct_views(transaction.catalog(), table) {
+        let bound = if_meaningful(stored::view(&env, &view))?;
+        using.extend(bound.is_some_and(|(_, findings)| findings.dependencies.contains(&Dependency::Column(table, column))).then_some(view));
+    }
+    Ok(using)
+}
+
+/// The policies that name a column.
+pub(crate) fn policies_using(
+    cx: &StatementContext,
+    table: TableId,
+    column: ColumnId,
+    transaction: &Transaction,
+) -> Result<Vec<PolicyOf>, SqlError> {
+    let (env, mut using) = (SessionEnvironment::new(&cx.cell).with_catalog(transaction.catalog().clone()), vec![]);
+    for own in transaction.catalog().tables.values() {
+        let conditions = own.row_security.policies.iter().flat_map(|policy| policy.exprs().map(move |condition| (policy, condition)));
+        for (policy, condition) in conditions.filter(|(_, condition)| condition.reads.iter().any(|read| read.id == table)) {
+            let Some(bound) = if_meaningful(Site::Policy(own, &condition.reads).read(&env, &condition.sql))? else { continue };
+            if bound.dependencies.contains(&Dependency::Column(table, column)) || own.id == table && bound.columns().contains(&column) {
+                using.push((own.id, policy.name.clone()));
+            }
+        }
+    }
+    using.dedup();
+    Ok(using)
+}
+
+/// The functions whose bound bodies name a column, each as messages call it.
+pub(crate) fn functions_using(
+    cx: &StatementContext,
+    table: TableId,
+    column: ColumnId,
+    transaction: &Transaction,
+) -> Result<BTreeMap<FunctionId, String>, SqlError> {
+    let (env, mut using) = (SessionEnvironment::new(&cx.cell).with_catalog(transaction.catalog().clone()), BTreeMap::new());
+    for function in transaction.catalog().functions.0.values().filter(|function| read_by_body(function).any(|id| id == table)) {
+        if if_meaningful(bound_body(&env, function))?
+            .is_some_and(|(_, dependencies)| dependencies.contains(&Dependency::Column(table, column)))
+        {
+            using.insert(function.id, format!("function {}", signature(transaction.catalog(), &cx.search_path(), function)));
+        }
+    }
+    Ok(using)
+}
+
+/// The notice of a CASCADE.
+pub(crate) fn notice_cascade(cx: &mut StatementContext, dropped: &[String]) {
+    match dropped {
+        [] => {}
+        [one] => cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("drop cascades to {one}")),
+        several => {
+            let lines: Vec<String> = several.iter().map(|d| format!("drop cascades to {d}")).collect();
+            cx.notice_with_detail(
+                "NOTICE",
+                sqlstate::SUCCESSFUL_COMPLETION,
+                format!("drop cascades to {} other objects", several.len()),
+                lines.join("\n"),
             );
-        }
-        Ok(using)
-    }
-
-    /// The policies that name a column.
-    pub(crate) fn policies_using(&self, table: TableId, column: ColumnId, transaction: &Transaction) -> Result<Vec<PolicyOf>, SqlError> {
-        let (env, mut using) = (SessionEnvironment::new(&self.cell).with_catalog(transaction.catalog().clone()), vec![]);
-        for own in transaction.catalog().tables.values() {
-            let conditions = own.row_security.policies.iter().flat_map(|policy| policy.exprs().map(move |condition| (policy, condition)));
-            for (policy, condition) in conditions.filter(|(_, condition)| condition.reads.iter().any(|read| read.id == table)) {
-                let Some(bound) = if_meaningful(Site::Policy(own, &condition.reads).read(&env, &condition.sql))? else { continue };
-                if bound.dependencies.contains(&Dependency::Column(table, column)) || own.id == table && bound.columns().contains(&column) {
-                    using.push((own.id, policy.name.clone()));
-                }
-            }
-        }
-        using.dedup();
-        Ok(using)
-    }
-
-    /// The functions whose bound bodies name a column, each as messages call it.
-    pub(crate) fn functions_using(
-        &self,
-        table: TableId,
-        column: ColumnId,
-        transaction: &Transaction,
-    ) -> Result<BTreeMap<FunctionId, String>, SqlError> {
-        let (env, mut using) = (SessionEnvironment::new(&self.cell).with_catalog(transaction.catalog().clone()), BTreeMap::new());
-        for function in transaction.catalog().functions.0.values().filter(|function| read_by_body(function).any(|id| id == table)) {
-            if if_meaningful(bound_body(&env, function))?
-                .is_some_and(|(_, dependencies)| dependencies.contains(&Dependency::Column(table, column)))
-            {
-                using.insert(function.id, format!("function {}", signature(transaction.catalog(), &self.search_path(), function)));
-            }
-        }
-        Ok(using)
-    }
-
-    /// The notice of a CASCADE.
-    pub(crate) fn notice_cascade(&mut self, dropped: &[String]) {
-        match dropped {
-            [] => {}
-            [one] => self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("drop cascades to {one}")),
-            several => {
-                let lines: Vec<String> = several.iter().map(|d| format!("drop cascades to {d}")).collect();
-                self.notice_with_detail(
-                    "NOTICE",
-                    sqlstate::SUCCESSFUL_COMPLETION,
-                    format!("drop cascades to {} other objects", several.len()),
-                    lines.join("\n"),
-                );
-            }
         }
     }
 }

@@ -9,10 +9,16 @@ use quire_types::{CatalogChange, ConstraintKind, TableDef, TableId};
 use sqlparser::ast::{ObjectName, ObjectType};
 
 use crate::SqlError;
-use crate::ddl::sequences::drop_defaults;
+use crate::ddl::dropping::dependents::{drop_dependent_views, notice_cascade};
+use crate::ddl::dropping::object_dependents::drop_users_of_rows;
+use crate::ddl::extensions::drop_users_of_extension;
+use crate::ddl::functions::drop_functions;
+use crate::ddl::materialized_views::drop_materialized_views;
+use crate::ddl::sequences::{drop_defaults, drop_foreign_users, drop_owned_sequences, drop_sequences};
 use crate::ddl::tables::alter_table::{depended_on, drop_foreign_keys};
 use crate::ddl::tables::altered_children::{heirs, with_partitions};
-use crate::ddl::text_objects;
+use crate::ddl::text_objects::{self, drop_text_objects};
+use crate::ddl::types::user_types::{drop_together, drop_types};
 use crate::dml::response::Response;
 use crate::names::dependencies;
 use crate::names::functions::signature;
@@ -23,214 +29,209 @@ use crate::names::user_types::shown;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-impl StatementContext {
-    /// DROP of what the parser knows by one word.
-    pub(crate) async fn drop_objects(
-        &mut self,
-        kind: ObjectType,
-        names: &[ObjectName],
-        if_exists: bool,
-        cascade: bool,
-        transaction: &mut Transaction,
-    ) -> Result<Response, SqlError> {
-        let before = transaction.catalog().clone();
-        let done = match kind {
-            ObjectType::Table => self.drop_tables(names, if_exists, cascade, transaction),
-            ObjectType::View => self.drop_views(names, if_exists, cascade, transaction),
-            ObjectType::MaterializedView => self.drop_materialized_views(names, if_exists, cascade, transaction),
-            ObjectType::Schema => self.drop_schemas(names, if_exists, cascade, transaction).await,
-            ObjectType::Type => self.drop_types(names, if_exists, cascade, transaction).await,
-            ObjectType::Sequence => self.drop_sequences(names, if_exists, cascade, transaction),
-            other => Err(SqlError::unsupported(format!("DROP {other}"))),
-        }?;
-        self.drop_users_of_rows(&before, cascade, transaction).await?;
-        Ok(done)
-    }
+/// DROP of what the parser knows by one word.
+pub(crate) async fn drop_objects(
+    cx: &mut StatementContext,
+    kind: ObjectType,
+    names: &[ObjectName],
+    if_exists: bool,
+    cascade: bool,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    let before = transaction.catalog().clone();
+    let done = match kind {
+        ObjectType::Table => drop_tables(cx, names, if_exists, cascade, transaction),
+        ObjectType::View => drop_views(cx, names, if_exists, cascade, transaction),
+        ObjectType::MaterializedView => drop_materialized_views(cx, names, if_exists, cascade, transaction),
+        ObjectType::Schema => drop_schemas(cx, names, if_exists, cascade, transaction).await,
+        ObjectType::Type => drop_types(cx, names, if_exists, cascade, transaction).await,
+        ObjectType::Sequence => drop_sequences(cx, names, if_exists, cascade, transaction),
+        other => Err(SqlError::unsupported(format!("DROP {other}"))),
+    }?;
+    drop_users_of_rows(cx, &before, cascade, transaction).await?;
+    Ok(done)
+}
 
-    /// The relations that a DROP names, each once. 42P01 where there is none, 42809 where it is of another kind.
-    pub(crate) fn dropped<T>(
-        &mut self,
-        kind: &str,
-        names: &[ObjectName],
-        if_exists: bool,
-        of_kind: impl Fn(Relation) -> Result<Arc<T>, Relation>,
-        transaction: &Transaction,
-    ) -> Result<Vec<Arc<T>>, SqlError> {
-        let path = self.search_path();
-        let mut found: Vec<Arc<T>> = vec![];
-        for name in names {
-            match self.resolver(transaction, &path).find_relation(name)?.map(&of_kind) {
-                Some(Ok(relation)) if found.iter().any(|known| Arc::ptr_eq(known, &relation)) => {}
-                Some(Ok(relation)) => found.push(relation),
-                Some(Err(other)) => return Err(other.not_dropped_as(&format!("a {kind}"), name)),
-                None => {
-                    let missing = format!("{kind} \"{}\" does not exist", split(name)?.1);
-                    if !if_exists {
-                        return Err(SqlError::new(sqlstate::UNDEFINED_TABLE, missing));
-                    }
-                    self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("{missing}, skipping"));
+/// The relations that a DROP names, each once. 42P01 where there is none, 42809 where it is of another kind.
+pub(crate) fn dropped<T>(
+    cx: &mut StatementContext,
+    kind: &str,
+    names: &[ObjectName],
+    if_exists: bool,
+    of_kind: impl Fn(Relation) -> Result<Arc<T>, Relation>,
+    transaction: &Transaction,
+) -> Result<Vec<Arc<T>>, SqlError> {
+    let path = cx.search_path();
+    let mut found: Vec<Arc<T>> = vec![];
+    for name in names {
+        match cx.resolver(transaction, &path).find_relation(name)?.map(&of_kind) {
+            Some(Ok(relation)) if found.iter().any(|known| Arc::ptr_eq(known, &relation)) => {}
+            Some(Ok(relation)) => found.push(relation),
+            Some(Err(other)) => return Err(other.not_dropped_as(&format!("a {kind}"), name)),
+            None => {
+                let missing = format!("{kind} \"{}\" does not exist", split(name)?.1);
+                if !if_exists {
+                    return Err(SqlError::new(sqlstate::UNDEFINED_TABLE, missing));
                 }
+                cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("{missing}, skipping"));
             }
         }
-        Ok(found)
     }
+    Ok(found)
+}
 
-    pub(crate) fn drop_tables(
-        &mut self,
-        names: &[ObjectName],
-        if_exists: bool,
-        cascade: bool,
-        transaction: &mut Transaction,
-    ) -> Result<Response, SqlError> {
-        let of_kind = |relation| if let Relation::Table(table) = relation { Ok(table) } else { Err(relation) };
-        let tables = self.dropped("table", names, if_exists, of_kind, transaction)?;
-        self.drop_found_tables(&tables, cascade, transaction)?;
-        Ok(Response::Complete("DROP TABLE".into()))
+pub(crate) fn drop_tables(
+    cx: &mut StatementContext,
+    names: &[ObjectName],
+    if_exists: bool,
+    cascade: bool,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    let of_kind = |relation| if let Relation::Table(table) = relation { Ok(table) } else { Err(relation) };
+    let tables = dropped(cx, "table", names, if_exists, of_kind, transaction)?;
+    drop_found_tables(cx, &tables, cascade, transaction)?;
+    Ok(Response::Complete("DROP TABLE".into()))
+}
+
+/// Drops tables with their partitions.
+pub(super) fn drop_found_tables(
+    cx: &mut StatementContext,
+    tables: &[Arc<TableDef>],
+    cascade: bool,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let path = cx.search_path();
+    let what = dependencies::described_all(transaction.catalog(), &path, tables.iter().map(|table| table.id));
+    let mut tables = with_partitions(tables, transaction);
+    let heirs = heirs(&tables, transaction);
+    let described = |id: TableId| dependencies::described(transaction.catalog(), &path, id);
+    if !heirs.is_empty() && !cascade {
+        let lines = heirs.iter().map(|(heir, parent)| format!("{} depends on {}", described(heir.id), described(*parent)));
+        return Err(depended_on(&what, &lines.collect::<Vec<_>>()));
     }
+    let with_heirs: Vec<String> = heirs.iter().map(|(heir, _)| described(heir.id)).collect();
+    tables.extend(heirs.into_iter().map(|(heir, _)| heir));
+    let ids: BTreeSet<TableId> = tables.iter().map(|t| t.id).collect();
+    let mut dropped = with_heirs;
+    dropped.extend(drop_dependent_views(cx, &ids, &what, cascade, transaction)?);
+    for table in &tables {
+        dropped.extend(drop_references(table, &ids, cascade, transaction)?);
+    }
+    let owners: Vec<_> = tables.iter().map(|t| (t.id, None)).collect();
+    dropped.extend(drop_foreign_users(cx, &owners, &what, cascade, transaction)?);
+    drop_owned_sequences(&owners, transaction)?;
+    transaction.disown("DROP TABLE", &ids)?;
+    for table in &tables {
+        let version = transaction.catalog().tables.get(&table.id).map_or(table.version, |t| t.version);
+        transaction.change("DROP TABLE", CatalogChange::DropTable { id: table.id, version })?;
+    }
+    notice_cascade(cx, &dropped);
+    Ok(())
+}
 
-    /// Drops tables with their partitions.
-    pub(super) fn drop_found_tables(
-        &mut self,
-        tables: &[Arc<TableDef>],
-        cascade: bool,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        let path = self.search_path();
-        let what = dependencies::described_all(transaction.catalog(), &path, tables.iter().map(|table| table.id));
-        let mut tables = with_partitions(tables, transaction);
-        let heirs = heirs(&tables, transaction);
-        let described = |id: TableId| dependencies::described(transaction.catalog(), &path, id);
-        if !heirs.is_empty() && !cascade {
-            let lines = heirs.iter().map(|(heir, parent)| format!("{} depends on {}", described(heir.id), described(*parent)));
-            return Err(depended_on(&what, &lines.collect::<Vec<_>>()));
+pub(crate) fn drop_views(
+    cx: &mut StatementContext,
+    names: &[ObjectName],
+    if_exists: bool,
+    cascade: bool,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    let of_kind = |relation| if let Relation::View(view) = relation { Ok(view) } else { Err(relation) };
+    let views = dropped(cx, "view", names, if_exists, of_kind, transaction)?;
+    let views: BTreeSet<TableId> = views.iter().map(|view| view.id).collect();
+    let path = cx.search_path();
+    let what = dependencies::described_all(transaction.catalog(), &path, views.iter().copied());
+    let dropped = drop_dependent_views(cx, &views, &what, cascade, transaction)?;
+    for view in views {
+        transaction.change("DROP VIEW", CatalogChange::DropView(view))?;
+    }
+    notice_cascade(cx, &dropped);
+    Ok(Response::Complete("DROP VIEW".into()))
+}
+
+pub(crate) async fn drop_schemas(
+    cx: &mut StatementContext,
+    names: &[ObjectName],
+    if_exists: bool,
+    cascade: bool,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    let path = cx.search_path();
+    let mut dropped = vec![];
+    for name in names {
+        let (_, name) = split(name)?;
+        let Some(schema) = transaction.catalog().schema_by_name(&name).cloned() else {
+            if if_exists {
+                cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("schema \"{name}\" does not exist, skipping"));
+                continue;
+            }
+            return Err(SqlError::new(sqlstate::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist")));
+        };
+        let catalog = transaction.catalog().clone();
+        let tables: Vec<_> = catalog.tables.values().filter(|t| t.schema == schema.id).cloned().collect();
+        let views: Vec<_> = catalog.views.values().filter(|v| v.schema == schema.id).cloned().collect();
+        let sequences: Vec<_> = catalog.sequences.values().filter(|s| s.schema == schema.id).cloned().collect();
+        let ids: BTreeSet<TableId> =
+            tables.iter().map(|t| t.id).chain(views.iter().map(|v| v.id)).chain(sequences.iter().map(|s| s.id)).collect();
+        let types: Vec<_> = catalog.types.0.values().filter(|ty| ty.schema == schema.id).cloned().collect();
+        // What a table owns goes with it, unsaid, and so does a materialized view's query.
+        let owned = |id: &TableId| {
+            let is_query = catalog.views.get(id).is_some_and(|view| owner(view).is_some());
+            is_query || catalog.sequences.get(id).is_some_and(|s| s.owner.is_some())
+        };
+        let relations = ids.iter().filter(|id| !owned(id)).map(|id| dependencies::described(&catalog, &path, *id));
+        let functions: Vec<_> = catalog.functions.0.values().filter(|function| function.schema == schema.id).collect();
+        let functions_there = functions.iter().map(|function| format!("{} {}", function.kind_name(), signature(&catalog, &path, function)));
+        let types_there = types.iter().map(|ty| format!("type {}", shown(&catalog, &path, ty)));
+        let extensions: Vec<&String> = catalog.extensions.iter().filter(|(_, at)| **at == schema.id).map(|((_, name), _)| name).collect();
+        let extensions_there = extensions.iter().map(|name| format!("extension {name}"));
+        let of_text = catalog
+            .own_text_objects()
+            .filter(|object| object.schema == schema.id)
+            .map(|object| text_objects::described(&catalog, &path, object));
+        let described: Vec<String> = relations.chain(functions_there).chain(of_text).chain(types_there).chain(extensions_there).collect();
+        if !cascade && !described.is_empty() {
+            let lines: Vec<String> = described.iter().map(|d| format!("{d} depends on schema {name}")).collect();
+            return Err(SqlError::new(
+                sqlstate::DEPENDENT_OBJECTS_STILL_EXIST,
+                format!("cannot drop schema {name} because other objects depend on it"),
+            )
+            .with_detail(lines.join("\n"))
+            .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
         }
-        let with_heirs: Vec<String> = heirs.iter().map(|(heir, _)| described(heir.id)).collect();
-        tables.extend(heirs.into_iter().map(|(heir, _)| heir));
-        let ids: BTreeSet<TableId> = tables.iter().map(|t| t.id).collect();
-        let mut dropped = with_heirs;
-        dropped.extend(self.drop_dependent_views(&ids, &what, cascade, transaction)?);
+        dropped.extend(described);
+        dropped.extend(drop_dependent_views(cx, &ids, &format!("schema {name}"), cascade, transaction)?);
         for table in &tables {
             dropped.extend(drop_references(table, &ids, cascade, transaction)?);
         }
-        let owners: Vec<_> = tables.iter().map(|t| (t.id, None)).collect();
-        dropped.extend(self.drop_foreign_users(&owners, &what, cascade, transaction)?);
-        self.drop_owned_sequences(&owners, transaction)?;
-        transaction.disown("DROP TABLE", &ids)?;
-        for table in &tables {
-            let version = transaction.catalog().tables.get(&table.id).map_or(table.version, |t| t.version);
-            transaction.change("DROP TABLE", CatalogChange::DropTable { id: table.id, version })?;
-        }
-        self.notice_cascade(&dropped);
-        Ok(())
-    }
-
-    pub(crate) fn drop_views(
-        &mut self,
-        names: &[ObjectName],
-        if_exists: bool,
-        cascade: bool,
-        transaction: &mut Transaction,
-    ) -> Result<Response, SqlError> {
-        let of_kind = |relation| if let Relation::View(view) = relation { Ok(view) } else { Err(relation) };
-        let views = self.dropped("view", names, if_exists, of_kind, transaction)?;
-        let views: BTreeSet<TableId> = views.iter().map(|view| view.id).collect();
-        let path = self.search_path();
-        let what = dependencies::described_all(transaction.catalog(), &path, views.iter().copied());
-        let dropped = self.drop_dependent_views(&views, &what, cascade, transaction)?;
         for view in views {
-            transaction.change("DROP VIEW", CatalogChange::DropView(view))?;
+            transaction.change("DROP SCHEMA", CatalogChange::DropView(view.id))?;
         }
-        self.notice_cascade(&dropped);
-        Ok(Response::Complete("DROP VIEW".into()))
-    }
-
-    pub(crate) async fn drop_schemas(
-        &mut self,
-        names: &[ObjectName],
-        if_exists: bool,
-        cascade: bool,
-        transaction: &mut Transaction,
-    ) -> Result<Response, SqlError> {
-        let path = self.search_path();
-        let mut dropped = vec![];
-        for name in names {
-            let (_, name) = split(name)?;
-            let Some(schema) = transaction.catalog().schema_by_name(&name).cloned() else {
-                if if_exists {
-                    self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("schema \"{name}\" does not exist, skipping"));
-                    continue;
-                }
-                return Err(SqlError::new(sqlstate::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist")));
-            };
-            let catalog = transaction.catalog().clone();
-            let tables: Vec<_> = catalog.tables.values().filter(|t| t.schema == schema.id).cloned().collect();
-            let views: Vec<_> = catalog.views.values().filter(|v| v.schema == schema.id).cloned().collect();
-            let sequences: Vec<_> = catalog.sequences.values().filter(|s| s.schema == schema.id).cloned().collect();
-            let ids: BTreeSet<TableId> =
-                tables.iter().map(|t| t.id).chain(views.iter().map(|v| v.id)).chain(sequences.iter().map(|s| s.id)).collect();
-            let types: Vec<_> = catalog.types.0.values().filter(|ty| ty.schema == schema.id).cloned().collect();
-            // What a table owns goes with it, unsaid, and so does a materialized view's query.
-            let owned = |id: &TableId| {
-                let is_query = catalog.views.get(id).is_some_and(|view| owner(view).is_some());
-                is_query || catalog.sequences.get(id).is_some_and(|s| s.owner.is_some())
-            };
-            let relations = ids.iter().filter(|id| !owned(id)).map(|id| dependencies::described(&catalog, &path, *id));
-            let functions: Vec<_> = catalog.functions.0.values().filter(|function| function.schema == schema.id).collect();
-            let functions_there =
-                functions.iter().map(|function| format!("{} {}", function.kind_name(), signature(&catalog, &path, function)));
-            let types_there = types.iter().map(|ty| format!("type {}", shown(&catalog, &path, ty)));
-            let extensions: Vec<&String> =
-                catalog.extensions.iter().filter(|(_, at)| **at == schema.id).map(|((_, name), _)| name).collect();
-            let extensions_there = extensions.iter().map(|name| format!("extension {name}"));
-            let of_text = catalog
-                .own_text_objects()
-                .filter(|object| object.schema == schema.id)
-                .map(|object| text_objects::described(&catalog, &path, object));
-            let described: Vec<String> =
-                relations.chain(functions_there).chain(of_text).chain(types_there).chain(extensions_there).collect();
-            if !cascade && !described.is_empty() {
-                let lines: Vec<String> = described.iter().map(|d| format!("{d} depends on schema {name}")).collect();
-                return Err(SqlError::new(
-                    sqlstate::DEPENDENT_OBJECTS_STILL_EXIST,
-                    format!("cannot drop schema {name} because other objects depend on it"),
-                )
-                .with_detail(lines.join("\n"))
-                .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
-            }
-            dropped.extend(described);
-            dropped.extend(self.drop_dependent_views(&ids, &format!("schema {name}"), cascade, transaction)?);
-            for table in &tables {
-                dropped.extend(drop_references(table, &ids, cascade, transaction)?);
-            }
-            for view in views {
-                transaction.change("DROP SCHEMA", CatalogChange::DropView(view.id))?;
-            }
-            dropped.extend(drop_defaults(&sequences.iter().map(|s| s.id).collect(), &ids, transaction)?);
-            for sequence in sequences {
-                transaction.change("DROP SCHEMA", CatalogChange::DropSequence(sequence.id))?;
-            }
-            let heirs = heirs(&tables, transaction);
-            dropped.extend(heirs.iter().map(|(heir, _)| dependencies::described(&catalog, &path, heir.id)));
-            let tables: Vec<_> = tables.into_iter().chain(heirs.into_iter().map(|(heir, _)| heir)).collect();
-            transaction.disown("DROP SCHEMA", &tables.iter().map(|table| table.id).collect())?;
-            for table in tables {
-                let version = transaction.catalog().tables.get(&table.id).map_or(table.version, |t| t.version);
-                transaction.change("DROP SCHEMA", CatalogChange::DropTable { id: table.id, version })?;
-            }
-            let functions = functions.iter().map(|function| function.id).collect();
-            Box::pin(self.drop_functions(&functions, true, transaction)).await?;
-            self.drop_together(types, true, transaction).await?;
-            dropped.extend(self.drop_text_objects(&|object| object.schema == schema.id, true, transaction).await?);
-            for name in extensions {
-                Box::pin(self.drop_users_of_extension(name, true, transaction)).await?;
-                let gone = CatalogChange::Extension { database: schema.database, name: name.clone(), was: Some(schema.id), now: None };
-                transaction.change("DROP SCHEMA", gone)?;
-            }
-            transaction.change("DROP SCHEMA", CatalogChange::DropSchema(schema.id))?;
+        dropped.extend(drop_defaults(&sequences.iter().map(|s| s.id).collect(), &ids, transaction)?);
+        for sequence in sequences {
+            transaction.change("DROP SCHEMA", CatalogChange::DropSequence(sequence.id))?;
         }
-        self.notice_cascade(&dropped);
-        Ok(Response::Complete("DROP SCHEMA".into()))
+        let heirs = heirs(&tables, transaction);
+        dropped.extend(heirs.iter().map(|(heir, _)| dependencies::described(&catalog, &path, heir.id)));
+        let tables: Vec<_> = tables.into_iter().chain(heirs.into_iter().map(|(heir, _)| heir)).collect();
+        transaction.disown("DROP SCHEMA", &tables.iter().map(|table| table.id).collect())?;
+        for table in tables {
+            let version = transaction.catalog().tables.get(&table.id).map_or(table.version, |t| t.version);
+            transaction.change("DROP SCHEMA", CatalogChange::DropTable { id: table.id, version })?;
+        }
+        let functions = functions.iter().map(|function| function.id).collect();
+        Box::pin(drop_functions(cx, &functions, true, transaction)).await?;
+        drop_together(cx, types, true, transaction).await?;
+        dropped.extend(drop_text_objects(cx, &|object| object.schema == schema.id, true, transaction).await?);
+        for name in extensions {
+            Box::pin(drop_users_of_extension(cx, name, true, transaction)).await?;
+            let gone = CatalogChange::Extension { database: schema.database, name: name.clone(), was: Some(schema.id), now: None };
+            transaction.change("DROP SCHEMA", gone)?;
+        }
+        transaction.change("DROP SCHEMA", CatalogChange::DropSchema(schema.id))?;
     }
+    notice_cascade(cx, &dropped);
+    Ok(Response::Complete("DROP SCHEMA".into()))
 }
 
 /// Foreign keys that point at a table about to be dropped: an error, or with CASCADE they go too. Gives what went, described.

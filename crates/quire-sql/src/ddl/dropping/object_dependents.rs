@@ -11,10 +11,14 @@ use sqlparser::ast::Ident;
 
 use crate::SqlError;
 use crate::ddl::access::policies::{self, PolicyOf};
+use crate::ddl::dropping::dependents::{drop_dependent_views, notice_cascade};
+use crate::ddl::dropping::drops::drop_found_tables;
 use crate::ddl::dropping::used_objects::Used;
-use crate::ddl::tables::alter_table::{depended_on, drop_foreign_keys, foreign_keys_over};
+use crate::ddl::functions::drop_functions;
+use crate::ddl::tables::alter_table::{carry_out, depended_on, drop_column, drop_foreign_keys, foreign_keys_over};
 use crate::ddl::tables::altered_definition::Alteration;
 use crate::ddl::tables::expressions::columns_in_texts;
+use crate::ddl::types::user_types::drop_together;
 use crate::lower::definitions::{columns_read, if_meaningful};
 use crate::names::dependencies::{described, read_by_body};
 use crate::names::functions::signature;
@@ -179,155 +183,156 @@ fn drop_parts_of_type(id: TypeId, used: Used<'_>, transaction: &mut Transaction)
     transaction.change(TAG, CatalogChange::Type(TypeChange { was: Some(was), now: Some(Arc::new(now)) }))
 }
 
-impl StatementContext {
-    /// Drops what uses a function; 2BP01 without CASCADE. `going` are functions that go as well. Gives what went, described.
-    pub(crate) async fn drop_users_of_function(
-        &mut self,
-        function: &Arc<FunctionDef>,
-        going: &BTreeSet<FunctionId>,
-        cascade: bool,
-        transaction: &mut Transaction,
-    ) -> Result<Vec<String>, SqlError> {
-        let what = format!("function {}", signature(transaction.catalog(), &self.search_path(), function));
-        self.drop_users(Used::Function(function.id), &what, going, cascade, transaction).await
-    }
+/// Drops what uses a function; 2BP01 without CASCADE. `going` are functions that go as well. Gives what went, described.
+pub(crate) async fn drop_users_of_function(
+    cx: &mut StatementContext,
+    function: &Arc<FunctionDef>,
+    going: &BTreeSet<FunctionId>,
+    cascade: bool,
+    transaction: &mut Transaction,
+) -> Result<Vec<String>, SqlError> {
+    let what = format!("function {}", signature(transaction.catalog(), &cx.search_path(), function));
+    drop_users(cx, Used::Function(function.id), &what, going, cascade, transaction).await
+}
 
-    /// Drops what uses an object, which messages call `what`; 2BP01 without CASCADE. Gives what went, described.
-    pub(crate) async fn drop_users_of(
-        &mut self,
-        used: Used<'_>,
-        what: &str,
-        cascade: bool,
-        transaction: &mut Transaction,
-    ) -> Result<Vec<String>, SqlError> {
-        Box::pin(self.drop_users(used, what, &BTreeSet::new(), cascade, transaction)).await
-    }
+/// Drops what uses an object, which messages call `what`; 2BP01 without CASCADE. Gives what went, described.
+pub(crate) async fn drop_users_of(
+    cx: &mut StatementContext,
+    used: Used<'_>,
+    what: &str,
+    cascade: bool,
+    transaction: &mut Transaction,
+) -> Result<Vec<String>, SqlError> {
+    Box::pin(drop_users(cx, used, what, &BTreeSet::new(), cascade, transaction)).await
+}
 
-    async fn drop_users(
-        &mut self,
-        used: Used<'_>,
-        what: &str,
-        going: &BTreeSet<FunctionId>,
-        cascade: bool,
-        transaction: &mut Transaction,
-    ) -> Result<Vec<String>, SqlError> {
-        let (path, catalog) = (self.search_path(), transaction.catalog().clone());
-        let dependents = Dependents::of(&catalog, used, going);
-        let mut users = dependents.described(&self.cell, &catalog, &path, used)?;
-        if !cascade && !users.is_empty() {
-            return Err(depended_on(what, &users.iter().map(|user| format!("{user} depends on {what}")).collect::<Vec<_>>()));
-        }
-        let Dependents { tables, views, triggers, policies, types, parts_of_types, functions } = dependents;
-        transaction.drop_policies(TAG, &path, &policies)?;
-        for trigger in triggers {
-            transaction.change(TAG, CatalogChange::Trigger(TriggerChange { was: Some(trigger), now: None }))?;
-        }
-        users.extend(self.drop_views_with_readers(&views, what, transaction)?);
-        // A domain that goes loses its default first: that default may call a function which needs the domain.
-        for ty in parts_of_types.iter().map(|(ty, _)| ty).chain(&types) {
-            drop_parts_of_type(ty.id, used, transaction)?;
-        }
-        Box::pin(self.drop_functions(&functions.iter().map(|function| function.id).collect(), true, transaction)).await?;
-        Box::pin(self.drop_together(types, true, transaction)).await?;
-        Box::pin(self.drop_parts_of_tables(&tables, used, transaction)).await?;
-        // The tables and views that went may have been the types of other things.
-        if !users.is_empty() {
-            Box::pin(self.drop_users_of_rows(&catalog, true, transaction)).await?;
-        }
-        Ok(users)
+async fn drop_users(
+    cx: &mut StatementContext,
+    used: Used<'_>,
+    what: &str,
+    going: &BTreeSet<FunctionId>,
+    cascade: bool,
+    transaction: &mut Transaction,
+) -> Result<Vec<String>, SqlError> {
+    let (path, catalog) = (cx.search_path(), transaction.catalog().clone());
+    let dependents = Dependents::of(&catalog, used, going);
+    let mut users = dependents.described(&cx.cell, &catalog, &path, used)?;
+    if !cascade && !users.is_empty() {
+        return Err(depended_on(what, &users.iter().map(|user| format!("{user} depends on {what}")).collect::<Vec<_>>()));
     }
-
-    /// Gives the other views and the policies that went, described.
-    fn drop_views_with_readers(
-        &mut self,
-        views: &[Arc<ViewDef>],
-        what: &str,
-        transaction: &mut Transaction,
-    ) -> Result<Vec<String>, SqlError> {
-        let ids: BTreeSet<TableId> = views.iter().flat_map(|view| [view.id, relation_of(view)]).collect();
-        let readers = self.drop_dependent_views(&ids, what, true, transaction)?;
-        for id in ids {
-            let change = match transaction.catalog().tables.get(&id) {
-                Some(rows) => CatalogChange::DropTable { id, version: rows.version },
-                None => CatalogChange::DropView(id),
-            };
-            transaction.change(TAG, change)?;
-        }
-        Ok(readers)
+    let Dependents { tables, views, triggers, policies, types, parts_of_types, functions } = dependents;
+    transaction.drop_policies(TAG, &path, &policies)?;
+    for trigger in triggers {
+        transaction.change(TAG, CatalogChange::Trigger(TriggerChange { was: Some(trigger), now: None }))?;
     }
-
-    /// Each step reads a table anew: an earlier one may have changed or dropped it.
-    async fn drop_parts_of_tables(
-        &mut self,
-        tables: &[Arc<TableDef>],
-        used: Used<'_>,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        for table in tables {
-            let Some(table) = transaction.catalog().tables.get(&table.id).cloned() else { continue };
-            if goes_whole(&self.cell, &table, used)? {
-                self.drop_found_tables(&[table], true, transaction)?;
-            } else {
-                // The columns of these keys go too, in whatever order the tables come.
-                let columns: Vec<ColumnId> = going_columns(&self.cell, &table, used)?.iter().map(|column| column.id).collect();
-                drop_foreign_keys(&foreign_keys_over(transaction, &table, &columns), transaction)?;
-            }
-        }
-        for table in tables {
-            if let Some(table) = transaction.catalog().tables.get(&table.id).cloned() {
-                self.drop_parts_of_table(&table, used, transaction).await?;
-            }
-        }
-        Ok(())
+    users.extend(drop_views_with_readers(cx, &views, what, transaction)?);
+    // A domain that goes loses its default first: that default may call a function which needs the domain.
+    for ty in parts_of_types.iter().map(|(ty, _)| ty).chain(&types) {
+        drop_parts_of_type(ty.id, used, transaction)?;
     }
-
-    async fn drop_parts_of_table(&mut self, table: &Arc<TableDef>, used: Used<'_>, transaction: &mut Transaction) -> Result<(), SqlError> {
-        let (path, catalog) = (self.search_path(), transaction.catalog().clone());
-        let resolver = Resolver { catalog: &catalog, search_path: &path };
-        let mut alteration = Alteration::new(table.clone(), &resolver, &self.cell);
-        let marked: Vec<bool> = table.constraints.iter().map(|constraint| used.is_in_constraint(table, &constraint.kind)).collect();
-        alteration.drop_constraints(&marked);
-        let going = going_columns(&self.cell, table, used)?;
-        for column in table.columns.iter().filter(|column| used.is_in_default(column) && !going.contains(column)) {
-            alteration.set_default(&Ident::with_quote('"', &column.name), None)?;
-        }
-        for column in going {
-            self.drop_column(&mut alteration, &Ident::with_quote('"', &column.name), false, true, transaction).await?;
-        }
-        self.carry_out(alteration, transaction).await
+    Box::pin(drop_functions(cx, &functions.iter().map(|function| function.id).collect(), true, transaction)).await?;
+    Box::pin(drop_together(cx, types, true, transaction)).await?;
+    Box::pin(drop_parts_of_tables(cx, &tables, used, transaction)).await?;
+    // The tables and views that went may have been the types of other things.
+    if !users.is_empty() {
+        Box::pin(drop_users_of_rows(cx, &catalog, true, transaction)).await?;
     }
+    Ok(users)
+}
 
-    /// Drops what uses the rows of the relations that a DROP has taken from `before`; 2BP01 without CASCADE.
-    pub(crate) async fn drop_users_of_rows(
-        &mut self,
-        before: &Catalog,
-        cascade: bool,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        let (path, now) = (self.search_path(), transaction.catalog().clone());
-        let is_gone = |id: &TableId| before.schema_of(*id).is_some() && !now.tables.contains_key(id) && !now.views.contains_key(id);
-        let without_rows = |function: &Arc<FunctionDef>| {
-            let relation =
-                described(before, &path, function.types().filter_map(FunctionType::relation).chain(read_by_body(function)).find(is_gone)?);
-            Some((function.id, format!("{} {}", function.kind_name(), signature(before, &path, function)), relation))
+/// Gives the other views and the policies that went, described.
+fn drop_views_with_readers(
+    cx: &mut StatementContext,
+    views: &[Arc<ViewDef>],
+    what: &str,
+    transaction: &mut Transaction,
+) -> Result<Vec<String>, SqlError> {
+    let ids: BTreeSet<TableId> = views.iter().flat_map(|view| [view.id, relation_of(view)]).collect();
+    let readers = drop_dependent_views(cx, &ids, what, true, transaction)?;
+    for id in ids {
+        let change = match transaction.catalog().tables.get(&id) {
+            Some(rows) => CatalogChange::DropTable { id, version: rows.version },
+            None => CatalogChange::DropView(id),
         };
-        let left: Vec<(FunctionId, String, String)> = now.functions.0.values().filter_map(without_rows).collect();
-        if let (false, Some((_, _, first))) = (cascade, left.first()) {
-            let lines: Vec<String> = left.iter().map(|(_, function, relation)| format!("{function} depends on {relation}")).collect();
-            return Err(depended_on(first, &lines));
-        }
-        self.drop_functions(&left.iter().map(|(id, ..)| *id).collect(), true, transaction).await?;
-        let mut dropped: Vec<String> = left.into_iter().map(|(_, function, _)| function).collect();
-        // Few catalogs have a cast to a row type, and one look spares a look for each dropped relation.
-        if !Dependents::of(transaction.catalog(), Used::RowTypes, &BTreeSet::new()).is_empty() {
-            let gone: Vec<TableId> = before.tables.keys().chain(before.views.keys()).copied().filter(is_gone).collect();
-            for id in gone {
-                dropped.extend(
-                    self.drop_users_of(Used::Type(TypeId::of_rows(id)), &described(before, &path, id), cascade, transaction).await?,
-                );
-            }
-        }
-        self.notice_cascade(&dropped);
-        Ok(())
+        transaction.change(TAG, change)?;
     }
+    Ok(readers)
+}
+
+/// Each step reads a table anew: an earlier one may have changed or dropped it.
+async fn drop_parts_of_tables(
+    cx: &mut StatementContext,
+    tables: &[Arc<TableDef>],
+    used: Used<'_>,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    for table in tables {
+        let Some(table) = transaction.catalog().tables.get(&table.id).cloned() else { continue };
+        if goes_whole(&cx.cell, &table, used)? {
+            drop_found_tables(cx, &[table], true, transaction)?;
+        } else {
+            // The columns of these keys go too, in whatever order the tables come.
+            let columns: Vec<ColumnId> = going_columns(&cx.cell, &table, used)?.iter().map(|column| column.id).collect();
+            drop_foreign_keys(&foreign_keys_over(transaction, &table, &columns), transaction)?;
+        }
+    }
+    for table in tables {
+        if let Some(table) = transaction.catalog().tables.get(&table.id).cloned() {
+            drop_parts_of_table(cx, &table, used, transaction).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn drop_parts_of_table(
+    cx: &mut StatementContext,
+    table: &Arc<TableDef>,
+    used: Used<'_>,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let (path, catalog) = (cx.search_path(), transaction.catalog().clone());
+    let resolver = Resolver { catalog: &catalog, search_path: &path };
+    let mut alteration = Alteration::new(table.clone(), &resolver, &cx.cell);
+    let marked: Vec<bool> = table.constraints.iter().map(|constraint| used.is_in_constraint(table, &constraint.kind)).collect();
+    alteration.drop_constraints(&marked);
+    let going = going_columns(&cx.cell, table, used)?;
+    for column in table.columns.iter().filter(|column| used.is_in_default(column) && !going.contains(column)) {
+        alteration.set_default(&Ident::with_quote('"', &column.name), None)?;
+    }
+    for column in going {
+        drop_column(cx, &mut alteration, &Ident::with_quote('"', &column.name), false, true, transaction).await?;
+    }
+    carry_out(cx, alteration, transaction).await
+}
+
+/// Drops what uses the rows of the relations that a DROP has taken from `before`; 2BP01 without CASCADE.
+pub(crate) async fn drop_users_of_rows(
+    cx: &mut StatementContext,
+    before: &Catalog,
+    cascade: bool,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let (path, now) = (cx.search_path(), transaction.catalog().clone());
+    let is_gone = |id: &TableId| before.schema_of(*id).is_some() && !now.tables.contains_key(id) && !now.views.contains_key(id);
+    let without_rows = |function: &Arc<FunctionDef>| {
+        let relation =
+            described(before, &path, function.types().filter_map(FunctionType::relation).chain(read_by_body(function)).find(is_gone)?);
+        Some((function.id, format!("{} {}", function.kind_name(), signature(before, &path, function)), relation))
+    };
+    let left: Vec<(FunctionId, String, String)> = now.functions.0.values().filter_map(without_rows).collect();
+    if let (false, Some((_, _, first))) = (cascade, left.first()) {
+        let lines: Vec<String> = left.iter().map(|(_, function, relation)| format!("{function} depends on {relation}")).collect();
+        return Err(depended_on(first, &lines));
+    }
+    drop_functions(cx, &left.iter().map(|(id, ..)| *id).collect(), true, transaction).await?;
+    let mut dropped: Vec<String> = left.into_iter().map(|(_, function, _)| function).collect();
+    // Few catalogs have a cast to a row type, and one look spares a look for each dropped relation.
+    if !Dependents::of(transaction.catalog(), Used::RowTypes, &BTreeSet::new()).is_empty() {
+        let gone: Vec<TableId> = before.tables.keys().chain(before.views.keys()).copied().filter(is_gone).collect();
+        for id in gone {
+            dropped.extend(drop_users_of(cx, Used::Type(TypeId::of_rows(id)), &described(before, &path, id), cascade, transaction).await?);
+        }
+    }
+    notice_cascade(cx, &dropped);
+    Ok(())
 }

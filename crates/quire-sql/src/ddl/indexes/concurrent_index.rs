@@ -8,38 +8,41 @@ use quire_types::{LockMode, LockName, Lsn, RowId, TableDef, TableId};
 
 use crate::SqlError;
 use crate::base::errors::client_error;
-use crate::ddl::locks::lock_waits::missing;
+use crate::ddl::locks::lock_waits::{lock_beside_writers, missing};
 use crate::ddl::tables::altered_rows::as_alteration;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-impl StatementContext {
-    /// Checks the rows that came after the snapshot, and leaves the table locked against writers. 23505.
-    pub(super) async fn catch_up_with_writers(&mut self, id: TableId, transaction: &mut Transaction) -> Result<(), SqlError> {
-        let (scope, locks) = (transaction.scope(), [(id, LockMode::ShareRowExclusive)]);
-        let (Some(table), Some(rows)) = (scope.catalog.tables.get(&id), scope.view.tables.get(&id)) else { return Ok(()) };
-        // Without locks the log refuses the commit if the table is written meanwhile, and the statement runs again.
-        if !scope.locks.holds(LockName::Table(id), LockMode::ShareUpdateExclusive) {
-            return Ok(());
-        }
-        scope.locks.lock_no_more_keys();
-        scope.locks.take(&missing(&scope, &locks), IfLocked::Outwait, scope.view.lsn).await?;
-        scope.locks.note_view(self.engine.client.snapshot().await.map_err(client_error)?);
-        let (unchecked, _) = self.check_rows_from(table, rows.next_row_id, transaction).await?;
-        self.lock_beside_writers(&scope, &locks).await?;
-        let (_, checked_at) = self.check_rows_from(table, unchecked, transaction).await?;
-        transaction.write("CREATE INDEX", id, table.version)?.table_checked_at = Some(checked_at);
-        self.cell.set(transaction.scope());
-        Ok(())
+/// Checks the rows that came after the snapshot, and leaves the table locked against writers. 23505.
+pub(super) async fn catch_up_with_writers(cx: &mut StatementContext, id: TableId, transaction: &mut Transaction) -> Result<(), SqlError> {
+    let (scope, locks) = (transaction.scope(), [(id, LockMode::ShareRowExclusive)]);
+    let (Some(table), Some(rows)) = (scope.catalog.tables.get(&id), scope.view.tables.get(&id)) else { return Ok(()) };
+    // Without locks the log refuses the commit if the table is written meanwhile, and the statement runs again.
+    if !scope.locks.holds(LockName::Table(id), LockMode::ShareUpdateExclusive) {
+        return Ok(());
     }
+    scope.locks.lock_no_more_keys();
+    scope.locks.take(&missing(&scope, &locks), IfLocked::Outwait, scope.view.lsn).await?;
+    scope.locks.note_view(cx.engine.client.snapshot().await.map_err(client_error)?);
+    let (unchecked, _) = check_rows_from(cx, table, rows.next_row_id, transaction).await?;
+    lock_beside_writers(cx, &scope, &locks).await?;
+    let (_, checked_at) = check_rows_from(cx, table, unchecked, transaction).await?;
+    transaction.write("CREATE INDEX", id, table.version)?.table_checked_at = Some(checked_at);
+    cx.cell.set(transaction.scope());
+    Ok(())
+}
 
-    /// Checks the keys of the rows from an id on, in the newest view. Gives the first id that this view lacks, and the view's LSN.
-    async fn check_rows_from(&mut self, table: &Arc<TableDef>, from: RowId, transaction: &Transaction) -> Result<(RowId, Lsn), SqlError> {
-        let view = transaction.scope().newest_view([table.id])?;
-        let next = view.tables.get(&table.id).map_or(from, |rows| rows.next_row_id);
-        if next > from {
-            self.check_newer_rows(table, from, &mut transaction.clone()).await.map_err(|error| as_alteration(error, table))?;
-        }
-        Ok((next, view.lsn))
+/// Checks the keys of the rows from an id on, in the newest view. Gives the first id that this view lacks, and the view's LSN.
+async fn check_rows_from(
+    cx: &mut StatementContext,
+    table: &Arc<TableDef>,
+    from: RowId,
+    transaction: &Transaction,
+) -> Result<(RowId, Lsn), SqlError> {
+    let view = transaction.scope().newest_view([table.id])?;
+    let next = view.tables.get(&table.id).map_or(from, |rows| rows.next_row_id);
+    if next > from {
+        cx.check_newer_rows(table, from, &mut transaction.clone()).await.map_err(|error| as_alteration(error, table))?;
     }
+    Ok((next, view.lsn))
 }

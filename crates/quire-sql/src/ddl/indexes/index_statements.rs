@@ -18,9 +18,12 @@ use sqlparser::ast::{CastKind, CreateIndex, Expr, Ident, IndexColumn, IndexType,
 
 use crate::SqlError;
 use crate::base::builtin::BLOOM;
+use crate::ddl::dropping::dependents::notice_cascade;
+use crate::ddl::indexes::concurrent_index::catch_up_with_writers;
 use crate::ddl::indexes::index_forms::{has_class, no_class, type_of};
 use crate::ddl::indexes::index_options::{index_options, named_values};
-use crate::ddl::tables::alter_table::{ForeignKeyOf, check_free, depended_on, drop_foreign_keys, foreign_keys_onto, take_out};
+use crate::ddl::tables::alter_table::{ForeignKeyOf, carry_out, check_free, depended_on, drop_foreign_keys, foreign_keys_onto, take_out};
+use crate::ddl::tables::altered_children::pass_on_constraints;
 use crate::ddl::tables::altered_definition::Alteration;
 use crate::ddl::tables::expressions::{condition_text, key_part};
 use crate::ddl::tables::partitions::check_not_inherited;
@@ -39,180 +42,181 @@ use crate::transaction::state::Transaction;
 /// Columns of an index, as in Postgres.
 const INDEX_COLUMNS_MAX: usize = 32;
 
-impl StatementContext {
-    pub(crate) async fn create_index(&mut self, create: CreateIndex, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        let done = Response::Complete("CREATE INDEX".into());
-        if create.concurrently {
-            self.check_unblocked("CREATE INDEX CONCURRENTLY")?;
+pub(crate) async fn create_index(
+    cx: &mut StatementContext,
+    create: CreateIndex,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    let done = Response::Complete("CREATE INDEX".into());
+    if create.concurrently {
+        cx.check_unblocked("CREATE INDEX CONCURRENTLY")?;
+    }
+    transaction.check_writable("CREATE INDEX")?;
+    let path = cx.search_path();
+    let catalog = transaction.catalog().clone();
+    let resolver = Resolver { catalog: &catalog, search_path: &path };
+    let table = match resolver.find_relation(&create.table_name)? {
+        Some(Relation::Table(table) | Relation::MaterializedView(table)) => table,
+        Some(other) => {
+            let name = split(&create.table_name)?.1;
+            return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("cannot create index on relation \"{name}\""))
+                .with_detail(format!("This operation is not supported for {}.", other.kind().1)));
         }
-        transaction.check_writable("CREATE INDEX")?;
-        let path = self.search_path();
-        let catalog = transaction.catalog().clone();
-        let resolver = Resolver { catalog: &catalog, search_path: &path };
-        let table = match resolver.find_relation(&create.table_name)? {
-            Some(Relation::Table(table) | Relation::MaterializedView(table)) => table,
-            Some(other) => {
-                let name = split(&create.table_name)?.1;
-                return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("cannot create index on relation \"{name}\""))
-                    .with_detail(format!("This operation is not supported for {}.", other.kind().1)));
-            }
-            None => return Err(resolver.missing(&create.table_name)),
-        };
-        if create.concurrently && table.is_partitioned() {
+        None => return Err(resolver.missing(&create.table_name)),
+    };
+    if create.concurrently && table.is_partitioned() {
+        return Err(SqlError::new(
+            sqlstate::FEATURE_NOT_SUPPORTED,
+            format!("cannot create index on partitioned table \"{}\" concurrently", table.name),
+        ));
+    }
+    let mut alteration = Alteration::new(table.clone(), &resolver, &cx.cell);
+    let form = asked_form(&create, &alteration.builder)?;
+    let (name, is_only) = match create.name.as_ref().map(split).transpose()? {
+        Some((Some(marker), name)) if marker == ONLY => (Some(name), true),
+        _ => (create.name.as_ref().map(bare).transpose()?, false),
+    };
+    if let Some(name) = &name
+        && catalog.name_taken(table.schema, name)
+    {
+        if create.if_not_exists {
+            cx.notice("NOTICE", sqlstate::DUPLICATE_TABLE, format!("relation \"{name}\" already exists, skipping"));
+            return Ok(done);
+        }
+        return Err(relation_exists(name));
+    }
+    if !is_served(&form, &table) {
+        let method = method_name(form.method);
+        let message = format!("access method \"{method}\" makes no search of this kind faster yet: the index is only a definition");
+        cx.notice("NOTICE", sqlstate::FEATURE_NOT_SUPPORTED, message);
+    }
+    alteration.builder.index(name, create.unique, form);
+    let work = if create.concurrently { Work::CreateIndexConcurrently } else { Work::CreateIndex };
+    let rows = cx.cell.get().view.tables.get(&table.id).map_or(0, |rows| rows.row_count());
+    let _shown = cx.cell.showing(Progress::new(work, Some(table.id), rows));
+    carry_out(cx, alteration, transaction).await?;
+    if rows >= quire_segment::RUN_ROWS_MIN {
+        cx.engine.source.runs.missed(table.id);
+    }
+    if create.concurrently && create.unique {
+        Box::pin(catch_up_with_writers(cx, table.id, transaction)).await?;
+    }
+    if !table.inheritance.children.is_empty() && !is_only {
+        pass_on_constraints(cx, &table, transaction).await?;
+    }
+    Ok(done)
+}
+
+pub(crate) fn drop_indexes(cx: &mut StatementContext, drop: &DropIndexes, transaction: &mut Transaction) -> Result<Response, SqlError> {
+    let DropIndexes { names, is_concurrent, if_exists, cascade } = drop;
+    if *is_concurrent {
+        cx.check_unblocked("DROP INDEX CONCURRENTLY")?;
+        if names.len() > 1 {
             return Err(SqlError::new(
                 sqlstate::FEATURE_NOT_SUPPORTED,
-                format!("cannot create index on partitioned table \"{}\" concurrently", table.name),
+                "DROP INDEX CONCURRENTLY does not support dropping multiple objects",
             ));
         }
-        let mut alteration = Alteration::new(table.clone(), &resolver, &self.cell);
-        let form = asked_form(&create, &alteration.builder)?;
-        let (name, is_only) = match create.name.as_ref().map(split).transpose()? {
-            Some((Some(marker), name)) if marker == ONLY => (Some(name), true),
-            _ => (create.name.as_ref().map(bare).transpose()?, false),
+        if *cascade {
+            return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "DROP INDEX CONCURRENTLY does not support CASCADE"));
+        }
+    }
+    let path = cx.search_path();
+    let mut indexes: Vec<(TableId, u32, String)> = vec![];
+    for name in names {
+        let shown = split(name)?.1;
+        let resolver = cx.resolver(transaction, &path);
+        match resolver.find_relation(name)? {
+            Some(Relation::Index(table, ordinal)) => {
+                if table.constraints[ordinal as usize].is_constraint() {
+                    let constraint = format!("constraint {shown} on {}", dependencies::described(resolver.catalog, &path, table.id));
+                    return Err(SqlError::new(
+                        sqlstate::DEPENDENT_OBJECTS_STILL_EXIST,
+                        format!("cannot drop index {shown} because {constraint} requires it"),
+                    )
+                    .with_hint(format!("You can drop {constraint} instead.")));
+                }
+                check_not_inherited(transaction, &table, ordinal as usize)?;
+                for part in transaction.catalog().descendants(&table).into_iter().filter(|_| table.is_partitioned()).chain([table.clone()])
+                {
+                    let Some(own) = constraint_below(transaction.catalog(), &table, ordinal as usize, &part) else { continue };
+                    let index = part.constraints[own].name.clone();
+                    if !indexes.iter().any(|(id, _, known)| (*id, known) == (part.id, &index)) {
+                        indexes.push((part.id, own as u32, index));
+                    }
+                }
+            }
+            Some(other) => return Err(other.not_dropped_as("an index", name)),
+            None => {
+                let (code, missing) = match resolver.missing_schema(name) {
+                    Some(schema) => (sqlstate::INVALID_SCHEMA_NAME, format!("schema \"{schema}\" does not exist")),
+                    None => (sqlstate::UNDEFINED_OBJECT, format!("index \"{shown}\" does not exist")),
+                };
+                if !*if_exists {
+                    return Err(SqlError::new(code, missing));
+                }
+                cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("{missing}, skipping"));
+            }
+        }
+    }
+    let mut keys: Vec<ForeignKeyOf> = vec![];
+    let mut lines = vec![];
+    for (id, ordinal, index) in &indexes {
+        let Some(table) = transaction.catalog().tables.get(id).cloned() else { continue };
+        let Some(columns) = table.constraints[*ordinal as usize].kind.unique_columns() else { continue };
+        let dropped = |other: u32| indexes.iter().any(|(of, n, _)| (of, *n) == (id, other));
+        let same = |key: &[ColumnId]| key.len() == columns.len() && key.iter().all(|id| columns.contains(id));
+        if table.certain_keys().any(|(other, _, key)| !dropped(other) && same(key)) {
+            continue;
+        }
+        for (other, key) in foreign_keys_onto(transaction, &table, columns) {
+            if !keys.iter().any(|(of, name)| of.id == other.id && *name == key) {
+                lines.push(format!("constraint {key} on table {} depends on index {index}", other.name));
+                keys.push((other, key));
+            }
+        }
+    }
+    if !*cascade && !keys.is_empty() {
+        let what = match indexes.as_slice() {
+            [(_, _, index)] => format!("index {index}"),
+            _ => "desired object(s)".to_string(),
         };
-        if let Some(name) = &name
-            && catalog.name_taken(table.schema, name)
-        {
-            if create.if_not_exists {
-                self.notice("NOTICE", sqlstate::DUPLICATE_TABLE, format!("relation \"{name}\" already exists, skipping"));
-                return Ok(done);
-            }
-            return Err(relation_exists(name));
-        }
-        if !is_served(&form, &table) {
-            let method = method_name(form.method);
-            let message = format!("access method \"{method}\" makes no search of this kind faster yet: the index is only a definition");
-            self.notice("NOTICE", sqlstate::FEATURE_NOT_SUPPORTED, message);
-        }
-        alteration.builder.index(name, create.unique, form);
-        let work = if create.concurrently { Work::CreateIndexConcurrently } else { Work::CreateIndex };
-        let rows = self.cell.get().view.tables.get(&table.id).map_or(0, |rows| rows.row_count());
-        let _shown = self.cell.showing(Progress::new(work, Some(table.id), rows));
-        self.carry_out(alteration, transaction).await?;
-        if rows >= quire_segment::RUN_ROWS_MIN {
-            self.engine.source.runs.missed(table.id);
-        }
-        if create.concurrently && create.unique {
-            Box::pin(self.catch_up_with_writers(table.id, transaction)).await?;
-        }
-        if !table.inheritance.children.is_empty() && !is_only {
-            self.pass_on_constraints(&table, transaction).await?;
-        }
-        Ok(done)
+        return Err(depended_on(&what, &lines));
     }
+    transaction.check_writable("DROP INDEX")?;
+    let dropped = drop_foreign_keys(&keys, transaction)?;
+    for (table, _, index) in &indexes {
+        take_out(*table, index, transaction)?;
+    }
+    notice_cascade(cx, &dropped);
+    Ok(Response::Complete("DROP INDEX".into()))
+}
 
-    pub(crate) fn drop_indexes(&mut self, drop: &DropIndexes, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        let DropIndexes { names, is_concurrent, if_exists, cascade } = drop;
-        if *is_concurrent {
-            self.check_unblocked("DROP INDEX CONCURRENTLY")?;
-            if names.len() > 1 {
-                return Err(SqlError::new(
-                    sqlstate::FEATURE_NOT_SUPPORTED,
-                    "DROP INDEX CONCURRENTLY does not support dropping multiple objects",
-                ));
-            }
-            if *cascade {
-                return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "DROP INDEX CONCURRENTLY does not support CASCADE"));
-            }
-        }
-        let path = self.search_path();
-        let mut indexes: Vec<(TableId, u32, String)> = vec![];
-        for name in names {
+pub(crate) fn alter_index(
+    cx: &mut StatementContext,
+    name: &ObjectName,
+    if_exists: bool,
+    action: &IndexAction,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    let path = cx.search_path();
+    let resolver = cx.resolver(transaction, &path);
+    let (found, missing) = (resolver.find_relation(name)?, resolver.missing(name));
+    match found {
+        Some(Relation::Index(table, ordinal)) => match action {
+            IndexAction::RenameTo(to) => rename_index(&table, ordinal, fold(to), transaction)?,
+            IndexAction::Set(given) => change_options(&table, ordinal, given, &[], transaction)?,
+            IndexAction::Reset(names) => change_options(&table, ordinal, &[], names, transaction)?,
+            IndexAction::Storage => {}
+        },
+        Some(_) => return Err(not_a("an index", name)),
+        None if if_exists => {
             let shown = split(name)?.1;
-            let resolver = self.resolver(transaction, &path);
-            match resolver.find_relation(name)? {
-                Some(Relation::Index(table, ordinal)) => {
-                    if table.constraints[ordinal as usize].is_constraint() {
-                        let constraint = format!("constraint {shown} on {}", dependencies::described(resolver.catalog, &path, table.id));
-                        return Err(SqlError::new(
-                            sqlstate::DEPENDENT_OBJECTS_STILL_EXIST,
-                            format!("cannot drop index {shown} because {constraint} requires it"),
-                        )
-                        .with_hint(format!("You can drop {constraint} instead.")));
-                    }
-                    check_not_inherited(transaction, &table, ordinal as usize)?;
-                    for part in
-                        transaction.catalog().descendants(&table).into_iter().filter(|_| table.is_partitioned()).chain([table.clone()])
-                    {
-                        let Some(own) = constraint_below(transaction.catalog(), &table, ordinal as usize, &part) else { continue };
-                        let index = part.constraints[own].name.clone();
-                        if !indexes.iter().any(|(id, _, known)| (*id, known) == (part.id, &index)) {
-                            indexes.push((part.id, own as u32, index));
-                        }
-                    }
-                }
-                Some(other) => return Err(other.not_dropped_as("an index", name)),
-                None => {
-                    let (code, missing) = match resolver.missing_schema(name) {
-                        Some(schema) => (sqlstate::INVALID_SCHEMA_NAME, format!("schema \"{schema}\" does not exist")),
-                        None => (sqlstate::UNDEFINED_OBJECT, format!("index \"{shown}\" does not exist")),
-                    };
-                    if !*if_exists {
-                        return Err(SqlError::new(code, missing));
-                    }
-                    self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("{missing}, skipping"));
-                }
-            }
+            cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("relation \"{shown}\" does not exist, skipping"));
         }
-        let mut keys: Vec<ForeignKeyOf> = vec![];
-        let mut lines = vec![];
-        for (id, ordinal, index) in &indexes {
-            let Some(table) = transaction.catalog().tables.get(id).cloned() else { continue };
-            let Some(columns) = table.constraints[*ordinal as usize].kind.unique_columns() else { continue };
-            let dropped = |other: u32| indexes.iter().any(|(of, n, _)| (of, *n) == (id, other));
-            let same = |key: &[ColumnId]| key.len() == columns.len() && key.iter().all(|id| columns.contains(id));
-            if table.certain_keys().any(|(other, _, key)| !dropped(other) && same(key)) {
-                continue;
-            }
-            for (other, key) in foreign_keys_onto(transaction, &table, columns) {
-                if !keys.iter().any(|(of, name)| of.id == other.id && *name == key) {
-                    lines.push(format!("constraint {key} on table {} depends on index {index}", other.name));
-                    keys.push((other, key));
-                }
-            }
-        }
-        if !*cascade && !keys.is_empty() {
-            let what = match indexes.as_slice() {
-                [(_, _, index)] => format!("index {index}"),
-                _ => "desired object(s)".to_string(),
-            };
-            return Err(depended_on(&what, &lines));
-        }
-        transaction.check_writable("DROP INDEX")?;
-        let dropped = drop_foreign_keys(&keys, transaction)?;
-        for (table, _, index) in &indexes {
-            take_out(*table, index, transaction)?;
-        }
-        self.notice_cascade(&dropped);
-        Ok(Response::Complete("DROP INDEX".into()))
+        None => return Err(missing),
     }
-
-    pub(crate) fn alter_index(
-        &mut self,
-        name: &ObjectName,
-        if_exists: bool,
-        action: &IndexAction,
-        transaction: &mut Transaction,
-    ) -> Result<Response, SqlError> {
-        let path = self.search_path();
-        let resolver = self.resolver(transaction, &path);
-        let (found, missing) = (resolver.find_relation(name)?, resolver.missing(name));
-        match found {
-            Some(Relation::Index(table, ordinal)) => match action {
-                IndexAction::RenameTo(to) => rename_index(&table, ordinal, fold(to), transaction)?,
-                IndexAction::Set(given) => change_options(&table, ordinal, given, &[], transaction)?,
-                IndexAction::Reset(names) => change_options(&table, ordinal, &[], names, transaction)?,
-                IndexAction::Storage => {}
-            },
-            Some(_) => return Err(not_a("an index", name)),
-            None if if_exists => {
-                let shown = split(name)?.1;
-                self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("relation \"{shown}\" does not exist, skipping"));
-            }
-            None => return Err(missing),
-        }
-        Ok(Response::Complete("ALTER INDEX".into()))
-    }
+    Ok(Response::Complete("ALTER INDEX".into()))
 }
 
 /// A constraint's index and the constraint have one name.

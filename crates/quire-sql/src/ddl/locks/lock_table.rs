@@ -17,50 +17,48 @@ use crate::planner::statement_context::StatementContext;
 use crate::transaction::locks::table_locks::Stage;
 use crate::transaction::state::Transaction;
 
-impl StatementContext {
-    /// Locks the named relations in their order, with the tables below them and what views read.
-    pub(crate) async fn lock_tables(&mut self, lock: &Lock, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        let mode = mode_of(lock.lock_mode.as_ref());
-        if !mode.is_weak() && transaction.as_of.is_some() {
-            transaction.check_writable("LOCK TABLE")?;
-        }
-        let named = self.named_for_lock(lock, transaction)?;
-        let wants: Vec<Privilege> = named.iter().map(|id| Privilege::whole(RightsTarget::Relation(*id), rights_for(mode))).collect();
-        self.allow(&wants, transaction).await?;
-        let (scope, user, mut tables) = (transaction.scope(), self.cell.identity()?.current, vec![]);
-        for (id, target) in named.into_iter().zip(&lock.tables) {
-            match scope.catalog.views.get(&id) {
-                Some(view) => add_view(&scope.catalog, view, (user, mode), &mut tables)?,
-                None => add_relation(&scope.catalog, (id, mode), !target.only, &mut tables),
-            }
-        }
-        scope.lock_tables(&tables, if lock.nowait { IfLocked::Fail } else { IfLocked::Wait }, Stage::Beginning).await?;
-        tables.retain(|(id, _)| scope.is_shared(*id));
-        if !mode.is_weak() && !tables.is_empty() {
-            scope.locks.need_at_commit();
-        }
-        if mode >= LockMode::Share {
-            transaction.keep_unwritten(tables.into_iter().map(|(id, _)| id));
-        }
-        Ok(Response::Complete("LOCK TABLE".into()))
+/// Locks the named relations in their order, with the tables below them and what views read.
+pub(crate) async fn lock_tables(cx: &mut StatementContext, lock: &Lock, transaction: &mut Transaction) -> Result<Response, SqlError> {
+    let mode = mode_of(lock.lock_mode.as_ref());
+    if !mode.is_weak() && transaction.as_of.is_some() {
+        transaction.check_writable("LOCK TABLE")?;
     }
+    let named = named_for_lock(cx, lock, transaction)?;
+    let wants: Vec<Privilege> = named.iter().map(|id| Privilege::whole(RightsTarget::Relation(*id), rights_for(mode))).collect();
+    cx.allow(&wants, transaction).await?;
+    let (scope, user, mut tables) = (transaction.scope(), cx.cell.identity()?.current, vec![]);
+    for (id, target) in named.into_iter().zip(&lock.tables) {
+        match scope.catalog.views.get(&id) {
+            Some(view) => add_view(&scope.catalog, view, (user, mode), &mut tables)?,
+            None => add_relation(&scope.catalog, (id, mode), !target.only, &mut tables),
+        }
+    }
+    scope.lock_tables(&tables, if lock.nowait { IfLocked::Fail } else { IfLocked::Wait }, Stage::Beginning).await?;
+    tables.retain(|(id, _)| scope.is_shared(*id));
+    if !mode.is_weak() && !tables.is_empty() {
+        scope.locks.need_at_commit();
+    }
+    if mode >= LockMode::Share {
+        transaction.keep_unwritten(tables.into_iter().map(|(id, _)| id));
+    }
+    Ok(Response::Complete("LOCK TABLE".into()))
+}
 
-    fn named_for_lock(&self, lock: &Lock, transaction: &Transaction) -> Result<Vec<TableId>, SqlError> {
-        let path = self.search_path();
-        let resolver = self.resolver(transaction, &path);
-        let mut named = vec![];
-        for target in &lock.tables {
-            named.push(match resolver.find_relation(&target.name)?.ok_or_else(|| resolver.missing(&target.name))? {
-                Relation::Table(table) => table.id,
-                Relation::View(view) => view.id,
-                other => {
-                    return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("cannot lock relation \"{}\"", split(&target.name)?.1))
-                        .with_detail(format!("This operation is not supported for {}.", other.kind().1)));
-                }
-            });
-        }
-        Ok(named)
+fn named_for_lock(cx: &StatementContext, lock: &Lock, transaction: &Transaction) -> Result<Vec<TableId>, SqlError> {
+    let path = cx.search_path();
+    let resolver = cx.resolver(transaction, &path);
+    let mut named = vec![];
+    for target in &lock.tables {
+        named.push(match resolver.find_relation(&target.name)?.ok_or_else(|| resolver.missing(&target.name))? {
+            Relation::Table(table) => table.id,
+            Relation::View(view) => view.id,
+            other => {
+                return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("cannot lock relation \"{}\"", split(&target.name)?.1))
+                    .with_detail(format!("This operation is not supported for {}.", other.kind().1)));
+            }
+        });
     }
+    Ok(named)
 }
 
 fn mode_of(mode: Option<&LockTableMode>) -> LockMode {

@@ -23,82 +23,83 @@ pub(crate) fn is_of_rows(statement: &Statement) -> bool {
     matches!(statement, Statement::Query(_) | Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) | Statement::Merge(_))
 }
 
-impl StatementContext {
-    /// Takes the locks of a definition before it runs. The statement is restarted on the view that they bring.
-    pub(crate) async fn lock_for_definition(&self, statement: &Statement, transaction: &Transaction) -> Result<(), SqlError> {
-        let path = self.search_path();
-        let locks = lock_modes::of_statement(statement, &self.resolver(transaction, &path));
-        self.take_definition_locks(locks, transaction).await
-    }
+/// Takes the locks of a definition before it runs. The statement is restarted on the view that they bring.
+pub(crate) async fn lock_for_definition(cx: &StatementContext, statement: &Statement, transaction: &Transaction) -> Result<(), SqlError> {
+    let path = cx.search_path();
+    let locks = lock_modes::of_statement(statement, &cx.resolver(transaction, &path));
+    take_definition_locks(cx, locks, transaction).await
+}
 
-    /// Like [`StatementContext::lock_for_definition`], for a statement that the parser does not know.
-    pub(crate) async fn lock_for_pg(&self, statement: &PgStatement, transaction: &Transaction) -> Result<(), SqlError> {
-        let path = self.search_path();
-        let locks = lock_modes::of_pg(statement, &self.resolver(transaction, &path));
-        self.take_definition_locks(locks, transaction).await
-    }
+/// Like [`lock_for_definition`], for a statement that the parser does not know.
+pub(crate) async fn lock_for_pg(cx: &StatementContext, statement: &PgStatement, transaction: &Transaction) -> Result<(), SqlError> {
+    let path = cx.search_path();
+    let locks = lock_modes::of_pg(statement, &cx.resolver(transaction, &path));
+    take_definition_locks(cx, locks, transaction).await
+}
 
-    async fn take_definition_locks(&self, locks: DefinitionLocks, transaction: &Transaction) -> Result<(), SqlError> {
-        let DefinitionLocks { tables, linked, wants, yields } = locks;
-        // A statement that is going to be refused waits for nobody. It gives the reason itself.
-        if tables.is_empty() && linked.is_empty() || transaction.read_only || yields && self.is_in_block || self.allows(&wants).is_err() {
+async fn take_definition_locks(cx: &StatementContext, locks: DefinitionLocks, transaction: &Transaction) -> Result<(), SqlError> {
+    let DefinitionLocks { tables, linked, wants, yields } = locks;
+    // A statement that is going to be refused waits for nobody. It gives the reason itself.
+    if tables.is_empty() && linked.is_empty() || transaction.read_only || yields && cx.is_in_block || cx.allows(&wants).is_err() {
+        return Ok(());
+    }
+    let scope = transaction.scope();
+    let (own, others) = (missing(&scope, &tables), missing(&scope, &linked));
+    let Some(first) = own.first().copied().filter(|_| yields || !others.is_empty()) else {
+        return scope.lock_tables(&[tables, linked].concat(), IfLocked::Wait, Stage::Beginning).await;
+    };
+    match yields {
+        true => lock_beside_writers(cx, &scope, &[tables, linked].concat()).await?,
+        false => lock_in_either_order(cx, &scope, own, others).await?,
+    }
+    // Below level 7 of the log nothing is held.
+    match scope.may_restart && scope.locks.holds(first.name, first.mode) && scope.locks.newest(scope.view.lsn).is_some() {
+        true => Err(scope.altered(first.name.table().unwrap_or_default())),
+        false => Ok(()),
+    }
+}
+
+/// Locks tables without making others queue behind the request while a long transaction is in its way. It waits for the present
+/// holders first, and then queues for a short time only.
+pub(crate) async fn lock_beside_writers(cx: &StatementContext, scope: &Scope, tables: &[(TableId, LockMode)]) -> Result<(), SqlError> {
+    let (wanted, mut patience) = (missing(scope, tables), FIRST_PATIENCE);
+    loop {
+        scope.locks.take(&wanted, IfLocked::Outwait, scope.view.lsn).await?;
+        if lock_within(cx, scope, &wanted, patience).await? {
             return Ok(());
         }
-        let scope = transaction.scope();
-        let (own, others) = (missing(&scope, &tables), missing(&scope, &linked));
-        let Some(first) = own.first().copied().filter(|_| yields || !others.is_empty()) else {
-            return scope.lock_tables(&[tables, linked].concat(), IfLocked::Wait, Stage::Beginning).await;
-        };
-        match yields {
-            true => self.lock_beside_writers(&scope, &[tables, linked].concat()).await?,
-            false => self.lock_in_either_order(&scope, own, others).await?,
-        }
-        // Below level 7 of the log nothing is held.
-        match scope.may_restart && scope.locks.holds(first.name, first.mode) && scope.locks.newest(scope.view.lsn).is_some() {
-            true => Err(scope.altered(first.name.table().unwrap_or_default())),
-            false => Ok(()),
-        }
+        patience = patience.saturating_mul(2);
     }
+}
 
-    /// Locks tables without making others queue behind the request while a long transaction is in its way. It waits for the present
-    /// holders first, and then queues for a short time only.
-    pub(crate) async fn lock_beside_writers(&self, scope: &Scope, tables: &[(TableId, LockMode)]) -> Result<(), SqlError> {
-        let (wanted, mut patience) = (missing(scope, tables), FIRST_PATIENCE);
-        loop {
-            scope.locks.take(&wanted, IfLocked::Outwait, scope.view.lsn).await?;
-            if self.lock_within(scope, &wanted, patience).await? {
-                return Ok(());
-            }
-            patience = patience.saturating_mul(2);
+/// Locks both ends of foreign keys. A writer that holds the second end and asks for the first would deadlock with the statement. So
+/// the statement steps back before deadlocks are searched for, and tries the other order. In the end it waits as PostgreSQL does.
+async fn lock_in_either_order(
+    cx: &StatementContext,
+    scope: &Scope,
+    mut first: Vec<WantedLock>,
+    mut second: Vec<WantedLock>,
+) -> Result<(), SqlError> {
+    let mut patience = FIRST_PATIENCE;
+    while patience < cx.in_force().deadlock_timeout / 2 {
+        scope.locks.take(&first, IfLocked::Wait, scope.view.lsn).await?;
+        if lock_within(cx, scope, &second, patience).await? {
+            return Ok(());
         }
+        release(scope, &first);
+        (first, second, patience) = (second, first, patience * 2);
     }
+    scope.locks.take(&[first, second].concat(), IfLocked::Wait, scope.view.lsn).await.map(|_| ())
+}
 
-    /// Locks both ends of foreign keys. A writer that holds the second end and asks for the first would deadlock with the statement. So
-    /// the statement steps back before deadlocks are searched for, and tries the other order. In the end it waits as PostgreSQL does.
-    async fn lock_in_either_order(&self, scope: &Scope, mut first: Vec<WantedLock>, mut second: Vec<WantedLock>) -> Result<(), SqlError> {
-        let mut patience = FIRST_PATIENCE;
-        while patience < self.in_force().deadlock_timeout / 2 {
-            scope.locks.take(&first, IfLocked::Wait, scope.view.lsn).await?;
-            if self.lock_within(scope, &second, patience).await? {
-                return Ok(());
-            }
-            release(scope, &first);
-            (first, second, patience) = (second, first, patience * 2);
+/// Takes all of these locks, or none if one wait lasts longer than the patience. 55P03 only for `lock_timeout`.
+async fn lock_within(cx: &StatementContext, scope: &Scope, wanted: &[WantedLock], patience: Duration) -> Result<bool, SqlError> {
+    match scope.locks.take_within(wanted, patience).await {
+        Err(error) if error.code == sqlstate::LOCK_NOT_AVAILABLE && cx.in_force().lock_timeout.is_none_or(|timeout| timeout > patience) => {
+            release(scope, wanted);
+            Ok(false)
         }
-        scope.locks.take(&[first, second].concat(), IfLocked::Wait, scope.view.lsn).await.map(|_| ())
-    }
-
-    /// Takes all of these locks, or none if one wait lasts longer than the patience. 55P03 only for `lock_timeout`.
-    async fn lock_within(&self, scope: &Scope, wanted: &[WantedLock], patience: Duration) -> Result<bool, SqlError> {
-        match scope.locks.take_within(wanted, patience).await {
-            Err(error)
-                if error.code == sqlstate::LOCK_NOT_AVAILABLE && self.in_force().lock_timeout.is_none_or(|timeout| timeout > patience) =>
-            {
-                release(scope, wanted);
-                Ok(false)
-            }
-            taken => taken.map(|_| true),
-        }
+        taken => taken.map(|_| true),
     }
 }
 

@@ -1,5 +1,5 @@
 //! The table locks that DDL takes, and LOCK TABLE.
 
 pub(super) mod lock_modes;
-pub(super) mod lock_table;
+pub(crate) mod lock_table;
 pub(crate) mod lock_waits;

@@ -23,15 +23,23 @@ use sqlparser::ast::{
 };
 
 use crate::SqlError;
+use crate::ddl::access::ownership::give_to;
 use crate::ddl::access::policies::{self, PolicyOf};
+use crate::ddl::collation_level::fit_collations_to_level;
+use crate::ddl::dropping::dependents::{drop_dependent_views, functions_using, notice_cascade, policies_using, views_using};
+use crate::ddl::functions::drop_functions;
 use crate::ddl::indexes::index_forms::check_indexes;
 use crate::ddl::indexes::index_statements::rename_index;
-use crate::ddl::tables::altered_children::check_inherited;
+use crate::ddl::sequences::{alter_identity, drop_owned_sequences, move_sequence_to, rename_sequence};
+use crate::ddl::tables::alter_table_extras::{alter_further, change_place, use_index};
+use crate::ddl::tables::altered_children::{alter_children, check_inherited};
 use crate::ddl::tables::altered_definition::Alteration;
-use crate::ddl::tables::altered_rows::is_enforced;
-use crate::ddl::tables::expressions::as_written;
+use crate::ddl::tables::altered_rows::{check_existing_rows, fill_added, is_enforced, rewrite_rows};
+use crate::ddl::tables::expressions::{as_written, check_computable};
+use crate::ddl::tables::foreign_key_options::switch_foreign_keys;
 use crate::ddl::tables::table_builder::NewTable;
-use crate::ddl::triggers;
+use crate::ddl::triggers::{self, enable_triggers};
+use crate::ddl::views::alter_plain_view;
 use crate::dml::response::Response;
 use crate::lower::environment::SessionEnvironment;
 use crate::names::dependencies;
@@ -40,467 +48,454 @@ use crate::names::resolver::{Relation, Resolver};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-impl StatementContext {
-    pub(crate) async fn alter_table(&mut self, alter: AlterTable, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        self.alter_table_with(alter, &[], transaction).await
-    }
+pub(crate) async fn alter_table(cx: &mut StatementContext, alter: AlterTable, transaction: &mut Transaction) -> Result<Response, SqlError> {
+    alter_table_with(cx, alter, &[], transaction).await
+}
 
-    /// With actions beside those that the parser knows.
-    pub(crate) async fn alter_table_with(
-        &mut self,
-        alter: AlterTable,
-        further: &[FurtherAction],
-        transaction: &mut Transaction,
-    ) -> Result<Response, SqlError> {
-        Box::pin(self.alter_table_from(alter, further, false, transaction)).await
-    }
+/// With actions beside those that the parser knows.
+pub(crate) async fn alter_table_with(
+    cx: &mut StatementContext,
+    alter: AlterTable,
+    further: &[FurtherAction],
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    Box::pin(alter_table_from(cx, alter, further, false, transaction)).await
+}
 
-    /// Likewise; `from_above` where a table above has been altered, whose part in this one is not its own to change.
-    pub(crate) async fn alter_table_from(
-        &mut self,
-        alter: AlterTable,
-        further: &[FurtherAction],
-        from_above: bool,
-        transaction: &mut Transaction,
-    ) -> Result<Response, SqlError> {
-        let done = Response::Complete("ALTER TABLE".into());
-        let path = self.search_path();
-        let catalog = transaction.catalog().clone();
-        let resolver = Resolver { catalog: &catalog, search_path: &path };
-        let Some(table) = resolver.find_table(&alter.name)? else {
-            if self.alter_other(&alter, further, &resolver, transaction)? {
-                return Ok(done);
-            }
-            if alter.if_exists {
-                let name = split(&alter.name)?.1;
-                self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("relation \"{name}\" does not exist, skipping"));
-                return Ok(done);
-            }
-            return Err(missing_relation(&alter.name));
-        };
-        let mut operations = alter.operations;
-        if query_of(&catalog, table.id).is_some() && !operations.iter().all(is_of_names) {
-            return Err(SqlError::new(
-                sqlstate::WRONG_OBJECT_TYPE,
-                format!("ALTER action cannot be performed on relation \"{}\"", table.name),
-            )
-            .with_detail("This operation is not supported for materialized views."));
-        }
-        if !from_above {
-            operations.iter().try_for_each(|operation| check_inherited(&self.cell, operation, &table, alter.only, transaction))?;
-        }
-        if let [action] = further
-            && operations.is_empty()
-            && self.change_place(&table, action, transaction).await?
-        {
+/// Likewise; `from_above` where a table above has been altered, whose part in this one is not its own to change.
+pub(crate) async fn alter_table_from(
+    cx: &mut StatementContext,
+    alter: AlterTable,
+    further: &[FurtherAction],
+    from_above: bool,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    let done = Response::Complete("ALTER TABLE".into());
+    let path = cx.search_path();
+    let catalog = transaction.catalog().clone();
+    let resolver = Resolver { catalog: &catalog, search_path: &path };
+    let Some(table) = resolver.find_table(&alter.name)? else {
+        if alter_other(cx, &alter, further, &resolver, transaction)? {
             return Ok(done);
         }
-        let mut alteration = Alteration::new(table.clone(), &resolver, &self.cell);
-        operations.sort_by_key(pass);
-        for operation in operations.clone() {
-            self.alter_step(&mut alteration, operation, transaction).await?;
+        if alter.if_exists {
+            let name = split(&alter.name)?.1;
+            cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("relation \"{name}\" does not exist, skipping"));
+            return Ok(done);
         }
-        for action in further {
-            self.alter_further(&mut alteration, action, transaction)?;
-        }
-        self.carry_out(alteration, transaction).await?;
-        if !alter.only && !table.inheritance.children.is_empty() {
-            self.cell.set(transaction.scope());
-            self.alter_children(&table, &operations, transaction).await?;
-        }
-        Ok(done)
+        return Err(missing_relation(&alter.name));
+    };
+    let mut operations = alter.operations;
+    if query_of(&catalog, table.id).is_some() && !operations.iter().all(is_of_names) {
+        return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("ALTER action cannot be performed on relation \"{}\"", table.name))
+            .with_detail("This operation is not supported for materialized views."));
     }
-
-    /// ALTER TABLE renames views, sequences and indexes, too, and moves views.
-    fn alter_other(
-        &mut self,
-        alter: &AlterTable,
-        further: &[FurtherAction],
-        resolver: &Resolver<'_>,
-        transaction: &mut Transaction,
-    ) -> Result<bool, SqlError> {
-        let Some(other) = resolver.find_relation(&alter.name)? else { return Ok(false) };
-        if let (Relation::View(view), [], [FurtherAction::SetSchema(schema)]) = (&other, alter.operations.as_slice(), further) {
-            self.alter_plain_view("ALTER TABLE", view, &ViewAction::SetSchema(schema.clone()), transaction)?;
-            return Ok(true);
-        }
-        let [AlterTableOperation::RenameTable { table_name: RenameTableNameKind::To(to) }] = alter.operations.as_slice() else {
-            let message = format!("ALTER action cannot be performed on relation \"{}\"", split(&alter.name)?.1);
-            let detail = format!("This operation is not supported for {}.", other.kind().1);
-            return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, message).with_detail(detail));
-        };
-        let name = split(to)?.1;
-        match other {
-            Relation::Table(_) | Relation::MaterializedView(_) => return Ok(false),
-            Relation::View(view) => {
-                check_free(transaction, view.schema, &name)?;
-                transaction.move_view("ALTER TABLE", ViewDef { name, ..view.as_ref().clone() })?;
-            }
-            Relation::Sequence(sequence) => self.rename_sequence(&sequence, name, transaction)?,
-            Relation::Index(table, ordinal) => rename_index(&table, ordinal, name, transaction)?,
-        }
-        Ok(true)
+    if !from_above {
+        operations.iter().try_for_each(|operation| check_inherited(&cx.cell, operation, &table, alter.only, transaction))?;
     }
-
-    async fn alter_step(
-        &mut self,
-        alteration: &mut Alteration<'_>,
-        operation: AlterTableOperation,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        match operation {
-            AlterTableOperation::RenameTable { table_name: RenameTableNameKind::To(to) } => {
-                let name = split(&to)?.1;
-                check_free(transaction, alteration.def().schema, &name)?;
-                alteration.builder.def.name = name;
-            }
-            AlterTableOperation::OwnerTo { new_owner } => self.give_to(alteration.old.id, &new_owner, transaction)?,
-            AlterTableOperation::RenameColumn { old_column_name, new_column_name } => {
-                alteration.rename_column(&old_column_name, &new_column_name)?;
-                triggers::rename_column(&self.cell, &alteration.old, &fold(&old_column_name), &fold(&new_column_name), transaction)?;
-            }
-            AlterTableOperation::EnableRowLevelSecurity => alteration.builder.def.row_security.enabled = true,
-            AlterTableOperation::DisableRowLevelSecurity => alteration.builder.def.row_security.enabled = false,
-            AlterTableOperation::ForceRowLevelSecurity => alteration.builder.def.row_security.forced = true,
-            AlterTableOperation::NoForceRowLevelSecurity => alteration.builder.def.row_security.forced = false,
-            AlterTableOperation::RenameConstraint { old_name, new_name } => alteration.rename_constraint(&old_name, &new_name)?,
-            AlterTableOperation::AddColumn { if_not_exists, column_def, .. } => {
-                let name = fold(&column_def.name);
-                if if_not_exists && alteration.def().column_index(&name).is_some() {
-                    let table = &alteration.def().name;
-                    let message = format!("column \"{name}\" of relation \"{table}\" already exists, skipping");
-                    self.notice("NOTICE", sqlstate::DUPLICATE_COLUMN, message);
-                    return Ok(());
-                }
-                let id = alteration.add_column(&column_def)?;
-                self.fit_collations_to_level(&mut alteration.builder.def.columns).await?;
-                self.fill_added(alteration, id).await?;
-            }
-            AlterTableOperation::DropColumn { column_names, if_exists, drop_behavior, .. } => {
-                for name in &column_names {
-                    self.drop_column(alteration, name, if_exists, is_cascade(drop_behavior), transaction).await?;
-                }
-            }
-            AlterTableOperation::AlterColumn { column_name, op } => {
-                self.alter_column(alteration, &column_name, op, transaction)?;
-                // Here a language's collation is the statement's purpose, so it is refused and not dropped.
-                if alteration.def().collations().all(|collation| !collation.is_linguistic()) {
-                    self.fit_collations_to_level(&mut alteration.builder.def.columns).await?;
-                }
-            }
-            AlterTableOperation::AddConstraint { constraint, not_valid } => {
-                match &constraint {
-                    TableConstraint::PrimaryKeyUsingIndex(declared) => self.use_index(alteration, declared, true)?,
-                    TableConstraint::UniqueUsingIndex(declared) => self.use_index(alteration, declared, false)?,
-                    _ => alteration.builder.constraint(&constraint, not_valid)?,
-                }
-                alteration.note_constraints();
-            }
-            AlterTableOperation::DropConstraint { if_exists, name, drop_behavior } => {
-                self.drop_constraint(alteration, &name, if_exists, is_cascade(drop_behavior), transaction)?;
-            }
-            // Only logical replication reads the identity, and Quire has none.
-            AlterTableOperation::ReplicaIdentity { identity: ReplicaIdentity::Index(index) } => {
-                check_replica_identity(alteration.def(), &fold(&index))?;
-            }
-            AlterTableOperation::ReplicaIdentity { identity: _ } => {}
-            AlterTableOperation::DisableTrigger { name } => {
-                self.switch_foreign_keys(&mut alteration.builder.def, &name, true, transaction)?;
-                self.enable_triggers(alteration.old.id, &name, TriggerEnabled::Disabled, transaction)?;
-            }
-            AlterTableOperation::EnableTrigger { name } => {
-                self.switch_foreign_keys(&mut alteration.builder.def, &name, false, transaction)?;
-                self.enable_triggers(alteration.old.id, &name, TriggerEnabled::Origin, transaction)?;
-            }
-            AlterTableOperation::EnableAlwaysTrigger { name } => {
-                self.enable_triggers(alteration.old.id, &name, TriggerEnabled::Always, transaction)?;
-            }
-            AlterTableOperation::EnableReplicaTrigger { name } => {
-                self.enable_triggers(alteration.old.id, &name, TriggerEnabled::Replica, transaction)?;
-            }
-            AlterTableOperation::ValidateConstraint { name } => alteration.validate_constraint(&name)?,
-            other => return Err(SqlError::unsupported(format!("ALTER TABLE … {other}"))),
-        }
-        Ok(())
+    if let [action] = further
+        && operations.is_empty()
+        && change_place(cx, &table, action, transaction).await?
+    {
+        return Ok(done);
     }
-
-    fn alter_column(
-        &mut self,
-        alteration: &mut Alteration<'_>,
-        column: &Ident,
-        operation: AlterColumnOperation,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        match operation {
-            AlterColumnOperation::SetNotNull => alteration.set_not_null(column),
-            AlterColumnOperation::DropNotNull => alteration.drop_not_null(column),
-            AlterColumnOperation::SetDefault { value } => alteration.set_default(column, Some(&value)),
-            AlterColumnOperation::DropDefault => alteration.set_default(column, None),
-            AlterColumnOperation::SetDataType { data_type, using, .. } => {
-                let found = alteration.column(column)?.clone();
-                if let Some(view) = self.views_using(alteration.old.id, found.id, transaction)?.first() {
-                    let path = self.search_path();
-                    let view = dependencies::described(transaction.catalog(), &path, view.id);
-                    let described = format!("rule _RETURN on {view} depends on column \"{}\"", found.name);
-                    return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "cannot alter type of a column used by a view or rule")
-                        .with_detail(described));
-                }
-                if let Some(policy) = self.policies_using(alteration.old.id, found.id, transaction)?.first() {
-                    let path = self.search_path();
-                    let policy = policies::described(transaction.catalog(), &path, policy);
-                    return Err(SqlError::new(
-                        sqlstate::FEATURE_NOT_SUPPORTED,
-                        "cannot alter type of a column used in a policy definition",
-                    )
-                    .with_detail(format!("{policy} depends on column \"{}\"", found.name)));
-                }
-                if matches!(found.generated, Some(Generated::Stored(_))) {
-                    return Err(SqlError::unsupported("ALTER TYPE of a generated column"));
-                }
-                alteration.set_type(column, &data_type, using)?;
-                // PostgreSQL refuses for any trigger that names the column.
-                let would_fail = |trigger: &&Arc<TriggerDef>| {
-                    let rebind = |sql: &str| {
-                        let written = as_written(&self.cell, Site::Trigger(&alteration.old), sql)?;
-                        Site::Trigger(alteration.def()).bind(&SessionEnvironment::new(&self.cell), &written).map(drop)
-                    };
-                    trigger.condition.as_deref().is_some_and(|sql| rebind(sql).is_err())
-                };
-                if let Some(trigger) =
-                    triggers::using(&self.cell, &alteration.old, found.id, transaction.catalog())?.iter().find(would_fail)
-                {
-                    let used = format!("trigger {} on table {} depends on column \"{}\"", trigger.name, alteration.old.name, found.name);
-                    return Err(SqlError::new(
-                        sqlstate::FEATURE_NOT_SUPPORTED,
-                        "cannot alter type of a column used in a trigger definition",
-                    )
-                    .with_detail(used));
-                }
-                let Some(Generated::Identity { sequence, .. }) = found.generated else { return Ok(()) };
-                match alteration.column(column)?.ty {
-                    ty @ (SqlType::Int2 | SqlType::Int4 | SqlType::Int8) => {
-                        self.alter_identity(sequence, &SequenceOptions::of_type(ty), transaction)
-                    }
-                    _ => Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "identity column type must be smallint, integer, or bigint")),
-                }
-            }
-            AlterColumnOperation::AddGenerated { generated_as, sequence_options } => {
-                let found = alteration.column(column)?.clone();
-                if found.generated.is_some() {
-                    let message =
-                        format!("column \"{}\" of relation \"{}\" is already an identity column", found.name, alteration.def().name);
-                    return Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
-                }
-                if found.default.is_some() {
-                    let message =
-                        format!("column \"{}\" of relation \"{}\" already has a default value", found.name, alteration.def().name);
-                    return Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
-                }
-                if found.nullable {
-                    let message = format!(
-                        "column \"{}\" of relation \"{}\" must be declared NOT NULL before identity can be added",
-                        found.name,
-                        alteration.def().name
-                    );
-                    return Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
-                }
-                let options = SequenceOptions::of_ast(&sequence_options.unwrap_or_default())?;
-                alteration.builder.identity(found.id, matches!(generated_as, Some(GeneratedAs::Always)), options)
-            }
-        }
+    let mut alteration = Alteration::new(table.clone(), &resolver, &cx.cell);
+    operations.sort_by_key(pass);
+    for operation in operations.clone() {
+        alter_step(cx, &mut alteration, operation, transaction).await?;
     }
-
-    pub(super) fn set_schema(
-        &mut self,
-        alteration: &mut Alteration<'_>,
-        schema: &Ident,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        let path = self.search_path();
-        let schema = self.resolver(transaction, &path).target_schema(Some(&fold(schema)))?;
-        let def = &mut alteration.builder.def;
-        if schema.id == def.schema {
-            return Ok(());
-        }
-        self.require(RightsTarget::Schema(schema.id), Rights::CREATE, transaction)?;
-        let names = std::iter::once(def.name.as_str()).chain(def.indexes().map(|(_, index, _)| index));
-        for name in names {
-            if transaction.catalog().name_taken(schema.id, name) {
-                let message = format!("relation \"{name}\" already exists in schema \"{}\"", schema.name);
-                return Err(SqlError::new(sqlstate::DUPLICATE_TABLE, message));
-            }
-        }
-        def.schema = schema.id;
-        if let Some(query) = query_of(transaction.catalog(), def.id).cloned() {
-            transaction.move_view("ALTER TABLE", ViewDef { schema: schema.id, ..query.as_ref().clone() })?;
-        }
-        let owned: Vec<_> =
-            transaction.catalog().sequences.values().filter(|s| s.owner.is_some_and(|(table, _)| table == def.id)).cloned().collect();
-        for sequence in owned {
-            self.move_sequence_to(&sequence, schema.id, transaction)?;
-        }
-        Ok(())
+    for action in further {
+        alter_further(cx, &mut alteration, action, transaction)?;
     }
-
-    pub(crate) async fn drop_column(
-        &mut self,
-        alteration: &mut Alteration<'_>,
-        name: &Ident,
-        if_exists: bool,
-        cascade: bool,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        let (table, shown) = (alteration.def().name.clone(), fold(name));
-        if if_exists && alteration.def().column_index(&shown).is_none() {
-            self.notice(
-                "NOTICE",
-                sqlstate::SUCCESSFUL_COMPLETION,
-                format!("column \"{shown}\" of relation \"{table}\" does not exist, skipping"),
-            );
-            return Ok(());
-        }
-        let column = alteration.column(name)?.clone();
-        let what = format!("column {} of table {table}", column.name);
-        let views = self.views_using(alteration.old.id, column.id, transaction)?;
-        let keys = foreign_keys_over(transaction, alteration.def(), &[column.id]);
-        let mut lines: Vec<String> =
-            keys.iter().map(|(other, key)| format!("constraint {key} on table {} depends on {what}", other.name)).collect();
-        let path = self.search_path();
-        let described: Vec<String> = views.iter().map(|view| dependencies::described(transaction.catalog(), &path, view.id)).collect();
-        lines.extend(described.iter().map(|view| format!("{view} depends on {what}")));
-        let policies = self.policies_using(alteration.old.id, column.id, transaction)?;
-        lines.extend(
-            policies.iter().map(|policy| format!("{} depends on {what}", policies::described(transaction.catalog(), &path, policy))),
-        );
-        let triggers = triggers::using(&self.cell, &alteration.old, column.id, transaction.catalog())?;
-        lines.extend(triggers.iter().map(|trigger| format!("trigger {} on table {table} depends on {what}", trigger.name)));
-        let functions = self.functions_using(alteration.old.id, column.id, transaction)?;
-        lines.extend(functions.values().map(|function| format!("{function} depends on {what}")));
-        if !cascade && !lines.is_empty() {
-            return Err(depended_on(&what, &lines));
-        }
-        let mut dropped = drop_foreign_keys(&keys, transaction)?;
-        let going = functions.keys().copied().collect();
-        Box::pin(self.drop_functions(&going, true, transaction)).await?;
-        dropped.extend(functions.into_values());
-        for trigger in triggers {
-            dropped.push(format!("trigger {} on table {table}", trigger.name));
-            transaction.change("ALTER TABLE", CatalogChange::Trigger(TriggerChange { was: Some(trigger), now: None }))?;
-        }
-        let (own, others): (Vec<PolicyOf>, Vec<PolicyOf>) = policies.into_iter().partition(|(of, _)| *of == alteration.old.id);
-        dropped.extend(own.iter().map(|policy| policies::described(transaction.catalog(), &path, policy)));
-        alteration.builder.def.row_security.policies.retain(|policy| !own.iter().any(|(_, name)| *name == policy.name));
-        dropped.extend(transaction.drop_policies("ALTER TABLE", &path, &others)?);
-        let ids: BTreeSet<TableId> = views.iter().flat_map(|view| [view.id, relation_of(view)]).collect();
-        if !ids.is_empty() {
-            let further = self.drop_dependent_views(&ids, &what, true, transaction)?;
-            for id in ids {
-                let change = match transaction.catalog().tables.get(&id) {
-                    Some(rows) => CatalogChange::DropTable { id, version: rows.version },
-                    None => CatalogChange::DropView(id),
-                };
-                transaction.change("ALTER TABLE", change)?;
-            }
-            dropped.extend(described.into_iter().chain(further));
-        }
-        self.notice_cascade(&dropped);
-        alteration.drop_column(column.id)?;
-        self.drop_owned_sequences(&[(alteration.old.id, Some(column.id))], transaction)
+    carry_out(cx, alteration, transaction).await?;
+    if !alter.only && !table.inheritance.children.is_empty() {
+        cx.cell.set(transaction.scope());
+        alter_children(cx, &table, &operations, transaction).await?;
     }
+    Ok(done)
+}
 
-    fn drop_constraint(
-        &mut self,
-        alteration: &mut Alteration<'_>,
-        name: &Ident,
-        if_exists: bool,
-        cascade: bool,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        let (table, name) = (alteration.def().name.clone(), fold(name));
-        let Some(position) = alteration.def().constraints.iter().position(|c| c.is_constraint() && c.name == name) else {
-            let message = format!("constraint \"{name}\" of relation \"{table}\" does not exist");
-            if if_exists {
-                self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("{message}, skipping"));
+/// ALTER TABLE renames views, sequences and indexes, too, and moves views.
+fn alter_other(
+    cx: &mut StatementContext,
+    alter: &AlterTable,
+    further: &[FurtherAction],
+    resolver: &Resolver<'_>,
+    transaction: &mut Transaction,
+) -> Result<bool, SqlError> {
+    let Some(other) = resolver.find_relation(&alter.name)? else { return Ok(false) };
+    if let (Relation::View(view), [], [FurtherAction::SetSchema(schema)]) = (&other, alter.operations.as_slice(), further) {
+        alter_plain_view(cx, "ALTER TABLE", view, &ViewAction::SetSchema(schema.clone()), transaction)?;
+        return Ok(true);
+    }
+    let [AlterTableOperation::RenameTable { table_name: RenameTableNameKind::To(to) }] = alter.operations.as_slice() else {
+        let message = format!("ALTER action cannot be performed on relation \"{}\"", split(&alter.name)?.1);
+        let detail = format!("This operation is not supported for {}.", other.kind().1);
+        return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, message).with_detail(detail));
+    };
+    let name = split(to)?.1;
+    match other {
+        Relation::Table(_) | Relation::MaterializedView(_) => return Ok(false),
+        Relation::View(view) => {
+            check_free(transaction, view.schema, &name)?;
+            transaction.move_view("ALTER TABLE", ViewDef { name, ..view.as_ref().clone() })?;
+        }
+        Relation::Sequence(sequence) => rename_sequence(cx, &sequence, name, transaction)?,
+        Relation::Index(table, ordinal) => rename_index(&table, ordinal, name, transaction)?,
+    }
+    Ok(true)
+}
+
+async fn alter_step(
+    cx: &mut StatementContext,
+    alteration: &mut Alteration<'_>,
+    operation: AlterTableOperation,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    match operation {
+        AlterTableOperation::RenameTable { table_name: RenameTableNameKind::To(to) } => {
+            let name = split(&to)?.1;
+            check_free(transaction, alteration.def().schema, &name)?;
+            alteration.builder.def.name = name;
+        }
+        AlterTableOperation::OwnerTo { new_owner } => give_to(cx, alteration.old.id, &new_owner, transaction)?,
+        AlterTableOperation::RenameColumn { old_column_name, new_column_name } => {
+            alteration.rename_column(&old_column_name, &new_column_name)?;
+            triggers::rename_column(&cx.cell, &alteration.old, &fold(&old_column_name), &fold(&new_column_name), transaction)?;
+        }
+        AlterTableOperation::EnableRowLevelSecurity => alteration.builder.def.row_security.enabled = true,
+        AlterTableOperation::DisableRowLevelSecurity => alteration.builder.def.row_security.enabled = false,
+        AlterTableOperation::ForceRowLevelSecurity => alteration.builder.def.row_security.forced = true,
+        AlterTableOperation::NoForceRowLevelSecurity => alteration.builder.def.row_security.forced = false,
+        AlterTableOperation::RenameConstraint { old_name, new_name } => alteration.rename_constraint(&old_name, &new_name)?,
+        AlterTableOperation::AddColumn { if_not_exists, column_def, .. } => {
+            let name = fold(&column_def.name);
+            if if_not_exists && alteration.def().column_index(&name).is_some() {
+                let table = &alteration.def().name;
+                let message = format!("column \"{name}\" of relation \"{table}\" already exists, skipping");
+                cx.notice("NOTICE", sqlstate::DUPLICATE_COLUMN, message);
                 return Ok(());
             }
-            return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, message));
-        };
-        if let ConstraintKind::PrimaryKey(columns) | ConstraintKind::Unique(columns) = &alteration.def().constraints[position].kind {
-            let another = alteration.def().certain_keys().any(|(ordinal, _, key)| {
-                ordinal as usize != position && key.len() == columns.len() && key.iter().all(|id| columns.contains(id))
-            });
-            let keys = if another { vec![] } else { foreign_keys_onto(transaction, alteration.def(), columns) };
-            if !cascade && !keys.is_empty() {
-                let lines: Vec<String> =
-                    keys.iter().map(|(other, key)| format!("constraint {key} on table {} depends on index {name}", other.name)).collect();
-                return Err(depended_on(&format!("constraint {name} on table {table}"), &lines));
+            let id = alteration.add_column(&column_def)?;
+            fit_collations_to_level(cx, &mut alteration.builder.def.columns).await?;
+            fill_added(cx, alteration, id).await?;
+        }
+        AlterTableOperation::DropColumn { column_names, if_exists, drop_behavior, .. } => {
+            for name in &column_names {
+                drop_column(cx, alteration, name, if_exists, is_cascade(drop_behavior), transaction).await?;
             }
-            let own = alteration.old.id;
-            let (own_keys, keys): (Vec<_>, Vec<_>) = keys.into_iter().partition(|(other, _)| other.id == own);
-            let dropped = drop_foreign_keys(&keys, transaction)?;
-            self.notice_cascade(&dropped);
-            let marked: Vec<bool> = alteration
-                .def()
-                .constraints
-                .iter()
-                .enumerate()
-                .map(|(i, c)| i == position || own_keys.iter().any(|(_, k)| *k == c.name))
-                .collect();
-            alteration.drop_constraints(&marked);
+        }
+        AlterTableOperation::AlterColumn { column_name, op } => {
+            alter_column(cx, alteration, &column_name, op, transaction)?;
+            // Here a language's collation is the statement's purpose, so it is refused and not dropped.
+            if alteration.def().collations().all(|collation| !collation.is_linguistic()) {
+                fit_collations_to_level(cx, &mut alteration.builder.def.columns).await?;
+            }
+        }
+        AlterTableOperation::AddConstraint { constraint, not_valid } => {
+            match &constraint {
+                TableConstraint::PrimaryKeyUsingIndex(declared) => use_index(cx, alteration, declared, true)?,
+                TableConstraint::UniqueUsingIndex(declared) => use_index(cx, alteration, declared, false)?,
+                _ => alteration.builder.constraint(&constraint, not_valid)?,
+            }
+            alteration.note_constraints();
+        }
+        AlterTableOperation::DropConstraint { if_exists, name, drop_behavior } => {
+            drop_constraint(cx, alteration, &name, if_exists, is_cascade(drop_behavior), transaction)?;
+        }
+        // Only logical replication reads the identity, and Quire has none.
+        AlterTableOperation::ReplicaIdentity { identity: ReplicaIdentity::Index(index) } => {
+            check_replica_identity(alteration.def(), &fold(&index))?;
+        }
+        AlterTableOperation::ReplicaIdentity { identity: _ } => {}
+        AlterTableOperation::DisableTrigger { name } => {
+            switch_foreign_keys(cx, &mut alteration.builder.def, &name, true, transaction)?;
+            enable_triggers(alteration.old.id, &name, TriggerEnabled::Disabled, transaction)?;
+        }
+        AlterTableOperation::EnableTrigger { name } => {
+            switch_foreign_keys(cx, &mut alteration.builder.def, &name, false, transaction)?;
+            enable_triggers(alteration.old.id, &name, TriggerEnabled::Origin, transaction)?;
+        }
+        AlterTableOperation::EnableAlwaysTrigger { name } => {
+            enable_triggers(alteration.old.id, &name, TriggerEnabled::Always, transaction)?;
+        }
+        AlterTableOperation::EnableReplicaTrigger { name } => {
+            enable_triggers(alteration.old.id, &name, TriggerEnabled::Replica, transaction)?;
+        }
+        AlterTableOperation::ValidateConstraint { name } => alteration.validate_constraint(&name)?,
+        other => return Err(SqlError::unsupported(format!("ALTER TABLE … {other}"))),
+    }
+    Ok(())
+}
+
+fn alter_column(
+    cx: &mut StatementContext,
+    alteration: &mut Alteration<'_>,
+    column: &Ident,
+    operation: AlterColumnOperation,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    match operation {
+        AlterColumnOperation::SetNotNull => alteration.set_not_null(column),
+        AlterColumnOperation::DropNotNull => alteration.drop_not_null(column),
+        AlterColumnOperation::SetDefault { value } => alteration.set_default(column, Some(&value)),
+        AlterColumnOperation::DropDefault => alteration.set_default(column, None),
+        AlterColumnOperation::SetDataType { data_type, using, .. } => {
+            let found = alteration.column(column)?.clone();
+            if let Some(view) = views_using(cx, alteration.old.id, found.id, transaction)?.first() {
+                let path = cx.search_path();
+                let view = dependencies::described(transaction.catalog(), &path, view.id);
+                let described = format!("rule _RETURN on {view} depends on column \"{}\"", found.name);
+                return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "cannot alter type of a column used by a view or rule")
+                    .with_detail(described));
+            }
+            if let Some(policy) = policies_using(cx, alteration.old.id, found.id, transaction)?.first() {
+                let path = cx.search_path();
+                let policy = policies::described(transaction.catalog(), &path, policy);
+                return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "cannot alter type of a column used in a policy definition")
+                    .with_detail(format!("{policy} depends on column \"{}\"", found.name)));
+            }
+            if matches!(found.generated, Some(Generated::Stored(_))) {
+                return Err(SqlError::unsupported("ALTER TYPE of a generated column"));
+            }
+            alteration.set_type(column, &data_type, using)?;
+            // PostgreSQL refuses for any trigger that names the column.
+            let would_fail = |trigger: &&Arc<TriggerDef>| {
+                let rebind = |sql: &str| {
+                    let written = as_written(&cx.cell, Site::Trigger(&alteration.old), sql)?;
+                    Site::Trigger(alteration.def()).bind(&SessionEnvironment::new(&cx.cell), &written).map(drop)
+                };
+                trigger.condition.as_deref().is_some_and(|sql| rebind(sql).is_err())
+            };
+            if let Some(trigger) = triggers::using(&cx.cell, &alteration.old, found.id, transaction.catalog())?.iter().find(would_fail) {
+                let used = format!("trigger {} on table {} depends on column \"{}\"", trigger.name, alteration.old.name, found.name);
+                return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "cannot alter type of a column used in a trigger definition")
+                    .with_detail(used));
+            }
+            let Some(Generated::Identity { sequence, .. }) = found.generated else { return Ok(()) };
+            match alteration.column(column)?.ty {
+                ty @ (SqlType::Int2 | SqlType::Int4 | SqlType::Int8) => {
+                    alter_identity(cx, sequence, &SequenceOptions::of_type(ty), transaction)
+                }
+                _ => Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "identity column type must be smallint, integer, or bigint")),
+            }
+        }
+        AlterColumnOperation::AddGenerated { generated_as, sequence_options } => {
+            let found = alteration.column(column)?.clone();
+            if found.generated.is_some() {
+                let message = format!("column \"{}\" of relation \"{}\" is already an identity column", found.name, alteration.def().name);
+                return Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+            }
+            if found.default.is_some() {
+                let message = format!("column \"{}\" of relation \"{}\" already has a default value", found.name, alteration.def().name);
+                return Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+            }
+            if found.nullable {
+                let message = format!(
+                    "column \"{}\" of relation \"{}\" must be declared NOT NULL before identity can be added",
+                    found.name,
+                    alteration.def().name
+                );
+                return Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+            }
+            let options = SequenceOptions::of_ast(&sequence_options.unwrap_or_default())?;
+            alteration.builder.identity(found.id, matches!(generated_as, Some(GeneratedAs::Always)), options)
+        }
+    }
+}
+
+pub(super) fn set_schema(
+    cx: &mut StatementContext,
+    alteration: &mut Alteration<'_>,
+    schema: &Ident,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let path = cx.search_path();
+    let schema = cx.resolver(transaction, &path).target_schema(Some(&fold(schema)))?;
+    let def = &mut alteration.builder.def;
+    if schema.id == def.schema {
+        return Ok(());
+    }
+    cx.require(RightsTarget::Schema(schema.id), Rights::CREATE, transaction)?;
+    let names = std::iter::once(def.name.as_str()).chain(def.indexes().map(|(_, index, _)| index));
+    for name in names {
+        if transaction.catalog().name_taken(schema.id, name) {
+            let message = format!("relation \"{name}\" already exists in schema \"{}\"", schema.name);
+            return Err(SqlError::new(sqlstate::DUPLICATE_TABLE, message));
+        }
+    }
+    def.schema = schema.id;
+    if let Some(query) = query_of(transaction.catalog(), def.id).cloned() {
+        transaction.move_view("ALTER TABLE", ViewDef { schema: schema.id, ..query.as_ref().clone() })?;
+    }
+    let owned: Vec<_> =
+        transaction.catalog().sequences.values().filter(|s| s.owner.is_some_and(|(table, _)| table == def.id)).cloned().collect();
+    for sequence in owned {
+        move_sequence_to(cx, &sequence, schema.id, transaction)?;
+    }
+    Ok(())
+}
+
+pub(crate) async fn drop_column(
+    cx: &mut StatementContext,
+    alteration: &mut Alteration<'_>,
+    name: &Ident,
+    if_exists: bool,
+    cascade: bool,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let (table, shown) = (alteration.def().name.clone(), fold(name));
+    if if_exists && alteration.def().column_index(&shown).is_none() {
+        cx.notice(
+            "NOTICE",
+            sqlstate::SUCCESSFUL_COMPLETION,
+            format!("column \"{shown}\" of relation \"{table}\" does not exist, skipping"),
+        );
+        return Ok(());
+    }
+    let column = alteration.column(name)?.clone();
+    let what = format!("column {} of table {table}", column.name);
+    let views = views_using(cx, alteration.old.id, column.id, transaction)?;
+    let keys = foreign_keys_over(transaction, alteration.def(), &[column.id]);
+    let mut lines: Vec<String> =
+        keys.iter().map(|(other, key)| format!("constraint {key} on table {} depends on {what}", other.name)).collect();
+    let path = cx.search_path();
+    let described: Vec<String> = views.iter().map(|view| dependencies::described(transaction.catalog(), &path, view.id)).collect();
+    lines.extend(described.iter().map(|view| format!("{view} depends on {what}")));
+    let policies = policies_using(cx, alteration.old.id, column.id, transaction)?;
+    lines.extend(policies.iter().map(|policy| format!("{} depends on {what}", policies::described(transaction.catalog(), &path, policy))));
+    let triggers = triggers::using(&cx.cell, &alteration.old, column.id, transaction.catalog())?;
+    lines.extend(triggers.iter().map(|trigger| format!("trigger {} on table {table} depends on {what}", trigger.name)));
+    let functions = functions_using(cx, alteration.old.id, column.id, transaction)?;
+    lines.extend(functions.values().map(|function| format!("{function} depends on {what}")));
+    if !cascade && !lines.is_empty() {
+        return Err(depended_on(&what, &lines));
+    }
+    let mut dropped = drop_foreign_keys(&keys, transaction)?;
+    let going = functions.keys().copied().collect();
+    Box::pin(drop_functions(cx, &going, true, transaction)).await?;
+    dropped.extend(functions.into_values());
+    for trigger in triggers {
+        dropped.push(format!("trigger {} on table {table}", trigger.name));
+        transaction.change("ALTER TABLE", CatalogChange::Trigger(TriggerChange { was: Some(trigger), now: None }))?;
+    }
+    let (own, others): (Vec<PolicyOf>, Vec<PolicyOf>) = policies.into_iter().partition(|(of, _)| *of == alteration.old.id);
+    dropped.extend(own.iter().map(|policy| policies::described(transaction.catalog(), &path, policy)));
+    alteration.builder.def.row_security.policies.retain(|policy| !own.iter().any(|(_, name)| *name == policy.name));
+    dropped.extend(transaction.drop_policies("ALTER TABLE", &path, &others)?);
+    let ids: BTreeSet<TableId> = views.iter().flat_map(|view| [view.id, relation_of(view)]).collect();
+    if !ids.is_empty() {
+        let further = drop_dependent_views(cx, &ids, &what, true, transaction)?;
+        for id in ids {
+            let change = match transaction.catalog().tables.get(&id) {
+                Some(rows) => CatalogChange::DropTable { id, version: rows.version },
+                None => CatalogChange::DropView(id),
+            };
+            transaction.change("ALTER TABLE", change)?;
+        }
+        dropped.extend(described.into_iter().chain(further));
+    }
+    notice_cascade(cx, &dropped);
+    alteration.drop_column(column.id)?;
+    drop_owned_sequences(&[(alteration.old.id, Some(column.id))], transaction)
+}
+
+fn drop_constraint(
+    cx: &mut StatementContext,
+    alteration: &mut Alteration<'_>,
+    name: &Ident,
+    if_exists: bool,
+    cascade: bool,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let (table, name) = (alteration.def().name.clone(), fold(name));
+    let Some(position) = alteration.def().constraints.iter().position(|c| c.is_constraint() && c.name == name) else {
+        let message = format!("constraint \"{name}\" of relation \"{table}\" does not exist");
+        if if_exists {
+            cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("{message}, skipping"));
             return Ok(());
         }
-        let marked: Vec<bool> = (0..alteration.def().constraints.len()).map(|i| i == position).collect();
-        alteration.drop_constraints(&marked);
-        Ok(())
-    }
-
-    /// Checks the rows or writes them again, and records the new definition.
-    pub(crate) async fn carry_out(&mut self, mut alteration: Alteration<'_>, transaction: &mut Transaction) -> Result<(), SqlError> {
-        alteration.note_constraints();
-        alteration.rebind_constraints()?;
-        let added_keys: Vec<ColumnId> = alteration
+        return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, message));
+    };
+    if let ConstraintKind::PrimaryKey(columns) | ConstraintKind::Unique(columns) = &alteration.def().constraints[position].kind {
+        let another = alteration.def().certain_keys().any(|(ordinal, _, key)| {
+            ordinal as usize != position && key.len() == columns.len() && key.iter().all(|id| columns.contains(id))
+        });
+        let keys = if another { vec![] } else { foreign_keys_onto(transaction, alteration.def(), columns) };
+        if !cascade && !keys.is_empty() {
+            let lines: Vec<String> =
+                keys.iter().map(|(other, key)| format!("constraint {key} on table {} depends on index {name}", other.name)).collect();
+            return Err(depended_on(&format!("constraint {name} on table {table}"), &lines));
+        }
+        let own = alteration.old.id;
+        let (own_keys, keys): (Vec<_>, Vec<_>) = keys.into_iter().partition(|(other, _)| other.id == own);
+        let dropped = drop_foreign_keys(&keys, transaction)?;
+        notice_cascade(cx, &dropped);
+        let marked: Vec<bool> = alteration
             .def()
             .constraints
             .iter()
-            .zip(&alteration.origins)
-            .filter_map(|(c, origin)| match &c.kind {
-                ConstraintKind::PrimaryKey(columns) if origin.is_none() => Some(columns.clone()),
-                _ => None,
-            })
-            .flatten()
+            .enumerate()
+            .map(|(i, c)| i == position || own_keys.iter().any(|(_, k)| *k == c.name))
             .collect();
-        for id in added_keys {
-            alteration.forbid_null(id)?;
-        }
-        let Alteration { old, builder, mut origins, not_null, conversions, keeps_equal, added, rewrite, .. } = alteration;
-        self.check_settled(&old, transaction).await?;
-        let NewTable { mut def, sequences, notices, .. } = builder.finish()?;
-        notices.into_iter().for_each(|notice| self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, notice));
-        origins.resize(def.constraints.len(), None);
-        // Values may become others where no type does.
-        if def == *old && sequences.is_empty() && !rewrite {
-            return Ok(());
-        }
-        def.version = old.version + 1;
-        let rewrite =
-            rewrite || added.iter().any(|id| def.column(*id).is_some_and(crate::ddl::tables::altered_definition::takes_from_sequence));
-        check_indexes(&def, transaction.catalog())?;
-        self.check_computable(&def)?;
-        for sequence in sequences {
-            transaction.change("ALTER TABLE", CatalogChange::CreateSequence(sequence))?;
-        }
-        let new = def.constraints.iter().zip(&origins).filter(|(one, origin)| origin.is_none() && !is_enforced(&def, one, transaction));
-        let new: Vec<_> = new.map(|(constraint, _)| constraint).collect();
-        transaction.touch_referenced("ALTER TABLE", &def, &new)?;
-        if def.is_partitioned() {
-            // Its partitions have the rows.
-            return transaction.redefine("ALTER TABLE", def, &origins);
-        }
-        let new = crate::ddl::tables::altered_rows::NewDefinition { old, def, origins, not_null, conversions, keeps_equal };
-        match rewrite {
-            true => self.rewrite_rows(new, transaction).await,
-            false => self.check_existing_rows(new, transaction).await,
-        }
+        alteration.drop_constraints(&marked);
+        return Ok(());
+    }
+    let marked: Vec<bool> = (0..alteration.def().constraints.len()).map(|i| i == position).collect();
+    alteration.drop_constraints(&marked);
+    Ok(())
+}
+
+/// Checks the rows or writes them again, and records the new definition.
+pub(crate) async fn carry_out(
+    cx: &mut StatementContext,
+    mut alteration: Alteration<'_>,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    alteration.note_constraints();
+    alteration.rebind_constraints()?;
+    let added_keys: Vec<ColumnId> = alteration
+        .def()
+        .constraints
+        .iter()
+        .zip(&alteration.origins)
+        .filter_map(|(c, origin)| match &c.kind {
+            ConstraintKind::PrimaryKey(columns) if origin.is_none() => Some(columns.clone()),
+            _ => None,
+        })
+        .flatten()
+        .collect();
+    for id in added_keys {
+        alteration.forbid_null(id)?;
+    }
+    let Alteration { old, builder, mut origins, not_null, conversions, keeps_equal, added, rewrite, .. } = alteration;
+    cx.check_settled(&old, transaction).await?;
+    let NewTable { mut def, sequences, notices, .. } = builder.finish()?;
+    notices.into_iter().for_each(|notice| cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, notice));
+    origins.resize(def.constraints.len(), None);
+    // Values may become others where no type does.
+    if def == *old && sequences.is_empty() && !rewrite {
+        return Ok(());
+    }
+    def.version = old.version + 1;
+    let rewrite =
+        rewrite || added.iter().any(|id| def.column(*id).is_some_and(crate::ddl::tables::altered_definition::takes_from_sequence));
+    check_indexes(&def, transaction.catalog())?;
+    check_computable(cx, &def)?;
+    for sequence in sequences {
+        transaction.change("ALTER TABLE", CatalogChange::CreateSequence(sequence))?;
+    }
+    let new = def.constraints.iter().zip(&origins).filter(|(one, origin)| origin.is_none() && !is_enforced(&def, one, transaction));
+    let new: Vec<_> = new.map(|(constraint, _)| constraint).collect();
+    transaction.touch_referenced("ALTER TABLE", &def, &new)?;
+    if def.is_partitioned() {
+        // Its partitions have the rows.
+        return transaction.redefine("ALTER TABLE", def, &origins);
+    }
+    let new = crate::ddl::tables::altered_rows::NewDefinition { old, def, origins, not_null, conversions, keeps_equal };
+    match rewrite {
+        true => rewrite_rows(cx, new, transaction).await,
+        false => check_existing_rows(cx, new, transaction).await,
     }
 }
 

@@ -13,223 +13,220 @@ use quire_types::{ColumnDef, ColumnId, ConstraintKind, Generated, IndexForm, Tab
 use sqlparser::ast::{ConstraintUsingIndex, Ident, Statement};
 
 use crate::SqlError;
-use crate::ddl::tables::alter_table::check_free;
+use crate::ddl::relations::create_table;
+use crate::ddl::sequences::{alter_identity, drop_owned_sequences};
+use crate::ddl::tables::alter_table::{alter_table_with, carry_out, check_free, set_schema};
 use crate::ddl::tables::altered_definition::Alteration;
+use crate::ddl::tables::partitions::{add_parent, attach_partition, detach_partition, remove_parent};
 use crate::ddl::tables::table_builder::deferrable;
 use crate::dml::response::Response;
 use crate::names::resolver::Resolver;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-impl StatementContext {
-    pub(crate) async fn alter_table_further(
-        &mut self,
-        alter: &FurtherAlteration,
-        transaction: &mut Transaction,
-    ) -> Result<Response, SqlError> {
-        self.authorize(&Statement::AlterTable(alter.known.clone()), transaction).await?;
-        self.alter_table_with(alter.known.clone(), &alter.further, transaction).await
-    }
+pub(crate) async fn alter_table_further(
+    cx: &mut StatementContext,
+    alter: &FurtherAlteration,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    cx.authorize(&Statement::AlterTable(alter.known.clone()), transaction).await?;
+    alter_table_with(cx, alter.known.clone(), &alter.further, transaction).await
+}
 
-    /// CREATE TABLE with EXCLUDE: the constraints are added to the new table.
-    pub(crate) async fn create_table_excluding(
-        &mut self,
-        table: &ExcludingTable,
-        transaction: &mut Transaction,
-    ) -> Result<Response, SqlError> {
-        self.authorize(&Statement::CreateTable(table.create.clone()), transaction).await?;
-        let before = transaction.catalog().clone();
-        let done = Box::pin(self.create_table(table.create.clone(), transaction)).await?;
-        let catalog = transaction.catalog().clone();
-        let new = catalog.tables.values().find(|table| !before.tables.contains_key(&table.id));
-        // With IF NOT EXISTS there may be none.
-        if let Some(new) = new {
-            self.cell.set(transaction.scope());
-            let path = self.search_path();
-            let resolver = Resolver { catalog: &catalog, search_path: &path };
-            let mut alteration = Alteration::new(new.clone(), &resolver, &self.cell);
-            for exclusion in &table.exclusions {
-                alteration.builder.exclude(exclusion)?;
-            }
-            self.carry_out(alteration, transaction).await?;
+/// CREATE TABLE with EXCLUDE: the constraints are added to the new table.
+pub(crate) async fn create_table_excluding(
+    cx: &mut StatementContext,
+    table: &ExcludingTable,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    cx.authorize(&Statement::CreateTable(table.create.clone()), transaction).await?;
+    let before = transaction.catalog().clone();
+    let done = Box::pin(create_table(cx, table.create.clone(), transaction)).await?;
+    let catalog = transaction.catalog().clone();
+    let new = catalog.tables.values().find(|table| !before.tables.contains_key(&table.id));
+    // With IF NOT EXISTS there may be none.
+    if let Some(new) = new {
+        cx.cell.set(transaction.scope());
+        let path = cx.search_path();
+        let resolver = Resolver { catalog: &catalog, search_path: &path };
+        let mut alteration = Alteration::new(new.clone(), &resolver, &cx.cell);
+        for exclusion in &table.exclusions {
+            alteration.builder.exclude(exclusion)?;
         }
-        Ok(done)
+        carry_out(cx, alteration, transaction).await?;
     }
+    Ok(done)
+}
 
-    pub(crate) fn alter_further(
-        &mut self,
-        alteration: &mut Alteration<'_>,
-        action: &FurtherAction,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        match action {
-            FurtherAction::Place(_) => Err(SqlError::unsupported("ALTER TABLE with this action among others")),
-            FurtherAction::Storage { column } => column.as_ref().map_or(Ok(()), |column| alteration.column(column).map(|_| ())),
-            FurtherAction::Parameters(given) => storage_parameters::check(Owner::Table, given),
-            FurtherAction::Exclude(exclusion) => alteration.builder.exclude(exclusion),
-            FurtherAction::SetSchema(schema) => self.set_schema(alteration, schema, transaction),
-            FurtherAction::ClusterOn(index) => {
-                let (table, index) = (&alteration.def().name, fold(index));
-                match alteration.def().indexes().any(|(_, name, _)| name == index) {
-                    true => Ok(()),
-                    false => {
-                        Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("index \"{index}\" for table \"{table}\" does not exist")))
-                    }
+pub(crate) fn alter_further(
+    cx: &mut StatementContext,
+    alteration: &mut Alteration<'_>,
+    action: &FurtherAction,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    match action {
+        FurtherAction::Place(_) => Err(SqlError::unsupported("ALTER TABLE with this action among others")),
+        FurtherAction::Storage { column } => column.as_ref().map_or(Ok(()), |column| alteration.column(column).map(|_| ())),
+        FurtherAction::Parameters(given) => storage_parameters::check(Owner::Table, given),
+        FurtherAction::Exclude(exclusion) => alteration.builder.exclude(exclusion),
+        FurtherAction::SetSchema(schema) => set_schema(cx, alteration, schema, transaction),
+        FurtherAction::ClusterOn(index) => {
+            let (table, index) = (&alteration.def().name, fold(index));
+            match alteration.def().indexes().any(|(_, name, _)| name == index) {
+                true => Ok(()),
+                false => Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("index \"{index}\" for table \"{table}\" does not exist"))),
+            }
+        }
+        FurtherAction::AlterConstraint { name, deferrable } => {
+            let (table, name) = (alteration.def().name.clone(), fold(name));
+            let found = alteration.builder.def.constraints.iter_mut().find(|c| c.is_constraint() && c.name == name);
+            let wrong = |code, what| Err(SqlError::new(code, format!("constraint \"{name}\" of relation \"{table}\" {what}")));
+            match found {
+                None => wrong(sqlstate::UNDEFINED_OBJECT, "does not exist"),
+                Some(constraint) if !matches!(constraint.kind, ConstraintKind::ForeignKey { .. }) => {
+                    wrong(sqlstate::WRONG_OBJECT_TYPE, "is not a foreign key constraint")
+                }
+                Some(constraint) => {
+                    constraint.deferrable = *deferrable;
+                    Ok(())
                 }
             }
-            FurtherAction::AlterConstraint { name, deferrable } => {
-                let (table, name) = (alteration.def().name.clone(), fold(name));
-                let found = alteration.builder.def.constraints.iter_mut().find(|c| c.is_constraint() && c.name == name);
-                let wrong = |code, what| Err(SqlError::new(code, format!("constraint \"{name}\" of relation \"{table}\" {what}")));
-                match found {
-                    None => wrong(sqlstate::UNDEFINED_OBJECT, "does not exist"),
-                    Some(constraint) if !matches!(constraint.kind, ConstraintKind::ForeignKey { .. }) => {
-                        wrong(sqlstate::WRONG_OBJECT_TYPE, "is not a foreign key constraint")
-                    }
-                    Some(constraint) => {
-                        constraint.deferrable = *deferrable;
-                        Ok(())
-                    }
-                }
-            }
-            FurtherAction::AlterIdentity { column, always, options } => {
-                self.set_identity(alteration, column, *always, options, transaction)
-            }
-            FurtherAction::NameIdentity { column, name } => {
-                let (column, name) = (alteration.column(column)?.id, fold(name));
-                check_free(transaction, alteration.def().schema, &name)?;
-                alteration.builder.name_sequence(column, name);
-                Ok(())
-            }
-            FurtherAction::DropIdentity { column, if_exists } => {
-                let is_one = |column: &ColumnDef| matches!(column.generated, Some(Generated::Identity { .. }));
-                match self.not_generated(alteration, column, *if_exists, is_one, "an identity column")? {
-                    Some(id) => self.drop_owned_sequences(&[(alteration.old.id, Some(id))], transaction),
-                    None => Ok(()),
-                }
-            }
-            FurtherAction::DropExpression { column, if_exists } => {
-                let is_one = |column: &ColumnDef| matches!(column.generated, Some(Generated::Stored(_)));
-                self.not_generated(alteration, column, *if_exists, is_one, "a stored generated column").map(|_| ())
+        }
+        FurtherAction::AlterIdentity { column, always, options } => set_identity(cx, alteration, column, *always, options, transaction),
+        FurtherAction::NameIdentity { column, name } => {
+            let (column, name) = (alteration.column(column)?.id, fold(name));
+            check_free(transaction, alteration.def().schema, &name)?;
+            alteration.builder.name_sequence(column, name);
+            Ok(())
+        }
+        FurtherAction::DropIdentity { column, if_exists } => {
+            let is_one = |column: &ColumnDef| matches!(column.generated, Some(Generated::Identity { .. }));
+            match not_generated(cx, alteration, column, *if_exists, is_one, "an identity column")? {
+                Some(id) => drop_owned_sequences(&[(alteration.old.id, Some(id))], transaction),
+                None => Ok(()),
             }
         }
+        FurtherAction::DropExpression { column, if_exists } => {
+            let is_one = |column: &ColumnDef| matches!(column.generated, Some(Generated::Stored(_)));
+            not_generated(cx, alteration, column, *if_exists, is_one, "a stored generated column").map(|_| ())
+        }
     }
+}
 
-    /// ATTACH and DETACH PARTITION, INHERIT and NO INHERIT; false for any other action.
-    pub(crate) async fn change_place(
-        &mut self,
-        table: &Arc<TableDef>,
-        action: &FurtherAction,
-        transaction: &mut Transaction,
-    ) -> Result<bool, SqlError> {
-        let FurtherAction::Place(change) = action else { return Ok(false) };
-        let path = self.search_path();
-        match change.as_ref() {
-            PlaceChange::Attach { partition, bound } => Box::pin(self.attach_partition(table, partition, bound, transaction)).await?,
-            PlaceChange::Detach { partition, concurrently } => {
-                if *concurrently {
-                    self.check_unblocked("ALTER TABLE ... DETACH CONCURRENTLY")?;
-                }
-                let partition = self.resolver(transaction, &path).table(partition)?;
-                Box::pin(self.detach_partition(table, &partition, transaction)).await?;
+/// ATTACH and DETACH PARTITION, INHERIT and NO INHERIT; false for any other action.
+pub(crate) async fn change_place(
+    cx: &mut StatementContext,
+    table: &Arc<TableDef>,
+    action: &FurtherAction,
+    transaction: &mut Transaction,
+) -> Result<bool, SqlError> {
+    let FurtherAction::Place(change) = action else { return Ok(false) };
+    let path = cx.search_path();
+    match change.as_ref() {
+        PlaceChange::Attach { partition, bound } => Box::pin(attach_partition(cx, table, partition, bound, transaction)).await?,
+        PlaceChange::Detach { partition, concurrently } => {
+            if *concurrently {
+                cx.check_unblocked("ALTER TABLE ... DETACH CONCURRENTLY")?;
             }
-            PlaceChange::Inherit(parent) => Box::pin(self.add_parent(table, parent, transaction)).await?,
-            PlaceChange::NoInherit(parent) => {
-                let parent = self.resolver(transaction, &path).table(parent)?;
-                if table.is_partition() {
-                    return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, "cannot change inheritance of a partition"));
-                }
-                self.remove_parent(&parent, table, false, transaction)?;
+            let partition = cx.resolver(transaction, &path).table(partition)?;
+            Box::pin(detach_partition(cx, table, &partition, transaction)).await?;
+        }
+        PlaceChange::Inherit(parent) => Box::pin(add_parent(cx, table, parent, transaction)).await?,
+        PlaceChange::NoInherit(parent) => {
+            let parent = cx.resolver(transaction, &path).table(parent)?;
+            if table.is_partition() {
+                return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, "cannot change inheritance of a partition"));
             }
+            remove_parent(&parent, table, false, transaction)?;
         }
-        Ok(true)
     }
+    Ok(true)
+}
 
-    fn set_identity(
-        &mut self,
-        alteration: &mut Alteration<'_>,
-        column: &Ident,
-        always: Option<bool>,
-        options: &SequenceOptions,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        let found = alteration.column(column)?.clone();
-        let Some(Generated::Identity { sequence, always: was }) = found.generated else {
-            let message = format!("column \"{}\" of relation \"{}\" is not an identity column", found.name, alteration.def().name);
-            return Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
-        };
-        alteration.builder.column_mut(found.id)?.generated = Some(Generated::Identity { sequence, always: always.unwrap_or(was) });
-        if *options == SequenceOptions::default() {
-            return Ok(());
-        }
-        self.alter_identity(sequence, options, transaction)
+fn set_identity(
+    cx: &mut StatementContext,
+    alteration: &mut Alteration<'_>,
+    column: &Ident,
+    always: Option<bool>,
+    options: &SequenceOptions,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let found = alteration.column(column)?.clone();
+    let Some(Generated::Identity { sequence, always: was }) = found.generated else {
+        let message = format!("column \"{}\" of relation \"{}\" is not an identity column", found.name, alteration.def().name);
+        return Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+    };
+    alteration.builder.column_mut(found.id)?.generated = Some(Generated::Identity { sequence, always: always.unwrap_or(was) });
+    if *options == SequenceOptions::default() {
+        return Ok(());
     }
+    alter_identity(cx, sequence, options, transaction)
+}
 
-    /// The column is an ordinary one from now on, and keeps its values. `None` when it was one, which IF EXISTS allows.
-    fn not_generated(
-        &mut self,
-        alteration: &mut Alteration<'_>,
-        column: &Ident,
-        if_exists: bool,
-        is_one: impl Fn(&ColumnDef) -> bool,
-        what: &str,
-    ) -> Result<Option<ColumnId>, SqlError> {
-        let found = alteration.column(column)?.clone();
-        if is_one(&found) {
-            alteration.builder.column_mut(found.id)?.generated = None;
-            return Ok(Some(found.id));
-        }
-        let message = format!("column \"{}\" of relation \"{}\" is not {what}", found.name, alteration.def().name);
-        if !if_exists {
-            return Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
-        }
-        self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("{message}, skipping"));
-        Ok(None)
+/// The column is an ordinary one from now on, and keeps its values. `None` when it was one, which IF EXISTS allows.
+fn not_generated(
+    cx: &mut StatementContext,
+    alteration: &mut Alteration<'_>,
+    column: &Ident,
+    if_exists: bool,
+    is_one: impl Fn(&ColumnDef) -> bool,
+    what: &str,
+) -> Result<Option<ColumnId>, SqlError> {
+    let found = alteration.column(column)?.clone();
+    if is_one(&found) {
+        alteration.builder.column_mut(found.id)?.generated = None;
+        return Ok(Some(found.id));
     }
+    let message = format!("column \"{}\" of relation \"{}\" is not {what}", found.name, alteration.def().name);
+    if !if_exists {
+        return Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+    }
+    cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("{message}, skipping"));
+    Ok(None)
+}
 
-    /// ADD CONSTRAINT … USING INDEX: the index becomes the constraint's, under its name.
-    pub(crate) fn use_index(
-        &mut self,
-        alteration: &mut Alteration<'_>,
-        declared: &ConstraintUsingIndex,
-        is_primary: bool,
-    ) -> Result<(), SqlError> {
-        let index = fold(&declared.index_name);
-        let def = alteration.def();
-        let Some(position) = def.constraints.iter().position(|c| !c.is_constraint() && c.name == index) else {
-            return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("index \"{index}\" does not exist")));
-        };
-        let refused = |what: &str| {
-            SqlError::new(sqlstate::WRONG_OBJECT_TYPE, what)
-                .with_detail("Cannot create a primary key or unique constraint using such an index.")
-        };
-        let columns = match &def.constraints[position].kind {
-            ConstraintKind::Index { columns, unique: true, form: None } => columns.clone(),
-            // A constraint keeps no parameters of storage.
-            ConstraintKind::Index { columns, unique: true, form: Some(form) }
-                if IndexForm { options: vec![], ..form.as_ref().clone() } == IndexForm::over(columns) =>
-            {
-                columns.clone()
-            }
-            ConstraintKind::Index { unique: false, .. } => return Err(refused(&format!("\"{index}\" is not a unique index"))),
-            _ => return Err(refused(&format!("index \"{index}\" has more than columns in their usual order"))),
-        };
-        if is_primary && def.primary_key().is_some() {
-            return Err(SqlError::new(
-                sqlstate::INVALID_TABLE_DEFINITION,
-                format!("multiple primary keys for table \"{}\" are not allowed", def.name),
-            ));
+/// ADD CONSTRAINT … USING INDEX: the index becomes the constraint's, under its name.
+pub(crate) fn use_index(
+    cx: &mut StatementContext,
+    alteration: &mut Alteration<'_>,
+    declared: &ConstraintUsingIndex,
+    is_primary: bool,
+) -> Result<(), SqlError> {
+    let index = fold(&declared.index_name);
+    let def = alteration.def();
+    let Some(position) = def.constraints.iter().position(|c| !c.is_constraint() && c.name == index) else {
+        return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("index \"{index}\" does not exist")));
+    };
+    let refused = |what: &str| {
+        SqlError::new(sqlstate::WRONG_OBJECT_TYPE, what)
+            .with_detail("Cannot create a primary key or unique constraint using such an index.")
+    };
+    let columns = match &def.constraints[position].kind {
+        ConstraintKind::Index { columns, unique: true, form: None } => columns.clone(),
+        // A constraint keeps no parameters of storage.
+        ConstraintKind::Index { columns, unique: true, form: Some(form) }
+            if IndexForm { options: vec![], ..form.as_ref().clone() } == IndexForm::over(columns) =>
+        {
+            columns.clone()
         }
-        let name = declared.name.as_ref().map_or_else(|| index.clone(), fold);
-        if name != index {
-            let message = format!("ALTER TABLE / ADD CONSTRAINT USING INDEX will rename index \"{index}\" to \"{name}\"");
-            self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, message);
-        }
-        let nullable: Vec<ColumnId> = def.columns.iter().filter(|c| c.nullable && columns.contains(&c.id)).map(|c| c.id).collect();
-        let constraint = &mut alteration.builder.def.constraints[position];
-        constraint.name = name;
-        constraint.deferrable = deferrable(declared.characteristics.as_ref())?;
-        constraint.kind = if is_primary { ConstraintKind::PrimaryKey(columns) } else { ConstraintKind::Unique(columns) };
-        nullable.into_iter().filter(|_| is_primary).try_for_each(|id| alteration.forbid_null(id))
+        ConstraintKind::Index { unique: false, .. } => return Err(refused(&format!("\"{index}\" is not a unique index"))),
+        _ => return Err(refused(&format!("index \"{index}\" has more than columns in their usual order"))),
+    };
+    if is_primary && def.primary_key().is_some() {
+        return Err(SqlError::new(
+            sqlstate::INVALID_TABLE_DEFINITION,
+            format!("multiple primary keys for table \"{}\" are not allowed", def.name),
+        ));
     }
+    let name = declared.name.as_ref().map_or_else(|| index.clone(), fold);
+    if name != index {
+        let message = format!("ALTER TABLE / ADD CONSTRAINT USING INDEX will rename index \"{index}\" to \"{name}\"");
+        cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, message);
+    }
+    let nullable: Vec<ColumnId> = def.columns.iter().filter(|c| c.nullable && columns.contains(&c.id)).map(|c| c.id).collect();
+    let constraint = &mut alteration.builder.def.constraints[position];
+    constraint.name = name;
+    constraint.deferrable = deferrable(declared.characteristics.as_ref())?;
+    constraint.kind = if is_primary { ConstraintKind::PrimaryKey(columns) } else { ConstraintKind::Unique(columns) };
+    nullable.into_iter().filter(|_| is_primary).try_for_each(|id| alteration.forbid_null(id))
 }

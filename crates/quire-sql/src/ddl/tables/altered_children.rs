@@ -14,6 +14,7 @@ use sqlparser::ast::{
 
 use crate::SqlError;
 use crate::ddl::access::policies::redefined;
+use crate::ddl::tables::alter_table::{alter_table_from, carry_out};
 use crate::ddl::tables::altered_definition::Alteration;
 use crate::ddl::tables::expressions::rebound;
 use crate::ddl::tables::foreign_key_options::is_all;
@@ -25,83 +26,86 @@ use crate::planner::statement_context::StatementContext;
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
 
-impl StatementContext {
-    /// What an ALTER TABLE has done to a table, to its children. `old` is as it was before.
-    pub(crate) async fn alter_children(
-        &mut self,
-        old: &Arc<TableDef>,
-        operations: &[AlterTableOperation],
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        let operations = operations.iter().map(|operation| with_sequence_above(operation, old.id, transaction));
-        let mut above = vec![(old.clone(), operations.collect::<Result<Vec<_>, _>>()?)];
-        // A table may be below another by several ways.
-        let mut altered = BTreeSet::new();
-        while let Some((table, operations)) = above.pop() {
-            for child in &table.inheritance.children {
-                let Some(child) = transaction.catalog().tables.get(child).cloned() else { continue };
-                let below: Vec<_> = operations.iter().flat_map(|operation| of_child(operation, &table, &child)).collect();
-                if below.is_empty() || !altered.insert(child.id) {
-                    continue;
-                }
-                let schema = transaction.catalog().schemas.get(&child.schema).map(|schema| schema.name.clone()).unwrap_or_default();
-                let name = ObjectName::from([&schema, &child.name].map(|part| Ident::with_quote('"', part)).to_vec());
-                let alter = AlterTable { name, operations: below.clone(), only: true, ..without_operations() };
-                Box::pin(self.alter_table_from(alter, &[], true, transaction)).await?;
-                self.cell.set(transaction.scope());
-                above.push((child, below));
+/// What an ALTER TABLE has done to a table, to its children. `old` is as it was before.
+pub(crate) async fn alter_children(
+    cx: &mut StatementContext,
+    old: &Arc<TableDef>,
+    operations: &[AlterTableOperation],
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let operations = operations.iter().map(|operation| with_sequence_above(operation, old.id, transaction));
+    let mut above = vec![(old.clone(), operations.collect::<Result<Vec<_>, _>>()?)];
+    // A table may be below another by several ways.
+    let mut altered = BTreeSet::new();
+    while let Some((table, operations)) = above.pop() {
+        for child in &table.inheritance.children {
+            let Some(child) = transaction.catalog().tables.get(child).cloned() else { continue };
+            let below: Vec<_> = operations.iter().flat_map(|operation| of_child(operation, &table, &child)).collect();
+            if below.is_empty() || !altered.insert(child.id) {
+                continue;
             }
+            let schema = transaction.catalog().schemas.get(&child.schema).map(|schema| schema.name.clone()).unwrap_or_default();
+            let name = ObjectName::from([&schema, &child.name].map(|part| Ident::with_quote('"', part)).to_vec());
+            let alter = AlterTable { name, operations: below.clone(), only: true, ..without_operations() };
+            Box::pin(alter_table_from(cx, alter, &[], true, transaction)).await?;
+            cx.cell.set(transaction.scope());
+            above.push((child, below));
         }
-        self.pass_on_constraints(old, transaction).await
     }
+    pass_on_constraints(cx, old, transaction).await
+}
 
-    /// A child's constraints are found by their texts, and releases spell one definition differently. So the constraints of a child and
-    /// of its descendants get the texts of those of the parent that mean the same.
-    pub(super) fn share_spellings(&self, parent: &TableDef, child: TableId, transaction: &mut Transaction) -> Result<(), SqlError> {
-        let Some(child) = transaction.catalog().tables.get(&child).cloned() else { return Ok(()) };
-        let (below, mut def) = (constraints_below(parent, &child), child.as_ref().clone());
-        let meaning = |kind: &ConstraintKind| if_meaningful(rebound(&self.cell, kind, &child, &child));
-        for (constraint, _) in parent.constraints.iter().zip(&below).filter(|(_, below)| below.is_none()) {
-            let Some(kind) = kind_in(&constraint.kind, parent, &child) else { continue };
-            let Some(wanted) = meaning(&kind)? else { continue };
-            for (_, own) in def.constraints.iter_mut().enumerate().filter(|(at, _)| !below.contains(&Some(*at))) {
-                if meaning(&own.kind)?.as_ref() == Some(&wanted) {
-                    own.kind = kind.clone();
-                }
+/// A child's constraints are found by their texts, and releases spell one definition differently. So the constraints of a child and
+/// of its descendants get the texts of those of the parent that mean the same.
+pub(super) fn share_spellings(
+    cx: &StatementContext,
+    parent: &TableDef,
+    child: TableId,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let Some(child) = transaction.catalog().tables.get(&child).cloned() else { return Ok(()) };
+    let (below, mut def) = (constraints_below(parent, &child), child.as_ref().clone());
+    let meaning = |kind: &ConstraintKind| if_meaningful(rebound(&cx.cell, kind, &child, &child));
+    for (constraint, _) in parent.constraints.iter().zip(&below).filter(|(_, below)| below.is_none()) {
+        let Some(kind) = kind_in(&constraint.kind, parent, &child) else { continue };
+        let Some(wanted) = meaning(&kind)? else { continue };
+        for (_, own) in def.constraints.iter_mut().enumerate().filter(|(at, _)| !below.contains(&Some(*at))) {
+            if meaning(&own.kind)?.as_ref() == Some(&wanted) {
+                own.kind = kind.clone();
             }
         }
-        if def == *child {
-            return Ok(());
-        }
-        def.inheritance.children.iter().try_for_each(|below| self.share_spellings(&def, *below, transaction))?;
-        redefined("ALTER TABLE", def, transaction)
     }
+    if def == *child {
+        return Ok(());
+    }
+    def.inheritance.children.iter().try_for_each(|below| share_spellings(cx, &def, *below, transaction))?;
+    redefined("ALTER TABLE", def, transaction)
+}
 
-    /// Constraints and indexes that a table has got, to its children. `old` is as it was before.
-    pub(crate) async fn pass_on_constraints(&mut self, old: &TableDef, transaction: &mut Transaction) -> Result<(), SqlError> {
-        let Some(table) = transaction.catalog().tables.get(&old.id).cloned() else { return Ok(()) };
-        let is_new = |name: &String| !old.constraints.iter().any(|constraint| constraint.name == *name);
-        let is_passed = |kind: &ConstraintKind| table.is_partitioned() || matches!(kind, ConstraintKind::Check(_));
-        let added = table.constraints.iter().enumerate().filter(|(_, one)| is_new(&one.name) && is_passed(&one.kind));
-        let added: Vec<usize> = added.map(|(ordinal, _)| ordinal).collect();
-        if added.is_empty() {
-            return Ok(());
-        }
-        for child in table.inheritance.children.clone() {
-            self.share_spellings(&table, child, transaction)?;
-            let Some(before) = transaction.catalog().tables.get(&child).cloned() else { continue };
-            let below = constraints_below(&table, &before);
-            let (path, catalog) = (self.search_path(), transaction.catalog().clone());
-            let resolver = Resolver { catalog: &catalog, search_path: &path };
-            let mut alteration = Alteration::new(before.clone(), &resolver, &self.cell);
-            for ordinal in added.iter().filter(|ordinal| below[**ordinal].is_none()) {
-                alteration.builder.inherit_constraint(&table, &table.constraints[*ordinal])?;
-            }
-            Box::pin(self.carry_out(alteration, transaction)).await?;
-            Box::pin(self.pass_on_constraints(&before, transaction)).await?;
-        }
-        Ok(())
+/// Constraints and indexes that a table has got, to its children. `old` is as it was before.
+pub(crate) async fn pass_on_constraints(cx: &mut StatementContext, old: &TableDef, transaction: &mut Transaction) -> Result<(), SqlError> {
+    let Some(table) = transaction.catalog().tables.get(&old.id).cloned() else { return Ok(()) };
+    let is_new = |name: &String| !old.constraints.iter().any(|constraint| constraint.name == *name);
+    let is_passed = |kind: &ConstraintKind| table.is_partitioned() || matches!(kind, ConstraintKind::Check(_));
+    let added = table.constraints.iter().enumerate().filter(|(_, one)| is_new(&one.name) && is_passed(&one.kind));
+    let added: Vec<usize> = added.map(|(ordinal, _)| ordinal).collect();
+    if added.is_empty() {
+        return Ok(());
     }
+    for child in table.inheritance.children.clone() {
+        share_spellings(cx, &table, child, transaction)?;
+        let Some(before) = transaction.catalog().tables.get(&child).cloned() else { continue };
+        let below = constraints_below(&table, &before);
+        let (path, catalog) = (cx.search_path(), transaction.catalog().clone());
+        let resolver = Resolver { catalog: &catalog, search_path: &path };
+        let mut alteration = Alteration::new(before.clone(), &resolver, &cx.cell);
+        for ordinal in added.iter().filter(|ordinal| below[**ordinal].is_none()) {
+            alteration.builder.inherit_constraint(&table, &table.constraints[*ordinal])?;
+        }
+        Box::pin(carry_out(cx, alteration, transaction)).await?;
+        Box::pin(pass_on_constraints(cx, &before, transaction)).await?;
+    }
+    Ok(())
 }
 
 /// A `serial` that has been added to a table, as its children get it: they take their numbers from the same sequence.

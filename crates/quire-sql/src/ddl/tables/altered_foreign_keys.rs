@@ -5,6 +5,7 @@ use std::sync::Arc;
 use quire_types::{ColumnId, ConstraintDef, ConstraintKind, TableDef};
 
 use crate::SqlError;
+use crate::ddl::tables::altered_rows::check_constraint;
 use crate::ddl::tables::table_builder::check_comparable;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
@@ -16,25 +17,23 @@ struct Key {
     parent: Arc<TableDef>,
 }
 
-impl StatementContext {
-    /// Checks those that are new or have a converted column, and lets the commit fail if somebody has written to the table at the other end.
-    /// 23503, and 42804 where the types do not go together any more.
-    pub(crate) async fn check_foreign_keys(
-        &mut self,
-        def: &Arc<TableDef>,
-        origins: &[Option<u32>],
-        converted: &[ColumnId],
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        for Key { constraint, child, parent } in keys_of(def, origins, converted, transaction) {
-            let ConstraintKind::ForeignKey { columns, referenced, .. } = &constraint.kind else { continue };
-            check_comparable(&constraint.name, (&child, columns), (&parent, referenced))?;
-            self.check_constraint(&child, &constraint, transaction).await?;
-            let other = if child.id == def.id { parent } else { child };
-            transaction.keep_other_end(def.id, other.id)?;
-        }
-        Ok(())
+/// Checks those that are new or have a converted column, and lets the commit fail if somebody has written to the table at the other end.
+/// 23503, and 42804 where the types do not go together any more.
+pub(crate) async fn check_foreign_keys(
+    cx: &mut StatementContext,
+    def: &Arc<TableDef>,
+    origins: &[Option<u32>],
+    converted: &[ColumnId],
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    for Key { constraint, child, parent } in keys_of(def, origins, converted, transaction) {
+        let ConstraintKind::ForeignKey { columns, referenced, .. } = &constraint.kind else { continue };
+        check_comparable(&constraint.name, (&child, columns), (&parent, referenced))?;
+        check_constraint(cx, &child, &constraint, transaction).await?;
+        let other = if child.id == def.id { parent } else { child };
+        transaction.keep_other_end(def.id, other.id)?;
     }
+    Ok(())
 }
 
 fn keys_of(def: &Arc<TableDef>, origins: &[Option<u32>], converted: &[ColumnId], transaction: &Transaction) -> Vec<Key> {

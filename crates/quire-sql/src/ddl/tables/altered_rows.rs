@@ -13,6 +13,7 @@ use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::errors::datafusion_error;
 use crate::ddl::tables::altered_definition::Alteration;
+use crate::ddl::tables::altered_foreign_keys::check_foreign_keys;
 use crate::dml::batches::table_writer::{TableWriter, WriteTarget};
 use crate::dml::constraints::foreign_keys::key_text;
 use crate::dml::constraints::key_effects::{MIXED, foreign_key_violated};
@@ -51,240 +52,242 @@ impl NewDefinition {
     }
 }
 
-impl StatementContext {
-    /// A new column's value in rows that are there: its default, computed once; or the rows are written again.
-    pub(crate) async fn fill_added(&mut self, alteration: &mut Alteration<'_>, id: ColumnId) -> Result<(), SqlError> {
-        let Some(column) = alteration.def().column(id).cloned() else { return Ok(()) };
-        // What a domain asks for is checked where rows are written.
-        if column.generated.is_some() || column.domain.is_some() || crate::ddl::tables::altered_definition::takes_from_sequence(&column) {
-            alteration.rewrite = true;
-            return Ok(());
-        }
-        let one_value = bind_default(&self.cell, &column)?.is_none_or(|default| !default.is_volatile());
-        let mut missing = None;
-        if one_value && column.default.is_some() {
-            let value = self.default_values(alteration.def(), &column, 1).await?;
-            missing = quire_segment::missing_datum(&value);
-            alteration.rewrite |= missing.is_none() && value.null_count() == 0;
-        }
-        alteration.rewrite |= !one_value;
-        let has_value = missing.is_some();
-        alteration.builder.column_mut(id)?.missing = missing;
-        if !column.nullable && !has_value && !alteration.rewrite {
-            alteration.forbid_null(id)?;
-        }
-        Ok(())
+/// A new column's value in rows that are there: its default, computed once; or the rows are written again.
+pub(crate) async fn fill_added(cx: &mut StatementContext, alteration: &mut Alteration<'_>, id: ColumnId) -> Result<(), SqlError> {
+    let Some(column) = alteration.def().column(id).cloned() else { return Ok(()) };
+    // What a domain asks for is checked where rows are written.
+    if column.generated.is_some() || column.domain.is_some() || crate::ddl::tables::altered_definition::takes_from_sequence(&column) {
+        alteration.rewrite = true;
+        return Ok(());
     }
-
-    /// Looks at the rows for what the new definition asks of them, and records it.
-    pub(crate) async fn check_existing_rows(&mut self, mut new: NewDefinition, transaction: &mut Transaction) -> Result<(), SqlError> {
-        let checked = !new.not_null.is_empty() || new.new_constraints().next().is_some();
-        let needs_unwritten = !new.not_null.is_empty() || new.new_constraints().any(|one| !is_enforced(&new.def, one, transaction));
-        let mut parents = vec![];
-        if checked {
-            // What is to be found out must not be taken for granted by the planner.
-            let mut relaxed = new.def.clone();
-            relaxed.columns.iter_mut().for_each(|c| c.nullable = true);
-            let unique: Vec<bool> =
-                new.def.constraints.iter().zip(&new.origins).map(|(c, origin)| origin.is_none() && c.kind.is_unique()).collect();
-            let mut added = unique.iter();
-            relaxed.constraints.retain(|_| !added.next().copied().unwrap_or(false));
-            self.cell.set(transaction.scope_with(&relaxed)?);
-            for id in &new.not_null {
-                self.check_no_nulls(&new.def, *id).await?;
-            }
-            for constraint in new.new_constraints() {
-                let parent = self.check_constraint(&new.def, constraint, transaction).await?;
-                parents.extend(parent.filter(|_| !is_enforced(&new.def, constraint, transaction)));
-            }
-        }
-        for id in std::mem::take(&mut new.not_null) {
-            if let Some(column) = new.def.columns.iter_mut().find(|c| c.id == id) {
-                column.had_nulls = true;
-            }
-        }
-        let (id, version) = (new.def.id, new.def.version);
-        let widens_temporary = new.def.schema == TEMP_SCHEMA && new.def.columns.iter().any(|column| new.old.column(column.id).is_none());
-        transaction.redefine("ALTER TABLE", new.def, &new.origins)?;
-        if widens_temporary && let Some(write) = transaction.written_to(id) {
-            write.count_again(&self.engine.held_rows)?;
-        }
-        if needs_unwritten {
-            transaction.write("ALTER TABLE", id, version)?.unwritten = true;
-        }
-        for parent in parents {
-            transaction.keep_other_end(id, parent.id)?;
-        }
-        self.cell.set(transaction.scope());
-        Ok(())
+    let one_value = bind_default(&cx.cell, &column)?.is_none_or(|default| !default.is_volatile());
+    let mut missing = None;
+    if one_value && column.default.is_some() {
+        let value = cx.default_values(alteration.def(), &column, 1).await?;
+        missing = quire_segment::missing_datum(&value);
+        alteration.rewrite |= missing.is_none() && value.null_count() == 0;
     }
-
-    async fn check_no_nulls(&mut self, def: &TableDef, id: ColumnId) -> Result<(), SqlError> {
-        let Some(column) = def.column(id) else { return Ok(()) };
-        let nulls = self.rows_where(def, &[], &|_, rows| Ok(Expr::or(null_tests(columns_of(def, &[id], rows), true))))?;
-        self.first_row(nulls).await?.map_or(Ok(()), |_| Err(contains_nulls(def, column)))
+    alteration.rewrite |= !one_value;
+    let has_value = missing.is_some();
+    alteration.builder.column_mut(id)?.missing = missing;
+    if !column.nullable && !has_value && !alteration.rewrite {
+        alteration.forbid_null(id)?;
     }
+    Ok(())
+}
 
-    /// A query of some columns of the stored rows that pass a condition.
-    pub(crate) fn rows_where(&self, def: &TableDef, shown: &[ColumnId], condition: &Condition<'_>) -> Result<Query, SqlError> {
-        self.compose(|binder| {
-            let rows = stored_rows(binder, &self.as_scanned(def));
-            let condition = condition(binder, &rows)?;
-            let targets = if shown.is_empty() { vec![Expr::boolean(true)] } else { columns_of(def, shown, &rows) };
-            Ok(select(binder, targets, vec![rows], Some(condition)))
-        })
+/// Looks at the rows for what the new definition asks of them, and records it.
+pub(crate) async fn check_existing_rows(
+    cx: &mut StatementContext,
+    mut new: NewDefinition,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let checked = !new.not_null.is_empty() || new.new_constraints().next().is_some();
+    let needs_unwritten = !new.not_null.is_empty() || new.new_constraints().any(|one| !is_enforced(&new.def, one, transaction));
+    let mut parents = vec![];
+    if checked {
+        // What is to be found out must not be taken for granted by the planner.
+        let mut relaxed = new.def.clone();
+        relaxed.columns.iter_mut().for_each(|c| c.nullable = true);
+        let unique: Vec<bool> =
+            new.def.constraints.iter().zip(&new.origins).map(|(c, origin)| origin.is_none() && c.kind.is_unique()).collect();
+        let mut added = unique.iter();
+        relaxed.constraints.retain(|_| !added.next().copied().unwrap_or(false));
+        cx.cell.set(transaction.scope_with(&relaxed)?);
+        for id in &new.not_null {
+            check_no_nulls(cx, &new.def, *id).await?;
+        }
+        for constraint in new.new_constraints() {
+            let parent = check_constraint(cx, &new.def, constraint, transaction).await?;
+            parents.extend(parent.filter(|_| !is_enforced(&new.def, constraint, transaction)));
+        }
     }
-
-    /// The definition that the scope has of a table: it lacks the constraints that are being checked.
-    fn as_scanned(&self, def: &TableDef) -> Arc<TableDef> {
-        self.cell.catalog().tables.get(&def.id).cloned().unwrap_or_else(|| Arc::new(def.clone()))
+    for id in std::mem::take(&mut new.not_null) {
+        if let Some(column) = new.def.columns.iter_mut().find(|c| c.id == id) {
+            column.had_nulls = true;
+        }
     }
+    let (id, version) = (new.def.id, new.def.version);
+    let widens_temporary = new.def.schema == TEMP_SCHEMA && new.def.columns.iter().any(|column| new.old.column(column.id).is_none());
+    transaction.redefine("ALTER TABLE", new.def, &new.origins)?;
+    if widens_temporary && let Some(write) = transaction.written_to(id) {
+        write.count_again(&cx.engine.held_rows)?;
+    }
+    if needs_unwritten {
+        transaction.write("ALTER TABLE", id, version)?.unwritten = true;
+    }
+    for parent in parents {
+        transaction.keep_other_end(id, parent.id)?;
+    }
+    cx.cell.set(transaction.scope());
+    Ok(())
+}
 
-    /// 23514, 23505, 23503. Gives the table that a foreign key references.
-    pub(crate) async fn check_constraint(
-        &mut self,
-        def: &TableDef,
-        constraint: &ConstraintDef,
-        transaction: &Transaction,
-    ) -> Result<Option<Arc<TableDef>>, SqlError> {
-        match &constraint.kind {
-            ConstraintKind::Check(sql) => {
-                let violating = self.rows_where(def, &[], &|binder, _| binder.stored_condition(sql, Clause::Check).map(not))?;
-                if self.first_row(violating).await?.is_some() {
-                    return Err(check_violated(def, &constraint.name));
-                }
+async fn check_no_nulls(cx: &mut StatementContext, def: &TableDef, id: ColumnId) -> Result<(), SqlError> {
+    let Some(column) = def.column(id) else { return Ok(()) };
+    let nulls = rows_where(cx, def, &[], &|_, rows| Ok(Expr::or(null_tests(columns_of(def, &[id], rows), true))))?;
+    cx.first_row(nulls).await?.map_or(Ok(()), |_| Err(contains_nulls(def, column)))
+}
+
+/// A query of some columns of the stored rows that pass a condition.
+pub(crate) fn rows_where(cx: &StatementContext, def: &TableDef, shown: &[ColumnId], condition: &Condition<'_>) -> Result<Query, SqlError> {
+    cx.compose(|binder| {
+        let rows = stored_rows(binder, &as_scanned(cx, def));
+        let condition = condition(binder, &rows)?;
+        let targets = if shown.is_empty() { vec![Expr::boolean(true)] } else { columns_of(def, shown, &rows) };
+        Ok(select(binder, targets, vec![rows], Some(condition)))
+    })
+}
+
+/// The definition that the scope has of a table: it lacks the constraints that are being checked.
+fn as_scanned(cx: &StatementContext, def: &TableDef) -> Arc<TableDef> {
+    cx.cell.catalog().tables.get(&def.id).cloned().unwrap_or_else(|| Arc::new(def.clone()))
+}
+
+/// 23514, 23505, 23503. Gives the table that a foreign key references.
+pub(crate) async fn check_constraint(
+    cx: &mut StatementContext,
+    def: &TableDef,
+    constraint: &ConstraintDef,
+    transaction: &Transaction,
+) -> Result<Option<Arc<TableDef>>, SqlError> {
+    match &constraint.kind {
+        ConstraintKind::Check(sql) => {
+            let violating = rows_where(cx, def, &[], &|binder, _| binder.stored_condition(sql, Clause::Check).map(not))?;
+            if cx.first_row(violating).await?.is_some() {
+                return Err(check_violated(def, &constraint.name));
             }
-            ConstraintKind::PrimaryKey(_) | ConstraintKind::Unique(_) | ConstraintKind::Index { .. } => {
-                self.check_index(def, constraint, transaction).await?;
+        }
+        ConstraintKind::PrimaryKey(_) | ConstraintKind::Unique(_) | ConstraintKind::Index { .. } => {
+            check_index(cx, def, constraint, transaction).await?;
+        }
+        ConstraintKind::ForeignKey { columns, references, referenced, full, .. } => {
+            let own = || Arc::new(def.clone());
+            let found = if *references == def.id { Some(own()) } else { transaction.catalog().tables.get(references).cloned() };
+            let parent = found.ok_or_else(|| SqlError::internal("the referenced table is gone"))?;
+            let dangling = rows_where(cx, def, columns, &|binder, rows| {
+                let (keys, other) = (columns_of(def, columns, rows), stored_rows(binder, &as_scanned(cx, &parent)));
+                let pairs = columns_of(&parent, referenced, &other).into_iter().zip(keys.clone());
+                let equal = |(pair, id): ((Expr, Expr), &ColumnId)| {
+                    let collation = parent.column(*id).and_then(ColumnDef::equality_collation);
+                    let operands = [pair.0, pair.1].map(|value| equality_key(binder, value, collation));
+                    binder.operator("=", operands.into(), Position::default())
+                };
+                let same = pairs.zip(referenced).map(equal).collect::<Result<_, _>>()?;
+                Ok(Expr::and([null_tests(keys, false), vec![not(exists(binder, other, Expr::and(same)))]].concat()))
+            })?;
+            if let Some(row) = cx.first_row(dangling).await? {
+                let detail =
+                    format!("{} is not present in table \"{}\".", key_text(def, columns, &row, &cx.statement_home())?, parent.name);
+                return Err(foreign_key_violated(def, &constraint.name).with_detail(detail));
             }
-            ConstraintKind::ForeignKey { columns, references, referenced, full, .. } => {
-                let own = || Arc::new(def.clone());
-                let found = if *references == def.id { Some(own()) } else { transaction.catalog().tables.get(references).cloned() };
-                let parent = found.ok_or_else(|| SqlError::internal("the referenced table is gone"))?;
-                let dangling = self.rows_where(def, columns, &|binder, rows| {
-                    let (keys, other) = (columns_of(def, columns, rows), stored_rows(binder, &self.as_scanned(&parent)));
-                    let pairs = columns_of(&parent, referenced, &other).into_iter().zip(keys.clone());
-                    let equal = |(pair, id): ((Expr, Expr), &ColumnId)| {
-                        let collation = parent.column(*id).and_then(ColumnDef::equality_collation);
-                        let operands = [pair.0, pair.1].map(|value| equality_key(binder, value, collation));
-                        binder.operator("=", operands.into(), Position::default())
-                    };
-                    let same = pairs.zip(referenced).map(equal).collect::<Result<_, _>>()?;
-                    Ok(Expr::and([null_tests(keys, false), vec![not(exists(binder, other, Expr::and(same)))]].concat()))
+            if *full {
+                let mixed = rows_where(cx, def, &[], &|_, rows| {
+                    Ok(Expr::and([true, false].map(|is_null| Expr::or(null_tests(columns_of(def, columns, rows), is_null))).into()))
                 })?;
-                if let Some(row) = self.first_row(dangling).await? {
-                    let detail =
-                        format!("{} is not present in table \"{}\".", key_text(def, columns, &row, &self.statement_home())?, parent.name);
-                    return Err(foreign_key_violated(def, &constraint.name).with_detail(detail));
+                if cx.first_row(mixed).await?.is_some() {
+                    return Err(foreign_key_violated(def, &constraint.name).with_detail(MIXED));
                 }
-                if *full {
-                    let mixed = self.rows_where(def, &[], &|_, rows| {
-                        Ok(Expr::and([true, false].map(|is_null| Expr::or(null_tests(columns_of(def, columns, rows), is_null))).into()))
-                    })?;
-                    if self.first_row(mixed).await?.is_some() {
-                        return Err(foreign_key_violated(def, &constraint.name).with_detail(MIXED));
-                    }
-                }
-                return Ok(Some(parent));
             }
+            return Ok(Some(parent));
         }
-        Ok(None)
     }
+    Ok(None)
+}
 
-    /// Checks the stored rows for a new index. Its expressions and its predicate run in a security-restricted operation of the table's owner.
-    async fn check_index(&mut self, def: &TableDef, index: &ConstraintDef, transaction: &Transaction) -> Result<(), SqlError> {
-        if index.kind.index_form().is_none_or(|form| form.has_columns_only()) {
-            return Box::pin(self.check_index_keys(def, index)).await;
-        }
-        let mut operation = self.as_owner_of(def.id, transaction)?;
-        let checked = Box::pin(operation.check_index_keys(def, index)).await;
-        self.end_restricted(&mut operation);
-        checked
+/// Checks the stored rows for a new index. Its expressions and its predicate run in a security-restricted operation of the table's owner.
+async fn check_index(cx: &mut StatementContext, def: &TableDef, index: &ConstraintDef, transaction: &Transaction) -> Result<(), SqlError> {
+    if index.kind.index_form().is_none_or(|form| form.has_columns_only()) {
+        return Box::pin(check_index_keys(cx, def, index)).await;
     }
+    let mut operation = cx.as_owner_of(def.id, transaction)?;
+    let checked = Box::pin(check_index_keys(&mut operation, def, index)).await;
+    cx.end_restricted(&mut operation);
+    checked
+}
 
-    /// 23505, 23P01.
-    async fn check_index_keys(&mut self, def: &TableDef, index: &ConstraintDef) -> Result<(), SqlError> {
-        let form = match &index.kind {
-            ConstraintKind::Index { unique: true, form: Some(form), .. } => IndexForm::clone(form),
-            ConstraintKind::PrimaryKey(columns) | ConstraintKind::Unique(columns) | ConstraintKind::Index { columns, unique: true, .. } => {
-                IndexForm::over(columns)
-            }
-            _ => return self.exclude_stored(def, index).await,
-        };
-        let repeated = self.repeated_key(&self.as_scanned(def), &form).await?;
-        repeated.map_or(Ok(()), |key| Err(not_unique(def, &index.name, format!("{key} is duplicated."))))
-    }
+/// 23505, 23P01.
+async fn check_index_keys(cx: &mut StatementContext, def: &TableDef, index: &ConstraintDef) -> Result<(), SqlError> {
+    let form = match &index.kind {
+        ConstraintKind::Index { unique: true, form: Some(form), .. } => IndexForm::clone(form),
+        ConstraintKind::PrimaryKey(columns) | ConstraintKind::Unique(columns) | ConstraintKind::Index { columns, unique: true, .. } => {
+            IndexForm::over(columns)
+        }
+        _ => return cx.exclude_stored(def, index).await,
+    };
+    let repeated = cx.repeated_key(&as_scanned(cx, def), &form).await?;
+    repeated.map_or(Ok(()), |key| Err(not_unique(def, &index.name, format!("{key} is duplicated."))))
+}
 
-    /// Writes every row again, under the new definition.
-    pub(crate) async fn rewrite_rows(&mut self, new: NewDefinition, transaction: &mut Transaction) -> Result<(), SqlError> {
-        let NewDefinition { old, mut def, origins, conversions, keeps_equal, .. } = new;
-        // Nothing that was stored before stays.
-        def.columns.iter_mut().for_each(|c| {
-            c.missing = None;
-            c.had_nulls = false;
-        });
-        self.cell.set(transaction.scope());
-        let targets: Vec<usize> =
-            (0..def.columns.len()).filter(|at| old.column(def.columns[*at].id).is_some() && !is_stored(&def.columns[*at])).collect();
-        let values = {
-            let env = SessionEnvironment::new(&self.cell);
-            let binder = &mut Binder::new(&env, Options::default(), vec![]);
-            let rows = stored_rows(binder, &old);
-            let mut values = vec![];
-            for column in targets.iter().map(|at| &def.columns[*at]) {
-                let own = columns_of(&old, &[column.id], &rows).remove(0);
-                values.push(match conversions.iter().find(|(id, _)| *id == column.id) {
-                    Some((_, using)) => converted(binder, own, using.as_ref(), column, keeps_equal)?,
-                    None => own,
-                });
-            }
-            values.extend(values.is_empty().then(|| Expr::boolean(true)));
-            select(binder, values, vec![rows], None)
-        };
-        let planned = query::plan(&self.context, &self.cell, values).await?;
-        let (_, mut rows) = query::start(&self.context, &planned).await?;
-        transaction.redefine("ALTER TABLE", def.clone(), &origins)?;
-        self.cell.set(transaction.scope());
-        let def = Arc::new(def);
-        let fresh = PendingWrite::emptied(def.version);
-        let mut checked = def.as_ref().clone();
-        checked.constraints.retain(|constraint| !constraint.not_valid);
-        // The statement's role computes only what the statement gives: USING, and the defaults of new columns.
-        let is_own = transaction.catalog().owner_of(RightsTarget::Relation(def.id)) == self.cell.identity()?.current;
-        let operation = (!is_own).then(|| self.as_owner_of(def.id, transaction)).transpose()?;
-        let as_owner = operation.as_deref().unwrap_or(self);
-        let (generated, mut given) = (as_owner.stored_columns(&def)?, def.as_ref().clone());
-        given.columns.iter_mut().filter(|column| is_stored(column)).for_each(|column| column.generated = None);
-        let target = WriteTarget {
-            table: def.clone(),
-            checks: as_owner.compile_checks(&checked)?,
-            keys: Arc::new(self.unique_keys(&def)?),
-            forms: self.run_forms(&def)?,
-            committed: Arc::default(),
-            scope: Scope { locks: Locks::default(), ..transaction.scope().without_own_rows() },
-            client: self.engine.client.clone(),
-            source: self.engine.source.clone(),
-            held_rows: self.engine.held_rows.clone(),
-            reads: None,
-            home: self.statement_home(),
-        };
-        let mut writer = TableWriter::new(Arc::new(target), fresh);
-        while let Some(batch) = rows.next().await {
-            let batch = batch.map_err(datafusion_error)?;
-            if batch.num_rows() > 0 {
-                let rows = generated.fill(self.complete(&given, &targets, &batch).await?)?;
-                writer.push(rows).await.map_err(|e| as_alteration(e, &def))?;
-            }
+/// Writes every row again, under the new definition.
+pub(crate) async fn rewrite_rows(cx: &mut StatementContext, new: NewDefinition, transaction: &mut Transaction) -> Result<(), SqlError> {
+    let NewDefinition { old, mut def, origins, conversions, keeps_equal, .. } = new;
+    // Nothing that was stored before stays.
+    def.columns.iter_mut().for_each(|c| {
+        c.missing = None;
+        c.had_nulls = false;
+    });
+    cx.cell.set(transaction.scope());
+    let targets: Vec<usize> =
+        (0..def.columns.len()).filter(|at| old.column(def.columns[*at].id).is_some() && !is_stored(&def.columns[*at])).collect();
+    let values = {
+        let env = SessionEnvironment::new(&cx.cell);
+        let binder = &mut Binder::new(&env, Options::default(), vec![]);
+        let rows = stored_rows(binder, &old);
+        let mut values = vec![];
+        for column in targets.iter().map(|at| &def.columns[*at]) {
+            let own = columns_of(&old, &[column.id], &rows).remove(0);
+            values.push(match conversions.iter().find(|(id, _)| *id == column.id) {
+                Some((_, using)) => converted(binder, own, using.as_ref(), column, keeps_equal)?,
+                None => own,
+            });
         }
-        let finished = writer.finish().await.map_err(|e| as_alteration(e, &def))?;
-        *transaction.write("ALTER TABLE", def.id, def.version)? = finished.write;
-        self.cell.set(transaction.scope());
-        let converted: Vec<ColumnId> = conversions.iter().filter(|_| !keeps_equal).map(|(id, _)| *id).collect();
-        for constraint in def.constraints.iter().filter(|constraint| constraint.kind.exclusion().is_some()) {
-            self.check_index(&def, constraint, transaction).await?;
+        values.extend(values.is_empty().then(|| Expr::boolean(true)));
+        select(binder, values, vec![rows], None)
+    };
+    let planned = query::plan(&cx.context, &cx.cell, values).await?;
+    let (_, mut rows) = query::start(&cx.context, &planned).await?;
+    transaction.redefine("ALTER TABLE", def.clone(), &origins)?;
+    cx.cell.set(transaction.scope());
+    let def = Arc::new(def);
+    let fresh = PendingWrite::emptied(def.version);
+    let mut checked = def.as_ref().clone();
+    checked.constraints.retain(|constraint| !constraint.not_valid);
+    // The statement's role computes only what the statement gives: USING, and the defaults of new columns.
+    let is_own = transaction.catalog().owner_of(RightsTarget::Relation(def.id)) == cx.cell.identity()?.current;
+    let operation = (!is_own).then(|| cx.as_owner_of(def.id, transaction)).transpose()?;
+    let as_owner = operation.as_deref().unwrap_or(cx);
+    let (generated, mut given) = (as_owner.stored_columns(&def)?, def.as_ref().clone());
+    given.columns.iter_mut().filter(|column| is_stored(column)).for_each(|column| column.generated = None);
+    let target = WriteTarget {
+        table: def.clone(),
+        checks: as_owner.compile_checks(&checked)?,
+        keys: Arc::new(cx.unique_keys(&def)?),
+        forms: cx.run_forms(&def)?,
+        committed: Arc::default(),
+        scope: Scope { locks: Locks::default(), ..transaction.scope().without_own_rows() },
+        client: cx.engine.client.clone(),
+        source: cx.engine.source.clone(),
+        held_rows: cx.engine.held_rows.clone(),
+        reads: None,
+        home: cx.statement_home(),
+    };
+    let mut writer = TableWriter::new(Arc::new(target), fresh);
+    while let Some(batch) = rows.next().await {
+        let batch = batch.map_err(datafusion_error)?;
+        if batch.num_rows() > 0 {
+            let rows = generated.fill(cx.complete(&given, &targets, &batch).await?)?;
+            writer.push(rows).await.map_err(|e| as_alteration(e, &def))?;
         }
-        self.check_foreign_keys(&def, &origins, &converted, transaction).await
     }
+    let finished = writer.finish().await.map_err(|e| as_alteration(e, &def))?;
+    *transaction.write("ALTER TABLE", def.id, def.version)? = finished.write;
+    cx.cell.set(transaction.scope());
+    let converted: Vec<ColumnId> = conversions.iter().filter(|_| !keeps_equal).map(|(id, _)| *id).collect();
+    for constraint in def.constraints.iter().filter(|constraint| constraint.kind.exclusion().is_some()) {
+        check_index(cx, &def, constraint, transaction).await?;
+    }
+    check_foreign_keys(cx, &def, &origins, &converted, transaction).await
 }
 
 /// Whether the constraint is committed as NOT VALID. All who write to the table check their rows against it then, so VALIDATE CONSTRAINT

@@ -205,20 +205,18 @@ pub(crate) fn columns_in_texts(cell: &ScopeCell, table: &TableDef, kind: &Constr
     Ok(texts.map(|sql| columns_read(cell, table, sql)).collect::<Result<Vec<_>, _>>()?.concat())
 }
 
-impl StatementContext {
-    /// 0A000 for an expression that Quire cannot compute. An error of a value is raised when a row needs that value.
-    pub(crate) fn check_computable(&self, table: &TableDef) -> Result<(), SqlError> {
-        let state = self.context.state_ref();
-        let (cell, state, mut copy) = (self.scope_without_calls(), state.read(), table.clone());
-        for (site, sql) in texts(&mut copy, table, &self.cell.catalog()) {
-            let column = |name: &str| table.columns.iter().find(|column| column.name == name).expect("the site is a column of the table");
-            let compiled = match site {
-                Site::Default(name, _) => compile_default(&state, &cell, column(name)).err(),
-                Site::Generated(_, name, _) => compile_generated(&state, &cell, table, column(name), sql).err(),
-                _ => compile_stored(&state, &cell, table, sql, Clause::IndexExpression).err(),
-            };
-            compiled.filter(|error| error.code == sqlstate::FEATURE_NOT_SUPPORTED).map_or(Ok(()), Err)?;
-        }
-        Ok(())
+/// 0A000 for an expression that Quire cannot compute. An error of a value is raised when a row needs that value.
+pub(crate) fn check_computable(cx: &StatementContext, table: &TableDef) -> Result<(), SqlError> {
+    let state = cx.context.state_ref();
+    let (cell, state, mut copy) = (cx.scope_without_calls(), state.read(), table.clone());
+    for (site, sql) in texts(&mut copy, table, &cx.cell.catalog()) {
+        let column = |name: &str| table.columns.iter().find(|column| column.name == name).expect("the site is a column of the table");
+        let compiled = match site {
+            Site::Default(name, _) => compile_default(&state, &cell, column(name)).err(),
+            Site::Generated(_, name, _) => compile_generated(&state, &cell, table, column(name), sql).err(),
+            _ => compile_stored(&state, &cell, table, sql, Clause::IndexExpression).err(),
+        };
+        compiled.filter(|error| error.code == sqlstate::FEATURE_NOT_SUPPORTED).map_or(Ok(()), Err)?;
     }
+    Ok(())
 }

@@ -36,40 +36,33 @@ pub(crate) fn is_all(trigger: &Ident) -> bool {
     trigger.quote_style.is_none() && trigger.value.eq_ignore_ascii_case("all")
 }
 
-impl StatementContext {
-    /// Switches the table's end of each foreign key off or on, if the trigger is ALL. Only a superuser may do that: 42501.
-    pub(super) fn switch_foreign_keys(
-        &self,
-        table: &mut TableDef,
-        trigger: &Ident,
-        disables: bool,
-        transaction: &Transaction,
-    ) -> Result<(), SqlError> {
-        if !is_all(trigger) {
-            return Ok(());
-        }
-        let referencing = self.engine.references.to(table.id, transaction.catalog());
-        let referenced: Vec<u32> = referencing
-            .iter()
-            .filter_map(|(_, key)| match &key.kind {
-                ConstraintKind::ForeignKey { referenced, .. } => table.key_over(referenced).map(|(ordinal, _)| ordinal),
-                _ => None,
-            })
-            .collect();
-        for (ordinal, constraint) in (0..).zip(&mut table.constraints) {
-            let is_disabled = disables && (matches!(constraint.kind, ConstraintKind::ForeignKey { .. }) || referenced.contains(&ordinal));
-            if is_disabled != constraint.has_disabled_triggers && !transaction.catalog().access.is_superuser(self.cell.identity()?.current)
-            {
-                let error = SqlError::new(
-                    sqlstate::INSUFFICIENT_PRIVILEGE,
-                    format!("permission denied: \"{}\" is a system trigger", constraint.name),
-                );
-                return Err(
-                    error.with_hint("Only a superuser may switch foreign keys off and on. Use TRIGGER USER for the other triggers.")
-                );
-            }
-            constraint.has_disabled_triggers = is_disabled;
-        }
-        Ok(())
+/// Switches the table's end of each foreign key off or on, if the trigger is ALL. Only a superuser may do that: 42501.
+pub(super) fn switch_foreign_keys(
+    cx: &StatementContext,
+    table: &mut TableDef,
+    trigger: &Ident,
+    disables: bool,
+    transaction: &Transaction,
+) -> Result<(), SqlError> {
+    if !is_all(trigger) {
+        return Ok(());
     }
+    let referencing = cx.engine.references.to(table.id, transaction.catalog());
+    let referenced: Vec<u32> = referencing
+        .iter()
+        .filter_map(|(_, key)| match &key.kind {
+            ConstraintKind::ForeignKey { referenced, .. } => table.key_over(referenced).map(|(ordinal, _)| ordinal),
+            _ => None,
+        })
+        .collect();
+    for (ordinal, constraint) in (0..).zip(&mut table.constraints) {
+        let is_disabled = disables && (matches!(constraint.kind, ConstraintKind::ForeignKey { .. }) || referenced.contains(&ordinal));
+        if is_disabled != constraint.has_disabled_triggers && !transaction.catalog().access.is_superuser(cx.cell.identity()?.current) {
+            let error =
+                SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, format!("permission denied: \"{}\" is a system trigger", constraint.name));
+            return Err(error.with_hint("Only a superuser may switch foreign keys off and on. Use TRIGGER USER for the other triggers."));
+        }
+        constraint.has_disabled_triggers = is_disabled;
+    }
+    Ok(())
 }

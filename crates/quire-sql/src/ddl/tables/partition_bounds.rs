@@ -151,161 +151,159 @@ fn keeps_equal_together(table: &TableDef, column: ColumnId, part: &IndexKey) -> 
     table.column(column).and_then(ColumnDef::equality_collation).is_none_or(|own| part.collation.as_ref() == Some(own))
 }
 
-impl StatementContext {
-    /// 42P16 and 42P17 where a table cannot be partitioned by its key.
-    pub(crate) fn check_partition_key(&self, table: &TableDef) -> Result<(), SqlError> {
-        let Some(key) = &table.inheritance.key else { return Ok(()) };
-        for part in &key.parts {
-            let ty = part_type(table, &part.part);
-            if let KeyPart::Column(id) = &part.part
-                && let Some(column) = table.column(*id).filter(|column| matches!(column.generated, Some(quire_types::Generated::Stored(_))))
-            {
-                return Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, "cannot use generated column in partition key")
-                    .with_detail(format!("Column \"{}\" is a generated column.", column.name)));
-            }
-            if !can_be_part(ty, key.strategy) {
-                return Err(SqlError::unsupported(format!("partitioning by values of type {}", ty.name())));
-            }
-        }
-        check_keys(table)
-    }
-
-    /// What FOR VALUES says to a table's partition, and whether there is room for it.
-    pub(crate) fn bound_of(
-        &self,
-        table: &Arc<TableDef>,
-        partition: &str,
-        said: &ForValues,
-        catalog: &Catalog,
-    ) -> Result<PartitionBound, SqlError> {
-        let partitions = self.engine.source.partitions.of(table, catalog)?;
-        let bound = self.said_bound(table, &partitions, said)?;
-        let named = |id: TableId| catalog.tables.get(&id).map(|table| table.name.clone()).unwrap_or_default();
-        if partitions.is_empty(&bound)?
-            && let PartitionBound::Range { from, to } = &bound
+/// 42P16 and 42P17 where a table cannot be partitioned by its key.
+pub(crate) fn check_partition_key(table: &TableDef) -> Result<(), SqlError> {
+    let Some(key) = &table.inheritance.key else { return Ok(()) };
+    for part in &key.parts {
+        let ty = part_type(table, &part.part);
+        if let KeyPart::Column(id) = &part.part
+            && let Some(column) = table.column(*id).filter(|column| matches!(column.generated, Some(quire_types::Generated::Stored(_))))
         {
-            let [from, to] = [from, to].map(|ends| range_ends(table, ends, &self.statement_home()));
-            return Err(SqlError::new(
-                sqlstate::INVALID_OBJECT_DEFINITION,
-                format!("empty range bound specified for partition \"{partition}\""),
-            )
-            .with_detail(format!("Specified lower bound ({from}) is greater than or equal to upper bound ({to}).")));
+            return Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, "cannot use generated column in partition key")
+                .with_detail(format!("Column \"{}\" is a generated column.", column.name)));
         }
-        if let PartitionBound::Hash { modulus, .. } = bound {
-            let divides = |other: u32| other.is_multiple_of(modulus) || modulus.is_multiple_of(other);
-            if let Some((other, child)) = partitions.moduli().into_iter().find(|(other, _)| !divides(*other)) {
-                let child = named(child);
-                let detail = match modulus > other {
-                    true => {
-                        format!("The new modulus {modulus} is not divisible by {other}, the modulus of existing partition \"{child}\".")
-                    }
-                    false => {
-                        format!("The new modulus {modulus} is not a factor of {other}, the modulus of existing partition \"{child}\".")
-                    }
-                };
-                let message = "every hash partition modulus must be a factor of the next larger modulus";
-                return Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, message).with_detail(detail));
-            }
-        }
-        if let Some(other) = partitions.in_the_way(&bound)?.map(named) {
-            return Err(SqlError::new(
-                sqlstate::INVALID_OBJECT_DEFINITION,
-                match bound {
-                    PartitionBound::Default => format!("partition \"{partition}\" conflicts with existing default partition \"{other}\""),
-                    _ => format!("partition \"{partition}\" would overlap partition \"{other}\""),
-                },
-            ));
-        }
-        Ok(bound)
-    }
-
-    fn said_bound(&self, table: &TableDef, partitions: &Partitions, said: &ForValues) -> Result<PartitionBound, SqlError> {
-        let invalid = |message: &str| Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, message));
-        match (said, partitions.strategy()) {
-            (ForValues::Default, PartitionStrategy::Hash) => invalid("a hash-partitioned table may not have a default partition"),
-            (ForValues::Default, _) => Ok(PartitionBound::Default),
-            (ForValues::In(values), PartitionStrategy::List) => {
-                let mut found: Vec<Option<Datum>> = vec![];
-                for value in values {
-                    let value = self.bound_value(table, 0, value)?;
-                    if !found.contains(&value) {
-                        found.push(value);
-                    }
-                }
-                Ok(PartitionBound::In(found))
-            }
-            (ForValues::From { from, to }, PartitionStrategy::Range) => {
-                let parts = partitions.types().len();
-                match (from.len() == parts, to.len() == parts) {
-                    (false, _) => invalid("FROM must specify exactly one value per partitioning column"),
-                    (_, false) => invalid("TO must specify exactly one value per partitioning column"),
-                    _ => Ok(PartitionBound::Range { from: self.range_ends(table, from)?, to: self.range_ends(table, to)? }),
-                }
-            }
-            (ForValues::With { modulus, remainder }, PartitionStrategy::Hash) => {
-                let (Ok(modulus), Ok(remainder)) = (u32::try_from(*modulus), u32::try_from(*remainder)) else {
-                    return invalid("modulus for hash partition must be an integer value greater than zero");
-                };
-                match modulus {
-                    0 => invalid("modulus for hash partition must be an integer value greater than zero"),
-                    _ if remainder >= modulus => invalid("remainder for hash partition must be less than modulus"),
-                    _ => Ok(PartitionBound::Hash { modulus, remainder }),
-                }
-            }
-            (_, PartitionStrategy::List) => invalid("invalid bound specification for a list partition"),
-            (_, PartitionStrategy::Range) => invalid("invalid bound specification for a range partition"),
-            (_, PartitionStrategy::Hash) => invalid("invalid bound specification for a hash partition"),
+        if !can_be_part(ty, key.strategy) {
+            return Err(SqlError::unsupported(format!("partitioning by values of type {}", ty.name())));
         }
     }
+    check_keys(table)
+}
 
-    fn range_ends(&self, table: &TableDef, said: &[PartitionBoundValue]) -> Result<Vec<RangeEnd>, SqlError> {
-        let mut ends: Vec<RangeEnd> = vec![];
-        for (part, end) in said.iter().enumerate() {
-            let end = match end {
-                PartitionBoundValue::MinValue => RangeEnd::Min,
-                PartitionBoundValue::MaxValue => RangeEnd::Max,
-                PartitionBoundValue::Expr(expr) => match self.bound_value(table, part, expr)? {
-                    Some(value) => RangeEnd::Value(value),
-                    None => return Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, "cannot specify NULL in range bound")),
-                },
+/// What FOR VALUES says to a table's partition, and whether there is room for it.
+pub(crate) fn bound_of(
+    cx: &StatementContext,
+    table: &Arc<TableDef>,
+    partition: &str,
+    said: &ForValues,
+    catalog: &Catalog,
+) -> Result<PartitionBound, SqlError> {
+    let partitions = cx.engine.source.partitions.of(table, catalog)?;
+    let bound = said_bound(cx, table, &partitions, said)?;
+    let named = |id: TableId| catalog.tables.get(&id).map(|table| table.name.clone()).unwrap_or_default();
+    if partitions.is_empty(&bound)?
+        && let PartitionBound::Range { from, to } = &bound
+    {
+        let [from, to] = [from, to].map(|ends| range_ends(table, ends, &cx.statement_home()));
+        return Err(SqlError::new(
+            sqlstate::INVALID_OBJECT_DEFINITION,
+            format!("empty range bound specified for partition \"{partition}\""),
+        )
+        .with_detail(format!("Specified lower bound ({from}) is greater than or equal to upper bound ({to}).")));
+    }
+    if let PartitionBound::Hash { modulus, .. } = bound {
+        let divides = |other: u32| other.is_multiple_of(modulus) || modulus.is_multiple_of(other);
+        if let Some((other, child)) = partitions.moduli().into_iter().find(|(other, _)| !divides(*other)) {
+            let child = named(child);
+            let detail = match modulus > other {
+                true => {
+                    format!("The new modulus {modulus} is not divisible by {other}, the modulus of existing partition \"{child}\".")
+                }
+                false => {
+                    format!("The new modulus {modulus} is not a factor of {other}, the modulus of existing partition \"{child}\".")
+                }
             };
-            match (ends.last(), &end) {
-                (Some(RangeEnd::Min), RangeEnd::Value(_) | RangeEnd::Max) => {
-                    return Err(SqlError::new(sqlstate::DATATYPE_MISMATCH, "every bound following MINVALUE must also be MINVALUE"));
+            let message = "every hash partition modulus must be a factor of the next larger modulus";
+            return Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, message).with_detail(detail));
+        }
+    }
+    if let Some(other) = partitions.in_the_way(&bound)?.map(named) {
+        return Err(SqlError::new(
+            sqlstate::INVALID_OBJECT_DEFINITION,
+            match bound {
+                PartitionBound::Default => format!("partition \"{partition}\" conflicts with existing default partition \"{other}\""),
+                _ => format!("partition \"{partition}\" would overlap partition \"{other}\""),
+            },
+        ));
+    }
+    Ok(bound)
+}
+
+fn said_bound(cx: &StatementContext, table: &TableDef, partitions: &Partitions, said: &ForValues) -> Result<PartitionBound, SqlError> {
+    let invalid = |message: &str| Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, message));
+    match (said, partitions.strategy()) {
+        (ForValues::Default, PartitionStrategy::Hash) => invalid("a hash-partitioned table may not have a default partition"),
+        (ForValues::Default, _) => Ok(PartitionBound::Default),
+        (ForValues::In(values), PartitionStrategy::List) => {
+            let mut found: Vec<Option<Datum>> = vec![];
+            for value in values {
+                let value = bound_value(cx, table, 0, value)?;
+                if !found.contains(&value) {
+                    found.push(value);
                 }
-                (Some(RangeEnd::Max), RangeEnd::Value(_) | RangeEnd::Min) => {
-                    return Err(SqlError::new(sqlstate::DATATYPE_MISMATCH, "every bound following MAXVALUE must also be MAXVALUE"));
-                }
-                _ => ends.push(end),
+            }
+            Ok(PartitionBound::In(found))
+        }
+        (ForValues::From { from, to }, PartitionStrategy::Range) => {
+            let parts = partitions.types().len();
+            match (from.len() == parts, to.len() == parts) {
+                (false, _) => invalid("FROM must specify exactly one value per partitioning column"),
+                (_, false) => invalid("TO must specify exactly one value per partitioning column"),
+                _ => Ok(PartitionBound::Range { from: bind_range_ends(cx, table, from)?, to: bind_range_ends(cx, table, to)? }),
             }
         }
-        Ok(ends)
-    }
-
-    /// A constant as a value of a part of the key.
-    fn bound_value(&self, table: &TableDef, part: usize, expr: &Expr) -> Result<Option<Datum>, SqlError> {
-        let Some(key) = table.inheritance.key.as_ref().and_then(|key| key.parts.get(part)) else { return Ok(None) };
-        let column = match &key.part {
-            KeyPart::Column(id) => table.column(*id).cloned(),
-            KeyPart::Expression { .. } => None,
-        };
-        let column = column.unwrap_or_else(|| ColumnDef::new(ColumnId(0), "expression", part_type(table, &key.part)));
-        let env = SessionEnvironment::new(&self.cell);
-        let (mut binder, ty) = (Binder::new(&env, Options::default(), vec![]), Type::of_column(&column, &env.catalog));
-        let value = binder.expr_in(expr, Clause::PartitionBound)?;
-        let refusal = value.at.error(
-            sqlstate::DATATYPE_MISMATCH,
-            format!("specified value cannot be cast to type {} for column \"{}\"", binder.shown(ty), column.name),
-        );
-        let value = binder.coerce(value, ty, CastContext::Assignment)?.ok_or(refusal)?;
-        let value = Lowering::new(&self.context.state_ref().read(), &self.cell).evaluate(&value)?;
-        let value =
-            value.ok_or_else(|| SqlError::unsupported("a partition bound that is no constant"))?.to_array().map_err(datafusion_error)?;
-        if value.is_empty() || value.is_null(0) {
-            return Ok(None);
+        (ForValues::With { modulus, remainder }, PartitionStrategy::Hash) => {
+            let (Ok(modulus), Ok(remainder)) = (u32::try_from(*modulus), u32::try_from(*remainder)) else {
+                return invalid("modulus for hash partition must be an integer value greater than zero");
+            };
+            match modulus {
+                0 => invalid("modulus for hash partition must be an integer value greater than zero"),
+                _ if remainder >= modulus => invalid("remainder for hash partition must be less than modulus"),
+                _ => Ok(PartitionBound::Hash { modulus, remainder }),
+            }
         }
-        missing_datum(&value).map(Some).ok_or_else(|| SqlError::unsupported(format!("a bound of type {}", column.ty.name())))
+        (_, PartitionStrategy::List) => invalid("invalid bound specification for a list partition"),
+        (_, PartitionStrategy::Range) => invalid("invalid bound specification for a range partition"),
+        (_, PartitionStrategy::Hash) => invalid("invalid bound specification for a hash partition"),
     }
+}
+
+fn bind_range_ends(cx: &StatementContext, table: &TableDef, said: &[PartitionBoundValue]) -> Result<Vec<RangeEnd>, SqlError> {
+    let mut ends: Vec<RangeEnd> = vec![];
+    for (part, end) in said.iter().enumerate() {
+        let end = match end {
+            PartitionBoundValue::MinValue => RangeEnd::Min,
+            PartitionBoundValue::MaxValue => RangeEnd::Max,
+            PartitionBoundValue::Expr(expr) => match bound_value(cx, table, part, expr)? {
+                Some(value) => RangeEnd::Value(value),
+                None => return Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, "cannot specify NULL in range bound")),
+            },
+        };
+        match (ends.last(), &end) {
+            (Some(RangeEnd::Min), RangeEnd::Value(_) | RangeEnd::Max) => {
+                return Err(SqlError::new(sqlstate::DATATYPE_MISMATCH, "every bound following MINVALUE must also be MINVALUE"));
+            }
+            (Some(RangeEnd::Max), RangeEnd::Value(_) | RangeEnd::Min) => {
+                return Err(SqlError::new(sqlstate::DATATYPE_MISMATCH, "every bound following MAXVALUE must also be MAXVALUE"));
+            }
+            _ => ends.push(end),
+        }
+    }
+    Ok(ends)
+}
+
+/// A constant as a value of a part of the key.
+fn bound_value(cx: &StatementContext, table: &TableDef, part: usize, expr: &Expr) -> Result<Option<Datum>, SqlError> {
+    let Some(key) = table.inheritance.key.as_ref().and_then(|key| key.parts.get(part)) else { return Ok(None) };
+    let column = match &key.part {
+        KeyPart::Column(id) => table.column(*id).cloned(),
+        KeyPart::Expression { .. } => None,
+    };
+    let column = column.unwrap_or_else(|| ColumnDef::new(ColumnId(0), "expression", part_type(table, &key.part)));
+    let env = SessionEnvironment::new(&cx.cell);
+    let (mut binder, ty) = (Binder::new(&env, Options::default(), vec![]), Type::of_column(&column, &env.catalog));
+    let value = binder.expr_in(expr, Clause::PartitionBound)?;
+    let refusal = value.at.error(
+        sqlstate::DATATYPE_MISMATCH,
+        format!("specified value cannot be cast to type {} for column \"{}\"", binder.shown(ty), column.name),
+    );
+    let value = binder.coerce(value, ty, CastContext::Assignment)?.ok_or(refusal)?;
+    let value = Lowering::new(&cx.context.state_ref().read(), &cx.cell).evaluate(&value)?;
+    let value =
+        value.ok_or_else(|| SqlError::unsupported("a partition bound that is no constant"))?.to_array().map_err(datafusion_error)?;
+    if value.is_empty() || value.is_null(0) {
+        return Ok(None);
+    }
+    missing_datum(&value).map(Some).ok_or_else(|| SqlError::unsupported(format!("a bound of type {}", column.ty.name())))
 }
 
 /// The columns that a table is partitioned by, those in expressions included.

@@ -15,8 +15,12 @@ use sqlparser::ast::{ForValues, ObjectName};
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::errors::datafusion_error;
+use crate::ddl::tables::alter_table::carry_out;
+use crate::ddl::tables::altered_children::{pass_on_constraints, share_spellings};
 use crate::ddl::tables::altered_definition::Alteration;
+use crate::ddl::tables::altered_rows::check_constraint;
 use crate::ddl::tables::inherited_definitions::check_same_type;
+use crate::ddl::tables::partition_bounds::bound_of;
 use crate::dml::own_queries::{select, stored_rows};
 use crate::dml::response::Response;
 use crate::names::inherited::{constraint_above, constraints_below, kind_in, referenced_with};
@@ -58,284 +62,284 @@ impl Transaction {
     }
 }
 
-impl StatementContext {
-    /// A new table has its place below others: what their definitions ask of it is there already.
-    pub(crate) async fn place_below(&mut self, what: &str, table: TableId, transaction: &mut Transaction) -> Result<(), SqlError> {
-        let Some(table) = transaction.catalog().tables.get(&table).cloned() else { return Ok(()) };
-        for parent in &table.inheritance.parents {
-            let default = transaction.catalog().tables.get(parent).and_then(|parent| default_of(parent, transaction));
-            transaction.adopt(what, *parent, table.id)?;
-            if let Some(default) = default.filter(|default| default.id != table.id) {
-                let message =
-                    format!("updated partition constraint for default partition \"{}\" would be violated by some row", default.name);
-                self.check_rows_belong(what, &default, &message, transaction).await?;
-            }
+/// A new table has its place below others: what their definitions ask of it is there already.
+pub(crate) async fn place_below(
+    cx: &mut StatementContext,
+    what: &str,
+    table: TableId,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let Some(table) = transaction.catalog().tables.get(&table).cloned() else { return Ok(()) };
+    for parent in &table.inheritance.parents {
+        let default = transaction.catalog().tables.get(parent).and_then(|parent| default_of(parent, transaction));
+        transaction.adopt(what, *parent, table.id)?;
+        if let Some(default) = default.filter(|default| default.id != table.id) {
+            let message = format!("updated partition constraint for default partition \"{}\" would be violated by some row", default.name);
+            check_rows_belong(cx, what, &default, &message, transaction).await?;
         }
-        self.cell.set(transaction.scope());
-        Ok(())
     }
+    cx.cell.set(transaction.scope());
+    Ok(())
+}
 
-    /// 23514 where rows of a partition, or of what is to be one, belong elsewhere by now. None may be written until the commit.
-    async fn check_rows_belong(
-        &mut self,
-        what: &str,
-        partition: &Arc<TableDef>,
-        message: &str,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        self.cell.set(transaction.scope());
-        for part in transaction.catalog().clone().with_rows(partition) {
-            let places = self.places(&part, transaction.catalog())?;
-            let all = self.compose(|binder| {
-                let rows = stored_rows(binder, &part);
-                Ok(select(binder, rows.columns.iter().map(Column::expr).collect(), vec![rows], None))
-            })?;
-            let planned = query::plan(&self.context, &self.cell, all).await?;
-            let (_, mut rows) = query::start(&self.context, &planned).await?;
-            while let Some(batch) = rows.next().await {
-                let batch = batch.map_err(datafusion_error)?;
-                for place in &places {
-                    if place.fits(&batch)?.true_count() < batch.num_rows() {
-                        return Err(SqlError::new(sqlstate::CHECK_VIOLATION, message).on_table(partition));
-                    }
+/// 23514 where rows of a partition, or of what is to be one, belong elsewhere by now. None may be written until the commit.
+async fn check_rows_belong(
+    cx: &mut StatementContext,
+    what: &str,
+    partition: &Arc<TableDef>,
+    message: &str,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    cx.cell.set(transaction.scope());
+    for part in transaction.catalog().clone().with_rows(partition) {
+        let places = cx.places(&part, transaction.catalog())?;
+        let all = cx.compose(|binder| {
+            let rows = stored_rows(binder, &part);
+            Ok(select(binder, rows.columns.iter().map(Column::expr).collect(), vec![rows], None))
+        })?;
+        let planned = query::plan(&cx.context, &cx.cell, all).await?;
+        let (_, mut rows) = query::start(&cx.context, &planned).await?;
+        while let Some(batch) = rows.next().await {
+            let batch = batch.map_err(datafusion_error)?;
+            for place in &places {
+                if place.fits(&batch)?.true_count() < batch.num_rows() {
+                    return Err(SqlError::new(sqlstate::CHECK_VIOLATION, message).on_table(partition));
                 }
             }
-            transaction.touch(what, part.id)?;
-            let version = transaction.catalog().tables.get(&part.id).map_or(part.version, |part| part.version);
-            transaction.write(what, part.id, version)?.unwritten = true;
         }
-        self.cell.set(transaction.scope());
-        Ok(())
+        transaction.touch(what, part.id)?;
+        let version = transaction.catalog().tables.get(&part.id).map_or(part.version, |part| part.version);
+        transaction.write(what, part.id, version)?.unwritten = true;
     }
+    cx.cell.set(transaction.scope());
+    Ok(())
+}
 
-    /// ATTACH PARTITION
-    pub(crate) async fn attach_partition(
-        &mut self,
-        parent: &Arc<TableDef>,
-        name: &ObjectName,
-        bound: &ForValues,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        const WHAT: &str = "ALTER TABLE";
-        let path = self.search_path();
-        let child = self.resolver(transaction, &path).table(name)?;
-        self.require(RightsTarget::Relation(child.id), Rights::OWNERSHIP, transaction)?;
-        if !parent.is_partitioned() {
-            return Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, format!("table \"{}\" is not partitioned", parent.name)));
+/// ATTACH PARTITION
+pub(crate) async fn attach_partition(
+    cx: &mut StatementContext,
+    parent: &Arc<TableDef>,
+    name: &ObjectName,
+    bound: &ForValues,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    const WHAT: &str = "ALTER TABLE";
+    let path = cx.search_path();
+    let child = cx.resolver(transaction, &path).table(name)?;
+    cx.require(RightsTarget::Relation(child.id), Rights::OWNERSHIP, transaction)?;
+    if !parent.is_partitioned() {
+        return Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, format!("table \"{}\" is not partitioned", parent.name)));
+    }
+    if child.is_partition() {
+        return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("\"{}\" is already a partition", child.name)));
+    }
+    if !child.inheritance.parents.is_empty() {
+        return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, "cannot attach inheritance child as partition"));
+    }
+    if !child.inheritance.children.is_empty() && !child.is_partitioned() {
+        return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, "cannot attach inheritance parent as partition"));
+    }
+    if child.id == parent.id || transaction.catalog().descendants(&child).iter().any(|below| below.id == parent.id) {
+        return Err(SqlError::new(sqlstate::DUPLICATE_TABLE, "circular inheritance not allowed")
+            .with_detail(format!("\"{}\" is already a child of \"{}\".", parent.name, child.name)));
+    }
+    check_permanence(parent, &child)?;
+    if let Some(column) = child.columns.iter().find(|column| parent.column_index(&column.name).is_none()) {
+        let message = format!("table \"{}\" contains column \"{}\" not found in parent \"{}\"", child.name, column.name, parent.name);
+        return Err(SqlError::new(sqlstate::DATATYPE_MISMATCH, message)
+            .with_detail("The new partition may contain only the columns present in parent."));
+    }
+    let bound = bound_of(cx, parent, &child.name, bound, transaction.catalog())?;
+    take_in(cx, parent, &child, true, transaction).await?;
+    let above = parent.id;
+    transaction.relate(WHAT, child.id, &|inheritance| {
+        inheritance.parents = vec![above];
+        inheritance.bound = Some(bound.clone());
+        (inheritance.own_columns, inheritance.own_checks) = (vec![], vec![]);
+    })?;
+    place_below(cx, WHAT, child.id, transaction).await?;
+    let Some(child) = transaction.catalog().tables.get(&child.id).cloned() else { return Ok(()) };
+    let message = format!("partition constraint of relation \"{}\" is violated by some row", child.name);
+    check_rows_belong(cx, WHAT, &child, &message, transaction).await
+}
+
+/// ALTER INDEX … ATTACH PARTITION. An index that says the same of a partition is the table's there by itself: what is left is to see that it does.
+pub(crate) fn attach_index(
+    cx: &mut StatementContext,
+    index: &ObjectName,
+    partition: &ObjectName,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    let path = cx.search_path();
+    let find = |name: &ObjectName| match cx.resolver(transaction, &path).find_relation(name)? {
+        Some(Relation::Index(table, ordinal)) => Ok((table, ordinal as usize)),
+        Some(_) => Err(not_a("an index", name)),
+        None => Err(cx.resolver(transaction, &path).missing(name)),
+    };
+    let ((table, above), (part, below)) = (find(index)?, find(partition)?);
+    for table in [&table, &part] {
+        cx.require(RightsTarget::Relation(table.id), Rights::OWNERSHIP, transaction)?;
+    }
+    let (shown, own) = (&table.constraints[above].name, &part.constraints[below].name);
+    let refused = |detail: String| {
+        let message = format!("cannot attach index \"{own}\" as a partition of index \"{shown}\"");
+        Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, message).with_detail(detail))
+    };
+    if !part.inheritance.parents.contains(&table.id) || !part.is_partition() {
+        return refused(format!("Index \"{own}\" is not an index on any partition of table \"{}\".", table.name));
+    }
+    share_spellings(cx, &table, part.id, transaction)?;
+    let part = transaction.catalog().tables.get(&part.id).unwrap_or(&part);
+    if kind_in(&table.constraints[above].kind, &table, part).as_ref() != Some(&part.constraints[below].kind) {
+        return refused("The index definitions do not match.".to_string());
+    }
+    Ok(Response::Complete("ALTER INDEX".into()))
+}
+
+/// INHERIT
+pub(crate) async fn add_parent(
+    cx: &mut StatementContext,
+    child: &Arc<TableDef>,
+    name: &ObjectName,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    const WHAT: &str = "ALTER TABLE";
+    let path = cx.search_path();
+    let parent = cx.resolver(transaction, &path).table(name)?;
+    cx.require(RightsTarget::Relation(parent.id), Rights::OWNERSHIP, transaction)?;
+    if child.is_partition() {
+        return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, "cannot change inheritance of a partition"));
+    }
+    if child.is_partitioned() {
+        return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, "cannot change inheritance of partitioned table"));
+    }
+    check_parent(&parent)?;
+    if child.inheritance.parents.contains(&parent.id) {
+        return Err(SqlError::new(
+            sqlstate::DUPLICATE_TABLE,
+            format!("relation \"{}\" would be inherited from more than once", parent.name),
+        ));
+    }
+    if child.id == parent.id || transaction.catalog().descendants(child).iter().any(|below| below.id == parent.id) {
+        return Err(SqlError::new(sqlstate::DUPLICATE_TABLE, "circular inheritance not allowed")
+            .with_detail(format!("\"{}\" is already a child of \"{}\".", parent.name, child.name)));
+    }
+    check_permanence(&parent, child)?;
+    take_in(cx, &parent, child, false, transaction).await?;
+    let (columns, checks) = own_of(child);
+    let above = parent.id;
+    transaction.relate(WHAT, child.id, &|inheritance| {
+        if inheritance.parents.is_empty() {
+            (inheritance.own_columns, inheritance.own_checks) = (columns.clone(), checks.clone());
         }
-        if child.is_partition() {
-            return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("\"{}\" is already a partition", child.name)));
+        inheritance.parents.push(above);
+    })?;
+    transaction.adopt(WHAT, parent.id, child.id)
+}
+
+/// DETACH PARTITION. 23503 where foreign keys point at its rows.
+pub(crate) async fn detach_partition(
+    cx: &mut StatementContext,
+    parent: &Arc<TableDef>,
+    partition: &Arc<TableDef>,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    remove_parent(parent, partition, true, transaction)?;
+    cx.cell.set(transaction.scope());
+    let catalog = transaction.catalog().clone();
+    let above = referenced_with(&catalog, parent);
+    let points_above =
+        |key: &&ConstraintDef| matches!(&key.kind, ConstraintKind::ForeignKey { references, .. } if above.contains(references));
+    for table in catalog.tables.values().filter(|table| !table.is_partitioned()) {
+        for key in table.constraints.iter().filter(points_above).filter(|key| !key.not_valid) {
+            check_constraint(cx, table, key, transaction).await.map_err(|mut error| {
+                if error.code == sqlstate::FOREIGN_KEY_VIOLATION {
+                    error.message = format!("removing partition \"{}\" violates foreign key constraint \"{}\"", partition.name, key.name);
+                }
+                error
+            })?;
+            transaction.write("ALTER TABLE", table.id, table.version)?.unwritten = true;
         }
-        if !child.inheritance.parents.is_empty() {
-            return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, "cannot attach inheritance child as partition"));
-        }
-        if !child.inheritance.children.is_empty() && !child.is_partitioned() {
-            return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, "cannot attach inheritance parent as partition"));
-        }
-        if child.id == parent.id || transaction.catalog().descendants(&child).iter().any(|below| below.id == parent.id) {
-            return Err(SqlError::new(sqlstate::DUPLICATE_TABLE, "circular inheritance not allowed")
-                .with_detail(format!("\"{}\" is already a child of \"{}\".", parent.name, child.name)));
-        }
-        check_permanence(parent, &child)?;
-        if let Some(column) = child.columns.iter().find(|column| parent.column_index(&column.name).is_none()) {
-            let message = format!("table \"{}\" contains column \"{}\" not found in parent \"{}\"", child.name, column.name, parent.name);
-            return Err(SqlError::new(sqlstate::DATATYPE_MISMATCH, message)
-                .with_detail("The new partition may contain only the columns present in parent."));
-        }
-        let bound = self.bound_of(parent, &child.name, bound, transaction.catalog())?;
-        self.take_in(parent, &child, true, transaction).await?;
-        let above = parent.id;
-        transaction.relate(WHAT, child.id, &|inheritance| {
-            inheritance.parents = vec![above];
-            inheritance.bound = Some(bound.clone());
+    }
+    Ok(())
+}
+
+/// A table is below another no longer: DETACH PARTITION, and NO INHERIT.
+pub(crate) fn remove_parent(
+    parent: &Arc<TableDef>,
+    child: &Arc<TableDef>,
+    as_partition: bool,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    const WHAT: &str = "ALTER TABLE";
+    if !child.inheritance.parents.contains(&parent.id) || child.is_partition() != as_partition {
+        let message = match as_partition || parent.is_partitioned() {
+            true => format!("relation \"{}\" is not a partition of relation \"{}\"", child.name, parent.name),
+            false => format!("relation \"{}\" is not a parent of relation \"{}\"", parent.name, child.name),
+        };
+        return Err(SqlError::new(sqlstate::UNDEFINED_TABLE, message));
+    }
+    let (above, below) = (parent.id, child.id);
+    transaction.relate(WHAT, above, &|inheritance| inheritance.children.retain(|id| *id != below))?;
+    transaction.relate(WHAT, below, &|inheritance| {
+        inheritance.parents.retain(|id| *id != above);
+        inheritance.bound = None;
+        if inheritance.parents.is_empty() {
             (inheritance.own_columns, inheritance.own_checks) = (vec![], vec![]);
-        })?;
-        self.place_below(WHAT, child.id, transaction).await?;
-        let Some(child) = transaction.catalog().tables.get(&child.id).cloned() else { return Ok(()) };
-        let message = format!("partition constraint of relation \"{}\" is violated by some row", child.name);
-        self.check_rows_belong(WHAT, &child, &message, transaction).await
-    }
+        }
+    })?;
+    // What is not in the new partition any more may fit the default one: nothing is there that should not be.
+    Ok(())
+}
 
-    /// ALTER INDEX … ATTACH PARTITION. An index that says the same of a partition is the table's there by itself: what is left is to see that it does.
-    pub(crate) fn attach_index(
-        &mut self,
-        index: &ObjectName,
-        partition: &ObjectName,
-        transaction: &mut Transaction,
-    ) -> Result<Response, SqlError> {
-        let path = self.search_path();
-        let find = |name: &ObjectName| match self.resolver(transaction, &path).find_relation(name)? {
-            Some(Relation::Index(table, ordinal)) => Ok((table, ordinal as usize)),
-            Some(_) => Err(not_a("an index", name)),
-            None => Err(self.resolver(transaction, &path).missing(name)),
-        };
-        let ((table, above), (part, below)) = (find(index)?, find(partition)?);
-        for table in [&table, &part] {
-            self.require(RightsTarget::Relation(table.id), Rights::OWNERSHIP, transaction)?;
-        }
-        let (shown, own) = (&table.constraints[above].name, &part.constraints[below].name);
-        let refused = |detail: String| {
-            let message = format!("cannot attach index \"{own}\" as a partition of index \"{shown}\"");
-            Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, message).with_detail(detail))
-        };
-        if !part.inheritance.parents.contains(&table.id) || !part.is_partition() {
-            return refused(format!("Index \"{own}\" is not an index on any partition of table \"{}\".", table.name));
-        }
-        self.share_spellings(&table, part.id, transaction)?;
-        let part = transaction.catalog().tables.get(&part.id).unwrap_or(&part);
-        if kind_in(&table.constraints[above].kind, &table, part).as_ref() != Some(&part.constraints[below].kind) {
-            return refused("The index definitions do not match.".to_string());
-        }
-        Ok(Response::Complete("ALTER INDEX".into()))
-    }
-
-    /// INHERIT
-    pub(crate) async fn add_parent(
-        &mut self,
-        child: &Arc<TableDef>,
-        name: &ObjectName,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        const WHAT: &str = "ALTER TABLE";
-        let path = self.search_path();
-        let parent = self.resolver(transaction, &path).table(name)?;
-        self.require(RightsTarget::Relation(parent.id), Rights::OWNERSHIP, transaction)?;
-        if child.is_partition() {
-            return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, "cannot change inheritance of a partition"));
-        }
-        if child.is_partitioned() {
-            return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, "cannot change inheritance of partitioned table"));
-        }
-        check_parent(&parent)?;
-        if child.inheritance.parents.contains(&parent.id) {
+/// A table that is to be below another has to have its columns and constraints; of a partitioned one it is given the indexes.
+async fn take_in(
+    cx: &mut StatementContext,
+    parent: &Arc<TableDef>,
+    child: &Arc<TableDef>,
+    as_partition: bool,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    for column in &parent.columns {
+        let missing = || SqlError::new(sqlstate::DATATYPE_MISMATCH, format!("child table is missing column \"{}\"", column.name));
+        let own = child.columns.iter().find(|own| own.name == column.name).ok_or_else(missing)?;
+        if check_same_type(own, column).is_err() {
             return Err(SqlError::new(
-                sqlstate::DUPLICATE_TABLE,
-                format!("relation \"{}\" would be inherited from more than once", parent.name),
+                sqlstate::DATATYPE_MISMATCH,
+                format!("child table \"{}\" has different type for column \"{}\"", child.name, own.name),
             ));
         }
-        if child.id == parent.id || transaction.catalog().descendants(child).iter().any(|below| below.id == parent.id) {
-            return Err(SqlError::new(sqlstate::DUPLICATE_TABLE, "circular inheritance not allowed")
-                .with_detail(format!("\"{}\" is already a child of \"{}\".", parent.name, child.name)));
+        if own.collation != column.collation && own.collation.iter().chain(&column.collation).any(|own| own.is_linguistic()) {
+            return Err(SqlError::new(
+                sqlstate::COLLATION_MISMATCH,
+                format!("child table \"{}\" has different collation for column \"{}\"", child.name, own.name),
+            ));
         }
-        check_permanence(&parent, child)?;
-        self.take_in(&parent, child, false, transaction).await?;
-        let (columns, checks) = own_of(child);
-        let above = parent.id;
-        transaction.relate(WHAT, child.id, &|inheritance| {
-            if inheritance.parents.is_empty() {
-                (inheritance.own_columns, inheritance.own_checks) = (columns.clone(), checks.clone());
-            }
-            inheritance.parents.push(above);
-        })?;
-        transaction.adopt(WHAT, parent.id, child.id)
+        if own.nullable && !column.nullable {
+            return Err(SqlError::new(
+                sqlstate::DATATYPE_MISMATCH,
+                format!("column \"{}\" in child table must be marked NOT NULL", own.name),
+            ));
+        }
     }
-
-    /// DETACH PARTITION. 23503 where foreign keys point at its rows.
-    pub(crate) async fn detach_partition(
-        &mut self,
-        parent: &Arc<TableDef>,
-        partition: &Arc<TableDef>,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        self.remove_parent(parent, partition, true, transaction)?;
-        self.cell.set(transaction.scope());
-        let catalog = transaction.catalog().clone();
-        let above = referenced_with(&catalog, parent);
-        let points_above =
-            |key: &&ConstraintDef| matches!(&key.kind, ConstraintKind::ForeignKey { references, .. } if above.contains(references));
-        for table in catalog.tables.values().filter(|table| !table.is_partitioned()) {
-            for key in table.constraints.iter().filter(points_above).filter(|key| !key.not_valid) {
-                self.check_constraint(table, key, transaction).await.map_err(|mut error| {
-                    if error.code == sqlstate::FOREIGN_KEY_VIOLATION {
-                        error.message =
-                            format!("removing partition \"{}\" violates foreign key constraint \"{}\"", partition.name, key.name);
-                    }
-                    error
-                })?;
-                transaction.write("ALTER TABLE", table.id, table.version)?.unwritten = true;
-            }
-        }
-        Ok(())
+    share_spellings(cx, parent, child.id, transaction)?;
+    let child = &transaction.catalog().tables.get(&child.id).unwrap_or(child).clone();
+    let below = constraints_below(parent, child);
+    let missing: Vec<_> = parent.constraints.iter().zip(&below).filter(|(_, below)| below.is_none()).map(|(one, _)| one).collect();
+    if let Some(check) = missing.iter().find(|constraint| matches!(constraint.kind, ConstraintKind::Check(_))) {
+        return Err(SqlError::new(sqlstate::DATATYPE_MISMATCH, format!("child table is missing constraint \"{}\"", check.name)));
     }
-
-    /// A table is below another no longer: DETACH PARTITION, and NO INHERIT.
-    pub(crate) fn remove_parent(
-        &mut self,
-        parent: &Arc<TableDef>,
-        child: &Arc<TableDef>,
-        as_partition: bool,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        const WHAT: &str = "ALTER TABLE";
-        if !child.inheritance.parents.contains(&parent.id) || child.is_partition() != as_partition {
-            let message = match as_partition || parent.is_partitioned() {
-                true => format!("relation \"{}\" is not a partition of relation \"{}\"", child.name, parent.name),
-                false => format!("relation \"{}\" is not a parent of relation \"{}\"", parent.name, child.name),
-            };
-            return Err(SqlError::new(sqlstate::UNDEFINED_TABLE, message));
-        }
-        let (above, below) = (parent.id, child.id);
-        transaction.relate(WHAT, above, &|inheritance| inheritance.children.retain(|id| *id != below))?;
-        transaction.relate(WHAT, below, &|inheritance| {
-            inheritance.parents.retain(|id| *id != above);
-            inheritance.bound = None;
-            if inheritance.parents.is_empty() {
-                (inheritance.own_columns, inheritance.own_checks) = (vec![], vec![]);
-            }
-        })?;
-        // What is not in the new partition any more may fit the default one: nothing is there that should not be.
-        Ok(())
+    if !as_partition || missing.is_empty() {
+        return Ok(());
     }
-
-    /// A table that is to be below another has to have its columns and constraints; of a partitioned one it is given the indexes.
-    async fn take_in(
-        &mut self,
-        parent: &Arc<TableDef>,
-        child: &Arc<TableDef>,
-        as_partition: bool,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        for column in &parent.columns {
-            let missing = || SqlError::new(sqlstate::DATATYPE_MISMATCH, format!("child table is missing column \"{}\"", column.name));
-            let own = child.columns.iter().find(|own| own.name == column.name).ok_or_else(missing)?;
-            if check_same_type(own, column).is_err() {
-                return Err(SqlError::new(
-                    sqlstate::DATATYPE_MISMATCH,
-                    format!("child table \"{}\" has different type for column \"{}\"", child.name, own.name),
-                ));
-            }
-            if own.collation != column.collation && own.collation.iter().chain(&column.collation).any(|own| own.is_linguistic()) {
-                return Err(SqlError::new(
-                    sqlstate::COLLATION_MISMATCH,
-                    format!("child table \"{}\" has different collation for column \"{}\"", child.name, own.name),
-                ));
-            }
-            if own.nullable && !column.nullable {
-                return Err(SqlError::new(
-                    sqlstate::DATATYPE_MISMATCH,
-                    format!("column \"{}\" in child table must be marked NOT NULL", own.name),
-                ));
-            }
-        }
-        self.share_spellings(parent, child.id, transaction)?;
-        let child = &transaction.catalog().tables.get(&child.id).unwrap_or(child).clone();
-        let below = constraints_below(parent, child);
-        let missing: Vec<_> = parent.constraints.iter().zip(&below).filter(|(_, below)| below.is_none()).map(|(one, _)| one).collect();
-        if let Some(check) = missing.iter().find(|constraint| matches!(constraint.kind, ConstraintKind::Check(_))) {
-            return Err(SqlError::new(sqlstate::DATATYPE_MISMATCH, format!("child table is missing constraint \"{}\"", check.name)));
-        }
-        if !as_partition || missing.is_empty() {
-            return Ok(());
-        }
-        let (path, catalog) = (self.search_path(), transaction.catalog().clone());
-        let resolver = Resolver { catalog: &catalog, search_path: &path };
-        let mut alteration = Alteration::new(child.clone(), &resolver, &self.cell);
-        for constraint in missing {
-            alteration.builder.inherit_constraint(parent, constraint)?;
-        }
-        Box::pin(self.carry_out(alteration, transaction)).await?;
-        Box::pin(self.pass_on_constraints(child, transaction)).await
+    let (path, catalog) = (cx.search_path(), transaction.catalog().clone());
+    let resolver = Resolver { catalog: &catalog, search_path: &path };
+    let mut alteration = Alteration::new(child.clone(), &resolver, &cx.cell);
+    for constraint in missing {
+        alteration.builder.inherit_constraint(parent, constraint)?;
     }
+    Box::pin(carry_out(cx, alteration, transaction)).await?;
+    Box::pin(pass_on_constraints(cx, child, transaction)).await
 }
 
 /// The partition of what fits no other.

@@ -131,114 +131,114 @@ fn place_of(attributes: &[AttributeDef], name: &str) -> Option<usize> {
     attributes.iter().position(|attribute| attribute.name == name && !attribute.is_dropped)
 }
 
-impl StatementContext {
-    pub(super) fn alter_attributes(
-        &mut self,
-        was: Arc<TypeDef>,
-        changes: &[AttributeAction],
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        let TypeKind::Composite(mut attributes) = was.kind.clone() else {
-            return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("\"{}\" is not a composite type", was.name)));
-        };
-        for change in changes {
-            self.alter_attribute(&was, &mut attributes, change, transaction)?;
-        }
-        if transaction.catalog().tables.values().any(|table| key_types(table).any(|ty| ty == SqlType::Composite(was.id))) {
-            check_key_attributes(&attributes)?;
-        }
-        let now = Arc::new(TypeDef { kind: TypeKind::Composite(attributes), ..was.as_ref().clone() });
-        transaction.change("ALTER TYPE", CatalogChange::Type(TypeChange { was: Some(was), now: Some(now) }))
+pub(super) fn alter_attributes(
+    cx: &mut StatementContext,
+    was: Arc<TypeDef>,
+    changes: &[AttributeAction],
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let TypeKind::Composite(mut attributes) = was.kind.clone() else {
+        return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("\"{}\" is not a composite type", was.name)));
+    };
+    for change in changes {
+        alter_attribute(cx, &was, &mut attributes, change, transaction)?;
     }
+    if transaction.catalog().tables.values().any(|table| key_types(table).any(|ty| ty == SqlType::Composite(was.id))) {
+        check_key_attributes(&attributes)?;
+    }
+    let now = Arc::new(TypeDef { kind: TypeKind::Composite(attributes), ..was.as_ref().clone() });
+    transaction.change("ALTER TYPE", CatalogChange::Type(TypeChange { was: Some(was), now: Some(now) }))
+}
 
-    fn alter_attribute(
-        &mut self,
-        ty: &TypeDef,
-        attributes: &mut Vec<AttributeDef>,
-        change: &AttributeAction,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        let of_type = &ty.name;
-        let missing =
-            |name: &str| SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column \"{name}\" of relation \"{of_type}\" does not exist"));
-        let taken =
-            |name: &str| SqlError::new(sqlstate::DUPLICATE_COLUMN, format!("column \"{name}\" of relation \"{of_type}\" already exists"));
-        match change {
-            AttributeAction::Add { name, ty: data_type } => {
-                let added = self.new_attribute(name, data_type, transaction)?;
-                if place_of(attributes, &added.name).is_some() {
-                    return Err(taken(&added.name));
-                }
-                check_circle(transaction.catalog(), ty, added.ty)?;
-                if attributes.len() == ATTRIBUTES_MAX {
-                    return Err(SqlError::new(sqlstate::TOO_MANY_COLUMNS, format!("tables can have at most {ATTRIBUTES_MAX} columns")));
-                }
-                attributes.push(added);
+fn alter_attribute(
+    cx: &mut StatementContext,
+    ty: &TypeDef,
+    attributes: &mut Vec<AttributeDef>,
+    change: &AttributeAction,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let of_type = &ty.name;
+    let missing =
+        |name: &str| SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column \"{name}\" of relation \"{of_type}\" does not exist"));
+    let taken =
+        |name: &str| SqlError::new(sqlstate::DUPLICATE_COLUMN, format!("column \"{name}\" of relation \"{of_type}\" already exists"));
+    match change {
+        AttributeAction::Add { name, ty: data_type } => {
+            let added = new_attribute(cx, name, data_type, transaction)?;
+            if place_of(attributes, &added.name).is_some() {
+                return Err(taken(&added.name));
             }
-            AttributeAction::Drop { name, if_exists } => {
-                let name = fold(name);
-                match place_of(attributes, &name) {
-                    Some(place) => {
-                        self.check_unnamed(ty, &name, transaction)?;
-                        attributes[place].is_dropped = true;
-                    }
-                    None if *if_exists => {
-                        self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("{}, skipping", missing(&name).message))
-                    }
-                    None => return Err(missing(&name)),
-                }
+            check_circle(transaction.catalog(), ty, added.ty)?;
+            if attributes.len() == ATTRIBUTES_MAX {
+                return Err(SqlError::new(sqlstate::TOO_MANY_COLUMNS, format!("tables can have at most {ATTRIBUTES_MAX} columns")));
             }
-            AttributeAction::SetType { name, ty: data_type } => {
-                let place = place_of(attributes, &fold(name)).ok_or_else(|| missing(&fold(name)))?;
-                if let Some(column) = column_with(transaction.catalog(), ty.id) {
-                    return Err(SqlError::new(
-                        sqlstate::FEATURE_NOT_SUPPORTED,
-                        format!("cannot alter type \"{of_type}\" because column \"{column}\" uses it"),
-                    ));
+            attributes.push(added);
+        }
+        AttributeAction::Drop { name, if_exists } => {
+            let name = fold(name);
+            match place_of(attributes, &name) {
+                Some(place) => {
+                    check_unnamed(cx, ty, &name, transaction)?;
+                    attributes[place].is_dropped = true;
                 }
-                attributes[place] = self.new_attribute(name, data_type, transaction)?;
-                check_circle(transaction.catalog(), ty, attributes[place].ty)?;
-            }
-            AttributeAction::Rename { name, to } => {
-                let (old, new) = (fold(name), fold(to));
-                let place = place_of(attributes, &old)
-                    .ok_or_else(|| SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column \"{old}\" does not exist")))?;
-                if place_of(attributes, &new).is_some() {
-                    return Err(taken(&new));
-                }
-                let catalog = transaction.catalog().clone();
-                let edit = |expr: &mut Expr| field_named(expr, ty.id, &old, &catalog).map(|name| name.clone_from(&new)).is_some();
-                let (changes, tables) = Rewriting { env: &SessionEnvironment::new(&self.cell), edit: &edit }.all()?;
-                changes.into_iter().try_for_each(|change| transaction.change("ALTER TYPE", change))?;
-                tables.into_iter().try_for_each(|table| redefined("ALTER TYPE", table, transaction))?;
-                attributes[place].name = new;
+                None if *if_exists => cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("{}, skipping", missing(&name).message)),
+                None => return Err(missing(&name)),
             }
         }
-        Ok(())
-    }
-
-    /// An attribute of a type that the session's role must be allowed to use.
-    fn new_attribute(&self, name: &Ident, data_type: &DataType, transaction: &mut Transaction) -> Result<AttributeDef, SqlError> {
-        let attribute = attribute(fold(name), data_type, &self.resolver(transaction, &self.search_path()))?;
-        if let Some(id) = attribute.domain.or(attribute.ty.of_user()) {
-            self.require(RightsTarget::Type(id), Rights::USAGE, transaction)?;
+        AttributeAction::SetType { name, ty: data_type } => {
+            let place = place_of(attributes, &fold(name)).ok_or_else(|| missing(&fold(name)))?;
+            if let Some(column) = column_with(transaction.catalog(), ty.id) {
+                return Err(SqlError::new(
+                    sqlstate::FEATURE_NOT_SUPPORTED,
+                    format!("cannot alter type \"{of_type}\" because column \"{column}\" uses it"),
+                ));
+            }
+            attributes[place] = new_attribute(cx, name, data_type, transaction)?;
+            check_circle(transaction.catalog(), ty, attributes[place].ty)?;
         }
-        Ok(attribute)
+        AttributeAction::Rename { name, to } => {
+            let (old, new) = (fold(name), fold(to));
+            let place = place_of(attributes, &old)
+                .ok_or_else(|| SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column \"{old}\" does not exist")))?;
+            if place_of(attributes, &new).is_some() {
+                return Err(taken(&new));
+            }
+            let catalog = transaction.catalog().clone();
+            let edit = |expr: &mut Expr| field_named(expr, ty.id, &old, &catalog).map(|name| name.clone_from(&new)).is_some();
+            let (changes, tables) = Rewriting { env: &SessionEnvironment::new(&cx.cell), edit: &edit }.all()?;
+            changes.into_iter().try_for_each(|change| transaction.change("ALTER TYPE", change))?;
+            tables.into_iter().try_for_each(|table| redefined("ALTER TYPE", table, transaction))?;
+            attributes[place].name = new;
+        }
     }
+    Ok(())
+}
 
-    /// 2BP01 while a view names an attribute: its text would mean nothing then.
-    fn check_unnamed(&mut self, ty: &TypeDef, attribute: &str, transaction: &Transaction) -> Result<(), SqlError> {
-        let (catalog, path) = (transaction.catalog(), self.search_path());
-        let rewriting =
-            Rewriting { env: &SessionEnvironment::new(&self.cell), edit: &|expr| field_named(expr, ty.id, attribute, catalog).is_some() };
-        let Some(view) = catalog.views.values().find_map(|view| rewriting.view(view).transpose()).transpose()? else {
-            return Ok(());
-        };
-        let column = format!("column {attribute} of composite type {}", shown(catalog, &path, ty));
-        let error =
-            SqlError::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, format!("cannot drop {column} because other objects depend on it"));
-        Err(error.with_detail(format!("{} depends on {column}", described(catalog, &path, view.id))))
+/// An attribute of a type that the session's role must be allowed to use.
+fn new_attribute(
+    cx: &StatementContext,
+    name: &Ident,
+    data_type: &DataType,
+    transaction: &mut Transaction,
+) -> Result<AttributeDef, SqlError> {
+    let attribute = attribute(fold(name), data_type, &cx.resolver(transaction, &cx.search_path()))?;
+    if let Some(id) = attribute.domain.or(attribute.ty.of_user()) {
+        cx.require(RightsTarget::Type(id), Rights::USAGE, transaction)?;
     }
+    Ok(attribute)
+}
+
+/// 2BP01 while a view names an attribute: its text would mean nothing then.
+fn check_unnamed(cx: &mut StatementContext, ty: &TypeDef, attribute: &str, transaction: &Transaction) -> Result<(), SqlError> {
+    let (catalog, path) = (transaction.catalog(), cx.search_path());
+    let rewriting =
+        Rewriting { env: &SessionEnvironment::new(&cx.cell), edit: &|expr| field_named(expr, ty.id, attribute, catalog).is_some() };
+    let Some(view) = catalog.views.values().find_map(|view| rewriting.view(view).transpose()).transpose()? else {
+        return Ok(());
+    };
+    let column = format!("column {attribute} of composite type {}", shown(catalog, &path, ty));
+    let error = SqlError::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, format!("cannot drop {column} because other objects depend on it"));
+    Err(error.with_detail(format!("{} depends on {column}", described(catalog, &path, view.id))))
 }
 
 /// The name by which an expression selects this attribute of a composite type.

@@ -14,10 +14,12 @@ use quire_types::{
 use sqlparser::ast::{ColumnOption, DropBehavior, DropDomain, Expr, Ident, ObjectName};
 
 use crate::SqlError;
-use crate::ddl::tables::altered_rows::{columns_of, not, null_tests};
+use crate::ddl::collation_level::log_keeps_collations;
+use crate::ddl::tables::altered_rows::{columns_of, not, null_tests, rows_where};
 use crate::ddl::tables::column_types::ColumnType;
 use crate::ddl::tables::expressions::default_text;
 use crate::ddl::types::composite_types::column_with;
+use crate::ddl::types::user_types::{drop_types, move_type, new_type, owned_type, rename_type};
 use crate::dml::response::Response;
 use crate::lower::domain_checks::DomainChecks;
 use crate::lower::environment::SessionEnvironment;
@@ -55,205 +57,211 @@ struct Asked {
     checks: Vec<String>,
 }
 
-impl StatementContext {
-    pub(crate) async fn create_domain(&mut self, create: &CreateDomain, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        let name = split(&create.name)?.1;
-        let ColumnType { ty, domain: over, collation, .. } =
-            ColumnType::named(&create.column.data_type, &self.resolver(transaction, &self.search_path()))?;
-        if let Some(id) = ty.of_user() {
-            self.require(RightsTarget::Type(id), Rights::USAGE, transaction)?;
+pub(crate) async fn create_domain(
+    cx: &mut StatementContext,
+    create: &CreateDomain,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    let name = split(&create.name)?.1;
+    let ColumnType { ty, domain: over, collation, .. } =
+        ColumnType::named(&create.column.data_type, &cx.resolver(transaction, &cx.search_path()))?;
+    if let Some(id) = ty.of_user() {
+        cx.require(RightsTarget::Type(id), Rights::USAGE, transaction)?;
+    }
+    let mut domain = DomainDef { ty, over, collation, not_null: false, default: None, checks: vec![] };
+    for option in &create.column.options {
+        match &option.option {
+            ColumnOption::Null => {}
+            ColumnOption::Collation(collation) => {
+                domain.collation = cx.resolver(transaction, &cx.search_path()).collation(collation, ty)?
+            }
+            ColumnOption::NotNull => domain.not_null = true,
+            ColumnOption::Default(value) => domain.default = default_text(&cx.cell, &name, base_of(&domain), value)?,
+            ColumnOption::Check(check) => {
+                let condition = domain_condition(cx, &check.expr, &domain)?;
+                add_check(&name, option.name.as_ref().or(check.name.as_ref()), condition, &mut domain.checks)?;
+            }
+            other => return Err(SqlError::syntax(format!("constraint {other} is not possible for domains"))),
         }
-        let mut domain = DomainDef { ty, over, collation, not_null: false, default: None, checks: vec![] };
-        for option in &create.column.options {
-            match &option.option {
-                ColumnOption::Null => {}
-                ColumnOption::Collation(collation) => {
-                    domain.collation = self.resolver(transaction, &self.search_path()).collation(collation, ty)?
+    }
+    if domain.collation.as_ref().is_some_and(|collation| !collation.is_linguistic()) && !log_keeps_collations(cx).await? {
+        domain.collation = None;
+    }
+    let now = new_type(cx, "CREATE DOMAIN", &create.name, TypeKind::Domain(domain), transaction)?;
+    check_domain(cx, &now, transaction)?;
+    Ok(Response::Complete("CREATE DOMAIN".into()))
+}
+
+/// The stored text of a CHECK.
+fn domain_condition(cx: &StatementContext, condition: &Expr, domain: &DomainDef) -> Result<String, SqlError> {
+    let env = SessionEnvironment::new(&cx.cell);
+    Site::Domain(base_of(domain)).bind(&env, condition)?.stored(&env)
+}
+
+/// 0A000 for a CHECK that Quire cannot compute.
+fn check_domain(cx: &mut StatementContext, ty: &TypeDef, transaction: &Transaction) -> Result<(), SqlError> {
+    cx.cell.set(transaction.scope());
+    DomainChecks::of(&cx.context.state(), &cx.scope_without_calls(), Type::new(ty.id.0)).map(|_| ())
+}
+
+pub(crate) async fn alter_domain(
+    cx: &mut StatementContext,
+    name: &ObjectName,
+    action: &DomainAction,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    let done = Response::Complete("ALTER DOMAIN".into());
+    let was = owned_type(cx, name, transaction)?;
+    let mut domain = was.domain().cloned().ok_or_else(|| not_a_domain(&was.name))?;
+    match action {
+        DomainAction::RenameTo(name) => return rename_type(was, name, transaction).map(|()| done),
+        DomainAction::SetSchema(schema) => return move_type(cx, was, schema, transaction).map(|()| done),
+        _ => {}
+    }
+    let asked = altered_domain(cx, &was.name, &mut domain, action)?;
+    if (asked.forbids_null || !asked.checks.is_empty())
+        && let Some(column) = column_with(transaction.catalog(), was.id)
+    {
+        return Err(SqlError::new(
+            sqlstate::FEATURE_NOT_SUPPORTED,
+            format!("cannot alter type \"{}\" because column \"{column}\" uses it", was.name),
+        ));
+    }
+    let default_was = domain_default(&transaction.catalog().types, was.id);
+    // A comment on a CHECK that gets another name.
+    let renamed = match action {
+        DomainAction::RenameConstraint { name, to } => {
+            let comment = transaction.catalog().comments.get(&CommentTarget::DomainCheck(was.id, fold(name)));
+            comment.map(|text| (CommentTarget::DomainCheck(was.id, fold(to)), text.clone()))
+        }
+        _ => None,
+    };
+    let now = Arc::new(TypeDef { kind: TypeKind::Domain(domain), ..was.as_ref().clone() });
+    transaction.change("ALTER DOMAIN", CatalogChange::Type(TypeChange { was: Some(was), now: Some(now.clone()) }))?;
+    transaction.say_again("ALTER DOMAIN", renamed.into_iter().collect())?;
+    check_domain(cx, &now, transaction)?;
+    let tables: Vec<Arc<TableDef>> = transaction.catalog().tables.values().cloned().collect();
+    for table in tables {
+        Box::pin(alter_columns_of_domain(cx, &table, &now, &default_was, &asked, transaction)).await?;
+    }
+    cx.cell.set(transaction.scope());
+    Ok(done)
+}
+
+/// Changes a definition; what that asks of the values that there are.
+fn altered_domain(cx: &mut StatementContext, name: &str, domain: &mut DomainDef, action: &DomainAction) -> Result<Asked, SqlError> {
+    let mut asked = Asked::default();
+    let missing =
+        |check: &str| SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("constraint \"{check}\" of domain \"{name}\" does not exist"));
+    match action {
+        DomainAction::RenameTo(_) | DomainAction::SetSchema(_) => {}
+        DomainAction::SetNotNull => {
+            asked.forbids_null = !domain.not_null;
+            domain.not_null = true;
+        }
+        DomainAction::DropNotNull => domain.not_null = false,
+        DomainAction::SetDefault(None) => domain.default = None,
+        DomainAction::SetDefault(Some(value)) => domain.default = default_text(&cx.cell, name, base_of(domain), value)?,
+        DomainAction::AddCheck { name: check, condition, not_valid } => {
+            let condition = domain_condition(cx, condition, domain)?;
+            add_check(name, check.as_ref(), condition.clone(), &mut domain.checks)?;
+            asked.checks.extend((!not_valid).then_some(condition));
+        }
+        DomainAction::DropConstraint { name: dropped, if_exists } => {
+            let (dropped, count) = (fold(dropped), domain.checks.len());
+            domain.checks.retain(|(check, _)| *check != dropped);
+            if domain.checks.len() == count {
+                let error = missing(&dropped);
+                if !if_exists {
+                    return Err(error);
                 }
-                ColumnOption::NotNull => domain.not_null = true,
-                ColumnOption::Default(value) => domain.default = default_text(&self.cell, &name, base_of(&domain), value)?,
-                ColumnOption::Check(check) => {
-                    let condition = self.domain_condition(&check.expr, &domain)?;
-                    add_check(&name, option.name.as_ref().or(check.name.as_ref()), condition, &mut domain.checks)?;
-                }
-                other => return Err(SqlError::syntax(format!("constraint {other} is not possible for domains"))),
+                cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("{}, skipping", error.message));
             }
         }
-        if domain.collation.as_ref().is_some_and(|collation| !collation.is_linguistic()) && !self.log_keeps_collations().await? {
-            domain.collation = None;
+        DomainAction::RenameConstraint { name: old, to } => {
+            let old = fold(old);
+            domain.checks.iter_mut().find(|(check, _)| *check == old).ok_or_else(|| missing(&old))?.0 = fold(to);
         }
-        let now = self.new_type("CREATE DOMAIN", &create.name, TypeKind::Domain(domain), transaction)?;
-        self.check_domain(&now, transaction)?;
-        Ok(Response::Complete("CREATE DOMAIN".into()))
+        DomainAction::ValidateConstraint(name) => {
+            let name = fold(name);
+            let (_, sql) = domain.checks.iter().find(|(check, _)| *check == name).ok_or_else(|| missing(&name))?;
+            asked.checks.push(sql.clone());
+        }
     }
+    Ok(asked)
+}
 
-    /// The stored text of a CHECK.
-    fn domain_condition(&self, condition: &Expr, domain: &DomainDef) -> Result<String, SqlError> {
-        let env = SessionEnvironment::new(&self.cell);
-        Site::Domain(base_of(domain)).bind(&env, condition)?.stored(&env)
+/// A table whose columns are of a domain that is another now.
+async fn alter_columns_of_domain(
+    cx: &mut StatementContext,
+    table: &TableDef,
+    domain: &TypeDef,
+    default_was: &Option<String>,
+    asked: &Asked,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let types = transaction.catalog().types.clone();
+    let is_of = |id| types.domains(id).iter().any(|ty| ty.id == domain.id);
+    let columns: Vec<ColumnId> = table.columns.iter().filter(|column| column.domain.is_some_and(is_of)).map(|c| c.id).collect();
+    if columns.is_empty() {
+        return Ok(());
     }
+    for column in columns.iter().filter_map(|id| table.column(*id)) {
+        check_values(cx, table, column, asked).await?;
+    }
+    // Whoever planned a change of its rows by the old definition must plan it again.
+    let mut def = TableDef { version: table.version + 1, ..table.clone() };
+    let catalog = transaction.catalog().clone();
+    let takes_default = |column: &ColumnDef| column.default == *default_was && Type::element_domain(column, &catalog).is_none();
+    for column in def.columns.iter_mut().filter(|column| columns.contains(&column.id) && takes_default(column)) {
+        column.default = column.domain.and_then(|id| domain_default(&types, id));
+    }
+    let ordinals: Vec<Option<u32>> = (0..def.constraints.len() as u32).map(Some).collect();
+    let (id, version) = (def.id, def.version);
+    transaction.redefine("ALTER DOMAIN", def, &ordinals)?;
+    transaction.write("ALTER DOMAIN", id, version)?.unwritten = true;
+    Ok(())
+}
 
-    /// 0A000 for a CHECK that Quire cannot compute.
-    fn check_domain(&mut self, ty: &TypeDef, transaction: &Transaction) -> Result<(), SqlError> {
-        self.cell.set(transaction.scope());
-        DomainChecks::of(&self.context.state(), &self.scope_without_calls(), Type::new(ty.id.0)).map(|_| ())
+/// Whether the values that a column has are what the domain asks for now. 23502, 23514.
+async fn check_values(cx: &mut StatementContext, table: &TableDef, column: &ColumnDef, asked: &Asked) -> Result<(), SqlError> {
+    let (id, base, column) = ([column.id], Type::of(column.ty), &column.name);
+    let nulls = rows_where(cx, table, &[], &|_, rows| Ok(null_tests(columns_of(table, &id, rows), true).remove(0)))?;
+    if asked.forbids_null && cx.first_row(nulls).await?.is_some() {
+        return Err(SqlError::new(
+            sqlstate::NOT_NULL_VIOLATION,
+            format!("column \"{column}\" of table \"{}\" contains null values", table.name),
+        ));
     }
+    for check in &asked.checks {
+        let violating = rows_where(cx, table, &[], &|binder, rows| {
+            let own = binder.cast(columns_of(table, &id, rows).remove(0), base)?;
+            binder.in_level(|binder| {
+                let value = binder.add_columns("", vec![("value".into(), base)]).columns[0].id;
+                let mut condition = binder.stored_condition(check, Clause::Check)?;
+                condition.walk_mut(&mut replacing(|expr| (expr.as_column() == Some(value)).then(|| own.clone())));
+                Ok(not(condition))
+            })
+        })?;
+        if cx.first_row(violating).await?.is_some() {
+            let message = format!("column \"{column}\" of table \"{}\" contains values that violate the new constraint", table.name);
+            return Err(SqlError::new(sqlstate::CHECK_VIOLATION, message));
+        }
+    }
+    Ok(())
+}
 
-    pub(crate) async fn alter_domain(
-        &mut self,
-        name: &ObjectName,
-        action: &DomainAction,
-        transaction: &mut Transaction,
-    ) -> Result<Response, SqlError> {
-        let done = Response::Complete("ALTER DOMAIN".into());
-        let was = self.owned_type(name, transaction)?;
-        let mut domain = was.domain().cloned().ok_or_else(|| not_a_domain(&was.name))?;
-        match action {
-            DomainAction::RenameTo(name) => return self.rename_type(was, name, transaction).map(|()| done),
-            DomainAction::SetSchema(schema) => return self.move_type(was, schema, transaction).map(|()| done),
-            _ => {}
-        }
-        let asked = self.altered_domain(&was.name, &mut domain, action)?;
-        if (asked.forbids_null || !asked.checks.is_empty())
-            && let Some(column) = column_with(transaction.catalog(), was.id)
-        {
-            return Err(SqlError::new(
-                sqlstate::FEATURE_NOT_SUPPORTED,
-                format!("cannot alter type \"{}\" because column \"{column}\" uses it", was.name),
-            ));
-        }
-        let default_was = domain_default(&transaction.catalog().types, was.id);
-        // A comment on a CHECK that gets another name.
-        let renamed = match action {
-            DomainAction::RenameConstraint { name, to } => {
-                let comment = transaction.catalog().comments.get(&CommentTarget::DomainCheck(was.id, fold(name)));
-                comment.map(|text| (CommentTarget::DomainCheck(was.id, fold(to)), text.clone()))
-            }
-            _ => None,
-        };
-        let now = Arc::new(TypeDef { kind: TypeKind::Domain(domain), ..was.as_ref().clone() });
-        transaction.change("ALTER DOMAIN", CatalogChange::Type(TypeChange { was: Some(was), now: Some(now.clone()) }))?;
-        transaction.say_again("ALTER DOMAIN", renamed.into_iter().collect())?;
-        self.check_domain(&now, transaction)?;
-        let tables: Vec<Arc<TableDef>> = transaction.catalog().tables.values().cloned().collect();
-        for table in tables {
-            Box::pin(self.alter_columns_of_domain(&table, &now, &default_was, &asked, transaction)).await?;
-        }
-        self.cell.set(transaction.scope());
-        Ok(done)
+pub(crate) async fn drop_domain(
+    cx: &mut StatementContext,
+    dropped: DropDomain,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    let cascade = dropped.drop_behavior == Some(DropBehavior::Cascade);
+    let path = cx.search_path();
+    let names: [ObjectName; 1] = [dropped.name];
+    if let Some(ty) = cx.resolver(transaction, &path).find_type(&names[0])?.filter(|ty| ty.domain().is_none()) {
+        return Err(not_a_domain(&ty.name));
     }
-
-    /// Changes a definition; what that asks of the values that there are.
-    fn altered_domain(&mut self, name: &str, domain: &mut DomainDef, action: &DomainAction) -> Result<Asked, SqlError> {
-        let mut asked = Asked::default();
-        let missing =
-            |check: &str| SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("constraint \"{check}\" of domain \"{name}\" does not exist"));
-        match action {
-            DomainAction::RenameTo(_) | DomainAction::SetSchema(_) => {}
-            DomainAction::SetNotNull => {
-                asked.forbids_null = !domain.not_null;
-                domain.not_null = true;
-            }
-            DomainAction::DropNotNull => domain.not_null = false,
-            DomainAction::SetDefault(None) => domain.default = None,
-            DomainAction::SetDefault(Some(value)) => domain.default = default_text(&self.cell, name, base_of(domain), value)?,
-            DomainAction::AddCheck { name: check, condition, not_valid } => {
-                let condition = self.domain_condition(condition, domain)?;
-                add_check(name, check.as_ref(), condition.clone(), &mut domain.checks)?;
-                asked.checks.extend((!not_valid).then_some(condition));
-            }
-            DomainAction::DropConstraint { name: dropped, if_exists } => {
-                let (dropped, count) = (fold(dropped), domain.checks.len());
-                domain.checks.retain(|(check, _)| *check != dropped);
-                if domain.checks.len() == count {
-                    let error = missing(&dropped);
-                    if !if_exists {
-                        return Err(error);
-                    }
-                    self.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("{}, skipping", error.message));
-                }
-            }
-            DomainAction::RenameConstraint { name: old, to } => {
-                let old = fold(old);
-                domain.checks.iter_mut().find(|(check, _)| *check == old).ok_or_else(|| missing(&old))?.0 = fold(to);
-            }
-            DomainAction::ValidateConstraint(name) => {
-                let name = fold(name);
-                let (_, sql) = domain.checks.iter().find(|(check, _)| *check == name).ok_or_else(|| missing(&name))?;
-                asked.checks.push(sql.clone());
-            }
-        }
-        Ok(asked)
-    }
-
-    /// A table whose columns are of a domain that is another now.
-    async fn alter_columns_of_domain(
-        &mut self,
-        table: &TableDef,
-        domain: &TypeDef,
-        default_was: &Option<String>,
-        asked: &Asked,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        let types = transaction.catalog().types.clone();
-        let is_of = |id| types.domains(id).iter().any(|ty| ty.id == domain.id);
-        let columns: Vec<ColumnId> = table.columns.iter().filter(|column| column.domain.is_some_and(is_of)).map(|c| c.id).collect();
-        if columns.is_empty() {
-            return Ok(());
-        }
-        for column in columns.iter().filter_map(|id| table.column(*id)) {
-            self.check_values(table, column, asked).await?;
-        }
-        // Whoever planned a change of its rows by the old definition must plan it again.
-        let mut def = TableDef { version: table.version + 1, ..table.clone() };
-        let catalog = transaction.catalog().clone();
-        let takes_default = |column: &ColumnDef| column.default == *default_was && Type::element_domain(column, &catalog).is_none();
-        for column in def.columns.iter_mut().filter(|column| columns.contains(&column.id) && takes_default(column)) {
-            column.default = column.domain.and_then(|id| domain_default(&types, id));
-        }
-        let ordinals: Vec<Option<u32>> = (0..def.constraints.len() as u32).map(Some).collect();
-        let (id, version) = (def.id, def.version);
-        transaction.redefine("ALTER DOMAIN", def, &ordinals)?;
-        transaction.write("ALTER DOMAIN", id, version)?.unwritten = true;
-        Ok(())
-    }
-
-    /// Whether the values that a column has are what the domain asks for now. 23502, 23514.
-    async fn check_values(&mut self, table: &TableDef, column: &ColumnDef, asked: &Asked) -> Result<(), SqlError> {
-        let (id, base, column) = ([column.id], Type::of(column.ty), &column.name);
-        let nulls = self.rows_where(table, &[], &|_, rows| Ok(null_tests(columns_of(table, &id, rows), true).remove(0)))?;
-        if asked.forbids_null && self.first_row(nulls).await?.is_some() {
-            return Err(SqlError::new(
-                sqlstate::NOT_NULL_VIOLATION,
-                format!("column \"{column}\" of table \"{}\" contains null values", table.name),
-            ));
-        }
-        for check in &asked.checks {
-            let violating = self.rows_where(table, &[], &|binder, rows| {
-                let own = binder.cast(columns_of(table, &id, rows).remove(0), base)?;
-                binder.in_level(|binder| {
-                    let value = binder.add_columns("", vec![("value".into(), base)]).columns[0].id;
-                    let mut condition = binder.stored_condition(check, Clause::Check)?;
-                    condition.walk_mut(&mut replacing(|expr| (expr.as_column() == Some(value)).then(|| own.clone())));
-                    Ok(not(condition))
-                })
-            })?;
-            if self.first_row(violating).await?.is_some() {
-                let message = format!("column \"{column}\" of table \"{}\" contains values that violate the new constraint", table.name);
-                return Err(SqlError::new(sqlstate::CHECK_VIOLATION, message));
-            }
-        }
-        Ok(())
-    }
-
-    pub(crate) async fn drop_domain(&mut self, dropped: DropDomain, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        let cascade = dropped.drop_behavior == Some(DropBehavior::Cascade);
-        let path = self.search_path();
-        let names: [ObjectName; 1] = [dropped.name];
-        if let Some(ty) = self.resolver(transaction, &path).find_type(&names[0])?.filter(|ty| ty.domain().is_none()) {
-            return Err(not_a_domain(&ty.name));
-        }
-        self.drop_types(&names, dropped.if_exists, cascade, transaction).await?;
-        Ok(Response::Complete("DROP DOMAIN".into()))
-    }
+    drop_types(cx, &names, dropped.if_exists, cascade, transaction).await?;
+    Ok(Response::Complete("DROP DOMAIN".into()))
 }

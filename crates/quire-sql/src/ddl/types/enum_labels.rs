@@ -10,52 +10,51 @@ use sqlparser::ast;
 
 use crate::SqlError;
 use crate::ddl::rewritten_definitions::Rewriting;
+use crate::ddl::tables::alter_table::carry_out;
 use crate::ddl::tables::altered_definition::Alteration;
 use crate::lower::environment::SessionEnvironment;
 use crate::names::resolver::Resolver;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-impl StatementContext {
-    /// `before` is the catalog with the old label.
-    pub(super) async fn rename_label(
-        &mut self,
-        id: TypeId,
-        [from, to]: [&str; 2],
-        before: Arc<Catalog>,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        let edit = |expr: &mut Expr| {
-            let ExprKind::Constant(Constant::Text(text)) = &mut expr.kind else { return false };
-            let renamed = match expr.ty {
-                ty if ty == Type::new(id.0) => (**text == *from).then(|| to.to_string()),
-                ty if ty.sql_type(&before) == Some(SqlType::Enum(id).array()) => in_array(text, from, to),
-                _ => None,
-            };
-            renamed.map(|renamed| *text = renamed.into()).is_some()
+/// `before` is the catalog with the old label.
+pub(super) async fn rename_label(
+    cx: &mut StatementContext,
+    id: TypeId,
+    [from, to]: [&str; 2],
+    before: Arc<Catalog>,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let edit = |expr: &mut Expr| {
+        let ExprKind::Constant(Constant::Text(text)) = &mut expr.kind else { return false };
+        let renamed = match expr.ty {
+            ty if ty == Type::new(id.0) => (**text == *from).then(|| to.to_string()),
+            ty if ty.sql_type(&before) == Some(SqlType::Enum(id).array()) => in_array(text, from, to),
+            _ => None,
         };
-        let (changes, tables) = Rewriting { env: &SessionEnvironment::new(&self.cell).with_catalog(before.clone()), edit: &edit }.all()?;
-        changes.into_iter().try_for_each(|change| transaction.change("ALTER TYPE", change))?;
-        let (catalog, path) = (transaction.catalog().clone(), self.search_path());
-        let resolver = Resolver { catalog: &catalog, search_path: &path };
-        for table in catalog.tables.values() {
-            let mut alteration = Alteration::new(table.clone(), &resolver, &self.cell);
-            if let Some(def) = tables.iter().find(|def| def.id == table.id) {
-                alteration.builder.def = def.clone();
-            }
-            // The labels of every table of the type become others alike.
-            alteration.keeps_equal = true;
-            for column in table.columns.iter().filter(|column| column.ty.of_user() == Some(id)) {
-                alteration.conversions.push((column.id, Some(renamed_value(column, from, to)?)));
-                alteration.rewrite = true;
-            }
-            if alteration.rewrite || alteration.def() != table.as_ref() {
-                self.cell.set(transaction.scope());
-                self.carry_out(alteration, transaction).await?;
-            }
+        renamed.map(|renamed| *text = renamed.into()).is_some()
+    };
+    let (changes, tables) = Rewriting { env: &SessionEnvironment::new(&cx.cell).with_catalog(before.clone()), edit: &edit }.all()?;
+    changes.into_iter().try_for_each(|change| transaction.change("ALTER TYPE", change))?;
+    let (catalog, path) = (transaction.catalog().clone(), cx.search_path());
+    let resolver = Resolver { catalog: &catalog, search_path: &path };
+    for table in catalog.tables.values() {
+        let mut alteration = Alteration::new(table.clone(), &resolver, &cx.cell);
+        if let Some(def) = tables.iter().find(|def| def.id == table.id) {
+            alteration.builder.def = def.clone();
         }
-        Ok(())
+        // The labels of every table of the type become others alike.
+        alteration.keeps_equal = true;
+        for column in table.columns.iter().filter(|column| column.ty.of_user() == Some(id)) {
+            alteration.conversions.push((column.id, Some(renamed_value(column, from, to)?)));
+            alteration.rewrite = true;
+        }
+        if alteration.rewrite || alteration.def() != table.as_ref() {
+            cx.cell.set(transaction.scope());
+            carry_out(cx, alteration, transaction).await?;
+        }
     }
+    Ok(())
 }
 
 /// The text of an array with the new label, if it has the old one.

@@ -15,7 +15,7 @@ use sqlparser::ast::{DataType, ObjectName, UserDefinedTypeRangeOption as RangeOp
 
 use crate::base::oids::new_oid;
 use crate::ddl::tables::column_types::ColumnType;
-use crate::ddl::types::user_types::check_type_name;
+use crate::ddl::types::user_types::{check_type_name, new_type};
 use crate::names::functions::{makes_ranges, shown_type, without_length};
 use crate::names::resolver::Resolver;
 use crate::planner::statement_context::StatementContext;
@@ -116,76 +116,71 @@ fn element(said: &Said<'_>, resolver: &Resolver<'_>) -> Result<SqlType, SqlError
     Ok(ty)
 }
 
-impl StatementContext {
-    pub(super) fn create_range(
-        &mut self,
-        name: &ObjectName,
-        options: &[RangeOption],
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        let said = Said::of(options)?;
-        let element = element(&said, &self.resolver(transaction, &self.search_path()))?;
-        let difference = said.difference.map(|name| self.difference(name, element, transaction)).transpose()?;
-        let range = self.new_type(WHAT, name, TypeKind::Range(RangeDef { element, difference }), transaction)?;
-        let (schema, multirange) = match said.multirange {
-            Some(name) => {
-                let path = self.search_path();
-                let (schema, name) = split(name)?;
-                (self.resolver(transaction, &path).target_schema(schema.as_deref())?.id, name)
-            }
-            None => (range.schema, multirange_name(&range.name)),
-        };
-        check_type_name(transaction, schema, &multirange).map_err(|error| match said.multirange {
-            Some(_) => error,
-            None => error
-                .with_detail(format!("Failed while creating a multirange type for type \"{}\".", range.name))
-                .with_hint("You can manually specify a multirange type name using the \"multirange_type_name\" attribute."),
-        })?;
-        let multirange = Arc::new(TypeDef { id: range.id.multirange(), schema, name: multirange, kind: TypeKind::Multirange(element) });
-        transaction.change(WHAT, CatalogChange::Type(TypeChange { was: None, now: Some(multirange.clone()) }))?;
-        for function in constructors(&range, &multirange, element) {
-            transaction.change(WHAT, CatalogChange::Function(FunctionChange { was: None, now: Some(Arc::new(function)) }))?;
+pub(super) fn create_range(
+    cx: &mut StatementContext,
+    name: &ObjectName,
+    options: &[RangeOption],
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let said = Said::of(options)?;
+    let element = element(&said, &cx.resolver(transaction, &cx.search_path()))?;
+    let difference = said.difference.map(|name| difference(cx, name, element, transaction)).transpose()?;
+    let range = new_type(cx, WHAT, name, TypeKind::Range(RangeDef { element, difference }), transaction)?;
+    let (schema, multirange) = match said.multirange {
+        Some(name) => {
+            let path = cx.search_path();
+            let (schema, name) = split(name)?;
+            (cx.resolver(transaction, &path).target_schema(schema.as_deref())?.id, name)
         }
-        Ok(())
+        None => (range.schema, multirange_name(&range.name)),
+    };
+    check_type_name(transaction, schema, &multirange).map_err(|error| match said.multirange {
+        Some(_) => error,
+        None => error
+            .with_detail(format!("Failed while creating a multirange type for type \"{}\".", range.name))
+            .with_hint("You can manually specify a multirange type name using the \"multirange_type_name\" attribute."),
+    })?;
+    let multirange = Arc::new(TypeDef { id: range.id.multirange(), schema, name: multirange, kind: TypeKind::Multirange(element) });
+    transaction.change(WHAT, CatalogChange::Type(TypeChange { was: None, now: Some(multirange.clone()) }))?;
+    for function in constructors(&range, &multirange, element) {
+        transaction.change(WHAT, CatalogChange::Function(FunctionChange { was: None, now: Some(Arc::new(function)) }))?;
     }
+    Ok(())
+}
 
-    /// The oid of a function that says how far two values are apart. 42883.
-    fn difference(&mut self, name: &ObjectName, element: SqlType, transaction: &Transaction) -> Result<u32, SqlError> {
-        let path = self.search_path();
-        let resolver = self.resolver(transaction, &path);
-        let ty = FunctionType::Value(element, None);
-        let own = resolver.functions(name, |function| function.signature() == [ty, ty])?;
-        let returns_float = |is: bool| match is {
-            true => Ok(()),
-            false => Err(SqlError::new(
-                sqlstate::INVALID_OBJECT_DEFINITION,
-                format!("range subtype diff function {} must return type double precision", fold_name(name)),
-            )),
-        };
-        if let Some(own) = own.first() {
-            return returns_float(own.returns == FunctionType::Value(SqlType::Float8, None)).map(|()| own.id.0);
-        }
-        let Some(function) = builtins::function(&split(name)?.1, &[Type::of(element); 2]).filter(|function| function.oid != 0) else {
-            let shown = shown_type(resolver.catalog, &path, ty);
-            return Err(SqlError::new(
-                sqlstate::UNDEFINED_FUNCTION,
-                format!("function {}({shown}, {shown}) does not exist", fold_name(name)),
-            ));
-        };
-        returns_float(function.result == Type::FLOAT8).map(|()| function.oid)
+/// The oid of a function that says how far two values are apart. 42883.
+fn difference(cx: &mut StatementContext, name: &ObjectName, element: SqlType, transaction: &Transaction) -> Result<u32, SqlError> {
+    let path = cx.search_path();
+    let resolver = cx.resolver(transaction, &path);
+    let ty = FunctionType::Value(element, None);
+    let own = resolver.functions(name, |function| function.signature() == [ty, ty])?;
+    let returns_float = |is: bool| match is {
+        true => Ok(()),
+        false => Err(SqlError::new(
+            sqlstate::INVALID_OBJECT_DEFINITION,
+            format!("range subtype diff function {} must return type double precision", fold_name(name)),
+        )),
+    };
+    if let Some(own) = own.first() {
+        return returns_float(own.returns == FunctionType::Value(SqlType::Float8, None)).map(|()| own.id.0);
     }
+    let Some(function) = builtins::function(&split(name)?.1, &[Type::of(element); 2]).filter(|function| function.oid != 0) else {
+        let shown = shown_type(resolver.catalog, &path, ty);
+        return Err(SqlError::new(sqlstate::UNDEFINED_FUNCTION, format!("function {}({shown}, {shown}) does not exist", fold_name(name))));
+    };
+    returns_float(function.result == Type::FLOAT8).map(|()| function.oid)
+}
 
-    /// What was made with a range goes with it.
-    pub(super) fn drop_parts_of_range(&mut self, range: &TypeDef, transaction: &mut Transaction) -> Result<(), SqlError> {
-        let catalog = transaction.catalog().clone();
-        let types = [Some(range.id), Some(range.id.multirange())];
-        let made = catalog.functions.0.values().filter(|function| makes_ranges(function) && types.contains(&function.returns.of_user()));
-        for function in made {
-            transaction.change("DROP TYPE", CatalogChange::Function(FunctionChange { was: Some(function.clone()), now: None }))?;
-        }
-        let multirange = catalog.types.get(range.id.multirange()).cloned();
-        transaction.change("DROP TYPE", CatalogChange::Type(TypeChange { was: multirange, now: None }))
+/// What was made with a range goes with it.
+pub(super) fn drop_parts_of_range(range: &TypeDef, transaction: &mut Transaction) -> Result<(), SqlError> {
+    let catalog = transaction.catalog().clone();
+    let types = [Some(range.id), Some(range.id.multirange())];
+    let made = catalog.functions.0.values().filter(|function| makes_ranges(function) && types.contains(&function.returns.of_user()));
+    for function in made {
+        transaction.change("DROP TYPE", CatalogChange::Function(FunctionChange { was: Some(function.clone()), now: None }))?;
     }
+    let multirange = catalog.types.get(range.id.multirange()).cloned();
+    transaction.change("DROP TYPE", CatalogChange::Type(TypeChange { was: multirange, now: None }))
 }
 
 fn fold_name(name: &ObjectName) -> String {
