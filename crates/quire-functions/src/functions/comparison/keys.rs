@@ -58,18 +58,18 @@ pub(crate) fn keys(array: &ArrayRef, field: &Field, home: Option<&TimeContext<'_
         let columns = rows.columns().iter().zip(rows.fields()).map(|(column, field)| keys(column, field, home));
         return as_bytes(&columns.collect::<Result<Vec<_>>>()?, array);
     }
-    match (SqlType::of_field(field), home) {
-        _ if has_blanks(field) => Ok(without_blanks(array)),
-        (Some(SqlType::Composite(id)), Some(session)) => keys(&quire_values::parts(array, id, session).map_err(sql_error)?, field, home),
-        (Some(SqlType::Enum(id)), Some(session)) => places_of(array, id, session),
-        (Some(ty), _) if ty.has_keys() => Ok(compared_keys(array, ty)),
-        (Some(SqlType::Json), Some(session)) if !session.style().strict_sql => as_compared(array),
-        (Some(ty @ (SqlType::Json | SqlType::Jsonpath | SqlType::Lquery | SqlType::Ltxtquery | SqlType::Figure(_))), Some(_)) => {
-            Err(sql_error(SqlError::new(
-                sqlstate::UNDEFINED_FUNCTION,
-                format!("could not identify a comparison function for type {}", ty.name()),
-            )))
-        }
+    if has_blanks(field) {
+        return Ok(without_blanks(array));
+    }
+    let Some(ty) = SqlType::of_field(field) else { return as_compared(array) };
+    match (ty.key_rule(KeyKind::Order), home) {
+        (KeyRule::Fields(id), Some(session)) => keys(&quire_values::parts(array, id, session).map_err(sql_error)?, field, home),
+        (KeyRule::Label(id), Some(session)) => places_of(array, id, session),
+        (KeyRule::Derived, _) => Ok(compared_keys(array, ty)),
+        (KeyRule::Incomparable, Some(session)) if ty != SqlType::Json || session.style().strict_sql => Err(sql_error(SqlError::new(
+            sqlstate::UNDEFINED_FUNCTION,
+            format!("could not identify a comparison function for type {}", ty.name()),
+        ))),
         _ => as_compared(array),
     }
 }
