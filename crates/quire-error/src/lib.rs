@@ -116,10 +116,10 @@ impl SqlError {
         self
     }
 
-    /// Adds the place of a node of the syntax tree.
-    pub fn at_span(mut self, span: sqlparser::tokenizer::Span) -> SqlError {
-        if span.start.line > 0 {
-            self.place = Some((span.start.line, span.start.column));
+    /// Sets the line and column of the error, both counted from 1. Line 0 means that the place is unknown.
+    pub fn at_place(mut self, line: u64, column: u64) -> SqlError {
+        if line > 0 {
+            self.place = Some((line, column));
         }
         self
     }

@@ -2,6 +2,19 @@
 
 use quire_error::{SqlError, sqlstate};
 use sqlparser::parser::ParserError;
+use sqlparser::tokenizer::Span;
+
+/// Lets an error point at a token or a node of the syntax tree.
+pub trait AtSpan {
+    /// Sets the error's position to the start of the span, unless the span is empty.
+    fn at_span(self, span: Span) -> SqlError;
+}
+
+impl AtSpan for SqlError {
+    fn at_span(self, span: Span) -> SqlError {
+        self.at_place(span.start.line, span.start.column)
+    }
+}
 
 /// 42601, with the position in the text that was parsed.
 pub fn parser_error(error: &ParserError, sql: &str) -> SqlError {

@@ -6,6 +6,7 @@ use sqlparser::ast::{Expr, Ident, ObjectName};
 use sqlparser::parser::Parser;
 
 use crate::dialect::PgDialect;
+use crate::errors::AtSpan;
 
 /// An identifier in lower case, unless it is quoted.
 pub fn fold(ident: &Ident) -> String {

@@ -1,6 +1,7 @@
 //! Functions in FROM: one call, `unnest` of several arrays, or ROWS FROM.
 
 use quire_error::sqlstate;
+use quire_syntax::errors::AtSpan;
 use quire_syntax::identifiers::{fold, is_named, split, syntax_error};
 use quire_syntax::marks;
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, TableAlias};

@@ -1,6 +1,7 @@
 //! Windows and their frames.
 
 use quire_error::sqlstate;
+use quire_syntax::errors::AtSpan;
 use quire_syntax::identifiers::fold;
 use sqlparser::ast::{self, WindowFrameBound, WindowFrameUnits};
 

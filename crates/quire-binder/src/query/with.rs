@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use quire_error::sqlstate;
+use quire_syntax::errors::AtSpan;
 use quire_syntax::identifiers::fold;
 use sqlparser::ast::{self, SetExpr};
 

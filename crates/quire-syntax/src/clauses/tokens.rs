@@ -5,6 +5,7 @@ use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::clauses::syntax_error;
+use crate::errors::AtSpan;
 use crate::words::{is_word, keyword};
 
 /// Checks one statement as the user wrote it, before it is respelled.

@@ -5,6 +5,7 @@ use sqlparser::ast::{ForeignKeyConstraint, Ident};
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use crate::errors::AtSpan;
 use crate::words::{at, closing, is, keyword};
 
 const MARKER: &str = "quire:set";

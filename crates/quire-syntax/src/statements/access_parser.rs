@@ -5,6 +5,7 @@ use quire_types::{FIRST_DATABASE, ObjectKind, Rights};
 use sqlparser::ast::Ident;
 use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 
+use crate::errors::AtSpan;
 use crate::identifiers::fold;
 use crate::statements::access::{
     AccessStatement, GrantStatement, Granted, GrantedOn, Identity, MembershipStatement, Owned, RoleName, RoleOption, RoleSetting, Secret,

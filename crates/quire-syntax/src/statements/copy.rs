@@ -4,6 +4,7 @@ use quire_error::{SqlError, sqlstate};
 use sqlparser::ast::{Expr, Ident, ObjectName, Statement};
 use sqlparser::tokenizer::{Location, Token};
 
+use crate::errors::AtSpan;
 use crate::identifiers::fold;
 use crate::rewrite;
 use crate::statements::reader::{Reader, text};

@@ -4,6 +4,7 @@ use quire_error::{SqlError, sqlstate};
 use sqlparser::ast::{Ident, ObjectName};
 use sqlparser::tokenizer::Token;
 
+use crate::errors::AtSpan;
 use crate::identifiers::fold;
 use crate::option_values::truth;
 use crate::statements::reader::Reader;

@@ -25,6 +25,7 @@ use sqlparser::parser::Parser;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::dialect::PgDialect;
+use crate::errors::AtSpan;
 use crate::identifiers::fold;
 use crate::rewrite;
 use crate::statements::absent_objects::DropAbsent;

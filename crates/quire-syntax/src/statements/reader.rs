@@ -6,7 +6,7 @@ use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::dialect::PgDialect;
-use crate::errors::syntax_error;
+use crate::errors::{AtSpan, syntax_error};
 use crate::rewrite::respelled_part;
 use crate::words::is_word;
 use crate::{clauses, depth_limit};

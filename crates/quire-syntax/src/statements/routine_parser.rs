@@ -8,7 +8,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
 
 use crate::clauses;
 use crate::dialect::PgDialect;
-use crate::errors::parser_error;
+use crate::errors::{AtSpan, parser_error};
 use crate::identifiers::fold;
 use crate::rewrite::respelled;
 use crate::statements::access::RoleSetting;

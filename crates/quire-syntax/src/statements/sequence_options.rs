@@ -8,7 +8,7 @@ use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::dialect::PgDialect;
-use crate::errors::syntax_error;
+use crate::errors::{AtSpan, syntax_error};
 use crate::identifiers::split;
 
 /// The options given, each at most once.

@@ -13,6 +13,7 @@ use quire_values::bit_digits;
 use sqlparser::tokenizer::{Span, Token, TokenWithSpan, Tokenizer, TokenizerError, Whitespace};
 
 use crate::dialect::PgDialect;
+use crate::errors::AtSpan;
 use crate::parse::TextSource;
 use crate::rewrite::respelled;
 use crate::statements::{PgStatement, access_parser, routine_parser};

@@ -3,6 +3,7 @@
 use quire_error::SqlError;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use crate::errors::AtSpan;
 use crate::words::is_word;
 
 /// Has such names and constants stand as what they mean. White space is still among the tokens.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use quire_error::sqlstate;
+use quire_syntax::errors::AtSpan;
 use quire_syntax::identifiers::{fold, split};
 use quire_syntax::statements::user_types::TypeAction;
 use quire_types::{CatalogChange, RangeOver, Rights, RightsTarget, SqlType, TypeChange, TypeDef, TypeId, TypeKind};

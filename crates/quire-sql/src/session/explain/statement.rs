@@ -7,6 +7,7 @@ use quire_binder::tree;
 use quire_distributed::{local_plan, shown_plan};
 use quire_error::sqlstate;
 use quire_kit::clock;
+use quire_syntax::errors::AtSpan;
 use sqlparser::ast::{Statement, UtilityOption};
 
 use crate::SqlError;
