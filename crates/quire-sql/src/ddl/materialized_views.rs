@@ -17,6 +17,7 @@ use crate::base::oids;
 use crate::ddl::dropping::dependents::{drop_dependent_views, notice_cascade};
 use crate::ddl::dropping::drops::dropped;
 use crate::ddl::relations::{NewView, is_temporary, new_view, table_of_query};
+use crate::dml::batches::insert::insert_query;
 use crate::dml::response::Response;
 use crate::names::dependencies;
 use crate::names::materialized_views::query_of;
@@ -121,7 +122,7 @@ async fn refill(cx: &mut StatementContext, table: &Arc<TableDef>, has_data: bool
     if has_data {
         let query = query::plan(&cx.context, &cx.cell, bound.into_query()?).await?;
         let order = (0..table.columns.len()).collect();
-        cx.insert_query(table, order, query, REFRESH, transaction).await?;
+        insert_query(cx, table, order, query, REFRESH, transaction).await?;
     }
     Ok(())
 }

@@ -25,6 +25,8 @@ use crate::ddl::triggers::change_trigger;
 use crate::ddl::types::domains::{alter_domain, create_domain};
 use crate::ddl::types::user_types::alter_type_further;
 use crate::ddl::views::alter_view;
+use crate::dml::constraints::deferred_constraints::set_constraints;
+use crate::dml::copy_statement::copy_from;
 use crate::dml::response::Response;
 use crate::names::required_rights;
 use crate::planner::statement_context::StatementContext;
@@ -46,7 +48,7 @@ pub(crate) async fn run_pg(
         PgStatement::Trigger(trigger) => change_trigger(cx, trigger, transaction),
         PgStatement::Routine(routine) => Box::pin(change_routine(cx, routine, transaction)).await,
         PgStatement::Comment { on, text } => comment_on(cx, on, text.as_deref(), transaction),
-        PgStatement::Copy(copy) if copy.is_from => Box::pin(cx.copy_from(copy, transaction)).await,
+        PgStatement::Copy(copy) if copy.is_from => Box::pin(copy_from(cx, copy, transaction)).await,
         PgStatement::DropAbsent(drop) => drop_absent(cx, drop, transaction),
         PgStatement::CreateDatabase(create) => Box::pin(create_database(cx, create, transaction)).await,
         PgStatement::RewindDatabase { name, point } => Box::pin(rewind_database(cx, name, point, transaction)).await,
@@ -58,7 +60,7 @@ pub(crate) async fn run_pg(
         PgStatement::CreateSequence(sequence) => create_sequence(cx, sequence, transaction),
         PgStatement::AlterSequence(sequence) => alter_sequence(cx, sequence, transaction),
         PgStatement::Refresh(refresh) => Box::pin(refresh_view(cx, refresh, transaction)).await,
-        PgStatement::SetConstraints { names, deferred } => Box::pin(cx.set_constraints(names.as_deref(), *deferred, transaction)).await,
+        PgStatement::SetConstraints { names, deferred } => Box::pin(set_constraints(cx, names.as_deref(), *deferred, transaction)).await,
         PgStatement::CreateTable(create) => Box::pin(create_table_excluding(cx, create, transaction)).await,
         PgStatement::AlterTable(alter) => Box::pin(alter_table_further(cx, alter, transaction)).await,
         PgStatement::CreateDomain(create) => Box::pin(create_domain(cx, create, transaction)).await,

@@ -27,6 +27,7 @@ use crate::ddl::tables::partitions::place_below;
 use crate::ddl::tables::{plain_table, table_builder};
 use crate::ddl::types::composite_types::check_column_type;
 use crate::ddl::views;
+use crate::dml::batches::insert::insert_query;
 use crate::dml::modifying_ctes::changes_rows;
 use crate::dml::response::Response;
 use crate::lower::definitions::if_meaningful;
@@ -177,7 +178,7 @@ pub(crate) async fn table_of_query(
     let table = transaction.catalog().tables.get(&id).cloned().ok_or_else(|| SqlError::internal("the new table is gone"))?;
     cx.cell.permits.add_owned(id);
     let order = (0..table.columns.len()).collect();
-    let rows = cx.insert_query(&table, order, query, what, transaction).await?;
+    let rows = insert_query(cx, &table, order, query, what, transaction).await?;
     Ok((table, rows))
 }
 

@@ -21,6 +21,8 @@ use crate::base::oids::new_oid;
 use crate::ddl::relations::run_truncate;
 use crate::ddl::tables::expressions::renamed;
 use crate::dml::response::Response;
+use crate::dml::statement_end::end_triggers;
+use crate::dml::triggers::firing::{begin_triggers, triggers};
 use crate::lower::environment::SessionEnvironment;
 use crate::names::resolver::Relation;
 use crate::planner::statement_context::StatementContext;
@@ -172,14 +174,14 @@ pub(crate) async fn truncate_tables(
     let mut fired = vec![];
     for target in &truncate.table_names {
         let Some(table) = cx.resolver(transaction, &path).find_table(&target.name)? else { continue };
-        fired.extend(cx.triggers(&table, &[], transaction)?);
+        fired.extend(triggers(cx, &table, &[], transaction)?);
     }
     for triggers in &fired {
-        cx.begin_triggers(Some(triggers), &TRUNCATES, transaction).await?;
+        begin_triggers(cx, Some(triggers), &TRUNCATES, transaction).await?;
     }
     let done = run_truncate(cx, truncate, transaction)?;
     for triggers in fired {
-        cx.end_triggers(Some(triggers), &TRUNCATES, transaction).await?;
+        end_triggers(cx, Some(triggers), &TRUNCATES, transaction).await?;
     }
     Ok(done)
 }

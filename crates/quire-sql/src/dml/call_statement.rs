@@ -71,43 +71,44 @@ impl Procedure {
     }
 }
 
-impl StatementContext {
-    pub(crate) fn bind_call(&self, call: &ast::Expr, parameters: &Parameters) -> Result<(Procedure, Bound), SqlError> {
-        let mut found = None;
-        let arguments = self.bind_with(parameters, &mut |binder| {
-            let (procedure, arguments) = Procedure::bind(binder, call, &self.cell.catalog())?;
-            found = Some(procedure);
-            Ok(arguments)
-        })?;
-        Ok((found.expect("a CALL that is bound has a procedure"), arguments))
-    }
+pub(crate) fn bind_call(cx: &StatementContext, call: &ast::Expr, parameters: &Parameters) -> Result<(Procedure, Bound), SqlError> {
+    let mut found = None;
+    let arguments = cx.bind_with(parameters, &mut |binder| {
+        let (procedure, arguments) = Procedure::bind(binder, call, &cx.cell.catalog())?;
+        found = Some(procedure);
+        Ok(arguments)
+    })?;
+    Ok((found.expect("a CALL that is bound has a procedure"), arguments))
+}
 
-    pub(crate) async fn call_procedure(&mut self, call: &ast::Expr, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        let (call, procedure) = self.evaluated_call(call, &self.parameters.clone(), transaction).await?;
-        let given = self.call(call, transaction).await?;
-        self.called(procedure, &given)
-    }
+pub(crate) async fn call_procedure(
+    cx: &mut StatementContext,
+    call: &ast::Expr,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    let (call, procedure) = evaluated_call(cx, call, &cx.parameters.clone(), transaction).await?;
+    let given = cx.call(call, transaction).await?;
+    called(cx, procedure, &given)
+}
 
-    /// A CALL with the values of its arguments.
-    pub(crate) async fn evaluated_call(
-        &mut self,
-        call: &ast::Expr,
-        parameters: &Parameters,
-        transaction: &mut Transaction,
-    ) -> Result<(FunctionCall, Procedure), SqlError> {
-        self.fetch_rights(transaction).await?;
-        let (procedure, arguments) = self.bind_call(call, parameters)?;
-        let arguments = self.evaluate_arguments(arguments, transaction).await?;
-        Ok((FunctionCall { function: procedure.function.clone(), arguments, gives: procedure.result.clone(), rows: 1 }, procedure))
-    }
+/// A CALL with the values of its arguments.
+pub(crate) async fn evaluated_call(
+    cx: &mut StatementContext,
+    call: &ast::Expr,
+    parameters: &Parameters,
+    transaction: &mut Transaction,
+) -> Result<(FunctionCall, Procedure), SqlError> {
+    cx.fetch_rights(transaction).await?;
+    let (procedure, arguments) = bind_call(cx, call, parameters)?;
+    let arguments = cx.evaluate_arguments(arguments, transaction).await?;
+    Ok((FunctionCall { function: procedure.function.clone(), arguments, gives: procedure.result.clone(), rows: 1 }, procedure))
+}
 
-    /// What the client is told of a CALL.
-    pub(crate) fn called(&self, procedure: Procedure, given: &ArrayRef) -> Result<Response, SqlError> {
-        let Some(columns) = procedure.columns else { return Ok(Response::Complete("CALL".into())) };
-        let row =
-            given.as_struct_opt().filter(|_| given.is_valid(0)).ok_or_else(|| SqlError::internal("procedure returned null record"))?;
-        let rows = RecordBatch::from(row.clone());
-        let rows = Box::pin(RecordBatchStreamAdapter::new(rows.schema(), stream::iter([Ok(rows)])));
-        Ok(Response::Rows(self.rows(columns, rows, "CALL", false)))
-    }
+/// What the client is told of a CALL.
+pub(crate) fn called(cx: &StatementContext, procedure: Procedure, given: &ArrayRef) -> Result<Response, SqlError> {
+    let Some(columns) = procedure.columns else { return Ok(Response::Complete("CALL".into())) };
+    let row = given.as_struct_opt().filter(|_| given.is_valid(0)).ok_or_else(|| SqlError::internal("procedure returned null record"))?;
+    let rows = RecordBatch::from(row.clone());
+    let rows = Box::pin(RecordBatchStreamAdapter::new(rows.schema(), stream::iter([Ok(rows)])));
+    Ok(Response::Rows(cx.rows(columns, rows, "CALL", false)))
 }

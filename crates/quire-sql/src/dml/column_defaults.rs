@@ -9,7 +9,8 @@ use arrow::record_batch::RecordBatch;
 use quire_types::function_properties::{Property, listed_functions};
 use quire_types::{ColumnDef, Generated, TableDef};
 
-use crate::dml::own_queries::{batch_of, columns_of, evaluate, numbered, numbered_rows, select};
+use crate::dml::batches::insert::complete;
+use crate::dml::own_queries::{batch_of, columns_of, compose, evaluate, hold_rows, numbered, numbered_rows, select, stage};
 use crate::lower::definitions::{bind_default, compile_default};
 use crate::names::sequence_defaults::default_sequence;
 use crate::names::user_calls::PREFIX;
@@ -18,63 +19,61 @@ use crate::table::unique_key::arrow_error;
 use crate::transaction::state::Transaction;
 use crate::{SqlError, values};
 
-impl StatementContext {
-    /// A column's default for so many new rows.
-    pub(crate) async fn default_values(&self, table: &TableDef, column: &ColumnDef, rows: usize) -> Result<ArrayRef, SqlError> {
-        let sequence = match &column.generated {
-            Some(Generated::Identity { sequence, .. }) => Some(*sequence),
-            _ => column.default.as_deref().and_then(default_sequence),
-        };
-        if let Some(sequence) = sequence {
-            let values: ArrayRef = Arc::new(Int64Array::from(self.cell.next_values(sequence, rows).await?));
-            let field = Field::new(&column.name, values.data_type().clone(), true);
-            return Ok(values::coerce(values, &field, column, &table.name, &self.statement_home())?);
-        }
-        let default = match column.default {
-            Some(_) => compile_default(&self.context.state_ref().read(), &self.cell, column)?,
-            None => None,
-        };
-        let Some(default) = default else { return Ok(new_null_array(&column.ty.arrow(), rows)) };
-        let (field, array) = evaluate(default.as_ref(), &batch_of(vec![], rows)?)?;
-        Ok(values::coerce(array, &field, column, &table.name, &self.statement_home())?)
+/// A column's default for so many new rows.
+pub(crate) async fn default_values(cx: &StatementContext, table: &TableDef, column: &ColumnDef, rows: usize) -> Result<ArrayRef, SqlError> {
+    let sequence = match &column.generated {
+        Some(Generated::Identity { sequence, .. }) => Some(*sequence),
+        _ => column.default.as_deref().and_then(default_sequence),
+    };
+    if let Some(sequence) = sequence {
+        let values: ArrayRef = Arc::new(Int64Array::from(cx.cell.next_values(sequence, rows).await?));
+        let field = Field::new(&column.name, values.data_type().clone(), true);
+        return Ok(values::coerce(values, &field, column, &table.name, &cx.statement_home())?);
     }
+    let default = match column.default {
+        Some(_) => compile_default(&cx.context.state_ref().read(), &cx.cell, column)?,
+        None => None,
+    };
+    let Some(default) = default else { return Ok(new_null_array(&column.ty.arrow(), rows)) };
+    let (field, array) = evaluate(default.as_ref(), &batch_of(vec![], rows)?)?;
+    Ok(values::coerce(array, &field, column, &table.name, &cx.statement_home())?)
+}
 
-    /// As [`StatementContext::complete`], with defaults that may write: their functions run in the transaction.
-    pub(super) async fn complete_in(
-        &mut self,
-        table: &TableDef,
-        targets: &[usize],
-        batch: &RecordBatch,
-        transaction: &mut Transaction,
-    ) -> Result<RecordBatch, SqlError> {
-        let calling = self.calling_defaults(table, targets)?;
-        if calling.is_empty() || batch.num_rows() == 0 {
-            return self.complete(table, targets, batch).await;
-        }
-        let staged = self.stage(&numbered(&[batch_of(vec![], batch.num_rows())?])?)?;
-        let query = self.compose(|binder| {
-            let defaults = calling.iter().map(|position| binder.default_or_null(&table.columns[*position])).collect::<Result<_, _>>()?;
-            let (rows, _) = numbered_rows(binder, &staged, vec![]);
-            Ok(select(binder, defaults, vec![rows], None))
-        })?;
-        let values = Box::pin(self.hold_rows(query, transaction)).await?;
-        let values = concat_batches(values[0].schema_ref(), &values).map_err(arrow_error)?;
-        let all = batch_of(columns_of(batch).chain(columns_of(&values)).collect(), batch.num_rows())?;
-        self.complete(table, &[targets, &calling].concat(), &all).await
+/// As [`complete`], with defaults that may write: their functions run in the transaction.
+pub(super) async fn complete_in(
+    cx: &mut StatementContext,
+    table: &TableDef,
+    targets: &[usize],
+    batch: &RecordBatch,
+    transaction: &mut Transaction,
+) -> Result<RecordBatch, SqlError> {
+    let calling = calling_defaults(cx, table, targets)?;
+    if calling.is_empty() || batch.num_rows() == 0 {
+        return complete(cx, table, targets, batch).await;
     }
+    let staged = stage(cx, &numbered(&[batch_of(vec![], batch.num_rows())?])?)?;
+    let query = compose(cx, |binder| {
+        let defaults = calling.iter().map(|position| binder.default_or_null(&table.columns[*position])).collect::<Result<_, _>>()?;
+        let (rows, _) = numbered_rows(binder, &staged, vec![]);
+        Ok(select(binder, defaults, vec![rows], None))
+    })?;
+    let values = Box::pin(hold_rows(cx, query, transaction)).await?;
+    let values = concat_batches(values[0].schema_ref(), &values).map_err(arrow_error)?;
+    let all = batch_of(columns_of(batch).chain(columns_of(&values)).collect(), batch.num_rows())?;
+    complete(cx, table, &[targets, &calling].concat(), &all).await
+}
 
-    /// The positions of the omitted columns whose defaults call a volatile function of a user.
-    pub(super) fn calling_defaults(&self, table: &TableDef, given: &[usize]) -> Result<Vec<usize>, SqlError> {
-        let mut calling = vec![];
-        for (position, column) in table.columns.iter().enumerate() {
-            if column.default.as_ref().is_some_and(|sql| sql.contains(PREFIX) && !given.contains(&position))
-                && bind_default(&self.cell, column)?.is_some_and(|default| default.is_volatile())
-            {
-                calling.push(position);
-            }
+/// The positions of the omitted columns whose defaults call a volatile function of a user.
+pub(super) fn calling_defaults(cx: &StatementContext, table: &TableDef, given: &[usize]) -> Result<Vec<usize>, SqlError> {
+    let mut calling = vec![];
+    for (position, column) in table.columns.iter().enumerate() {
+        if column.default.as_ref().is_some_and(|sql| sql.contains(PREFIX) && !given.contains(&position))
+            && bind_default(&cx.cell, column)?.is_some_and(|default| default.is_volatile())
+        {
+            calling.push(position);
         }
-        Ok(calling)
     }
+    Ok(calling)
 }
 
 /// Whether the default of an omitted column may read the number that another column draws. Such rows are completed one by one.

@@ -11,7 +11,10 @@ use quire_types::TableDef;
 use crate::SqlError;
 
 use crate::base::errors::datafusion_error;
-use crate::dml::batches::row_sink::RowSink;
+use crate::dml::batches::functions_beside_writer::complete_beside_writer;
+use crate::dml::batches::insert::insert_batches;
+use crate::dml::batches::row_sink::{RowSink, finish_rows};
+use crate::dml::column_defaults::complete_in;
 use crate::dml::copy_format::{CopyDecoder, CopyError};
 use crate::node::progress::{Done, Progress, Work};
 use crate::planner::statement_context::StatementContext;
@@ -96,8 +99,8 @@ impl CopyIn {
         let straight = self.targets.len() == self.table.columns.len() && self.targets.iter().enumerate().all(|(i, t)| i == *t);
         let rows = match &self.taken {
             _ if straight => batch,
-            TakenRows::Written(_) => session.complete_beside_writer(&self.table, &self.targets, &batch, transaction).await?,
-            TakenRows::Held(_) => session.complete_in(&self.table, &self.targets, &batch, transaction).await?,
+            TakenRows::Written(_) => complete_beside_writer(session, &self.table, &self.targets, &batch, transaction).await?,
+            TakenRows::Held(_) => complete_in(session, &self.table, &self.targets, &batch, transaction).await?,
         };
         let rows = match &self.wanted {
             Some(condition) => {
@@ -123,20 +126,18 @@ impl CopyIn {
     }
 }
 
-impl StatementContext {
-    /// Writes what has come. With triggers the rows are there, and nothing of them is written yet.
-    pub(crate) async fn end_copy(
-        &mut self,
-        table: &Arc<TableDef>,
-        taken: TakenRows,
-        transaction: &mut Transaction,
-    ) -> Result<u64, SqlError> {
-        match taken {
-            TakenRows::Held(rows) => {
-                let written = self.insert_batches(table, rows, "COPY FROM", None, transaction).await?;
-                Ok(written.iter().map(|rows| rows.num_rows() as u64).sum())
-            }
-            TakenRows::Written(sink) => self.finish_rows(*sink, transaction).await,
+/// Writes what has come. With triggers the rows are there, and nothing of them is written yet.
+pub(crate) async fn end_copy(
+    cx: &mut StatementContext,
+    table: &Arc<TableDef>,
+    taken: TakenRows,
+    transaction: &mut Transaction,
+) -> Result<u64, SqlError> {
+    match taken {
+        TakenRows::Held(rows) => {
+            let written = insert_batches(cx, table, rows, "COPY FROM", None, transaction).await?;
+            Ok(written.iter().map(|rows| rows.num_rows() as u64).sum())
         }
+        TakenRows::Written(sink) => finish_rows(cx, *sink, transaction).await,
     }
 }

@@ -18,10 +18,11 @@ use sqlparser::ast::{Expr, Ident, Statement};
 
 use crate::SqlError;
 use crate::base::result::{CopyOut, Rows};
+use crate::dml::batches::row_sink::row_sink;
 use crate::dml::copy_format::{CopyDecoder, CopyEncoder, CopyFormat, CopyOptions, Header};
 use crate::dml::copy_in::{CopyIn, TakenRows};
 use crate::dml::generated_columns::stored_expression;
-use crate::dml::own_queries::spelled_out;
+use crate::dml::own_queries::{compile, spelled_out};
 use crate::dml::response::Response;
 use crate::dml::triggers::firing::has_triggers;
 use crate::lower::environment::SessionEnvironment;
@@ -30,113 +31,112 @@ use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 use crate::values::TimeContext;
 
-impl StatementContext {
-    /// What a COPY says of its data.
-    pub(crate) fn copy_options(&self, copy: &CopyStatement) -> Result<CopyOptions, SqlError> {
-        if !copy.is_clients {
-            let error = SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "COPY from or to a file or program of the server is not supported");
-            return Err(error.with_hint("Use COPY FROM STDIN or TO STDOUT; psql's \\copy command does so for a file of the client."));
-        }
-        let mut options = options(&copy.options)?;
-        options.skips_other_columns = matches!(&copy.what, Copied::Table { columns, .. } if !columns.is_empty());
-        if options.format == CopyFormat::Parquet && options.encoding.is_some() {
-            return Err(SqlError::syntax("cannot specify ENCODING in PARQUET mode"));
-        }
-        if options.encoding.is_none()
-            && let Some(client) = &self.in_force().encoding
-        {
-            options.encoding = Some(client.name().to_string());
-        }
-        if !copy.is_from && options.header == Header::Match {
-            return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "cannot use \"match\" with HEADER in COPY TO"));
-        }
-        Ok(options)
+/// What a COPY says of its data.
+pub(crate) fn copy_options(cx: &StatementContext, copy: &CopyStatement) -> Result<CopyOptions, SqlError> {
+    if !copy.is_clients {
+        let error = SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "COPY from or to a file or program of the server is not supported");
+        return Err(error.with_hint("Use COPY FROM STDIN or TO STDOUT; psql's \\copy command does so for a file of the client."));
     }
+    let mut options = options(&copy.options)?;
+    options.skips_other_columns = matches!(&copy.what, Copied::Table { columns, .. } if !columns.is_empty());
+    if options.format == CopyFormat::Parquet && options.encoding.is_some() {
+        return Err(SqlError::syntax("cannot specify ENCODING in PARQUET mode"));
+    }
+    if options.encoding.is_none()
+        && let Some(client) = &cx.in_force().encoding
+    {
+        options.encoding = Some(client.name().to_string());
+    }
+    if !copy.is_from && options.header == Header::Match {
+        return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "cannot use \"match\" with HEADER in COPY TO"));
+    }
+    Ok(options)
+}
 
-    pub(crate) async fn copy_from(&mut self, copy: &CopyStatement, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        let options = self.copy_options(copy)?;
-        let Copied::Table { name, columns } = &copy.what else { return Err(SqlError::syntax("COPY FROM needs a table")) };
-        let path = self.search_path();
-        let resolver = self.resolver(transaction, &path);
-        let table = match resolver.find_view(name)? {
-            Some(view) if has_instead(view.id, PolicyCommand::Insert, transaction.catalog()) => Arc::new(as_table(&view)),
-            Some(view) => {
-                let hint = "To enable copying to a view, provide an INSTEAD OF INSERT trigger.";
-                return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("cannot copy to view \"{}\"", view.name)).with_hint(hint));
-            }
-            None => resolver.table(name)?,
-        };
-        if self.cell.is_restricted(&table) {
-            return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "COPY FROM not supported with row-level security")
-                .with_hint("Use INSERT statements instead."));
+pub(crate) async fn copy_from(
+    cx: &mut StatementContext,
+    copy: &CopyStatement,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    let options = copy_options(cx, copy)?;
+    let Copied::Table { name, columns } = &copy.what else { return Err(SqlError::syntax("COPY FROM needs a table")) };
+    let path = cx.search_path();
+    let resolver = cx.resolver(transaction, &path);
+    let table = match resolver.find_view(name)? {
+        Some(view) if has_instead(view.id, PolicyCommand::Insert, transaction.catalog()) => Arc::new(as_table(&view)),
+        Some(view) => {
+            let hint = "To enable copying to a view, provide an INSTEAD OF INSERT trigger.";
+            return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("cannot copy to view \"{}\"", view.name)).with_hint(hint));
         }
-        let targets = copy_columns(&table, columns)?;
-        let binary = options.format.is_binary();
-        let defs = targets.iter().map(|&t| table.columns[t].clone()).collect();
-        let decoder = CopyDecoder::new(options, table.name.clone(), defs, self.statement_home())?;
-        let wanted = copy.condition.as_ref().map(|condition| self.condition_on(&table, condition)).transpose()?;
-        let taken = match has_triggers(&table, transaction.catalog()) {
-            true => TakenRows::Held(vec![]),
-            false => TakenRows::Written(Box::new(self.row_sink(&table, "COPY FROM", transaction).await?)),
-        };
-        let mut copy = CopyIn::new(table, targets, binary, decoder, taken);
-        copy.wanted = wanted;
-        self.cell.showing(copy.progress.clone());
-        Ok(Response::CopyIn(Box::new(copy)))
+        None => resolver.table(name)?,
+    };
+    if cx.cell.is_restricted(&table) {
+        return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "COPY FROM not supported with row-level security")
+            .with_hint("Use INSERT statements instead."));
     }
+    let targets = copy_columns(&table, columns)?;
+    let binary = options.format.is_binary();
+    let defs = targets.iter().map(|&t| table.columns[t].clone()).collect();
+    let decoder = CopyDecoder::new(options, table.name.clone(), defs, cx.statement_home())?;
+    let wanted = copy.condition.as_ref().map(|condition| condition_on(cx, &table, condition)).transpose()?;
+    let taken = match has_triggers(&table, transaction.catalog()) {
+        true => TakenRows::Held(vec![]),
+        false => TakenRows::Written(Box::new(row_sink(cx, &table, "COPY FROM", transaction).await?)),
+    };
+    let mut copy = CopyIn::new(table, targets, binary, decoder, taken);
+    copy.wanted = wanted;
+    cx.cell.showing(copy.progress.clone());
+    Ok(Response::CopyIn(Box::new(copy)))
+}
 
-    /// The WHERE of a COPY FROM, over the table's rows.
-    fn condition_on(&self, table: &Arc<TableDef>, condition: &Expr) -> Result<Arc<dyn PhysicalExpr>, SqlError> {
-        let environment = SessionEnvironment::new(&self.cell);
-        let mut binder = Binder::new(&environment, Options::default(), vec![]);
-        let row = binder.add_table(table, None);
-        let mut condition = binder.condition(condition, Clause::CopyWhere, "WHERE")?;
-        binder.apply_collations(&mut condition)?;
-        self.compile(&condition.with_columns(&spelled_out(&row)), &row.columns)
-    }
+/// The WHERE of a COPY FROM, over the table's rows.
+fn condition_on(cx: &StatementContext, table: &Arc<TableDef>, condition: &Expr) -> Result<Arc<dyn PhysicalExpr>, SqlError> {
+    let environment = SessionEnvironment::new(&cx.cell);
+    let mut binder = Binder::new(&environment, Options::default(), vec![]);
+    let row = binder.add_table(table, None);
+    let mut condition = binder.condition(condition, Clause::CopyWhere, "WHERE")?;
+    binder.apply_collations(&mut condition)?;
+    compile(cx, &condition.with_columns(&spelled_out(&row)), &row.columns)
+}
 
-    /// Shows others how far a COPY TO has come.
-    pub(crate) fn copy_progress(&self, what: &Copied, transaction: &Transaction) -> Result<Arc<Progress>, SqlError> {
-        let table = match what {
-            Copied::Query(_) => None,
-            Copied::Table { name, .. } => Some(self.resolver(transaction, &self.search_path()).table(name)?.id),
-        };
-        Ok(self.cell.showing(Progress::new(Work::CopyTo, table, 0)))
-    }
+/// Shows others how far a COPY TO has come.
+pub(crate) fn copy_progress(cx: &StatementContext, what: &Copied, transaction: &Transaction) -> Result<Arc<Progress>, SqlError> {
+    let table = match what {
+        Copied::Query(_) => None,
+        Copied::Table { name, .. } => Some(cx.resolver(transaction, &cx.search_path()).table(name)?.id),
+    };
+    Ok(cx.cell.showing(Progress::new(Work::CopyTo, table, 0)))
+}
 
-    /// The statement whose rows a COPY TO gives.
-    pub(crate) fn copied(&self, what: &Copied, transaction: &Transaction) -> Result<Statement, SqlError> {
-        let (name, columns) = match what {
-            Copied::Query(statement) => {
-                return match statement.as_ref() {
-                    Statement::Query(_) | Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => {
-                        Ok(statement.as_ref().clone())
-                    }
-                    Statement::Merge(_) => Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "MERGE not supported in COPY")),
-                    Statement::CreateTable(_) => Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "COPY (SELECT INTO) is not supported")),
-                    _ => Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "COPY query must not be a utility command")),
-                };
-            }
-            Copied::Table { name, columns } => (name, columns),
-        };
-        let path = self.search_path();
-        let resolver = self.resolver(transaction, &path);
-        if resolver.find_view(name)?.is_some() {
-            let error = SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("cannot copy from view \"{}\"", split(name)?.1));
-            return Err(error.with_hint("Try the COPY (SELECT ...) TO variant."));
+/// The statement whose rows a COPY TO gives.
+pub(crate) fn copied(cx: &StatementContext, what: &Copied, transaction: &Transaction) -> Result<Statement, SqlError> {
+    let (name, columns) = match what {
+        Copied::Query(statement) => {
+            return match statement.as_ref() {
+                Statement::Query(_) | Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => Ok(statement.as_ref().clone()),
+                Statement::Merge(_) => Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "MERGE not supported in COPY")),
+                Statement::CreateTable(_) => Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "COPY (SELECT INTO) is not supported")),
+                _ => Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "COPY query must not be a utility command")),
+            };
         }
-        let table = resolver.table(name)?;
-        if table.is_partitioned() {
-            return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("cannot copy from partitioned table \"{}\"", table.name))
-                .with_hint("Try the COPY (SELECT ...) TO variant."));
-        }
-        let quoted = |name: &String| format!("\"{}\"", name.replace('"', "\"\""));
-        let columns: Vec<String> =
-            copy_columns(&table, columns)?.into_iter().map(|position| quoted(&table.columns[position].name)).collect();
-        let name: Vec<String> = split(name)?.0.iter().chain([&table.name]).map(quoted).collect();
-        // The rows of a table's children are copied with those children.
-        Ok(parse(&format!("SELECT {} FROM ONLY {}", columns.join(", "), name.join(".")))?.remove(0))
+        Copied::Table { name, columns } => (name, columns),
+    };
+    let path = cx.search_path();
+    let resolver = cx.resolver(transaction, &path);
+    if resolver.find_view(name)?.is_some() {
+        let error = SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("cannot copy from view \"{}\"", split(name)?.1));
+        return Err(error.with_hint("Try the COPY (SELECT ...) TO variant."));
     }
+    let table = resolver.table(name)?;
+    if table.is_partitioned() {
+        return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("cannot copy from partitioned table \"{}\"", table.name))
+            .with_hint("Try the COPY (SELECT ...) TO variant."));
+    }
+    let quoted = |name: &String| format!("\"{}\"", name.replace('"', "\"\""));
+    let columns: Vec<String> = copy_columns(&table, columns)?.into_iter().map(|position| quoted(&table.columns[position].name)).collect();
+    let name: Vec<String> = split(name)?.0.iter().chain([&table.name]).map(quoted).collect();
+    // The rows of a table's children are copied with those children.
+    Ok(parse(&format!("SELECT {} FROM ONLY {}", columns.join(", "), name.join(".")))?.remove(0))
 }
 
 /// The rows of a statement as a COPY gives them.

@@ -52,17 +52,15 @@ pub(crate) fn stored_positions(table: &TableDef) -> impl Iterator<Item = usize> 
     table.columns.iter().enumerate().filter(|(_, column)| stored_expression(column).is_some()).map(|(position, _)| position)
 }
 
-impl StatementContext {
-    /// The computed columns of a table.
-    pub(crate) fn stored_columns(&self, table: &TableDef) -> Result<StoredColumns, SqlError> {
-        let mut columns = vec![];
-        if stored_positions(table).next().is_none() {
-            return Ok(StoredColumns { table: String::new(), schema: Arc::new(Schema::empty()), columns, home: TimeContext::unknown() });
-        }
-        for (position, column) in table.columns.iter().enumerate() {
-            let Some(sql) = stored_expression(column) else { continue };
-            columns.push((position, column.clone(), compile_generated(&self.context.state_ref().read(), &self.cell, table, column, sql)?));
-        }
-        Ok(StoredColumns { table: table.name.clone(), schema: table.arrow_schema_nullable(), columns, home: self.statement_home() })
+/// The computed columns of a table.
+pub(crate) fn stored_columns(cx: &StatementContext, table: &TableDef) -> Result<StoredColumns, SqlError> {
+    let mut columns = vec![];
+    if stored_positions(table).next().is_none() {
+        return Ok(StoredColumns { table: String::new(), schema: Arc::new(Schema::empty()), columns, home: TimeContext::unknown() });
     }
+    for (position, column) in table.columns.iter().enumerate() {
+        let Some(sql) = stored_expression(column) else { continue };
+        columns.push((position, column.clone(), compile_generated(&cx.context.state_ref().read(), &cx.cell, table, column, sql)?));
+    }
+    Ok(StoredColumns { table: table.name.clone(), schema: table.arrow_schema_nullable(), columns, home: cx.statement_home() })
 }

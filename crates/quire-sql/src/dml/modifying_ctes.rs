@@ -10,15 +10,20 @@ use quire_binder::tree::walk::Node;
 use quire_binder::tree::{Action, Body, Change, Column, Cte, Expr, Id, Query, Select, Source, Statement};
 
 use crate::SqlError;
-use crate::dml::batches::changed_partitions::has_parts;
+use crate::dml::batches::changed_partitions::{change_parts, has_parts, merge_parts};
 use crate::dml::batches::found_rows::Found;
-use crate::dml::batches::varying_queries::{count_nodes, varies};
-use crate::dml::own_queries::redirecting;
+use crate::dml::batches::varying_queries::{count_nodes, run_cte, run_varying_subqueries, varies};
+use crate::dml::own_queries::{redirecting, stage};
 use crate::dml::response::Response;
-use crate::dml::returning::Written;
+use crate::dml::returning::{Written, change_result, returned_rows};
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
 
+use crate::dml::batches::change_queries::change_query;
+use crate::dml::batches::insert::run_insert;
+use crate::dml::batches::merge::merge;
+use crate::dml::batches::update_delete::change_rows;
+use crate::dml::statement_end::{begin_parts, end_parts};
 use crate::transaction::state::Transaction;
 
 /// A part of a statement, as EXPLAIN shows it.
@@ -54,123 +59,129 @@ pub(crate) fn heading(change: &Change) -> (&'static str, String) {
     (operation, change.table().name.clone())
 }
 
-impl StatementContext {
-    /// Runs a statement that [changes rows](changes_rows).
-    pub(crate) async fn run_change(&mut self, statement: Statement, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        let statement = match statement {
-            Statement::Change(change) if change.with.is_empty() => {
-                let written = Box::pin(self.change(*change, transaction)).await?;
-                return Ok(self.written(written));
-            }
-            statement => statement,
-        };
-        let (scope, parts) = (self.cell.get(), self.begin_parts());
-        // Each part finds rows by the ids that they have now.
-        let _pin = transaction.pin_ids(None);
-        let response = Box::pin(self.run_parts(Remaining::of(statement), transaction)).await?;
-        Box::pin(self.end_parts(parts, transaction)).await?;
-        // The response's rows are still to be computed.
-        self.cell.set(scope);
-        Ok(response)
-    }
+/// Runs a statement that [changes rows](changes_rows).
+pub(crate) async fn run_change(
+    cx: &mut StatementContext,
+    statement: Statement,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    let statement = match statement {
+        Statement::Change(change) if change.with.is_empty() => {
+            let written = Box::pin(run_table_change(cx, *change, transaction)).await?;
+            return Ok(change_result(cx, written));
+        }
+        statement => statement,
+    };
+    let (scope, parts) = (cx.cell.get(), begin_parts(cx));
+    // Each part finds rows by the ids that they have now.
+    let _pin = transaction.pin_ids(None);
+    let response = Box::pin(run_parts(cx, Remaining::of(statement), transaction)).await?;
+    Box::pin(end_parts(cx, parts, transaction)).await?;
+    // The response's rows are still to be computed.
+    cx.cell.set(scope);
+    Ok(response)
+}
 
-    async fn run_parts(&mut self, mut remaining: Remaining, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        let (scope, mut plain, mut kept) = (self.cell.get(), Vec::<Cte>::new(), vec![]);
-        while let Some(part) = remaining.parts.pop_front() {
-            let rows = match part.statement {
-                Statement::Change(mut change) => {
-                    change.with = [plain.clone(), change.with].concat();
-                    let written = Box::pin(self.change(*change, transaction)).await?;
-                    self.cell.set(scope.clone());
-                    let Some((columns, rows)) = written.returned else { continue };
-                    if rows.is_empty() {
-                        remaining.redirect(part.id, &null_row(&columns, Some(Expr::boolean(false))));
-                        continue;
-                    }
-                    self.stage(&rows)?
-                }
-                Statement::Query(_) if remaining.would_vary(&part) => Box::pin(self.run_cte(&part, &plain, transaction)).await?,
-                Statement::Query(_) => {
-                    plain.push(part);
+async fn run_parts(cx: &mut StatementContext, mut remaining: Remaining, transaction: &mut Transaction) -> Result<Response, SqlError> {
+    let (scope, mut plain, mut kept) = (cx.cell.get(), Vec::<Cte>::new(), vec![]);
+    while let Some(part) = remaining.parts.pop_front() {
+        let rows = match part.statement {
+            Statement::Change(mut change) => {
+                change.with = [plain.clone(), change.with].concat();
+                let written = Box::pin(run_table_change(cx, *change, transaction)).await?;
+                cx.cell.set(scope.clone());
+                let Some((columns, rows)) = written.returned else { continue };
+                if rows.is_empty() {
+                    remaining.redirect(part.id, &null_row(&columns, Some(Expr::boolean(false))));
                     continue;
                 }
-            };
-            remaining.redirect(part.id, &Source::Ephemeral(rows.number));
-            kept.push(rows);
-        }
-        match remaining.main {
-            Statement::Change(change) => {
-                let written = Box::pin(self.change(Change { with: plain, ..*change }, transaction)).await?;
-                Ok(self.written(written))
+                stage(cx, &rows)?
             }
-            Statement::Query(query) => {
-                let planned = query::plan(&self.context, &self.cell, Query { with: plain, ..*query }).await?;
-                let (plan, stream) = Box::pin(self.start(&planned, transaction)).await?;
-                self.work.plan = Some(plan);
-                Ok(Response::Rows(self.rows(planned.columns, stream, "SELECT", true)))
-            }
-        }
-    }
-
-    /// The parts of a statement in the order in which they would run. One row of NULLs stands for what a change returns.
-    pub(crate) fn outline(&self, statement: Statement) -> Result<Vec<OutlinePart>, SqlError> {
-        let (mut remaining, mut plain, mut outline) = (Remaining::of(statement), Vec::<Cte>::new(), vec![]);
-        while let Some(part) = remaining.parts.pop_front() {
-            let Statement::Change(change) = &part.statement else {
+            Statement::Query(_) if remaining.would_vary(&part) => Box::pin(run_cte(cx, &part, &plain, transaction)).await?,
+            Statement::Query(_) => {
                 plain.push(part);
                 continue;
-            };
-            remaining.redirect(part.id, &null_row(change.columns().unwrap_or_default(), None));
-            outline.push(self.outline_part(change, &plain)?);
-        }
-        outline.push(match remaining.main {
-            Statement::Change(change) => self.outline_part(&change, &plain)?,
-            Statement::Query(query) => OutlinePart { change: None, query: Some(Query { with: plain, ..*query }) },
-        });
-        Ok(outline)
-    }
-
-    fn outline_part(&self, change: &Change, before: &[Cte]) -> Result<OutlinePart, SqlError> {
-        let mut query = self.change_query(change)?;
-        query.with.splice(..0, before.iter().cloned());
-        Ok(OutlinePart { change: Some(heading(change)), query: Some(query).filter(|query| !query.columns.is_empty()) })
-    }
-
-    /// Makes a change that has no other change in its WITH.
-    pub(crate) async fn change(&mut self, change: Change, transaction: &mut Transaction) -> Result<Written, SqlError> {
-        let _pin = transaction.pin_ids(None);
-        Box::pin(self.change_found_rows(change, Found::Nothing, transaction)).await
-    }
-
-    /// Likewise, where the change's query may have run already.
-    pub(super) async fn change_found_rows(
-        &mut self,
-        mut change: Change,
-        found: Found,
-        transaction: &mut Transaction,
-    ) -> Result<Written, SqlError> {
-        let (scope, is_in_parts) = (change.returning.is_some().then(|| self.cell.get()), has_parts(&change));
-        let _kept = if is_in_parts && !matches!(found, Found::Rows(_)) {
-            Box::pin(self.run_varying_subqueries(&mut change, transaction)).await?
-        } else {
-            vec![]
+            }
         };
-        let change = Arc::new(change);
-        let mut written = match &change.action {
-            Action::Insert(insert, _) => Box::pin(self.insert(&change, insert, found, transaction)).await?,
-            Action::Merge(clauses) if is_in_parts => Box::pin(self.merge_parts(&change, clauses, transaction)).await?,
-            Action::Merge(_) => Box::pin(self.merge(&change, found, None, transaction)).await?,
-            _ if is_in_parts => Box::pin(self.change_parts(&change, transaction)).await?,
-            _ => Box::pin(self.change_rows(change.clone(), found, None, transaction)).await?,
-        };
-        if let (Some(returning), Some(scope)) = (&change.returning, scope) {
-            // Subqueries see the tables as they were before the change.
-            self.cell.set(scope);
-            let rows = Box::pin(self.returned_rows((&change, returning), &mut written, transaction)).await?;
-            written.returned = Some((returning.columns.clone(), rows));
-        }
-        Ok(written)
+        remaining.redirect(part.id, &Source::Ephemeral(rows.number));
+        kept.push(rows);
     }
+    match remaining.main {
+        Statement::Change(change) => {
+            let written = Box::pin(run_table_change(cx, Change { with: plain, ..*change }, transaction)).await?;
+            Ok(change_result(cx, written))
+        }
+        Statement::Query(query) => {
+            let planned = query::plan(&cx.context, &cx.cell, Query { with: plain, ..*query }).await?;
+            let (plan, stream) = Box::pin(cx.start(&planned, transaction)).await?;
+            cx.work.plan = Some(plan);
+            Ok(Response::Rows(cx.rows(planned.columns, stream, "SELECT", true)))
+        }
+    }
+}
+
+/// The parts of a statement in the order in which they would run. One row of NULLs stands for what a change returns.
+pub(crate) fn outline(cx: &StatementContext, statement: Statement) -> Result<Vec<OutlinePart>, SqlError> {
+    let (mut remaining, mut plain, mut outline) = (Remaining::of(statement), Vec::<Cte>::new(), vec![]);
+    while let Some(part) = remaining.parts.pop_front() {
+        let Statement::Change(change) = &part.statement else {
+            plain.push(part);
+            continue;
+        };
+        remaining.redirect(part.id, &null_row(change.columns().unwrap_or_default(), None));
+        outline.push(outline_part(cx, change, &plain)?);
+    }
+    outline.push(match remaining.main {
+        Statement::Change(change) => outline_part(cx, &change, &plain)?,
+        Statement::Query(query) => OutlinePart { change: None, query: Some(Query { with: plain, ..*query }) },
+    });
+    Ok(outline)
+}
+
+fn outline_part(cx: &StatementContext, change: &Change, before: &[Cte]) -> Result<OutlinePart, SqlError> {
+    let mut query = change_query(cx, change)?;
+    query.with.splice(..0, before.iter().cloned());
+    Ok(OutlinePart { change: Some(heading(change)), query: Some(query).filter(|query| !query.columns.is_empty()) })
+}
+
+/// Makes a change that has no other change in its WITH.
+pub(crate) async fn run_table_change(
+    cx: &mut StatementContext,
+    change: Change,
+    transaction: &mut Transaction,
+) -> Result<Written, SqlError> {
+    let _pin = transaction.pin_ids(None);
+    Box::pin(change_found_rows(cx, change, Found::Nothing, transaction)).await
+}
+
+/// Likewise, where the change's query may have run already.
+pub(super) async fn change_found_rows(
+    cx: &mut StatementContext,
+    mut change: Change,
+    found: Found,
+    transaction: &mut Transaction,
+) -> Result<Written, SqlError> {
+    let (scope, is_in_parts) = (change.returning.is_some().then(|| cx.cell.get()), has_parts(&change));
+    let _kept = if is_in_parts && !matches!(found, Found::Rows(_)) {
+        Box::pin(run_varying_subqueries(cx, &mut change, transaction)).await?
+    } else {
+        vec![]
+    };
+    let change = Arc::new(change);
+    let mut written = match &change.action {
+        Action::Insert(insert, _) => Box::pin(run_insert(cx, &change, insert, found, transaction)).await?,
+        Action::Merge(clauses) if is_in_parts => Box::pin(merge_parts(cx, &change, clauses, transaction)).await?,
+        Action::Merge(_) => Box::pin(merge(cx, &change, found, None, transaction)).await?,
+        _ if is_in_parts => Box::pin(change_parts(cx, &change, transaction)).await?,
+        _ => Box::pin(change_rows(cx, change.clone(), found, None, transaction)).await?,
+    };
+    if let (Some(returning), Some(scope)) = (&change.returning, scope) {
+        // Subqueries see the tables as they were before the change.
+        cx.cell.set(scope);
+        let rows = Box::pin(returned_rows(cx, (&change, returning), &mut written, transaction)).await?;
+        written.returned = Some((returning.columns.clone(), rows));
+    }
+    Ok(written)
 }
 
 impl Remaining {

@@ -29,43 +29,49 @@ use crate::table::unique_key::arrow_error;
 use crate::transaction::ephemeral_relations::EphemeralRelation;
 use crate::transaction::state::Transaction;
 
-impl StatementContext {
-    /// Builds a tree with a new binder. As in stored definitions, the operators of extensions are found in any schema.
-    pub(crate) fn compose<T>(&self, build: impl FnOnce(&mut Binder<'_>) -> Result<T, SqlError>) -> Result<T, SqlError> {
-        self.compose_after(Id(0), build)
-    }
+/// Builds a tree with a new binder. As in stored definitions, the operators of extensions are found in any schema.
+pub(crate) fn compose<T>(cx: &StatementContext, build: impl FnOnce(&mut Binder<'_>) -> Result<T, SqlError>) -> Result<T, SqlError> {
+    compose_after(cx, Id(0), build)
+}
 
-    /// Builds a tree around parts of a statement whose ids are at most `last`.
-    pub(super) fn compose_after<T>(&self, last: Id, build: impl FnOnce(&mut Binder<'_>) -> Result<T, SqlError>) -> Result<T, SqlError> {
-        let environment = SessionEnvironment::new(&self.cell);
-        let mut binder = Binder::new(&environment, Options { is_stored: true, ..Options::default() }, vec![]);
-        binder.continue_after(last);
-        build(&mut binder)
-    }
+/// Builds a tree around parts of a statement whose ids are at most `last`.
+pub(super) fn compose_after<T>(
+    cx: &StatementContext,
+    last: Id,
+    build: impl FnOnce(&mut Binder<'_>) -> Result<T, SqlError>,
+) -> Result<T, SqlError> {
+    let environment = SessionEnvironment::new(&cx.cell);
+    let mut binder = Binder::new(&environment, Options { is_stored: true, ..Options::default() }, vec![]);
+    binder.continue_after(last);
+    build(&mut binder)
+}
 
-    /// An expression over a batch with these columns, ready to evaluate.
-    pub(crate) fn compile(&self, expr: &Expr, columns: &[Column]) -> Result<Arc<dyn PhysicalExpr>, SqlError> {
-        row_expressions::compile(&self.context.state_ref().read(), &self.cell, expr, columns)
-    }
+/// An expression over a batch with these columns, ready to evaluate.
+pub(crate) fn compile(cx: &StatementContext, expr: &Expr, columns: &[Column]) -> Result<Arc<dyn PhysicalExpr>, SqlError> {
+    row_expressions::compile(&cx.context.state_ref().read(), &cx.cell, expr, columns)
+}
 
-    /// Lets queries read one or more batches with the same types.
-    pub(super) fn stage(&self, batches: &[RecordBatch]) -> Result<EphemeralRelation, SqlError> {
-        Ok(self.cell.ephemeral.add(Arc::new(table_of(batches).map_err(datafusion_error)?)))
-    }
+/// Lets queries read one or more batches with the same types.
+pub(super) fn stage(cx: &StatementContext, batches: &[RecordBatch]) -> Result<EphemeralRelation, SqlError> {
+    Ok(cx.cell.ephemeral.add(Arc::new(table_of(batches).map_err(datafusion_error)?)))
+}
 
-    /// Runs a query to its end, with its functions in the transaction. Gives at least one batch. The rows count against the memory limit.
-    pub(super) async fn hold_rows(&mut self, query: Query, transaction: &mut Transaction) -> Result<Vec<RecordBatch>, SqlError> {
-        let planned = query::plan(&self.context, &self.cell, query).await?;
-        let (_, mut stream) = Box::pin(self.start(&planned, transaction)).await?;
-        let mut batches = vec![];
-        while let Some(batch) = stream.next().await {
-            self.engine.held_rows.push(&mut batches, batch.map_err(datafusion_error)?)?;
-        }
-        if batches.is_empty() {
-            batches.push(RecordBatch::new_empty(stream.schema()));
-        }
-        Ok(batches)
+/// Runs a query to its end, with its functions in the transaction. Gives at least one batch. The rows count against the memory limit.
+pub(super) async fn hold_rows(
+    cx: &mut StatementContext,
+    query: Query,
+    transaction: &mut Transaction,
+) -> Result<Vec<RecordBatch>, SqlError> {
+    let planned = query::plan(&cx.context, &cx.cell, query).await?;
+    let (_, mut stream) = Box::pin(cx.start(&planned, transaction)).await?;
+    let mut batches = vec![];
+    while let Some(batch) = stream.next().await {
+        cx.engine.held_rows.push(&mut batches, batch.map_err(datafusion_error)?)?;
     }
+    if batches.is_empty() {
+        batches.push(RecordBatch::new_empty(stream.schema()));
+    }
+    Ok(batches)
 }
 
 /// Whether only a plan can compute an expression: it has a subquery, returns a set, or has to run in the statement's transaction.

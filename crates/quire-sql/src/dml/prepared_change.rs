@@ -15,13 +15,14 @@ use crate::base::row_value::RowValue;
 use crate::base::value_rows::ValueRows;
 use crate::base::wire_values::as_stored;
 use crate::dml::batches::found_rows::{Found, as_batch, stored_types};
-use crate::dml::modifying_ctes::Remaining;
-use crate::dml::own_queries::{batch_of, redirecting};
+use crate::dml::modifying_ctes::{Remaining, change_found_rows, run_change};
+use crate::dml::own_queries::{batch_of, redirecting, stage};
 use crate::dml::response::Response;
-use crate::dml::returning::Written;
+use crate::dml::returning::{Written, change_result};
 use crate::dml::rows::named_rows::NamedRows;
 use crate::dml::rows::row_change::RowChange;
 use crate::dml::rows::row_run::Ran;
+use crate::dml::statement_end::{begin_parts, end_parts};
 use crate::planner::binding::has_expression;
 use crate::planner::parameters::substitute_values_in;
 use crate::planner::statement_context::StatementContext;
@@ -131,7 +132,7 @@ impl PreparedChange {
             (None, None) => {
                 let mut statement = self.statement.clone();
                 substitute_values_in(&mut statement, parameters, &cx.cell)?;
-                Box::pin(cx.run_change(statement, transaction)).await?
+                Box::pin(run_change(cx, statement, transaction)).await?
             }
         };
         drop(pin);
@@ -150,8 +151,8 @@ impl PreparedChange {
             Ran::Done(count, None) => Response::Count(tag, count),
             Ran::Done(_, Some(rows)) => Response::Values(ValueResult { columns: self.columns.clone(), rows, tag }),
             Ran::Left(found) => {
-                let written = Box::pin(cx.change_in_batches(&change.change, found, inputs, transaction)).await?;
-                cx.written(written)
+                let written = Box::pin(change_in_batches(cx, &change.change, found, inputs, transaction)).await?;
+                change_result(cx, written)
             }
         })
     }
@@ -164,15 +165,15 @@ impl PreparedChange {
         transaction: &mut Transaction,
         parameters: &[RowValue],
     ) -> Result<Response, SqlError> {
-        let (scope, parts, mut returned) = (cx.cell.get(), cx.begin_parts(), Vec::<Vec<RecordBatch>>::new());
+        let (scope, parts, mut returned) = (cx.cell.get(), begin_parts(cx), Vec::<Vec<RecordBatch>>::new());
         for (change, types) in &self.parts {
             let staged: Vec<&[RecordBatch]> = returned.iter().map(Vec::as_slice).collect();
             let inputs = Inputs { parameters, rows_max: None, staged: &staged };
             let rows = match change.run(cx, transaction, inputs).await? {
                 Ran::Done(_, rows) => vec![as_batch(&rows.unwrap_or_default(), types.iter().copied())?],
                 Ran::Left(found) => {
-                    let written = Box::pin(cx.change_in_batches(&change.change, found, inputs, transaction)).await?;
-                    cx.stored_batches(written, types)?
+                    let written = Box::pin(change_in_batches(cx, &change.change, found, inputs, transaction)).await?;
+                    stored_batches(cx, written, types)?
                 }
             };
             returned.push(rows);
@@ -187,7 +188,7 @@ impl PreparedChange {
                 QueryRows::Stream(rows) => Response::Rows(cx.rows(columns, rows, "SELECT", true)),
             },
         };
-        Box::pin(cx.end_parts(parts, transaction)).await?;
+        Box::pin(end_parts(cx, parts, transaction)).await?;
         // The response's rows may be still to be computed.
         cx.cell.set(scope);
         Ok(response)
@@ -215,47 +216,42 @@ fn prepare_parts(cx: &StatementContext, statement: Statement) -> Option<(Vec<(Ro
     Some((parts, main))
 }
 
-impl StatementContext {
-    /// Runs a prepared change over batches.
-    async fn change_in_batches(
-        &mut self,
-        change: &Change,
-        found: Found,
-        inputs: Inputs<'_>,
-        transaction: &mut Transaction,
-    ) -> Result<Written, SqlError> {
-        transaction.require_snapshot()?;
-        let mut statement = Statement::Change(Box::new(change.clone()));
-        substitute_values_in(&mut statement, inputs.parameters, &self.cell)?;
-        let staged = inputs.staged.iter().map(|rows| self.stage(rows)).collect::<Result<Vec<_>, _>>()?;
-        for (rows, number) in staged.iter().zip(STAGED..) {
-            statement.walk_mut(&mut redirecting(&Source::Ephemeral(number), &Source::Ephemeral(rows.number)));
-        }
-        let Statement::Change(change) = statement else { return Err(SqlError::internal("a change has become a query")) };
-        Box::pin(self.change_found_rows(*change, found, transaction)).await
+/// Runs a prepared change over batches.
+async fn change_in_batches(
+    cx: &mut StatementContext,
+    change: &Change,
+    found: Found,
+    inputs: Inputs<'_>,
+    transaction: &mut Transaction,
+) -> Result<Written, SqlError> {
+    transaction.require_snapshot()?;
+    let mut statement = Statement::Change(Box::new(change.clone()));
+    substitute_values_in(&mut statement, inputs.parameters, &cx.cell)?;
+    let staged = inputs.staged.iter().map(|rows| stage(cx, rows)).collect::<Result<Vec<_>, _>>()?;
+    for (rows, number) in staged.iter().zip(STAGED..) {
+        statement.walk_mut(&mut redirecting(&Source::Ephemeral(number), &Source::Ephemeral(rows.number)));
     }
+    let Statement::Change(change) = statement else { return Err(SqlError::internal("a change has become a query")) };
+    Box::pin(change_found_rows(cx, *change, found, transaction)).await
+}
 
-    /// What a change has returned, as at least one batch of these types.
-    fn stored_batches(&self, written: Written, types: &[SqlType]) -> Result<Vec<RecordBatch>, SqlError> {
-        let (home, mut batches) = (self.statement_home(), vec![as_batch(&ValueRows::new(types.len()), types.iter().copied())?]);
-        for rows in written.returned.into_iter().flat_map(|(_, rows)| rows) {
-            let columns = rows
-                .columns()
-                .iter()
-                .zip(types)
-                .map(|(values, ty)| Ok((Arc::new(ty.field("value", true)), as_stored(values, *ty, &home)?)));
-            batches.push(batch_of(columns.collect::<Result<_, SqlError>>()?, rows.num_rows())?);
-        }
-        Ok(batches)
+/// What a change has returned, as at least one batch of these types.
+fn stored_batches(cx: &StatementContext, written: Written, types: &[SqlType]) -> Result<Vec<RecordBatch>, SqlError> {
+    let (home, mut batches) = (cx.statement_home(), vec![as_batch(&ValueRows::new(types.len()), types.iter().copied())?]);
+    for rows in written.returned.into_iter().flat_map(|(_, rows)| rows) {
+        let columns =
+            rows.columns().iter().zip(types).map(|(values, ty)| Ok((Arc::new(ty.field("value", true)), as_stored(values, *ty, &home)?)));
+        batches.push(batch_of(columns.collect::<Result<_, SqlError>>()?, rows.num_rows())?);
     }
+    Ok(batches)
+}
 
-    /// Settles the [postponed locks](crate::transaction::locks::postponed_locks) of an outermost statement. False if it has to run again.
-    pub(crate) async fn settle_locks(&self, locks: &Locks) -> Result<bool, SqlError> {
-        Box::pin(Scope { locks: locks.clone(), ..self.cell.get() }.settle_locks(&self.cell)).await
-    }
+/// Settles the [postponed locks](crate::transaction::locks::postponed_locks) of an outermost statement. False if it has to run again.
+pub(crate) async fn settle_locks(cx: &StatementContext, locks: &Locks) -> Result<bool, SqlError> {
+    Box::pin(Scope { locks: locks.clone(), ..cx.cell.get() }.settle_locks(&cx.cell)).await
+}
 
-    /// Settles them before a function does what cannot be repeated.
-    pub(crate) async fn require_locks(&self, locks: &Locks) -> Result<(), SqlError> {
-        Box::pin(Scope { locks: locks.clone(), ..self.cell.get() }.require_locks(&self.engine.source)).await
-    }
+/// Settles them before a function does what cannot be repeated.
+pub(crate) async fn require_locks(cx: &StatementContext, locks: &Locks) -> Result<(), SqlError> {
+    Box::pin(Scope { locks: locks.clone(), ..cx.cell.get() }.require_locks(&cx.engine.source)).await
 }

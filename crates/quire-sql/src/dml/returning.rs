@@ -13,8 +13,10 @@ use quire_types::SqlType;
 use crate::SqlError;
 use crate::base::result::output_columns;
 use crate::dml::batches::change_queries::joined_columns;
+use crate::dml::batches::partition_rows::spread_over_partitions;
 use crate::dml::own_queries::{
-    batch_of, columns_of, evaluate, needs_plan, numbered, numbered_rows, select, spelled_out, unnamed_column, with_integers,
+    batch_of, columns_of, compile, compose_after, evaluate, hold_rows, needs_plan, numbered, numbered_rows, select, spelled_out, stage,
+    unnamed_column, with_integers,
 };
 use crate::dml::response::Response;
 use crate::execution::guarded_operators::are_small;
@@ -46,104 +48,107 @@ pub(super) fn with_joined(rows: &RecordBatch, found: &RecordBatch, joined: usize
     batch_of(columns_of(rows).chain(columns_of(found).skip(found.num_columns() - joined)).collect(), rows.num_rows())
 }
 
-impl StatementContext {
-    /// What the client is told of a change.
-    pub(crate) fn written(&self, Written { what, count, returned, .. }: Written) -> Response {
-        let Some((columns, rows)) = returned else {
-            return Response::Count(what, count);
-        };
-        let is_small = are_small(rows.iter());
-        let schema = rows.first().map_or_else(|| Arc::new(Schema::empty()), RecordBatch::schema);
-        let stream = Box::pin(RecordBatchStreamAdapter::new(schema, futures::stream::iter(rows.into_iter().map(Ok))));
-        Response::Rows(self.rows(output_columns(&columns, &self.cell.catalog()), stream, what, true).at_hand(is_small))
-    }
+/// What the client is told of a change.
+pub(crate) fn change_result(cx: &StatementContext, Written { what, count, returned, .. }: Written) -> Response {
+    let Some((columns, rows)) = returned else {
+        return Response::Count(what, count);
+    };
+    let is_small = are_small(rows.iter());
+    let schema = rows.first().map_or_else(|| Arc::new(Schema::empty()), RecordBatch::schema);
+    let stream = Box::pin(RecordBatchStreamAdapter::new(schema, futures::stream::iter(rows.into_iter().map(Ok))));
+    Response::Rows(cx.rows(output_columns(&columns, &cx.cell.catalog()), stream, what, true).at_hand(is_small))
+}
 
-    /// Computes RETURNING's values, in the order of the written rows. Gives no batch if there is no row.
-    pub(super) async fn returned_rows(
-        &mut self,
-        (change, returning): (&Change, &Returning),
-        written: &mut Written,
-        transaction: &mut Transaction,
-    ) -> Result<Vec<RecordBatch>, SqlError> {
-        let (whole_row, joined) = (spelled_out(&change.target), joined_columns(change));
-        let mut values: Vec<Expr> = returning.values.iter().map(|value| value.with_columns(&whole_row)).collect();
-        // Only a plan knows how the joined values are held, and in which order volatile functions are to be called.
-        let is_planned = |value: &Expr| value.as_column().is_none() && (!joined.is_empty() || needs_plan(value) || value.is_volatile());
-        let is_planned = values.iter().any(is_planned);
-        let mut columns = [change.target.columns.clone(), joined].concat();
-        let rows = self.with_system_columns(change, &values, &mut columns, written)?;
-        if rows.is_empty() {
-            return Ok(rows);
-        }
-        if !is_planned {
-            return self.computed_rows(&values, &columns, rows);
-        }
-        let staged = self.stage(&numbered(&rows)?)?;
-        let mut query = self.compose_after(change.next_id, |binder| {
-            let (rows, number) = numbered_rows(binder, &staged, columns);
-            values.push(number);
-            Ok(select(binder, values, vec![rows], None))
-        })?;
-        query.columns.pop();
-        query.order.push(SortKey { key: query.columns.len(), descending: false, nulls_first: false });
-        query.with.clone_from(&change.with);
-        Box::pin(self.hold_rows(query, transaction)).await
+/// Computes RETURNING's values, in the order of the written rows. Gives no batch if there is no row.
+pub(super) async fn returned_rows(
+    cx: &mut StatementContext,
+    (change, returning): (&Change, &Returning),
+    written: &mut Written,
+    transaction: &mut Transaction,
+) -> Result<Vec<RecordBatch>, SqlError> {
+    let (whole_row, joined) = (spelled_out(&change.target), joined_columns(change));
+    let mut values: Vec<Expr> = returning.values.iter().map(|value| value.with_columns(&whole_row)).collect();
+    // Only a plan knows how the joined values are held, and in which order volatile functions are to be called.
+    let is_planned = |value: &Expr| value.as_column().is_none() && (!joined.is_empty() || needs_plan(value) || value.is_volatile());
+    let is_planned = values.iter().any(is_planned);
+    let mut columns = [change.target.columns.clone(), joined].concat();
+    let rows = with_system_columns(cx, change, &values, &mut columns, written)?;
+    if rows.is_empty() {
+        return Ok(rows);
     }
+    if !is_planned {
+        return computed_rows(cx, &values, &columns, rows);
+    }
+    let staged = stage(cx, &numbered(&rows)?)?;
+    let mut query = compose_after(cx, change.next_id, |binder| {
+        let (rows, number) = numbered_rows(binder, &staged, columns);
+        values.push(number);
+        Ok(select(binder, values, vec![rows], None))
+    })?;
+    query.columns.pop();
+    query.order.push(SortKey { key: query.columns.len(), descending: false, nulls_first: false });
+    query.with.clone_from(&change.with);
+    Box::pin(hold_rows(cx, query, transaction)).await
+}
 
-    fn computed_rows(&self, values: &[Expr], columns: &[Column], batches: Vec<RecordBatch>) -> Result<Vec<RecordBatch>, SqlError> {
-        let mut exprs = vec![];
-        for value in values {
-            exprs.push(match columns.iter().position(|column| Some(column.id) == value.as_column()) {
-                Some(place) => Arc::new(BatchColumn::new("", place)) as Arc<dyn PhysicalExpr>,
-                None => self.compile(value, columns)?,
-            });
-        }
-        let mut computed = vec![];
-        for rows in batches {
-            quire_kit::cancel::check()?;
-            let values = exprs.iter().map(|expr| evaluate(expr.as_ref(), &rows)).collect::<Result<_, _>>()?;
-            self.engine.held_rows.push(&mut computed, batch_of(values, rows.num_rows())?)?;
-        }
-        Ok(computed)
+fn computed_rows(
+    cx: &StatementContext,
+    values: &[Expr],
+    columns: &[Column],
+    batches: Vec<RecordBatch>,
+) -> Result<Vec<RecordBatch>, SqlError> {
+    let mut exprs = vec![];
+    for value in values {
+        exprs.push(match columns.iter().position(|column| Some(column.id) == value.as_column()) {
+            Some(place) => Arc::new(BatchColumn::new("", place)) as Arc<dyn PhysicalExpr>,
+            None => compile(cx, value, columns)?,
+        });
     }
+    let mut computed = vec![];
+    for rows in batches {
+        quire_kit::cancel::check()?;
+        let values = exprs.iter().map(|expr| evaluate(expr.as_ref(), &rows)).collect::<Result<_, _>>()?;
+        cx.engine.held_rows.push(&mut computed, batch_of(values, rows.num_rows())?)?;
+    }
+    Ok(computed)
+}
 
-    /// Takes the written rows, and adds `tableoid` and `xmax` if the values read them. `xmax` is 1 for a row that is deleted, or that
-    /// ON CONFLICT has updated.
-    fn with_system_columns(
-        &self,
-        change: &Change,
-        values: &[Expr],
-        columns: &mut Vec<Column>,
-        written: &mut Written,
-    ) -> Result<Vec<RecordBatch>, SqlError> {
-        let mut batches = std::mem::take(&mut written.rows);
-        batches.retain(|rows| rows.num_rows() > 0);
-        let mut replaced = written.replaced.iter().copied().chain(std::iter::repeat(change.action == Action::Delete)).map(i64::from);
-        for hidden in [HiddenColumn::TableOid, HiddenColumn::Xmax] {
-            let id = hidden.id(change.target.id);
-            if !values.iter().any(|value| value.any(&mut |expr| expr.as_column() == Some(id))) {
-                continue;
-            }
-            columns.push(unnamed_column(id, hidden.ty(change.target.row_type)));
-            for rows in &mut batches {
-                *rows = match hidden {
-                    HiddenColumn::TableOid => with_integers(rows, SqlType::Oid, self.table_oids(change, rows)?)?,
-                    _ => with_integers(rows, SqlType::Int8, replaced.by_ref().take(rows.num_rows()).collect())?,
-                };
-            }
+/// Takes the written rows, and adds `tableoid` and `xmax` if the values read them. `xmax` is 1 for a row that is deleted, or that
+/// ON CONFLICT has updated.
+fn with_system_columns(
+    cx: &StatementContext,
+    change: &Change,
+    values: &[Expr],
+    columns: &mut Vec<Column>,
+    written: &mut Written,
+) -> Result<Vec<RecordBatch>, SqlError> {
+    let mut batches = std::mem::take(&mut written.rows);
+    batches.retain(|rows| rows.num_rows() > 0);
+    let mut replaced = written.replaced.iter().copied().chain(std::iter::repeat(change.action == Action::Delete)).map(i64::from);
+    for hidden in [HiddenColumn::TableOid, HiddenColumn::Xmax] {
+        let id = hidden.id(change.target.id);
+        if !values.iter().any(|value| value.any(&mut |expr| expr.as_column() == Some(id))) {
+            continue;
         }
-        Ok(batches)
+        columns.push(unnamed_column(id, hidden.ty(change.target.row_type)));
+        for rows in &mut batches {
+            *rows = match hidden {
+                HiddenColumn::TableOid => with_integers(rows, SqlType::Oid, table_oids(cx, change, rows)?)?,
+                _ => with_integers(rows, SqlType::Int8, replaced.by_ref().take(rows.num_rows()).collect())?,
+            };
+        }
     }
+    Ok(batches)
+}
 
-    /// The table or partition that holds each row.
-    fn table_oids(&self, change: &Change, rows: &RecordBatch) -> Result<Vec<i64>, SqlError> {
-        let table = change.table();
-        let mut oids = vec![i64::from(table.id.0); rows.num_rows()];
-        if table.is_partitioned() {
-            for part in self.spread(&table, rows, &self.cell.catalog())? {
-                part.places.values().iter().for_each(|row| oids[*row as usize] = part.table.id.0.into());
-            }
+/// The table or partition that holds each row.
+fn table_oids(cx: &StatementContext, change: &Change, rows: &RecordBatch) -> Result<Vec<i64>, SqlError> {
+    let table = change.table();
+    let mut oids = vec![i64::from(table.id.0); rows.num_rows()];
+    if table.is_partitioned() {
+        for part in spread_over_partitions(cx, &table, rows, &cx.cell.catalog())? {
+            part.places.values().iter().for_each(|row| oids[*row as usize] = part.table.id.0.into());
         }
-        Ok(oids)
     }
+    Ok(oids)
 }

@@ -10,7 +10,8 @@ use quire_types::{SqlType, TableDef};
 use crate::SqlError;
 use crate::base::row_value::RowValue;
 use crate::dml::batches::varying_queries::{count_nodes, varies};
-use crate::dml::own_queries::{batch_of, columns_of, evaluate, select};
+use crate::dml::own_queries::{batch_of, columns_of, compile, compose_after, evaluate, select};
+use crate::dml::table_cache::prepared_for;
 use crate::lower::definitions::BoundRow;
 use crate::planner::statement_context::StatementContext;
 use crate::program::expr::{Frame, RowExpr};
@@ -56,7 +57,7 @@ impl Computed {
         if !expr.has_subquery() {
             return compile_over(cx, expr, columns).ok().map(Computed::Expr);
         }
-        let query = cx.compose_after(change.next_id, |binder| Ok(select(binder, vec![expr.clone()], vec![], None))).ok()?;
+        let query = compose_after(cx, change.next_id, |binder| Ok(select(binder, vec![expr.clone()], vec![], None))).ok()?;
         let mut query = Query { with: change.with.clone(), ..query };
         query.walk_mut(&mut replacing(|expr| {
             let place = match expr.kind {
@@ -121,32 +122,30 @@ struct Stored {
     expr: Option<RowExpr>,
 }
 
-impl StatementContext {
-    /// The values of an expression of a trigger, which is known by its text, over batches of the table's rows side by side.
-    pub(super) fn stored_values(
-        &self,
-        table: &TableDef,
-        (text, ty): (&str, SqlType),
-        bind: &dyn Fn() -> Result<BoundRow, SqlError>,
-        sides: &[&RecordBatch],
-    ) -> Result<ArrayRef, SqlError> {
-        let stored = self.prepared_for(table, text, || {
-            let bound = bind()?;
-            Ok(Stored { reads: bound.reads(), expr: compile_over(self, &bound.exprs[0], &bound.columns).ok(), bound })
-        })?;
-        let (Stored { bound, reads, expr }, rows, width) =
-            (stored.as_ref(), sides.first().map_or(1, |rows| rows.num_rows()), table.columns.len());
-        let Some(expr) = expr.as_ref().filter(|_| rows <= STORED_ROWS_MAX) else {
-            let rows = batch_of(sides.iter().flat_map(|side| columns_of(side)).collect(), rows)?;
-            return Ok(evaluate(self.compile(&bound.exprs[0], &bound.columns)?.as_ref(), &rows)?.1);
-        };
-        let (mut slots, mut values) = (vec![RowValue::Null; bound.columns.len()], Vec::with_capacity(rows));
-        for row in 0..rows {
-            for place in reads {
-                slots[*place] = RowValue::from_array(sides[place / width].column(place % width), row, table.columns[place % width].ty);
-            }
-            values.push(expr.evaluate(&Frame::new(&self.cell, &slots, &[]))?);
+/// The values of an expression of a trigger, which is known by its text, over batches of the table's rows side by side.
+pub(super) fn stored_values(
+    cx: &StatementContext,
+    table: &TableDef,
+    (text, ty): (&str, SqlType),
+    bind: &dyn Fn() -> Result<BoundRow, SqlError>,
+    sides: &[&RecordBatch],
+) -> Result<ArrayRef, SqlError> {
+    let stored = prepared_for(cx, table, text, || {
+        let bound = bind()?;
+        Ok(Stored { reads: bound.reads(), expr: compile_over(cx, &bound.exprs[0], &bound.columns).ok(), bound })
+    })?;
+    let (Stored { bound, reads, expr }, rows, width) =
+        (stored.as_ref(), sides.first().map_or(1, |rows| rows.num_rows()), table.columns.len());
+    let Some(expr) = expr.as_ref().filter(|_| rows <= STORED_ROWS_MAX) else {
+        let rows = batch_of(sides.iter().flat_map(|side| columns_of(side)).collect(), rows)?;
+        return Ok(evaluate(compile(cx, &bound.exprs[0], &bound.columns)?.as_ref(), &rows)?.1);
+    };
+    let (mut slots, mut values) = (vec![RowValue::Null; bound.columns.len()], Vec::with_capacity(rows));
+    for row in 0..rows {
+        for place in reads {
+            slots[*place] = RowValue::from_array(sides[place / width].column(place % width), row, table.columns[place % width].ty);
         }
-        RowValue::array_of(values.iter(), ty)
+        values.push(expr.evaluate(&Frame::new(&cx.cell, &slots, &[]))?);
     }
+    RowValue::array_of(values.iter(), ty)
 }

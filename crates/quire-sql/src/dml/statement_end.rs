@@ -12,8 +12,10 @@ use parking_lot::Mutex;
 use quire_types::{TableDef, TableId};
 
 use crate::SqlError;
+use crate::dml::constraints::deferred_constraints::check_distinct;
+use crate::dml::constraints::foreign_keys::enforce_foreign_keys;
 use crate::dml::constraints::key_effects::KeyEffects;
-use crate::dml::triggers::firing::Triggers;
+use crate::dml::triggers::firing::{Triggers, fire_after};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::row_events::Operation;
 use crate::transaction::state::Transaction;
@@ -33,107 +35,104 @@ struct Queue {
 #[must_use]
 pub(crate) struct Parts(Option<Arc<Mutex<Queue>>>);
 
-impl StatementContext {
-    /// Queues the end of each change until [`StatementContext::end_parts`].
-    pub(crate) fn begin_parts(&mut self) -> Parts {
-        if self.end_queue().is_some() {
-            return Parts(None);
-        }
-        let queue: Arc<Mutex<Queue>> = Arc::default();
-        let erased: Arc<dyn Any + Send + Sync> = queue.clone();
-        self.end_queue = Some(Arc::downgrade(&erased));
-        Parts(Some(queue))
+/// Queues the end of each change until [`end_parts`].
+pub(crate) fn begin_parts(cx: &mut StatementContext) -> Parts {
+    if end_queue(cx).is_some() {
+        return Parts(None);
     }
+    let queue: Arc<Mutex<Queue>> = Arc::default();
+    let erased: Arc<dyn Any + Send + Sync> = queue.clone();
+    cx.end_queue = Some(Arc::downgrade(&erased));
+    Parts(Some(queue))
+}
 
-    fn end_queue(&self) -> Option<Arc<Mutex<Queue>>> {
-        self.end_queue.as_ref()?.upgrade()?.downcast().ok()
-    }
+fn end_queue(cx: &StatementContext) -> Option<Arc<Mutex<Queue>>> {
+    cx.end_queue.as_ref()?.upgrade()?.downcast().ok()
+}
 
-    /// Does what the parts have queued.
-    pub(crate) async fn end_parts(&mut self, parts: Parts, transaction: &mut Transaction) -> Result<(), SqlError> {
-        let Some(queue) = parts.0 else { return Ok(()) };
-        self.end_queue = None;
-        let Queue { unique_keys, foreign_keys, triggers } = std::mem::take(&mut *queue.lock());
-        // EXPLAIN ANALYZE shows the statement's plan, not that of a foreign key's action.
-        let plan = self.work.plan.take();
-        for (table, keys) in unique_keys.into_values() {
-            self.check_unique_keys(&table, keys, transaction).await?;
-        }
-        // An action may delete or change the new rows of another part, so their references are checked after all actions.
-        let mut references = vec![];
-        for (table, mut effects, what) in foreign_keys {
-            effects.may_be_outdated();
-            let outgoing = KeyEffects { outgoing: std::mem::take(&mut effects.outgoing), ..KeyEffects::default() };
-            self.enforce_foreign_keys(&table, effects, &what, transaction).await?;
-            references.push((table, outgoing, what));
-        }
-        for (table, effects, what) in references {
-            self.enforce_foreign_keys(&table, effects, &what, transaction).await?;
-        }
-        for (triggers, operations) in triggers {
-            Box::pin(self.fire_after(triggers, &operations, transaction)).await?;
-        }
-        self.work.plan = plan;
-        Ok(())
+/// Does what the parts have queued.
+pub(crate) async fn end_parts(cx: &mut StatementContext, parts: Parts, transaction: &mut Transaction) -> Result<(), SqlError> {
+    let Some(queue) = parts.0 else { return Ok(()) };
+    cx.end_queue = None;
+    let Queue { unique_keys, foreign_keys, triggers } = std::mem::take(&mut *queue.lock());
+    // EXPLAIN ANALYZE shows the statement's plan, not that of a foreign key's action.
+    let plan = cx.work.plan.take();
+    for (table, keys) in unique_keys.into_values() {
+        check_unique_keys(cx, &table, keys, transaction).await?;
     }
+    // An action may delete or change the new rows of another part, so their references are checked after all actions.
+    let mut references = vec![];
+    for (table, mut effects, what) in foreign_keys {
+        effects.may_be_outdated();
+        let outgoing = KeyEffects { outgoing: std::mem::take(&mut effects.outgoing), ..KeyEffects::default() };
+        enforce_foreign_keys(cx, &table, effects, &what, transaction).await?;
+        references.push((table, outgoing, what));
+    }
+    for (table, effects, what) in references {
+        enforce_foreign_keys(cx, &table, effects, &what, transaction).await?;
+    }
+    for (triggers, operations) in triggers {
+        Box::pin(fire_after(cx, triggers, &operations, transaction)).await?;
+    }
+    cx.work.plan = plan;
+    Ok(())
+}
 
-    /// Checks unique keys of rows that the transaction has already; 23505.
-    pub(crate) async fn end_unique_keys(
-        &mut self,
-        table: &Arc<TableDef>,
-        keys: UncheckedKeys,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        let Some(queue) = self.end_queue() else { return self.check_unique_keys(table, keys, transaction).await };
-        let mut queue = queue.lock();
-        let (_, queued) = queue.unique_keys.entry(table.id).or_insert_with(|| (table.clone(), UncheckedKeys::new()));
-        keys.into_iter().for_each(|(name, keys)| queued.entry(name).or_default().extend(keys));
-        Ok(())
-    }
+/// Checks unique keys of rows that the transaction has already; 23505.
+pub(crate) async fn end_unique_keys(
+    cx: &mut StatementContext,
+    table: &Arc<TableDef>,
+    keys: UncheckedKeys,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let Some(queue) = end_queue(cx) else { return check_unique_keys(cx, table, keys, transaction).await };
+    let mut queue = queue.lock();
+    let (_, queued) = queue.unique_keys.entry(table.id).or_insert_with(|| (table.clone(), UncheckedKeys::new()));
+    keys.into_iter().for_each(|(name, keys)| queued.entry(name).or_default().extend(keys));
+    Ok(())
+}
 
-    async fn check_unique_keys(
-        &mut self,
-        table: &Arc<TableDef>,
-        keys: UncheckedKeys,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        for (name, keys) in keys {
-            if table.constraints.iter().any(|constraint| constraint.name == name && transaction.deferred.is_deferred(table.id, constraint))
-            {
-                transaction.deferred.added(table.id, &name, keys);
-            } else {
-                Box::pin(self.check_distinct(table, &name, &keys, transaction)).await?;
-            }
+async fn check_unique_keys(
+    cx: &mut StatementContext,
+    table: &Arc<TableDef>,
+    keys: UncheckedKeys,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    for (name, keys) in keys {
+        if table.constraints.iter().any(|constraint| constraint.name == name && transaction.deferred.is_deferred(table.id, constraint)) {
+            transaction.deferred.added(table.id, &name, keys);
+        } else {
+            Box::pin(check_distinct(cx, table, &name, &keys, transaction)).await?;
         }
-        Ok(())
     }
+    Ok(())
+}
 
-    /// Enforces foreign keys and exclusion constraints for rows that the transaction has already.
-    pub(crate) async fn end_foreign_keys(
-        &mut self,
-        table: &Arc<TableDef>,
-        effects: KeyEffects,
-        what: &str,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        if effects.is_empty() {
-            return Ok(());
-        }
-        let Some(queue) = self.end_queue() else { return self.enforce_foreign_keys(table, effects, what, transaction).await };
-        queue.lock().foreign_keys.push((table.clone(), effects, what.to_string()));
-        Ok(())
+/// Enforces foreign keys and exclusion constraints for rows that the transaction has already.
+pub(crate) async fn end_foreign_keys(
+    cx: &mut StatementContext,
+    table: &Arc<TableDef>,
+    effects: KeyEffects,
+    what: &str,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    if effects.is_empty() {
+        return Ok(());
     }
+    let Some(queue) = end_queue(cx) else { return enforce_foreign_keys(cx, table, effects, what, transaction).await };
+    queue.lock().foreign_keys.push((table.clone(), effects, what.to_string()));
+    Ok(())
+}
 
-    /// Fires the AFTER triggers, of rows and of the statement.
-    pub(crate) async fn end_triggers(
-        &mut self,
-        triggers: Option<Triggers>,
-        operations: &[Operation],
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        let Some(triggers) = triggers else { return Ok(()) };
-        let Some(queue) = self.end_queue() else { return Box::pin(self.fire_after(triggers, operations, transaction)).await };
-        queue.lock().triggers.push((triggers, operations.to_vec()));
-        Ok(())
-    }
+/// Fires the AFTER triggers, of rows and of the statement.
+pub(crate) async fn end_triggers(
+    cx: &mut StatementContext,
+    triggers: Option<Triggers>,
+    operations: &[Operation],
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let Some(triggers) = triggers else { return Ok(()) };
+    let Some(queue) = end_queue(cx) else { return Box::pin(fire_after(cx, triggers, operations, transaction)).await };
+    queue.lock().triggers.push((triggers, operations.to_vec()));
+    Ok(())
 }

@@ -41,24 +41,22 @@ impl TableCache {
     }
 }
 
-impl StatementContext {
-    /// What `prepare` has made for a table under a name, with the present definitions, role and settings.
-    pub(super) fn prepared_for<T: Any + Send + Sync>(
-        &self,
-        table: &TableDef,
-        name: &str,
-        prepare: impl FnOnce() -> Result<T, SqlError>,
-    ) -> Result<Arc<T>, SqlError> {
-        let cache = self.prepared_tables.get_or_init(|| Box::new(Mutex::<TableCache>::default()));
-        let cache = cache.downcast_ref::<Mutex<TableCache>>().expect("only this function fills the field");
-        let key = (self.binding_context()?, table.id, table.version, TypeId::of::<T>());
-        let known =
-            cache.lock().entry(key).named.iter().find(|(known, _)| **known == *name).and_then(|(_, known)| known.clone().downcast().ok());
-        if let Some(known) = known {
-            return Ok(known);
-        }
-        let prepared = Arc::new(prepare()?);
-        cache.lock().entry(key).named.push((name.into(), prepared.clone()));
-        Ok(prepared)
+/// What `prepare` has made for a table under a name, with the present definitions, role and settings.
+pub(super) fn prepared_for<T: Any + Send + Sync>(
+    cx: &StatementContext,
+    table: &TableDef,
+    name: &str,
+    prepare: impl FnOnce() -> Result<T, SqlError>,
+) -> Result<Arc<T>, SqlError> {
+    let cache = cx.prepared_tables.get_or_init(|| Box::new(Mutex::<TableCache>::default()));
+    let cache = cache.downcast_ref::<Mutex<TableCache>>().expect("only this function fills the field");
+    let key = (cx.binding_context()?, table.id, table.version, TypeId::of::<T>());
+    let known =
+        cache.lock().entry(key).named.iter().find(|(known, _)| **known == *name).and_then(|(_, known)| known.clone().downcast().ok());
+    if let Some(known) = known {
+        return Ok(known);
     }
+    let prepared = Arc::new(prepare()?);
+    cache.lock().entry(key).named.push((name.into(), prepared.clone()));
+    Ok(prepared)
 }

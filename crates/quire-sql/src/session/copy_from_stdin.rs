@@ -7,7 +7,8 @@ use quire_error::sqlstate;
 
 use crate::SqlError;
 
-use crate::dml::copy_in::CopyIn;
+use crate::dml::constraints::error_values::with_readable_values;
+use crate::dml::copy_in::{CopyIn, end_copy};
 use crate::session::connection::Session;
 use crate::session::transactions::transaction_block::Block;
 use crate::transaction::state::Transaction;
@@ -16,7 +17,7 @@ impl Session {
     /// Fails the transaction, and gives the error as the client may see it.
     fn failed_copy(&mut self, error: SqlError) -> SqlError {
         self.fail();
-        self.statement.with_readable_values(error, &self.statement.cell.catalog())
+        with_readable_values(&self.statement, error, &self.statement.cell.catalog())
     }
 }
 
@@ -68,7 +69,7 @@ impl CopyIn {
         let (mut transaction, is_own) = self.transaction(session)?;
         self.write_rest(&mut session.statement, &mut transaction).await?;
         let CopyIn { table, taken, progress: _shown, .. } = self;
-        let rows = session.statement.end_copy(&table, taken, &mut transaction).await?;
+        let rows = end_copy(&mut session.statement, &table, taken, &mut transaction).await?;
         match is_own {
             true => session.commit(*transaction).await.map(drop)?,
             false => session.block = Block::Open(transaction),

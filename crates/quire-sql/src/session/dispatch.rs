@@ -27,8 +27,10 @@ use crate::ddl::tables::alter_table::alter_table;
 use crate::ddl::triggers::truncate_tables;
 use crate::ddl::types::domains::drop_domain;
 use crate::ddl::types::user_types::{alter_type, create_type};
-use crate::dml::call_statement::call_in;
-use crate::dml::copy_statement::copied_out;
+use crate::dml::call_statement::{bind_call, call_in, call_procedure};
+use crate::dml::constraints::error_values::with_readable_values;
+use crate::dml::copy_statement::{copied, copied_out, copy_options, copy_progress};
+use crate::dml::prepared_change::require_locks;
 use crate::dml::response::Response;
 use crate::session::connection::Session;
 use crate::session::explain::statement;
@@ -63,7 +65,7 @@ impl Session {
             && !can_be_undone
             && transaction.locks().end_postponing()
         {
-            Box::pin(self.statement.require_locks(transaction.locks())).await?;
+            Box::pin(require_locks(&self.statement, transaction.locks())).await?;
         }
         let outer = std::mem::replace(&mut self.source, job.statement.parsed.source.clone());
         let response = self.dispatch(job).await;
@@ -143,7 +145,7 @@ impl Session {
         if let PgStatement::Routine(RoutineStatement::Call { call }) = statement {
             self.enter_scope().await?;
             let parameters = Arc::new(job.statement.parameters.with_values(job.values, &self.statement.cell.catalog())?);
-            if self.statement.bind_call(call, &parameters)?.0.may_end_transaction() {
+            if bind_call(&self.statement, call, &parameters)?.0.may_end_transaction() {
                 return self.run_call(call.clone(), parameters).await;
             }
         }
@@ -189,13 +191,13 @@ impl Session {
         if done.is_ok() && transaction.has_redefined() {
             done = Box::pin(self.statement.lock_redefined_tables(began_on, transaction)).await.and(done);
         }
-        done.map_err(|error| self.statement.with_readable_values(error, transaction.catalog()))
+        done.map_err(|error| with_readable_values(&self.statement, error, transaction.catalog()))
     }
 
     async fn run_own(&mut self, statement: &PgStatement, transaction: &mut Transaction) -> Result<Response, SqlError> {
         match statement {
             PgStatement::Copy(copy) if !copy.is_from => Box::pin(self.copy_to(copy, transaction)).await,
-            PgStatement::Routine(RoutineStatement::Call { call }) => Box::pin(self.statement.call_procedure(call, transaction)).await,
+            PgStatement::Routine(RoutineStatement::Call { call }) => Box::pin(call_procedure(&mut self.statement, call, transaction)).await,
             PgStatement::CreateSchema(made) => Box::pin(self.create_filled_schema(made, transaction)).await,
             other => Box::pin(run_pg(&mut self.statement, other, transaction)).await,
         }
@@ -276,9 +278,9 @@ impl Session {
     }
 
     async fn copy_to(&mut self, copy: &CopyStatement, transaction: &mut Transaction) -> Result<Response, SqlError> {
-        let options = self.statement.copy_options(copy)?;
-        let statement = self.statement.copied(&copy.what, transaction)?;
-        let progress = self.statement.copy_progress(&copy.what, transaction)?;
+        let options = copy_options(&self.statement, copy)?;
+        let statement = copied(&self.statement, &copy.what, transaction)?;
+        let progress = copy_progress(&self.statement, &copy.what, transaction)?;
         let rows = match self.run_once_only(&statement, transaction).await? {
             Response::Rows(rows) => rows,
             Response::Values(values) => self.statement.streamed(values)?,

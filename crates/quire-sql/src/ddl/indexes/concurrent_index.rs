@@ -10,6 +10,7 @@ use crate::SqlError;
 use crate::base::errors::client_error;
 use crate::ddl::locks::lock_waits::{lock_beside_writers, missing};
 use crate::ddl::tables::altered_rows::as_alteration;
+use crate::dml::constraints::rechecks::check_newer_rows;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
@@ -42,7 +43,7 @@ async fn check_rows_from(
     let view = transaction.scope().newest_view([table.id])?;
     let next = view.tables.get(&table.id).map_or(from, |rows| rows.next_row_id);
     if next > from {
-        cx.check_newer_rows(table, from, &mut transaction.clone()).await.map_err(|error| as_alteration(error, table))?;
+        check_newer_rows(cx, table, from, &mut transaction.clone()).await.map_err(|error| as_alteration(error, table))?;
     }
     Ok((next, view.lsn))
 }

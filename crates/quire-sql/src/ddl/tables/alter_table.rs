@@ -40,6 +40,7 @@ use crate::ddl::tables::foreign_key_options::switch_foreign_keys;
 use crate::ddl::tables::table_builder::NewTable;
 use crate::ddl::triggers::{self, enable_triggers};
 use crate::ddl::views::alter_plain_view;
+use crate::dml::constraints::deferred_constraints::check_settled;
 use crate::dml::response::Response;
 use crate::lower::environment::SessionEnvironment;
 use crate::names::dependencies;
@@ -469,7 +470,7 @@ pub(crate) async fn carry_out(
         alteration.forbid_null(id)?;
     }
     let Alteration { old, builder, mut origins, not_null, conversions, keeps_equal, added, rewrite, .. } = alteration;
-    cx.check_settled(&old, transaction).await?;
+    check_settled(cx, &old, transaction).await?;
     let NewTable { mut def, sequences, notices, .. } = builder.finish()?;
     notices.into_iter().for_each(|notice| cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, notice));
     origins.resize(def.constraints.len(), None);

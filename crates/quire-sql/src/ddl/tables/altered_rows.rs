@@ -14,10 +14,15 @@ use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::errors::datafusion_error;
 use crate::ddl::tables::altered_definition::Alteration;
 use crate::ddl::tables::altered_foreign_keys::check_foreign_keys;
+use crate::dml::batches::insert::{compile_checks, complete};
 use crate::dml::batches::table_writer::{TableWriter, WriteTarget};
+use crate::dml::column_defaults::default_values;
+use crate::dml::constraints::exclusions::exclude_stored;
 use crate::dml::constraints::foreign_keys::key_text;
+use crate::dml::constraints::index_keys::{repeated_key, unique_keys};
 use crate::dml::constraints::key_effects::{MIXED, foreign_key_violated};
-use crate::dml::own_queries::{equality_key, exists, select, stored_rows};
+use crate::dml::generated_columns::stored_columns;
+use crate::dml::own_queries::{compose, equality_key, exists, select, stored_rows};
 use crate::lower::definitions::bind_default;
 use crate::lower::environment::SessionEnvironment;
 use crate::planner::query;
@@ -63,7 +68,7 @@ pub(crate) async fn fill_added(cx: &mut StatementContext, alteration: &mut Alter
     let one_value = bind_default(&cx.cell, &column)?.is_none_or(|default| !default.is_volatile());
     let mut missing = None;
     if one_value && column.default.is_some() {
-        let value = cx.default_values(alteration.def(), &column, 1).await?;
+        let value = default_values(cx, alteration.def(), &column, 1).await?;
         missing = quire_segment::missing_datum(&value);
         alteration.rewrite |= missing.is_none() && value.null_count() == 0;
     }
@@ -131,7 +136,7 @@ async fn check_no_nulls(cx: &mut StatementContext, def: &TableDef, id: ColumnId)
 
 /// A query of some columns of the stored rows that pass a condition.
 pub(crate) fn rows_where(cx: &StatementContext, def: &TableDef, shown: &[ColumnId], condition: &Condition<'_>) -> Result<Query, SqlError> {
-    cx.compose(|binder| {
+    compose(cx, |binder| {
         let rows = stored_rows(binder, &as_scanned(cx, def));
         let condition = condition(binder, &rows)?;
         let targets = if shown.is_empty() { vec![Expr::boolean(true)] } else { columns_of(def, shown, &rows) };
@@ -213,9 +218,9 @@ async fn check_index_keys(cx: &mut StatementContext, def: &TableDef, index: &Con
         ConstraintKind::PrimaryKey(columns) | ConstraintKind::Unique(columns) | ConstraintKind::Index { columns, unique: true, .. } => {
             IndexForm::over(columns)
         }
-        _ => return cx.exclude_stored(def, index).await,
+        _ => return exclude_stored(cx, def, index).await,
     };
-    let repeated = cx.repeated_key(&as_scanned(cx, def), &form).await?;
+    let repeated = repeated_key(cx, &as_scanned(cx, def), &form).await?;
     repeated.map_or(Ok(()), |key| Err(not_unique(def, &index.name, format!("{key} is duplicated."))))
 }
 
@@ -257,12 +262,12 @@ pub(crate) async fn rewrite_rows(cx: &mut StatementContext, new: NewDefinition, 
     let is_own = transaction.catalog().owner_of(RightsTarget::Relation(def.id)) == cx.cell.identity()?.current;
     let operation = (!is_own).then(|| cx.as_owner_of(def.id, transaction)).transpose()?;
     let as_owner = operation.as_deref().unwrap_or(cx);
-    let (generated, mut given) = (as_owner.stored_columns(&def)?, def.as_ref().clone());
+    let (generated, mut given) = (stored_columns(&as_owner, &def)?, def.as_ref().clone());
     given.columns.iter_mut().filter(|column| is_stored(column)).for_each(|column| column.generated = None);
     let target = WriteTarget {
         table: def.clone(),
-        checks: as_owner.compile_checks(&checked)?,
-        keys: Arc::new(cx.unique_keys(&def)?),
+        checks: compile_checks(&as_owner, &checked)?,
+        keys: Arc::new(unique_keys(cx, &def)?),
         forms: cx.run_forms(&def)?,
         committed: Arc::default(),
         scope: Scope { locks: Locks::default(), ..transaction.scope().without_own_rows() },
@@ -276,7 +281,7 @@ pub(crate) async fn rewrite_rows(cx: &mut StatementContext, new: NewDefinition, 
     while let Some(batch) = rows.next().await {
         let batch = batch.map_err(datafusion_error)?;
         if batch.num_rows() > 0 {
-            let rows = generated.fill(cx.complete(&given, &targets, &batch).await?)?;
+            let rows = generated.fill(complete(cx, &given, &targets, &batch).await?)?;
             writer.push(rows).await.map_err(|e| as_alteration(e, &def))?;
         }
     }

@@ -21,7 +21,8 @@ use crate::ddl::tables::altered_definition::Alteration;
 use crate::ddl::tables::altered_rows::check_constraint;
 use crate::ddl::tables::inherited_definitions::check_same_type;
 use crate::ddl::tables::partition_bounds::bound_of;
-use crate::dml::own_queries::{select, stored_rows};
+use crate::dml::batches::partition_rows::places;
+use crate::dml::own_queries::{compose, select, stored_rows};
 use crate::dml::response::Response;
 use crate::names::inherited::{constraint_above, constraints_below, kind_in, referenced_with};
 use crate::names::resolver::{Relation, Resolver};
@@ -92,8 +93,8 @@ async fn check_rows_belong(
 ) -> Result<(), SqlError> {
     cx.cell.set(transaction.scope());
     for part in transaction.catalog().clone().with_rows(partition) {
-        let places = cx.places(&part, transaction.catalog())?;
-        let all = cx.compose(|binder| {
+        let places = places(cx, &part, transaction.catalog())?;
+        let all = compose(cx, |binder| {
             let rows = stored_rows(binder, &part);
             Ok(select(binder, rows.columns.iter().map(Column::expr).collect(), vec![rows], None))
         })?;

@@ -35,63 +35,61 @@ impl WriteTarget {
     }
 }
 
-impl StatementContext {
-    /// Locks rows that were found in the current scope, and have these ids and values, to change them in a mode.
-    pub(super) async fn lock_found(
-        &self,
-        target: &WriteTarget,
-        (ids, rows): (&[u64], &RecordBatch),
-        mode: LockMode,
-        transaction: &Transaction,
-    ) -> Result<(), SqlError> {
-        let Some(found) = target.found_rows(ids, rows, transaction)? else { return Ok(()) };
-        self.cell.get().lock_rows(&found, mode, IfLocked::Wait, &self.engine.source).await
-    }
+/// Locks rows that were found in the current scope, and have these ids and values, to change them in a mode.
+pub(super) async fn lock_found(
+    cx: &StatementContext,
+    target: &WriteTarget,
+    (ids, rows): (&[u64], &RecordBatch),
+    mode: LockMode,
+    transaction: &Transaction,
+) -> Result<(), SqlError> {
+    let Some(found) = target.found_rows(ids, rows, transaction)? else { return Ok(()) };
+    cx.cell.get().lock_rows(&found, mode, IfLocked::Wait, &cx.engine.source).await
+}
 
-    /// Locks found rows; see [`Scope::lock_or_find_changed`](crate::transaction::scope::Scope::lock_or_find_changed).
-    pub(crate) async fn lock_or_find_changed(
-        &self,
-        target: &WriteTarget,
-        (ids, rows): (&[u64], &RecordBatch),
-        mode: LockMode,
-        transaction: &Transaction,
-    ) -> Result<Vec<usize>, SqlError> {
-        let Some(found) = target.found_rows(ids, rows, transaction)? else { return Ok(vec![]) };
-        self.cell.get().lock_or_find_changed(&found, mode, IfLocked::Wait, &self.engine.source).await
-    }
+/// Locks found rows; see [`Scope::lock_or_find_changed`](crate::transaction::scope::Scope::lock_or_find_changed).
+pub(crate) async fn lock_or_find_changed(
+    cx: &StatementContext,
+    target: &WriteTarget,
+    (ids, rows): (&[u64], &RecordBatch),
+    mode: LockMode,
+    transaction: &Transaction,
+) -> Result<Vec<usize>, SqlError> {
+    let Some(found) = target.found_rows(ids, rows, transaction)? else { return Ok(vec![]) };
+    cx.cell.get().lock_or_find_changed(&found, mode, IfLocked::Wait, &cx.engine.source).await
+}
 
-    /// Locks the values of unique keys that the rows lose. Whoever inserts or references one of them then waits.
-    pub(super) async fn lock_leaving_keys(&self, target: &WriteTarget, rows: &ChangedRows) -> Result<(), SqlError> {
-        let (table, mut wanted) = (&target.table, vec![]);
-        let own_key = row_key(table);
-        // An earlier update has made such a row, and holds its old version in a mode that lets others reference the keys.
-        let has_own_rows = rows.ids.iter().any(|id| *id >= OWN_SEGMENT_ROWS);
-        for key in target.keys.iter() {
-            let is_locked_or_kept = match &rows.after {
-                Some(after) => key.positions.iter().all(|position| same(rows.before.column(*position), after.column(*position))),
-                None => Some(key.ordinal) == own_key && !has_own_rows,
-            };
-            if is_locked_or_kept || !self.cell.get().locks_keys(table.id, rows.ids.len(), LEAVING_LOCKS_MAX) {
-                continue;
-            }
-            let before = key.project(&rows.before)?;
-            let after = rows.after.as_ref().map(|after| key.hashes(&key.of_new(after)?)).transpose()?;
-            let goes = |(row, hash): (usize, u64)| {
-                let is_complete = before.columns().iter().all(|column| column.is_valid(row));
-                Some(is_complete && after.as_ref().is_none_or(|after| after[row] != hash))
-            };
-            let goes: BooleanArray = key.hashes(&before)?.into_iter().enumerate().map(goes).collect();
-            let names = key_names(table.id, key, &filter_record_batch(&before, &goes).map_err(arrow_error)?)?;
-            wanted.extend(names.into_iter().map(|name| WantedLock::new(name, LockMode::Delete)));
+/// Locks the values of unique keys that the rows lose. Whoever inserts or references one of them then waits.
+pub(super) async fn lock_leaving_keys(cx: &StatementContext, target: &WriteTarget, rows: &ChangedRows) -> Result<(), SqlError> {
+    let (table, mut wanted) = (&target.table, vec![]);
+    let own_key = row_key(table);
+    // An earlier update has made such a row, and holds its old version in a mode that lets others reference the keys.
+    let has_own_rows = rows.ids.iter().any(|id| *id >= OWN_SEGMENT_ROWS);
+    for key in target.keys.iter() {
+        let is_locked_or_kept = match &rows.after {
+            Some(after) => key.positions.iter().all(|position| same(rows.before.column(*position), after.column(*position))),
+            None => Some(key.ordinal) == own_key && !has_own_rows,
+        };
+        if is_locked_or_kept || !cx.cell.get().locks_keys(table.id, rows.ids.len(), LEAVING_LOCKS_MAX) {
+            continue;
         }
-        target.scope.locks.confirm(&wanted);
-        let needs_lock = |lock: &WantedLock| !target.scope.locks.holds(lock.name, lock.mode);
-        if wanted.iter().any(needs_lock) {
-            self.cell.get().lock_keys(table.id, &wanted, LEAVING_LOCKS_MAX).await?;
-            target.scope.locks.need_at_commit();
-        }
-        Ok(())
+        let before = key.project(&rows.before)?;
+        let after = rows.after.as_ref().map(|after| key.hashes(&key.of_new(after)?)).transpose()?;
+        let goes = |(row, hash): (usize, u64)| {
+            let is_complete = before.columns().iter().all(|column| column.is_valid(row));
+            Some(is_complete && after.as_ref().is_none_or(|after| after[row] != hash))
+        };
+        let goes: BooleanArray = key.hashes(&before)?.into_iter().enumerate().map(goes).collect();
+        let names = key_names(table.id, key, &filter_record_batch(&before, &goes).map_err(arrow_error)?)?;
+        wanted.extend(names.into_iter().map(|name| WantedLock::new(name, LockMode::Delete)));
     }
+    target.scope.locks.confirm(&wanted);
+    let needs_lock = |lock: &WantedLock| !target.scope.locks.holds(lock.name, lock.mode);
+    if wanted.iter().any(needs_lock) {
+        cx.cell.get().lock_keys(table.id, &wanted, LEAVING_LOCKS_MAX).await?;
+        target.scope.locks.need_at_commit();
+    }
+    Ok(())
 }
 
 impl Transaction {

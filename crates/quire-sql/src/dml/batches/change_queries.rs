@@ -9,32 +9,32 @@ use quire_binder::tree::{
 use quire_binder::{Binder, Type};
 
 use crate::SqlError;
-use crate::dml::own_queries::{Layers, binary, case, columns_read, derived, from_item, guarded, id_and_columns, new_columns, select};
+use crate::dml::own_queries::{
+    Layers, binary, case, columns_read, compose_after, derived, from_item, guarded, id_and_columns, new_columns, select,
+};
 use crate::planner::statement_context::StatementContext;
 
-impl StatementContext {
-    /// The query has these columns:
-    ///
-    /// - INSERT: the values of the listed columns.
-    /// - UPDATE and DELETE: the row id, the table's columns, SET's values, the [`joined_columns`].
-    /// - MERGE: the row id, which is NULL without a match; the table's columns; the place of the clause that applies; each clause's values.
-    pub(crate) fn change_query(&self, change: &Change) -> Result<Query, SqlError> {
-        let mut query = self.compose_after(change.next_id, |binder| match &change.action {
-            Action::Insert(insert, _) => Ok(new_rows(binder, insert)),
-            Action::Update(set) => Ok(found_rows(binder, change, set)),
-            Action::Delete => Ok(found_rows(binder, change, &Assignments::default())),
-            Action::Merge(clauses) => merged_rows(binder, change, clauses),
-        })?;
-        query.with.splice(..0, change.with.iter().cloned());
-        Ok(query)
-    }
+/// The query has these columns:
+///
+/// - INSERT: the values of the listed columns.
+/// - UPDATE and DELETE: the row id, the table's columns, SET's values, the [`joined_columns`].
+/// - MERGE: the row id, which is NULL without a match; the table's columns; the place of the clause that applies; each clause's values.
+pub(crate) fn change_query(cx: &StatementContext, change: &Change) -> Result<Query, SqlError> {
+    let mut query = compose_after(cx, change.next_id, |binder| match &change.action {
+        Action::Insert(insert, _) => Ok(new_rows(binder, insert)),
+        Action::Update(set) => Ok(found_rows(binder, change, set)),
+        Action::Delete => Ok(found_rows(binder, change, &Assignments::default())),
+        Action::Merge(clauses) => merged_rows(binder, change, clauses),
+    })?;
+    query.with.splice(..0, change.with.iter().cloned());
+    Ok(query)
+}
 
-    /// The query for the `tableoid` of each row that an UPDATE or a DELETE finds, which is its only column.
-    pub(super) fn holders_query(&self, change: &Change) -> Result<Query, SqlError> {
-        let targets = vec![change.target.hidden(HiddenColumn::TableOid)];
-        let query = self.compose_after(change.next_id, |binder| Ok(matching_rows(binder, change, vec![], targets)))?;
-        Ok(Query { with: change.with.clone(), ..query })
-    }
+/// The query for the `tableoid` of each row that an UPDATE or a DELETE finds, which is its only column.
+pub(super) fn holders_query(cx: &StatementContext, change: &Change) -> Result<Query, SqlError> {
+    let targets = vec![change.target.hidden(HiddenColumn::TableOid)];
+    let query = compose_after(cx, change.next_id, |binder| Ok(matching_rows(binder, change, vec![], targets)))?;
+    Ok(Query { with: change.with.clone(), ..query })
 }
 
 /// The columns of FROM or USING that RETURNING reads.

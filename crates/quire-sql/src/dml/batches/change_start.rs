@@ -8,7 +8,7 @@ use std::sync::Arc;
 use quire_types::{Catalog, KeyPart, TableDef, TriggerDef};
 
 use crate::SqlError;
-use crate::dml::triggers::firing::Triggers;
+use crate::dml::triggers::firing::{Triggers, begin_triggers, triggers};
 use crate::dml::triggers::trigger_access::{TableAccess, table_access};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::pinned_ids::IdPin;
@@ -73,90 +73,86 @@ pub(crate) struct Begun {
     pub(crate) mode: WriteMode,
 }
 
-impl StatementContext {
-    /// Begins a change. `whole` is the mode of the statement of which the change is a part, if it is one: only row triggers fire then.
-    pub(crate) async fn begin_change(
-        &mut self,
-        intent: &Intent<'_>,
-        whole: Option<WriteMode>,
-        transaction: &mut Transaction,
-    ) -> Result<Begun, SqlError> {
-        let triggers = self.triggers(intent.table, intent.set, transaction)?;
-        match whole {
-            Some(mode) => Ok(Begun { triggers: triggers.map(Triggers::of_rows), mode }),
-            None if triggers.is_none() && intent.table.stands_alone() || transaction.catalog().triggers.is_empty() => Ok(Begun::default()),
-            None => Box::pin(self.begin_with_triggers(intent, triggers, transaction)).await,
-        }
+/// Begins a change. `whole` is the mode of the statement of which the change is a part, if it is one: only row triggers fire then.
+pub(crate) async fn begin_change(
+    cx: &mut StatementContext,
+    intent: &Intent<'_>,
+    whole: Option<WriteMode>,
+    transaction: &mut Transaction,
+) -> Result<Begun, SqlError> {
+    let triggers = triggers(cx, intent.table, intent.set, transaction)?;
+    match whole {
+        Some(mode) => Ok(Begun { triggers: triggers.map(Triggers::of_rows), mode }),
+        None if triggers.is_none() && intent.table.stands_alone() || transaction.catalog().triggers.is_empty() => Ok(Begun::default()),
+        None => Box::pin(begin_with_triggers(cx, intent, triggers, transaction)).await,
     }
+}
 
-    async fn begin_with_triggers(
-        &mut self,
-        intent: &Intent<'_>,
-        triggers: Option<Triggers>,
-        transaction: &mut Transaction,
-    ) -> Result<Begun, SqlError> {
-        let Intent { what, parts, operations, finds_rows, .. } = *intent;
-        let access = self.row_trigger_access(intent, transaction)?;
-        let of_statement: Vec<_> = triggers.iter().flat_map(|triggers| triggers.before_statement(operations)).collect();
-        let may_change_rows_first = finds_rows && table_access(&of_statement, transaction.catalog()) == TableAccess::Writes;
-        if access == TableAccess::None && !may_change_rows_first {
-            self.begin_triggers(triggers.as_ref(), operations, transaction).await?;
-            return Ok(Begun { triggers, mode: WriteMode::default() });
-        }
-        let mut pin = IdPin::default();
+async fn begin_with_triggers(
+    cx: &mut StatementContext,
+    intent: &Intent<'_>,
+    triggers: Option<Triggers>,
+    transaction: &mut Transaction,
+) -> Result<Begun, SqlError> {
+    let Intent { what, parts, operations, finds_rows, .. } = *intent;
+    let access = row_trigger_access(cx, intent, transaction)?;
+    let of_statement: Vec<_> = triggers.iter().flat_map(|triggers| triggers.before_statement(operations)).collect();
+    let may_change_rows_first = finds_rows && table_access(&of_statement, transaction.catalog()) == TableAccess::Writes;
+    if access == TableAccess::None && !may_change_rows_first {
+        begin_triggers(cx, triggers.as_ref(), operations, transaction).await?;
+        return Ok(Begun { triggers, mode: WriteMode::default() });
+    }
+    let mut pin = IdPin::default();
+    for part in parts {
+        transaction.write(what, part.id, part.version)?.pin_ids(&mut pin);
+    }
+    let start = transaction.clone();
+    begin_triggers(cx, triggers.as_ref(), operations, transaction).await?;
+    // The query's rows are those from before the statement's triggers, so each has to be looked up again.
+    let has_changed = parts.iter().any(|part| {
+        let is_truncated = !transaction.own().of(part.id).is_some_and(|write| write.is_pinned_by(&pin));
+        is_truncated || transaction.write_mark(part.id) != start.write_mark(part.id)
+    });
+    let checks_each_key = access == TableAccess::Writes && operations == [Operation::Insert];
+    let row_by_row = (access > TableAccess::None || has_changed).then(|| Arc::new(RowByRow { start, pin, checks_each_key }));
+    Ok(Begun { triggers, mode: WriteMode { row_by_row, moves_within: None } })
+}
+
+/// What the BEFORE ROW triggers of a change may do to tables; `None` if no trigger could tell batches from single rows.
+fn row_trigger_access(cx: &StatementContext, intent: &Intent<'_>, transaction: &Transaction) -> Result<TableAccess, SqlError> {
+    let Intent { table, parts, operations, set, .. } = *intent;
+    let catalog = transaction.catalog();
+    let set: Vec<&str> = set.iter().map(|position| table.columns[*position].name.as_str()).collect();
+    let before_rows = |parts: &[Arc<TableDef>], operations: &[Operation]| -> Result<Vec<Arc<TriggerDef>>, SqlError> {
+        let mut found = vec![];
         for part in parts {
-            transaction.write(what, part.id, part.version)?.pin_ids(&mut pin);
+            let set: Vec<usize> = set.iter().filter_map(|name| part.column_index(name)).collect();
+            found.extend(triggers(cx, part, &set, transaction)?.iter().flat_map(|triggers| triggers.before_row(operations)));
         }
-        let start = transaction.clone();
-        self.begin_triggers(triggers.as_ref(), operations, transaction).await?;
-        // The query's rows are those from before the statement's triggers, so each has to be looked up again.
-        let has_changed = parts.iter().any(|part| {
-            let is_truncated = !transaction.own().of(part.id).is_some_and(|write| write.is_pinned_by(&pin));
-            is_truncated || transaction.write_mark(part.id) != start.write_mark(part.id)
-        });
-        let checks_each_key = access == TableAccess::Writes && operations == [Operation::Insert];
-        let row_by_row = (access > TableAccess::None || has_changed).then(|| Arc::new(RowByRow { start, pin, checks_each_key }));
-        Ok(Begun { triggers, mode: WriteMode { row_by_row, moves_within: None } })
+        Ok(found)
+    };
+    let access = match table_access(&before_rows(parts, operations)?, catalog) {
+        // Batches change the order of calls only where they part the new rows: by their conflicts, or by partition.
+        TableAccess::Ordered if !operations.contains(&Operation::Insert) || operations.len() == 1 && parts.len() == 1 => TableAccess::None,
+        access => access,
+    };
+    if !table.is_partitioned() || !operations.contains(&Operation::Update) {
+        return Ok(access);
     }
-
-    /// What the BEFORE ROW triggers of a change may do to tables; `None` if no trigger could tell batches from single rows.
-    fn row_trigger_access(&self, intent: &Intent<'_>, transaction: &Transaction) -> Result<TableAccess, SqlError> {
-        let Intent { table, parts, operations, set, .. } = *intent;
-        let catalog = transaction.catalog();
-        let set: Vec<&str> = set.iter().map(|position| table.columns[*position].name.as_str()).collect();
-        let before_rows = |parts: &[Arc<TableDef>], operations: &[Operation]| -> Result<Vec<Arc<TriggerDef>>, SqlError> {
-            let mut found = vec![];
-            for part in parts {
-                let set: Vec<usize> = set.iter().filter_map(|name| part.column_index(name)).collect();
-                found.extend(self.triggers(part, &set, transaction)?.iter().flat_map(|triggers| triggers.before_row(operations)));
-            }
-            Ok(found)
-        };
-        let access = match table_access(&before_rows(parts, operations)?, catalog) {
-            // Batches change the order of calls only where they part the new rows: by their conflicts, or by partition.
-            TableAccess::Ordered if !operations.contains(&Operation::Insert) || operations.len() == 1 && parts.len() == 1 => {
-                TableAccess::None
-            }
-            access => access,
-        };
-        if !table.is_partitioned() || !operations.contains(&Operation::Update) {
-            return Ok(access);
-        }
-        let sets_key = sets_partition_key(table, &set, catalog);
-        if !sets_key && before_rows(parts, &[Operation::Update])?.is_empty() {
-            return Ok(access);
-        }
-        // A row that moves is deleted from one partition and inserted into another. Batches would insert it after all updates.
-        let all = catalog.with_rows(table);
-        let moving = [before_rows(&all, &[Operation::Insert])?, before_rows(parts, &[Operation::Delete])?].concat();
-        let mut least = TableAccess::None;
-        for part in all.iter().filter(|_| sets_key) {
-            if self.triggers(part, &[], transaction)?.is_some_and(|triggers| triggers.fire_for_rows(Operation::Insert)) {
-                least = TableAccess::Ordered;
-            }
-        }
-        Ok(access.max(least).max(table_access(&moving, catalog)))
+    let sets_key = sets_partition_key(table, &set, catalog);
+    if !sets_key && before_rows(parts, &[Operation::Update])?.is_empty() {
+        return Ok(access);
     }
+    // A row that moves is deleted from one partition and inserted into another. Batches would insert it after all updates.
+    let all = catalog.with_rows(table);
+    let moving = [before_rows(&all, &[Operation::Insert])?, before_rows(parts, &[Operation::Delete])?].concat();
+    let mut least = TableAccess::None;
+    for part in all.iter().filter(|_| sets_key) {
+        if triggers(cx, part, &[], transaction)?.is_some_and(|triggers| triggers.fire_for_rows(Operation::Insert)) {
+            least = TableAccess::Ordered;
+        }
+    }
+    Ok(access.max(least).max(table_access(&moving, catalog)))
 }
 
 /// Whether one of the columns may be in the partition key of the table, or of a table below it.

@@ -21,16 +21,19 @@ use quire_walk::PlanWalk;
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
-use crate::dml::batches::change_start::{Begun, Intent, WriteMode};
-use crate::dml::batches::found_rows::Found;
-use crate::dml::batches::merge::merge_operations;
-use crate::dml::batches::on_conflict::conflict_operations;
-use crate::dml::batches::partition_rows::{Spread, as_rows_of};
-use crate::dml::batches::update_delete::{assignments, row_ids};
+use crate::dml::batches::change_queries::{change_query, holders_query};
+use crate::dml::batches::change_start::{Begun, Intent, WriteMode, begin_change};
+use crate::dml::batches::found_rows::{Found, program_rows};
+use crate::dml::batches::insert::insert_rows;
+use crate::dml::batches::merge::{merge, merge_operations};
+use crate::dml::batches::on_conflict::{conflict_operations, insert_on_conflict};
+use crate::dml::batches::partition_rows::{Spread, as_rows_of, spread_over_partitions};
+use crate::dml::batches::update_delete::{assignments, change_rows, row_ids};
 use crate::dml::batches::upserted_rows::{Upserted, by_numbers};
 use crate::dml::batches::varying_queries::{count_nodes, varies};
 use crate::dml::own_queries::spelled_out;
 use crate::dml::returning::{Written, with_joined};
+use crate::dml::statement_end::{begin_parts, end_parts, end_triggers};
 use crate::names::inherited::constraint_below;
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
@@ -41,188 +44,191 @@ use crate::transaction::state::Transaction;
 /// Rows that were written to a partition, as the table above has them, and which of the given ones they are.
 type WrittenPart = (RecordBatch, UInt32Array);
 
-impl StatementContext {
-    /// An INSERT or a COPY into a partitioned table; gives the rows as they were written, in their order.
-    pub(crate) async fn insert_partitioned(
-        &mut self,
-        table: &Arc<TableDef>,
-        batches: Vec<RecordBatch>,
-        what: &'static str,
-        checked: Option<&Change>,
-        transaction: &mut Transaction,
-    ) -> Result<Vec<RecordBatch>, SqlError> {
-        let spread = self.all_spread(table, batches, transaction)?;
-        let parts: Vec<_> = spread.iter().map(|spread| spread.table.clone()).collect();
-        let intent = Intent { parts: &parts, ..Intent::to_insert(what, table) };
-        let Begun { triggers, mode } = self.begin_change(&intent, None, transaction).await?;
-        let statement = self.begin_parts();
-        let written = self.insert_spread(table, spread, (what, &mode), checked, transaction).await?;
-        self.end_triggers(triggers, intent.operations, transaction).await?;
-        self.end_parts(statement, transaction).await?;
-        Ok(written)
-    }
+/// An INSERT or a COPY into a partitioned table; gives the rows as they were written, in their order.
+pub(crate) async fn insert_partitioned(
+    cx: &mut StatementContext,
+    table: &Arc<TableDef>,
+    batches: Vec<RecordBatch>,
+    what: &'static str,
+    checked: Option<&Change>,
+    transaction: &mut Transaction,
+) -> Result<Vec<RecordBatch>, SqlError> {
+    let spread = all_spread(cx, table, batches, transaction)?;
+    let parts: Vec<_> = spread.iter().map(|spread| spread.table.clone()).collect();
+    let intent = Intent { parts: &parts, ..Intent::to_insert(what, table) };
+    let Begun { triggers, mode } = begin_change(cx, &intent, None, transaction).await?;
+    let statement = begin_parts(cx);
+    let written = insert_spread(cx, table, spread, (what, &mode), checked, transaction).await?;
+    end_triggers(cx, triggers, intent.operations, transaction).await?;
+    end_parts(cx, statement, transaction).await?;
+    Ok(written)
+}
 
-    /// Inserts rows of a partitioned table for a statement that has begun: those that a MERGE adds, and those that move.
-    pub(crate) async fn insert_in_parts(
-        &mut self,
-        table: &Arc<TableDef>,
-        batches: Vec<RecordBatch>,
-        statement: (&'static str, &WriteMode),
-        checked: Option<&Change>,
-        transaction: &mut Transaction,
-    ) -> Result<Vec<RecordBatch>, SqlError> {
-        let spread = self.all_spread(table, batches, transaction)?;
-        self.insert_spread(table, spread, statement, checked, transaction).await
-    }
+/// Inserts rows of a partitioned table for a statement that has begun: those that a MERGE adds, and those that move.
+pub(crate) async fn insert_in_parts(
+    cx: &mut StatementContext,
+    table: &Arc<TableDef>,
+    batches: Vec<RecordBatch>,
+    statement: (&'static str, &WriteMode),
+    checked: Option<&Change>,
+    transaction: &mut Transaction,
+) -> Result<Vec<RecordBatch>, SqlError> {
+    let spread = all_spread(cx, table, batches, transaction)?;
+    insert_spread(cx, table, spread, statement, checked, transaction).await
+}
 
-    async fn insert_spread(
-        &mut self,
-        table: &Arc<TableDef>,
-        spread: Vec<Spread>,
-        (what, mode): (&'static str, &WriteMode),
-        checked: Option<&Change>,
-        transaction: &mut Transaction,
-    ) -> Result<Vec<RecordBatch>, SqlError> {
-        let mut written = vec![];
-        for Spread { table: part, rows, places } in in_write_order(spread, mode) {
-            let intent = Intent::to_insert(what, &part);
-            let begun = self.begin_change(&intent, Some(mode.clone()), transaction).await?;
-            let rows = Box::pin(self.insert_rows(&intent, begun, vec![rows], checked, transaction)).await?;
-            written.push((shown(&rows, &part, table)?, places));
+async fn insert_spread(
+    cx: &mut StatementContext,
+    table: &Arc<TableDef>,
+    spread: Vec<Spread>,
+    (what, mode): (&'static str, &WriteMode),
+    checked: Option<&Change>,
+    transaction: &mut Transaction,
+) -> Result<Vec<RecordBatch>, SqlError> {
+    let mut written = vec![];
+    for Spread { table: part, rows, places } in in_write_order(spread, mode) {
+        let intent = Intent::to_insert(what, &part);
+        let begun = begin_change(cx, &intent, Some(mode.clone()), transaction).await?;
+        let rows = Box::pin(insert_rows(cx, &intent, begun, vec![rows], checked, transaction)).await?;
+        written.push((shown(&rows, &part, table)?, places));
+    }
+    in_their_order(table, written)
+}
+
+/// An INSERT with ON CONFLICT into a partitioned table: a row can only meet others of its partition.
+pub(super) async fn insert_on_conflict_in_parts(
+    cx: &mut StatementContext,
+    change: &Change,
+    batches: Vec<RecordBatch>,
+    transaction: &mut Transaction,
+) -> Result<Upserted, SqlError> {
+    let (table, mut written) = (&change.table(), Upserted::default());
+    // The parts need only ON CONFLICT, and the statement may have many rows.
+    let mut change = change.clone();
+    if let Action::Insert(insert, _) = &mut change.action {
+        (insert.rows, insert.query) = (vec![], None);
+    }
+    let spread = all_spread(cx, table, batches, transaction)?;
+    let parts: Vec<_> = spread.iter().map(|spread| spread.table.clone()).collect();
+    let (operations, set) = conflict_operations(&change);
+    let intent = Intent { what: "INSERT", table, parts: &parts, operations, set, finds_rows: true };
+    let Begun { triggers, mode } = begin_change(cx, &intent, None, transaction).await?;
+    let statement = begin_parts(cx);
+    for Spread { table: part, rows, places } in in_write_order(spread, &mode) {
+        let own = of_part(&change, &part, transaction.catalog())?;
+        let Upserted { rows, origins } = Box::pin(insert_on_conflict(cx, &own, vec![rows], Some(mode.clone()), transaction)).await?;
+        written.rows.push(shown(&rows, &part, table)?);
+        written.origins.extend(origins.into_iter().map(|(number, has_met)| (u64::from(places.value(number as usize)), has_met)));
+    }
+    end_triggers(cx, triggers, operations, transaction).await?;
+    end_parts(cx, statement, transaction).await?;
+    Ok(written)
+}
+
+fn all_spread(
+    cx: &StatementContext,
+    table: &Arc<TableDef>,
+    batches: Vec<RecordBatch>,
+    transaction: &Transaction,
+) -> Result<Vec<Spread>, SqlError> {
+    let rows = concat_batches(&table.arrow_schema_nullable(), &batches).map_err(internal)?;
+    spread_over_partitions(cx, table, &rows, transaction.catalog())
+}
+
+/// An UPDATE or a DELETE.
+pub(crate) async fn change_parts(cx: &mut StatementContext, change: &Change, transaction: &mut Transaction) -> Result<Written, SqlError> {
+    let (table, what, scope) = (change.table(), change.command(), cx.cell.get());
+    let (operations, set) = assignments(change).map_or(([Operation::Delete], vec![]), |set| ([Operation::Update], set.columns.clone()));
+    let concerned = Box::pin(tables_found(cx, change, transaction)).await?;
+    let parts: Vec<_> = scope.catalog.with_rows(&table).into_iter().filter(|part| concerned.contains(&part.id)).collect();
+    let intent = Intent { what, table: &table, parts: &parts, operations: &operations, set: &set, finds_rows: true };
+    let Begun { triggers, mode } = begin_change(cx, &intent, None, transaction).await?;
+    let mode = mode.moving_within(&table);
+    let all_parts = begin_parts(cx);
+    cx.astray.clear();
+    let (mut count, mut rows) = (0, vec![]);
+    for part in &parts {
+        let written =
+            Box::pin(change_rows(cx, of_part(change, part, &scope.catalog)?, Found::Nothing, Some(mode.clone()), transaction)).await?;
+        count += written.count;
+        for batch in written.rows {
+            rows.push(with_joined(&as_rows_of(&batch, part, &table)?, &batch, batch.num_columns() - part.columns.len())?);
         }
-        in_their_order(table, written)
     }
+    put_where_they_belong(cx, &table, (what, &mode), transaction).await?;
+    end_triggers(cx, triggers, &operations, transaction).await?;
+    end_parts(cx, all_parts, transaction).await?;
+    Ok(Written { rows, ..Written::rows(what, count) })
+}
 
-    /// An INSERT with ON CONFLICT into a partitioned table: a row can only meet others of its partition.
-    pub(super) async fn insert_on_conflict_in_parts(
-        &mut self,
-        change: &Change,
-        batches: Vec<RecordBatch>,
-        transaction: &mut Transaction,
-    ) -> Result<Upserted, SqlError> {
-        let (table, mut written) = (&change.table(), Upserted::default());
-        // The parts need only ON CONFLICT, and the statement may have many rows.
-        let mut change = change.clone();
-        if let Action::Insert(insert, _) = &mut change.action {
-            (insert.rows, insert.query) = (vec![], None);
-        }
-        let spread = self.all_spread(table, batches, transaction)?;
-        let parts: Vec<_> = spread.iter().map(|spread| spread.table.clone()).collect();
-        let (operations, set) = conflict_operations(&change);
-        let intent = Intent { what: "INSERT", table, parts: &parts, operations, set, finds_rows: true };
-        let Begun { triggers, mode } = self.begin_change(&intent, None, transaction).await?;
-        let statement = self.begin_parts();
-        for Spread { table: part, rows, places } in in_write_order(spread, &mode) {
-            let own = of_part(&change, &part, transaction.catalog())?;
-            let Upserted { rows, origins } = Box::pin(self.insert_on_conflict(&own, vec![rows], Some(mode.clone()), transaction)).await?;
-            written.rows.push(shown(&rows, &part, table)?);
-            written.origins.extend(origins.into_iter().map(|(number, has_met)| (u64::from(places.value(number as usize)), has_met)));
-        }
-        self.end_triggers(triggers, operations, transaction).await?;
-        self.end_parts(statement, transaction).await?;
-        Ok(written)
+/// A MERGE: rows of the source that meet some change them in each part; of the others, which meet none in any, new rows are made.
+pub(crate) async fn merge_parts(
+    cx: &mut StatementContext,
+    change: &Change,
+    clauses: &[MergeClause],
+    transaction: &mut Transaction,
+) -> Result<Written, SqlError> {
+    let (table, catalog, (operations, set)) = (change.table(), cx.cell.catalog(), merge_operations(clauses));
+    let (met, others): (Vec<MergeClause>, Vec<MergeClause>) = clauses.iter().cloned().partition(|clause| clause.is_matched);
+    let of_clauses = |clauses: &[MergeClause]| Change { action: Action::Merge(clauses.to_vec()), ..change.clone() };
+    let parts = catalog.with_rows(&table);
+    let intent = Intent { what: "MERGE", table: &table, parts: &parts, operations: &operations, set: &set, finds_rows: true };
+    let Begun { triggers, mode } = begin_change(cx, &intent, None, transaction).await?;
+    let mode = mode.moving_within(&table);
+    let all_parts = begin_parts(cx);
+    cx.astray.clear();
+    let mut count = 0;
+    for part in parts.iter().filter(|_| !met.is_empty()) {
+        let own = of_part(&of_clauses(&met), part, &catalog)?;
+        count += Box::pin(merge(cx, &own, Found::Nothing, Some(mode.clone()), transaction)).await?.count;
     }
-
-    fn all_spread(&self, table: &Arc<TableDef>, batches: Vec<RecordBatch>, transaction: &Transaction) -> Result<Vec<Spread>, SqlError> {
-        let rows = concat_batches(&table.arrow_schema_nullable(), &batches).map_err(internal)?;
-        self.spread(table, &rows, transaction.catalog())
+    if !others.is_empty() {
+        let own = Arc::new(of_clauses(&others));
+        count += Box::pin(merge(cx, &own, Found::Nothing, Some(mode.clone()), transaction)).await?.count;
     }
+    put_where_they_belong(cx, &table, ("MERGE", &mode), transaction).await?;
+    end_triggers(cx, triggers, &operations, transaction).await?;
+    end_parts(cx, all_parts, transaction).await?;
+    Ok(Written::rows("MERGE", count))
+}
 
-    /// An UPDATE or a DELETE.
-    pub(crate) async fn change_parts(&mut self, change: &Change, transaction: &mut Transaction) -> Result<Written, SqlError> {
-        let (table, what, scope) = (change.table(), change.command(), self.cell.get());
-        let (operations, set) = assignments(change).map_or(([Operation::Delete], vec![]), |set| ([Operation::Update], set.columns.clone()));
-        let concerned = Box::pin(self.tables_found(change, transaction)).await?;
-        let parts: Vec<_> = scope.catalog.with_rows(&table).into_iter().filter(|part| concerned.contains(&part.id)).collect();
-        let intent = Intent { what, table: &table, parts: &parts, operations: &operations, set: &set, finds_rows: true };
-        let Begun { triggers, mode } = self.begin_change(&intent, None, transaction).await?;
-        let mode = mode.moving_within(&table);
-        let all_parts = self.begin_parts();
-        self.astray.clear();
-        let (mut count, mut rows) = (0, vec![]);
-        for part in &parts {
-            let written =
-                Box::pin(self.change_rows(of_part(change, part, &scope.catalog)?, Found::Nothing, Some(mode.clone()), transaction)).await?;
-            count += written.count;
-            for batch in written.rows {
-                rows.push(with_joined(&as_rows_of(&batch, part, &table)?, &batch, batch.num_columns() - part.columns.len())?);
-            }
-        }
-        self.put_where_they_belong(&table, (what, &mode), transaction).await?;
-        self.end_triggers(triggers, &operations, transaction).await?;
-        self.end_parts(all_parts, transaction).await?;
-        Ok(Written { rows, ..Written::rows(what, count) })
+/// Inserts the rows that the statement has taken out of their partitions.
+async fn put_where_they_belong(
+    cx: &mut StatementContext,
+    table: &Arc<TableDef>,
+    statement: (&'static str, &WriteMode),
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    for (part, batch) in std::mem::take(&mut cx.astray) {
+        let batch = as_rows_of(&batch, &part, table)?;
+        Box::pin(insert_in_parts(cx, table, vec![batch], statement, None, transaction)).await?;
     }
+    Ok(())
+}
 
-    /// A MERGE: rows of the source that meet some change them in each part; of the others, which meet none in any, new rows are made.
-    pub(crate) async fn merge_parts(
-        &mut self,
-        change: &Change,
-        clauses: &[MergeClause],
-        transaction: &mut Transaction,
-    ) -> Result<Written, SqlError> {
-        let (table, catalog, (operations, set)) = (change.table(), self.cell.catalog(), merge_operations(clauses));
-        let (met, others): (Vec<MergeClause>, Vec<MergeClause>) = clauses.iter().cloned().partition(|clause| clause.is_matched);
-        let of_clauses = |clauses: &[MergeClause]| Change { action: Action::Merge(clauses.to_vec()), ..change.clone() };
-        let parts = catalog.with_rows(&table);
-        let intent = Intent { what: "MERGE", table: &table, parts: &parts, operations: &operations, set: &set, finds_rows: true };
-        let Begun { triggers, mode } = self.begin_change(&intent, None, transaction).await?;
-        let mode = mode.moving_within(&table);
-        let all_parts = self.begin_parts();
-        self.astray.clear();
-        let mut count = 0;
-        for part in parts.iter().filter(|_| !met.is_empty()) {
-            let own = of_part(&of_clauses(&met), part, &catalog)?;
-            count += Box::pin(self.merge(&own, Found::Nothing, Some(mode.clone()), transaction)).await?.count;
-        }
-        if !others.is_empty() {
-            let own = Arc::new(of_clauses(&others));
-            count += Box::pin(self.merge(&own, Found::Nothing, Some(mode.clone()), transaction)).await?.count;
-        }
-        self.put_where_they_belong(&table, ("MERGE", &mode), transaction).await?;
-        self.end_triggers(triggers, &operations, transaction).await?;
-        self.end_parts(all_parts, transaction).await?;
-        Ok(Written::rows("MERGE", count))
+/// The tables in which a change finds rows; for many rows, those that its conditions do not rule out.
+async fn tables_found(cx: &mut StatementContext, change: &Change, transaction: &mut Transaction) -> Result<BTreeSet<TableId>, SqlError> {
+    let holders = holders_query(cx, change)?;
+    if count_nodes(&|visit| holders.walk(visit), &varies) == 0
+        && let Some(rows) = program_rows(cx, holders, transaction).await?
+    {
+        return Ok(row_ids(&rows, 0).into_iter().map(|oid| TableId(oid as u32)).collect());
     }
-
-    /// Inserts the rows that the statement has taken out of their partitions.
-    async fn put_where_they_belong(
-        &mut self,
-        table: &Arc<TableDef>,
-        statement: (&'static str, &WriteMode),
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        for (part, batch) in std::mem::take(&mut self.astray) {
-            let batch = as_rows_of(&batch, &part, table)?;
-            Box::pin(self.insert_in_parts(table, vec![batch], statement, None, transaction)).await?;
-        }
-        Ok(())
-    }
-
-    /// The tables in which a change finds rows; for many rows, those that its conditions do not rule out.
-    async fn tables_found(&mut self, change: &Change, transaction: &mut Transaction) -> Result<BTreeSet<TableId>, SqlError> {
-        let holders = self.holders_query(change)?;
-        if count_nodes(&|visit| holders.walk(visit), &varies) == 0
-            && let Some(rows) = self.program_rows(holders, transaction).await?
+    let planned = query::plan(&cx.context, &cx.cell, change_query(cx, change)?).await?;
+    let state = cx.context.state();
+    let plan = state.optimizer().optimize(planned.plan, &state, |_, _| {}).map_err(datafusion_error)?;
+    let mut found = BTreeSet::new();
+    let walked = plan.apply_throughout(|node| {
+        if let LogicalPlan::TableScan(scan) = node
+            && let Some(source) = scan.source.downcast_ref::<DefaultTableSource>()
+            && let Some(table) = source.table_provider.downcast_ref::<QuireTable>()
         {
-            return Ok(row_ids(&rows, 0).into_iter().map(|oid| TableId(oid as u32)).collect());
+            found.insert(table.def.id);
         }
-        let planned = query::plan(&self.context, &self.cell, self.change_query(change)?).await?;
-        let state = self.context.state();
-        let plan = state.optimizer().optimize(planned.plan, &state, |_, _| {}).map_err(datafusion_error)?;
-        let mut found = BTreeSet::new();
-        let walked = plan.apply_throughout(|node| {
-            if let LogicalPlan::TableScan(scan) = node
-                && let Some(source) = scan.source.downcast_ref::<DefaultTableSource>()
-                && let Some(table) = source.table_provider.downcast_ref::<QuireTable>()
-            {
-                found.insert(table.def.id);
-            }
-            Ok(TreeNodeRecursion::Continue)
-        });
-        walked.map_err(datafusion_error)?;
-        Ok(found)
-    }
+        Ok(TreeNodeRecursion::Continue)
+    });
+    walked.map_err(datafusion_error)?;
+    Ok(found)
 }
 
 /// The rows of partitions in the order in which they are written. Row by row that is the order in which they were given, so each run of

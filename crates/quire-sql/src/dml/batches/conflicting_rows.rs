@@ -7,8 +7,11 @@ use quire_binder::tree::{Action, Change, Column, Expr, Id, Query};
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
+use crate::dml::batches::found_rows::program_rows;
 use crate::dml::constraints::index_keys::same_key;
-use crate::dml::own_queries::{Layers, from_item, guarded, id_and_columns, new_columns, numbered, numbered_rows, spelled_out};
+use crate::dml::own_queries::{
+    Layers, compose_after, from_item, guarded, id_and_columns, new_columns, numbered, numbered_rows, spelled_out, stage,
+};
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
 use crate::table::unique_key::UniqueKey;
@@ -53,41 +56,39 @@ impl Computed {
     }
 }
 
-impl StatementContext {
-    /// The target's rows that have a new row's key: the new row's number, the row id, the target's columns, and what else is wanted.
-    pub(crate) async fn meet(
-        &mut self,
-        change: &Change,
-        rows: &RecordBatch,
-        key: &UniqueKey,
-        wanted: Met,
-    ) -> Result<Vec<RecordBatch>, SqlError> {
-        let computed = Computed::of(change, wanted);
-        let (target, staged) = (&change.target, self.stage(&numbered(std::slice::from_ref(rows))?)?);
-        let query = self.compose_after(change.next_id, |binder| {
-            let Computed { mut excluded, shared, mut values } = computed;
-            if excluded.is_empty() {
-                excluded = new_columns(binder, target.columns.iter().map(|column| column.ty));
-            }
-            let (excluded, number) = numbered_rows(binder, &staged, excluded);
-            let conditions = same_key(binder, &change.table(), key, [target, &excluded])?;
-            values.splice(shared.len()..shared.len(), std::iter::once(number).chain(id_and_columns(target)));
-            let layers = Layers { from: vec![from_item(target.clone()), from_item(excluded)], conditions, later: values.into() };
-            Ok(Query { with: change.with.clone(), ..layers.finish(binder, shared) })
-        })?;
-        // The statement's writer has the table's own rows, so functions may only read.
-        let mut reading = Box::new(Transaction::reading(&self.cell.get()));
-        if rows.num_rows() <= PROGRAM_ROWS_MAX
-            && let Some(rows) = Box::pin(self.program_rows(query.clone(), &mut reading)).await?
-        {
-            return Ok(Vec::from_iter((rows.num_rows() > 0).then_some(rows)));
+/// The target's rows that have a new row's key: the new row's number, the row id, the target's columns, and what else is wanted.
+pub(crate) async fn meet(
+    cx: &mut StatementContext,
+    change: &Change,
+    rows: &RecordBatch,
+    key: &UniqueKey,
+    wanted: Met,
+) -> Result<Vec<RecordBatch>, SqlError> {
+    let computed = Computed::of(change, wanted);
+    let (target, staged) = (&change.target, stage(cx, &numbered(std::slice::from_ref(rows))?)?);
+    let query = compose_after(cx, change.next_id, |binder| {
+        let Computed { mut excluded, shared, mut values } = computed;
+        if excluded.is_empty() {
+            excluded = new_columns(binder, target.columns.iter().map(|column| column.ty));
         }
-        let planned = query::plan(&self.context, &self.cell, query).await?;
-        let (_, mut stream) = query::start(&self.context, &planned).await?;
-        let mut found = vec![];
-        while let Some(batch) = stream.next().await {
-            self.engine.held_rows.push(&mut found, batch.map_err(datafusion_error)?)?;
-        }
-        Ok(found)
+        let (excluded, number) = numbered_rows(binder, &staged, excluded);
+        let conditions = same_key(binder, &change.table(), key, [target, &excluded])?;
+        values.splice(shared.len()..shared.len(), std::iter::once(number).chain(id_and_columns(target)));
+        let layers = Layers { from: vec![from_item(target.clone()), from_item(excluded)], conditions, later: values.into() };
+        Ok(Query { with: change.with.clone(), ..layers.finish(binder, shared) })
+    })?;
+    // The statement's writer has the table's own rows, so functions may only read.
+    let mut reading = Box::new(Transaction::reading(&cx.cell.get()));
+    if rows.num_rows() <= PROGRAM_ROWS_MAX
+        && let Some(rows) = Box::pin(program_rows(cx, query.clone(), &mut reading)).await?
+    {
+        return Ok(Vec::from_iter((rows.num_rows() > 0).then_some(rows)));
     }
+    let planned = query::plan(&cx.context, &cx.cell, query).await?;
+    let (_, mut stream) = query::start(&cx.context, &planned).await?;
+    let mut found = vec![];
+    while let Some(batch) = stream.next().await {
+        cx.engine.held_rows.push(&mut found, batch.map_err(datafusion_error)?)?;
+    }
+    Ok(found)
 }

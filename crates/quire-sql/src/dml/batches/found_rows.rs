@@ -12,6 +12,7 @@ use quire_types::{Catalog, SqlType};
 use crate::SqlError;
 use crate::base::row_value::RowValue;
 use crate::base::value_rows::ValueRows;
+use crate::dml::batches::change_queries::change_query;
 use crate::dml::own_queries::batch_of;
 use crate::planner::parameters::is_anonymous;
 use crate::planner::query;
@@ -42,37 +43,44 @@ pub(crate) fn as_batch(rows: &ValueRows, types: impl IntoIterator<Item = SqlType
     batch_of(types.into_iter().enumerate().map(column).collect::<Result<_, SqlError>>()?, rows.len())
 }
 
-impl StatementContext {
-    /// The rows of a query without parameters, if a program gives them.
-    pub(super) async fn program_rows(&mut self, query: Query, transaction: &mut Transaction) -> Result<Option<RecordBatch>, SqlError> {
-        let Some(types) = stored_types(&query.columns, transaction.catalog()) else { return Ok(None) };
-        let query = Box::new(PreparedQuery::new(self, query));
-        let rows = Box::pin(query.try_values(self, transaction, Inputs { parameters: &[], rows_max: None, staged: &[] })).await?;
-        rows.map(|rows| as_batch(&rows, types)).transpose()
-    }
+/// The rows of a query without parameters, if a program gives them.
+pub(super) async fn program_rows(
+    cx: &mut StatementContext,
+    query: Query,
+    transaction: &mut Transaction,
+) -> Result<Option<RecordBatch>, SqlError> {
+    let Some(types) = stored_types(&query.columns, transaction.catalog()) else { return Ok(None) };
+    let query = Box::new(PreparedQuery::new(cx, query));
+    let rows = Box::pin(query.try_values(cx, transaction, Inputs { parameters: &[], rows_max: None, staged: &[] })).await?;
+    rows.map(|rows| as_batch(&rows, types)).transpose()
+}
 
-    /// The rows of a change's query; `None` if they take a plan.
-    pub(super) async fn unplanned_rows(
-        &mut self,
-        change: &Change,
-        found: Found,
-        transaction: &mut Transaction,
-    ) -> Result<Option<RecordBatch>, SqlError> {
-        match found {
-            Found::Nothing => Box::pin(self.program_rows(self.change_query(change)?, transaction)).await,
-            Found::NeedsPlan => Ok(None),
-            Found::Rows(rows) => Ok(Some(rows)),
-        }
+/// The rows of a change's query; `None` if they take a plan.
+pub(super) async fn unplanned_rows(
+    cx: &mut StatementContext,
+    change: &Change,
+    found: Found,
+    transaction: &mut Transaction,
+) -> Result<Option<RecordBatch>, SqlError> {
+    match found {
+        Found::Nothing => Box::pin(program_rows(cx, change_query(cx, change)?, transaction)).await,
+        Found::NeedsPlan => Ok(None),
+        Found::Rows(rows) => Ok(Some(rows)),
     }
+}
 
-    /// Starts the query of an UPDATE, a DELETE or a MERGE.
-    pub(super) async fn find_rows(&mut self, change: &Change, found: Found, transaction: &mut Transaction) -> Result<Batches, SqlError> {
-        if let Some(rows) = self.unplanned_rows(change, found, transaction).await? {
-            return Ok(stream::iter((rows.num_rows() > 0).then_some(Ok(rows))).boxed());
-        }
-        let planned = query::plan(&self.context, &self.cell, self.change_query(change)?).await?;
-        let (plan, rows) = self.start(&planned, transaction).await?;
-        self.work.plan = Some(plan);
-        Ok(rows.boxed())
+/// Starts the query of an UPDATE, a DELETE or a MERGE.
+pub(super) async fn find_rows(
+    cx: &mut StatementContext,
+    change: &Change,
+    found: Found,
+    transaction: &mut Transaction,
+) -> Result<Batches, SqlError> {
+    if let Some(rows) = unplanned_rows(cx, change, found, transaction).await? {
+        return Ok(stream::iter((rows.num_rows() > 0).then_some(Ok(rows))).boxed());
     }
+    let planned = query::plan(&cx.context, &cx.cell, change_query(cx, change)?).await?;
+    let (plan, rows) = cx.start(&planned, transaction).await?;
+    cx.work.plan = Some(plan);
+    Ok(rows.boxed())
 }

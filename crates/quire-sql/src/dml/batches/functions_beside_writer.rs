@@ -13,42 +13,41 @@ use quire_types::TableDef;
 
 use crate::SqlError;
 use crate::dml::batches::table_writer::TableWriter;
+use crate::dml::column_defaults::complete_in;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-impl StatementContext {
-    /// As [`StatementContext::complete_in`], for rows that go to an open writer.
-    pub(crate) async fn complete_beside_writer(
-        &mut self,
-        table: &Arc<TableDef>,
-        targets: &[usize],
-        batch: &RecordBatch,
-        transaction: &mut Transaction,
-    ) -> Result<RecordBatch, SqlError> {
-        let before = write_marks(table, transaction);
-        let rows = self.complete_in(table, targets, batch, transaction).await?;
-        if before == write_marks(table, transaction) { Ok(rows) } else { Err(changes_open_table("default", table)) }
-    }
+/// As [`complete_in`], for rows that go to an open writer.
+pub(crate) async fn complete_beside_writer(
+    cx: &mut StatementContext,
+    table: &Arc<TableDef>,
+    targets: &[usize],
+    batch: &RecordBatch,
+    transaction: &mut Transaction,
+) -> Result<RecordBatch, SqlError> {
+    let before = write_marks(table, transaction);
+    let rows = complete_in(cx, table, targets, batch, transaction).await?;
+    if before == write_marks(table, transaction) { Ok(rows) } else { Err(changes_open_table("default", table)) }
+}
 
-    /// Checks the rows that a writer gets next, if a check needs the transaction. Otherwise the writer checks them itself.
-    pub(super) async fn check_beside_writer(
-        &mut self,
-        writer: &mut TableWriter,
-        rows: &RecordBatch,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        if !writer.target().checks.are_volatile || rows.num_rows() == 0 {
-            return Ok(());
-        }
-        let (target, rows) = (writer.target().clone(), rows.clone());
-        let (table, schema, served) = (target.table.clone(), rows.schema(), self.cell.calls.serve());
-        let whole = transaction.catalog().ancestors(&table).pop().filter(|_| table.is_partition()).unwrap_or(table);
-        let before = write_marks(&whole, transaction);
-        let checked = stream::once(async move { target.check(&rows).map(|()| rows).map_err(sql_error) });
-        Box::pin(self.with_functions(served, Box::pin(RecordBatchStreamAdapter::new(schema, checked)), transaction)).await.map(drop)?;
-        writer.has_checked_next = true;
-        if before == write_marks(&whole, transaction) { Ok(()) } else { Err(changes_open_table("check", &whole)) }
+/// Checks the rows that a writer gets next, if a check needs the transaction. Otherwise the writer checks them itself.
+pub(super) async fn check_beside_writer(
+    cx: &mut StatementContext,
+    writer: &mut TableWriter,
+    rows: &RecordBatch,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    if !writer.target().checks.are_volatile || rows.num_rows() == 0 {
+        return Ok(());
     }
+    let (target, rows) = (writer.target().clone(), rows.clone());
+    let (table, schema, served) = (target.table.clone(), rows.schema(), cx.cell.calls.serve());
+    let whole = transaction.catalog().ancestors(&table).pop().filter(|_| table.is_partition()).unwrap_or(table);
+    let before = write_marks(&whole, transaction);
+    let checked = stream::once(async move { target.check(&rows).map(|()| rows).map_err(sql_error) });
+    Box::pin(cx.with_functions(served, Box::pin(RecordBatchStreamAdapter::new(schema, checked)), transaction)).await.map(drop)?;
+    writer.has_checked_next = true;
+    if before == write_marks(&whole, transaction) { Ok(()) } else { Err(changes_open_table("check", &whole)) }
 }
 
 /// Changes whenever the transaction writes to a table or to one of its partitions.

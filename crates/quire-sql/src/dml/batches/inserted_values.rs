@@ -13,7 +13,7 @@ use quire_kit::cancel;
 use quire_types::{ColumnDef, TableDef};
 
 use crate::SqlError;
-use crate::dml::own_queries::{batch_of, evaluate, needs_plan};
+use crate::dml::own_queries::{batch_of, compile, evaluate, needs_plan};
 use crate::planner::statement_context::StatementContext;
 use crate::table::unique_key::arrow_error;
 use crate::values::{ColumnBuilder, TimeContext};
@@ -21,47 +21,45 @@ use crate::values::{ColumnBuilder, TimeContext};
 /// The rows that are written at once: as many as a query's batch has.
 const BATCH_ROWS: usize = 8192;
 
-impl StatementContext {
-    /// The values of the listed columns; `None` if that takes a plan. Values that are no constants are computed row by row.
-    pub(super) fn constant_rows(&self, insert: &Insert, table: &TableDef) -> Result<Option<Vec<RecordBatch>>, SqlError> {
-        if insert.query.is_some() || insert.rows.iter().flatten().any(|value| value.as_constant().is_none() && needs_plan(value)) {
-            return Ok(None);
-        }
-        let columns: Vec<&ColumnDef> = insert.columns.iter().map(|position| &table.columns[*position]).collect();
-        let mut batches = vec![];
-        for rows in insert.rows.chunks(BATCH_ROWS) {
-            batches.push(self.values_batch(rows, &columns)?);
-        }
-        Ok(Some(batches))
+/// The values of the listed columns; `None` if that takes a plan. Values that are no constants are computed row by row.
+pub(super) fn constant_rows(cx: &StatementContext, insert: &Insert, table: &TableDef) -> Result<Option<Vec<RecordBatch>>, SqlError> {
+    if insert.query.is_some() || insert.rows.iter().flatten().any(|value| value.as_constant().is_none() && needs_plan(value)) {
+        return Ok(None);
     }
+    let columns: Vec<&ColumnDef> = insert.columns.iter().map(|position| &table.columns[*position]).collect();
+    let mut batches = vec![];
+    for rows in insert.rows.chunks(BATCH_ROWS) {
+        batches.push(values_batch(cx, rows, &columns)?);
+    }
+    Ok(Some(batches))
+}
 
-    fn values_batch(&self, rows: &[Vec<Expr>], columns: &[&ColumnDef]) -> Result<RecordBatch, SqlError> {
-        let home = self.statement_home();
-        let constants = |place: usize| constant_column(&rows.iter().map(|row| &row[place]).collect::<Vec<_>>(), columns[place], &home);
-        let mut pieces: Vec<Vec<ArrayRef>> = (0..columns.len()).map(|place| Vec::from_iter(constants(place))).collect();
-        let computed: Vec<usize> = (0..columns.len()).filter(|place| pieces[*place].is_empty()).collect();
-        let (mut compiled, no_columns) = (HashMap::new(), batch_of(vec![], 1)?);
-        for row in rows {
-            cancel::check()?;
-            for &place in &computed {
-                if let Some(constant) = constant_column(&[&row[place]], columns[place], &home) {
-                    pieces[place].push(constant);
-                    continue;
-                }
-                let expr = match compiled.entry(&row[place]) {
-                    Entry::Occupied(known) => known.into_mut(),
-                    Entry::Vacant(new) => new.insert(self.compile(&row[place], &[])?),
-                };
-                pieces[place].push(evaluate(&**expr, &no_columns)?.1);
+fn values_batch(cx: &StatementContext, rows: &[Vec<Expr>], columns: &[&ColumnDef]) -> Result<RecordBatch, SqlError> {
+    let home = cx.statement_home();
+    let constants = |place: usize| constant_column(&rows.iter().map(|row| &row[place]).collect::<Vec<_>>(), columns[place], &home);
+    let mut pieces: Vec<Vec<ArrayRef>> = (0..columns.len()).map(|place| Vec::from_iter(constants(place))).collect();
+    let computed: Vec<usize> = (0..columns.len()).filter(|place| pieces[*place].is_empty()).collect();
+    let (mut compiled, no_columns) = (HashMap::new(), batch_of(vec![], 1)?);
+    for row in rows {
+        cancel::check()?;
+        for &place in &computed {
+            if let Some(constant) = constant_column(&[&row[place]], columns[place], &home) {
+                pieces[place].push(constant);
+                continue;
             }
+            let expr = match compiled.entry(&row[place]) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(new) => new.insert(compile(cx, &row[place], &[])?),
+            };
+            pieces[place].push(evaluate(&**expr, &no_columns)?.1);
         }
-        let mut arrays = vec![];
-        for (column, pieces) in columns.iter().zip(pieces) {
-            let values = concat(&pieces.iter().map(AsRef::as_ref).collect::<Vec<_>>()).map_err(arrow_error)?;
-            arrays.push((Arc::new(column.ty.field(&column.name, true)), values));
-        }
-        batch_of(arrays, rows.len())
     }
+    let mut arrays = vec![];
+    for (column, pieces) in columns.iter().zip(pieces) {
+        let values = concat(&pieces.iter().map(AsRef::as_ref).collect::<Vec<_>>()).map_err(arrow_error)?;
+        arrays.push((Arc::new(column.ty.field(&column.name, true)), values));
+    }
+    batch_of(arrays, rows.len())
 }
 
 /// Constants as a column's values, if the column's input function does what their assignment casts do. A value that does not fit is left

@@ -14,13 +14,18 @@ use quire_types::TableDef;
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
 use crate::dml::batches::change_queries::merged_values;
-use crate::dml::batches::change_start::{Intent, WriteMode};
-use crate::dml::batches::found_rows::Found;
-use crate::dml::batches::table_change::{ChangedRows, TableChange};
-use crate::dml::batches::update_delete::{ChangedColumns, row_ids, table_rows};
+use crate::dml::batches::change_start::{Intent, WriteMode, begin_change};
+use crate::dml::batches::found_rows::{Found, find_rows};
+use crate::dml::batches::table_change::{
+    ChangedRows, TableChange, before_change, before_insert, end_change, table_change, write_changed, write_new,
+};
+use crate::dml::batches::update_delete::{ChangedColumns, changed_columns, row_ids, table_rows};
 use crate::dml::returning::Written;
 use crate::dml::triggers::firing::chosen;
 
+use crate::dml::batches::changed_partitions::insert_in_parts;
+use crate::dml::batches::functions_beside_writer::complete_beside_writer;
+use crate::dml::constraints::row_checks::enforce_checks;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::pending_write::slices;
 use crate::transaction::row_events::Operation;
@@ -51,119 +56,117 @@ pub(crate) fn merge_operations(clauses: &[MergeClause]) -> (Vec<Operation>, Vec<
     ([Operation::Insert, Operation::Update, Operation::Delete].into_iter().filter(|operation| done.contains(operation)).collect(), set)
 }
 
-impl StatementContext {
-    /// Runs a MERGE. `whole` is the statement's mode if this is one of its parts.
-    pub(crate) async fn merge(
-        &mut self,
-        statement: &Arc<Change>,
-        found: Found,
-        whole: Option<WriteMode>,
-        transaction: &mut Transaction,
-    ) -> Result<Written, SqlError> {
-        let Action::Merge(clauses) = &statement.action else { return Err(SqlError::internal("a MERGE has no clauses")) };
-        let (table, (operations, set)) = (statement.table(), merge_operations(clauses));
-        let steps = self.merge_steps(&table, clauses)?;
-        let mut found = Box::pin(self.find_rows(statement, found, transaction)).await?;
-        if steps.is_empty() {
-            // Every clause says DO NOTHING, which needs no privilege to write.
-            transaction.check_writable("MERGE")?;
-            while found.next().await.transpose().map_err(datafusion_error)?.is_some() {}
-            return Ok(Written::rows("MERGE", 0));
-        }
-        let parts = std::slice::from_ref(&table);
-        let intent = Intent { what: "MERGE", table: &table, parts, operations: &operations, set: &set, finds_rows: true };
-        let begun = self.begin_change(&intent, whole, transaction).await?;
-        let change = self.table_change(&intent, begun, transaction).await?;
-        // To triggers the rows come in their order, whatever is done to each.
-        let rows_at_once = if change.has_triggers() { 1 } else { change.rows_at_once() };
-        let mut merging = Merging { table: table.clone(), statement: statement.clone(), change, for_partitions: vec![] };
+/// Runs a MERGE. `whole` is the statement's mode if this is one of its parts.
+pub(crate) async fn merge(
+    cx: &mut StatementContext,
+    statement: &Arc<Change>,
+    found: Found,
+    whole: Option<WriteMode>,
+    transaction: &mut Transaction,
+) -> Result<Written, SqlError> {
+    let Action::Merge(clauses) = &statement.action else { return Err(SqlError::internal("a MERGE has no clauses")) };
+    let (table, (operations, set)) = (statement.table(), merge_operations(clauses));
+    let steps = merge_steps(cx, &table, clauses)?;
+    let mut found = Box::pin(find_rows(cx, statement, found, transaction)).await?;
+    if steps.is_empty() {
+        // Every clause says DO NOTHING, which needs no privilege to write.
+        transaction.check_writable("MERGE")?;
+        while found.next().await.transpose().map_err(datafusion_error)?.is_some() {}
+        return Ok(Written::rows("MERGE", 0));
+    }
+    let parts = std::slice::from_ref(&table);
+    let intent = Intent { what: "MERGE", table: &table, parts, operations: &operations, set: &set, finds_rows: true };
+    let begun = begin_change(cx, &intent, whole, transaction).await?;
+    let change = table_change(cx, &intent, begun, transaction).await?;
+    // To triggers the rows come in their order, whatever is done to each.
+    let rows_at_once = if change.has_triggers() { 1 } else { change.rows_at_once() };
+    let mut merging = Merging { table: table.clone(), statement: statement.clone(), change, for_partitions: vec![] };
 
-        let mut count = 0;
-        while let Some(batch) = found.next().await {
-            for batch in slices(batch.map_err(datafusion_error)?, rows_at_once) {
-                for (place, step, values) in &steps {
-                    let applies: BooleanArray = batch
-                        .column(1 + table.columns.len())
-                        .as_primitive::<Int64Type>()
-                        .iter()
-                        .map(|chosen| Some(chosen == Some(*place)))
-                        .collect();
-                    if applies.true_count() > 0 {
-                        count += self.merge_rows(&mut merging, (step, values.clone()), &chosen(&batch, &applies)?, transaction).await?;
-                    }
+    let mut count = 0;
+    while let Some(batch) = found.next().await {
+        for batch in slices(batch.map_err(datafusion_error)?, rows_at_once) {
+            for (place, step, values) in &steps {
+                let applies: BooleanArray = batch
+                    .column(1 + table.columns.len())
+                    .as_primitive::<Int64Type>()
+                    .iter()
+                    .map(|chosen| Some(chosen == Some(*place)))
+                    .collect();
+                if applies.true_count() > 0 {
+                    count += merge_rows(cx, &mut merging, (step, values.clone()), &chosen(&batch, &applies)?, transaction).await?;
                 }
             }
         }
-        let Merging { change, for_partitions, .. } = merging;
-        if !for_partitions.is_empty() {
-            let checked = (!statement.checks.is_empty()).then_some(&**statement);
-            let written = Box::pin(self.insert_in_parts(&table, for_partitions, ("MERGE", change.mode()), checked, transaction)).await?;
-            count += written.iter().map(RecordBatch::num_rows).sum::<usize>();
-        }
-        self.end_change(change, &operations, transaction).await?;
-        Ok(Written::rows("MERGE", count as u64))
     }
+    let Merging { change, for_partitions, .. } = merging;
+    if !for_partitions.is_empty() {
+        let checked = (!statement.checks.is_empty()).then_some(&**statement);
+        let written = Box::pin(insert_in_parts(cx, &table, for_partitions, ("MERGE", change.mode()), checked, transaction)).await?;
+        count += written.iter().map(RecordBatch::num_rows).sum::<usize>();
+    }
+    end_change(cx, change, &operations, transaction).await?;
+    Ok(Written::rows("MERGE", count as u64))
+}
 
-    /// The clauses that do something, each with its place and with the query's columns that have its values.
-    fn merge_steps(&self, table: &Arc<TableDef>, clauses: &[MergeClause]) -> Result<Vec<(i64, Step, Range<usize>)>, SqlError> {
-        let (mut steps, mut first) = (vec![], 2 + table.columns.len());
-        for (place, clause) in (0..).zip(clauses) {
-            let step = match &clause.action {
-                MergeAction::Insert(insert) => Step::Insert(insert.columns.clone()),
-                MergeAction::Update(set) => Step::Update(self.changed_columns(table, &set.columns)?),
-                MergeAction::Delete => Step::Delete,
-                MergeAction::Nothing => continue,
-            };
-            let end = first + merged_values(&clause.action).len();
-            steps.push((place, step, first..end));
-            first = end;
-        }
-        Ok(steps)
+/// The clauses that do something, each with its place and with the query's columns that have its values.
+fn merge_steps(cx: &StatementContext, table: &Arc<TableDef>, clauses: &[MergeClause]) -> Result<Vec<(i64, Step, Range<usize>)>, SqlError> {
+    let (mut steps, mut first) = (vec![], 2 + table.columns.len());
+    for (place, clause) in (0..).zip(clauses) {
+        let step = match &clause.action {
+            MergeAction::Insert(insert) => Step::Insert(insert.columns.clone()),
+            MergeAction::Update(set) => Step::Update(changed_columns(cx, table, &set.columns)?),
+            MergeAction::Delete => Step::Delete,
+            MergeAction::Nothing => continue,
+        };
+        let end = first + merged_values(&clause.action).len();
+        steps.push((place, step, first..end));
+        first = end;
     }
+    Ok(steps)
+}
 
-    /// Does what a clause says for its rows; how many it changed.
-    async fn merge_rows(
-        &mut self,
-        Merging { table, statement, change, for_partitions }: &mut Merging,
-        (step, values): (&Step, Range<usize>),
-        rows: &RecordBatch,
-        transaction: &mut Transaction,
-    ) -> Result<usize, SqlError> {
-        let width = table.columns.len();
-        let project = |columns: Vec<usize>| rows.project(&columns).map_err(|e| SqlError::internal(e.to_string()));
-        let (operation, of_target) = match step {
-            Step::Insert(targets) => {
-                let new = self.complete_beside_writer(table, targets, &project(values.collect())?, transaction).await?;
-                if table.is_partitioned() {
-                    self.engine.held_rows.push(for_partitions, new)?;
-                    return Ok(0);
-                }
-                let (new, _) = self.before_insert(change, new, transaction).await?;
-                self.enforce_checks(statement, CheckKind::Inserted, &new).await?;
-                self.write_new(change, &new, transaction).await?;
-                return Ok(new.num_rows());
+/// Does what a clause says for its rows; how many it changed.
+async fn merge_rows(
+    cx: &mut StatementContext,
+    Merging { table, statement, change, for_partitions }: &mut Merging,
+    (step, values): (&Step, Range<usize>),
+    rows: &RecordBatch,
+    transaction: &mut Transaction,
+) -> Result<usize, SqlError> {
+    let width = table.columns.len();
+    let project = |columns: Vec<usize>| rows.project(&columns).map_err(|e| SqlError::internal(e.to_string()));
+    let (operation, of_target) = match step {
+        Step::Insert(targets) => {
+            let new = complete_beside_writer(cx, table, targets, &project(values.collect())?, transaction).await?;
+            if table.is_partitioned() {
+                cx.engine.held_rows.push(for_partitions, new)?;
+                return Ok(0);
             }
-            Step::Delete => (Operation::Delete, CheckKind::MergeDelete),
-            Step::Update(_) => (Operation::Update, CheckKind::MergeUpdate),
-        };
-        let (ids, before) = (row_ids(rows, 0), table_rows(&table.arrow_schema_nullable(), rows.columns()[1..=width].to_vec())?);
-        self.enforce_checks(statement, of_target, &before).await?;
-        for id in &ids {
-            if !change.take(*id, operation, transaction)? {
-                return Err(merged_twice());
-            }
+            let (new, _) = before_insert(cx, change, new, transaction).await?;
+            enforce_checks(cx, statement, CheckKind::Inserted, &new).await?;
+            write_new(cx, change, &new, transaction).await?;
+            return Ok(new.num_rows());
         }
-        let after = match step {
-            // As an UPDATE's query gives it: row id, columns, values.
-            Step::Update(columns) => Some(columns.replaced(&project((0..=width).chain(values).collect())?)?),
-            _ => None,
-        };
-        let (rows, _) = self.before_change(change, ChangedRows { ids, before, after }, transaction).await?;
-        if let Some(after) = &rows.after {
-            self.enforce_checks(statement, CheckKind::Updated, after).await?;
+        Step::Delete => (Operation::Delete, CheckKind::MergeDelete),
+        Step::Update(_) => (Operation::Update, CheckKind::MergeUpdate),
+    };
+    let (ids, before) = (row_ids(rows, 0), table_rows(&table.arrow_schema_nullable(), rows.columns()[1..=width].to_vec())?);
+    enforce_checks(cx, statement, of_target, &before).await?;
+    for id in &ids {
+        if !change.take(*id, operation, transaction)? {
+            return Err(merged_twice());
         }
-        Ok(self.write_changed(change, rows, transaction).await?.num_rows())
     }
+    let after = match step {
+        // As an UPDATE's query gives it: row id, columns, values.
+        Step::Update(columns) => Some(columns.replaced(&project((0..=width).chain(values).collect())?)?),
+        _ => None,
+    };
+    let (rows, _) = before_change(cx, change, ChangedRows { ids, before, after }, transaction).await?;
+    if let Some(after) = &rows.after {
+        enforce_checks(cx, statement, CheckKind::Updated, after).await?;
+    }
+    Ok(write_changed(cx, change, rows, transaction).await?.num_rows())
 }
 
 /// A MERGE under way.

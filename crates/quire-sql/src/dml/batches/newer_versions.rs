@@ -17,12 +17,13 @@ use quire_scan::OWN_SEGMENT_ROWS;
 use quire_types::{LockMode, LockName, RowId};
 
 use crate::SqlError;
-use crate::dml::batches::found_rows::{Batches, Found};
+use crate::dml::batches::found_rows::{Batches, Found, find_rows};
 use crate::dml::batches::table_writer::WriteTarget;
 use crate::dml::batches::update_delete::{row_ids, table_rows};
-use crate::dml::own_queries::binary;
+use crate::dml::own_queries::{binary, compose};
 use crate::dml::triggers::firing::chosen;
 
+use crate::dml::batches::change_locks::{lock_found, lock_or_find_changed};
 use crate::planner::statement_context::StatementContext;
 use crate::table::unique_key::arrow_error;
 use crate::transaction::locks::key_locks::key_names;
@@ -53,75 +54,72 @@ pub(crate) fn is_newer(binder: &mut Binder<'_>, rows: &Relation, from: RowId) ->
     Ok(Expr::and(vec![compared(">=", from.0)?, compared("<", OWN_SEGMENT_ROWS)?]))
 }
 
-impl StatementContext {
-    /// Locks the rows of a batch that the query has found (row ids, the table's columns, values), and gives those that are to be changed
-    /// now. Without `newer` a changed row restarts the statement.
-    pub(super) async fn lock_batch(
-        &self,
-        target: &WriteTarget,
-        (mut found, mode): (RecordBatch, LockMode),
-        newer: Option<&mut NewerVersions>,
-        transaction: &Transaction,
-    ) -> Result<RecordBatch, SqlError> {
-        let table = &target.table;
-        let rows_of = |found: &RecordBatch| table_rows(&table.arrow_schema_nullable(), found.columns()[1..=table.columns.len()].to_vec());
-        let Some(newer) = newer else {
-            return self.lock_found(target, (&row_ids(&found, 0), &rows_of(&found)?), mode, transaction).await.map(|()| found);
-        };
-        if let (Some(wanted), Some(key)) = (&newer.wanted, target.row_key()) {
-            let names = key_names(table.id, key, &key.project(&rows_of(&found)?)?)?;
-            found = chosen(&found, &names.iter().map(|name| Some(wanted.contains(name))).collect())?;
-        }
-        let rows = rows_of(&found)?;
-        let changed = self.lock_or_find_changed(target, (&row_ids(&found, 0), &rows), mode, transaction).await?;
-        if changed.is_empty() {
-            return Ok(found);
-        }
-        let places = |is_changed| {
-            (0..found.num_rows()).map(|place| Some(changed.binary_search(&place).is_ok() == is_changed)).collect::<BooleanArray>()
-        };
-        self.engine.held_rows.push(&mut newer.changed, chosen(&rows, &places(true))?)?;
-        chosen(&found, &places(false))
+/// Locks the rows of a batch that the query has found (row ids, the table's columns, values), and gives those that are to be changed
+/// now. Without `newer` a changed row restarts the statement.
+pub(super) async fn lock_batch(
+    cx: &StatementContext,
+    target: &WriteTarget,
+    (mut found, mode): (RecordBatch, LockMode),
+    newer: Option<&mut NewerVersions>,
+    transaction: &Transaction,
+) -> Result<RecordBatch, SqlError> {
+    let table = &target.table;
+    let rows_of = |found: &RecordBatch| table_rows(&table.arrow_schema_nullable(), found.columns()[1..=table.columns.len()].to_vec());
+    let Some(newer) = newer else {
+        return lock_found(cx, target, (&row_ids(&found, 0), &rows_of(&found)?), mode, transaction).await.map(|()| found);
+    };
+    if let (Some(wanted), Some(key)) = (&newer.wanted, target.row_key()) {
+        let names = key_names(table.id, key, &key.project(&rows_of(&found)?)?)?;
+        found = chosen(&found, &names.iter().map(|name| Some(wanted.contains(name))).collect())?;
     }
+    let rows = rows_of(&found)?;
+    let changed = lock_or_find_changed(cx, target, (&row_ids(&found, 0), &rows), mode, transaction).await?;
+    if changed.is_empty() {
+        return Ok(found);
+    }
+    let places =
+        |is_changed| (0..found.num_rows()).map(|place| Some(changed.binary_search(&place).is_ok() == is_changed)).collect::<BooleanArray>();
+    cx.engine.held_rows.push(&mut newer.changed, chosen(&rows, &places(true))?)?;
+    chosen(&found, &places(false))
+}
 
-    /// Starts the query for the new versions of the rows that have turned out to be changed; `None` if there are no such rows.
-    pub(super) async fn find_newer_versions(
-        &mut self,
-        target: &WriteTarget,
-        newer: &mut NewerVersions,
-        transaction: &mut Transaction,
-    ) -> Result<Option<Batches>, SqlError> {
-        let (table, changed) = (&target.table, std::mem::take(&mut newer.changed));
-        let before = newer.scope.target_view.take();
-        let Some(first) = changed.first() else {
-            if before.is_some() {
-                self.cell.set(newer.scope.clone());
-            }
-            return Ok(None);
-        };
-        let view = newer.scope.newest_view([table.id])?;
-        newer.wanted = None;
-        if let Some(key) = target.row_key() {
-            let keys = key.distinct(&key.project(&concat_batches(&first.schema(), &changed).map_err(arrow_error)?)?)?;
-            let rows = transaction.key_rows_in(&view, table, &self.engine.source).await?;
-            if !key.present(&keys, &rows, &self.engine.source).await?.contains(&false) {
-                newer.wanted = Some(key_names(table.id, key, &keys)?.into_iter().collect());
-            }
+/// Starts the query for the new versions of the rows that have turned out to be changed; `None` if there are no such rows.
+pub(super) async fn find_newer_versions(
+    cx: &mut StatementContext,
+    target: &WriteTarget,
+    newer: &mut NewerVersions,
+    transaction: &mut Transaction,
+) -> Result<Option<Batches>, SqlError> {
+    let (table, changed) = (&target.table, std::mem::take(&mut newer.changed));
+    let before = newer.scope.target_view.take();
+    let Some(first) = changed.first() else {
+        if before.is_some() {
+            cx.cell.set(newer.scope.clone());
         }
-        if newer.wanted.is_none() && table.is_partition() {
-            // A row may have moved to a partition that the statement has passed.
-            return Err(transaction.locks().restart(concurrent("update")));
+        return Ok(None);
+    };
+    let view = newer.scope.newest_view([table.id])?;
+    newer.wanted = None;
+    if let Some(key) = target.row_key() {
+        let keys = key.distinct(&key.project(&concat_batches(&first.schema(), &changed).map_err(arrow_error)?)?)?;
+        let rows = transaction.key_rows_in(&view, table, &cx.engine.source).await?;
+        if !key.present(&keys, &rows, &cx.engine.source).await?.contains(&false) {
+            newer.wanted = Some(key_names(table.id, key, &keys)?.into_iter().collect());
         }
-        let from = before.as_ref().unwrap_or(&newer.scope.view).tables.get(&table.id).map(|rows| rows.next_row_id).unwrap_or_default();
-        let mut again = newer.statement.as_ref().clone();
-        let is_newer = self.compose(|binder| is_newer(binder, &again.target, from))?;
-        again.filter = Some(Expr::and(std::iter::once(is_newer).chain(again.filter.take()).collect()));
-        newer.scope.target_view = Some(view);
-        self.cell.set(newer.scope.clone());
-        // EXPLAIN ANALYZE shows the statement's own plan.
-        let plan = self.work.plan.take();
-        let found = self.find_rows(&again, Found::Nothing, transaction).await?;
-        self.work.plan = plan;
-        Ok(Some(found))
     }
+    if newer.wanted.is_none() && table.is_partition() {
+        // A row may have moved to a partition that the statement has passed.
+        return Err(transaction.locks().restart(concurrent("update")));
+    }
+    let from = before.as_ref().unwrap_or(&newer.scope.view).tables.get(&table.id).map(|rows| rows.next_row_id).unwrap_or_default();
+    let mut again = newer.statement.as_ref().clone();
+    let is_newer = compose(cx, |binder| is_newer(binder, &again.target, from))?;
+    again.filter = Some(Expr::and(std::iter::once(is_newer).chain(again.filter.take()).collect()));
+    newer.scope.target_view = Some(view);
+    cx.cell.set(newer.scope.clone());
+    // EXPLAIN ANALYZE shows the statement's own plan.
+    let plan = cx.work.plan.take();
+    let found = find_rows(cx, &again, Found::Nothing, transaction).await?;
+    cx.work.plan = plan;
+    Ok(Some(found))
 }

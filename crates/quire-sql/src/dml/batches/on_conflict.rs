@@ -18,12 +18,19 @@ use quire_types::{Deferrable, LockMode, Lsn, TableDef};
 use roaring::RoaringTreemap;
 
 use crate::SqlError;
-use crate::dml::batches::change_start::{Intent, WriteMode};
-use crate::dml::batches::conflicting_rows::Met;
-use crate::dml::batches::table_change::{ChangedRows, TableChange, chosen_numbers};
-use crate::dml::batches::update_delete::{self, ChangedColumns, assignments, row_ids};
-use crate::dml::batches::upsert_locks::UpsertLocks;
+use crate::dml::batches::change_locks::lock_found;
+use crate::dml::batches::change_start::{Intent, WriteMode, begin_change};
+use crate::dml::batches::conflicting_rows::{Met, meet};
+use crate::dml::batches::table_change::{
+    ChangedRows, TableChange, before_change, before_insert, chosen_numbers, end_change, table_change, write_changed, write_new,
+};
+use crate::dml::batches::update_delete::{self, ChangedColumns, assignments, changed_columns, row_ids};
+use crate::dml::batches::upsert_locks::{UpsertLocks, lock_arbiters};
 use crate::dml::batches::upserted_rows::Upserted;
+use crate::dml::constraints::exclusions::{excluded_rows, lock_excluded};
+use crate::dml::constraints::foreign_keys::present;
+use crate::dml::constraints::index_keys::unique_keys;
+use crate::dml::constraints::row_checks::enforce_checks;
 use crate::planner::statement_context::StatementContext;
 use crate::table::unique_key::UniqueKey;
 use crate::transaction::locks::row_locks::concurrent;
@@ -76,252 +83,255 @@ pub(crate) fn conflict_operations(change: &Change) -> (&'static [Operation], &[u
     }
 }
 
-impl StatementContext {
-    /// Inserts rows, or does what the clause says about those that conflict. `whole` is the statement's mode if the target is a partition
-    /// of the table that it names.
-    pub(super) async fn insert_on_conflict(
-        &mut self,
-        statement: &Arc<Change>,
-        rows: Vec<RecordBatch>,
-        whole: Option<WriteMode>,
-        transaction: &mut Transaction,
-    ) -> Result<Upserted, SqlError> {
-        let Action::Insert(_, Some(conflict)) = &statement.action else { return Err(SqlError::internal("an upsert has no ON CONFLICT")) };
-        let (table, (operations, set)) = (statement.table(), conflict_operations(statement));
-        let rows = concat_batches(&table.arrow_schema_nullable(), &rows).map_err(|e| SqlError::internal(e.to_string()))?;
-        let (keys, excluding) = arbiters(&table, self.unique_keys(&table)?, conflict.arbiter)?;
-        let update = match (&conflict.update, keys.first()) {
-            (None, _) => None,
-            (Some(_), Some(key)) => Some(ConflictUpdate { key: key.clone(), columns: self.changed_columns(&table, set)? }),
-            (Some(_), None) => return Err(SqlError::internal("ON CONFLICT DO UPDATE has no key")),
-        };
-        let intent = Intent { what: "INSERT", table: &table, parts: std::slice::from_ref(&table), operations, set, finds_rows: true };
-        let begun = self.begin_change(&intent, whole, transaction).await?;
-        let mut change = self.table_change(&intent, begun, transaction).await?;
-        (change.locks_as_found, transaction.has_upserted) = (true, true);
-        let unchanged = keys.iter().filter(|key| !key.positions.iter().any(|position| set.contains(position)));
-        let late = LateDuplicates { keys: unchanged.map(|key| key.name.clone()).collect(), looked_at: None };
-        let mut upsert =
-            Upsert { statement: statement.clone(), table: table.clone(), keys, excluding, change, late, written: Upserted::default() };
-        let mut next = 0;
-        for rows in slices(rows, upsert.change.rows_at_once()) {
-            // The numbers that the rows had when they were given.
-            let mut given: Vec<u64> = (next..next + rows.num_rows() as u64).collect();
-            next += rows.num_rows() as u64;
-            let (rows, stays) = self.before_insert(&upsert.change, rows, transaction).await?;
-            if let Some(stays) = stays {
-                given = chosen_numbers(&given, &stays);
-            }
-            if rows.num_rows() > 0 {
-                let done = Box::pin(self.upsert_rows(&mut upsert, update.as_ref(), (&rows, &given), transaction)).await;
-                done.map_err(|error| upsert.late.explain(error, transaction))?;
-            }
+/// Inserts rows, or does what the clause says about those that conflict. `whole` is the statement's mode if the target is a partition
+/// of the table that it names.
+pub(super) async fn insert_on_conflict(
+    cx: &mut StatementContext,
+    statement: &Arc<Change>,
+    rows: Vec<RecordBatch>,
+    whole: Option<WriteMode>,
+    transaction: &mut Transaction,
+) -> Result<Upserted, SqlError> {
+    let Action::Insert(_, Some(conflict)) = &statement.action else { return Err(SqlError::internal("an upsert has no ON CONFLICT")) };
+    let (table, (operations, set)) = (statement.table(), conflict_operations(statement));
+    let rows = concat_batches(&table.arrow_schema_nullable(), &rows).map_err(|e| SqlError::internal(e.to_string()))?;
+    let (keys, excluding) = arbiters(&table, unique_keys(cx, &table)?, conflict.arbiter)?;
+    let update = match (&conflict.update, keys.first()) {
+        (None, _) => None,
+        (Some(_), Some(key)) => Some(ConflictUpdate { key: key.clone(), columns: changed_columns(cx, &table, set)? }),
+        (Some(_), None) => return Err(SqlError::internal("ON CONFLICT DO UPDATE has no key")),
+    };
+    let intent = Intent { what: "INSERT", table: &table, parts: std::slice::from_ref(&table), operations, set, finds_rows: true };
+    let begun = begin_change(cx, &intent, whole, transaction).await?;
+    let mut change = table_change(cx, &intent, begun, transaction).await?;
+    (change.locks_as_found, transaction.has_upserted) = (true, true);
+    let unchanged = keys.iter().filter(|key| !key.positions.iter().any(|position| set.contains(position)));
+    let late = LateDuplicates { keys: unchanged.map(|key| key.name.clone()).collect(), looked_at: None };
+    let mut upsert =
+        Upsert { statement: statement.clone(), table: table.clone(), keys, excluding, change, late, written: Upserted::default() };
+    let mut next = 0;
+    for rows in slices(rows, upsert.change.rows_at_once()) {
+        // The numbers that the rows had when they were given.
+        let mut given: Vec<u64> = (next..next + rows.num_rows() as u64).collect();
+        next += rows.num_rows() as u64;
+        let (rows, stays) = before_insert(cx, &upsert.change, rows, transaction).await?;
+        if let Some(stays) = stays {
+            given = chosen_numbers(&given, &stays);
         }
-        let done = self.end_change(upsert.change, operations, transaction).await;
-        done.map_err(|error| upsert.late.explain(error, transaction))?;
-        Ok(upsert.written)
+        if rows.num_rows() > 0 {
+            let done = Box::pin(upsert_rows(cx, &mut upsert, update.as_ref(), (&rows, &given), transaction)).await;
+            done.map_err(|error| upsert.late.explain(error, transaction))?;
+        }
     }
+    let done = end_change(cx, upsert.change, operations, transaction).await;
+    done.map_err(|error| upsert.late.explain(error, transaction))?;
+    Ok(upsert.written)
+}
 
-    /// Inserts the rows that conflict with none, and does what the clause says about the others. `given` are the rows' numbers.
-    async fn upsert_rows(
-        &mut self,
-        upsert: &mut Upsert,
-        update: Option<&ConflictUpdate>,
-        (rows, given): (&RecordBatch, &[u64]),
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        // Also those that will meet a row.
-        self.enforce_checks(&upsert.statement, CheckKind::Inserted, rows).await?;
-        upsert.change.check(rows)?;
-        let table = upsert.table.clone();
-        let locks = self.lock_arbiters((&table, &upsert.keys), rows, update.is_some(), transaction).await?;
-        for constraint in &upsert.excluding {
-            self.lock_excluded(&table, *constraint, rows).await?;
-        }
-        let of_statement = self.cell.get();
-        let newest = of_statement.clone().at_newest([table.id])?;
-        upsert.late.looked_at.get_or_insert(newest.view.lsn);
-        self.cell.set(newest);
-        let met = match (upsert.change.mode().is_row_by_row(), update) {
-            (false, _) if self.is_changed_by_earlier_part(&table, transaction) => {
-                Box::pin(self.meet_after_parts(upsert, (update, &locks), (rows, given), transaction)).await?
-            }
-            (false, None) => self.conflicting(upsert, rows, transaction).await?,
-            (false, Some(update)) => self.update_met(upsert, (update, &locks), (rows, given), None, transaction).await?,
-            (true, _) if !self.conflicts_now(upsert, rows, transaction).await? => RoaringTreemap::new(),
-            (true, None) => RoaringTreemap::from([0]),
-            // SET and WHERE see none of the statement's own rows. A row that they do not meet was written by the statement or a trigger.
-            (true, Some(update)) => Some(self.update_met(upsert, (update, &locks), (rows, given), None, transaction).await?)
-                .filter(|met| !met.is_empty())
-                .ok_or_else(twice)?,
-        };
-        self.cell.set(of_statement);
-        locks.release_met(&met, transaction.locks());
-        let fresh = without(rows, &met)?;
-        if let Some(update) = update
-            && update.key.repeats(&fresh)?
-        {
-            return Err(twice());
-        }
-        self.write_new(&mut upsert.change, &fresh, transaction).await?;
-        upsert.written.add(fresh, (0..).zip(given).filter(|(number, _)| !met.contains(*number)).map(|(_, given)| *given), false);
-        Ok(())
+/// Inserts the rows that conflict with none, and does what the clause says about the others. `given` are the rows' numbers.
+async fn upsert_rows(
+    cx: &mut StatementContext,
+    upsert: &mut Upsert,
+    update: Option<&ConflictUpdate>,
+    (rows, given): (&RecordBatch, &[u64]),
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    // Also those that will meet a row.
+    enforce_checks(cx, &upsert.statement, CheckKind::Inserted, rows).await?;
+    upsert.change.check(rows)?;
+    let table = upsert.table.clone();
+    let locks = lock_arbiters(cx, (&table, &upsert.keys), rows, update.is_some(), transaction).await?;
+    for constraint in &upsert.excluding {
+        lock_excluded(cx, &table, *constraint, rows).await?;
     }
+    let of_statement = cx.cell.get();
+    let newest = of_statement.clone().at_newest([table.id])?;
+    upsert.late.looked_at.get_or_insert(newest.view.lsn);
+    cx.cell.set(newest);
+    let met = match (upsert.change.mode().is_row_by_row(), update) {
+        (false, _) if is_changed_by_earlier_part(cx, &table, transaction) => {
+            Box::pin(meet_after_parts(cx, upsert, (update, &locks), (rows, given), transaction)).await?
+        }
+        (false, None) => conflicting(cx, upsert, rows, transaction).await?,
+        (false, Some(update)) => update_met(cx, upsert, (update, &locks), (rows, given), None, transaction).await?,
+        (true, _) if !conflicts_now(cx, upsert, rows, transaction).await? => RoaringTreemap::new(),
+        (true, None) => RoaringTreemap::from([0]),
+        // SET and WHERE see none of the statement's own rows. A row that they do not meet was written by the statement or a trigger.
+        (true, Some(update)) => Some(update_met(cx, upsert, (update, &locks), (rows, given), None, transaction).await?)
+            .filter(|met| !met.is_empty())
+            .ok_or_else(twice)?,
+    };
+    cx.cell.set(of_statement);
+    locks.release_met(&met, transaction.locks());
+    let fresh = without(rows, &met)?;
+    if let Some(update) = update
+        && update.key.repeats(&fresh)?
+    {
+        return Err(twice());
+    }
+    write_new(cx, &mut upsert.change, &fresh, transaction).await?;
+    upsert.written.add(fresh, (0..).zip(given).filter(|(number, _)| !met.contains(*number)).map(|(_, given)| *given), false);
+    Ok(())
+}
 
-    /// Whether the transaction has other rows in the table than the statement sees.
-    fn is_changed_by_earlier_part(&self, table: &TableDef, transaction: &Transaction) -> bool {
-        let extent = |scope: Scope| {
-            let Some(own) = scope.own.get(&table.id) else { return (0, 0, 0, 0) };
-            (own.used_up, own.batches.rows(), own.segments.len(), own.deleted.len())
-        };
-        self.end_queue.is_some() && extent(self.cell.get()) != extent(transaction.scope())
-    }
+/// Whether the transaction has other rows in the table than the statement sees.
+fn is_changed_by_earlier_part(cx: &StatementContext, table: &TableDef, transaction: &Transaction) -> bool {
+    let extent = |scope: Scope| {
+        let Some(own) = scope.own.get(&table.id) else { return (0, 0, 0, 0) };
+        (own.used_up, own.batches.rows(), own.segments.len(), own.deleted.len())
+    };
+    cx.end_queue.is_some() && extent(cx.cell.get()) != extent(transaction.scope())
+}
 
-    /// The positions of the new rows that conflict with the table as the earlier parts have left it. DO UPDATE changes the rows that they meet.
-    async fn meet_after_parts(
-        &mut self,
-        upsert: &mut Upsert,
-        (update, locks): (Option<&ConflictUpdate>, &UpsertLocks),
-        (rows, given): (&RecordBatch, &[u64]),
-        transaction: &mut Transaction,
-    ) -> Result<RoaringTreemap, SqlError> {
-        let before_parts = self.cell.get();
-        self.cell.set(Scope { own: transaction.scope().own, ..before_parts.clone() });
-        let conflicting = self.conflicting(upsert, rows, transaction).await;
-        self.cell.set(before_parts);
-        let conflicting = conflicting?;
-        // SET and WHERE see nothing of the other parts. A row that they do not meet was written by this statement.
-        if let Some(update) = update
-            && self.update_met(upsert, (update, locks), (rows, given), Some(&conflicting), transaction).await? != conflicting
-        {
-            return Err(twice());
-        }
-        Ok(conflicting)
+/// The positions of the new rows that conflict with the table as the earlier parts have left it. DO UPDATE changes the rows that they meet.
+async fn meet_after_parts(
+    cx: &mut StatementContext,
+    upsert: &mut Upsert,
+    (update, locks): (Option<&ConflictUpdate>, &UpsertLocks),
+    (rows, given): (&RecordBatch, &[u64]),
+    transaction: &mut Transaction,
+) -> Result<RoaringTreemap, SqlError> {
+    let before_parts = cx.cell.get();
+    cx.cell.set(Scope { own: transaction.scope().own, ..before_parts.clone() });
+    let conflicting = conflicting(cx, upsert, rows, transaction).await;
+    cx.cell.set(before_parts);
+    let conflicting = conflicting?;
+    // SET and WHERE see nothing of the other parts. A row that they do not meet was written by this statement.
+    if let Some(update) = update
+        && update_met(cx, upsert, (update, locks), (rows, given), Some(&conflicting), transaction).await? != conflicting
+    {
+        return Err(twice());
     }
+    Ok(conflicting)
+}
 
-    /// The positions of the new rows that conflict with a row of the table or with an earlier new row.
-    async fn conflicting(&mut self, upsert: &Upsert, rows: &RecordBatch, transaction: &Transaction) -> Result<RoaringTreemap, SqlError> {
-        let mut met = RoaringTreemap::new();
-        for key in &upsert.keys {
-            // At SERIALIZABLE the plan counts as a read of the table. Keys that no row has are certified by their insertion.
-            if transaction.certified_reads().is_some() && !self.meets_any(&upsert.table, key, rows, transaction).await? {
-                continue;
-            }
-            let found = Box::pin(self.meet(&upsert.statement, rows, key, Met::Rows)).await?;
-            found.iter().try_for_each(|batch| transaction.check_visible(upsert.table.id, &row_ids(batch, 1)))?;
-            met.extend(found.iter().flat_map(|batch| row_ids(batch, 0)));
+/// The positions of the new rows that conflict with a row of the table or with an earlier new row.
+async fn conflicting(
+    cx: &mut StatementContext,
+    upsert: &Upsert,
+    rows: &RecordBatch,
+    transaction: &Transaction,
+) -> Result<RoaringTreemap, SqlError> {
+    let mut met = RoaringTreemap::new();
+    for key in &upsert.keys {
+        // At SERIALIZABLE the plan counts as a read of the table. Keys that no row has are certified by their insertion.
+        if transaction.certified_reads().is_some() && !meets_any(cx, &upsert.table, key, rows, transaction).await? {
+            continue;
         }
-        let mut excluded: HashMap<u64, Vec<u64>> = HashMap::new();
-        for constraint in &upsert.excluding {
-            for (row, other) in Box::pin(self.excluded_rows(&upsert.table, *constraint, rows)).await? {
-                match other {
-                    Some(other) => excluded.entry(row).or_default().push(other),
-                    None => _ = met.insert(row),
-                }
-            }
-        }
-        met_among_themselves(&upsert.keys, rows, &excluded, &mut met)?;
-        Ok(met)
+        let found = Box::pin(meet(cx, &upsert.statement, rows, key, Met::Rows)).await?;
+        found.iter().try_for_each(|batch| transaction.check_visible(upsert.table.id, &row_ids(batch, 1)))?;
+        met.extend(found.iter().flat_map(|batch| row_ids(batch, 0)));
     }
+    let mut excluded: HashMap<u64, Vec<u64>> = HashMap::new();
+    for constraint in &upsert.excluding {
+        for (row, other) in Box::pin(excluded_rows(cx, &upsert.table, *constraint, rows)).await? {
+            match other {
+                Some(other) => excluded.entry(row).or_default().push(other),
+                None => _ = met.insert(row),
+            }
+        }
+    }
+    met_among_themselves(&upsert.keys, rows, &excluded, &mut met)?;
+    Ok(met)
+}
 
-    /// Whether the table has the key of one of the new rows.
-    async fn meets_any(
-        &self,
-        table: &Arc<TableDef>,
-        key: &UniqueKey,
-        rows: &RecordBatch,
-        transaction: &Transaction,
-    ) -> Result<bool, SqlError> {
-        let wanted = key.distinct(&key.columns(rows)?)?;
-        Ok(wanted.num_rows() > 0 && self.present(table, key, &wanted, transaction).await?.contains(&true))
-    }
+/// Whether the table has the key of one of the new rows.
+async fn meets_any(
+    cx: &StatementContext,
+    table: &Arc<TableDef>,
+    key: &UniqueKey,
+    rows: &RecordBatch,
+    transaction: &Transaction,
+) -> Result<bool, SqlError> {
+    let wanted = key.distinct(&key.columns(rows)?)?;
+    Ok(wanted.num_rows() > 0 && present(cx, table, key, &wanted, transaction).await?.contains(&true))
+}
 
-    /// Whether one new row conflicts with the table as the statement and its triggers have left it so far.
-    async fn conflicts_now(&mut self, upsert: &Upsert, row: &RecordBatch, transaction: &Transaction) -> Result<bool, SqlError> {
-        let table = &upsert.table;
-        for key in &upsert.keys {
-            if self.meets_any(table, key, row, transaction).await? {
-                if transaction.certified_reads().is_some() {
-                    // Only what a plan reads is certified.
-                    Box::pin(self.meet(&upsert.statement, row, key, Met::Rows)).await?;
-                }
-                return Ok(true);
+/// Whether one new row conflicts with the table as the statement and its triggers have left it so far.
+async fn conflicts_now(cx: &mut StatementContext, upsert: &Upsert, row: &RecordBatch, transaction: &Transaction) -> Result<bool, SqlError> {
+    let table = &upsert.table;
+    for key in &upsert.keys {
+        if meets_any(cx, table, key, row, transaction).await? {
+            if transaction.certified_reads().is_some() {
+                // Only what a plan reads is certified.
+                Box::pin(meet(cx, &upsert.statement, row, key, Met::Rows)).await?;
             }
+            return Ok(true);
         }
-        for constraint in &upsert.excluding {
-            let of_statement = self.cell.get();
-            self.cell.set(transaction.scope().at_newest([table.id])?);
-            let excluded = Box::pin(self.excluded_rows(table, *constraint, row)).await;
-            self.cell.set(of_statement);
-            if !excluded?.is_empty() {
-                return Ok(true);
-            }
-        }
-        Ok(false)
     }
+    for constraint in &upsert.excluding {
+        let of_statement = cx.cell.get();
+        cx.cell.set(transaction.scope().at_newest([table.id])?);
+        let excluded = Box::pin(excluded_rows(cx, table, *constraint, row)).await;
+        cx.cell.set(of_statement);
+        if !excluded?.is_empty() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
 
-    /// Updates the rows that new ones meet, or `only` the new ones at these positions. Gives the positions of those new rows.
-    async fn update_met(
-        &mut self,
-        Upsert { statement, change, written, .. }: &mut Upsert,
-        (ConflictUpdate { key, columns }, locks): (&ConflictUpdate, &UpsertLocks),
-        (rows, given): (&RecordBatch, &[u64]),
-        only: Option<&RoaringTreemap>,
-        transaction: &mut Transaction,
-    ) -> Result<RoaringTreemap, SqlError> {
-        let table = statement.table();
-        // Before anything is computed of them: what policies hide would show in an error.
-        if statement.checks.iter().any(|check| check.kind == CheckKind::Conflicting) {
-            for batch in Box::pin(self.meet(statement, rows, key, Met::Rows)).await? {
-                let found = batch.columns()[2..2 + table.columns.len()].to_vec();
-                self.enforce_checks(statement, CheckKind::Conflicting, &update_delete::table_rows(&table.arrow_schema_nullable(), found)?)
-                    .await?;
-            }
+/// Updates the rows that new ones meet, or `only` the new ones at these positions. Gives the positions of those new rows.
+async fn update_met(
+    cx: &mut StatementContext,
+    Upsert { statement, change, written, .. }: &mut Upsert,
+    (ConflictUpdate { key, columns }, locks): (&ConflictUpdate, &UpsertLocks),
+    (rows, given): (&RecordBatch, &[u64]),
+    only: Option<&RoaringTreemap>,
+    transaction: &mut Transaction,
+) -> Result<RoaringTreemap, SqlError> {
+    let table = statement.table();
+    // Before anything is computed of them: what policies hide would show in an error.
+    if statement.checks.iter().any(|check| check.kind == CheckKind::Conflicting) {
+        for batch in Box::pin(meet(cx, statement, rows, key, Met::Rows)).await? {
+            let found = batch.columns()[2..2 + table.columns.len()].to_vec();
+            enforce_checks(cx, statement, CheckKind::Conflicting, &update_delete::table_rows(&table.arrow_schema_nullable(), found)?)
+                .await?;
         }
-        let mut met = RoaringTreemap::new();
-        let mut last_to_meet: HashMap<u64, u64> = HashMap::new();
-        let mut changed_by: Vec<(u64, u64)> = vec![];
-        let mut found = Box::pin(self.meet(statement, rows, key, Met::WithValues)).await?;
-        if let Some(only) = only {
-            for batch in &mut found {
-                let stays: BooleanArray = row_ids(batch, 0).into_iter().map(|position| Some(only.contains(position))).collect();
-                *batch = filter_record_batch(batch, &stays).map_err(|e| SqlError::internal(e.to_string()))?;
-            }
-            found.retain(|batch| batch.num_rows() > 0);
-        }
-        // The keys go before the rows are waited for: the holder of a row may want its key.
-        locks.release_met(&found.iter().flat_map(|batch| row_ids(batch, 0)).collect(), transaction.locks());
-        // As in PostgreSQL, the columns that SET names decide the mode here, not their values.
-        let is_set = |key: &UniqueKey| key.form.is_none() && key.positions.iter().any(|position| columns.set().contains(position));
-        let mode = if change.target().keys.iter().any(is_set) { LockMode::Delete } else { LockMode::Update };
-        for batch in found {
-            // As in PostgreSQL, also the rows that WHERE refuses are locked.
-            let before = update_delete::table_rows(&table.arrow_schema_nullable(), batch.columns()[2..2 + table.columns.len()].to_vec())?;
-            self.lock_found(change.target(), (&row_ids(&batch, 1), &before), mode, transaction).await?;
-            for (number, id) in row_ids(&batch, 0).into_iter().zip(row_ids(&batch, 1)) {
-                if change.mode().is_row_by_row() && transaction.own().has_deleted(table.id, id) {
-                    return Err(twice());
-                }
-                met.insert(number);
-                last_to_meet.entry(id).and_modify(|last| *last = number.max(*last)).or_insert(number);
-            }
-            let Some((mut new, changed)) = change_met(columns, &table, &batch, change, transaction)? else { continue };
-            let (changed, stays) = self.before_change(change, changed, transaction).await?;
-            if let Some(stays) = stays {
-                new = chosen_numbers(&new, &stays);
-            }
-            changed_by.extend(changed.ids.iter().copied().zip(new.iter().copied()));
-            if let Some(after) = &changed.after {
-                self.enforce_checks(statement, CheckKind::Updated, after).await?;
-            }
-            let after = self.write_changed(change, changed, transaction).await?;
-            written.add(after, new.into_iter().map(|number| given[number as usize]), true);
-        }
-        // What was there, and was left as it is, may be met again; what was changed may not, whatever WHERE would say then.
-        let keeps_key = !key.positions.iter().any(|position| columns.set().contains(position));
-        let is_met_again = |(id, number): &(u64, u64)| last_to_meet.get(id).is_some_and(|last| last > number);
-        if keeps_key && changed_by.iter().any(is_met_again) { Err(twice()) } else { Ok(met) }
     }
+    let mut met = RoaringTreemap::new();
+    let mut last_to_meet: HashMap<u64, u64> = HashMap::new();
+    let mut changed_by: Vec<(u64, u64)> = vec![];
+    let mut found = Box::pin(meet(cx, statement, rows, key, Met::WithValues)).await?;
+    if let Some(only) = only {
+        for batch in &mut found {
+            let stays: BooleanArray = row_ids(batch, 0).into_iter().map(|position| Some(only.contains(position))).collect();
+            *batch = filter_record_batch(batch, &stays).map_err(|e| SqlError::internal(e.to_string()))?;
+        }
+        found.retain(|batch| batch.num_rows() > 0);
+    }
+    // The keys go before the rows are waited for: the holder of a row may want its key.
+    locks.release_met(&found.iter().flat_map(|batch| row_ids(batch, 0)).collect(), transaction.locks());
+    // As in PostgreSQL, the columns that SET names decide the mode here, not their values.
+    let is_set = |key: &UniqueKey| key.form.is_none() && key.positions.iter().any(|position| columns.set().contains(position));
+    let mode = if change.target().keys.iter().any(is_set) { LockMode::Delete } else { LockMode::Update };
+    for batch in found {
+        // As in PostgreSQL, also the rows that WHERE refuses are locked.
+        let before = update_delete::table_rows(&table.arrow_schema_nullable(), batch.columns()[2..2 + table.columns.len()].to_vec())?;
+        lock_found(cx, change.target(), (&row_ids(&batch, 1), &before), mode, transaction).await?;
+        for (number, id) in row_ids(&batch, 0).into_iter().zip(row_ids(&batch, 1)) {
+            if change.mode().is_row_by_row() && transaction.own().has_deleted(table.id, id) {
+                return Err(twice());
+            }
+            met.insert(number);
+            last_to_meet.entry(id).and_modify(|last| *last = number.max(*last)).or_insert(number);
+        }
+        let Some((mut new, changed)) = change_met(columns, &table, &batch, change, transaction)? else { continue };
+        let (changed, stays) = before_change(cx, change, changed, transaction).await?;
+        if let Some(stays) = stays {
+            new = chosen_numbers(&new, &stays);
+        }
+        changed_by.extend(changed.ids.iter().copied().zip(new.iter().copied()));
+        if let Some(after) = &changed.after {
+            enforce_checks(cx, statement, CheckKind::Updated, after).await?;
+        }
+        let after = write_changed(cx, change, changed, transaction).await?;
+        written.add(after, new.into_iter().map(|number| given[number as usize]), true);
+    }
+    // What was there, and was left as it is, may be met again; what was changed may not, whatever WHERE would say then.
+    let keeps_key = !key.positions.iter().any(|position| columns.set().contains(position));
+    let is_met_again = |(id, number): &(u64, u64)| last_to_meet.get(id).is_some_and(|last| last > number);
+    if keeps_key && changed_by.iter().any(is_met_again) { Err(twice()) } else { Ok(met) }
 }
 
 /// The new rows but for those with these numbers.
@@ -374,7 +384,7 @@ fn check_immediate(table: &TableDef, ordinal: usize) -> Result<(), SqlError> {
     Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message).on_table(table).on_constraint(&constraint.name))
 }
 
-/// Takes the rows that a batch of [`StatementContext::meet`] found and WHERE accepts: the numbers of the new rows, and the changes.
+/// Takes the rows that a batch of [`meet`] found and WHERE accepts: the numbers of the new rows, and the changes.
 fn change_met(
     columns: &ChangedColumns,
     table: &TableDef,

@@ -80,65 +80,68 @@ fn arrow_error(error: arrow::error::ArrowError) -> SqlError {
     SqlError::internal(format!("cannot spread rows over partitions: {error}"))
 }
 
-impl StatementContext {
-    /// How the key of a table is made of the rows of `of`: its own, or a partition's.
-    pub(crate) fn key_of_rows(&self, table: &TableDef, of: &TableDef) -> Result<KeyOfRows, SqlError> {
-        let Some(key) = &table.inheritance.key else { return Ok(KeyOfRows(vec![])) };
-        let source = |part: &KeyPart| match part {
-            KeyPart::Column(id) => {
-                let name = table.column(*id).map_or("", |column| column.name.as_str());
-                of.column_index(name).map(Source::Column).ok_or_else(|| missing(name, of))
-            }
-            KeyPart::Expression { sql, .. } => {
-                compile_stored(&self.context.state_ref().read(), &self.cell, of, sql, Clause::PartitionKey).map(Source::Expression)
-            }
-        };
-        let parts = key.parts.iter().map(|part| Ok((source(&part.part)?, part_type(table, &part.part))));
-        parts.collect::<Result<_, SqlError>>().map(KeyOfRows)
-    }
+/// How the key of a table is made of the rows of `of`: its own, or a partition's.
+pub(crate) fn key_of_rows(cx: &StatementContext, table: &TableDef, of: &TableDef) -> Result<KeyOfRows, SqlError> {
+    let Some(key) = &table.inheritance.key else { return Ok(KeyOfRows(vec![])) };
+    let source = |part: &KeyPart| match part {
+        KeyPart::Column(id) => {
+            let name = table.column(*id).map_or("", |column| column.name.as_str());
+            of.column_index(name).map(Source::Column).ok_or_else(|| missing(name, of))
+        }
+        KeyPart::Expression { sql, .. } => {
+            compile_stored(&cx.context.state_ref().read(), &cx.cell, of, sql, Clause::PartitionKey).map(Source::Expression)
+        }
+    };
+    let parts = key.parts.iter().map(|part| Ok((source(&part.part)?, part_type(table, &part.part))));
+    parts.collect::<Result<_, SqlError>>().map(KeyOfRows)
+}
 
-    /// Where the rows of a table have to belong: a place for each table above it of whose partitions it, or one that it is a part of, is one.
-    pub(crate) fn places(&self, table: &TableDef, catalog: &Catalog) -> Result<Vec<Place>, SqlError> {
-        let (mut places, mut child) = (vec![], None::<Arc<TableDef>>);
-        loop {
-            let at = child.as_deref().unwrap_or(table);
-            let Some(parent) = catalog.parents(at).next().cloned().filter(|_| at.is_partition()) else { return Ok(places) };
-            let partitions = self.engine.source.partitions.of(&parent, catalog)?;
-            places.push(Place { partitions, key: self.key_of_rows(&parent, table)?, partition: at.id });
-            child = Some(parent);
-        }
+/// Where the rows of a table have to belong: a place for each table above it of whose partitions it, or one that it is a part of, is one.
+pub(crate) fn places(cx: &StatementContext, table: &TableDef, catalog: &Catalog) -> Result<Vec<Place>, SqlError> {
+    let (mut places, mut child) = (vec![], None::<Arc<TableDef>>);
+    loop {
+        let at = child.as_deref().unwrap_or(table);
+        let Some(parent) = catalog.parents(at).next().cloned().filter(|_| at.is_partition()) else { return Ok(places) };
+        let partitions = cx.engine.source.partitions.of(&parent, catalog)?;
+        places.push(Place { partitions, key: key_of_rows(cx, &parent, table)?, partition: at.id });
+        child = Some(parent);
     }
+}
 
-    /// Rows of a partitioned table by the tables that hold them. 23514 for a row that fits no partition.
-    pub(crate) fn spread(&self, table: &Arc<TableDef>, rows: &RecordBatch, catalog: &Catalog) -> Result<Vec<Spread>, SqlError> {
-        let partitions = self.engine.source.partitions.of(table, catalog)?;
-        let keys = self.key_of_rows(table, table)?.of(rows)?;
-        let mut found: Vec<(TableId, Vec<u32>)> = vec![];
-        for (row, partition) in partitions.find(&keys)?.into_iter().enumerate() {
-            let partition = partition.ok_or_else(|| no_partition(table, &keys, row, &self.statement_home()))?;
-            match found.iter_mut().find(|(id, _)| *id == partition) {
-                Some((_, rows)) => rows.push(row as u32),
-                None => found.push((partition, vec![row as u32])),
-            }
+/// Rows of a partitioned table by the tables that hold them. 23514 for a row that fits no partition.
+pub(crate) fn spread_over_partitions(
+    cx: &StatementContext,
+    table: &Arc<TableDef>,
+    rows: &RecordBatch,
+    catalog: &Catalog,
+) -> Result<Vec<Spread>, SqlError> {
+    let partitions = cx.engine.source.partitions.of(table, catalog)?;
+    let keys = key_of_rows(cx, table, table)?.of(rows)?;
+    let mut found: Vec<(TableId, Vec<u32>)> = vec![];
+    for (row, partition) in partitions.find(&keys)?.into_iter().enumerate() {
+        let partition = partition.ok_or_else(|| no_partition(table, &keys, row, &cx.statement_home()))?;
+        match found.iter_mut().find(|(id, _)| *id == partition) {
+            Some((_, rows)) => rows.push(row as u32),
+            None => found.push((partition, vec![row as u32])),
         }
-        let mut spread = vec![];
-        for (id, places) in found {
-            let gone = || SqlError::internal("a partition is gone");
-            let partition = catalog.tables.get(&id).ok_or_else(gone)?;
-            let places = UInt32Array::from(places);
-            let own = take_record_batch(rows, &places).map_err(arrow_error)?;
-            let own = as_rows_of(&own, table, partition)?;
-            if !partition.is_partitioned() {
-                spread.push(Spread { table: partition.clone(), rows: own, places });
-                continue;
-            }
-            for below in self.spread(partition, &own, catalog)? {
-                let places = below.places.values().iter().map(|place| places.value(*place as usize)).collect();
-                spread.push(Spread { places, ..below });
-            }
-        }
-        Ok(spread)
     }
+    let mut spread = vec![];
+    for (id, places) in found {
+        let gone = || SqlError::internal("a partition is gone");
+        let partition = catalog.tables.get(&id).ok_or_else(gone)?;
+        let places = UInt32Array::from(places);
+        let own = take_record_batch(rows, &places).map_err(arrow_error)?;
+        let own = as_rows_of(&own, table, partition)?;
+        if !partition.is_partitioned() {
+            spread.push(Spread { table: partition.clone(), rows: own, places });
+            continue;
+        }
+        for below in spread_over_partitions(cx, partition, &own, catalog)? {
+            let places = below.places.values().iter().map(|place| places.value(*place as usize)).collect();
+            spread.push(Spread { places, ..below });
+        }
+    }
+    Ok(spread)
 }
 
 /// 23514.

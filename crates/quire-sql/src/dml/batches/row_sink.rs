@@ -6,6 +6,9 @@ use arrow::record_batch::RecordBatch;
 use quire_types::TableDef;
 
 use crate::SqlError;
+use crate::dml::batches::functions_beside_writer::check_beside_writer;
+use crate::dml::batches::insert::{finish_write, writer};
+use crate::dml::batches::partition_rows::spread_over_partitions;
 use crate::dml::batches::table_writer::TableWriter;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
@@ -32,22 +35,22 @@ impl RowSink {
     ) -> Result<(), SqlError> {
         let Some(begun) = &mut self.begun else {
             let (_, writer) = self.writers.first_mut().ok_or_else(|| SqlError::internal("a table has no writer"))?;
-            session.check_beside_writer(writer, &rows, transaction).await?;
+            check_beside_writer(session, writer, &rows, transaction).await?;
             return writer.push(rows).await;
         };
         let catalog = begun.catalog().clone();
-        for spread in session.spread(&self.table, &rows, &catalog)? {
+        for spread in spread_over_partitions(session, &self.table, &rows, &catalog)? {
             let known = self.writers.iter().position(|(table, _)| table.id == spread.table.id);
             let place = match known {
                 Some(place) => place,
                 None => {
-                    let writer = session.writer(&spread.table, &self.what, begun).await?;
+                    let writer = writer(session, &spread.table, &self.what, begun).await?;
                     self.writers.push((spread.table.clone(), writer));
                     self.writers.len() - 1
                 }
             };
             let writer = &mut self.writers[place].1;
-            session.check_beside_writer(writer, &spread.rows, transaction).await?;
+            check_beside_writer(session, writer, &spread.rows, transaction).await?;
             writer.push(spread.rows).await?;
         }
         let waiting = |(_, writer): &(_, TableWriter)| writer.waiting_bytes();
@@ -60,26 +63,29 @@ impl RowSink {
     }
 }
 
-impl StatementContext {
-    /// A sink for the new rows of a statement.
-    pub(crate) async fn row_sink(&self, table: &Arc<TableDef>, what: &str, transaction: &mut Transaction) -> Result<RowSink, SqlError> {
-        let (mut writers, mut begun) = (vec![], None);
-        match table.is_partitioned() {
-            true => {
-                transaction.check_writable(what)?;
-                begun = Some(Box::new(transaction.clone()));
-            }
-            false => writers.push((table.clone(), self.writer(table, what, transaction).await?)),
+/// A sink for the new rows of a statement.
+pub(crate) async fn row_sink(
+    cx: &StatementContext,
+    table: &Arc<TableDef>,
+    what: &str,
+    transaction: &mut Transaction,
+) -> Result<RowSink, SqlError> {
+    let (mut writers, mut begun) = (vec![], None);
+    match table.is_partitioned() {
+        true => {
+            transaction.check_writable(what)?;
+            begun = Some(Box::new(transaction.clone()));
         }
-        Ok(RowSink { table: table.clone(), what: what.to_string(), writers, begun })
+        false => writers.push((table.clone(), writer(cx, table, what, transaction).await?)),
     }
+    Ok(RowSink { table: table.clone(), what: what.to_string(), writers, begun })
+}
 
-    /// Gives the transaction what has come; how many rows it was.
-    pub(crate) async fn finish_rows(&mut self, sink: RowSink, transaction: &mut Transaction) -> Result<u64, SqlError> {
-        let mut rows = 0;
-        for (table, writer) in sink.writers {
-            rows += self.finish_write(&table, writer, &sink.what, transaction).await?;
-        }
-        Ok(rows)
+/// Gives the transaction what has come; how many rows it was.
+pub(crate) async fn finish_rows(cx: &mut StatementContext, sink: RowSink, transaction: &mut Transaction) -> Result<u64, SqlError> {
+    let mut rows = 0;
+    for (table, writer) in sink.writers {
+        rows += finish_write(cx, &table, writer, &sink.what, transaction).await?;
     }
+    Ok(rows)
 }

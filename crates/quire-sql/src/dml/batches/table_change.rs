@@ -15,12 +15,16 @@ use quire_types::{ConstraintDef, Deferrable, LockMode, TableDef};
 use roaring::RoaringTreemap;
 
 use crate::SqlError;
+use crate::dml::batches::change_locks::{lock_found, lock_leaving_keys};
 use crate::dml::batches::change_start::{Begun, Intent, RowByRow, WriteMode};
+use crate::dml::batches::changed_partitions::insert_in_parts;
+use crate::dml::batches::functions_beside_writer::check_beside_writer;
+use crate::dml::batches::insert::{finish_write, writer};
 use crate::dml::batches::partition_rows::as_rows_of;
 use crate::dml::batches::table_writer::{TableWriter, WriteTarget};
 use crate::dml::generated_columns::stored_positions;
-use crate::dml::statement_end::UncheckedKeys;
-use crate::dml::triggers::firing::{Triggers, chosen};
+use crate::dml::statement_end::{UncheckedKeys, end_foreign_keys, end_triggers, end_unique_keys};
+use crate::dml::triggers::firing::{Triggers, before_rows, chosen};
 use crate::planner::statement_context::StatementContext;
 use crate::table::unique_key::arrow_error;
 use crate::transaction::row_events::Operation;
@@ -179,202 +183,200 @@ impl TableChange {
     }
 }
 
-impl StatementContext {
-    /// Opens the table of a change that has [begun](StatementContext::begin_change).
-    pub(crate) async fn table_change(
-        &self,
-        intent: &Intent<'_>,
-        begun: Begun,
-        transaction: &mut Transaction,
-    ) -> Result<TableChange, SqlError> {
-        let (&Intent { what, table, operations, set, finds_rows, .. }, Begun { triggers, mode }) = (intent, begun);
-        let mut writer = self.writer(table, what, transaction).await?;
-        writer.effects.rows_may_move = mode.moves_within.is_some();
-        let may_set_any_column = triggers.as_ref().is_some_and(|triggers| triggers.come_before(Operation::Update));
-        let writer = match operations {
-            _ if !finds_rows => writer,
-            [Operation::Delete] => writer.replacing(&[]),
-            [Operation::Update] if !may_set_any_column => {
-                writer.replacing(&set.iter().copied().chain(stored_positions(table)).collect::<Vec<_>>())
-            }
-            _ => writer.deferring(),
-        };
-        let (replaced, unchecked_keys) = Default::default();
-        Ok(TableChange { table: table.clone(), what, triggers, mode, writer, replaced, unchecked_keys, locks_as_found: false })
-    }
+/// Opens the table of a change that has [begun](crate::dml::batches::change_start::begin_change).
+pub(crate) async fn table_change(
+    cx: &StatementContext,
+    intent: &Intent<'_>,
+    begun: Begun,
+    transaction: &mut Transaction,
+) -> Result<TableChange, SqlError> {
+    let (&Intent { what, table, operations, set, finds_rows, .. }, Begun { triggers, mode }) = (intent, begun);
+    let mut writer = writer(cx, table, what, transaction).await?;
+    writer.effects.rows_may_move = mode.moves_within.is_some();
+    let may_set_any_column = triggers.as_ref().is_some_and(|triggers| triggers.come_before(Operation::Update));
+    let writer = match operations {
+        _ if !finds_rows => writer,
+        [Operation::Delete] => writer.replacing(&[]),
+        [Operation::Update] if !may_set_any_column => {
+            writer.replacing(&set.iter().copied().chain(stored_positions(table)).collect::<Vec<_>>())
+        }
+        _ => writer.deferring(),
+    };
+    let (replaced, unchecked_keys) = Default::default();
+    Ok(TableChange { table: table.clone(), what, triggers, mode, writer, replaced, unchecked_keys, locks_as_found: false })
+}
 
-    /// Fires the BEFORE ROW triggers: which rows stay, and the new versions of those. `None` where there is no such trigger.
-    async fn fire_before(
-        &mut self,
-        change: &TableChange,
-        operation: Operation,
-        (old, new): (Option<&RecordBatch>, Option<&RecordBatch>),
-        transaction: &mut Transaction,
-    ) -> Result<Option<(BooleanArray, Option<RecordBatch>)>, SqlError> {
-        cancel::check()?;
-        let has_rows = old.or(new).is_some_and(|rows| rows.num_rows() > 0);
-        let Some(triggers) = change.triggers.as_ref().filter(|triggers| has_rows && triggers.come_before(operation)) else {
-            return Ok(None);
-        };
-        let mark = transaction.write_mark(change.table.id);
-        let fired = Box::pin(self.before_rows(triggers, operation, (old.cloned(), new.cloned()), transaction)).await?;
-        // The batch's writer would overwrite the trigger's change.
-        if !change.mode.is_row_by_row() && mark != transaction.write_mark(change.table.id) {
-            let table = &change.table.name;
-            return Err(SqlError::unsupported(format!("a trigger that changes table \"{table}\" without naming the function that does")));
-        }
-        Ok(Some(fired))
+/// Fires the BEFORE ROW triggers: which rows stay, and the new versions of those. `None` where there is no such trigger.
+async fn fire_before(
+    cx: &mut StatementContext,
+    change: &TableChange,
+    operation: Operation,
+    (old, new): (Option<&RecordBatch>, Option<&RecordBatch>),
+    transaction: &mut Transaction,
+) -> Result<Option<(BooleanArray, Option<RecordBatch>)>, SqlError> {
+    cancel::check()?;
+    let has_rows = old.or(new).is_some_and(|rows| rows.num_rows() > 0);
+    let Some(triggers) = change.triggers.as_ref().filter(|triggers| has_rows && triggers.come_before(operation)) else {
+        return Ok(None);
+    };
+    let mark = transaction.write_mark(change.table.id);
+    let fired = Box::pin(before_rows(cx, triggers, operation, (old.cloned(), new.cloned()), transaction)).await?;
+    // The batch's writer would overwrite the trigger's change.
+    if !change.mode.is_row_by_row() && mark != transaction.write_mark(change.table.id) {
+        let table = &change.table.name;
+        return Err(SqlError::unsupported(format!("a trigger that changes table \"{table}\" without naming the function that does")));
     }
+    Ok(Some(fired))
+}
 
-    /// New rows as BEFORE triggers leave them, and which of the given rows those are.
-    pub(crate) async fn before_insert(
-        &mut self,
-        change: &TableChange,
-        rows: RecordBatch,
-        transaction: &mut Transaction,
-    ) -> Result<(RecordBatch, Option<BooleanArray>), SqlError> {
-        Ok(match self.fire_before(change, Operation::Insert, (None, Some(&rows)), transaction).await? {
-            Some((stays, made)) => (made.unwrap_or(rows), Some(stays)),
-            None => (rows, None),
-        })
-    }
+/// New rows as BEFORE triggers leave them, and which of the given rows those are.
+pub(crate) async fn before_insert(
+    cx: &mut StatementContext,
+    change: &TableChange,
+    rows: RecordBatch,
+    transaction: &mut Transaction,
+) -> Result<(RecordBatch, Option<BooleanArray>), SqlError> {
+    Ok(match fire_before(cx, change, Operation::Insert, (None, Some(&rows)), transaction).await? {
+        Some((stays, made)) => (made.unwrap_or(rows), Some(stays)),
+        None => (rows, None),
+    })
+}
 
-    /// Writes rows that have passed [`StatementContext::before_insert`].
-    pub(crate) async fn write_new(
-        &mut self,
-        change: &mut TableChange,
-        rows: &RecordBatch,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        if rows.num_rows() == 0 {
-            return Ok(());
-        }
-        self.check_beside_writer(&mut change.writer, rows, transaction).await?;
-        change.note(Operation::Insert, None, Some(rows))?;
-        match change.mode.row_by_row.clone() {
-            Some(row_by_row) => Box::pin(change.write_row(&row_by_row, None, Some(rows), transaction)).await,
-            None => change.writer.push(rows.clone()).await,
-        }
+/// Writes rows that have passed [`before_insert`].
+pub(crate) async fn write_new(
+    cx: &mut StatementContext,
+    change: &mut TableChange,
+    rows: &RecordBatch,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    if rows.num_rows() == 0 {
+        return Ok(());
     }
+    check_beside_writer(cx, &mut change.writer, rows, transaction).await?;
+    change.note(Operation::Insert, None, Some(rows))?;
+    match change.mode.row_by_row.clone() {
+        Some(row_by_row) => Box::pin(change.write_row(&row_by_row, None, Some(rows), transaction)).await,
+        None => change.writer.push(rows.clone()).await,
+    }
+}
 
-    /// Rows that were [taken](TableChange::take) as BEFORE triggers leave them, and which of the given rows those are.
-    pub(crate) async fn before_change(
-        &mut self,
-        change: &mut TableChange,
-        mut rows: ChangedRows,
-        transaction: &mut Transaction,
-    ) -> Result<(ChangedRows, Option<BooleanArray>), SqlError> {
-        if !change.locks_as_found {
-            let mode = if rows.after.is_some() { LockMode::Update } else { LockMode::Delete };
-            self.lock_found(change.target(), (&rows.ids, &rows.before), mode, transaction).await?;
-        }
-        if !change.has_triggers() {
-            return Ok((rows, None));
-        }
-        let (ids, mut stays) = (rows.ids.clone(), BooleanArray::from(vec![true; rows.ids.len()]));
-        let both = (Some(&rows.before), rows.after.as_ref());
-        if let Some((passed, after)) = self.fire_before(change, rows.operation(), both, transaction).await? {
-            rows = ChangedRows { ids: chosen_numbers(&ids, &passed), before: chosen(&rows.before, &passed)?, after };
-            stays = passed;
-        }
-        if let Some(moving) = change.moving(&rows)? {
-            let leaving = chosen(&rows.before, &moving)?;
-            if let Some((passed, _)) = self.fire_before(change, Operation::Delete, (Some(&leaving), None), transaction).await? {
-                let passed = replace_true(&moving, &passed, true);
-                (rows, stays) = (rows.chosen(&passed)?, replace_true(&stays, &passed, false));
-            }
-        }
-        change.give_back(&ids, &stays);
-        Ok((rows, Some(stays)))
+/// Rows that were [taken](TableChange::take) as BEFORE triggers leave them, and which of the given rows those are.
+pub(crate) async fn before_change(
+    cx: &mut StatementContext,
+    change: &mut TableChange,
+    mut rows: ChangedRows,
+    transaction: &mut Transaction,
+) -> Result<(ChangedRows, Option<BooleanArray>), SqlError> {
+    if !change.locks_as_found {
+        let mode = if rows.after.is_some() { LockMode::Update } else { LockMode::Delete };
+        lock_found(cx, change.target(), (&rows.ids, &rows.before), mode, transaction).await?;
     }
+    if !change.has_triggers() {
+        return Ok((rows, None));
+    }
+    let (ids, mut stays) = (rows.ids.clone(), BooleanArray::from(vec![true; rows.ids.len()]));
+    let both = (Some(&rows.before), rows.after.as_ref());
+    if let Some((passed, after)) = fire_before(cx, change, rows.operation(), both, transaction).await? {
+        rows = ChangedRows { ids: chosen_numbers(&ids, &passed), before: chosen(&rows.before, &passed)?, after };
+        stays = passed;
+    }
+    if let Some(moving) = change.moving(&rows)? {
+        let leaving = chosen(&rows.before, &moving)?;
+        if let Some((passed, _)) = fire_before(cx, change, Operation::Delete, (Some(&leaving), None), transaction).await? {
+            let passed = replace_true(&moving, &passed, true);
+            (rows, stays) = (rows.chosen(&passed)?, replace_true(&stays, &passed, false));
+        }
+    }
+    change.give_back(&ids, &stays);
+    Ok((rows, Some(stays)))
+}
 
-    /// Writes rows that have passed [`StatementContext::before_change`]. Gives the new versions, or the deleted rows. There is no new
-    /// version of a row that moves to a partition whose trigger skips it.
-    pub(crate) async fn write_changed(
-        &mut self,
-        change: &mut TableChange,
-        rows: ChangedRows,
-        transaction: &mut Transaction,
-    ) -> Result<RecordBatch, SqlError> {
-        if rows.ids.is_empty() {
-            return Ok(rows.before);
-        }
-        self.lock_leaving_keys(change.target(), &rows).await?;
-        change.writer.effects.changed(&rows.before, rows.after.as_ref())?;
-        if let Some(moving) = change.moving(&rows)? {
-            if let Some(after) = &rows.after {
-                change.writer.effects.moved(&chosen(&rows.before, &moving)?, &chosen(after, &moving)?)?;
-            }
-            return Box::pin(self.write_moving(change, rows, &moving, transaction)).await;
-        }
-        let operation = rows.operation();
-        let ChangedRows { ids, before, after } = rows;
-        if let Some(after) = &after {
-            self.check_beside_writer(&mut change.writer, after, transaction).await?;
-        }
-        change.note(operation, Some(&before), after.as_ref())?;
-        match (change.mode.row_by_row.clone(), &after) {
-            (Some(row_by_row), _) => {
-                Box::pin(change.write_row(&row_by_row, Some((ids[0], &before, operation)), after.as_ref(), transaction)).await?;
-            }
-            (None, Some(after)) => change.writer.push_updated(&before, after.clone()).await?,
-            (None, None) => {}
-        }
-        Ok(after.unwrap_or(before))
+/// Writes rows that have passed [`before_change`]. Gives the new versions, or the deleted rows. There is no new
+/// version of a row that moves to a partition whose trigger skips it.
+pub(crate) async fn write_changed(
+    cx: &mut StatementContext,
+    change: &mut TableChange,
+    rows: ChangedRows,
+    transaction: &mut Transaction,
+) -> Result<RecordBatch, SqlError> {
+    if rows.ids.is_empty() {
+        return Ok(rows.before);
     }
+    lock_leaving_keys(cx, change.target(), &rows).await?;
+    change.writer.effects.changed(&rows.before, rows.after.as_ref())?;
+    if let Some(moving) = change.moving(&rows)? {
+        if let Some(after) = &rows.after {
+            change.writer.effects.moved(&chosen(&rows.before, &moving)?, &chosen(after, &moving)?)?;
+        }
+        return Box::pin(write_moving(cx, change, rows, &moving, transaction)).await;
+    }
+    let operation = rows.operation();
+    let ChangedRows { ids, before, after } = rows;
+    if let Some(after) = &after {
+        check_beside_writer(cx, &mut change.writer, after, transaction).await?;
+    }
+    change.note(operation, Some(&before), after.as_ref())?;
+    match (change.mode.row_by_row.clone(), &after) {
+        (Some(row_by_row), _) => {
+            Box::pin(change.write_row(&row_by_row, Some((ids[0], &before, operation)), after.as_ref(), transaction)).await?;
+        }
+        (None, Some(after)) => change.writer.push_updated(&before, after.clone()).await?,
+        (None, None) => {}
+    }
+    Ok(after.unwrap_or(before))
+}
 
-    /// Writes updated rows of which some move. To row triggers a move is a deletion here and an insertion there.
-    async fn write_moving(
-        &mut self,
-        change: &mut TableChange,
-        rows: ChangedRows,
-        moving: &BooleanArray,
-        transaction: &mut Transaction,
-    ) -> Result<RecordBatch, SqlError> {
-        let (Some(after), Some(whole)) = (&rows.after, change.mode.moves_within.clone()) else {
-            return Err(SqlError::internal("a row moves that is not updated"));
-        };
-        let Some(row_by_row) = change.mode.row_by_row.clone() else {
-            let staying = not(moving).map_err(arrow_error)?;
-            let kept = chosen(after, &staying)?;
-            change.note(Operation::Update, Some(&chosen(&rows.before, &staying)?), Some(&kept))?;
-            change.note(Operation::Delete, Some(&chosen(&rows.before, moving)?), None)?;
-            self.check_beside_writer(&mut change.writer, &kept, transaction).await?;
-            change.writer.push(kept).await?;
-            self.astray.push((change.table.clone(), chosen(after, moving)?));
-            return Ok(after.clone());
-        };
-        change.note(Operation::Delete, Some(&rows.before), None)?;
-        change.write_row(&row_by_row, Some((rows.ids[0], &rows.before, Operation::Delete)), None, transaction).await?;
-        // AFTER triggers fire in the order of the events: the deletion comes before the insertion.
-        let so_far = change.triggers.as_mut().map(Triggers::take_events);
-        self.end_triggers(so_far, &[], transaction).await?;
-        let moved = vec![as_rows_of(after, &change.table, &whole)?];
-        let written = Box::pin(self.insert_in_parts(&whole, moved, (change.what, &change.mode), None, transaction)).await?;
-        match written.iter().find(|rows| rows.num_rows() > 0) {
-            Some(row) => as_rows_of(row, &whole, &change.table),
-            None => Ok(after.slice(0, 0)),
-        }
+/// Writes updated rows of which some move. To row triggers a move is a deletion here and an insertion there.
+async fn write_moving(
+    cx: &mut StatementContext,
+    change: &mut TableChange,
+    rows: ChangedRows,
+    moving: &BooleanArray,
+    transaction: &mut Transaction,
+) -> Result<RecordBatch, SqlError> {
+    let (Some(after), Some(whole)) = (&rows.after, change.mode.moves_within.clone()) else {
+        return Err(SqlError::internal("a row moves that is not updated"));
+    };
+    let Some(row_by_row) = change.mode.row_by_row.clone() else {
+        let staying = not(moving).map_err(arrow_error)?;
+        let kept = chosen(after, &staying)?;
+        change.note(Operation::Update, Some(&chosen(&rows.before, &staying)?), Some(&kept))?;
+        change.note(Operation::Delete, Some(&chosen(&rows.before, moving)?), None)?;
+        check_beside_writer(cx, &mut change.writer, &kept, transaction).await?;
+        change.writer.push(kept).await?;
+        cx.astray.push((change.table.clone(), chosen(after, moving)?));
+        return Ok(after.clone());
+    };
+    change.note(Operation::Delete, Some(&rows.before), None)?;
+    change.write_row(&row_by_row, Some((rows.ids[0], &rows.before, Operation::Delete)), None, transaction).await?;
+    // AFTER triggers fire in the order of the events: the deletion comes before the insertion.
+    let so_far = change.triggers.as_mut().map(Triggers::take_events);
+    end_triggers(cx, so_far, &[], transaction).await?;
+    let moved = vec![as_rows_of(after, &change.table, &whole)?];
+    let written = Box::pin(insert_in_parts(cx, &whole, moved, (change.what, &change.mode), None, transaction)).await?;
+    match written.iter().find(|rows| rows.num_rows() > 0) {
+        Some(row) => as_rows_of(row, &whole, &change.table),
+        None => Ok(after.slice(0, 0)),
     }
+}
 
-    /// Ends the change: the transaction has its rows, constraints hold, and AFTER triggers have run or are queued.
-    pub(crate) async fn end_change(
-        &mut self,
-        change: TableChange,
-        operations: &[Operation],
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        let TableChange { table, what, triggers, mode, mut writer, unchecked_keys, .. } = change;
-        if mode.is_row_by_row() {
-            Box::pin(self.end_unique_keys(&table, unchecked_keys, transaction)).await?;
-            let mut effects = std::mem::take(&mut writer.effects);
-            effects.may_be_outdated();
-            self.end_foreign_keys(&table, effects, what, transaction).await?;
-        } else {
-            self.finish_write(&table, writer, what, transaction).await?;
-        }
-        self.end_triggers(triggers, operations, transaction).await
+/// Ends the change: the transaction has its rows, constraints hold, and AFTER triggers have run or are queued.
+pub(crate) async fn end_change(
+    cx: &mut StatementContext,
+    change: TableChange,
+    operations: &[Operation],
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let TableChange { table, what, triggers, mode, mut writer, unchecked_keys, .. } = change;
+    if mode.is_row_by_row() {
+        Box::pin(end_unique_keys(cx, &table, unchecked_keys, transaction)).await?;
+        let mut effects = std::mem::take(&mut writer.effects);
+        effects.may_be_outdated();
+        end_foreign_keys(cx, &table, effects, what, transaction).await?;
+    } else {
+        finish_write(cx, &table, writer, what, transaction).await?;
     }
+    end_triggers(cx, triggers, operations, transaction).await
 }
 
 /// Puts `values` in the places where `mask` is true, in order, and `other` in the remaining places.

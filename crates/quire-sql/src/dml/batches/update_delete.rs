@@ -12,112 +12,105 @@ use quire_types::{LockMode, TableDef};
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
 use crate::dml::batches::change_queries::joined_columns;
-use crate::dml::batches::change_start::{Intent, WriteMode};
-use crate::dml::batches::found_rows::{Batches, Found};
-use crate::dml::batches::newer_versions::NewerVersions;
-use crate::dml::batches::table_change::{ChangedRows, TableChange};
+use crate::dml::batches::change_start::{Intent, WriteMode, begin_change};
+use crate::dml::batches::found_rows::{Batches, Found, find_rows};
+use crate::dml::batches::newer_versions::{NewerVersions, find_newer_versions, lock_batch};
+use crate::dml::batches::table_change::{ChangedRows, TableChange, before_change, end_change, table_change, write_changed};
 use crate::dml::batches::table_writer::same;
-use crate::dml::generated_columns::StoredColumns;
+use crate::dml::generated_columns::{StoredColumns, stored_columns};
 use crate::dml::returning::{Written, with_joined};
 use crate::dml::triggers::firing::chosen;
 
+use crate::dml::batches::changed_views::change_instead;
+use crate::dml::constraints::row_checks::enforce_checks;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::pending_write::slices;
 use crate::transaction::row_events::Operation;
 use crate::transaction::state::Transaction;
 use crate::values::{self, TimeContext};
 
-impl StatementContext {
-    /// Runs an UPDATE or a DELETE of one table's own rows. `whole` is the statement's mode if the table is a part of the one that it names.
-    pub(crate) async fn change_rows(
-        &mut self,
-        change: Arc<Change>,
-        found: Found,
-        whole: Option<WriteMode>,
-        transaction: &mut Transaction,
-    ) -> Result<Written, SqlError> {
-        let found = Box::pin(self.find_rows(&change, found, transaction)).await?;
-        let set = assignments(&change).map(|set| set.columns.as_slice());
-        if let Source::View(..) = change.target.source {
-            return Box::pin(self.change_instead(&change, set, found, transaction)).await;
-        }
-        self.change_found(&change, set, found, whole, transaction).await
+/// Runs an UPDATE or a DELETE of one table's own rows. `whole` is the statement's mode if the table is a part of the one that it names.
+pub(crate) async fn change_rows(
+    cx: &mut StatementContext,
+    change: Arc<Change>,
+    found: Found,
+    whole: Option<WriteMode>,
+    transaction: &mut Transaction,
+) -> Result<Written, SqlError> {
+    let found = Box::pin(find_rows(cx, &change, found, transaction)).await?;
+    let set = assignments(&change).map(|set| set.columns.as_slice());
+    if let Source::View(..) = change.target.source {
+        return Box::pin(change_instead(cx, &change, set, found, transaction)).await;
     }
+    change_found(cx, &change, set, found, whole, transaction).await
+}
 
-    /// Deletes the rows that were found (row ids, the table's columns, values), or sets these columns of them to the values.
-    async fn change_found(
-        &mut self,
-        statement: &Arc<Change>,
-        set: Option<&[usize]>,
-        mut found: Batches,
-        whole: Option<WriteMode>,
-        transaction: &mut Transaction,
-    ) -> Result<Written, SqlError> {
-        let (table, follows_rows) = (&statement.table(), statement.views.is_empty() && !transaction.is_repeatable());
-        let mut newer = follows_rows.then(|| NewerVersions::new(statement.clone(), self.cell.get()));
-        let (what, operation) = if set.is_some() { ("UPDATE", Operation::Update) } else { ("DELETE", Operation::Delete) };
-        let (parts, operations) = (std::slice::from_ref(table), [operation]);
-        let intent = Intent { what, table, parts, operations: &operations, set: set.unwrap_or_default(), finds_rows: true };
-        let begun = self.begin_change(&intent, whole, transaction).await?;
-        let mut change = self.table_change(&intent, begun, transaction).await?;
-        let changed = set.map(|set| self.changed_columns(table, set)).transpose()?;
-        let schema = table.arrow_schema_nullable();
-        let (mut count, mut shown) = (0, vec![]);
-        let joined = joined_columns(statement).len();
-        change.locks_as_found = true;
-        loop {
-            let Some(batch) = found.next().await else {
-                let Some(newer) = &mut newer else { break };
-                let Some(again) = Box::pin(self.find_newer_versions(change.target(), newer, transaction)).await? else { break };
-                found = again;
+/// Deletes the rows that were found (row ids, the table's columns, values), or sets these columns of them to the values.
+async fn change_found(
+    cx: &mut StatementContext,
+    statement: &Arc<Change>,
+    set: Option<&[usize]>,
+    mut found: Batches,
+    whole: Option<WriteMode>,
+    transaction: &mut Transaction,
+) -> Result<Written, SqlError> {
+    let (table, follows_rows) = (&statement.table(), statement.views.is_empty() && !transaction.is_repeatable());
+    let mut newer = follows_rows.then(|| NewerVersions::new(statement.clone(), cx.cell.get()));
+    let (what, operation) = if set.is_some() { ("UPDATE", Operation::Update) } else { ("DELETE", Operation::Delete) };
+    let (parts, operations) = (std::slice::from_ref(table), [operation]);
+    let intent = Intent { what, table, parts, operations: &operations, set: set.unwrap_or_default(), finds_rows: true };
+    let begun = begin_change(cx, &intent, whole, transaction).await?;
+    let mut change = table_change(cx, &intent, begun, transaction).await?;
+    let changed = set.map(|set| changed_columns(cx, table, set)).transpose()?;
+    let schema = table.arrow_schema_nullable();
+    let (mut count, mut shown) = (0, vec![]);
+    let joined = joined_columns(statement).len();
+    change.locks_as_found = true;
+    loop {
+        let Some(batch) = found.next().await else {
+            let Some(newer) = &mut newer else { break };
+            let Some(again) = Box::pin(find_newer_versions(cx, change.target(), newer, transaction)).await? else { break };
+            found = again;
+            continue;
+        };
+        let batch = batch.map_err(datafusion_error)?;
+        let keeps_keys = changed.as_ref().map_or(Ok(false), |changed| changed.keeps_keys(&batch))?;
+        let mode = if keeps_keys { LockMode::Update } else { LockMode::Delete };
+        let batch = lock_batch(cx, change.target(), (batch, mode), newer.as_mut(), transaction).await?;
+        for batch in slices(batch, change.rows_at_once()) {
+            let mut batch = taken(&batch, operation, &mut change, transaction)?;
+            if batch.num_rows() == 0 {
                 continue;
-            };
-            let batch = batch.map_err(datafusion_error)?;
-            let keeps_keys = changed.as_ref().map_or(Ok(false), |changed| changed.keeps_keys(&batch))?;
-            let mode = if keeps_keys { LockMode::Update } else { LockMode::Delete };
-            let batch = self.lock_batch(change.target(), (batch, mode), newer.as_mut(), transaction).await?;
-            for batch in slices(batch, change.rows_at_once()) {
-                let mut batch = taken(&batch, operation, &mut change, transaction)?;
-                if batch.num_rows() == 0 {
-                    continue;
-                }
-                let before = table_rows(&schema, batch.columns()[1..=table.columns.len()].to_vec())?;
-                let after = changed.as_ref().map(|changed| changed.replaced(&batch)).transpose()?;
-                let (rows, stays) =
-                    self.before_change(&mut change, ChangedRows { ids: row_ids(&batch, 0), before, after }, transaction).await?;
-                if let Some(stays) = stays {
-                    batch = chosen(&batch, &stays)?;
-                }
-                if let Some(after) = &rows.after {
-                    self.enforce_checks(statement, CheckKind::Updated, after).await?;
-                }
-                let rows = self.write_changed(&mut change, rows, transaction).await?;
-                if rows.num_rows() == 0 {
-                    continue;
-                }
-                count += rows.num_rows() as u64;
+            }
+            let before = table_rows(&schema, batch.columns()[1..=table.columns.len()].to_vec())?;
+            let after = changed.as_ref().map(|changed| changed.replaced(&batch)).transpose()?;
+            let (rows, stays) = before_change(cx, &mut change, ChangedRows { ids: row_ids(&batch, 0), before, after }, transaction).await?;
+            if let Some(stays) = stays {
+                batch = chosen(&batch, &stays)?;
+            }
+            if let Some(after) = &rows.after {
+                enforce_checks(cx, statement, CheckKind::Updated, after).await?;
+            }
+            let rows = write_changed(cx, &mut change, rows, transaction).await?;
+            if rows.num_rows() == 0 {
+                continue;
+            }
+            count += rows.num_rows() as u64;
 
-                self.enforce_checks(statement, CheckKind::View, &rows).await?;
-                if statement.returning.is_some() {
-                    self.engine.held_rows.push(&mut shown, with_joined(&rows, &batch, joined)?)?;
-                }
+            enforce_checks(cx, statement, CheckKind::View, &rows).await?;
+            if statement.returning.is_some() {
+                cx.engine.held_rows.push(&mut shown, with_joined(&rows, &batch, joined)?)?;
             }
         }
-        self.end_change(change, &operations, transaction).await?;
-        Ok(Written { rows: shown, ..Written::rows(what, count) })
     }
+    end_change(cx, change, &operations, transaction).await?;
+    Ok(Written { rows: shown, ..Written::rows(what, count) })
+}
 
-    /// How an UPDATE that sets these columns makes a row's new version.
-    pub(crate) fn changed_columns(&self, table: &Arc<TableDef>, set: &[usize]) -> Result<ChangedColumns, SqlError> {
-        let schema = table.arrow_schema_nullable();
-        Ok(ChangedColumns {
-            table: table.clone(),
-            schema,
-            set: set.to_vec(),
-            stored: self.stored_columns(table)?,
-            home: self.statement_home(),
-        })
-    }
+/// How an UPDATE that sets these columns makes a row's new version.
+pub(crate) fn changed_columns(cx: &StatementContext, table: &Arc<TableDef>, set: &[usize]) -> Result<ChangedColumns, SqlError> {
+    let schema = table.arrow_schema_nullable();
+    Ok(ChangedColumns { table: table.clone(), schema, set: set.to_vec(), stored: stored_columns(cx, table)?, home: cx.statement_home() })
 }
 
 /// The SET of an UPDATE or of ON CONFLICT.
@@ -171,7 +164,7 @@ impl ChangedColumns {
         Ok(true)
     }
 
-    /// The table's rows with new values in the columns that are set. `found` is what [`StatementContext::change_query`] gave.
+    /// The table's rows with new values in the columns that are set. `found` is what [`crate::dml::batches::change_queries::change_query`] gave.
     pub(crate) fn replaced(&self, found: &RecordBatch) -> Result<RecordBatch, SqlError> {
         let table = &self.table;
         let mut columns: Vec<ArrayRef> = found.columns()[1..=table.columns.len()].to_vec();

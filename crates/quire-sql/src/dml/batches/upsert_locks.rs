@@ -10,6 +10,7 @@ use quire_types::{LockMode, LockName, TableDef};
 use roaring::RoaringTreemap;
 
 use crate::SqlError;
+use crate::dml::constraints::foreign_keys::present;
 use crate::planner::statement_context::StatementContext;
 use crate::table::unique_key::UniqueKey;
 use crate::transaction::locks::key_locks::{KeyValues, key_names};
@@ -30,37 +31,35 @@ pub(crate) struct UpsertLocks {
     new: Vec<LockName>,
 }
 
-impl StatementContext {
-    pub(super) async fn lock_arbiters(
-        &self,
-        (table, keys): (&Arc<TableDef>, &[Arc<UniqueKey>]),
-        rows: &RecordBatch,
-        updates: bool,
-        transaction: &Transaction,
-    ) -> Result<UpsertLocks, SqlError> {
-        let (scope, mut names, mut wanted) = (self.cell.get(), vec![], vec![]);
-        for key in keys.iter().filter(|_| scope.locks_keys(table.id, rows.num_rows(), LOCKS_MAX)) {
-            let values = key.of_new(rows)?;
-            let is_complete = |row: &usize| values.columns().iter().all(|column| column.is_valid(*row));
-            let of_key: Vec<(usize, LockName)> =
-                key_names(table.id, key, &values)?.into_iter().enumerate().filter(|(row, _)| is_complete(row)).collect();
-            let locks_rows = updates && row_key(table) == Some(key.ordinal) && rows.num_rows() <= AHEAD_ROWS_MAX;
-            // A row that is there and that the transaction has locked stays there.
-            if locks_rows
-                && of_key.iter().all(|(_, name)| scope.locks.holds(*name, LockMode::Update))
-                && !self.present(table, key, &key.distinct(&key.columns(rows)?)?, transaction).await?.contains(&false)
-            {
-                continue;
-            }
-            names.extend(of_key.into_iter().map(|(row, name)| (row as u64, name)));
-            let modes: &[LockMode] = if locks_rows { &[LockMode::Update, LockMode::Insert] } else { &[LockMode::Insert] };
-            wanted.push(KeyValues { key, values: key.columns(rows)?, modes });
+pub(super) async fn lock_arbiters(
+    cx: &StatementContext,
+    (table, keys): (&Arc<TableDef>, &[Arc<UniqueKey>]),
+    rows: &RecordBatch,
+    updates: bool,
+    transaction: &Transaction,
+) -> Result<UpsertLocks, SqlError> {
+    let (scope, mut names, mut wanted) = (cx.cell.get(), vec![], vec![]);
+    for key in keys.iter().filter(|_| scope.locks_keys(table.id, rows.num_rows(), LOCKS_MAX)) {
+        let values = key.of_new(rows)?;
+        let is_complete = |row: &usize| values.columns().iter().all(|column| column.is_valid(*row));
+        let of_key: Vec<(usize, LockName)> =
+            key_names(table.id, key, &values)?.into_iter().enumerate().filter(|(row, _)| is_complete(row)).collect();
+        let locks_rows = updates && row_key(table) == Some(key.ordinal) && rows.num_rows() <= AHEAD_ROWS_MAX;
+        // A row that is there and that the transaction has locked stays there.
+        if locks_rows
+            && of_key.iter().all(|(_, name)| scope.locks.holds(*name, LockMode::Update))
+            && !present(cx, table, key, &key.distinct(&key.columns(rows)?)?, transaction).await?.contains(&false)
+        {
+            continue;
         }
-        let new = scope.lock_values(table, &wanted, LOCKS_MAX, &self.engine.source).await?;
-        let (to_insert, to_update): (Vec<_>, Vec<_>) = new.into_iter().partition(|lock| lock.mode == LockMode::Insert);
-        scope.locks.note_ahead(to_update.into_iter().map(|lock| (lock.name, lock.mode)));
-        Ok(UpsertLocks { names, new: to_insert.into_iter().map(|lock| lock.name).collect() })
+        names.extend(of_key.into_iter().map(|(row, name)| (row as u64, name)));
+        let modes: &[LockMode] = if locks_rows { &[LockMode::Update, LockMode::Insert] } else { &[LockMode::Insert] };
+        wanted.push(KeyValues { key, values: key.columns(rows)?, modes });
     }
+    let new = scope.lock_values(table, &wanted, LOCKS_MAX, &cx.engine.source).await?;
+    let (to_insert, to_update): (Vec<_>, Vec<_>) = new.into_iter().partition(|lock| lock.mode == LockMode::Insert);
+    scope.locks.note_ahead(to_update.into_iter().map(|lock| (lock.name, lock.mode)));
+    Ok(UpsertLocks { names, new: to_insert.into_iter().map(|lock| lock.name).collect() })
 }
 
 impl UpsertLocks {

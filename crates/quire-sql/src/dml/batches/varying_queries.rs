@@ -7,61 +7,59 @@ use quire_binder::tree::walk::{Node, NodeMut, Visit};
 use quire_binder::tree::{Change, Column, Cte, ExprKind, HiddenColumn, Id, Query, Source, Volatility};
 
 use crate::SqlError;
-use crate::dml::own_queries::{column_ids, from_item, new_columns, select, staged_rows};
+use crate::dml::own_queries::{column_ids, compose_after, from_item, hold_rows, new_columns, select, stage, staged_rows};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::ephemeral_relations::EphemeralRelation;
 use crate::transaction::state::Transaction;
 
-impl StatementContext {
-    /// Runs a WITH query, which may read those before it.
-    pub(crate) async fn run_cte(
-        &mut self,
-        cte: &Cte,
-        before: &[Cte],
-        transaction: &mut Transaction,
-    ) -> Result<EphemeralRelation, SqlError> {
-        let with: Vec<Cte> = before.iter().chain([cte]).cloned().collect();
-        let query = self.compose_after(last_id(&with), |binder| {
-            let columns = cte.statement.columns().unwrap_or_default().iter().map(|column| (column.name.clone(), column.ty)).collect();
-            let rows = binder.new_relation(&cte.name, columns, Source::Cte(cte.id));
+/// Runs a WITH query, which may read those before it.
+pub(crate) async fn run_cte(
+    cx: &mut StatementContext,
+    cte: &Cte,
+    before: &[Cte],
+    transaction: &mut Transaction,
+) -> Result<EphemeralRelation, SqlError> {
+    let with: Vec<Cte> = before.iter().chain([cte]).cloned().collect();
+    let query = compose_after(cx, last_id(&with), |binder| {
+        let columns = cte.statement.columns().unwrap_or_default().iter().map(|column| (column.name.clone(), column.ty)).collect();
+        let rows = binder.new_relation(&cte.name, columns, Source::Cte(cte.id));
 
-            Ok(Query { with, ..select(binder, rows.columns.iter().map(Column::expr).collect(), vec![rows], None) })
+        Ok(Query { with, ..select(binder, rows.columns.iter().map(Column::expr).collect(), vec![rows], None) })
+    })?;
+    let rows = Box::pin(hold_rows(cx, query, transaction)).await?;
+    stage(cx, &rows)
+}
+
+/// Runs the varying subqueries of a change that are not correlated, and puts their rows in their places. The rows last as long as the
+/// result. RETURNING runs once anyway.
+pub(crate) async fn run_varying_subqueries(
+    cx: &mut StatementContext,
+    change: &mut Change,
+    transaction: &mut Transaction,
+) -> Result<Vec<EphemeralRelation>, SqlError> {
+    let (with, returning, mut kept) = (std::mem::take(&mut change.with), change.returning.take(), vec![]);
+    for subquery in varying_subqueries(change) {
+        let query = Query { with: [with.as_slice(), subquery.with.as_slice()].concat(), ..subquery.clone() };
+        let rows = Box::pin(hold_rows(cx, query, transaction)).await?;
+        let staged = stage(cx, &rows)?;
+        let (reading, next_id) = compose_after(cx, change.next_id, |binder| {
+            let columns = new_columns(binder, subquery.columns.iter().map(|column| column.ty));
+            let rows = staged_rows(binder, &staged, columns);
+            Ok((select(binder, rows.columns.iter().map(Column::expr).collect(), vec![rows], None), binder.new_id()))
         })?;
-        let rows = Box::pin(self.hold_rows(query, transaction)).await?;
-        self.stage(&rows)
+        change.next_id = next_id;
+        change.walk_mut(&mut |node| {
+            if let NodeMut::Query(query) = node
+                && *query == subquery
+            {
+                *query = Query { columns: subquery.columns.clone(), ..reading.clone() };
+            }
+            true
+        });
+        kept.push(staged);
     }
-
-    /// Runs the varying subqueries of a change that are not correlated, and puts their rows in their places. The rows last as long as the
-    /// result. RETURNING runs once anyway.
-    pub(crate) async fn run_varying_subqueries(
-        &mut self,
-        change: &mut Change,
-        transaction: &mut Transaction,
-    ) -> Result<Vec<EphemeralRelation>, SqlError> {
-        let (with, returning, mut kept) = (std::mem::take(&mut change.with), change.returning.take(), vec![]);
-        for subquery in varying_subqueries(change) {
-            let query = Query { with: [with.as_slice(), subquery.with.as_slice()].concat(), ..subquery.clone() };
-            let rows = Box::pin(self.hold_rows(query, transaction)).await?;
-            let staged = self.stage(&rows)?;
-            let (reading, next_id) = self.compose_after(change.next_id, |binder| {
-                let columns = new_columns(binder, subquery.columns.iter().map(|column| column.ty));
-                let rows = staged_rows(binder, &staged, columns);
-                Ok((select(binder, rows.columns.iter().map(Column::expr).collect(), vec![rows], None), binder.new_id()))
-            })?;
-            change.next_id = next_id;
-            change.walk_mut(&mut |node| {
-                if let NodeMut::Query(query) = node
-                    && *query == subquery
-                {
-                    *query = Query { columns: subquery.columns.clone(), ..reading.clone() };
-                }
-                true
-            });
-            kept.push(staged);
-        }
-        (change.with, change.returning) = (with, returning);
-        Ok(kept)
-    }
+    (change.with, change.returning) = (with, returning);
+    Ok(kept)
 }
 
 /// The greatest id of the relations and columns of WITH queries.

@@ -18,9 +18,12 @@ use sqlparser::ast::ObjectName;
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
-use crate::dml::constraints::foreign_keys::{parent_key, points_nowhere};
+use crate::dml::constraints::exclusions::exclude_waiting;
+use crate::dml::constraints::foreign_keys::{kept_keys, parent_key, pointing_row, points_nowhere, referenced_table, refuse_referenced};
+use crate::dml::constraints::index_keys::unique_keys;
 use crate::dml::constraints::key_effects::distinct;
 use crate::dml::response::Response;
+use crate::dml::triggers::firing::fire_deferred;
 use crate::planner::statement_context::StatementContext;
 use crate::table::unique_key::arrow_error;
 use crate::transaction::deferred_checks::{Key, Waiting};
@@ -30,168 +33,164 @@ use crate::transaction::state::Transaction;
 /// To check more keys takes longer than a round trip for their locks.
 const AHEAD_KEYS_MAX: usize = 256;
 
-impl StatementContext {
-    /// Fires the triggers that have waited, and does the checks: of all constraints, or of these.
-    pub(crate) async fn check_deferred(&mut self, keys: Option<&[Key]>, transaction: &mut Transaction) -> Result<(), SqlError> {
-        loop {
-            // What they change may fire others.
-            let fired = transaction.deferred.take_fired(keys);
-            if fired.is_empty() {
-                break;
-            }
-            for (trigger, events) in fired {
-                self.fire_deferred(&trigger, &events, transaction).await?;
-            }
+/// Fires the triggers that have waited, and does the checks: of all constraints, or of these.
+pub(crate) async fn check_deferred(cx: &mut StatementContext, keys: Option<&[Key]>, transaction: &mut Transaction) -> Result<(), SqlError> {
+    loop {
+        // What they change may fire others.
+        let fired = transaction.deferred.take_fired(keys);
+        if fired.is_empty() {
+            break;
         }
-        let due: Vec<(Key, Waiting)> = transaction.deferred.take(keys).into_iter().collect();
-        if due.len() > 1 {
-            Box::pin(self.lock_referenced_ahead(&due, transaction)).await?;
+        for (trigger, events) in fired {
+            fire_deferred(cx, &trigger, &events, transaction).await?;
         }
-        for (constraint, waiting) in due {
-            self.check_waiting(&constraint, waiting.clone(), transaction).await?;
-            let of_table =
-                transaction.catalog().tables.get(&constraint.0).and_then(|table| table.constraints.iter().find(|c| c.name == constraint.1));
-            if of_table.is_some_and(|def| matches!(def.kind, ConstraintKind::ForeignKey { .. })) {
-                transaction.note_checked(constraint.0, &constraint.1, waiting);
-            }
-        }
-        Ok(())
     }
-
-    /// Locks the keys that several foreign keys reference in one request, which spares each check a round trip.
-    async fn lock_referenced_ahead(&self, due: &[(Key, Waiting)], transaction: &Transaction) -> Result<(), SqlError> {
-        let (scope, home, mut wanted) = (transaction.scope(), self.statement_home(), vec![]);
-        for ((table, name), waiting) in due {
-            let kind =
-                scope.catalog.tables.get(table).and_then(|table| table.constraints.iter().find(|c| c.name == *name)).map(|c| &c.kind);
-            let Some(ConstraintKind::ForeignKey { references, referenced, .. }) = kind else { continue };
-            let (parent, rows) =
-                (self.referenced_table(*references, transaction)?, waiting.pointed.iter().map(RecordBatch::num_rows).sum::<usize>());
-            if parent.is_partitioned() || wanted.len() + rows > AHEAD_KEYS_MAX || !scope.locks_keys(parent.id, rows, KEY_LOCKS_MAX) {
-                continue;
-            }
-            scope.lock_table(parent.id, LockMode::RowShare).await?;
-            for keys in &waiting.pointed {
-                let (key, values) = parent_key(&parent, referenced, keys, &home)?;
-                wanted.extend(key_names(parent.id, &key, &values)?.into_iter().map(|name| WantedLock::new(name, LockMode::ForKeyShare)));
-            }
-        }
-        scope.locks.take(&wanted, IfLocked::WaitAhead, scope.view.lsn).await.map(drop)
+    let due: Vec<(Key, Waiting)> = transaction.deferred.take(keys).into_iter().collect();
+    if due.len() > 1 {
+        Box::pin(lock_referenced_ahead(cx, &due, transaction)).await?;
     }
-
-    /// Checks a constraint for the keys that have waited.
-    pub(super) async fn check_waiting(
-        &mut self,
-        (table, name): &Key,
-        waiting: Waiting,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        // What has been dropped since asks for nothing.
-        let Some(child) = transaction.catalog().tables.get(table).cloned() else { return Ok(()) };
-        let Some(constraint) = child.constraints.iter().find(|c| c.name == *name) else { return Ok(()) };
-        if constraint.kind.unique_columns().is_some() {
-            return self.check_distinct(&child, name, &waiting.added, transaction).await;
+    for (constraint, waiting) in due {
+        check_waiting(cx, &constraint, waiting.clone(), transaction).await?;
+        let of_table =
+            transaction.catalog().tables.get(&constraint.0).and_then(|table| table.constraints.iter().find(|c| c.name == constraint.1));
+        if of_table.is_some_and(|def| matches!(def.kind, ConstraintKind::ForeignKey { .. })) {
+            transaction.note_checked(constraint.0, &constraint.1, waiting);
         }
-        if constraint.kind.exclusion().is_some() {
-            return self.exclude_waiting(&child, constraint, &waiting.added, transaction).await;
-        }
-        let ConstraintKind::ForeignKey { columns, references, referenced, .. } = &constraint.kind else { return Ok(()) };
-        let parent = self.referenced_table(*references, transaction)?;
-        for (keys, gone) in [(waiting.pointed, false), (waiting.gone, true)] {
-            let Some(first) = keys.first() else { continue };
-            let keys = distinct(&concat_batches(&first.schema(), &keys).map_err(arrow_error)?)?;
-            let there = self.kept_keys((&parent, referenced), &keys, "INSERT", transaction).await?;
-            let missing: BooleanArray = there.iter().map(|there| Some(!there)).collect();
-            let missing = filter_record_batch(&keys, &missing).map_err(arrow_error)?;
-            if gone && missing.num_rows() > 0 {
-                self.refuse_referenced((&parent, referenced), &missing, (&child, name), transaction).await?;
-            }
-            if !gone
-                && missing.num_rows() > 0
-                && let Some(row) = self.pointing_row(&child, columns, &missing, transaction).await?
-            {
-                return Err(points_nowhere((&child, columns, name), &parent, &row, &self.statement_home())?);
-            }
-        }
-        Ok(())
     }
+    Ok(())
+}
 
-    /// Before a table's definition changes, nothing of it may wait: keys have the types of its columns. 55006; but for a unique key only when
-    /// two rows have the same now, as Postgres waits for no other.
-    pub(crate) async fn check_settled(&mut self, table: &Arc<TableDef>, transaction: &mut Transaction) -> Result<(), SqlError> {
-        let pending = || {
-            SqlError::new(sqlstate::OBJECT_IN_USE, format!("cannot ALTER TABLE \"{}\" because it has pending trigger events", table.name))
-        };
-        if transaction.deferred.will_fire_on(table.id) {
+/// Locks the keys that several foreign keys reference in one request, which spares each check a round trip.
+async fn lock_referenced_ahead(cx: &StatementContext, due: &[(Key, Waiting)], transaction: &Transaction) -> Result<(), SqlError> {
+    let (scope, home, mut wanted) = (transaction.scope(), cx.statement_home(), vec![]);
+    for ((table, name), waiting) in due {
+        let kind = scope.catalog.tables.get(table).and_then(|table| table.constraints.iter().find(|c| c.name == *name)).map(|c| &c.kind);
+        let Some(ConstraintKind::ForeignKey { references, referenced, .. }) = kind else { continue };
+        let (parent, rows) =
+            (referenced_table(*references, transaction)?, waiting.pointed.iter().map(RecordBatch::num_rows).sum::<usize>());
+        if parent.is_partitioned() || wanted.len() + rows > AHEAD_KEYS_MAX || !scope.locks_keys(parent.id, rows, KEY_LOCKS_MAX) {
+            continue;
+        }
+        scope.lock_table(parent.id, LockMode::RowShare).await?;
+        for keys in &waiting.pointed {
+            let (key, values) = parent_key(&parent, referenced, keys, &home)?;
+            wanted.extend(key_names(parent.id, &key, &values)?.into_iter().map(|name| WantedLock::new(name, LockMode::ForKeyShare)));
+        }
+    }
+    scope.locks.take(&wanted, IfLocked::WaitAhead, scope.view.lsn).await.map(drop)
+}
+
+/// Checks a constraint for the keys that have waited.
+pub(super) async fn check_waiting(
+    cx: &mut StatementContext,
+    (table, name): &Key,
+    waiting: Waiting,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    // What has been dropped since asks for nothing.
+    let Some(child) = transaction.catalog().tables.get(table).cloned() else { return Ok(()) };
+    let Some(constraint) = child.constraints.iter().find(|c| c.name == *name) else { return Ok(()) };
+    if constraint.kind.unique_columns().is_some() {
+        return check_distinct(cx, &child, name, &waiting.added, transaction).await;
+    }
+    if constraint.kind.exclusion().is_some() {
+        return exclude_waiting(cx, &child, constraint, &waiting.added, transaction).await;
+    }
+    let ConstraintKind::ForeignKey { columns, references, referenced, .. } = &constraint.kind else { return Ok(()) };
+    let parent = referenced_table(*references, transaction)?;
+    for (keys, gone) in [(waiting.pointed, false), (waiting.gone, true)] {
+        let Some(first) = keys.first() else { continue };
+        let keys = distinct(&concat_batches(&first.schema(), &keys).map_err(arrow_error)?)?;
+        let there = kept_keys(cx, (&parent, referenced), &keys, "INSERT", transaction).await?;
+        let missing: BooleanArray = there.iter().map(|there| Some(!there)).collect();
+        let missing = filter_record_batch(&keys, &missing).map_err(arrow_error)?;
+        if gone && missing.num_rows() > 0 {
+            refuse_referenced(cx, (&parent, referenced), &missing, (&child, name), transaction).await?;
+        }
+        if !gone
+            && missing.num_rows() > 0
+            && let Some(row) = pointing_row(cx, &child, columns, &missing, transaction).await?
+        {
+            return Err(points_nowhere((&child, columns, name), &parent, &row, &cx.statement_home())?);
+        }
+    }
+    Ok(())
+}
+
+/// Before a table's definition changes, nothing of it may wait: keys have the types of its columns. 55006; but for a unique key only when
+/// two rows have the same now, as Postgres waits for no other.
+pub(crate) async fn check_settled(cx: &mut StatementContext, table: &Arc<TableDef>, transaction: &mut Transaction) -> Result<(), SqlError> {
+    let pending =
+        || SqlError::new(sqlstate::OBJECT_IN_USE, format!("cannot ALTER TABLE \"{}\" because it has pending trigger events", table.name));
+    if transaction.deferred.will_fire_on(table.id) {
+        return Err(pending());
+    }
+    for constraint in &table.constraints {
+        let key = (table.id, constraint.name.clone());
+        let Some(waiting) = transaction.deferred.waiting.remove(&key) else { continue };
+        if constraint.kind.unique_columns().is_none() {
             return Err(pending());
         }
-        for constraint in &table.constraints {
-            let key = (table.id, constraint.name.clone());
-            let Some(waiting) = transaction.deferred.waiting.remove(&key) else { continue };
-            if constraint.kind.unique_columns().is_none() {
-                return Err(pending());
-            }
-            match self.check_distinct(table, &constraint.name, &waiting.added, transaction).await {
-                Err(error) if error.code == sqlstate::UNIQUE_VIOLATION => return Err(pending()),
-                checked => checked?,
-            }
+        match check_distinct(cx, table, &constraint.name, &waiting.added, transaction).await {
+            Err(error) if error.code == sqlstate::UNIQUE_VIOLATION => return Err(pending()),
+            checked => checked?,
         }
-        Ok(())
     }
+    Ok(())
+}
 
-    /// No two rows have one of the keys that new rows have; 23505.
-    pub(crate) async fn check_distinct(
-        &mut self,
-        table: &Arc<TableDef>,
-        name: &str,
-        keys: &[RecordBatch],
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        let Some(key) = self.unique_keys(table)?.into_iter().find(|key| key.name == name) else { return Ok(()) };
-        let Some(first) = keys.first() else { return Ok(()) };
-        let keys = key.distinct(&concat_batches(&first.schema(), keys).map_err(arrow_error)?)?;
-        let source = self.engine.source.as_ref();
-        let wanted = KeyValues { key: &key, values: keys.clone(), modes: &[LockMode::Insert] };
-        transaction.scope().lock_values(table, &[wanted], KEY_LOCKS_MAX, source).await?;
-        let rows = transaction.key_rows(table, source).await?;
-        let counts = key.counted(&keys, &rows, source, 2).await?;
-        if let Some(row) = counts.iter().position(|count| *count > 1) {
-            if let Some(reads) = transaction.scope().reads_of(table.id) {
-                // The transaction may go on from a savepoint, and knows now that a row has the key.
-                reads.note_whole();
-            }
-            return Err(key.violation(table, key.describe(table, &keys, row, &self.statement_home())));
+/// No two rows have one of the keys that new rows have; 23505.
+pub(crate) async fn check_distinct(
+    cx: &mut StatementContext,
+    table: &Arc<TableDef>,
+    name: &str,
+    keys: &[RecordBatch],
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let Some(key) = unique_keys(cx, table)?.into_iter().find(|key| key.name == name) else { return Ok(()) };
+    let Some(first) = keys.first() else { return Ok(()) };
+    let keys = key.distinct(&concat_batches(&first.schema(), keys).map_err(arrow_error)?)?;
+    let source = cx.engine.source.as_ref();
+    let wanted = KeyValues { key: &key, values: keys.clone(), modes: &[LockMode::Insert] };
+    transaction.scope().lock_values(table, &[wanted], KEY_LOCKS_MAX, source).await?;
+    let rows = transaction.key_rows(table, source).await?;
+    let counts = key.counted(&keys, &rows, source, 2).await?;
+    if let Some(row) = counts.iter().position(|count| *count > 1) {
+        if let Some(reads) = transaction.scope().reads_of(table.id) {
+            // The transaction may go on from a savepoint, and knows now that a row has the key.
+            reads.note_whole();
         }
-        if table.schema == TEMP_SCHEMA {
-            return Ok(());
-        }
-        transaction.write("INSERT", table.id, table.version)?.claim_keys(&key, &keys, rows.lsn)
+        return Err(key.violation(table, key.describe(table, &keys, row, &cx.statement_home())));
     }
+    if table.schema == TEMP_SCHEMA {
+        return Ok(());
+    }
+    transaction.write("INSERT", table.id, table.version)?.claim_keys(&key, &keys, rows.lsn)
+}
 
-    /// SET CONSTRAINTS … DEFERRED, or IMMEDIATE, which makes up for the checks.
-    pub(crate) async fn set_constraints(
-        &mut self,
-        names: Option<&[ObjectName]>,
-        deferred: bool,
-        transaction: &mut Transaction,
-    ) -> Result<Response, SqlError> {
-        let keys = match names {
-            None => None,
-            Some(names) => {
-                let path = self.search_path();
-                let mut keys = vec![];
-                for name in names {
-                    keys.extend(constraints_named(transaction.catalog(), &path, name)?);
-                }
-                Some(keys)
+/// SET CONSTRAINTS … DEFERRED, or IMMEDIATE, which makes up for the checks.
+pub(crate) async fn set_constraints(
+    cx: &mut StatementContext,
+    names: Option<&[ObjectName]>,
+    deferred: bool,
+    transaction: &mut Transaction,
+) -> Result<Response, SqlError> {
+    let keys = match names {
+        None => None,
+        Some(names) => {
+            let path = cx.search_path();
+            let mut keys = vec![];
+            for name in names {
+                keys.extend(constraints_named(transaction.catalog(), &path, name)?);
             }
-        };
-        transaction.deferred.set(keys.as_deref(), deferred);
-        if !deferred {
-            Box::pin(self.check_deferred(keys.as_deref(), transaction)).await?;
+            Some(keys)
         }
-        Ok(Response::Complete("SET CONSTRAINTS".into()))
+    };
+    transaction.deferred.set(keys.as_deref(), deferred);
+    if !deferred {
+        Box::pin(check_deferred(cx, keys.as_deref(), transaction)).await?;
     }
+    Ok(Response::Complete("SET CONSTRAINTS".into()))
 }
 
 /// The constraints of that name in the first schema that has some.

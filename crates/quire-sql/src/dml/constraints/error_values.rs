@@ -16,22 +16,20 @@ struct Reader<'a> {
     role: RoleId,
 }
 
-impl StatementContext {
-    /// The error with those of its values that the current role may read. The innermost statement decides: a SECURITY DEFINER function's
-    /// error shows what its owner may read.
-    pub(crate) fn with_readable_values(&self, mut error: SqlError, catalog: &Catalog) -> SqlError {
-        let values = std::mem::replace(&mut error.values, RowValues::Checked);
-        // A session whose role is gone is nobody.
-        let role = self.cell.identity().map_or(quire_types::PUBLIC, |identity| identity.current);
-        let reader = Reader { session: self, catalog, role };
-        match values {
-            RowValues::Checked => {}
-            RowValues::FailingRow(table, values) => error.detail = reader.failing_row(table, &values),
-            RowValues::Unchecked if catalog.access.is_superuser(role) => {}
-            RowValues::Unchecked => error.detail = error.detail.take().and_then(|detail| reader.key_detail(detail, &error)),
-        }
-        error
+/// The error with those of its values that the current role may read. The innermost statement decides: a SECURITY DEFINER function's
+/// error shows what its owner may read.
+pub(crate) fn with_readable_values(cx: &StatementContext, mut error: SqlError, catalog: &Catalog) -> SqlError {
+    let values = std::mem::replace(&mut error.values, RowValues::Checked);
+    // A session whose role is gone is nobody.
+    let role = cx.cell.identity().map_or(quire_types::PUBLIC, |identity| identity.current);
+    let reader = Reader { session: cx, catalog, role };
+    match values {
+        RowValues::Checked => {}
+        RowValues::FailingRow(table, values) => error.detail = reader.failing_row(table, &values),
+        RowValues::Unchecked if catalog.access.is_superuser(role) => {}
+        RowValues::Unchecked => error.detail = error.detail.take().and_then(|detail| reader.key_detail(detail, &error)),
     }
+    error
 }
 
 impl Reader<'_> {

@@ -20,10 +20,11 @@ use roaring::RoaringTreemap;
 
 use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::errors::datafusion_error;
+use crate::dml::constraints::index_keys::key_form;
 use crate::dml::constraints::key_effects::{Excluding, distinct};
 use crate::dml::own_queries::{
-    binary, columns_of, derived, equality_key, exists, from_item, new_columns, not_distinct, numbered, numbered_rows, query_of, select,
-    stored_rows,
+    binary, columns_of, compose, derived, equality_key, exists, from_item, new_columns, not_distinct, numbered, numbered_rows, query_of,
+    select, stage, stored_rows,
 };
 use crate::pg_catalog::objects::indexes::shown_keys;
 use crate::planner::query;
@@ -47,155 +48,159 @@ enum Looked<'a> {
     Written(&'a RecordBatch),
 }
 
-impl StatementContext {
-    /// Of a statement's new rows, which the transaction has already; 23P01.
-    pub(crate) async fn exclude(
-        &mut self,
-        table: &Arc<TableDef>,
-        excluding: Excluding,
-        what: &str,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        let constraint = &table.constraints[excluding.constraint];
-        let (Some(form), Some(first)) = (constraint.kind.exclusion(), excluding.added.first()) else { return Ok(()) };
-        let rows = concat_batches(&first.schema(), &excluding.added).map_err(arrow_error)?;
-        let keys = self.lock_excluded(table, excluding.constraint, &rows).await?;
-        let scope = transaction.scope().at_newest([table.id])?;
-        if table.schema != TEMP_SCHEMA {
-            transaction.write(what, table.id, table.version)?.claim_hashes(keys, scope.view.lsn)?;
-        }
-        transaction.note_checked(table.id, &constraint.name, Waiting { added: vec![rows.clone()], ..Waiting::default() });
-        // At the commit the expressions of a restricted operation's owner would run as the session's role.
-        if transaction.deferred.is_deferred(table.id, constraint) && !self.cell.is_in_restricted_operation() {
-            transaction.deferred.added(table.id, &constraint.name, vec![rows]);
-            return Ok(());
-        }
-        if excluding.may_be_outdated {
-            return self.exclude_waiting(table, constraint, &[rows], transaction).await;
-        }
-        self.cell.set(scope);
-        self.check_excluded(table, &constraint.name, form, Looked::New(&rows)).await
+/// Of a statement's new rows, which the transaction has already; 23P01.
+pub(crate) async fn exclude(
+    cx: &mut StatementContext,
+    table: &Arc<TableDef>,
+    excluding: Excluding,
+    what: &str,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let constraint = &table.constraints[excluding.constraint];
+    let (Some(form), Some(first)) = (constraint.kind.exclusion(), excluding.added.first()) else { return Ok(()) };
+    let rows = concat_batches(&first.schema(), &excluding.added).map_err(arrow_error)?;
+    let keys = lock_excluded(cx, table, excluding.constraint, &rows).await?;
+    let scope = transaction.scope().at_newest([table.id])?;
+    if table.schema != TEMP_SCHEMA {
+        transaction.write(what, table.id, table.version)?.claim_hashes(keys, scope.view.lsn)?;
     }
-
-    /// Of rows that a constraint has waited for until now.
-    pub(crate) async fn exclude_waiting(
-        &mut self,
-        table: &Arc<TableDef>,
-        constraint: &ConstraintDef,
-        added: &[RecordBatch],
-        transaction: &Transaction,
-    ) -> Result<(), SqlError> {
-        let (Some(form), Some(first)) = (constraint.kind.exclusion(), added.first()) else { return Ok(()) };
-        let rows = distinct(&concat_batches(&first.schema(), added).map_err(arrow_error)?)?;
-        self.cell.set(transaction.scope().at_newest([table.id])?);
-        self.check_excluded(table, &constraint.name, form, Looked::Written(&rows)).await
+    transaction.note_checked(table.id, &constraint.name, Waiting { added: vec![rows.clone()], ..Waiting::default() });
+    // At the commit the expressions of a restricted operation's owner would run as the session's role.
+    if transaction.deferred.is_deferred(table.id, constraint) && !cx.cell.is_in_restricted_operation() {
+        transaction.deferred.added(table.id, &constraint.name, vec![rows]);
+        return Ok(());
     }
-
-    /// Of all rows, for a new constraint.
-    pub(crate) async fn exclude_stored(&mut self, table: &TableDef, constraint: &ConstraintDef) -> Result<(), SqlError> {
-        let Some(form) = constraint.kind.exclusion() else { return Ok(()) };
-        self.check_excluded(table, &constraint.name, form, Looked::All).await
+    if excluding.may_be_outdated {
+        return exclude_waiting(cx, table, constraint, &[rows], transaction).await;
     }
+    cx.cell.set(scope);
+    check_excluded(cx, table, &constraint.name, form, Looked::New(&rows)).await
+}
 
-    /// Locks what others could exclude new rows by, and gives it as the keys that the commit has to claim.
-    pub(crate) async fn lock_excluded(
-        &self,
-        table: &Arc<TableDef>,
-        constraint: usize,
-        rows: &RecordBatch,
-    ) -> Result<Vec<KeyAssert>, SqlError> {
-        let keys = self.excluding_keys(table, (constraint as u32, &table.constraints[constraint]), rows)?;
-        let wanted: Vec<_> = keys.iter().map(|key| WantedLock::new(LockName::of_key(table.id, *key), LockMode::Insert)).collect();
-        self.cell.get().lock_keys(table.id, &wanted, KEY_LOCKS_MAX).await?;
-        Ok(keys)
+/// Of rows that a constraint has waited for until now.
+pub(crate) async fn exclude_waiting(
+    cx: &mut StatementContext,
+    table: &Arc<TableDef>,
+    constraint: &ConstraintDef,
+    added: &[RecordBatch],
+    transaction: &Transaction,
+) -> Result<(), SqlError> {
+    let (Some(form), Some(first)) = (constraint.kind.exclusion(), added.first()) else { return Ok(()) };
+    let rows = distinct(&concat_batches(&first.schema(), added).map_err(arrow_error)?)?;
+    cx.cell.set(transaction.scope().at_newest([table.id])?);
+    check_excluded(cx, table, &constraint.name, form, Looked::Written(&rows)).await
+}
+
+/// Of all rows, for a new constraint.
+pub(crate) async fn exclude_stored(cx: &mut StatementContext, table: &TableDef, constraint: &ConstraintDef) -> Result<(), SqlError> {
+    let Some(form) = constraint.kind.exclusion() else { return Ok(()) };
+    check_excluded(cx, table, &constraint.name, form, Looked::All).await
+}
+
+/// Locks what others could exclude new rows by, and gives it as the keys that the commit has to claim.
+pub(crate) async fn lock_excluded(
+    cx: &StatementContext,
+    table: &Arc<TableDef>,
+    constraint: usize,
+    rows: &RecordBatch,
+) -> Result<Vec<KeyAssert>, SqlError> {
+    let keys = excluding_keys(cx, table, (constraint as u32, &table.constraints[constraint]), rows)?;
+    let wanted: Vec<_> = keys.iter().map(|key| WantedLock::new(LockName::of_key(table.id, *key), LockMode::Insert)).collect();
+    cx.cell.get().lock_keys(table.id, &wanted, KEY_LOCKS_MAX).await?;
+    Ok(keys)
+}
+
+/// The values that the constraint compares for equality. Without such a part any row may exclude any other, so all have the same key.
+fn excluding_keys(
+    cx: &StatementContext,
+    table: &Arc<TableDef>,
+    (ordinal, constraint): (u32, &ConstraintDef),
+    rows: &RecordBatch,
+) -> Result<Vec<KeyAssert>, SqlError> {
+    let Some(form) = constraint.kind.exclusion().filter(|_| table.schema != TEMP_SCHEMA) else { return Ok(vec![]) };
+    let equal = form.keys.iter().zip(&form.excluded).filter(|(_, operator)| *operator == "=");
+    let keys: Vec<_> = equal.map(|(key, _)| key.clone()).collect();
+    if keys.is_empty() {
+        return Ok(vec![KeyAssert { constraint: ordinal, hash: 0 }]);
     }
+    let form = key_form(cx, table, &IndexForm { keys, predicate: form.predicate.clone(), ..IndexForm::over(&[]) })?;
+    let column = |id| table.column(id).and_then(|column| rows.column_by_name(&column.name)).cloned();
+    let read: Vec<ArrayRef> = form.reads.iter().filter_map(|id| column(*id)).collect();
+    let keys = form.of_rows(read, rows.num_rows())?;
+    let complete = is_not_null(&keys).map_err(arrow_error)?;
+    let keys = RecordBatch::try_new(Arc::new(Schema::new(vec![KeyForm::field()])), vec![keys]).map_err(arrow_error)?;
+    let keys = filter_record_batch(&keys, &complete).map_err(arrow_error)?;
+    let key = UniqueKey::computed(table, (ordinal, &constraint.name), form)?;
+    key.asserts(&keys)
+}
 
-    /// The values that the constraint compares for equality. Without such a part any row may exclude any other, so all have the same key.
-    fn excluding_keys(
-        &self,
-        table: &Arc<TableDef>,
-        (ordinal, constraint): (u32, &ConstraintDef),
-        rows: &RecordBatch,
-    ) -> Result<Vec<KeyAssert>, SqlError> {
-        let Some(form) = constraint.kind.exclusion().filter(|_| table.schema != TEMP_SCHEMA) else { return Ok(vec![]) };
-        let equal = form.keys.iter().zip(&form.excluded).filter(|(_, operator)| *operator == "=");
-        let keys: Vec<_> = equal.map(|(key, _)| key.clone()).collect();
-        if keys.is_empty() {
-            return Ok(vec![KeyAssert { constraint: ordinal, hash: 0 }]);
-        }
-        let form = self.key_form(table, &IndexForm { keys, predicate: form.predicate.clone(), ..IndexForm::over(&[]) })?;
-        let column = |id| table.column(id).and_then(|column| rows.column_by_name(&column.name)).cloned();
-        let read: Vec<ArrayRef> = form.reads.iter().filter_map(|id| column(*id)).collect();
-        let keys = form.of_rows(read, rows.num_rows())?;
-        let complete = is_not_null(&keys).map_err(arrow_error)?;
-        let keys = RecordBatch::try_new(Arc::new(Schema::new(vec![KeyForm::field()])), vec![keys]).map_err(arrow_error)?;
-        let keys = filter_record_batch(&keys, &complete).map_err(arrow_error)?;
-        let key = UniqueKey::computed(table, (ordinal, &constraint.name), form)?;
-        key.asserts(&keys)
+/// What new rows of a table meet by a constraint: each with the number of an earlier one, or `None` for a row that is there already.
+pub(crate) async fn excluded_rows(
+    cx: &mut StatementContext,
+    table: &TableDef,
+    constraint: usize,
+    rows: &RecordBatch,
+) -> Result<Vec<(u64, Option<u64>)>, SqlError> {
+    let Some(form) = table.constraints[constraint].kind.exclusion() else { return Ok(vec![]) };
+    let (comparison, staged) = (Comparison::new(table, form), stage(cx, &numbered(std::slice::from_ref(rows))?)?);
+    let [with_stored, with_earlier] = compose(cx, |binder| comparison.conflicts(binder, &staged))?;
+    let mut met = vec![];
+    for batch in cx.all_rows(with_stored).await? {
+        met.extend(batch.column(0).as_primitive::<Int64Type>().values().iter().map(|new| (*new as u64, None)));
     }
-
-    /// What new rows of a table meet by a constraint: each with the number of an earlier one, or `None` for a row that is there already.
-    pub(crate) async fn excluded_rows(
-        &mut self,
-        table: &TableDef,
-        constraint: usize,
-        rows: &RecordBatch,
-    ) -> Result<Vec<(u64, Option<u64>)>, SqlError> {
-        let Some(form) = table.constraints[constraint].kind.exclusion() else { return Ok(vec![]) };
-        let (comparison, staged) = (Comparison::new(table, form), self.stage(&numbered(std::slice::from_ref(rows))?)?);
-        let [with_stored, with_earlier] = self.compose(|binder| comparison.conflicts(binder, &staged))?;
-        let mut met = vec![];
-        for batch in self.all_rows(with_stored).await? {
-            met.extend(batch.column(0).as_primitive::<Int64Type>().values().iter().map(|new| (*new as u64, None)));
-        }
-        for batch in self.all_rows(with_earlier).await? {
-            let [new, old] = [0, 1].map(|at| batch.column(at).as_primitive::<Int64Type>().values());
-            met.extend(new.iter().zip(old).map(|(new, old)| (*new as u64, Some(*old as u64))));
-        }
-        Ok(met)
+    for batch in cx.all_rows(with_earlier).await? {
+        let [new, old] = [0, 1].map(|at| batch.column(at).as_primitive::<Int64Type>().values());
+        met.extend(new.iter().zip(old).map(|(new, old)| (*new as u64, Some(*old as u64))));
     }
+    Ok(met)
+}
 
-    /// 23P01 where a row is beside one of those that are looked at.
-    async fn check_excluded(&mut self, table: &TableDef, name: &str, form: &IndexForm, looked: Looked<'_>) -> Result<(), SqlError> {
-        let staged = match looked {
-            Looked::All => None,
-            Looked::New(rows) | Looked::Written(rows) => Some(self.stage(&numbered(&[with_all_columns(rows, table)?])?)?),
+/// 23P01 where a row is beside one of those that are looked at.
+async fn check_excluded(
+    cx: &mut StatementContext,
+    table: &TableDef,
+    name: &str,
+    form: &IndexForm,
+    looked: Looked<'_>,
+) -> Result<(), SqlError> {
+    let staged = match looked {
+        Looked::All => None,
+        Looked::New(rows) | Looked::Written(rows) => Some(stage(cx, &numbered(&[with_all_columns(rows, table)?])?)?),
+    };
+    let query = compose(cx, |binder| Comparison::new(table, form).pairs(binder, looked, staged.as_ref()))?;
+    let planned = query::plan(&cx.context, &cx.cell, query).await?;
+    let (_, mut pairs) = query::start(&cx.context, &planned).await?;
+    let mut seen = RoaringTreemap::new();
+    while let Some(pairs) = pairs.next().await {
+        let pairs = pairs.map_err(datafusion_error)?;
+        let Some(pair) = excluding_pair(&pairs, &mut seen)? else { continue };
+        let names = shown_keys(&cx.cell, table, form, true).join(", ");
+        let texts = texts(cx, &pairs.slice(pair, 1))?;
+        let (new, old) = texts[2..].split_at(form.keys.len());
+        let (new, old) = (new.join(", "), old.join(", "));
+        let (message, detail) = match looked {
+            Looked::All => (
+                format!("could not create exclusion constraint \"{name}\""),
+                format!("Key ({names})=({new}) conflicts with key ({names})=({old})."),
+            ),
+            _ => (
+                format!("conflicting key value violates exclusion constraint \"{name}\""),
+                format!("Key ({names})=({new}) conflicts with existing key ({names})=({old})."),
+            ),
         };
-        let query = self.compose(|binder| Comparison::new(table, form).pairs(binder, looked, staged.as_ref()))?;
-        let planned = query::plan(&self.context, &self.cell, query).await?;
-        let (_, mut pairs) = query::start(&self.context, &planned).await?;
-        let mut seen = RoaringTreemap::new();
-        while let Some(pairs) = pairs.next().await {
-            let pairs = pairs.map_err(datafusion_error)?;
-            let Some(pair) = excluding_pair(&pairs, &mut seen)? else { continue };
-            let names = shown_keys(&self.cell, table, form, true).join(", ");
-            let texts = self.texts(&pairs.slice(pair, 1))?;
-            let (new, old) = texts[2..].split_at(form.keys.len());
-            let (new, old) = (new.join(", "), old.join(", "));
-            let (message, detail) = match looked {
-                Looked::All => (
-                    format!("could not create exclusion constraint \"{name}\""),
-                    format!("Key ({names})=({new}) conflicts with key ({names})=({old})."),
-                ),
-                _ => (
-                    format!("conflicting key value violates exclusion constraint \"{name}\""),
-                    format!("Key ({names})=({new}) conflicts with existing key ({names})=({old})."),
-                ),
-            };
-            return Err(SqlError::new(sqlstate::EXCLUSION_VIOLATION, message).with_detail(detail).on_table(table).on_constraint(name));
-        }
-        Ok(())
+        return Err(SqlError::new(sqlstate::EXCLUSION_VIOLATION, message).with_detail(detail).on_table(table).on_constraint(name));
     }
+    Ok(())
+}
 
-    /// A row's values as text.
-    fn texts(&self, row: &RecordBatch) -> Result<Vec<String>, SqlError> {
-        let (column, home, mut texts) = (ColumnDef::new(ColumnId(0), "key", SqlType::Text), self.statement_home(), vec![]);
-        for (field, value) in columns_of(row) {
-            let text = values::coerce(value, &field, &column, "", &home)?;
-            texts.push(if text.is_null(0) { "null" } else { text.as_string_view().value(0) }.to_string());
-        }
-        Ok(texts)
+/// A row's values as text.
+fn texts(cx: &StatementContext, row: &RecordBatch) -> Result<Vec<String>, SqlError> {
+    let (column, home, mut texts) = (ColumnDef::new(ColumnId(0), "key", SqlType::Text), cx.statement_home(), vec![]);
+    for (field, value) in columns_of(row) {
+        let text = values::coerce(value, &field, &column, "", &home)?;
+        texts.push(if text.is_null(0) { "null" } else { text.as_string_view().value(0) }.to_string());
     }
+    Ok(texts)
 }
 
 /// The first pair of rows that may not be beside each other. A pair is a new row's number, whether the row would exclude itself, and both rows'

@@ -17,11 +17,13 @@ use quire_error::sqlstate;
 use quire_types::{ColumnDef, ColumnId, ConstraintKind, LockMode, Lsn, ReferentialAction, RightsTarget, TableDef, TableId};
 
 use crate::dml::batches::update_delete::{row_ids, table_rows};
+use crate::dml::constraints::exclusions::exclude;
 use crate::dml::constraints::foreign_key_values::as_values_of;
+use crate::dml::constraints::index_keys::unique_keys;
 use crate::dml::constraints::key_effects::{Gone, Incoming, KeyEffects, Outgoing, distinct, foreign_key_violated, gone_keys};
-use crate::dml::constraints::referencing_rows::KeyAction;
-use crate::dml::own_queries::{id_and_columns, own_rows, select};
-use crate::dml::triggers::firing::FIRE_DEFERRED;
+use crate::dml::constraints::referencing_rows::{KeyAction, first_referenced, run_action, stage_keys};
+use crate::dml::own_queries::{compose, id_and_columns, own_rows, select};
+use crate::dml::triggers::firing::{FIRE_DEFERRED, triggers};
 use crate::dml::triggers::trigger_access::{TableAccess, table_access};
 use crate::names::inherited::holders;
 use crate::planner::statement_context::StatementContext;
@@ -37,337 +39,334 @@ use crate::transaction::state::Transaction;
 use crate::values::TimeContext;
 use crate::{SqlError, values};
 
-impl StatementContext {
-    /// Does what exclusion constraints and foreign keys ask for after a statement has written to the table. The transaction has its rows already.
-    ///
-    /// An action is a change of its own that may lead here again. The boxed future ends the compiler's proof that all of that is `Send`.
-    pub(crate) fn enforce_foreign_keys<'a>(
-        &'a mut self,
-        table: &'a Arc<TableDef>,
-        effects: KeyEffects,
-        what: &'a str,
-        transaction: &'a mut Transaction,
-    ) -> BoxFuture<'a, Result<(), SqlError>> {
-        Box::pin(self.enforce(table, effects, what, transaction))
-    }
+/// Does what exclusion constraints and foreign keys ask for after a statement has written to the table. The transaction has its rows already.
+///
+/// An action is a change of its own that may lead here again. The boxed future ends the compiler's proof that all of that is `Send`.
+pub(crate) fn enforce_foreign_keys<'a>(
+    cx: &'a mut StatementContext,
+    table: &'a Arc<TableDef>,
+    effects: KeyEffects,
+    what: &'a str,
+    transaction: &'a mut Transaction,
+) -> BoxFuture<'a, Result<(), SqlError>> {
+    Box::pin(enforce(cx, table, effects, what, transaction))
+}
 
-    async fn enforce(
-        &mut self,
-        table: &Arc<TableDef>,
-        effects: KeyEffects,
-        what: &str,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        let KeyEffects { outgoing, incoming, excluding, rows_may_move: _ } = effects;
-        for excluding in excluding {
-            self.exclude(table, excluding, what, transaction).await?;
-        }
-        for incoming in incoming {
-            for updated in [false, true] {
-                let Some(gone) = gone_keys(&incoming, updated)? else { continue };
-                self.take_away(table, &incoming, &gone, what, transaction).await?;
-            }
-        }
-        for outgoing in outgoing.into_iter().filter(|o| !o.pointed.is_empty()) {
-            self.point(table, outgoing, what, transaction).await?;
-        }
-        Ok(())
+async fn enforce(
+    cx: &mut StatementContext,
+    table: &Arc<TableDef>,
+    effects: KeyEffects,
+    what: &str,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let KeyEffects { outgoing, incoming, excluding, rows_may_move: _ } = effects;
+    for excluding in excluding {
+        exclude(cx, table, excluding, what, transaction).await?;
     }
-
-    /// New rows point at keys: they must be there, and stay there until the commit.
-    async fn point(
-        &mut self,
-        table: &Arc<TableDef>,
-        outgoing: Outgoing,
-        what: &str,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        let constraint = &table.constraints[outgoing.constraint];
-        let ConstraintKind::ForeignKey { references, referenced, columns, .. } = &constraint.kind else { return Ok(()) };
-        if transaction.deferred.is_deferred(table.id, constraint) {
-            self.cell.check_unrestricted(FIRE_DEFERRED)?;
-            transaction.deferred.pointed(table.id, &constraint.name, outgoing.pointed);
-            return Ok(());
+    for incoming in incoming {
+        for updated in [false, true] {
+            let Some(gone) = gone_keys(&incoming, updated)? else { continue };
+            take_away(cx, table, &incoming, &gone, what, transaction).await?;
         }
-        let parent = self.referenced_table(*references, transaction)?;
-        let schema = outgoing.pointed[0].schema();
-        let keys = distinct(&concat_batches(&schema, &outgoing.pointed).map_err(arrow_error)?)?;
-        let there = self.kept_keys((&parent, referenced), &keys, what, transaction).await?;
-        transaction.note_checked(table.id, &constraint.name, Waiting { pointed: vec![keys.clone()], ..Waiting::default() });
-        let Some(first) = there.iter().position(|there| !there) else { return Ok(()) };
-        let mut key = keys.slice(first, 1);
-        if outgoing.may_be_outdated && self.pointing_row(table, columns, &key, transaction).await?.is_none() {
-            let missing: BooleanArray = there.iter().map(|there| Some(!there)).collect();
-            let missing = filter_record_batch(&keys, &missing).map_err(arrow_error)?;
-            let Some(other) = self.pointing_row(table, columns, &missing, transaction).await? else { return Ok(()) };
-            key = other;
+    }
+    for outgoing in outgoing.into_iter().filter(|o| !o.pointed.is_empty()) {
+        point(cx, table, outgoing, what, transaction).await?;
+    }
+    Ok(())
+}
+
+/// New rows point at keys: they must be there, and stay there until the commit.
+async fn point(
+    cx: &mut StatementContext,
+    table: &Arc<TableDef>,
+    outgoing: Outgoing,
+    what: &str,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let constraint = &table.constraints[outgoing.constraint];
+    let ConstraintKind::ForeignKey { references, referenced, columns, .. } = &constraint.kind else { return Ok(()) };
+    if transaction.deferred.is_deferred(table.id, constraint) {
+        cx.cell.check_unrestricted(FIRE_DEFERRED)?;
+        transaction.deferred.pointed(table.id, &constraint.name, outgoing.pointed);
+        return Ok(());
+    }
+    let parent = referenced_table(*references, transaction)?;
+    let schema = outgoing.pointed[0].schema();
+    let keys = distinct(&concat_batches(&schema, &outgoing.pointed).map_err(arrow_error)?)?;
+    let there = kept_keys(cx, (&parent, referenced), &keys, what, transaction).await?;
+    transaction.note_checked(table.id, &constraint.name, Waiting { pointed: vec![keys.clone()], ..Waiting::default() });
+    let Some(first) = there.iter().position(|there| !there) else { return Ok(()) };
+    let mut key = keys.slice(first, 1);
+    if outgoing.may_be_outdated && pointing_row(cx, table, columns, &key, transaction).await?.is_none() {
+        let missing: BooleanArray = there.iter().map(|there| Some(!there)).collect();
+        let missing = filter_record_batch(&keys, &missing).map_err(arrow_error)?;
+        let Some(other) = pointing_row(cx, table, columns, &missing, transaction).await? else { return Ok(()) };
+        key = other;
+    }
+    Err(points_nowhere((table, columns, &constraint.name), &parent, &key, &cx.statement_home())?)
+}
+
+/// Which of the keys that foreign keys point at are there, in the table or in its partitions: those stay there until the commit.
+pub(crate) async fn kept_keys(
+    cx: &StatementContext,
+    (parent, referenced): (&Arc<TableDef>, &[ColumnId]),
+    keys: &RecordBatch,
+    what: &str,
+    transaction: &mut Transaction,
+) -> Result<Vec<bool>, SqlError> {
+    let mut found = vec![false; keys.num_rows()];
+    for (holder, columns) in holders(transaction.catalog(), parent, referenced) {
+        let (key, wanted) = parent_key(&holder, &columns, keys, &cx.statement_home())?;
+        let (there, checked_at) = lock_referenced(cx, &holder, &key, &wanted, transaction).await?;
+        if there.contains(&true) {
+            let kept = filter_record_batch(&wanted, &BooleanArray::from(there.clone())).map_err(arrow_error)?;
+            transaction.write(what, holder.id, holder.version)?.read_keys(&key, &kept, checked_at)?;
         }
-        Err(points_nowhere((table, columns, &constraint.name), &parent, &key, &self.statement_home())?)
+        found.iter_mut().zip(there).for_each(|(found, there)| *found |= there);
     }
+    Ok(found)
+}
 
-    /// Which of the keys that foreign keys point at are there, in the table or in its partitions: those stay there until the commit.
-    pub(crate) async fn kept_keys(
-        &self,
-        (parent, referenced): (&Arc<TableDef>, &[ColumnId]),
-        keys: &RecordBatch,
-        what: &str,
-        transaction: &mut Transaction,
-    ) -> Result<Vec<bool>, SqlError> {
-        let mut found = vec![false; keys.num_rows()];
-        for (holder, columns) in holders(transaction.catalog(), parent, referenced) {
-            let (key, wanted) = parent_key(&holder, &columns, keys, &self.statement_home())?;
-            let (there, checked_at) = self.lock_referenced(&holder, &key, &wanted, transaction).await?;
-            if there.contains(&true) {
-                let kept = filter_record_batch(&wanted, &BooleanArray::from(there.clone())).map_err(arrow_error)?;
-                transaction.write(what, holder.id, holder.version)?.read_keys(&key, &kept, checked_at)?;
-            }
-            found.iter_mut().zip(there).for_each(|(found, there)| *found |= there);
-        }
-        Ok(found)
+/// Locks those of the keys that rows of a table have. Says which they are, and the LSN of the view that shows so.
+///
+/// As in PostgreSQL, a transaction with one snapshot references only rows that it can see, and gets 40001 if one of them has gone since.
+async fn lock_referenced(
+    cx: &StatementContext,
+    table: &Arc<TableDef>,
+    key: &UniqueKey,
+    wanted: &RecordBatch,
+    transaction: &Transaction,
+) -> Result<(Vec<bool>, Lsn), SqlError> {
+    let (scope, source) = (transaction.scope(), cx.engine.source.as_ref());
+    scope.lock_table(table.id, LockMode::RowShare).await?;
+    let seen = if scope.is_repeatable { scope.view.clone() } else { scope.newest_view([table.id])? };
+    let was_there = key.present(wanted, &transaction.key_rows_in(&seen, table, source).await?, source).await?;
+    let found = filter_record_batch(wanted, &BooleanArray::from(was_there.clone())).map_err(arrow_error)?;
+    scope.lock_values(table, &[KeyValues { key, values: found, modes: &[LockMode::ForKeyShare] }], KEY_LOCKS_MAX, source).await?;
+    let newest = scope.newest_view([table.id])?;
+    if has_same_rows(&seen, &newest, table.id) {
+        return Ok((was_there, newest.lsn));
     }
+    let is_there = key.present(wanted, &transaction.key_rows_in(&newest, table, source).await?, source).await?;
+    let stays: Vec<bool> = was_there.iter().zip(is_there).map(|(was, is)| *was && is).collect();
+    if scope.is_repeatable && stays != was_there { Err(concurrent("update")) } else { Ok((stays, newest.lsn)) }
+}
 
-    /// Locks those of the keys that rows of a table have. Says which they are, and the LSN of the view that shows so.
-    ///
-    /// As in PostgreSQL, a transaction with one snapshot references only rows that it can see, and gets 40001 if one of them has gone since.
-    async fn lock_referenced(
-        &self,
-        table: &Arc<TableDef>,
-        key: &UniqueKey,
-        wanted: &RecordBatch,
-        transaction: &Transaction,
-    ) -> Result<(Vec<bool>, Lsn), SqlError> {
-        let (scope, source) = (transaction.scope(), self.engine.source.as_ref());
-        scope.lock_table(table.id, LockMode::RowShare).await?;
-        let seen = if scope.is_repeatable { scope.view.clone() } else { scope.newest_view([table.id])? };
-        let was_there = key.present(wanted, &transaction.key_rows_in(&seen, table, source).await?, source).await?;
-        let found = filter_record_batch(wanted, &BooleanArray::from(was_there.clone())).map_err(arrow_error)?;
-        scope.lock_values(table, &[KeyValues { key, values: found, modes: &[LockMode::ForKeyShare] }], KEY_LOCKS_MAX, source).await?;
-        let newest = scope.newest_view([table.id])?;
-        if has_same_rows(&seen, &newest, table.id) {
-            return Ok((was_there, newest.lsn));
-        }
-        let is_there = key.present(wanted, &transaction.key_rows_in(&newest, table, source).await?, source).await?;
-        let stays: Vec<bool> = was_there.iter().zip(is_there).map(|(was, is)| *was && is).collect();
-        if scope.is_repeatable && stays != was_there { Err(concurrent("update")) } else { Ok((stays, newest.lsn)) }
+pub(crate) fn referenced_table(id: TableId, transaction: &Transaction) -> Result<Arc<TableDef>, SqlError> {
+    let found = transaction.catalog().tables.get(&id).cloned();
+    found.ok_or_else(|| SqlError::internal("the table that a foreign key references is gone"))
+}
+
+/// Which of the keys the newest rows of the table have, the transaction's own included.
+pub(crate) async fn present(
+    cx: &StatementContext,
+    parent: &Arc<TableDef>,
+    key: &UniqueKey,
+    wanted: &RecordBatch,
+    transaction: &Transaction,
+) -> Result<Vec<bool>, SqlError> {
+    let source = cx.engine.source.as_ref();
+    key.present(wanted, &transaction.key_rows(parent, source).await?, source).await
+}
+
+/// Keys that foreign keys may point at are gone: what points there goes along, is changed, or stands in the way.
+async fn take_away(
+    cx: &mut StatementContext,
+    table: &Arc<TableDef>,
+    incoming: &Incoming,
+    gone: &Gone,
+    what: &str,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let (key, wanted) = parent_key(table, &incoming.columns, &gone.keys, &cx.statement_home())?;
+    let pointing = cx.engine.references.to(table.id, transaction.catalog());
+    let scope = transaction.scope();
+    for child in pointing.iter().flat_map(|(child, _)| scope.catalog.descendants(child)) {
+        scope.lock_table(child.id, LockMode::RowShare).await?;
     }
-
-    pub(crate) fn referenced_table(&self, id: TableId, transaction: &Transaction) -> Result<Arc<TableDef>, SqlError> {
-        let found = transaction.catalog().tables.get(&id).cloned();
-        found.ok_or_else(|| SqlError::internal("the table that a foreign key references is gone"))
-    }
-
-    /// Which of the keys the newest rows of the table have, the transaction's own included.
-    pub(crate) async fn present(
-        &self,
-        parent: &Arc<TableDef>,
-        key: &UniqueKey,
-        wanted: &RecordBatch,
-        transaction: &Transaction,
-    ) -> Result<Vec<bool>, SqlError> {
-        let source = self.engine.source.as_ref();
-        key.present(wanted, &transaction.key_rows(parent, source).await?, source).await
-    }
-
-    /// Keys that foreign keys may point at are gone: what points there goes along, is changed, or stands in the way.
-    async fn take_away(
-        &mut self,
-        table: &Arc<TableDef>,
-        incoming: &Incoming,
-        gone: &Gone,
-        what: &str,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        let (key, wanted) = parent_key(table, &incoming.columns, &gone.keys, &self.statement_home())?;
-        let pointing = self.engine.references.to(table.id, transaction.catalog());
-        let scope = transaction.scope();
-        for child in pointing.iter().flat_map(|(child, _)| scope.catalog.descendants(child)) {
-            scope.lock_table(child.id, LockMode::RowShare).await?;
-        }
-        // Whatever looks for referencing rows from here on has this view or a newer one.
-        let checked_at = scope.newest_view([table.id])?.lsn;
-        drop(scope);
-        transaction.write(what, table.id, table.version)?.claim_keys(&key, &wanted, checked_at)?;
-        let mut is_deferred = false;
-        let pointing: Vec<_> = pointing
-            .into_iter()
-            .filter_map(|(child, constraint)| match &constraint.kind {
-                ConstraintKind::ForeignKey { columns, referenced, on_delete, on_update, .. } if *referenced == incoming.columns => {
-                    let action = if gone.updated { *on_update } else { *on_delete };
-                    // Only what NO ACTION asks for can wait.
-                    if action == ReferentialAction::NoAction && transaction.deferred.is_deferred(child.id, &constraint) {
-                        transaction.deferred.gone(child.id, &constraint.name, gone.keys.clone());
-                        is_deferred = true;
-                        return None;
-                    }
-                    transaction.note_checked(child.id, &constraint.name, Waiting { gone: vec![gone.keys.clone()], ..Waiting::default() });
-                    let set = constraint.columns_set_on_delete().filter(|_| !gone.updated).unwrap_or_else(|| columns.clone());
-                    Some((child, constraint.name.clone(), columns.clone(), KeyAction { kind: action, set }))
+    // Whatever looks for referencing rows from here on has this view or a newer one.
+    let checked_at = scope.newest_view([table.id])?.lsn;
+    drop(scope);
+    transaction.write(what, table.id, table.version)?.claim_keys(&key, &wanted, checked_at)?;
+    let mut is_deferred = false;
+    let pointing: Vec<_> = pointing
+        .into_iter()
+        .filter_map(|(child, constraint)| match &constraint.kind {
+            ConstraintKind::ForeignKey { columns, referenced, on_delete, on_update, .. } if *referenced == incoming.columns => {
+                let action = if gone.updated { *on_update } else { *on_delete };
+                // Only what NO ACTION asks for can wait.
+                if action == ReferentialAction::NoAction && transaction.deferred.is_deferred(child.id, &constraint) {
+                    transaction.deferred.gone(child.id, &constraint.name, gone.keys.clone());
+                    is_deferred = true;
+                    return None;
                 }
-                _ => None,
-            })
-            .collect();
-        if is_deferred {
-            self.cell.check_unrestricted(FIRE_DEFERRED)?;
-        }
-        for (child, name, _, action) in &pointing {
-            if action.kind == ReferentialAction::Restrict {
-                self.refuse_referenced((table, &incoming.columns), &gone.keys, (child, name), transaction).await?;
+                transaction.note_checked(child.id, &constraint.name, Waiting { gone: vec![gone.keys.clone()], ..Waiting::default() });
+                let set = constraint.columns_set_on_delete().filter(|_| !gone.updated).unwrap_or_else(|| columns.clone());
+                Some((child, constraint.name.clone(), columns.clone(), KeyAction { kind: action, set }))
             }
+            _ => None,
+        })
+        .collect();
+    if is_deferred {
+        cx.cell.check_unrestricted(FIRE_DEFERRED)?;
+    }
+    for (child, name, _, action) in &pointing {
+        if action.kind == ReferentialAction::Restrict {
+            refuse_referenced(cx, (table, &incoming.columns), &gone.keys, (child, name), transaction).await?;
         }
-        for (child, _, columns, action) in &pointing {
-            if matches!(action.kind, ReferentialAction::NoAction | ReferentialAction::Restrict) {
-                continue;
-            }
-            if self.follows_each_key(child, action, gone, transaction)? {
-                Box::pin(self.follow_each_key(child, columns, action, gone, transaction)).await?;
-            } else {
-                Box::pin(self.follow(child, columns, action, gone, transaction)).await?;
-            }
+    }
+    for (child, _, columns, action) in &pointing {
+        if matches!(action.kind, ReferentialAction::NoAction | ReferentialAction::Restrict) {
+            continue;
         }
-        // A default may be one of the keys that have gone.
-        let may_remain = |action: &KeyAction| matches!(action.kind, ReferentialAction::NoAction | ReferentialAction::SetDefault);
-        if pointing.iter().any(|(.., action)| may_remain(action)) {
-            // Another row may have the key by now.
-            let there = self.present(table, &key, &wanted, transaction).await?;
-            let missing: BooleanArray = there.iter().map(|there| Some(!there)).collect();
-            let missing = filter_record_batch(&gone.keys, &missing).map_err(arrow_error)?;
-            if missing.num_rows() > 0 {
-                for (child, name, _, action) in &pointing {
-                    if may_remain(action) {
-                        self.refuse_referenced((table, &incoming.columns), &missing, (child, name), transaction).await?;
-                    }
+        if follows_each_key(cx, child, action, gone, transaction)? {
+            Box::pin(follow_each_key(cx, child, columns, action, gone, transaction)).await?;
+        } else {
+            Box::pin(follow(cx, child, columns, action, gone, transaction)).await?;
+        }
+    }
+    // A default may be one of the keys that have gone.
+    let may_remain = |action: &KeyAction| matches!(action.kind, ReferentialAction::NoAction | ReferentialAction::SetDefault);
+    if pointing.iter().any(|(.., action)| may_remain(action)) {
+        // Another row may have the key by now.
+        let there = present(cx, table, &key, &wanted, transaction).await?;
+        let missing: BooleanArray = there.iter().map(|there| Some(!there)).collect();
+        let missing = filter_record_batch(&gone.keys, &missing).map_err(arrow_error)?;
+        if missing.num_rows() > 0 {
+            for (child, name, _, action) in &pointing {
+                if may_remain(action) {
+                    refuse_referenced(cx, (table, &incoming.columns), &missing, (child, name), transaction).await?;
                 }
             }
         }
-        Ok(())
     }
+    Ok(())
+}
 
-    /// 23503 when a row of the child points at one of the keys.
-    pub(crate) async fn refuse_referenced(
-        &mut self,
-        (table, referenced): (&Arc<TableDef>, &[ColumnId]),
-        keys: &RecordBatch,
-        (child, name): (&Arc<TableDef>, &String),
-        transaction: &Transaction,
-    ) -> Result<(), SqlError> {
-        // As it is now: the statement may have changed it.
-        let Some(child) = transaction.catalog().tables.get(&child.id).cloned() else { return Ok(()) };
-        let Some(constraint) = child.constraints.iter().find(|c| c.name == *name) else { return Ok(()) };
-        let ConstraintKind::ForeignKey { columns, .. } = &constraint.kind else { return Ok(()) };
-        let row = loop {
-            let Some(row) = self.pointing_row(&child, columns, keys, transaction).await? else { return Ok(()) };
-            if Box::pin(self.lock_referencing(&child, columns, &row, transaction)).await? {
-                break row;
-            }
-        };
-        let detail =
-            format!("{} is still referenced from table \"{}\".", key_text(table, referenced, &row, &self.statement_home())?, child.name);
-        let message =
-            format!("update or delete on table \"{}\" violates foreign key constraint \"{name}\" on table \"{}\"", table.name, child.name);
-        Err(SqlError::new(sqlstate::FOREIGN_KEY_VIOLATION, message).with_detail(detail).on_table(&child).on_constraint(name))
-    }
-
-    /// Locks a row that references the key FOR KEY SHARE, as PostgreSQL does before it reports the row: another transaction may be deleting
-    /// it. False if the row has gone since the current scope's view.
-    async fn lock_referencing(
-        &mut self,
-        child: &Arc<TableDef>,
-        columns: &[ColumnId],
-        key: &RecordBatch,
-        transaction: &Transaction,
-    ) -> Result<bool, SqlError> {
-        let scope = self.cell.get();
-
-        for (table, columns) in holders(transaction.catalog(), child, columns) {
-            let staged = self.stage_keys(&table, &columns, key, None)?;
-            self.cell.permits.add_owned(table.id);
-            let query = self.compose(|binder| {
-                let rows = own_rows(binder, &table);
-                let joined = staged.joined_with(binder, &rows)?;
-                Ok(select(binder, id_and_columns(&rows), vec![rows, joined.keys], Some(joined.condition)))
-            })?;
-            let Some(found) = Box::pin(self.first_row(query)).await? else { continue };
-            let (ids, row) = (row_ids(&found, 0), table_rows(&table.arrow_schema_nullable(), found.columns()[1..].to_vec())?);
-            let own_key = self.unique_keys(&table)?.into_iter().find(|key| Some(key.ordinal) == row_key(&table));
-            let keys = FoundKeys::of(own_key.as_ref(), &row)?;
-            let found = FoundRows { table: &table, ids: &ids, keys };
-            return Ok(scope.lock_or_find_changed(&found, LockMode::ForKeyShare, IfLocked::Wait, &self.engine.source).await?.is_empty());
+/// 23503 when a row of the child points at one of the keys.
+pub(crate) async fn refuse_referenced(
+    cx: &mut StatementContext,
+    (table, referenced): (&Arc<TableDef>, &[ColumnId]),
+    keys: &RecordBatch,
+    (child, name): (&Arc<TableDef>, &String),
+    transaction: &Transaction,
+) -> Result<(), SqlError> {
+    // As it is now: the statement may have changed it.
+    let Some(child) = transaction.catalog().tables.get(&child.id).cloned() else { return Ok(()) };
+    let Some(constraint) = child.constraints.iter().find(|c| c.name == *name) else { return Ok(()) };
+    let ConstraintKind::ForeignKey { columns, .. } = &constraint.kind else { return Ok(()) };
+    let row = loop {
+        let Some(row) = pointing_row(cx, &child, columns, keys, transaction).await? else { return Ok(()) };
+        if Box::pin(lock_referencing(cx, &child, columns, &row, transaction)).await? {
+            break row;
         }
-        Ok(true)
-    }
+    };
+    let detail = format!("{} is still referenced from table \"{}\".", key_text(table, referenced, &row, &cx.statement_home())?, child.name);
+    let message =
+        format!("update or delete on table \"{}\" violates foreign key constraint \"{name}\" on table \"{}\"", table.name, child.name);
+    Err(SqlError::new(sqlstate::FOREIGN_KEY_VIOLATION, message).with_detail(detail).on_table(&child).on_constraint(name))
+}
 
-    /// One of the keys at which a row of the table points, as the transaction has it now.
-    pub(crate) async fn pointing_row(
-        &mut self,
-        child: &Arc<TableDef>,
-        columns: &[ColumnId],
-        keys: &RecordBatch,
-        transaction: &Transaction,
-    ) -> Result<Option<RecordBatch>, SqlError> {
-        self.cell.set(newest_scope(child, transaction)?);
-        let staged = self.stage_keys(child, columns, keys, None)?;
-        Ok(Box::pin(self.first_referenced(staged)).await?.map(|row| keys.slice(row, 1)))
-    }
+/// Locks a row that references the key FOR KEY SHARE, as PostgreSQL does before it reports the row: another transaction may be deleting
+/// it. False if the row has gone since the current scope's view.
+async fn lock_referencing(
+    cx: &mut StatementContext,
+    child: &Arc<TableDef>,
+    columns: &[ColumnId],
+    key: &RecordBatch,
+    transaction: &Transaction,
+) -> Result<bool, SqlError> {
+    let scope = cx.cell.get();
 
-    /// Whether an action takes one statement for each key, as in PostgreSQL. That matters to BEFORE triggers of the child that use
-    /// tables: they get the rows in the order of their parents, and may change those of a later parent.
-    /// Keys that change places have to be
-    /// followed at once, or a row would follow twice.
-    fn follows_each_key(
-        &self,
-        child: &Arc<TableDef>,
-        action: &KeyAction,
-        gone: &Gone,
-        transaction: &Transaction,
-    ) -> Result<bool, SqlError> {
-        let set: Vec<usize> = action.set.iter().filter_map(|id| child.columns.iter().position(|c| c.id == *id)).collect();
-        let Some(triggers) = self.triggers(child, &set, transaction)?.filter(|_| gone.keys.num_rows() > 1) else { return Ok(false) };
-        let operation = if action.kind == ReferentialAction::Cascade && !gone.updated { Operation::Delete } else { Operation::Update };
-        Ok(table_access(&triggers.before_row(&[operation]), transaction.catalog()) >= TableAccess::Reads && !gone.has_reused_key()?)
+    for (table, columns) in holders(transaction.catalog(), child, columns) {
+        let staged = stage_keys(cx, &table, &columns, key, None)?;
+        cx.cell.permits.add_owned(table.id);
+        let query = compose(cx, |binder| {
+            let rows = own_rows(binder, &table);
+            let joined = staged.joined_with(binder, &rows)?;
+            Ok(select(binder, id_and_columns(&rows), vec![rows, joined.keys], Some(joined.condition)))
+        })?;
+        let Some(found) = Box::pin(cx.first_row(query)).await? else { continue };
+        let (ids, row) = (row_ids(&found, 0), table_rows(&table.arrow_schema_nullable(), found.columns()[1..].to_vec())?);
+        let own_key = unique_keys(cx, &table)?.into_iter().find(|key| Some(key.ordinal) == row_key(&table));
+        let keys = FoundKeys::of(own_key.as_ref(), &row)?;
+        let found = FoundRows { table: &table, ids: &ids, keys };
+        return Ok(scope.lock_or_find_changed(&found, LockMode::ForKeyShare, IfLocked::Wait, &cx.engine.source).await?.is_empty());
     }
+    Ok(true)
+}
 
-    /// Runs an action once for each key that rows point at, and then once for all other keys: a trigger may have added rows for those.
-    async fn follow_each_key(
-        &mut self,
-        child: &Arc<TableDef>,
-        columns: &[ColumnId],
-        action: &KeyAction,
-        gone: &Gone,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        self.cell.set(newest_scope(child, transaction)?);
-        let count = gone.keys.num_rows();
-        let staged = self.stage_keys(child, columns, &gone.keys, None)?;
-        let query = self.compose(|binder| staged.referenced(binder))?;
-        let mut is_unused = vec![true; count];
-        for found in self.all_rows(query).await? {
-            row_ids(&found, 0).into_iter().for_each(|row| is_unused[row as usize] = false);
-        }
-        for row in (0..count).filter(|row| !is_unused[*row]) {
-            Box::pin(self.follow(child, columns, action, &gone.row(row), transaction)).await?;
-        }
-        if is_unused.contains(&true) {
-            Box::pin(self.follow(child, columns, action, &gone.chosen(&is_unused.into())?, transaction)).await?;
-        }
-        Ok(())
-    }
+/// One of the keys at which a row of the table points, as the transaction has it now.
+pub(crate) async fn pointing_row(
+    cx: &mut StatementContext,
+    child: &Arc<TableDef>,
+    columns: &[ColumnId],
+    keys: &RecordBatch,
+    transaction: &Transaction,
+) -> Result<Option<RecordBatch>, SqlError> {
+    cx.cell.set(newest_scope(child, transaction)?);
+    let staged = stage_keys(cx, child, columns, keys, None)?;
+    Ok(Box::pin(first_referenced(cx, staged)).await?.map(|row| keys.slice(row, 1)))
+}
 
-    /// CASCADE, SET NULL, SET DEFAULT: a statement of its own on the child, which runs as the child's owner.
-    async fn follow(
-        &mut self,
-        child: &Arc<TableDef>,
-        columns: &[ColumnId],
-        action: &KeyAction,
-        gone: &Gone,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        self.cell.set(newest_scope(child, transaction)?);
-        self.cell.permits.add_owned(child.id);
-        let staged = self.stage_keys(child, columns, &gone.keys, gone.after.as_ref())?;
-        let owner = transaction.catalog().owner_of(RightsTarget::Relation(child.id));
-        let _as_owner = (owner != self.cell.identity()?.current).then(|| ActingAs::owner_in_action(&self.cell, owner));
-        Box::pin(self.run_action(staged, action, transaction)).await
+/// Whether an action takes one statement for each key, as in PostgreSQL. That matters to BEFORE triggers of the child that use
+/// tables: they get the rows in the order of their parents, and may change those of a later parent.
+/// Keys that change places have to be
+/// followed at once, or a row would follow twice.
+fn follows_each_key(
+    cx: &StatementContext,
+    child: &Arc<TableDef>,
+    action: &KeyAction,
+    gone: &Gone,
+    transaction: &Transaction,
+) -> Result<bool, SqlError> {
+    let set: Vec<usize> = action.set.iter().filter_map(|id| child.columns.iter().position(|c| c.id == *id)).collect();
+    let Some(triggers) = triggers(cx, child, &set, transaction)?.filter(|_| gone.keys.num_rows() > 1) else { return Ok(false) };
+    let operation = if action.kind == ReferentialAction::Cascade && !gone.updated { Operation::Delete } else { Operation::Update };
+    Ok(table_access(&triggers.before_row(&[operation]), transaction.catalog()) >= TableAccess::Reads && !gone.has_reused_key()?)
+}
+
+/// Runs an action once for each key that rows point at, and then once for all other keys: a trigger may have added rows for those.
+async fn follow_each_key(
+    cx: &mut StatementContext,
+    child: &Arc<TableDef>,
+    columns: &[ColumnId],
+    action: &KeyAction,
+    gone: &Gone,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    cx.cell.set(newest_scope(child, transaction)?);
+    let count = gone.keys.num_rows();
+    let staged = stage_keys(cx, child, columns, &gone.keys, None)?;
+    let query = compose(cx, |binder| staged.referenced(binder))?;
+    let mut is_unused = vec![true; count];
+    for found in cx.all_rows(query).await? {
+        row_ids(&found, 0).into_iter().for_each(|row| is_unused[row as usize] = false);
     }
+    for row in (0..count).filter(|row| !is_unused[*row]) {
+        Box::pin(follow(cx, child, columns, action, &gone.row(row), transaction)).await?;
+    }
+    if is_unused.contains(&true) {
+        Box::pin(follow(cx, child, columns, action, &gone.chosen(&is_unused.into())?, transaction)).await?;
+    }
+    Ok(())
+}
+
+/// CASCADE, SET NULL, SET DEFAULT: a statement of its own on the child, which runs as the child's owner.
+async fn follow(
+    cx: &mut StatementContext,
+    child: &Arc<TableDef>,
+    columns: &[ColumnId],
+    action: &KeyAction,
+    gone: &Gone,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    cx.cell.set(newest_scope(child, transaction)?);
+    cx.cell.permits.add_owned(child.id);
+    let staged = stage_keys(cx, child, columns, &gone.keys, gone.after.as_ref())?;
+    let owner = transaction.catalog().owner_of(RightsTarget::Relation(child.id));
+    let _as_owner = (owner != cx.cell.identity()?.current).then(|| ActingAs::owner_in_action(&cx.cell, owner));
+    Box::pin(run_action(cx, staged, action, transaction)).await
 }
 
 /// The transaction's scope, with the newest rows of a referencing table.

@@ -6,7 +6,7 @@ use quire_binder::tree::{Aggregate, Call, CastContext, Expr, ExprKind, Function,
 use quire_binder::{Binder, BoundIndex, Type, builtins};
 use quire_types::{ColumnDef, ColumnId, IndexForm, IndexKey, TableDef};
 
-use crate::dml::own_queries::{binary, columns_of, derived, equality_key, from_item, not_distinct, query_of, select, stored_rows};
+use crate::dml::own_queries::{binary, columns_of, compose, derived, equality_key, from_item, not_distinct, query_of, select, stored_rows};
 use crate::pg_catalog::objects::indexes::shown_keys;
 use crate::planner::indexes::index_forms;
 use crate::planner::statement_context::StatementContext;
@@ -15,42 +15,34 @@ use crate::table::partitions::part_type;
 use crate::table::unique_key::UniqueKey;
 use crate::{SqlError, values};
 
-impl StatementContext {
-    /// All unique keys of a table, in the order of its constraints.
-    pub(crate) fn unique_keys(&self, table: &TableDef) -> Result<Vec<UniqueKey>, SqlError> {
-        let mut keys = vec![];
-        for (ordinal, constraint) in (0..).zip(&table.constraints) {
-            if let Some(form) = constraint.kind.unique_form() {
-                keys.push(UniqueKey::computed(table, (ordinal, &constraint.name), self.key_form(table, form)?)?);
-            } else if let Some(columns) = constraint.kind.unique_columns() {
-                keys.push(UniqueKey::over(table, ordinal, &constraint.name, columns)?);
-            }
+/// All unique keys of a table, in the order of its constraints.
+pub(crate) fn unique_keys(cx: &StatementContext, table: &TableDef) -> Result<Vec<UniqueKey>, SqlError> {
+    let mut keys = vec![];
+    for (ordinal, constraint) in (0..).zip(&table.constraints) {
+        if let Some(form) = constraint.kind.unique_form() {
+            keys.push(UniqueKey::computed(table, (ordinal, &constraint.name), key_form(cx, table, form)?)?);
+        } else if let Some(columns) = constraint.kind.unique_columns() {
+            keys.push(UniqueKey::over(table, ordinal, &constraint.name, columns)?);
         }
-        Ok(keys)
     }
+    Ok(keys)
+}
 
-    /// How the keys of a table's index are computed.
-    pub(crate) fn key_form(&self, table: &TableDef, index: &IndexForm) -> Result<Arc<KeyForm>, SqlError> {
-        let form = index_forms::key_form(&self.context.state_ref().read(), &self.cell, &self.engine.source, table, index)?;
-        Ok(form.named(|| shown_keys(&self.cell, table, index, true).join(", ")))
-    }
+/// How the keys of a table's index are computed.
+pub(crate) fn key_form(cx: &StatementContext, table: &TableDef, index: &IndexForm) -> Result<Arc<KeyForm>, SqlError> {
+    let form = index_forms::key_form(&cx.context.state_ref().read(), &cx.cell, &cx.engine.source, table, index)?;
+    Ok(form.named(|| shown_keys(&cx.cell, table, index, true).join(", ")))
+}
 
-    /// Describes a key of an index that two rows of the table have, if there is one.
-    pub(crate) async fn repeated_key(&mut self, table: &TableDef, index: &IndexForm) -> Result<Option<String>, SqlError> {
-        let query = self.compose(|binder| repeated_keys(binder, &Arc::new(table.clone()), index))?;
-        let Some(row) = self.first_row(query).await? else { return Ok(None) };
-        let (home, mut parts) = (self.statement_home(), vec![]);
-        for ((field, value), key) in columns_of(&row).zip(&index.keys) {
-            parts.push(values::coerce(
-                value,
-                &field,
-                &ColumnDef::new(ColumnId(0), "key", part_type(table, &key.part)),
-                &table.name,
-                &home,
-            )?);
-        }
-        Ok(Some(self.key_form(table, index)?.described(&parts, &home)?))
+/// Describes a key of an index that two rows of the table have, if there is one.
+pub(crate) async fn repeated_key(cx: &mut StatementContext, table: &TableDef, index: &IndexForm) -> Result<Option<String>, SqlError> {
+    let query = compose(cx, |binder| repeated_keys(binder, &Arc::new(table.clone()), index))?;
+    let Some(row) = cx.first_row(query).await? else { return Ok(None) };
+    let (home, mut parts) = (cx.statement_home(), vec![]);
+    for ((field, value), key) in columns_of(&row).zip(&index.keys) {
+        parts.push(values::coerce(value, &field, &ColumnDef::new(ColumnId(0), "key", part_type(table, &key.part)), &table.name, &home)?);
     }
+    Ok(Some(key_form(cx, table, index)?.described(&parts, &home)?))
 }
 
 /// `SELECT keys FROM table WHERE predicate GROUP BY keys HAVING count(*) > 1`

@@ -12,6 +12,7 @@ use quire_types::{LockMode, LockName, Outcome, RowId};
 use crate::SqlError;
 use crate::base::errors::outcome_error;
 use crate::dml::batches::change_locks::LEAVING_LOCKS_MAX;
+use crate::dml::constraints::deferred_constraints::check_distinct;
 use crate::dml::rows::prepared_table::PreparedTable;
 use crate::planner::statement_context::StatementContext;
 use crate::table::cursor::Cursor;
@@ -177,7 +178,7 @@ impl KeyChecks {
                 if Arc::ptr_eq(&value.key, key)
                     && let Some(other) = duplicate(value, &mut cursor).await?
                 {
-                    Box::pin(cx.refuse_duplicate(value, other, scope, transaction)).await?;
+                    Box::pin(refuse_duplicate(cx, value, other, scope, transaction)).await?;
                 }
             }
         }
@@ -194,29 +195,27 @@ async fn duplicate(value: &KeyValue, cursor: &mut Cursor) -> Result<Option<u64>,
     Ok(cursor.next().await?.then(|| first.min(cursor.id())))
 }
 
-impl StatementContext {
-    /// 23505, unless another transaction is about to delete the other row that has the key.
-    async fn refuse_duplicate(
-        &mut self,
-        value: &KeyValue,
-        other: u64,
-        scope: &Scope,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        let table = value.key.table();
-        if other < OWN_SEGMENT_ROWS {
-            // That row may be locked by a bitmap, for which a lock on the key alone has not waited.
-            scope.locks.take_postponed().await?;
-            scope.locks.release(vec![(value.lock_name(), LockMode::Insert)]);
+/// 23505, unless another transaction is about to delete the other row that has the key.
+async fn refuse_duplicate(
+    cx: &mut StatementContext,
+    value: &KeyValue,
+    other: u64,
+    scope: &Scope,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let table = value.key.table();
+    if other < OWN_SEGMENT_ROWS {
+        // That row may be locked by a bitmap, for which a lock on the key alone has not waited.
+        scope.locks.take_postponed().await?;
+        scope.locks.release(vec![(value.lock_name(), LockMode::Insert)]);
+    }
+    // A transaction that has read the table, and whose snapshot does not have the key, may have inserted it for that reason.
+    let has_misread = scope.reads_of(table.id).is_some_and(|reads| reads.has_read())
+        && duplicate(value, &mut value.key.cursor(&scope.view, transaction.own().get(&table.id), None).await?).await?.is_none();
+    match Box::pin(check_distinct(cx, table, &value.key.key().name, &[value.to_batch()?], transaction)).await {
+        Err(error) if has_misread && error.code == sqlstate::UNIQUE_VIOLATION => {
+            Err(outcome_error(&Outcome::ReadConflict { table: table.id }, |_| Some(table.clone())))
         }
-        // A transaction that has read the table, and whose snapshot does not have the key, may have inserted it for that reason.
-        let has_misread = scope.reads_of(table.id).is_some_and(|reads| reads.has_read())
-            && duplicate(value, &mut value.key.cursor(&scope.view, transaction.own().get(&table.id), None).await?).await?.is_none();
-        match Box::pin(self.check_distinct(table, &value.key.key().name, &[value.to_batch()?], transaction)).await {
-            Err(error) if has_misread && error.code == sqlstate::UNIQUE_VIOLATION => {
-                Err(outcome_error(&Outcome::ReadConflict { table: table.id }, |_| Some(table.clone())))
-            }
-            checked => checked,
-        }
+        checked => checked,
     }
 }

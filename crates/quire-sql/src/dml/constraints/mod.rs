@@ -1,7 +1,7 @@
 //! Enforces unique keys, foreign keys, exclusion constraints and row checks, immediately or at commit.
 
 pub(crate) mod deferred_constraints;
-pub(super) mod error_values;
+pub(crate) mod error_values;
 pub(crate) mod exclusions;
 pub(super) mod foreign_key_values;
 pub(crate) mod foreign_keys;

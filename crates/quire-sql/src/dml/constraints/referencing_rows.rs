@@ -12,13 +12,14 @@ use quire_types::{Catalog, Collation, ColumnId, ConstraintKind, ReferentialActio
 
 use crate::base::row_value::RowValue;
 use crate::dml::batches::found_rows::Found;
-use crate::dml::batches::update_delete::row_ids;
+use crate::dml::batches::update_delete::{change_rows, row_ids};
 use crate::dml::own_queries::{
-    batch_of, binary, columns_of, equality_key, exists, from_item, new_columns, numbered, numbered_rows, own_rows, redirecting, select,
-    stored_rows,
+    batch_of, binary, columns_of, compose, equality_key, exists, from_item, new_columns, numbered, numbered_rows, own_rows, redirecting,
+    select, stage, stored_rows,
 };
 use crate::dml::rows::row_change::RowChange;
 use crate::dml::rows::row_run::Ran;
+use crate::dml::table_cache::prepared_for;
 use crate::planner::statement_context::StatementContext;
 use crate::program::prepared_query::{Inputs, PreparedQuery, STAGED};
 use crate::table::unique_key::arrow_error;
@@ -61,82 +62,72 @@ pub(crate) struct JoinedKeys {
     pub(crate) condition: Expr,
 }
 
-impl StatementContext {
-    /// The keys have the types of the child's columns, or those of the referenced ones.
-    pub(super) fn stage_keys(
-        &self,
-        child: &Arc<TableDef>,
-        columns: &[ColumnId],
-        keys: &RecordBatch,
-        after: Option<&RecordBatch>,
-    ) -> Result<StagedKeys, SqlError> {
-        let positions: Vec<usize> = columns.iter().filter_map(|id| child.columns.iter().position(|column| column.id == *id)).collect();
-        let (mut types, mut staged) = (vec![], vec![]);
-        for ((field, array), position) in std::iter::once(keys).chain(after).flat_map(|rows| columns_of(rows).zip(&positions)) {
-            // Values that are held as the child's are compared as the child's, so that its column needs no cast.
-            let own = child.columns[*position].ty;
-            let ty = if *array.data_type() == own.arrow() { own } else { SqlType::of_field(&field).unwrap_or(own) };
-            types.push(Type::of(ty));
-            staged.push((Arc::new(ty.field("key", true)), array));
-        }
-        let batches = numbered(&[batch_of(staged, keys.num_rows())?])?;
-        let collations = referenced_collations(&self.cell.catalog(), child, columns);
-        Ok(StagedKeys {
-            child: child.clone(),
-            positions,
-            collations,
-            listed: Some(keys.clone()),
-            types,
-            rows: self.stage(&batches)?,
-            batches,
-        })
+/// The keys have the types of the child's columns, or those of the referenced ones.
+pub(super) fn stage_keys(
+    cx: &StatementContext,
+    child: &Arc<TableDef>,
+    columns: &[ColumnId],
+    keys: &RecordBatch,
+    after: Option<&RecordBatch>,
+) -> Result<StagedKeys, SqlError> {
+    let positions: Vec<usize> = columns.iter().filter_map(|id| child.columns.iter().position(|column| column.id == *id)).collect();
+    let (mut types, mut staged) = (vec![], vec![]);
+    for ((field, array), position) in std::iter::once(keys).chain(after).flat_map(|rows| columns_of(rows).zip(&positions)) {
+        // Values that are held as the child's are compared as the child's, so that its column needs no cast.
+        let own = child.columns[*position].ty;
+        let ty = if *array.data_type() == own.arrow() { own } else { SqlType::of_field(&field).unwrap_or(own) };
+        types.push(Type::of(ty));
+        staged.push((Arc::new(ty.field("key", true)), array));
     }
+    let batches = numbered(&[batch_of(staged, keys.num_rows())?])?;
+    let collations = referenced_collations(&cx.cell.catalog(), child, columns);
+    Ok(StagedKeys { child: child.clone(), positions, collations, listed: Some(keys.clone()), types, rows: stage(cx, &batches)?, batches })
+}
 
-    /// The number of a staged key that a row of the child references.
-    pub(super) async fn first_referenced(&mut self, mut keys: StagedKeys) -> Result<Option<usize>, SqlError> {
-        if let Some(listed) = keys.listed.take_if(|listed| listed.num_rows() <= PREPARED_KEYS_MAX) {
-            let query = self.prepared_for(&keys.child, &keys.shape(), || {
-                let mut query = self.compose(|binder| keys.referenced(binder))?;
-                query.walk_mut(&mut redirecting(&Source::Ephemeral(keys.rows.number), &Source::Ephemeral(STAGED)));
-                Ok(PreparedQuery::new(self, query))
-            })?;
-            let mut reading = Transaction::reading(&self.cell.get());
-            if let Some(found) =
-                query.try_values(self, &mut reading, Inputs { parameters: &[], rows_max: Some(1), staged: &[&keys.batches] }).await?
-            {
-                return Ok(found.values().first().and_then(RowValue::as_int).map(|number| number as usize));
-            }
-            keys.listed = Some(listed);
+/// The number of a staged key that a row of the child references.
+pub(super) async fn first_referenced(cx: &mut StatementContext, mut keys: StagedKeys) -> Result<Option<usize>, SqlError> {
+    if let Some(listed) = keys.listed.take_if(|listed| listed.num_rows() <= PREPARED_KEYS_MAX) {
+        let query = prepared_for(cx, &keys.child, &keys.shape(), || {
+            let mut query = compose(cx, |binder| keys.referenced(binder))?;
+            query.walk_mut(&mut redirecting(&Source::Ephemeral(keys.rows.number), &Source::Ephemeral(STAGED)));
+            Ok(PreparedQuery::new(cx, query))
+        })?;
+        let mut reading = Transaction::reading(&cx.cell.get());
+        if let Some(found) =
+            query.try_values(cx, &mut reading, Inputs { parameters: &[], rows_max: Some(1), staged: &[&keys.batches] }).await?
+        {
+            return Ok(found.values().first().and_then(RowValue::as_int).map(|number| number as usize));
         }
-        let query = self.compose(|binder| keys.referenced(binder))?;
-        Ok(Box::pin(self.first_row(query)).await?.map(|found| row_ids(&found, 0)[0] as usize))
+        keys.listed = Some(listed);
     }
+    let query = compose(cx, |binder| keys.referenced(binder))?;
+    Ok(Box::pin(cx.first_row(query)).await?.map(|found| row_ids(&found, 0)[0] as usize))
+}
 
-    /// Runs a foreign key's action for the rows that reference the staged keys.
-    pub(super) async fn run_action(
-        &mut self,
-        mut keys: StagedKeys,
-        action: &KeyAction,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        let (mut found, _pin) = (Found::Nothing, transaction.pin_ids(Some(keys.child.id)));
-        if let Some(listed) = keys.listed.take_if(|listed| listed.num_rows() <= PREPARED_KEYS_MAX) {
-            let prepared = self.prepared_for(&keys.child, &format!("{} {action:?}", keys.shape()), || {
-                let mut change = self.compose(|binder| keys.action(binder, action))?;
-                change.walk_mut(&mut redirecting(&Source::Ephemeral(keys.rows.number), &Source::Ephemeral(STAGED)));
-                Ok(RowChange::new(self, &change))
-            })?;
-            if let Some(change) = prepared.as_ref() {
-                match Box::pin(change.run(self, transaction, Inputs { parameters: &[], rows_max: None, staged: &[&keys.batches] })).await? {
-                    Ran::Done(..) => return Ok(()),
-                    Ran::Left(left) => found = left,
-                }
+/// Runs a foreign key's action for the rows that reference the staged keys.
+pub(super) async fn run_action(
+    cx: &mut StatementContext,
+    mut keys: StagedKeys,
+    action: &KeyAction,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let (mut found, _pin) = (Found::Nothing, transaction.pin_ids(Some(keys.child.id)));
+    if let Some(listed) = keys.listed.take_if(|listed| listed.num_rows() <= PREPARED_KEYS_MAX) {
+        let prepared = prepared_for(cx, &keys.child, &format!("{} {action:?}", keys.shape()), || {
+            let mut change = compose(cx, |binder| keys.action(binder, action))?;
+            change.walk_mut(&mut redirecting(&Source::Ephemeral(keys.rows.number), &Source::Ephemeral(STAGED)));
+            Ok(RowChange::new(cx, &change))
+        })?;
+        if let Some(change) = prepared.as_ref() {
+            match Box::pin(change.run(cx, transaction, Inputs { parameters: &[], rows_max: None, staged: &[&keys.batches] })).await? {
+                Ran::Done(..) => return Ok(()),
+                Ran::Left(left) => found = left,
             }
-            keys.listed = Some(listed);
         }
-        let change = Arc::new(self.compose(|binder| keys.action(binder, action))?);
-        Box::pin(self.change_rows(change, found, None, transaction)).await.map(drop)
+        keys.listed = Some(listed);
     }
+    let change = Arc::new(compose(cx, |binder| keys.action(binder, action))?);
+    Box::pin(change_rows(cx, change, found, None, transaction)).await.map(drop)
 }
 
 impl StagedKeys {

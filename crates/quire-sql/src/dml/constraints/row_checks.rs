@@ -10,61 +10,59 @@ use quire_types::TableDef;
 
 use crate::SqlError;
 use crate::dml::batches::table_writer::failing_row;
-use crate::dml::own_queries::{evaluate, needs_plan, numbered, numbered_rows, select, spelled_out};
+use crate::dml::own_queries::{compile, compose_after, evaluate, needs_plan, numbered, numbered_rows, select, spelled_out, stage};
 use crate::planner::statement_context::StatementContext;
 
-impl StatementContext {
-    /// Fails unless rows of the target pass the change's checks of one kind.
-    pub(crate) async fn enforce_checks(&self, change: &Change, kind: CheckKind, rows: &RecordBatch) -> Result<(), SqlError> {
-        for check in &change.checks {
-            if check.kind != kind || rows.num_rows() == 0 {
-                continue;
-            }
-            let Some(row) = Box::pin(self.first_failing(change, &check.condition, rows)).await? else { continue };
-            return Err(self.check_failed(&change.table(), check, rows, row));
+/// Fails unless rows of the target pass the change's checks of one kind.
+pub(crate) async fn enforce_checks(cx: &StatementContext, change: &Change, kind: CheckKind, rows: &RecordBatch) -> Result<(), SqlError> {
+    for check in &change.checks {
+        if check.kind != kind || rows.num_rows() == 0 {
+            continue;
         }
-        Ok(())
+        let Some(row) = Box::pin(first_failing(cx, change, &check.condition, rows)).await? else { continue };
+        return Err(check_failed(cx, &change.table(), check, rows, row));
     }
+    Ok(())
+}
 
-    /// The error for a row that fails a check.
-    pub(crate) fn check_failed(&self, table: &TableDef, check: &RowCheck, rows: &RecordBatch, row: usize) -> SqlError {
-        let name = check.name.as_ref().map(|name| format!(" \"{name}\"")).unwrap_or_default();
-        let (which, using) = match check.kind {
-            CheckKind::Inserted | CheckKind::Updated => ("new", ""),
-            CheckKind::Conflicting => ("new", " (USING expression)"),
-            CheckKind::MergeUpdate | CheckKind::MergeDelete => ("target", " (USING expression)"),
-            CheckKind::View => {
-                return SqlError::new(
-                    sqlstate::WITH_CHECK_OPTION_VIOLATION,
-                    format!("new row violates check option for view \"{}\"", check.relation),
-                )
-                .with_failing_row(table.id, failing_row(table, rows, row, &self.statement_home()));
-            }
-        };
-        SqlError::new(
-            sqlstate::INSUFFICIENT_PRIVILEGE,
-            format!("{which} row violates row-level security policy{name}{using} for table \"{}\"", check.relation),
-        )
-    }
+/// The error for a row that fails a check.
+pub(crate) fn check_failed(cx: &StatementContext, table: &TableDef, check: &RowCheck, rows: &RecordBatch, row: usize) -> SqlError {
+    let name = check.name.as_ref().map(|name| format!(" \"{name}\"")).unwrap_or_default();
+    let (which, using) = match check.kind {
+        CheckKind::Inserted | CheckKind::Updated => ("new", ""),
+        CheckKind::Conflicting => ("new", " (USING expression)"),
+        CheckKind::MergeUpdate | CheckKind::MergeDelete => ("target", " (USING expression)"),
+        CheckKind::View => {
+            return SqlError::new(
+                sqlstate::WITH_CHECK_OPTION_VIOLATION,
+                format!("new row violates check option for view \"{}\"", check.relation),
+            )
+            .with_failing_row(table.id, failing_row(table, rows, row, &cx.statement_home()));
+        }
+    };
+    SqlError::new(
+        sqlstate::INSUFFICIENT_PRIVILEGE,
+        format!("{which} row violates row-level security policy{name}{using} for table \"{}\"", check.relation),
+    )
+}
 
-    /// The first row of which a condition is not true.
-    async fn first_failing(&self, change: &Change, condition: &Expr, rows: &RecordBatch) -> Result<Option<usize>, SqlError> {
-        let (target, mut values) = (&change.target, spelled_out(&change.target));
-        values.insert(HiddenColumn::TableOid.id(target.id), Expr::integer(change.table().id.0.into(), Type::OID));
-        let condition = condition.with_columns(&values);
-        if !needs_plan(&condition) {
-            let (_, passes) = evaluate(self.compile(&condition, &target.columns)?.as_ref(), rows)?;
-            return Ok(passes.as_boolean().iter().position(|passes| passes != Some(true)));
-        }
-        let staged = self.stage(&numbered(std::slice::from_ref(rows))?)?;
-        let passing: Query = self.compose_after(change.next_id, |binder| {
-            let (rows, number) = numbered_rows(binder, &staged, target.columns.clone());
-            Ok(select(binder, vec![number], vec![rows], Some(condition)))
-        })?;
-        let mut passes = vec![false; rows.num_rows()];
-        for numbers in self.all_rows(passing).await? {
-            numbers.column(0).as_primitive::<Int64Type>().values().iter().for_each(|row| passes[*row as usize] = true);
-        }
-        Ok(passes.iter().position(|passes| !passes))
+/// The first row of which a condition is not true.
+async fn first_failing(cx: &StatementContext, change: &Change, condition: &Expr, rows: &RecordBatch) -> Result<Option<usize>, SqlError> {
+    let (target, mut values) = (&change.target, spelled_out(&change.target));
+    values.insert(HiddenColumn::TableOid.id(target.id), Expr::integer(change.table().id.0.into(), Type::OID));
+    let condition = condition.with_columns(&values);
+    if !needs_plan(&condition) {
+        let (_, passes) = evaluate(compile(cx, &condition, &target.columns)?.as_ref(), rows)?;
+        return Ok(passes.as_boolean().iter().position(|passes| passes != Some(true)));
     }
+    let staged = stage(cx, &numbered(std::slice::from_ref(rows))?)?;
+    let passing: Query = compose_after(cx, change.next_id, |binder| {
+        let (rows, number) = numbered_rows(binder, &staged, target.columns.clone());
+        Ok(select(binder, vec![number], vec![rows], Some(condition)))
+    })?;
+    let mut passes = vec![false; rows.num_rows()];
+    for numbers in cx.all_rows(passing).await? {
+        numbers.column(0).as_primitive::<Int64Type>().values().iter().for_each(|row| passes[*row as usize] = true);
+    }
+    Ok(passes.iter().position(|passes| !passes))
 }

@@ -12,12 +12,14 @@ use quire_types::{Catalog, ColumnDef, ColumnId, ConstraintKind, SqlType, TableDe
 
 use crate::SqlError;
 use crate::base::row_value::RowValue;
-use crate::dml::batches::partition_rows::Place;
+use crate::dml::batches::partition_rows::{Place, places};
 use crate::dml::batches::table_writer::{check_violated, failing_row, null_violated};
+use crate::dml::constraints::index_keys::unique_keys;
 use crate::dml::constraints::key_effects::KeyEffects;
 use crate::dml::generated_columns::stored_expression;
 use crate::dml::own_queries::unnamed_column;
 use crate::dml::row_expressions::{compile_over, value_of};
+use crate::dml::table_cache::prepared_for;
 use crate::lower::definitions::{BoundRow, bind_default, bind_over};
 use crate::lower::domain_checks::DomainChecks;
 use crate::lower::environment::SessionEnvironment;
@@ -60,17 +62,15 @@ pub(crate) struct Reference {
     pub(crate) positions: Vec<usize>,
 }
 
-impl StatementContext {
-    /// `None` for a table that is written in batches only. If its definition is wrong, the writer of batches says so.
-    pub(crate) fn prepared_table(&self, table: &Arc<TableDef>) -> Option<Arc<PreparedTable>> {
-        self.prepared_for(table, "", || PreparedTable::new(self, table)).ok()
-    }
+/// `None` for a table that is written in batches only. If its definition is wrong, the writer of batches says so.
+pub(crate) fn prepared_table(cx: &StatementContext, table: &Arc<TableDef>) -> Option<Arc<PreparedTable>> {
+    prepared_for(cx, table, "", || PreparedTable::new(cx, table)).ok()
 }
 
 impl PreparedTable {
     fn new(cx: &StatementContext, def: &Arc<TableDef>) -> Result<PreparedTable, SqlError> {
         let (catalog, access) = (cx.cell.catalog(), cx.engine.source.access(def));
-        let keys = cx.unique_keys(def)?.into_iter().map(|key| IndexedKey::new(&access, key)).collect::<Result<Vec<_>, _>>()?;
+        let keys = unique_keys(cx, def)?.into_iter().map(|key| IndexedKey::new(&access, key)).collect::<Result<Vec<_>, _>>()?;
         if keys.iter().filter_map(|key| key.key().form.as_ref()?.settings()).any(IndexSettings::has_explicit_reads) {
             return Err(SqlError::unsupported("a prepared key that calls current_setting"));
         }
@@ -89,7 +89,7 @@ impl PreparedTable {
             keys,
             references: effects.outgoing.iter().map(|key| Reference::of(cx, def, key.constraint, &key.positions)).collect(),
             effects,
-            places: cx.places(def, &catalog)?,
+            places: places(cx, def, &catalog)?,
         };
         for (position, column) in def.columns.iter().enumerate() {
             table.add_column(cx, position, column, &catalog)?;

@@ -9,14 +9,14 @@ use quire_binder::Type;
 use quire_binder::tree::{Action, Change, Column, Expr, ExprKind, HiddenColumn, Insert, MergeAction, OnConflict, Source};
 use quire_types::Deferrable;
 
-use crate::dml::batches::change_queries::{joined_columns, merged_values};
+use crate::dml::batches::change_queries::{change_query, joined_columns, merged_values};
 use crate::dml::batches::changed_partitions::has_parts;
 use crate::dml::batches::found_rows::stored_types;
 use crate::dml::batches::merge::merge_operations;
 use crate::dml::batches::on_conflict::conflict_operations;
 use crate::dml::own_queries::{spelled_out, unnamed_column};
 use crate::dml::row_expressions::{Computed, compile_over};
-use crate::dml::rows::prepared_table::PreparedTable;
+use crate::dml::rows::prepared_table::{PreparedTable, prepared_table};
 use crate::dml::triggers::firing::{Triggers, has_triggers};
 use crate::dml::triggers::trigger_access::{TableAccess, table_access};
 use crate::planner::statement_context::StatementContext;
@@ -53,7 +53,7 @@ pub(crate) struct RowChange {
     pub(crate) drawn: Vec<usize>,
 }
 
-/// Gives the rows of [`StatementContext::change_query`].
+/// Gives the rows of [`change_query`].
 pub(crate) enum RowSource {
     Values(Vec<Vec<RowExpr>>),
     Query(Box<PreparedQuery>),
@@ -94,7 +94,7 @@ impl RowChange {
         if !is_supported || def.columns.is_empty() || triggers.iter().any(|triggers| !triggers.before_statement(&operations).is_empty()) {
             return None;
         }
-        let (source, table) = (RowSource::new(cx, change)?, cx.prepared_table(def)?);
+        let (source, table) = (RowSource::new(cx, change)?, prepared_table(cx, def)?);
         let before = triggers.as_ref().map(|triggers| triggers.before_row(&operations)).filter(|before| !before.is_empty());
         let (drawn, upsert) = match &change.action {
             Action::Insert(insert, conflict) => (
@@ -203,7 +203,7 @@ impl RowSource {
                 return Some(RowSource::Values(rows));
             }
         }
-        let query = cx.change_query(change).ok()?;
+        let query = change_query(cx, change).ok()?;
         stored_types(&query.columns, &cx.cell.catalog())?;
         Some(RowSource::Query(Box::new(PreparedQuery::new(cx, query))))
     }

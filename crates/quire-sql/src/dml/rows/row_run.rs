@@ -14,14 +14,18 @@ use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::row_value::RowValue;
 use crate::base::value_rows::ValueRows;
 use crate::dml::batches::found_rows::{Found, as_batch, stored_types};
+use crate::dml::batches::insert::insert_batches;
 use crate::dml::batches::merge::merged_twice;
-use crate::dml::batches::partition_rows::Spread;
+use crate::dml::batches::partition_rows::{Spread, spread_over_partitions};
 use crate::dml::batches::table_change::modified_by_trigger;
 use crate::dml::batches::table_writer::PILED_STATEMENT_BYTES_MAX;
+use crate::dml::constraints::row_checks::check_failed;
 use crate::dml::row_expressions::value_of;
-use crate::dml::rows::prepared_table::assign;
+use crate::dml::rows::prepared_table::{assign, prepared_table};
 use crate::dml::rows::row_change::{RowChange, RowSource, Step};
 use crate::dml::rows::row_writer::{OldRow, RowWriter, operation_of};
+use crate::dml::statement_end::{begin_parts, end_parts};
+use crate::dml::triggers::firing::replicates;
 use crate::planner::statement_context::StatementContext;
 use crate::program::prepared_query::Inputs;
 use crate::table::permits::Purpose;
@@ -85,7 +89,7 @@ impl RowChange {
     fn may_run(&self, cx: &StatementContext, scope: &Scope) -> bool {
         // ON CONFLICT's lookups by key are not certified, and a replica's changes have other triggers and no foreign keys.
         let may_differ = !scope.catalog.triggers.is_empty() || !self.table.effects.is_empty() || self.table.def.is_partitioned();
-        let is_excluded = self.upsert.is_some() && scope.reads.is_some() || may_differ && cx.replicates();
+        let is_excluded = self.upsert.is_some() && scope.reads.is_some() || may_differ && replicates(cx);
         !is_excluded && cx.applied.as_ref().is_none_or(|set| set.row_programs)
     }
 
@@ -306,7 +310,7 @@ impl Run<'_> {
         let RowChange { change, checks, table, .. } = self.plan;
         for (check, condition) in change.checks.iter().zip(checks) {
             if check.kind == kind && !Box::pin(condition.value(self.cx, self.transaction, row, self.parameters)).await?.is_true() {
-                return Err(self.cx.check_failed(&table.def, check, &table.batch(row, &table.nullable_schema)?, 0));
+                return Err(check_failed(self.cx, &table.def, check, &table.batch(row, &table.nullable_schema)?, 0));
             }
         }
         Ok(())
@@ -329,10 +333,12 @@ impl Run<'_> {
             values.extend(row);
         }
         let (cx, transaction) = (&mut *self.cx, &mut *self.transaction);
-        let parts = cx.begin_parts();
-        for Spread { table: part, rows, .. } in cx.spread(&table.def, &table.batch(&values, &table.nullable_schema)?, &scope.catalog)? {
-            let Some(prepared) = cx.prepared_table(&part) else {
-                Box::pin(cx.insert_batches(&part, vec![rows], "INSERT", None, transaction)).await?;
+        let parts = begin_parts(cx);
+        for Spread { table: part, rows, .. } in
+            spread_over_partitions(cx, &table.def, &table.batch(&values, &table.nullable_schema)?, &scope.catalog)?
+        {
+            let Some(prepared) = prepared_table(cx, &part) else {
+                Box::pin(insert_batches(cx, &part, vec![rows], "INSERT", None, transaction)).await?;
                 continue;
             };
             scope.lock_table(part.id, LockMode::RowExclusive).await?;
@@ -345,7 +351,7 @@ impl Run<'_> {
             writer.check_keys(cx, transaction).await?;
             writer.end(cx, transaction, &self.plan.operations).await?;
         }
-        Box::pin(cx.end_parts(parts, transaction)).await?;
+        Box::pin(end_parts(cx, parts, transaction)).await?;
         cx.cell.set(scope.clone());
         Ok(())
     }

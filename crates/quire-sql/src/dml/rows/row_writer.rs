@@ -16,9 +16,10 @@ use crate::dml::batches::table_writer::check_places;
 use crate::dml::batches::update_delete::table_rows;
 use crate::dml::constraints::key_checks::KeyChecks;
 use crate::dml::rows::prepared_table::{PreparedTable, Reference, differs};
-use crate::dml::triggers::firing::Triggers;
+use crate::dml::triggers::firing::{Triggers, before_each};
 use crate::planner::statement_context::StatementContext;
 
+use crate::dml::statement_end::{end_foreign_keys, end_triggers};
 use crate::transaction::pending_write::PILED_BYTES_MAX;
 use crate::transaction::pinned_ids::IdPin;
 use crate::transaction::row_events::{Operation, RowEvents};
@@ -102,7 +103,7 @@ impl<'a> RowWriter<'a> {
             old: batch(old)?,
             new: batch(new.as_ref().map(|row| row.as_slice()))?,
         };
-        let (stays, made) = cx.before_each(triggers, events, transaction).await?;
+        let (stays, made) = before_each(cx, triggers, events, transaction).await?;
         if stays.true_count() == 0 {
             return Ok(false);
         }
@@ -323,9 +324,9 @@ impl<'a> RowWriter<'a> {
             if operations.iter().any(|operation| self.has_before_triggers(*operation)) {
                 effects.may_be_outdated();
             }
-            cx.end_foreign_keys(&self.table.def, effects, self.what, transaction).await?;
+            end_foreign_keys(cx, &self.table.def, effects, self.what, transaction).await?;
         }
-        cx.end_triggers(self.triggers.take().map(|triggers| *triggers), operations, transaction).await
+        end_triggers(cx, self.triggers.take().map(|triggers| *triggers), operations, transaction).await
     }
 }
 

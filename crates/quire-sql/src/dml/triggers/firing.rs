@@ -1,6 +1,6 @@
 //! Triggers: what a statement that changes rows calls before and after it.
 //!
-//! Who writes rows asks [`StatementContext::triggers`] once for a statement, and for most tables there are none. BEFORE triggers see each row before
+//! Who writes rows asks [`triggers`] once for a statement, and for most tables there are none. BEFORE triggers see each row before
 //! it is written and may change it or leave it out; INSTEAD OF triggers see it in its stead. What AFTER triggers are to see waits until the statement's
 //! rows are the transaction's ([`crate::dml::statement_end`]), and what deferred ones are, until its end ([`crate::dml::constraints::deferred_constraints`]).
 
@@ -17,6 +17,9 @@ use quire_types::{Catalog, ColumnId, SqlType, TableDef, TriggerDef, TriggerEnabl
 
 use crate::SqlError;
 
+use crate::dml::generated_columns::stored_columns;
+use crate::dml::own_queries::compose;
+use crate::dml::row_expressions::stored_values;
 use crate::execution::held_rows::HeldRows;
 use crate::lower::definitions::{BoundRow, trigger_condition};
 use crate::planner::function_service::FiredTrigger;
@@ -197,247 +200,247 @@ pub(crate) fn has_triggers(table: &Arc<TableDef>, catalog: &Catalog) -> bool {
     !catalog.triggers.is_empty() && (catalog.descendants(table).iter().any(is_on) || catalog.ancestors(table).iter().any(is_on))
 }
 
-impl StatementContext {
-    /// Whether the session writes what was checked elsewhere, without ordinary triggers and foreign keys.
-    pub(crate) fn replicates(&self) -> bool {
-        self.settings.lock().in_force().is_replica
-    }
+/// Whether the session writes what was checked elsewhere, without ordinary triggers and foreign keys.
+pub(crate) fn replicates(cx: &StatementContext) -> bool {
+    cx.settings.lock().in_force().is_replica
+}
 
-    /// The triggers that a change of a table's rows may fire; `set` are the columns that an UPDATE sets.
-    pub(crate) fn triggers(&self, table: &Arc<TableDef>, set: &[usize], transaction: &Transaction) -> Result<Option<Triggers>, SqlError> {
-        let catalog = transaction.catalog();
-        if catalog.triggers.is_empty() {
-            return Ok(None);
+/// The triggers that a change of a table's rows may fire; `set` are the columns that an UPDATE sets.
+pub(crate) fn triggers(
+    cx: &StatementContext,
+    table: &Arc<TableDef>,
+    set: &[usize],
+    transaction: &Transaction,
+) -> Result<Option<Triggers>, SqlError> {
+    let catalog = transaction.catalog();
+    if catalog.triggers.is_empty() {
+        return Ok(None);
+    }
+    Ok(Triggers::on(table, set, catalog, replicates(cx)))
+}
+
+/// Those FOR EACH STATEMENT before it.
+pub(crate) async fn begin_triggers(
+    cx: &mut StatementContext,
+    triggers: Option<&Triggers>,
+    operations: &[Operation],
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let Some(triggers) = triggers else { return Ok(()) };
+    for operation in operations {
+        for trigger in triggers.of(TriggerTiming::Before, false, *operation) {
+            Box::pin(fire(cx, &triggers.table, &trigger, &of_statement(*operation), vec![], transaction)).await?;
         }
-        Ok(Triggers::on(table, set, catalog, self.replicates()))
     }
+    Ok(())
+}
 
-    /// Those FOR EACH STATEMENT before it.
-    pub(crate) async fn begin_triggers(
-        &mut self,
-        triggers: Option<&Triggers>,
-        operations: &[Operation],
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        let Some(triggers) = triggers else { return Ok(()) };
-        for operation in operations {
-            for trigger in triggers.of(TriggerTiming::Before, false, *operation) {
-                Box::pin(self.fire(&triggers.table, &trigger, &of_statement(*operation), vec![], transaction)).await?;
+/// Those FOR EACH ROW before rows are written, or instead of that: which of the rows are, and as what.
+pub(crate) async fn before_rows(
+    cx: &mut StatementContext,
+    triggers: &Triggers,
+    operation: Operation,
+    (old, new): (Option<RecordBatch>, Option<RecordBatch>),
+    transaction: &mut Transaction,
+) -> Result<(BooleanArray, Option<RecordBatch>), SqlError> {
+    let events = RowEvents { operation, old, new };
+    let (stays, made) = if triggers.of(triggers.first, true, operation).len() < 2 || events.rows() < 2 {
+        before_each(cx, triggers, events, transaction).await?
+    } else {
+        // Each row has met all of them before the next one meets any.
+        let (mut stay, mut made) = (vec![], vec![]);
+        for row in 0..events.rows() {
+            let (stays, row) = before_each(cx, triggers, events.row(row), transaction).await?;
+            stay.push(stays.true_count() > 0);
+            made.extend(row);
+        }
+        (BooleanArray::from(stay), events.new.map(|rows| concat_batches(&rows.schema(), &made)).transpose().map_err(internal)?)
+    };
+    // What is computed of other columns is so of those that triggers have made.
+    Ok((stays, made.map(|rows| stored_columns(cx, &triggers.table)?.fill(rows)).transpose()?))
+}
+
+/// Fires one trigger after the other for all the rows. Generated columns are left to the caller.
+pub(crate) async fn before_each(
+    cx: &mut StatementContext,
+    triggers: &Triggers,
+    mut events: RowEvents,
+    transaction: &mut Transaction,
+) -> Result<(BooleanArray, Option<RecordBatch>), SqlError> {
+    let mut kept: Vec<bool> = vec![true; events.rows()];
+    for trigger in &triggers.of(triggers.first, true, events.operation) {
+        if events.rows() == 0 {
+            break;
+        }
+        let fired = Box::pin(fire(cx, &triggers.table, trigger, &events, vec![], transaction)).await?;
+        let Some((stays, changed)) = fired else { continue };
+        let mut left = stays.iter();
+        kept.iter_mut().filter(|kept| **kept).for_each(|kept| *kept = left.next().flatten() == Some(true));
+        events.new = events.new.map(|_| changed);
+        if stays.true_count() < stays.len() {
+            events = events.chosen(&stays)?;
+        }
+    }
+    Ok((BooleanArray::from(kept), events.new))
+}
+
+/// Those after it, of rows and of the statement. The transaction has its rows.
+pub(crate) async fn fire_after(
+    cx: &mut StatementContext,
+    mut triggers: Triggers,
+    operations: &[Operation],
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let _as_statement = ActingAs::outside_actions(&cx.cell);
+    let changed = in_batches(std::mem::take(&mut triggers.changed), &triggers.table)?;
+    for events in &changed {
+        let (mut now, mut later) = (vec![], vec![]);
+        for trigger in triggers.of(TriggerTiming::After, true, events.operation) {
+            let waits = trigger.constraint.is_some_and(|(when, _)| transaction.deferred.waits(trigger.table, &trigger.name, when));
+            if waits { &mut later } else { &mut now }.push(trigger);
+        }
+        for trigger in later {
+            // Its condition is about what is there now.
+            let wanted = wanted(cx, &trigger, &triggers.table, events)?;
+            let events = wanted.map_or_else(|| Ok(events.clone()), |wanted| events.chosen(&wanted))?;
+            if events.rows() > 0 {
+                cx.cell.check_unrestricted(FIRE_DEFERRED)?;
+            }
+            transaction.deferred.fires(&trigger, events);
+        }
+        let rows = if now.len() < 2 { 1 } else { events.rows() };
+        for row in 0..rows {
+            let events = if rows == 1 { events.clone() } else { events.row(row) };
+            for trigger in &now {
+                let tables = triggers.transition_tables(trigger, events.operation, &changed);
+                Box::pin(fire(cx, &triggers.table, trigger, &events, tables, transaction)).await?;
             }
         }
-        Ok(())
     }
-
-    /// Those FOR EACH ROW before rows are written, or instead of that: which of the rows are, and as what.
-    pub(crate) async fn before_rows(
-        &mut self,
-        triggers: &Triggers,
-        operation: Operation,
-        (old, new): (Option<RecordBatch>, Option<RecordBatch>),
-        transaction: &mut Transaction,
-    ) -> Result<(BooleanArray, Option<RecordBatch>), SqlError> {
-        let events = RowEvents { operation, old, new };
-        let (stays, made) = if triggers.of(triggers.first, true, operation).len() < 2 || events.rows() < 2 {
-            self.before_each(triggers, events, transaction).await?
-        } else {
-            // Each row has met all of them before the next one meets any.
-            let (mut stay, mut made) = (vec![], vec![]);
-            for row in 0..events.rows() {
-                let (stays, row) = self.before_each(triggers, events.row(row), transaction).await?;
-                stay.push(stays.true_count() > 0);
-                made.extend(row);
-            }
-            (BooleanArray::from(stay), events.new.map(|rows| concat_batches(&rows.schema(), &made)).transpose().map_err(internal)?)
-        };
-        // What is computed of other columns is so of those that triggers have made.
-        Ok((stays, made.map(|rows| self.stored_columns(&triggers.table)?.fill(rows)).transpose()?))
-    }
-
-    /// Fires one trigger after the other for all the rows. Generated columns are left to the caller.
-    pub(crate) async fn before_each(
-        &mut self,
-        triggers: &Triggers,
-        mut events: RowEvents,
-        transaction: &mut Transaction,
-    ) -> Result<(BooleanArray, Option<RecordBatch>), SqlError> {
-        let mut kept: Vec<bool> = vec![true; events.rows()];
-        for trigger in &triggers.of(triggers.first, true, events.operation) {
-            if events.rows() == 0 {
-                break;
-            }
-            let fired = Box::pin(self.fire(&triggers.table, trigger, &events, vec![], transaction)).await?;
-            let Some((stays, changed)) = fired else { continue };
-            let mut left = stays.iter();
-            kept.iter_mut().filter(|kept| **kept).for_each(|kept| *kept = left.next().flatten() == Some(true));
-            events.new = events.new.map(|_| changed);
-            if stays.true_count() < stays.len() {
-                events = events.chosen(&stays)?;
-            }
+    for operation in operations.iter().rev() {
+        for trigger in triggers.of(TriggerTiming::After, false, *operation) {
+            let tables = triggers.transition_tables(&trigger, *operation, &changed);
+            Box::pin(fire(cx, &triggers.table, &trigger, &of_statement(*operation), tables, transaction)).await?;
         }
-        Ok((BooleanArray::from(kept), events.new))
     }
+    Ok(())
+}
 
-    /// Those after it, of rows and of the statement. The transaction has its rows.
-    pub(crate) async fn fire_after(
-        &mut self,
-        mut triggers: Triggers,
-        operations: &[Operation],
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        let _as_statement = ActingAs::outside_actions(&self.cell);
-        let changed = in_batches(std::mem::take(&mut triggers.changed), &triggers.table)?;
-        for events in &changed {
-            let (mut now, mut later) = (vec![], vec![]);
-            for trigger in triggers.of(TriggerTiming::After, true, events.operation) {
-                let waits = trigger.constraint.is_some_and(|(when, _)| transaction.deferred.waits(trigger.table, &trigger.name, when));
-                if waits { &mut later } else { &mut now }.push(trigger);
+/// Fires a trigger that has waited for the end of the transaction.
+pub(crate) async fn fire_deferred(
+    cx: &mut StatementContext,
+    trigger: &Arc<TriggerDef>,
+    events: &RowEvents,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let Some(table) = transaction.catalog().tables.get(&trigger.table).cloned() else { return Ok(()) };
+    cx.cell.set(transaction.scope());
+    let unconditional = Arc::new(TriggerDef { condition: None, ..trigger.as_ref().clone() });
+    Box::pin(fire(cx, &table, &unconditional, events, vec![], transaction)).await.map(drop)
+}
+
+/// The rows for which a trigger's condition holds; `None` where it has none.
+fn wanted(cx: &StatementContext, trigger: &TriggerDef, table: &TableDef, events: &RowEvents) -> Result<Option<BooleanArray>, SqlError> {
+    trigger.condition.as_ref().map(|condition| holds(cx, condition, table, events.old.as_ref(), events.new.as_ref())).transpose()
+}
+
+/// Calls a trigger's function for the rows for which its condition holds; for the statement where there are none. Of one that sees rows first:
+/// which of them stay, and as what.
+async fn fire(
+    cx: &mut StatementContext,
+    table: &Arc<TableDef>,
+    trigger: &Arc<TriggerDef>,
+    events: &RowEvents,
+    transition_tables: Vec<TransitionTable<'_>>,
+    transaction: &mut Transaction,
+) -> Result<Option<(BooleanArray, RecordBatch)>, SqlError> {
+    let wanted = wanted(cx, trigger, table, events)?;
+    if wanted.as_ref().is_some_and(|wanted| wanted.true_count() == 0) {
+        return Ok(None);
+    }
+    let RowEvents { operation, old, new } = events.clone();
+    let Some(name) = trigger_function_name(trigger.function) else {
+        let function = transaction.catalog().functions.get(trigger.function).cloned();
+        let function = function.ok_or_else(|| SqlError::internal("the function of a trigger is gone"))?;
+        let has_rows = old.as_ref().or(new.as_ref()).is_some();
+        let schema = schema_name(transaction.catalog(), table.schema);
+        let fired = FiredTrigger { trigger: trigger.clone(), function, table: table.clone(), schema, operation, old, new, wanted };
+        let shown = (!transition_tables.is_empty()).then(|| transaction.show(transition_tables, cx.options.backend_pid));
+        let given = cx.call_trigger(fired, transaction).await?;
+        shown.into_iter().for_each(|shown| transaction.hide(shown));
+        return Ok(given.filter(|_| has_rows && trigger.timing != TriggerTiming::After));
+    };
+    let as_it_was = new.clone();
+    let given = builtin_trigger(cx, name, trigger, table, (old, new))?;
+    let (Some((stays, made)), Some(as_it_was)) = (given.filter(|_| trigger.timing == TriggerTiming::Before), as_it_was) else {
+        return Ok(None);
+    };
+    let Some(wanted) = wanted else { return Ok(Some((stays, made))) };
+    let stays = stays.iter().zip(wanted.iter()).map(|(stays, wanted)| Some(stays == Some(true) || wanted != Some(true))).collect();
+    let columns = made.columns().iter().zip(as_it_was.columns()).map(|(made, was)| zip(&wanted, made, was));
+    let columns = columns.collect::<Result<Vec<_>, _>>().map_err(internal)?;
+    Ok(Some((stays, RecordBatch::try_new(made.schema(), columns).map_err(internal)?)))
+}
+
+/// The rows for which WHEN holds. A condition reads no row that its event lacks, so any row can stand in for that.
+fn holds(
+    cx: &StatementContext,
+    condition: &str,
+    table: &TableDef,
+    old: Option<&RecordBatch>,
+    new: Option<&RecordBatch>,
+) -> Result<BooleanArray, SqlError> {
+    let sides = old.or(new).zip(new.or(old)).map(<[_; 2]>::from);
+    let bind = || trigger_condition(&cx.cell, table, condition);
+    let truth = stored_values(cx, table, (condition, SqlType::Bool), &bind, sides.as_slice().as_flattened())?;
+    Ok(if truth.null_count() == 0 { truth.as_boolean().clone() } else { prep_null_mask_filter(truth.as_boolean()) })
+}
+
+/// Functions of PostgreSQL's own.
+fn builtin_trigger(
+    cx: &StatementContext,
+    name: &str,
+    trigger: &TriggerDef,
+    table: &Arc<TableDef>,
+    (old, new): (Option<RecordBatch>, Option<RecordBatch>),
+) -> Result<Option<(BooleanArray, RecordBatch)>, SqlError> {
+    if name == crate::base::builtin::MODDATETIME {
+        let rows = super::moddatetime::stamped(trigger, table, (old.as_ref(), new.as_ref()), &cx.statement_home())?;
+        return Ok(Some((BooleanArray::from(vec![true; rows.num_rows()]), rows)));
+    }
+    let Some(new) = new else { return Ok(None) };
+    if name == "suppress_redundant_updates_trigger" {
+        let Some(old) = old else { return Ok(None) };
+        let is_same = |row: usize| old.columns().iter().zip(new.columns()).all(|(old, new)| old.slice(row, 1) == new.slice(row, 1));
+        return Ok(Some(((0..new.num_rows()).map(|row| Some(!is_same(row))).collect(), new)));
+    }
+    // The column that is made, the configuration, and the columns that it is made of.
+    let [target, configuration, sources @ ..] = trigger.arguments.as_slice() else {
+        let message = "tsvector_update_trigger: arguments must be tsvector_field, ts_config, text_field1, ...)";
+        return Err(SqlError::new(sqlstate::TRIGGER_PROTOCOL_VIOLATED, message));
+    };
+    let position = |name: &String| {
+        let found = table.column_index(name);
+        found.ok_or_else(|| SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist")))
+    };
+    let target = position(target)?;
+    let bind = || {
+        compose(cx, |binder| {
+            let (row, mut texts) = (binder.add_table(table, None), vec![Expr::text(" ", Type::TEXT), Expr::text("", Type::TEXT)]);
+            for name in sources {
+                texts.push(row.columns[position(name)?].expr());
             }
-            for trigger in later {
-                // Its condition is about what is there now.
-                let wanted = self.wanted(&trigger, &triggers.table, events)?;
-                let events = wanted.map_or_else(|| Ok(events.clone()), |wanted| events.chosen(&wanted))?;
-                if events.rows() > 0 {
-                    self.cell.check_unrestricted(FIRE_DEFERRED)?;
-                }
-                transaction.deferred.fires(&trigger, events);
-            }
-            let rows = if now.len() < 2 { 1 } else { events.rows() };
-            for row in 0..rows {
-                let events = if rows == 1 { events.clone() } else { events.row(row) };
-                for trigger in &now {
-                    let tables = triggers.transition_tables(trigger, events.operation, &changed);
-                    Box::pin(self.fire(&triggers.table, trigger, &events, tables, transaction)).await?;
-                }
-            }
-        }
-        for operation in operations.iter().rev() {
-            for trigger in triggers.of(TriggerTiming::After, false, *operation) {
-                let tables = triggers.transition_tables(&trigger, *operation, &changed);
-                Box::pin(self.fire(&triggers.table, &trigger, &of_statement(*operation), tables, transaction)).await?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Fires a trigger that has waited for the end of the transaction.
-    pub(crate) async fn fire_deferred(
-        &mut self,
-        trigger: &Arc<TriggerDef>,
-        events: &RowEvents,
-        transaction: &mut Transaction,
-    ) -> Result<(), SqlError> {
-        let Some(table) = transaction.catalog().tables.get(&trigger.table).cloned() else { return Ok(()) };
-        self.cell.set(transaction.scope());
-        let unconditional = Arc::new(TriggerDef { condition: None, ..trigger.as_ref().clone() });
-        Box::pin(self.fire(&table, &unconditional, events, vec![], transaction)).await.map(drop)
-    }
-
-    /// The rows for which a trigger's condition holds; `None` where it has none.
-    fn wanted(&self, trigger: &TriggerDef, table: &TableDef, events: &RowEvents) -> Result<Option<BooleanArray>, SqlError> {
-        trigger.condition.as_ref().map(|condition| self.holds(condition, table, events.old.as_ref(), events.new.as_ref())).transpose()
-    }
-
-    /// Calls a trigger's function for the rows for which its condition holds; for the statement where there are none. Of one that sees rows first:
-    /// which of them stay, and as what.
-    async fn fire(
-        &mut self,
-        table: &Arc<TableDef>,
-        trigger: &Arc<TriggerDef>,
-        events: &RowEvents,
-        transition_tables: Vec<TransitionTable<'_>>,
-        transaction: &mut Transaction,
-    ) -> Result<Option<(BooleanArray, RecordBatch)>, SqlError> {
-        let wanted = self.wanted(trigger, table, events)?;
-        if wanted.as_ref().is_some_and(|wanted| wanted.true_count() == 0) {
-            return Ok(None);
-        }
-        let RowEvents { operation, old, new } = events.clone();
-        let Some(name) = trigger_function_name(trigger.function) else {
-            let function = transaction.catalog().functions.get(trigger.function).cloned();
-            let function = function.ok_or_else(|| SqlError::internal("the function of a trigger is gone"))?;
-            let has_rows = old.as_ref().or(new.as_ref()).is_some();
-            let schema = schema_name(transaction.catalog(), table.schema);
-            let fired = FiredTrigger { trigger: trigger.clone(), function, table: table.clone(), schema, operation, old, new, wanted };
-            let shown = (!transition_tables.is_empty()).then(|| transaction.show(transition_tables, self.options.backend_pid));
-            let given = self.call_trigger(fired, transaction).await?;
-            shown.into_iter().for_each(|shown| transaction.hide(shown));
-            return Ok(given.filter(|_| has_rows && trigger.timing != TriggerTiming::After));
-        };
-        let as_it_was = new.clone();
-        let given = self.builtin_trigger(name, trigger, table, (old, new))?;
-        let (Some((stays, made)), Some(as_it_was)) = (given.filter(|_| trigger.timing == TriggerTiming::Before), as_it_was) else {
-            return Ok(None);
-        };
-        let Some(wanted) = wanted else { return Ok(Some((stays, made))) };
-        let stays = stays.iter().zip(wanted.iter()).map(|(stays, wanted)| Some(stays == Some(true) || wanted != Some(true))).collect();
-        let columns = made.columns().iter().zip(as_it_was.columns()).map(|(made, was)| zip(&wanted, made, was));
-        let columns = columns.collect::<Result<Vec<_>, _>>().map_err(internal)?;
-        Ok(Some((stays, RecordBatch::try_new(made.schema(), columns).map_err(internal)?)))
-    }
-
-    /// The rows for which WHEN holds. A condition reads no row that its event lacks, so any row can stand in for that.
-    fn holds(
-        &self,
-        condition: &str,
-        table: &TableDef,
-        old: Option<&RecordBatch>,
-        new: Option<&RecordBatch>,
-    ) -> Result<BooleanArray, SqlError> {
-        let sides = old.or(new).zip(new.or(old)).map(<[_; 2]>::from);
-        let bind = || trigger_condition(&self.cell, table, condition);
-        let truth = self.stored_values(table, (condition, SqlType::Bool), &bind, sides.as_slice().as_flattened())?;
-        Ok(if truth.null_count() == 0 { truth.as_boolean().clone() } else { prep_null_mask_filter(truth.as_boolean()) })
-    }
-
-    /// Functions of PostgreSQL's own.
-    fn builtin_trigger(
-        &self,
-        name: &str,
-        trigger: &TriggerDef,
-        table: &Arc<TableDef>,
-        (old, new): (Option<RecordBatch>, Option<RecordBatch>),
-    ) -> Result<Option<(BooleanArray, RecordBatch)>, SqlError> {
-        if name == crate::base::builtin::MODDATETIME {
-            let rows = super::moddatetime::stamped(trigger, table, (old.as_ref(), new.as_ref()), &self.statement_home())?;
-            return Ok(Some((BooleanArray::from(vec![true; rows.num_rows()]), rows)));
-        }
-        let Some(new) = new else { return Ok(None) };
-        if name == "suppress_redundant_updates_trigger" {
-            let Some(old) = old else { return Ok(None) };
-            let is_same = |row: usize| old.columns().iter().zip(new.columns()).all(|(old, new)| old.slice(row, 1) == new.slice(row, 1));
-            return Ok(Some(((0..new.num_rows()).map(|row| Some(!is_same(row))).collect(), new)));
-        }
-        // The column that is made, the configuration, and the columns that it is made of.
-        let [target, configuration, sources @ ..] = trigger.arguments.as_slice() else {
-            let message = "tsvector_update_trigger: arguments must be tsvector_field, ts_config, text_field1, ...)";
-            return Err(SqlError::new(sqlstate::TRIGGER_PROTOCOL_VIOLATED, message));
-        };
-        let position = |name: &String| {
-            let found = table.column_index(name);
-            found.ok_or_else(|| SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist")))
-        };
-        let target = position(target)?;
-        let bind = || {
-            self.compose(|binder| {
-                let (row, mut texts) = (binder.add_table(table, None), vec![Expr::text(" ", Type::TEXT), Expr::text("", Type::TEXT)]);
-                for name in sources {
-                    texts.push(row.columns[position(name)?].expr());
-                }
-                let text = binder.call("concat_ws", texts, Position::default())?;
-                let configuration = Expr::text(configuration.trim_start_matches("pg_catalog."), Type::UNKNOWN);
-                Ok(BoundRow {
-                    exprs: vec![binder.call("to_tsvector", vec![configuration, text], Position::default())?],
-                    columns: row.columns,
-                })
-            })
-        };
-        let made = self.stored_values(table, (&trigger.arguments.join("\0"), SqlType::Tsvector), &bind, &[&new])?;
-        let mut columns = new.columns().to_vec();
-        let wanted = table.columns[target].ty.arrow();
-        columns[target] = arrow::compute::cast(&made, &wanted).map_err(|error| SqlError::internal(error.to_string()))?;
-        let rows = RecordBatch::try_new(new.schema(), columns).map_err(|error| SqlError::internal(error.to_string()))?;
-        Ok(Some((BooleanArray::from(vec![true; rows.num_rows()]), rows)))
-    }
+            let text = binder.call("concat_ws", texts, Position::default())?;
+            let configuration = Expr::text(configuration.trim_start_matches("pg_catalog."), Type::UNKNOWN);
+            Ok(BoundRow { exprs: vec![binder.call("to_tsvector", vec![configuration, text], Position::default())?], columns: row.columns })
+        })
+    };
+    let made = stored_values(cx, table, (&trigger.arguments.join("\0"), SqlType::Tsvector), &bind, &[&new])?;
+    let mut columns = new.columns().to_vec();
+    let wanted = table.columns[target].ty.arrow();
+    columns[target] = arrow::compute::cast(&made, &wanted).map_err(|error| SqlError::internal(error.to_string()))?;
+    let rows = RecordBatch::try_new(new.schema(), columns).map_err(|error| SqlError::internal(error.to_string()))?;
+    Ok(Some((BooleanArray::from(vec![true; rows.num_rows()]), rows)))
 }
 
 /// What a statement does as a whole.

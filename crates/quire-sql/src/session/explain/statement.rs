@@ -14,7 +14,7 @@ use crate::SqlError;
 use crate::base::errors::datafusion_error;
 use crate::base::result::OutputColumn;
 use crate::base::wire_type::WireType;
-use crate::dml::modifying_ctes::{OutlinePart, changes_rows, heading};
+use crate::dml::modifying_ctes::{OutlinePart, changes_rows, heading, outline, run_change, run_table_change};
 use crate::dml::response::Response;
 use crate::planner::plan_cache::Runnable;
 use crate::planner::query;
@@ -225,7 +225,7 @@ impl Session {
         transaction: &mut Transaction,
     ) -> Result<Vec<Part>, SqlError> {
         let mut parts = vec![];
-        for OutlinePart { change, query } in self.statement.outline(statement)? {
+        for OutlinePart { change, query } in outline(&self.statement, statement)? {
             let below = match query {
                 Some(query) => self.explained_query(query, asked, transaction).await?,
                 None => vec![Part::Remark("Result")],
@@ -243,7 +243,7 @@ impl Session {
         let began = clock::now();
         let (operation, table) = heading(&change);
         (self.statement.work.plan, self.statement.work.analyzed) = (None, Some(vec![]));
-        let written = self.statement.change(change, transaction).await;
+        let written = run_table_change(&mut self.statement, change, transaction).await;
         let below = vec![self.plan_that_ran()];
         let mut parts = vec![Part::Change { operation, table, rows: Some(written?.count), below }];
         parts.extend(asked.summary.then(|| Part::Note("Execution Time", Figure::Time(began.elapsed()))));
@@ -267,7 +267,7 @@ impl Session {
         let began = clock::now();
         (self.statement.work.plan, self.statement.work.analyzed) = (None, Some(vec![]));
         let response =
-            Box::pin(self.statement.run_change(statement, transaction)).await.inspect_err(|_| self.statement.work.analyzed = None)?;
+            Box::pin(run_change(&mut self.statement, statement, transaction)).await.inspect_err(|_| self.statement.work.analyzed = None)?;
         let mut count = if let Response::Values(result) = &response { result.rows.len() } else { 0 };
         if let Response::Rows(mut rows) = response {
             while let Some(batch) = rows.stream.next().await {

@@ -18,7 +18,7 @@ use crate::SqlError;
 use crate::base::result::Notice;
 use crate::base::row_value::RowValue;
 use crate::base::settings::{Settings, SharedSettings};
-use crate::dml::call_statement::Procedure;
+use crate::dml::call_statement::{Procedure, called, evaluated_call};
 use crate::dml::response::Response;
 use crate::lower::domain_checks::DomainChecks;
 use crate::lower::user_functions::UserCall;
@@ -154,7 +154,7 @@ impl Session {
                 session.check_execute(&call.function)?;
                 session.check_still_defined(&call.function)?;
                 let given = session.run_plpgsql(&call.function, &arguments_of(&call, 0), &call.gives).await?;
-                session.statement.called(procedure, &session.results(&call.function, &[given], &call.gives)?)
+                called(&session.statement, procedure, &session.results(&call.function, &[given], &call.gives)?)
             }
             .boxed()
         });
@@ -165,7 +165,7 @@ impl Session {
         self.enter_scope().await?;
         let Block::Open(mut transaction) = std::mem::replace(&mut self.block, Block::Failed) else { return Err(SqlError::aborted_block()) };
         transaction.queried = true;
-        let planned = self.statement.evaluated_call(call, parameters, &mut transaction).await?;
+        let planned = evaluated_call(&mut self.statement, call, parameters, &mut transaction).await?;
         self.block = Block::Open(transaction);
         Ok(planned)
     }

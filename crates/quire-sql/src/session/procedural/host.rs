@@ -16,7 +16,7 @@ use quire_types::{SqlType, TypeId};
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
 use crate::base::row_value::RowValue;
-use crate::dml::call_statement::call_in;
+use crate::dml::call_statement::{bind_call, call_in};
 use crate::dml::response::Response;
 use crate::node::open_sessions;
 use crate::planner::binding_context::BindingContext;
@@ -158,7 +158,7 @@ impl Host for SessionHost<'_> {
     fn results_of(&mut self, call: Query<'_>) -> Result<Vec<Option<usize>>, Error> {
         let (text, variant) = self.load(&call)?;
         let Some(call) = call_in(&text.parsed) else { return Ok(vec![]) };
-        Ok(self.session.statement.bind_call(call, &variant.parameters).map_err(inner)?.0.targets)
+        Ok(bind_call(&self.session.statement, call, &variant.parameters).map_err(inner)?.0.targets)
     }
 
     fn items(&mut self, array: &Value, slice: usize) -> Result<Vec<Value>, Error> {

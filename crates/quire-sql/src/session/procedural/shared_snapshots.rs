@@ -7,6 +7,7 @@ use futures::future::BoxFuture;
 use quire_kit::clock;
 
 use crate::SqlError;
+use crate::dml::prepared_change::{require_locks, settle_locks};
 use crate::dml::response::Response;
 use crate::session::connection::Session;
 use crate::session::procedural::block::Work;
@@ -27,7 +28,7 @@ impl Session {
         locks.allow_postponing();
         let mut done = work(self).await;
         self.end_shared_snapshots();
-        if ended == self.procedural.ended && locks.end_postponing() && !Box::pin(self.statement.settle_locks(&locks)).await? {
+        if ended == self.procedural.ended && locks.end_postponing() && !Box::pin(settle_locks(&self.statement, &locks)).await? {
             metrics::counter!("quire_sql_statement_restarts_total").increment(1);
             self.block = Block::Open(before);
             self.statement.notices.truncate(notices);
@@ -80,7 +81,7 @@ impl Session {
     pub(super) async fn take_postponed_locks(&mut self) -> Result<(), SqlError> {
         match &self.block {
             Block::Open(transaction) if transaction.locks().end_postponing() => {
-                Box::pin(self.statement.require_locks(transaction.locks())).await
+                Box::pin(require_locks(&self.statement, transaction.locks())).await
             }
             _ => Ok(()),
         }

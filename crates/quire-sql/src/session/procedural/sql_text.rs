@@ -15,6 +15,7 @@ use crate::SqlError;
 use crate::planner::parameters::{Parameters, Sender};
 use crate::planner::statement_context::StatementContext;
 use crate::session::procedural::errors::{inner, inner_in};
+use crate::session::procedural::types::collation_of;
 use crate::session::procedural::variants::Variants;
 use crate::session::transactions::transaction_block::is_transaction_control;
 
@@ -57,7 +58,7 @@ impl Text {
         let declared = mentions.iter().map(declared).collect();
         let mut collations = vec![];
         for (place, mention) in mentions.iter().enumerate() {
-            collations.extend(statement.collation_of(mention).map_err(inner)?.map(|collation| (place, collation)));
+            collations.extend(collation_of(statement, mention).map_err(inner)?.map(|collation| (place, collation)));
         }
         let sender = Sender::Procedural(mentions.into_iter().map(|mention| mention.name).collect(), conflict);
         Ok(Text { variants: Variants::new(Parameters { sender, collations, ..Parameters::default() }, declared), ..self })

@@ -19,53 +19,51 @@ use crate::planner::statement_context::StatementContext;
 use crate::session::procedural::errors::inner;
 use crate::session::procedural::sql_text::Text;
 
-impl StatementContext {
-    /// A variable's collation, unless that is the database's.
-    pub(super) fn collation_of(&self, mention: &Mention) -> Result<Option<Collation>, SqlError> {
-        let catalog = self.cell.catalog();
-        Ok(match &mention.collation {
-            CollationSource::Type => mention.declared.and_then(|(oid, _)| BoundType::new(oid).domain_collation(&catalog).cloned()),
-            CollationSource::Written(name) => {
-                let names = TextNames { catalog: &catalog, path: &self.search_path() };
-                Some(names.collation(&object_name(name)?).map_err(SqlError::without_place)?)
-            }
-            CollationSource::Field(row, name) => self.collation_of_field(*row, name, &catalog),
-            CollationSource::Known(collation) => Some(collation.clone()),
-        })
-    }
-
-    /// The collation of a column of a table or a view, or of an attribute of a composite type.
-    fn collation_of_field(&self, row: TypeId, name: &str, catalog: &Catalog) -> Option<Collation> {
-        let fields = BoundType::new(row.0).attributes(catalog)?;
-        let place = fields.iter().position(|(own, _)| own == name).filter(|place| fields[*place].1.is_collatable(catalog))?;
-        match row.relation() {
-            Some(id) if let Some(table) = catalog.tables.get(&id) => table.columns[place].collation.clone(),
-            Some(id) => view_collations(&self.cell, catalog, catalog.views.get(&id)?)?.get(place)?.clone(),
-            None => fields[place].1.domain_collation(catalog).cloned(),
+/// A variable's collation, unless that is the database's.
+pub(super) fn collation_of(cx: &StatementContext, mention: &Mention) -> Result<Option<Collation>, SqlError> {
+    let catalog = cx.cell.catalog();
+    Ok(match &mention.collation {
+        CollationSource::Type => mention.declared.and_then(|(oid, _)| BoundType::new(oid).domain_collation(&catalog).cloned()),
+        CollationSource::Written(name) => {
+            let names = TextNames { catalog: &catalog, path: &cx.search_path() };
+            Some(names.collation(&object_name(name)?).map_err(SqlError::without_place)?)
         }
-    }
+        CollationSource::Field(row, name) => collation_of_field(cx, *row, name, &catalog),
+        CollationSource::Known(collation) => Some(collation.clone()),
+    })
+}
 
-    /// The type of that name: `integer`, `t.a%TYPE`, `t%ROWTYPE`, `record`, `void`. 42704 and so on.
-    pub(crate) fn type_named(&self, text: &str) -> Result<Type, SqlError> {
-        let (path, catalog) = (self.search_path(), self.cell.catalog());
-        let resolver = Resolver { catalog: &catalog, search_path: &path };
-        let Some((name, kind)) = text.rsplit_once('%') else {
-            return Ok(described(BoundType::named(&data_type(text)?, &catalog, &path).map_err(SqlError::without_place)?, &catalog, &path));
-        };
-        let name = object_name(name.trim())?;
-        match kind.trim().to_lowercase().as_str() {
-            "type" if name.0.len() < 2 => Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("type \"{name}%TYPE\" does not exist"))),
-            "type" => {
-                let (ty, mut relation) = (described(type_of_column(&name, &resolver)?, &catalog, &path), name);
-                let column = relation.0.pop().and_then(|part| part.as_ident().map(fold)).unwrap_or_default();
-                Ok(with_collation(ty, CollationSource::Field(TypeId(type_of_rows(&relation, &resolver)?.oid), column.into())))
-            }
-            "rowtype" => {
-                let row = row_type(TypeId(type_of_rows(&name, &resolver)?.oid), &catalog, &path);
-                row.map(Type::Row).ok_or_else(|| SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("type {name} is not composite")))
-            }
-            _ => Err(SqlError::syntax("syntax error at or near \"%\"")),
+/// The collation of a column of a table or a view, or of an attribute of a composite type.
+fn collation_of_field(cx: &StatementContext, row: TypeId, name: &str, catalog: &Catalog) -> Option<Collation> {
+    let fields = BoundType::new(row.0).attributes(catalog)?;
+    let place = fields.iter().position(|(own, _)| own == name).filter(|place| fields[*place].1.is_collatable(catalog))?;
+    match row.relation() {
+        Some(id) if let Some(table) = catalog.tables.get(&id) => table.columns[place].collation.clone(),
+        Some(id) => view_collations(&cx.cell, catalog, catalog.views.get(&id)?)?.get(place)?.clone(),
+        None => fields[place].1.domain_collation(catalog).cloned(),
+    }
+}
+
+/// The type of that name: `integer`, `t.a%TYPE`, `t%ROWTYPE`, `record`, `void`. 42704 and so on.
+pub(crate) fn type_named(cx: &StatementContext, text: &str) -> Result<Type, SqlError> {
+    let (path, catalog) = (cx.search_path(), cx.cell.catalog());
+    let resolver = Resolver { catalog: &catalog, search_path: &path };
+    let Some((name, kind)) = text.rsplit_once('%') else {
+        return Ok(described(BoundType::named(&data_type(text)?, &catalog, &path).map_err(SqlError::without_place)?, &catalog, &path));
+    };
+    let name = object_name(name.trim())?;
+    match kind.trim().to_lowercase().as_str() {
+        "type" if name.0.len() < 2 => Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("type \"{name}%TYPE\" does not exist"))),
+        "type" => {
+            let (ty, mut relation) = (described(type_of_column(&name, &resolver)?, &catalog, &path), name);
+            let column = relation.0.pop().and_then(|part| part.as_ident().map(fold)).unwrap_or_default();
+            Ok(with_collation(ty, CollationSource::Field(TypeId(type_of_rows(&relation, &resolver)?.oid), column.into())))
         }
+        "rowtype" => {
+            let row = row_type(TypeId(type_of_rows(&name, &resolver)?.oid), &catalog, &path);
+            row.map(Type::Row).ok_or_else(|| SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("type {name} is not composite")))
+        }
+        _ => Err(SqlError::syntax("syntax error at or near \"%\"")),
     }
 }
 
@@ -143,7 +141,7 @@ impl Known for KnownTo<'_> {
     }
 
     fn type_named(&self, name: &str) -> Result<Type, Error> {
-        self.statement.type_named(name).map(|ty| in_call(ty, self.collation)).map_err(|error| {
+        type_named(self.statement, name).map(|ty| in_call(ty, self.collation)).map_err(|error| {
             let error = inner(error);
             Error { inner: None, ..error }
         })

@@ -9,6 +9,7 @@ use smallvec::SmallVec;
 use sqlparser::ast::Statement;
 
 use crate::SqlError;
+use crate::dml::prepared_change::settle_locks;
 use crate::dml::response::Response;
 use crate::dml::rows::named_rows::NamedRows;
 use crate::session::connection::Session;
@@ -49,7 +50,7 @@ impl Session {
                 locks.allow_postponing();
             }
             let done = self.step(job, transaction).await;
-            let has_lost = postpones && locks.end_postponing() && !Box::pin(self.statement.settle_locks(&locks)).await?;
+            let has_lost = postpones && locks.end_postponing() && !Box::pin(settle_locks(&self.statement, &locks)).await?;
             let runs_again = has_lost
                 || may_restart
                     && done

@@ -6,6 +6,9 @@ use quire_types::Outcome;
 use crate::SqlError;
 use crate::base::errors::{client_error, outcome_error};
 use crate::dml::batches::new_segments::Before;
+use crate::dml::constraints::deferred_constraints::check_deferred;
+use crate::dml::constraints::error_values::with_readable_values;
+use crate::dml::constraints::rechecks::recheck_keys;
 use crate::session::connection::Session;
 use crate::transaction::state::Transaction;
 
@@ -16,7 +19,7 @@ impl Session {
     pub(crate) async fn commit(&mut self, mut transaction: Transaction) -> Result<(), SqlError> {
         if transaction.deferred.is_waiting() {
             let checked = Box::pin(self.check_deferred(&mut transaction)).await;
-            checked.map_err(|error| self.statement.with_readable_values(error, transaction.catalog()))?;
+            checked.map_err(|error| with_readable_values(&self.statement, error, transaction.catalog()))?;
         }
         let said = std::mem::take(&mut transaction.said);
         let listens = if said.is_empty() { None } else { Some(Box::pin(self.begin_listening(said)).await?) };
@@ -35,7 +38,7 @@ impl Session {
     /// snapshot, and is restarted if a lock asks for that.
     pub(super) async fn check_deferred(&mut self, transaction: &mut Transaction) -> Result<(), SqlError> {
         if transaction.is_repeatable() {
-            return self.statement.check_deferred(None, transaction).await;
+            return check_deferred(&mut self.statement, None, transaction).await;
         }
         let (locks, notices) = (transaction.locks().clone(), self.statement.notices.len());
         loop {
@@ -43,7 +46,7 @@ impl Session {
             self.statement.cell.set(transaction.scope());
             locks.begin_attempt(true);
             let before = transaction.clone();
-            match self.statement.check_deferred(None, transaction).await {
+            match check_deferred(&mut self.statement, None, transaction).await {
                 Err(error) if locks.is_restart(&error) => *transaction = before,
                 checked => return checked,
             }
@@ -78,11 +81,11 @@ impl Session {
                 return Err(conflict);
             }
             rechecks += 1;
-            match Box::pin(self.statement.recheck_keys(&mut transaction)).await {
+            match Box::pin(recheck_keys(&mut self.statement, &mut transaction)).await {
                 Ok(()) => {}
                 // The transaction would have acted otherwise had it seen the other's key.
                 Err(error) if error.code.starts_with("23") && transaction.depends_on_absent_keys() => return Err(conflict),
-                Err(error) => return Err(self.statement.with_readable_values(error, transaction.catalog())),
+                Err(error) => return Err(with_readable_values(&self.statement, error, transaction.catalog())),
             }
         }
     }
