@@ -1,44 +1,29 @@
-"""TPC-H through the Postgres wire: a cluster, the data, the 22 queries with their answers checked, and a report.
+"""`make cluster-demo`: what `quire demo` does, with a process for each of three storage nodes and two compute nodes, and an S3 server.
 
-`make demo` runs all nodes in one process. `make cluster-demo` has a process for each of three storage nodes and two compute nodes, and an S3
-server: the data is loaded through the first compute node, and the second one answers. The exit status is 0 only if all answers are right.
+The data is loaded through the first compute node, and the second one answers. The exit status is 0 only if all answers are right.
 """
 
 import argparse
 import contextlib
-import os
 import pathlib
 import subprocess
 import sys
 
 import harness
 import s3
-from cluster import Cluster, Dev, free_ports
+from cluster import Cluster, free_ports
 
 
 def arguments() -> argparse.Namespace:
     made = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     made.add_argument("quire", type=lambda text: pathlib.Path(text).resolve(), metavar="PROGRAM")
-    made.add_argument("--processes", action="store_true", help="one for each node")
     harness.option(made, "scale", 1.0, type=float, help="answers are checked at 0.01, 0.1 and 1")
-    harness.option(made, "out", "", help="where the report and the logs go: reports/demo or reports/cluster")
-    harness.option(made, "object-store", "", metavar="URL", help="with --processes: instead of the S3 server of tests/s3")
-    args = made.parse_args()
-    args.out = pathlib.Path(args.out or ("reports/cluster" if args.processes else "reports/demo")).resolve()
-    return args
+    harness.option(made, "out", "reports/cluster", type=lambda text: pathlib.Path(text).resolve(), help="where the report and the logs go")
+    harness.option(made, "object-store", "", metavar="URL", help="instead of the S3 server of tests/s3")
+    return made.parse_args()
 
 
-def start_dev(args: argparse.Namespace, data: pathlib.Path, stack: contextlib.ExitStack) -> list[str]:
-    print(f"starting three storage nodes and a compute node on {data}", flush=True)
-    server = Dev(args.quire, data, args.out / "server.log")
-    stack.callback(server.stop)
-    server.start()
-    if os.environ.get("KEEP") == "1":
-        print(f"to look at it later: {args.quire} dev --data-dir {data} --storage-listen {server.storage}", flush=True)
-    return [server.url, server.url]
-
-
-def start_processes(args: argparse.Namespace, data: pathlib.Path, stack: contextlib.ExitStack) -> list[str]:
+def start(args: argparse.Namespace, data: pathlib.Path, stack: contextlib.ExitStack) -> list[str]:
     store, environment = args.object_store, {}
     if not store:
         port = free_ports(1)
@@ -77,7 +62,6 @@ def main() -> int:
     args = arguments()
     harness.stop_at_signals()
     args.out.mkdir(parents=True, exist_ok=True)
-    start = start_processes if args.processes else start_dev
     with harness.folder("demo") as data, contextlib.ExitStack() as stack:
         try:
             is_right = run(args, *start(args, data, stack))
