@@ -9,9 +9,9 @@ use arrow::compute::concat;
 use arrow::datatypes::Field;
 use bytes::Bytes;
 use quire_error::sqlstate;
-use quire_sql::values::{self, Arrays, Shape, TimeContext};
 use quire_sql::{Encoding, RowValue, Session, SqlError, WireType};
 use quire_types::SqlType;
+use quire_values::{Arrays, Shape, TimeContext};
 
 use crate::encoding::decoded;
 use crate::rows::is_text;
@@ -61,19 +61,19 @@ fn text(ty: WireType, text: &str, home: &TimeContext<'_>) -> Result<ArrayRef, Sq
     let stored = ty.stored();
     match stored.element().unwrap_or(stored) {
         // The statement looks the names up, on its own snapshot.
-        SqlType::Reg(_) => Ok(values::parse_text(SqlType::Text, text, home)?),
+        SqlType::Reg(_) => Ok(quire_values::parse_text(SqlType::Text, text, home)?),
         item if ty.is_vector() => {
             let items: Vec<Item> =
-                text.split_whitespace().map(|t| Some(values::parse_text(item, t, home).map_err(SqlError::from))).collect();
+                text.split_whitespace().map(|t| Some(quire_values::parse_text(item, t, home).map_err(SqlError::from))).collect();
             list(item, Shape::list(items.len()), items)
         }
-        _ => Ok(values::parse_text(stored, text, home)?),
+        _ => Ok(quire_values::parse_text(stored, text, home)?),
     }
 }
 
 fn binary(ty: WireType, bytes: &[u8], encoding: Option<&Encoding>, home: &TimeContext<'_>) -> Result<ArrayRef, SqlError> {
     let Some(item) = ty.stored().element() else { return scalar(ty.stored(), bytes, encoding, home) };
-    let (shape, items) = values::binary_items(bytes, ty.element_oid)?;
+    let (shape, items) = quire_values::binary_items(bytes, ty.element_oid)?;
     let shape = if ty.is_vector() { Shape::list(items.len()) } else { shape };
     list(item, shape, items.into_iter().map(|bytes| Some(scalar(item, bytes?, encoding, home))).collect())
 }
@@ -81,8 +81,8 @@ fn binary(ty: WireType, bytes: &[u8], encoding: Option<&Encoding>, home: &TimeCo
 /// Text is text in the binary format, too.
 fn scalar(ty: SqlType, bytes: &[u8], encoding: Option<&Encoding>, home: &TimeContext<'_>) -> Result<ArrayRef, SqlError> {
     match encoding {
-        Some(_) if is_text(ty) => Ok(values::parse_binary(ty, decoded(bytes, encoding)?.as_bytes(), home)?),
-        _ => Ok(values::parse_binary(ty, bytes, home)?),
+        Some(_) if is_text(ty) => Ok(quire_values::parse_binary(ty, decoded(bytes, encoding)?.as_bytes(), home)?),
+        _ => Ok(quire_values::parse_binary(ty, bytes, home)?),
     }
 }
 

@@ -8,8 +8,8 @@ use futures::stream::{self, BoxStream};
 use pgwire::messages::data::MESSAGE_TYPE_BYTE_DATA_ROW;
 use quire_error::sqlstate;
 use quire_kit::cancel;
-use quire_sql::values::{Output, Style};
 use quire_sql::{OutputColumn, Rows, Session, SqlError, ValueResult};
+use quire_values::{Output, Style};
 
 use crate::encoding::ClientEncoding;
 use crate::rows::{DataRows, Formats, check};

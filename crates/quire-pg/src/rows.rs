@@ -6,9 +6,9 @@ use arrow::record_batch::RecordBatch;
 use bytes::{BufMut, BytesMut};
 use pgwire::messages::data::{MESSAGE_TYPE_BYTE_DATA_ROW, MESSAGE_TYPE_BYTE_ROW_DESCRITION};
 use quire_error::sqlstate;
-use quire_sql::values::{Output, Printer, Shape, Style};
-use quire_sql::{Encoding, OutputColumn, SqlError, WireType, values};
+use quire_sql::{Encoding, OutputColumn, SqlError, WireType};
 use quire_types::{SqlType, TypeId};
+use quire_values::{Output, Printer, Shape, Style};
 
 use crate::encoding::encode_end;
 use crate::frame::HEADER_BYTES;
@@ -67,7 +67,7 @@ pub(crate) fn row_description(columns: &[OutputColumn], formats: Option<&Formats
         out.put_u32(column.table_oid);
         out.put_i16(column.column_number);
         out.put_u32(column.ty.oid);
-        out.put_i16(values::typlen(column.ty.stored()));
+        out.put_i16(quire_values::typlen(column.ty.stored()));
         out.put_i32(column.ty.modifier());
         out.put_i16(formats.is_some_and(|f| f.0[i]).into());
     }
@@ -177,7 +177,7 @@ fn value(
         (SqlType::Array(item), true) if ty.is_vector() => vector_binary(&items(), item.ty(), out),
         (SqlType::Array(item), true) => array_binary(&items(), item.ty(), ty.element_oid, encoding, out)?,
         (stored, true) => scalar_binary(array, row, stored, encoding, out)?,
-        (stored, false) => values::write_styled(array, row, stored, style, out),
+        (stored, false) => quire_values::write_styled(array, row, stored, style, out),
     }
     encoding.filter(|_| !binary).map_or(Ok(()), |encoding| encode_end(out, start, encoding))
 }
@@ -188,38 +188,38 @@ fn vector_text(items: &ArrayRef, ty: SqlType, out: &mut Vec<u8>) {
         if i > 0 {
             out.push(b' ');
         }
-        values::write_text(items, i, ty, out);
+        quire_values::write_text(items, i, ty, out);
     }
 }
 
 /// An array of `int2` or `oid` whose first item is number 0.
 fn vector_binary(items: &ArrayRef, ty: SqlType, out: &mut Vec<u8>) {
-    for word in [1, 0, values::oid_of(ty) as i32, items.len() as i32, 0] {
+    for word in [1, 0, quire_values::oid_of(ty) as i32, items.len() as i32, 0] {
         out.extend_from_slice(&word.to_be_bytes());
     }
     for i in 0..items.len() {
-        out.extend_from_slice(&i32::from(values::typlen(ty)).to_be_bytes());
-        values::write_binary(items, i, ty, out);
+        out.extend_from_slice(&i32::from(quire_values::typlen(ty)).to_be_bytes());
+        quire_values::write_binary(items, i, ty, out);
     }
 }
 
 fn array_binary(items: &ArrayRef, ty: SqlType, oid: u32, encoding: Option<&Encoding>, out: &mut Vec<u8>) -> Result<(), SqlError> {
     let (shape, items) = Shape::split(items);
-    values::write_binary_items(&shape, &items, oid, out, |i, out| scalar_binary(&items, i, ty, encoding, out))
+    quire_values::write_binary_items(&shape, &items, oid, out, |i, out| scalar_binary(&items, i, ty, encoding, out))
 }
 
 /// A value with its texts, and those of its parts, in the client's encoding.
 fn scalar_binary(array: &ArrayRef, row: usize, ty: SqlType, encoding: Option<&Encoding>, out: &mut Vec<u8>) -> Result<(), SqlError> {
     match (ty, encoding) {
         (SqlType::Composite(_), Some(_)) => {
-            values::write_binary_row(array.as_struct(), row, out, &mut |part, ty, out| scalar_binary(part, row, ty, encoding, out))
+            quire_values::write_binary_row(array.as_struct(), row, out, &mut |part, ty, out| scalar_binary(part, row, ty, encoding, out))
         }
         (SqlType::Array(item), Some(_)) => {
-            array_binary(&array.as_list::<i32>().value(row), item.ty(), values::oid_of(item.ty()), encoding, out)
+            array_binary(&array.as_list::<i32>().value(row), item.ty(), quire_values::oid_of(item.ty()), encoding, out)
         }
         _ => {
             let start = out.len();
-            values::write_binary(array, row, ty, out);
+            quire_values::write_binary(array, row, ty, out);
             encoding.filter(|_| is_text(ty)).map_or(Ok(()), |encoding| encode_end(out, start, encoding))
         }
     }

@@ -8,9 +8,9 @@ use quire_binder::Type;
 use quire_binder::tree::Constant;
 use quire_error::sqlstate;
 use quire_types::{Catalog, Reg, SqlType};
+use quire_values::{Field, Fields, TimeContext};
 
 use crate::SqlError;
-use crate::values::{self, Field, Fields, TimeContext};
 
 /// A longer number goes through the input function, which knows the limits of `numeric`.
 const PLAIN_DIGITS_MAX: usize = 40;
@@ -42,10 +42,10 @@ pub(crate) fn read(text: &str, ty: Type, catalog: &Arc<Catalog>, home: &TimeCont
     let value = match ty.plain() {
         Type::INTERVAL if ty.modifier >= 0 => return read_interval(text, ty),
         Type::INT2VECTOR | Type::OIDVECTOR if !text.starts_with('{') => {
-            values::parse_text(held, &format!("{{{}}}", text.split_whitespace().collect::<Vec<_>>().join(",")), home)?
+            quire_values::parse_text(held, &format!("{{{}}}", text.split_whitespace().collect::<Vec<_>>().join(",")), home)?
         }
         Type::REGOPER | Type::REGOPERATOR | Type::REGCOLLATION if text == "-" => return Ok(Constant::Integer(0)),
-        _ => values::parse_text(held, text, home)?,
+        _ => quire_values::parse_text(held, text, home)?,
     };
     Ok(of_value(&value, held, catalog))
 }
@@ -54,7 +54,7 @@ pub(crate) fn read(text: &str, ty: Type, catalog: &Arc<Catalog>, home: &TimeCont
 fn read_interval(text: &str, ty: Type) -> Result<Constant, SqlError> {
     const FIELDS: [Field; 6] = [Field::Year, Field::Month, Field::Day, Field::Hour, Field::Minute, Field::Second];
     let fields = ty.interval_fields().map(|(first, last)| Fields { first: FIELDS[first as usize], last: FIELDS[last as usize] });
-    Ok(Constant::Text(values::interval_within(text, fields, ty.second_digits().map(u32::from))?.into()))
+    Ok(Constant::Text(quire_values::interval_within(text, fields, ty.second_digits().map(u32::from))?.into()))
 }
 
 /// Whether a literal may mean another value later under the same settings.
@@ -77,7 +77,7 @@ pub(crate) fn of_value(value: &ArrayRef, held: SqlType, catalog: &Arc<Catalog>) 
         _ if value.is_null(0) => Constant::Null,
         // A stored row has places for dropped attributes, and a literal has none.
         _ if matches!(held.element().unwrap_or(held), SqlType::Composite(_)) => {
-            Constant::Text(values::shown_text(value, 0, held, &TimeContext::unknown().with_types_of(catalog.clone())).into())
+            Constant::Text(quire_values::shown_text(value, 0, held, &TimeContext::unknown().with_types_of(catalog.clone())).into())
         }
         DataType::Boolean => Constant::Boolean(value.as_boolean().value(0)),
         DataType::Int16 => Constant::Integer(value.as_primitive::<Int16Type>().value(0).into()),
@@ -88,7 +88,7 @@ pub(crate) fn of_value(value: &ArrayRef, held: SqlType, catalog: &Arc<Catalog>) 
             // Only the Arrow type tells which representation a numeric has.
             let written = SqlType::of_arrow(arrow).filter(|ty| ty.element() != Some(SqlType::Text)).unwrap_or(held);
             let mut text = vec![];
-            values::write_text(value, 0, written, &mut text);
+            quire_values::write_text(value, 0, written, &mut text);
             Constant::Text(String::from_utf8_lossy(&text).into())
         }
     }
@@ -98,9 +98,9 @@ pub(crate) fn of_value(value: &ArrayRef, held: SqlType, catalog: &Arc<Catalog>) 
 pub(crate) fn to_value(constant: &Constant, held: SqlType, home: &TimeContext<'_>) -> Result<ArrayRef, SqlError> {
     Ok(match constant {
         Constant::Null => arrow::array::new_null_array(&held.arrow(), 1),
-        Constant::Boolean(truth) => values::parse_text(held, &truth.to_string(), home)?,
-        Constant::Integer(number) => values::parse_text(held, &number.to_string(), home)?,
-        Constant::Text(text) => values::parse_text(held, text, home)?,
+        Constant::Boolean(truth) => quire_values::parse_text(held, &truth.to_string(), home)?,
+        Constant::Integer(number) => quire_values::parse_text(held, &number.to_string(), home)?,
+        Constant::Text(text) => quire_values::parse_text(held, text, home)?,
     })
 }
 
@@ -108,7 +108,7 @@ pub(crate) fn to_value(constant: &Constant, held: SqlType, home: &TimeContext<'_
 pub(crate) fn show(constant: &Constant, ty: Type, catalog: &Arc<Catalog>, home: &TimeContext<'_>) -> Result<String, SqlError> {
     let held = ty.sql_type(catalog).unwrap_or(SqlType::Text);
     let value = to_value(constant, held, &TimeContext::unknown().with_types_of(catalog.clone()))?;
-    let texts = values::nested_text(&value, &held.field("", true), home)?;
+    let texts = quire_values::nested_text(&value, &held.field("", true), home)?;
     let text = texts.as_string_view().iter().flatten().next().unwrap_or("NULL");
     Ok(if matches!(ty, Type::INT2VECTOR | Type::OIDVECTOR) { text.trim_matches(['{', '}']).replace(',', " ") } else { text.to_string() })
 }

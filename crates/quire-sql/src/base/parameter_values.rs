@@ -39,7 +39,7 @@ pub(crate) fn names_objects(ty: SqlType) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::values::{TimeContext, parse_text};
+    use quire_values::{TimeContext, parse_text};
 
     #[test]
     fn plain_values_are_those_of_the_input_functions() {

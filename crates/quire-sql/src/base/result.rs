@@ -9,13 +9,13 @@ use futures::stream::{BoxStream, StreamExt};
 use quire_binder::tree::Column;
 use quire_error::sqlstate;
 use quire_types::{Catalog, ColumnDef, ColumnId, SqlType, TypeId};
+use quire_values::{Style, TimeContext, ValueError, coerce, named};
 
 use crate::SqlError;
 use crate::base::cancel::Lifetime;
 use crate::base::row_value::RowValue;
 use crate::base::value_rows::ValueRows;
 use crate::base::wire_type::WireType;
-use crate::values::{Style, TimeContext, ValueError, coerce, named};
 
 /// What is said of a prepared statement that would now give other columns.
 pub const CHANGED_RESULT: &str = "cached plan must not change result type";

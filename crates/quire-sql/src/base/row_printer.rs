@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use quire_types::SqlType;
+use quire_values::TimeContext;
 
 use crate::SqlError;
 use crate::base::result::{OutputColumn, ValueResult};
 use crate::base::row_value::RowValue;
 use crate::base::settings::InForce;
 use crate::base::wire_values::as_shown;
-use crate::values::{self, TimeContext};
 
 /// So many bytes are read or written in some ten microseconds.
 const SMALL_BYTES_MAX: usize = 64 << 10;
@@ -54,7 +54,7 @@ impl RowPrinter<'_> {
         let is_written = if is_binary { value.write_binary(ty, out) } else { value.write_text(ty, zone, style, out) };
         if !is_written {
             let array = as_shown(&value.to_array(ty)?, ty, &TimeContext::new(zone, 0).styled(style))?;
-            if is_binary { values::write_binary(&array, 0, ty, out) } else { values::write_styled(&array, 0, ty, style, out) }
+            if is_binary { quire_values::write_binary(&array, 0, ty, out) } else { quire_values::write_styled(&array, 0, ty, style, out) }
         }
         Ok(())
     }

@@ -3,8 +3,7 @@
 use arrow::array::AsArray;
 use arrow::datatypes::IntervalMonthDayNanoType;
 use quire_types::SqlType;
-
-use crate::values::{TimeContext, is_posix_zone, parse_text};
+use quire_values::{TimeContext, is_posix_zone, parse_text};
 
 /// An offset is less than a week, as in PostgreSQL.
 const OFFSET_SECONDS_MAX: f64 = 7.0 * 24.0 * 3600.0 - 1.0;

@@ -3,8 +3,6 @@
 use quire_binder::Type;
 use quire_types::{Catalog, SqlType};
 
-use crate::values;
-
 /// Types that have four bytes on the wire, as `oid` has.
 const LIKE_OID: [Type; 2] = [Type::XID, Type::CID];
 /// Quire holds these types as texts and lacks their binary formats, so clients are told `text`.
@@ -44,7 +42,7 @@ impl WireType {
     /// The type of the values in a table's column.
     pub fn of(stored: SqlType) -> WireType {
         let bound = Type::of(stored);
-        WireType { bound, oid: bound.oid, element_oid: stored.element().map_or(0, values::oid_of), stored }
+        WireType { bound, oid: bound.oid, element_oid: stored.element().map_or(0, quire_values::oid_of), stored }
     }
 
     /// How the values are held.

@@ -10,10 +10,10 @@ use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use arrow::util::display::{ArrayFormatter, FormatOptions};
 use quire_error::sqlstate;
 use quire_types::{ColumnDef, ColumnId, SqlType, TypeId};
+use quire_values::{TimeContext, in_zone};
 
 use crate::SqlError;
 use crate::base::result::OutputColumn;
-use crate::values::{self, TimeContext, in_zone};
 
 /// Converts a batch of a plan's output to the Arrow types that `WireType` documents.
 pub(crate) fn to_wire(batch: &RecordBatch, columns: &[OutputColumn], home: &TimeContext<'_>) -> Result<RecordBatch, SqlError> {
@@ -32,8 +32,10 @@ pub(crate) fn as_shown(array: &ArrayRef, ty: SqlType, home: &TimeContext<'_>) ->
         // Nobody knows the fields of such a row.
         SqlType::Composite(TypeId::RECORD) if *array.data_type() == ty.arrow() => return Ok(array.clone()),
         // The binary format names the domains of attributes, which only a row that is read from its stored text knows.
-        SqlType::Composite(id) if id.is_defined() => return Ok(values::shown(&as_stored(array, ty, home)?, &ty.field("", true), home)?),
-        SqlType::Composite(_) => return Ok(values::shown(array, &field_of(array, ty), home)?),
+        SqlType::Composite(id) if id.is_defined() => {
+            return Ok(quire_values::shown(&as_stored(array, ty, home)?, &ty.field("", true), home)?);
+        }
+        SqlType::Composite(_) => return Ok(quire_values::shown(array, &field_of(array, ty), home)?),
         SqlType::Reg(_) if *array.data_type() == DataType::Utf8View => return Ok(array.clone()),
         _ => {}
     }
@@ -57,7 +59,7 @@ pub(crate) fn as_stored(array: &ArrayRef, ty: SqlType, home: &TimeContext<'_>) -
     if *array.data_type() == ty.arrow() || ty.element().unwrap_or(ty) == SqlType::Composite(TypeId::RECORD) {
         return Ok(array.clone());
     }
-    Ok(values::coerce(array.clone(), &field_of(array, ty), &ColumnDef::new(ColumnId(0), "value", ty), "", home)?)
+    Ok(quire_values::coerce(array.clone(), &field_of(array, ty), &ColumnDef::new(ColumnId(0), "value", ty), "", home)?)
 }
 
 /// The field of values that have this SQL type, whatever their representation.

@@ -6,6 +6,7 @@ use quire_syntax::statements::extensions::{ExtensionAction, ExtensionStatement};
 use quire_types::{Catalog, CatalogChange, Rights, RightsTarget, TriggerChange, TypeId};
 use sqlparser::ast::{DropExtension, Ident, ReferentialAction};
 
+use crate::SqlError;
 use crate::base::builtin::{EXTENSIONS, Extension, MODDATETIME, PLPGSQL, extension};
 use crate::ddl::dropping::dependents::notice_cascade;
 use crate::ddl::dropping::object_dependents::drop_users_of;
@@ -18,7 +19,6 @@ use crate::names::extension_types;
 use crate::planner::statement_context::StatementContext;
 use crate::postgres::builtin_functions::MODDATETIME_OID;
 use crate::transaction::state::Transaction;
-use crate::{SqlError, values};
 
 pub(crate) fn change_extension(
     cx: &mut StatementContext,
@@ -132,7 +132,7 @@ pub(super) async fn drop_users_of_extension(
     let mut all = if name == "unaccent" { Box::pin(drop_users_of_unaccent(cx, cascade, transaction)).await? } else { vec![] };
     for ty in extension_types::of_extension(name) {
         let shown = format!("type {}", ty.name());
-        let dropped = drop_users_of(cx, Used::Type(TypeId(values::oid_of(ty))), &shown, cascade, transaction).await;
+        let dropped = drop_users_of(cx, Used::Type(TypeId(quire_values::oid_of(ty))), &shown, cascade, transaction).await;
         all.extend(dropped.map_err(|mut error| {
             error.message = error.message.replacen(&format!("cannot drop {shown}"), &format!("cannot drop extension {name}"), 1);
             error

@@ -9,6 +9,7 @@ use arrow::record_batch::RecordBatch;
 use quire_types::function_properties::{Property, listed_functions};
 use quire_types::{ColumnDef, Generated, TableDef};
 
+use crate::SqlError;
 use crate::dml::batches::insert::complete;
 use crate::dml::own_queries::{batch_of, columns_of, compose, evaluate, hold_rows, numbered, numbered_rows, select, stage};
 use crate::lower::definitions::{bind_default, compile_default};
@@ -17,7 +18,6 @@ use crate::names::user_calls::PREFIX;
 use crate::planner::statement_context::StatementContext;
 use crate::table::unique_key::arrow_error;
 use crate::transaction::state::Transaction;
-use crate::{SqlError, values};
 
 /// A column's default for so many new rows.
 pub(crate) async fn default_values(cx: &StatementContext, table: &TableDef, column: &ColumnDef, rows: usize) -> Result<ArrayRef, SqlError> {
@@ -28,7 +28,7 @@ pub(crate) async fn default_values(cx: &StatementContext, table: &TableDef, colu
     if let Some(sequence) = sequence {
         let values: ArrayRef = Arc::new(Int64Array::from(cx.cell.next_values(sequence, rows).await?));
         let field = Field::new(&column.name, values.data_type().clone(), true);
-        return Ok(values::coerce(values, &field, column, &table.name, &cx.statement_home())?);
+        return Ok(quire_values::coerce(values, &field, column, &table.name, &cx.statement_home())?);
     }
     let default = match column.default {
         Some(_) => compile_default(&cx.context.state_ref().read(), &cx.cell, column)?,
@@ -36,7 +36,7 @@ pub(crate) async fn default_values(cx: &StatementContext, table: &TableDef, colu
     };
     let Some(default) = default else { return Ok(new_null_array(&column.ty.arrow(), rows)) };
     let (field, array) = evaluate(default.as_ref(), &batch_of(vec![], rows)?)?;
-    Ok(values::coerce(array, &field, column, &table.name, &cx.statement_home())?)
+    Ok(quire_values::coerce(array, &field, column, &table.name, &cx.statement_home())?)
 }
 
 /// As [`complete`], with defaults that may write: their functions run in the transaction.

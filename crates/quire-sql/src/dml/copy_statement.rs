@@ -14,6 +14,7 @@ use quire_syntax::identifiers::{fold, split};
 use quire_syntax::parse::parse;
 use quire_syntax::statements::copy::{Copied, CopyOption, CopyStatement, CopyValue};
 use quire_types::{PolicyCommand, TableDef};
+use quire_values::TimeContext;
 use sqlparser::ast::{Expr, Ident, Statement};
 
 use crate::SqlError;
@@ -29,7 +30,6 @@ use crate::lower::environment::SessionEnvironment;
 use crate::node::progress::{Done, Progress, Work};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
-use crate::values::TimeContext;
 
 /// What a COPY says of its data.
 pub(crate) fn copy_options(cx: &StatementContext, copy: &CopyStatement) -> Result<CopyOptions, SqlError> {

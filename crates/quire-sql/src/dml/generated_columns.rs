@@ -7,12 +7,12 @@ use arrow::datatypes::{Schema, SchemaRef};
 use arrow::record_batch::RecordBatch;
 use datafusion::physical_expr::PhysicalExpr;
 use quire_types::{ColumnDef, Generated, TableDef};
+use quire_values::TimeContext;
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
 use crate::lower::definitions::compile_generated;
 use crate::planner::statement_context::StatementContext;
-use crate::values::{self, TimeContext};
 
 /// GENERATED ALWAYS AS (expression) STORED: a table's columns that are computed, ready to evaluate.
 pub(crate) struct StoredColumns {
@@ -33,7 +33,7 @@ impl StoredColumns {
         for (position, column, expr) in &self.columns {
             let field = expr.return_field(&self.schema).map_err(datafusion_error)?;
             let array = expr.evaluate(&rows).and_then(|v| v.into_array(rows.num_rows())).map_err(datafusion_error)?;
-            columns[*position] = values::coerce(array, &field, column, &self.table, &self.home)?;
+            columns[*position] = quire_values::coerce(array, &field, column, &self.table, &self.home)?;
         }
         RecordBatch::try_new(self.schema.clone(), columns).map_err(|e| SqlError::internal(e.to_string()))
     }

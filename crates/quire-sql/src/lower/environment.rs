@@ -8,6 +8,7 @@ use quire_binder::{Environment, ExternalRelation, ForeignSignature, Type};
 use quire_syntax::expressions::parse_sql_expression;
 use quire_syntax::parse;
 use quire_types::{Catalog, FunctionBody, FunctionDef, Need, PolicyDef, Rights, RightsTarget, RoleId, SqlType, TableDef};
+use quire_values::TimeContext;
 use sqlparser::ast;
 
 use crate::SqlError;
@@ -16,7 +17,6 @@ use crate::base::settings::Planning;
 use crate::lower::kernels::foreign_signature;
 use crate::postgres::relations;
 use crate::transaction::scope::ScopeCell;
-use crate::values::TimeContext;
 
 /// Bytes of function bodies that replace calls in one statement: some 10,000 more expressions to plan.
 const INLINED_BYTES_MAX: usize = 100_000;

@@ -30,7 +30,7 @@ pub(crate) use value::Value;
 
 use crate::SqlError;
 use crate::transaction::scope::ScopeCell;
-use crate::values::TimeContext;
+use quire_values::TimeContext;
 
 /// Lowers one query, or expressions over one row.
 pub(crate) struct Lowering<'a> {

@@ -2,8 +2,7 @@
 
 use quire_binder::Type;
 use quire_types::{Catalog, SchemaId, SqlType};
-
-use crate::values::sql_type_of_oid;
+use quire_values::sql_type_of_oid;
 
 const TYPES: [SqlType; 5] = [SqlType::Citext, SqlType::Hstore, SqlType::Ltree, SqlType::Lquery, SqlType::Ltxtquery];
 

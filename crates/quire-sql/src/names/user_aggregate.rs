@@ -7,12 +7,12 @@ use arrow::compute::{cast, interleave, take};
 use arrow::datatypes::FieldRef;
 use quire_binder::{Binder, Environment, Options, Type};
 use quire_types::{Collation, FunctionBody, FunctionDef, FunctionKind, SqlType};
+use quire_values::{TimeContext, parse_text};
 
 use crate::SqlError;
 use crate::base::wire_values::as_stored;
 use crate::names::functions::{instantiated, value_type};
 use crate::names::user_function::{Calls, FunctionCall, internal};
-use crate::values::{TimeContext, parse_text};
 
 /// The functions of an aggregate, with the types of one call.
 pub(crate) struct Fold {

@@ -19,7 +19,6 @@ use crate::pg_catalog::rows::{Row, count, int, text};
 use crate::pg_catalog::visible_catalog::Seen;
 use crate::pg_catalog::{access, information_usage};
 use crate::postgres::oids::schema_name;
-use crate::values;
 
 /// Bytes that a text without a length may have, by the standard's count.
 const OCTETS_MAX: i64 = 1 << 30;
@@ -197,7 +196,7 @@ fn column(catalog: &Catalog, mut row: Row, number: usize, name: &str, ty: SqlTyp
     }
     row.insert("udt_catalog", text(catalog.own_name()));
     row.insert("udt_schema", text("pg_catalog"));
-    row.insert("udt_name", text(values::type_name(ty)));
+    row.insert("udt_name", text(quire_values::type_name(ty)));
     row.insert("dtd_identifier", text(number.to_string()));
     row.insert("is_self_referencing", text("NO"));
     row.insert("is_identity", text("NO"));

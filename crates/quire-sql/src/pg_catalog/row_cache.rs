@@ -9,11 +9,11 @@ use arrow::record_batch::RecordBatch;
 use datafusion::common::Result;
 use parking_lot::Mutex;
 use quire_types::{Catalog, ConstraintKind, SchemaId, TableDef, TableId, TypeId, TypeKind};
+use quire_values::Style;
 
 use crate::names::materialized_views::plain_views;
 use crate::postgres::oids::{composite_class_oid, constraint_oid, index_oid};
 use crate::postgres::relations::{self, Relation};
-use crate::values::Style;
 
 /// Versions of which something is kept: the one that is committed, the one before, and those of two transactions that define something.
 const VERSIONS_MAX: usize = 4;

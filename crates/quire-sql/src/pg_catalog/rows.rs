@@ -8,10 +8,10 @@ use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::{Result, ScalarValue};
 use quire_functions::functions::cast_scalar;
 use quire_types::SqlType;
+use quire_values::TimeContext;
 
 use crate::pg_catalog::function_oids::function_oid;
 use crate::postgres::relations::{Column, Relation};
-use crate::values::TimeContext;
 
 /// A row: the columns that matter. Of the others, those that may be NULL are, and the rest have their type's zero.
 #[derive(Clone, Debug, Default)]

@@ -14,6 +14,7 @@ use quire_binder::tree::{Expr, Query};
 use quire_client::View;
 use quire_error::sqlstate;
 use quire_types::TableDef;
+use quire_values::TimeContext;
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
@@ -34,7 +35,6 @@ use crate::planner::statement_stats::Running;
 use crate::transaction::cursor_rows::Cursors;
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
-use crate::values::TimeContext;
 
 /// What every statement needs. A session has one, and keeps to itself what statements leave alone: blocks, prepared statements.
 pub(crate) struct StatementContext {

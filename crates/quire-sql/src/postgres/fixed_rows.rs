@@ -10,9 +10,9 @@ use datafusion::common::Result;
 use parking_lot::Mutex;
 use quire_functions::functions::sql_error;
 use quire_types::SqlType;
+use quire_values::TimeContext;
 
 use crate::postgres::relations::{Column, Relation};
-use crate::values::{self, TimeContext};
 
 macro_rules! tables {
     ($($name:ident)*) => { &[$((stringify!($name), include_str!(concat!("rows/", stringify!($name), ".tsv")))),*] };
@@ -67,7 +67,7 @@ fn parsed<'t>(column: &Column, data_type: &DataType, texts: impl Iterator<Item =
         false => texts.map(|text| (column.not_null || !text.is_empty()).then_some(text)).collect(),
     };
     let (texts, ty): (ArrayRef, _) = (Arc::new(texts), SqlType::of_arrow(data_type).unwrap_or(SqlType::Text));
-    values::cast_to(&texts, &SqlType::Text.field("", true), ty, &TimeContext::unknown()).map_err(sql_error)
+    quire_values::cast_to(&texts, &SqlType::Text.field("", true), ty, &TimeContext::unknown()).map_err(sql_error)
 }
 
 #[cfg(test)]

@@ -10,7 +10,6 @@ use quire_types::{IndexMethod, SqlType};
 
 use crate::base::builtin::{BTREE_GIST, LTREE, PG_TRGM};
 use crate::postgres::{fixed_rows, relations};
-use crate::values;
 
 const TEXT: i64 = 25;
 const INET: i64 = 869;
@@ -161,7 +160,7 @@ fn compared_as(ty: SqlType) -> i64 {
         // The classes of an extension are called otherwise; these serve the same methods.
         SqlType::Hstore => TSVECTOR,
         SqlType::Composite(_) => RECORD,
-        other => values::oid_of(other).into(),
+        other => quire_values::oid_of(other).into(),
     }
 }
 

@@ -7,6 +7,7 @@ use quire_binder::tree::{CastContext, Expr, ExprKind, Source, Statement};
 use quire_binder::{Environment, Findings, Options, Type};
 use quire_types::function_properties::Property;
 use quire_types::{Catalog, LockMode, SqlType, TableDef, TableId};
+use quire_values::TimeContext;
 use sqlparser::ast;
 
 use crate::SqlError;
@@ -26,7 +27,6 @@ use crate::planner::rights::Authorization;
 use crate::planner::statement_context::StatementContext;
 use crate::program::prepared_query::PreparedQuery;
 use crate::transaction::state::Transaction;
-use crate::values::TimeContext;
 
 /// All that the runs of a statement in one binding context have in common.
 pub(crate) struct Executable {

@@ -10,6 +10,7 @@ use quire_syntax::parse::Parsed;
 use quire_syntax::short_texts::is_short;
 use quire_syntax::tokens::long_names;
 use quire_types::{ConstraintKind, SqlType};
+use quire_values::parse_text;
 
 use crate::base::constants::is_transient;
 use crate::base::row_value::RowValue;
@@ -22,7 +23,6 @@ use crate::session::prepared::{KeptStatement, Prepared, Request};
 use crate::session::templates::Template;
 use crate::session::text_cache::{TEXT_BYTES_MAX, TriedTemplate};
 use crate::session::transactions::transaction_block::is_transaction_control;
-use crate::values::parse_text;
 
 /// Forms of one template: for `5` and `5.5`, and for a few roles in turn.
 const FORMS_MAX: usize = 4;

@@ -8,6 +8,7 @@ use quire_error::sqlstate;
 use quire_syntax::identifiers::fold;
 use quire_syntax::parse::Parsed;
 use quire_syntax::statements::Command;
+use quire_values::TimeContext;
 use sqlparser::ast::{self, DataType, Expr, Ident, Statement};
 
 use crate::SqlError;
@@ -23,7 +24,6 @@ use crate::session::connection::Session;
 use crate::session::prepared::{Prepared, Request};
 use crate::transaction::named_statements::ListedStatement;
 use crate::transaction::state::Transaction;
-use crate::values::TimeContext;
 
 /// Statements a session may hold: far more than any driver keeps, and a bound on its memory.
 const STATEMENTS_MAX: usize = 100_000;

@@ -11,6 +11,7 @@ use quire_syntax::identifiers::{fold, object_name};
 use quire_syntax::rewrite::is_deferrable;
 use quire_syntax::statements::access::Identity;
 use quire_types::{Catalog, TextObjectKind};
+use quire_values::TimeContext;
 use quire_values::encodings::Encoding;
 use sqlparser::ast::{
     ContextModifier, DiscardObject, Expr, Ident, ObjectName, Reset, Set, TransactionAccessMode, TransactionIsolationLevel, TransactionMode,
@@ -32,7 +33,6 @@ use crate::session::transactions::as_of::AS_OF;
 use crate::session::transactions::transaction_block::Block;
 use crate::transaction::access::restricted_settings::{is_restricted, needs_superuser};
 use crate::transaction::temporary_tables::TempObjects;
-use crate::values::TimeContext;
 
 impl Session {
     /// What the client's socket is to do.

@@ -9,6 +9,7 @@ use futures::stream::{self, StreamExt};
 use quire_error::{quoted, sqlstate};
 use quire_syntax::identifiers::fold;
 use quire_types::SqlType;
+use quire_values::Style;
 use sqlparser::ast::{Expr, Ident, UnaryOperator, Value};
 
 use crate::SqlError;
@@ -18,7 +19,6 @@ use crate::base::result::{OutputColumn, Rows, Run};
 use crate::base::wire_type::WireType;
 use crate::dml::response::Response;
 use crate::session::connection::Session;
-use crate::values::Style;
 
 /// A setting's value as the syntax tree has it, as text.
 pub(crate) fn setting_text(value: &Expr) -> String {

@@ -4,7 +4,6 @@
 //! index, and one with a NULL unless NULLS NOT DISTINCT was said.
 
 use std::collections::HashMap;
-
 use std::sync::{Arc, OnceLock};
 
 use arrow::array::{Array, ArrayRef, AsArray, BinaryBuilder, BooleanArray, new_null_array};
@@ -16,6 +15,7 @@ use datafusion::physical_expr::PhysicalExpr;
 use parking_lot::Mutex;
 use quire_functions::functions::one_spelling;
 use quire_types::{Collation, ColumnId, IndexForm, SqlType, TableDef, TableId};
+use quire_values::TimeContext;
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
@@ -25,7 +25,6 @@ use crate::table::partitions::part_type;
 use crate::table::run_form::{IndexExpressions, RunForm, is_error_of_row};
 use crate::table::run_forms::Forms;
 use crate::table::unique_key::arrow_error;
-use crate::values::{self, TimeContext};
 
 /// Forms that are kept of one table; there are seldom more.
 const OF_TABLE_MAX: usize = 64;
@@ -155,7 +154,7 @@ impl KeyForm {
             if part.is_null(0) {
                 return "null".to_string();
             }
-            values::shown_text(part, 0, *ty, home)
+            quire_values::shown_text(part, 0, *ty, home)
         });
         format!("Key ({names})=({})", shown.collect::<Vec<_>>().join(", "))
     }

@@ -14,10 +14,10 @@ use arrow::row::{RowConverter, Rows, SortField};
 use quire_error::sqlstate;
 use quire_functions::functions::{canonical_array, collation_keys, compared_keys, has_equal_keys, key_type};
 use quire_types::{Collation, ColumnId, KeyAssert, SqlType, TableDef};
+use quire_values::TimeContext;
 
+use crate::SqlError;
 use crate::table::key_form::KeyForm;
-use crate::values::TimeContext;
-use crate::{SqlError, values};
 
 /// A key of a table: a unique constraint or index, or an index that is not unique.
 #[derive(Clone)]
@@ -178,7 +178,7 @@ impl UniqueKey {
             .positions
             .iter()
             .zip(keys.columns())
-            .map(|(&p, column)| values::shown_text(column, row, table.columns[p].ty, home))
+            .map(|(&p, column)| quire_values::shown_text(column, row, table.columns[p].ty, home))
             .collect();
         format!("Key ({})=({}) already exists.", names.join(", "), values.join(", "))
     }

@@ -13,6 +13,7 @@ use quire_types::{
 };
 use sqlparser::ast::Ident;
 
+use crate::SqlError;
 use crate::base::oids;
 use crate::base::password::Verifier;
 use crate::ddl::access::grants::{change_defaults, grant};
@@ -21,7 +22,6 @@ use crate::ddl::stored_settings::{Applied, change_stored_settings};
 use crate::dml::response::Response;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
-use crate::{SqlError, values};
 
 pub(crate) fn denied(message: impl Into<String>) -> SqlError {
     SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, message)
@@ -202,7 +202,7 @@ fn stored(cx: &mut StatementContext, password: Option<&Secret>) -> Result<Option
 }
 
 fn moment(cx: &StatementContext, text: &str) -> Result<i64, SqlError> {
-    let value = values::parse_text(SqlType::Timestamptz, text, &cx.statement_home())?;
+    let value = quire_values::parse_text(SqlType::Timestamptz, text, &cx.statement_home())?;
     let value = value.as_primitive_opt::<TimestampMicrosecondType>().map(|moments| moments.value(0));
     value.ok_or_else(|| SqlError::internal("a moment is no timestamp"))
 }

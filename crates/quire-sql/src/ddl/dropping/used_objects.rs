@@ -15,7 +15,6 @@ use crate::ddl::indexes::index_forms::type_of;
 use crate::names::function_calls::calls;
 use crate::names::functions::makes_ranges;
 use crate::postgres::operator_classes::{class_named, default_class, method_oid};
-use crate::values;
 
 /// An object that definitions can use.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -36,7 +35,7 @@ impl Used<'_> {
         match self {
             Used::Function(id) => calls(sql, id),
             Used::TextObject(oid) => quire_binder::text_objects::is_named_in(sql, oid),
-            Used::Type(id) => match values::sql_type_of_oid(id.0) {
+            Used::Type(id) => match quire_values::sql_type_of_oid(id.0) {
                 Some(ty) => casts_to(sql, &ty.name()),
                 None => user_types_in(sql).any(|named| named == id),
             },
@@ -50,7 +49,7 @@ impl Used<'_> {
     }
 
     fn is_type(self, ty: SqlType, domain: Option<TypeId>) -> bool {
-        matches!(self, Used::Type(id) if domain == Some(id) || values::oid_of(ty.element().unwrap_or(ty)) == id.0)
+        matches!(self, Used::Type(id) if domain == Some(id) || quire_values::oid_of(ty.element().unwrap_or(ty)) == id.0)
     }
 
     /// Whether a column cannot exist without the object.

@@ -650,7 +650,7 @@ fn comparable(ty: SqlType) -> u64 {
         SqlType::Oid | SqlType::Reg(_) => 1,
         SqlType::Name | SqlType::QuotedChar | SqlType::Void => 2,
         SqlType::Ltree | SqlType::Lquery | SqlType::Ltxtquery | SqlType::Range(_) | SqlType::Multirange(_) | SqlType::Figure(_) => {
-            crate::values::oid_of(ty).into()
+            quire_values::oid_of(ty).into()
         }
     }
 }

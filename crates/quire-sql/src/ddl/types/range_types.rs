@@ -13,6 +13,7 @@ use quire_types::{
 };
 use sqlparser::ast::{DataType, ObjectName, UserDefinedTypeRangeOption as RangeOption};
 
+use crate::SqlError;
 use crate::base::oids::new_oid;
 use crate::ddl::tables::column_types::ColumnType;
 use crate::ddl::types::user_types::{check_type_name, new_type};
@@ -21,7 +22,6 @@ use crate::names::resolver::Resolver;
 use crate::planner::statement_context::StatementContext;
 use crate::postgres::operator_classes;
 use crate::transaction::state::Transaction;
-use crate::{SqlError, values};
 
 const WHAT: &str = "CREATE TYPE";
 /// Bytes of a name, as in PostgreSQL.
@@ -86,7 +86,7 @@ fn element(said: &Said<'_>, resolver: &Resolver<'_>) -> Result<SqlType, SqlError
         let hint = "You must specify an operator class for the range type or define a default operator class for the subtype.";
         return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, message).with_hint(hint));
     }
-    if declared.domain.is_some() || !values::may_bound_ranges(ty) {
+    if declared.domain.is_some() || !quire_values::may_bound_ranges(ty) {
         return Err(SqlError::unsupported(format!("a range over type {subtype}")));
     }
     if let Some(class) = said.class {

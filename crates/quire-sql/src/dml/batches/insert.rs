@@ -11,6 +11,7 @@ use quire_binder::{Clause, Type};
 use quire_kit::cancel;
 use quire_types::{ConstraintKind, LockMode, TableDef};
 
+use crate::SqlError;
 use crate::base::errors::{datafusion_error, scan_error};
 use crate::dml::batches::change_queries::change_query;
 use crate::dml::batches::change_start::{Begun, Intent, begin_change};
@@ -40,7 +41,6 @@ use crate::table::permits::Purpose;
 use crate::table::unique_key::arrow_error;
 use crate::transaction::pending_write::{PendingWrite, slices};
 use crate::transaction::state::Transaction;
-use crate::{SqlError, values};
 
 /// Runs an INSERT. Rows that nothing else has to see go to the table as the query computes them.
 pub(crate) async fn run_insert(
@@ -263,7 +263,7 @@ async fn complete_by_columns(
         columns.push(match targets.iter().position(|t| *t == position) {
             Some(source) => {
                 let schema = batch.schema();
-                values::coerce(batch.column(source).clone(), schema.field(source), column, &table.name, &home)?
+                quire_values::coerce(batch.column(source).clone(), schema.field(source), column, &table.name, &home)?
             }
             None => default_values(cx, table, column, rows).await?,
         });

@@ -11,12 +11,12 @@ use quire_binder::Type;
 use quire_binder::tree::{CastContext, Constant, Expr, ExprKind, Insert};
 use quire_kit::cancel;
 use quire_types::{ColumnDef, TableDef};
+use quire_values::{ColumnBuilder, TimeContext};
 
 use crate::SqlError;
 use crate::dml::own_queries::{batch_of, compile, evaluate, needs_plan};
 use crate::planner::statement_context::StatementContext;
 use crate::table::unique_key::arrow_error;
-use crate::values::{ColumnBuilder, TimeContext};
 
 /// The rows that are written at once: as many as a query's batch has.
 const BATCH_ROWS: usize = 8192;

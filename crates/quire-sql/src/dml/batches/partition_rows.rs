@@ -9,13 +9,13 @@ use datafusion::physical_expr::PhysicalExpr;
 use quire_binder::Clause;
 use quire_error::{quoted, sqlstate};
 use quire_types::{Catalog, KeyPart, SqlType, TableDef, TableId};
+use quire_values::TimeContext;
 
+use crate::SqlError;
 use crate::base::errors::datafusion_error;
 use crate::lower::definitions::compile_stored;
 use crate::planner::statement_context::StatementContext;
 use crate::table::partitions::{Partitions, part_type};
-use crate::values::TimeContext;
-use crate::{SqlError, values};
 
 /// How the key of a partitioned table is made of rows.
 pub(crate) struct KeyOfRows(Vec<(Source, SqlType)>);
@@ -155,7 +155,7 @@ fn no_partition(table: &TableDef, keys: &[ArrayRef], row: usize, home: &TimeCont
         });
         shown.push(match values.is_null(row) {
             true => "null".to_string(),
-            false => values::shown_text(values, row, part_type(table, &part.part), home),
+            false => quire_values::shown_text(values, row, part_type(table, &part.part), home),
         });
     }
     let detail = format!("Partition key of the failing row contains ({}) = ({}).", names.join(", "), shown.join(", "));

@@ -12,9 +12,11 @@ use quire_client::StorageClient;
 use quire_error::sqlstate;
 use quire_kit::task;
 use quire_types::{ColumnDef, ConstraintDef, LockMode, Lsn, Outcome, RowId, SEGMENT_ROWS, SegmentMeta, TableDef, TableView, bytes_of_rows};
+use quire_values::TimeContext;
 use roaring::RoaringTreemap;
 use tokio::sync::oneshot;
 
+use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::errors::{datafusion_error, outcome_error, scan_error};
 use crate::dml::batches::new_segments::{LOG_BYTES_MAX, LOG_ROWS_MAX, SEGMENT_BYTES_MAX, encode, put, take_rows};
@@ -31,8 +33,6 @@ use crate::table::unique_key::{UniqueKey, arrow_error};
 use crate::transaction::locks::key_locks::{KEY_LOCKS_MAX, KeyValues};
 use crate::transaction::pending_write::{PILED_BYTES_MAX, PendingWrite};
 use crate::transaction::scope::Scope;
-use crate::values::TimeContext;
-use crate::{SqlError, values};
 
 /// Once rows have piled up beyond [`PILED_BYTES_MAX`], a statement of more than this uploads its own rows.
 pub(crate) const PILED_STATEMENT_BYTES_MAX: usize = 256 << 10;
@@ -516,6 +516,6 @@ pub(crate) fn check_violated(table: &TableDef, check: &str, row: Vec<String>) ->
 
 /// A row's values as text, by column.
 pub(crate) fn failing_row(table: &TableDef, rows: &RecordBatch, row: usize, home: &TimeContext<'_>) -> Vec<String> {
-    let shown = |array: &ArrayRef, ty| if array.is_null(row) { "null".to_string() } else { values::shown_text(array, row, ty, home) };
+    let shown = |array: &ArrayRef, ty| if array.is_null(row) { "null".to_string() } else { quire_values::shown_text(array, row, ty, home) };
     table.columns.iter().zip(rows.columns()).map(|(column, array)| shown(array, column.ty)).collect()
 }

@@ -8,26 +8,25 @@ use arrow::record_batch::RecordBatch;
 use futures::StreamExt;
 use quire_binder::tree::{Action, Assignments, Change, CheckKind, Source};
 use quire_types::{LockMode, TableDef};
+use quire_values::TimeContext;
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
 use crate::dml::batches::change_queries::joined_columns;
 use crate::dml::batches::change_start::{Intent, WriteMode, begin_change};
+use crate::dml::batches::changed_views::change_instead;
 use crate::dml::batches::found_rows::{Batches, Found, find_rows};
 use crate::dml::batches::newer_versions::{NewerVersions, find_newer_versions, lock_batch};
 use crate::dml::batches::table_change::{ChangedRows, TableChange, before_change, end_change, table_change, write_changed};
 use crate::dml::batches::table_writer::same;
+use crate::dml::constraints::row_checks::enforce_checks;
 use crate::dml::generated_columns::{StoredColumns, stored_columns};
 use crate::dml::returning::{Written, with_joined};
 use crate::dml::triggers::firing::chosen;
-
-use crate::dml::batches::changed_views::change_instead;
-use crate::dml::constraints::row_checks::enforce_checks;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::pending_write::slices;
 use crate::transaction::row_events::Operation;
 use crate::transaction::state::Transaction;
-use crate::values::{self, TimeContext};
 
 /// Runs an UPDATE or a DELETE of one table's own rows. `whole` is the statement's mode if the table is a part of the one that it names.
 pub(crate) async fn change_rows(
@@ -172,7 +171,7 @@ impl ChangedColumns {
         for (i, &position) in self.set.iter().enumerate() {
             let at = 1 + table.columns.len() + i;
             let (value, column) = (found.column(at).clone(), &table.columns[position]);
-            columns[position] = values::coerce(value, schema.field(at), column, &table.name, &self.home)?;
+            columns[position] = quire_values::coerce(value, schema.field(at), column, &table.name, &self.home)?;
         }
         self.stored.fill(table_rows(&self.schema, columns)?)
     }

@@ -18,6 +18,7 @@ use quire_error::sqlstate;
 use quire_types::{ColumnDef, ColumnId, ConstraintDef, IndexForm, IndexKey, KeyAssert, KeyPart, LockMode, LockName, SqlType, TableDef};
 use roaring::RoaringTreemap;
 
+use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::errors::datafusion_error;
 use crate::dml::constraints::index_keys::key_form;
@@ -35,7 +36,6 @@ use crate::transaction::deferred_checks::Waiting;
 use crate::transaction::ephemeral_relations::EphemeralRelation;
 use crate::transaction::locks::key_locks::KEY_LOCKS_MAX;
 use crate::transaction::state::Transaction;
-use crate::{SqlError, values};
 
 /// The rows of which none may have another beside it.
 #[derive(Clone, Copy)]
@@ -197,7 +197,7 @@ async fn check_excluded(
 fn texts(cx: &StatementContext, row: &RecordBatch) -> Result<Vec<String>, SqlError> {
     let (column, home, mut texts) = (ColumnDef::new(ColumnId(0), "key", SqlType::Text), cx.statement_home(), vec![]);
     for (field, value) in columns_of(row) {
-        let text = values::coerce(value, &field, &column, "", &home)?;
+        let text = quire_values::coerce(value, &field, &column, "", &home)?;
         texts.push(if text.is_null(0) { "null" } else { text.as_string_view().value(0) }.to_string());
     }
     Ok(texts)

@@ -5,10 +5,10 @@ use arrow::compute::{SortOptions, cast, concat, nullif};
 use arrow::datatypes::Field;
 use quire_functions::functions::canonical_array;
 use quire_types::{ColumnDef, SqlType};
+use quire_values::TimeContext;
 
 use crate::SqlError;
 use crate::table::unique_key::arrow_error;
-use crate::values::{self, TimeContext};
 
 /// A value that the type has not is NULL, which no key is: 1.234 points at no 1.2, and noon at no date.
 pub(super) fn as_values_of(key: &ColumnDef, (given, field): (&ArrayRef, &Field), home: &TimeContext<'_>) -> Result<ArrayRef, SqlError> {
@@ -19,8 +19,8 @@ pub(super) fn as_values_of(key: &ColumnDef, (given, field): (&ArrayRef, &Field),
     };
     let key_field = key.ty.field(&key.name, true);
     let there_and_back = |given: &ArrayRef| {
-        let there = values::coerce(given.clone(), field, key, "", home).ok()?;
-        Some((there.clone(), values::coerce(there, &key_field, &own, "", home).ok()?))
+        let there = quire_values::coerce(given.clone(), field, key, "", home).ok()?;
+        Some((there.clone(), quire_values::coerce(there, &key_field, &own, "", home).ok()?))
     };
     let kept = |given: &ArrayRef, (there, back): (ArrayRef, ArrayRef)| {
         let compare = make_comparator(&canonical_array(given), &canonical_array(&back), SortOptions::default())?;

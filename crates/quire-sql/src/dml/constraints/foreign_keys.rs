@@ -15,7 +15,9 @@ use futures::future::BoxFuture;
 use quire_client::IfLocked;
 use quire_error::sqlstate;
 use quire_types::{ColumnDef, ColumnId, ConstraintKind, LockMode, Lsn, ReferentialAction, RightsTarget, TableDef, TableId};
+use quire_values::TimeContext;
 
+use crate::SqlError;
 use crate::dml::batches::update_delete::{row_ids, table_rows};
 use crate::dml::constraints::exclusions::exclude;
 use crate::dml::constraints::foreign_key_values::as_values_of;
@@ -36,8 +38,6 @@ use crate::transaction::row_events::Operation;
 use crate::transaction::row_keys::has_same_rows;
 use crate::transaction::scope::Scope;
 use crate::transaction::state::Transaction;
-use crate::values::TimeContext;
-use crate::{SqlError, values};
 
 /// Does what exclusion constraints and foreign keys ask for after a statement has written to the table. The transaction has its rows already.
 ///
@@ -413,7 +413,7 @@ pub(crate) fn key_text(def: &TableDef, columns: &[ColumnId], row: &RecordBatch, 
     let mut shown = vec![];
     for (column, array) in columns.iter().zip(row.columns()) {
         let array = arrow::compute::cast(array, &column.ty.arrow()).map_err(|e| SqlError::internal(e.to_string()))?;
-        shown.push(values::shown_text(&array, 0, column.ty, home));
+        shown.push(quire_values::shown_text(&array, 0, column.ty, home));
     }
     let names: Vec<&str> = columns.iter().map(|c| c.name.as_str()).collect();
     Ok(format!("Key ({})=({})", names.join(", "), shown.join(", ")))

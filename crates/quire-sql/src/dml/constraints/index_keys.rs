@@ -6,6 +6,7 @@ use quire_binder::tree::{Aggregate, Call, CastContext, Expr, ExprKind, Function,
 use quire_binder::{Binder, BoundIndex, Type, builtins};
 use quire_types::{ColumnDef, ColumnId, IndexForm, IndexKey, TableDef};
 
+use crate::SqlError;
 use crate::dml::own_queries::{binary, columns_of, compose, derived, equality_key, from_item, not_distinct, query_of, select, stored_rows};
 use crate::pg_catalog::objects::indexes::shown_keys;
 use crate::planner::indexes::index_forms;
@@ -13,7 +14,6 @@ use crate::planner::statement_context::StatementContext;
 use crate::table::key_form::KeyForm;
 use crate::table::partitions::part_type;
 use crate::table::unique_key::UniqueKey;
-use crate::{SqlError, values};
 
 /// All unique keys of a table, in the order of its constraints.
 pub(crate) fn unique_keys(cx: &StatementContext, table: &TableDef) -> Result<Vec<UniqueKey>, SqlError> {
@@ -40,7 +40,13 @@ pub(crate) async fn repeated_key(cx: &mut StatementContext, table: &TableDef, in
     let Some(row) = cx.first_row(query).await? else { return Ok(None) };
     let (home, mut parts) = (cx.statement_home(), vec![]);
     for ((field, value), key) in columns_of(&row).zip(&index.keys) {
-        parts.push(values::coerce(value, &field, &ColumnDef::new(ColumnId(0), "key", part_type(table, &key.part)), &table.name, &home)?);
+        parts.push(quire_values::coerce(
+            value,
+            &field,
+            &ColumnDef::new(ColumnId(0), "key", part_type(table, &key.part)),
+            &table.name,
+            &home,
+        )?);
     }
     Ok(Some(key_form(cx, table, index)?.described(&parts, &home)?))
 }

@@ -10,6 +10,7 @@ use quire_binder::tree::{Action, Assignments, Change, Expr, ExprKind, Quantifier
 use quire_binder::{Binder, Type, builtins};
 use quire_types::{Catalog, Collation, ColumnId, ConstraintKind, ReferentialAction, SqlType, TableDef};
 
+use crate::SqlError;
 use crate::base::row_value::RowValue;
 use crate::dml::batches::found_rows::Found;
 use crate::dml::batches::update_delete::{change_rows, row_ids};
@@ -25,7 +26,6 @@ use crate::program::prepared_query::{Inputs, PreparedQuery, STAGED};
 use crate::table::unique_key::arrow_error;
 use crate::transaction::ephemeral_relations::EphemeralRelation;
 use crate::transaction::state::Transaction;
-use crate::{SqlError, values};
 
 /// So many keys are also listed as constants. For more, a scan of the referencing table costs less than a lookup of each.
 const LISTED_MAX: usize = 1000;
@@ -203,7 +203,7 @@ fn is_among(binder: &mut Binder<'_>, column: Expr, held: SqlType, keys: &ArrayRe
     let (mut seen, mut constants) = (HashSet::new(), vec![]);
     for row in (0..keys.len()).filter(|row| keys.is_valid(*row)) {
         let mut bytes = vec![];
-        values::write_text(&keys, row, held, &mut bytes);
+        quire_values::write_text(&keys, row, held, &mut bytes);
         let text = String::from_utf8_lossy(&bytes).into_owned();
         if seen.insert(bytes) {
             let integer = text.parse::<i64>().ok().filter(|_| ty.is_integer());

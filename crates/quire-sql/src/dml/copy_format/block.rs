@@ -3,8 +3,9 @@
 //! A block has only regular lines: each has a field for each column, and each field's value stands in the data as it is. The block
 //! ends before any other line, which is left to `lines` and `split`.
 
+use quire_values::FieldRange;
+
 use crate::dml::copy_format::options::Dialect;
-use crate::values::FieldRange;
 
 /// The fields of a block and their text stay in the processor's cache while one column after the other is parsed.
 const FIELDS_MAX: usize = 4096;

@@ -2,10 +2,10 @@
 
 use quire_error::sqlstate;
 use quire_types::ColumnDef;
+use quire_values::ValueError;
 
 use crate::dml::copy_format::options::Dialect;
 use crate::dml::copy_format::split::{Field, fields};
-use crate::values::ValueError;
 
 /// Lines at the beginning, and as many further on, among which the names of the columns are looked for where they do not belong.
 pub(super) const TITLE_LINES_MAX: u64 = 20;

@@ -7,6 +7,7 @@ use arrow::datatypes::{Schema, SchemaRef};
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use quire_error::sqlstate;
 use quire_types::ColumnDef;
+use quire_values::{ColumnBuilder, TimeContext, ValueError, with_digits};
 
 use crate::SqlError;
 use crate::dml::copy_format::decode_binary::BinaryDecoder;
@@ -14,7 +15,6 @@ use crate::dml::copy_format::decode_json::JsonDecoder;
 use crate::dml::copy_format::decode_parquet::ParquetDecoder;
 use crate::dml::copy_format::decode_text::TextDecoder;
 use crate::dml::copy_format::options::{CopyError, CopyFormat, CopyOptions};
-use crate::values::{ColumnBuilder, TimeContext, ValueError, with_digits};
 
 /// A line or tuple longer than this is taken for a mistake (a quote that is never closed).
 pub(super) const LINE_BYTES_MAX: usize = 256 << 20;

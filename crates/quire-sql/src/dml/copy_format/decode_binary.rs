@@ -2,10 +2,10 @@
 
 use bytes::{Buf, BytesMut};
 use quire_error::sqlstate;
+use quire_values::ValueError;
 
 use crate::dml::copy_format::decode::{Decoded, LINE_BYTES_MAX};
 use crate::dml::copy_format::options::CopyError;
-use crate::values::ValueError;
 
 /// Begins every binary COPY.
 pub(super) const SIGNATURE: &[u8] = b"PGCOPY\n\xff\r\n\0";

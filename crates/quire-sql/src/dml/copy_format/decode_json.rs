@@ -6,13 +6,13 @@ use quire_error::sqlstate;
 use quire_functions::functions::input_text;
 use quire_types::json::{Kind, kind, members, plain};
 use quire_types::{ColumnDef, SqlType};
+use quire_values::{ValueError, normalize_text};
 
 use crate::SqlError;
 use crate::dml::copy_format::decode::{Decoded, LINE_BYTES_MAX, unknown_column};
 use crate::dml::copy_format::decode_text::invalid_utf8;
 use crate::dml::copy_format::options::{CopyError, CopyOptions};
 use crate::dml::copy_format::source::Source;
-use crate::values::{ValueError, normalize_text};
 
 pub(super) struct JsonDecoder {
     source: Source,

@@ -8,13 +8,13 @@ use arrow::compute::take;
 use arrow::error::ArrowError;
 use quire_error::sqlstate;
 use quire_types::{ColumnDef, bytes_of, compact};
+use quire_values::ValueError;
 
 use crate::SqlError;
 use crate::dml::copy_format::decode::{Decoded, unknown_column};
 use crate::dml::copy_format::options::{CopyError, CopyOptions};
 use crate::dml::copy_format::parquet_process::{ParquetProcess, invalid};
 use crate::dml::copy_format::parquet_values::assigned;
-use crate::values::ValueError;
 
 /// What one COPY may take of the node's temporary directory.
 const FILE_BYTES_MAX: u64 = 32 << 30;

@@ -3,6 +3,7 @@
 use bytes::{Buf, BytesMut};
 use quire_error::sqlstate;
 use quire_types::ColumnDef;
+use quire_values::ValueError;
 
 use crate::SqlError;
 use crate::dml::copy_format::block::Block;
@@ -12,7 +13,6 @@ use crate::dml::copy_format::lines::LineReader;
 use crate::dml::copy_format::options::{CopyError, CopyOptions, Dialect, Header, positions};
 use crate::dml::copy_format::source::{Source, UNMARKED_UTF16};
 use crate::dml::copy_format::split::{Field, fields};
-use crate::values::ValueError;
 
 /// Takes lines apart as they come.
 pub(super) struct TextDecoder {

@@ -9,6 +9,7 @@ use quire_kit::cancel;
 use quire_types::json::quoted;
 use quire_types::{ColumnDef, ColumnId, SqlType};
 use quire_values::encodings::Encoding;
+use quire_values::{Output, Printer, Style, TimeContext};
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
@@ -17,7 +18,6 @@ use crate::dml::copy_format::decode_binary::SIGNATURE;
 use crate::dml::copy_format::encode_parquet::ParquetEncoder;
 use crate::dml::copy_format::options::{CopyFormat, CopyOptions, Dialect, Header, positions};
 use crate::dml::copy_format::source::UTF8_MARK;
-use crate::values::{Output, Printer, Style, TimeContext};
 
 /// The type of a CopyData message.
 const COPY_DATA: u8 = b'd';

@@ -2,9 +2,9 @@
 
 use memchr::{memchr, memchr_iter, memchr2, memchr3};
 use quire_error::sqlstate;
+use quire_values::ValueError;
 
 use crate::dml::copy_format::options::Dialect;
-use crate::values::ValueError;
 
 /// What ends a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

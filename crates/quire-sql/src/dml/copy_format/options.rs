@@ -2,10 +2,10 @@
 
 use quire_error::sqlstate;
 use quire_types::ColumnDef;
+use quire_values::ValueError;
 use quire_values::encodings::Encoding;
 
 use crate::SqlError;
-use crate::values::ValueError;
 
 /// How rows are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

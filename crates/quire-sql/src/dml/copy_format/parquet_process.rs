@@ -12,8 +12,7 @@ use arrow::error::ArrowError;
 use arrow::ipc::reader::StreamReader;
 use quire_error::sqlstate;
 use quire_types::ColumnDef;
-
-use crate::values::ValueError;
+use quire_values::ValueError;
 
 /// The first argument with which the program must call [`crate::read_parquet`]. The others are names of columns.
 pub const READ_PARQUET: &str = "--read-parquet-for-copy";

@@ -16,8 +16,7 @@ use quire_error::sqlstate;
 use quire_functions::functions::{as_json, input_text};
 use quire_types::json::quoted;
 use quire_types::{ColumnDef, SqlType, list_items};
-
-use crate::values::{Arrays, DAY_MICROS, TimeContext, ValueError, coerce};
+use quire_values::{Arrays, DAY_MICROS, TimeContext, ValueError, coerce};
 
 /// Months, days and milliseconds.
 pub(super) const INTERVAL_BYTES: i32 = 12;

@@ -1,9 +1,8 @@
 //! The encoding of COPY's data: its ENCODING option, or a byte order mark.
 
 use quire_error::sqlstate;
+use quire_values::ValueError;
 use quire_values::encodings::{Decoder, Encoding};
-
-use crate::values::ValueError;
 
 /// Bytes of the longest mark, which is that of Parquet.
 const MARK_BYTES_MAX: usize = 5;

@@ -4,11 +4,11 @@ use arrow::array::Array;
 use arrow::record_batch::RecordBatch;
 use proptest::prelude::*;
 use quire_types::{ColumnDef, ColumnId, SqlType};
+use quire_values::{Style, TimeContext};
 
 use crate::SqlError;
 use crate::dml::copy_format::encode::tests::bodies;
 use crate::dml::copy_format::{CopyDecoder, CopyEncoder, CopyFormat, CopyOptions, Header};
-use crate::values::{Style, TimeContext};
 
 fn columns(types: &[SqlType]) -> Vec<ColumnDef> {
     let column = |(i, ty): (usize, &SqlType)| ColumnDef::new(ColumnId(i as u32 + 1), format!("c{i}"), *ty);
@@ -201,7 +201,7 @@ proptest! {
         format in 0usize..3,
     ) {
         let types = [SqlType::Int4, SqlType::Text, SqlType::Bool];
-        let mut builders: Vec<_> = types.iter().map(|t| crate::values::ColumnBuilder::new(*t)).collect();
+        let mut builders: Vec<_> = types.iter().map(|t| quire_values::ColumnBuilder::new(*t)).collect();
         for (int, text, bool) in &rows {
             for (builder, value) in builders.iter_mut().zip([int.map(|v| v.to_string()), text.clone(), bool.map(|v| v.to_string())]) {
                 match value { Some(v) => builder.append_text(&v, &TimeContext::unknown()).unwrap(), None => builder.append_null() }

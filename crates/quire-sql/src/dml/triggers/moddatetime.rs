@@ -4,9 +4,9 @@ use arrow::array::{RecordBatch, UInt32Array};
 use arrow::compute::take;
 use quire_error::sqlstate;
 use quire_types::{SqlType, TableDef, TriggerDef, TriggerTiming};
+use quire_values::TimeContext;
 
-use crate::values::TimeContext;
-use crate::{SqlError, values};
+use crate::SqlError;
 
 /// The new rows with the time in the column that the trigger names.
 pub(super) fn stamped(
@@ -35,7 +35,7 @@ pub(super) fn stamped(
             format!("attribute \"{name}\" of \"{}\" must be type TIMESTAMP or TIMESTAMPTZ", table.name),
         ));
     }
-    let (now, mut columns) = (values::parse_text(ty, "now", home)?, new.columns().to_vec());
+    let (now, mut columns) = (quire_values::parse_text(ty, "now", home)?, new.columns().to_vec());
     let internal = |error: arrow::error::ArrowError| SqlError::internal(error.to_string());
     columns[place] = take(&now, &UInt32Array::from_value(0, new.num_rows()), None).map_err(internal)?;
     RecordBatch::try_new(new.schema(), columns).map_err(internal)

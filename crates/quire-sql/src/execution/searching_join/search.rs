@@ -21,10 +21,10 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::joins::utils::JoinFilter;
 use datafusion::physical_plan::projection::ProjectionExec;
 use quire_functions::functions::canonical_array;
+use quire_values::Arrays;
 use quire_walk::Walk;
 
 use crate::execution::guarded_operators::condition;
-use crate::values::Arrays;
 
 type Expression = Arc<dyn PhysicalExpr>;
 

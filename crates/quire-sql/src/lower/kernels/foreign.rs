@@ -16,9 +16,9 @@ use quire_binder::tree::{Constant, Expr, ExprKind, Function, Volatility};
 use quire_binder::{ForeignSignature, Result, SqlError, Type};
 use quire_functions::functions::{InTypes, scalar_function, sql_error};
 use quire_types::{Catalog, SqlType};
+use quire_values::{TimeContext, nested_text};
 
 use crate::lower::{Lowering, Value};
-use crate::values::{TimeContext, nested_text};
 
 /// DataFusion has no numerics of any length. A quotient has at least this scale.
 const DECIMAL: SqlType = SqlType::Numeric { precision: 38, scale: 16 };

@@ -16,13 +16,13 @@ use quire_binder::tree::{self, CastContext, ExprKind, Frame, FrameBound, FrameUn
 use quire_binder::{Type, builtins};
 use quire_error::sqlstate;
 use quire_types::KeyKind;
+use quire_values::DAY_MICROS;
 
 use crate::SqlError;
 use crate::base::errors::datafusion_error;
 use crate::execution::framed::Framed;
 use crate::lower::numeric::{narrowed, without_scale};
 use crate::lower::{Lowering, Result, Value};
-use crate::values::DAY_MICROS;
 
 /// An infinite moment counts as one 200,000 years away, which leaves 60,000 years for a distance.
 const FAR_DAYS: i32 = 200_000 * 365;

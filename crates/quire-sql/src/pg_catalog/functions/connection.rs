@@ -8,14 +8,14 @@ use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::prelude::SessionContext;
 use quire_types::SqlType;
+use quire_values::TimeContext;
 
+use crate::SqlError;
 use crate::node::cluster::SeenSession;
 use crate::pg_catalog::functions::udf::{Body, register_all, repeat, wrong_argument};
 use crate::pg_catalog::rows::{Row, int, text, truth};
 use crate::pg_catalog::server::{may_watch, moment};
 use crate::transaction::scope::ScopeCell;
-use crate::values::TimeContext;
-use crate::{SqlError, values};
 
 pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
     let functions: Vec<(&'static str, DataType, Body)> = vec![
@@ -33,7 +33,7 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
 
 fn address(of: Option<SocketAddr>, rows: usize) -> Result<ArrayRef, SqlError> {
     let Some(of) = of else { return Ok(arrow::array::new_null_array(&SqlType::Inet.arrow(), rows)) };
-    let one = values::parse_text(SqlType::Inet, &of.ip().to_canonical().to_string(), &TimeContext::new("UTC", 0))?;
+    let one = quire_values::parse_text(SqlType::Inet, &of.ip().to_canonical().to_string(), &TimeContext::new("UTC", 0))?;
     arrow::compute::take(&one, &Int32Array::from(vec![0; rows]), None).map_err(wrong_argument)
 }
 

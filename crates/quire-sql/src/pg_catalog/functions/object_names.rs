@@ -12,6 +12,7 @@ use quire_syntax::dialect::PgDialect;
 use quire_syntax::identifiers::{missing_relation, object_name, split};
 use quire_syntax::statements::routine_parser::routine_named;
 use quire_types::{Catalog, FunctionId, Reg, RoleId, TextObjectKind};
+use quire_values::{ObjectNames, ValueError};
 use sqlparser::parser::Parser;
 
 use crate::SqlError;
@@ -25,7 +26,6 @@ use crate::pg_catalog::objects::procs;
 use crate::pg_catalog::visible_catalog::Seen;
 use crate::postgres::{builtin_types, oids};
 use crate::transaction::scope::ScopeCell;
-use crate::values::{ObjectNames, ValueError};
 
 pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
     cell.types.name_objects_by(Arc::new(SessionNames(Arc::downgrade(cell))));

@@ -9,11 +9,10 @@ use arrow::compute::{CastOptions, cast, cast_with_options};
 use arrow::datatypes::{DataType, Field, Int64Type};
 use datafusion::common::Result;
 use datafusion::error::DataFusionError;
-use quire_syntax::identifiers;
-
 use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility};
 use datafusion::prelude::SessionContext;
 use quire_error::sqlstate;
+use quire_syntax::identifiers;
 use quire_types::SqlType;
 
 use crate::SqlError;
@@ -119,7 +118,7 @@ pub(crate) fn oids(seen: &Seen<'_>, array: &ArrayRef) -> Result<Int64Array, SqlE
 
 /// 1, 2, … for the elements of an array.
 pub(super) fn ordinals(array: &ArrayRef) -> Result<ArrayRef, SqlError> {
-    let list = crate::values::Arrays::of(array.as_list()).lists;
+    let list = quire_values::Arrays::of(array.as_list()).lists;
     let lengths: Vec<usize> = (0..list.len()).map(|row| if list.is_null(row) { 0 } else { list.value_length(row) as usize }).collect();
     let numbers: Int32Array = lengths.iter().flat_map(|length| 1..=*length as i32).collect();
     let field = Arc::new(Field::new_list_field(DataType::Int32, true));

@@ -31,7 +31,6 @@ use crate::postgres::oids::{composite_class_oid, default_oid, index_oid, row_typ
 use crate::postgres::operator_classes::method_oid;
 use crate::postgres::relations::{self, Relation};
 use crate::table::row_places::BLOCK_ROWS;
-use crate::values;
 
 /// Access methods, by their oids in `pg_am`.
 const HEAP: i64 = 2;
@@ -200,10 +199,10 @@ fn attribute(relation: i64, number: usize, name: &str, not_null: bool) -> Row {
 
 fn typed_attribute(relation: i64, number: usize, name: &str, ty: SqlType, not_null: bool) -> Row {
     let mut row = attribute(relation, number, name, not_null);
-    let type_oid = i64::from(values::oid_of(ty));
+    let type_oid = i64::from(quire_values::oid_of(ty));
     row.insert("atttypid", oid(type_oid));
-    row.insert("atttypmod", int(values::typmod(ty)));
-    row.insert("attlen", int(values::typlen(ty)));
+    row.insert("atttypmod", int(quire_values::typmod(ty)));
+    row.insert("attlen", int(quire_values::typlen(ty)));
     if let Some(info) = builtin_types::by_oid(type_oid) {
         row.insert("attstorage", text(&info.storage));
         row.insert("attalign", text(&info.align));

@@ -24,7 +24,6 @@ use crate::pg_catalog::rows::{Row, count, oid, text, truth};
 use crate::pg_catalog::visible_catalog::Seen;
 use crate::postgres::oids::{composite_class_oid, constraint_oid, default_oid, extension_oid, index_oid, rule_oid};
 use crate::postgres::operator_classes::method_oid;
-use crate::values;
 
 /// The catalogs that things are in, by their oids.
 const CLASSES: i64 = 1259;
@@ -131,7 +130,7 @@ pub(crate) fn rows(seen: &Seen<'_>) -> Vec<Row> {
         let class = composite_class_oid(ty.id);
         rows.push(row((CLASSES, class, 0), (TYPES, ty.id.0.into(), 0), "i"));
         let of_user = |attribute: &AttributeDef| {
-            let oid = || attribute.ty.of_user().map(|_| values::oid_of(attribute.ty));
+            let oid = || attribute.ty.of_user().map(|_| quire_values::oid_of(attribute.ty));
             attribute.domain.map(|domain| domain.0).or_else(oid).filter(|_| !attribute.is_dropped)
         };
         let users = (1..).zip(ty.attributes()).filter_map(|(number, attribute)| Some((number, of_user(attribute)?)));
@@ -163,7 +162,7 @@ pub(crate) fn rows(seen: &Seen<'_>) -> Vec<Row> {
         rows.extend(of_user.map(|ty| {
             let id: i64 = match ty {
                 FunctionType::Value(_, Some(domain)) => domain.0.into(),
-                ty => values::oid_of(value_type(ty)).into(),
+                ty => quire_values::oid_of(value_type(ty)).into(),
             };
             row(thing, (TYPES, id, 0), "n")
         }));
@@ -185,11 +184,9 @@ pub(crate) fn rows(seen: &Seen<'_>) -> Vec<Row> {
     // Dumps leave out what an extension brings.
     let extension = |name: &str| (EXTENSIONS, EXTENSIONS_BUILT_IN.iter().position(|known| known.name == name).map_or(0, extension_oid), 0);
     for (ty, _) in extension_types::all(catalog) {
-        rows.extend(
-            [ty, ty.array()].map(|own| {
-                row((TYPES, values::oid_of(own).into(), 0), extension(extension_types::extension_of(ty).unwrap_or_default()), "e")
-            }),
-        );
+        rows.extend([ty, ty.array()].map(|own| {
+            row((TYPES, quire_values::oid_of(own).into(), 0), extension(extension_types::extension_of(ty).unwrap_or_default()), "e")
+        }));
     }
     for (class, _) in extensions::brought(catalog) {
         let things = [(OPERATOR_CLASSES, class.oid, 0), (OPERATOR_FAMILIES, class.own_family(), 0)];

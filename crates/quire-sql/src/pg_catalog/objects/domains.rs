@@ -12,7 +12,6 @@ use crate::pg_catalog::rows::{Row, int, oid, text, truth};
 use crate::pg_catalog::visible_catalog::Seen;
 use crate::postgres::builtin_types;
 use crate::postgres::oids::{domain_check_oid, schema_name};
-use crate::values;
 
 fn all(catalog: &Catalog) -> impl Iterator<Item = (&Arc<TypeDef>, &DomainDef)> {
     catalog.types.0.values().filter_map(|ty| Some((ty, ty.domain()?)))
@@ -34,10 +33,10 @@ fn category(ty: SqlType) -> &'static str {
 
 /// Columns of `pg_type`.
 pub(super) fn type_row(seen: &Seen<'_>, ty: &TypeDef, domain: &DomainDef) -> Row {
-    let base = values::oid_of(domain.ty);
+    let base = quire_values::oid_of(domain.ty);
     let info = builtin_types::by_oid(base.into());
     let mut row = Row::from([
-        ("typlen", int(values::typlen(domain.ty))),
+        ("typlen", int(quire_values::typlen(domain.ty))),
         ("typbyval", truth(info.is_some_and(|info| info.by_value))),
         ("typtype", text("d")),
         ("typcategory", text(category(domain.ty))),
@@ -49,7 +48,7 @@ pub(super) fn type_row(seen: &Seen<'_>, ty: &TypeDef, domain: &DomainDef) -> Row
         ("typstorage", text(info.map_or("p", |info| &info.storage))),
         ("typcollation", oid(domain.collation.as_ref().map_or(info.map_or(0, |info| info.collation), |own| own.oid.into()))),
         ("typbasetype", oid(domain.over.map_or(base, |over| over.0))),
-        ("typtypmod", int(if domain.over.is_some() { -1 } else { values::typmod(domain.ty) })),
+        ("typtypmod", int(if domain.over.is_some() { -1 } else { quire_values::typmod(domain.ty) })),
         ("typnotnull", truth(domain.not_null)),
     ]);
     if let Some(default) = &domain.default {

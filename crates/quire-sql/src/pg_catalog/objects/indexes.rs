@@ -19,7 +19,6 @@ use crate::pg_catalog::visible_catalog::Seen;
 use crate::postgres::oids::index_oid;
 use crate::postgres::operator_classes::{class_named, default_class, method_name, method_oid};
 use crate::transaction::scope::ScopeCell;
-use crate::values;
 
 /// The collation `default`.
 const DEFAULT_COLLATION: i64 = 100;
@@ -55,7 +54,7 @@ pub(crate) fn collation(table: &TableDef, key: &IndexKey) -> i64 {
     if let Some(collation) = key.effective_collation(table) {
         return collation.oid.into();
     }
-    let known = crate::postgres::builtin_types::by_oid(values::oid_of(ty).into());
+    let known = crate::postgres::builtin_types::by_oid(quire_values::oid_of(ty).into());
     known.map_or(0, |known| if known.collation == 0 { 0 } else { DEFAULT_COLLATION })
 }
 

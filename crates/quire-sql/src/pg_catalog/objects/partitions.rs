@@ -9,7 +9,9 @@ use quire_types::{
     Catalog, Collation, Datum, IndexForm, IndexKey, KeyPart, PartitionBound, PartitionKey, PartitionStrategy, RangeEnd, SqlType, TableDef,
     TableId, TextObjectKind,
 };
+use quire_values::TimeContext;
 
+use crate::SqlError;
 use crate::lower::definitions::collation_of;
 use crate::names::inherited::constraints_below;
 use crate::pg_catalog::definitions::Node;
@@ -21,8 +23,6 @@ use crate::pg_catalog::visible_catalog::Seen;
 use crate::postgres::oids::index_oid;
 use crate::table::partitions::{array_of, part_type};
 use crate::transaction::scope::ScopeCell;
-use crate::values::TimeContext;
-use crate::{SqlError, values};
 
 /// `pg_inherits`: of tables, and of their partitions' indexes.
 pub(crate) fn inherits(catalog: &Catalog) -> Vec<Row> {
@@ -116,7 +116,7 @@ fn other_collation(seen: &Seen<'_>, table: &TableDef, strategy: PartitionStrateg
 /// A value as `pg_get_expr` writes it in a bound: numbers stand as they are, where they are read back as what they were.
 fn constant(ty: SqlType, datum: &Datum, home: &TimeContext<'_>) -> String {
     let Ok(array) = array_of(ty, Some(datum)) else { return "NULL".to_string() };
-    let shown = values::shown_text(&array, 0, ty, home);
+    let shown = quire_values::shown_text(&array, 0, ty, home);
     let is_plain = match ty {
         SqlType::Numeric { .. } | SqlType::Exact(_) if !shown.contains('.') => false,
         SqlType::Int4 | SqlType::Numeric { .. } | SqlType::Exact(_) => shown.starts_with(|digit: char| digit.is_ascii_digit()),

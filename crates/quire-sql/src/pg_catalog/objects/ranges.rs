@@ -4,12 +4,11 @@ use quire_types::{Catalog, IndexMethod, RangeDef, SqlType, TypeDef, TypeKind};
 
 use crate::pg_catalog::rows::{Row, int, oid, text};
 use crate::postgres::{builtin_types, operator_classes};
-use crate::values;
 
 /// Columns of `pg_type`: `kind` is `range` or `multirange`.
 pub(super) fn type_row(kind: &str, element: SqlType) -> Row {
     let function = |what: &str| text(format!("{kind}_{what}"));
-    let is_wide = builtin_types::by_oid(values::oid_of(element).into()).is_some_and(|info| info.align == "d");
+    let is_wide = builtin_types::by_oid(quire_values::oid_of(element).into()).is_some_and(|info| info.align == "d");
     Row::from([
         ("typlen", int(-1)),
         ("typtype", text(&kind[..1])),
@@ -27,7 +26,7 @@ pub(super) fn type_row(kind: &str, element: SqlType) -> Row {
 /// `pg_range`.
 pub(crate) fn rows(catalog: &Catalog) -> Vec<Row> {
     let row = |ty: &TypeDef, range: &RangeDef| {
-        let element = values::oid_of(range.element);
+        let element = quire_values::oid_of(range.element);
         let class = operator_classes::default_class(operator_classes::method_oid(IndexMethod::Btree), range.element);
 
         Row::from([

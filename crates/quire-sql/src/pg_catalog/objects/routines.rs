@@ -18,7 +18,6 @@ use crate::pg_catalog::visible_catalog::Seen;
 use crate::pg_catalog::{access, function_oids};
 use crate::postgres::builtin_types;
 use crate::postgres::oids::schema_name;
-use crate::values;
 
 /// `pg_language`'s oids.
 const INTERNAL: i64 = 12;
@@ -30,7 +29,7 @@ const ROWS: f32 = 1000.0;
 pub(crate) fn type_oid(ty: FunctionType) -> i64 {
     match ty {
         FunctionType::Value(_, Some(domain)) => domain.0.into(),
-        FunctionType::Value(ty, None) => values::oid_of(ty).into(),
+        FunctionType::Value(ty, None) => quire_values::oid_of(ty).into(),
         FunctionType::System(oid) => oid.into(),
     }
 }
@@ -72,7 +71,7 @@ fn row(catalog: &Catalog, function: &FunctionDef) -> Row {
         FunctionVolatility::Volatile => "v",
     };
     let variadic = function.arguments.iter().find(|argument| argument.mode == ArgumentMode::Variadic);
-    let variadic = variadic.and_then(|last| value_type(last.ty).element()).map_or(0, |item| i64::from(values::oid_of(item)));
+    let variadic = variadic.and_then(|last| value_type(last.ty).element()).map_or(0, |item| i64::from(quire_values::oid_of(item)));
     let real = |value: f32| ScalarValue::Float32(Some(value));
     let target = RightsTarget::Function(function.id);
     let mut row = Row::from([

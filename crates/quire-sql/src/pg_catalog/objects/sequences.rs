@@ -3,19 +3,17 @@
 use datafusion::common::ScalarValue;
 use quire_types::{Catalog, Generated, RightsTarget, SequenceDef};
 
-use crate::pg_catalog::rows::{Row, int, oid, text, truth};
-
 use crate::pg_catalog::access;
+use crate::pg_catalog::rows::{Row, int, oid, text, truth};
 use crate::postgres::oids::schema_name;
 use crate::transaction::scope::ScopeCell;
-use crate::values;
 
 /// `pg_sequence`.
 pub(crate) fn pg_sequence(catalog: &Catalog) -> Vec<Row> {
     let row = |s: &SequenceDef| {
         Row::from([
             ("seqrelid", oid(s.id.0)),
-            ("seqtypid", oid(values::oid_of(s.ty))),
+            ("seqtypid", oid(quire_values::oid_of(s.ty))),
             ("seqstart", int(s.start)),
             ("seqincrement", int(s.increment)),
             ("seqmax", int(s.max)),
@@ -35,7 +33,7 @@ pub(crate) fn pg_sequences(cell: &ScopeCell, catalog: &Catalog) -> Vec<Row> {
             ("schemaname", text(schema_name(catalog, s.schema))),
             ("sequencename", text(&s.name)),
             ("sequenceowner", access::owner_name(catalog, RightsTarget::Relation(s.id))),
-            ("data_type", oid(values::oid_of(s.ty))),
+            ("data_type", oid(quire_values::oid_of(s.ty))),
             ("start_value", int(s.start)),
             ("min_value", int(s.min)),
             ("max_value", int(s.max)),
@@ -56,7 +54,7 @@ pub(crate) fn information_sequences(catalog: &Catalog) -> Vec<Row> {
             ("sequence_schema", text(schema_name(catalog, s.schema))),
             ("sequence_name", text(&s.name)),
             ("data_type", text(s.ty.name())),
-            ("numeric_precision", int(8 * i64::from(values::typlen(s.ty)))),
+            ("numeric_precision", int(8 * i64::from(quire_values::typlen(s.ty)))),
             ("numeric_precision_radix", int(2)),
             ("numeric_scale", int(0)),
             ("start_value", text(s.start.to_string())),

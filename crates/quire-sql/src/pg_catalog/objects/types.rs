@@ -8,6 +8,7 @@ use arrow::datatypes::{DataType, Int64Type};
 use datafusion::common::ScalarValue;
 use quire_types::{Catalog, RightsTarget, SchemaId, SqlType, TypeDef, TypeId, TypeKind};
 
+use crate::SqlError;
 use crate::names::extension_types;
 use crate::names::user_types::shown;
 use crate::pg_catalog::access;
@@ -18,7 +19,6 @@ use crate::pg_catalog::rows::{Row, int, oid, text, truth};
 use crate::pg_catalog::visible_catalog::Seen;
 use crate::postgres::oids::{composite_class_oid, label_oid, schema_name};
 use crate::transaction::scope::ScopeCell;
-use crate::{SqlError, values};
 
 /// `pg_type`: each type, and that of its arrays.
 pub(crate) fn rows(seen: &Seen<'_>) -> Vec<Row> {
@@ -45,7 +45,7 @@ fn of_extension(seen: &Seen<'_>, ty: SqlType, schema: SchemaId) -> [Row; 2] {
         ("typstorage", text("x")),
         ("typcollation", oid(if is_text { DEFAULT_COLLATION } else { 0 })),
     ]);
-    let def = TypeDef { id: TypeId(values::oid_of(ty)), schema, name, kind: TypeKind::Enum(vec![]) };
+    let def = TypeDef { id: TypeId(quire_values::oid_of(ty)), schema, name, kind: TypeKind::Enum(vec![]) };
     let (mut row, mut arrays) = (row(seen, &def), array_row(seen.catalog, &def));
     row.extend(of_type);
     arrays.insert("typcollation", oid(if is_text { DEFAULT_COLLATION } else { 0 }));

@@ -21,14 +21,13 @@ use datafusion::logical_expr_common::casts::try_cast_literal_to_type;
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::prelude::SessionContext;
 use quire_binder::{Type, tree};
-
 use quire_optimizer::open_constant;
 use quire_types::SqlType;
+use quire_values::{TimeContext, parse_text};
 use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::plan_cache::literals::{self, Class, Literal};
 use crate::planner::plan_cache::statement_key::PlanKey;
-use crate::values::{TimeContext, parse_text};
 
 /// A plan with more is made for its own literals.
 const LITERALS_MAX: usize = 64;

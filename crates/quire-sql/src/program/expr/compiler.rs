@@ -5,6 +5,7 @@ use std::sync::Arc;
 use quire_binder::tree::{self, Choice, Constant, Expr, ExprKind, Id, Step, Test};
 use quire_binder::{Result, Type};
 use quire_types::{Catalog, SqlType};
+use quire_values::TimeContext;
 
 use crate::SqlError;
 use crate::base::row_value::RowValue;
@@ -13,7 +14,6 @@ use crate::program::expr::Resolver;
 use crate::program::expr::kernel::Extent;
 use crate::program::expr::node::{Case, Kind, Node, Traits, truth};
 use crate::transaction::scope::ScopeCell;
-use crate::values::TimeContext;
 
 /// Nodes are evaluated by recursion, without a look at the stack. What lies deeper becomes one kernel.
 const DEPTH_MAX: usize = 64;

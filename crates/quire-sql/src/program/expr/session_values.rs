@@ -4,12 +4,12 @@ use std::sync::atomic::Ordering;
 
 use quire_binder::Result;
 use quire_types::SqlType;
+use quire_values::TimeContext;
 
 use crate::base::row_value::RowValue;
 use crate::program::expr::node::{Node, Traits};
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::session_calls::{change_setting, setting, transaction_number};
-use crate::values::TimeContext;
 
 pub(super) fn current_setting(name: Node, may_be_missing: bool) -> Node {
     Node::direct(vec![name], move |values, cell| {

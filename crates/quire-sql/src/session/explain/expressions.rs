@@ -14,9 +14,8 @@ use quire_functions::functions::{
 };
 use quire_optimizer::enclosed_operands;
 use quire_types::SqlType;
+use quire_values::TimeContext;
 use regex::{Captures, Regex};
-
-use crate::values::{self, TimeContext};
 
 use crate::planner::plan_node::order_words;
 
@@ -129,7 +128,7 @@ fn constant(value: &ScalarValue) -> String {
         _ if value.is_null() => "NULL".into(),
         Some((array, ty)) if !value.data_type().is_integer() && ty != SqlType::Bool => {
             let mut text = vec![];
-            values::write_text(&array, 0, ty, &mut text);
+            quire_values::write_text(&array, 0, ty, &mut text);
             let text = String::from_utf8_lossy(&text);
             if value.data_type().is_numeric() {
                 text.into_owned()
@@ -153,7 +152,7 @@ pub(super) fn with_moments_shown(line: &str, home: &TimeContext<'_>) -> String {
     static PATTERN: LazyLock<Regex> = LazyLock::new(|| Regex::new(CONSTANT).expect("the pattern is a constant"));
     let shown = |found: &Captures<'_>| {
         let ty = SqlType::parse_name(&found[2])?;
-        Some(format!("'{}'::{}", values::shown_text(&values::parse_text(ty, &found[1], home).ok()?, 0, ty, home), &found[2]))
+        Some(format!("'{}'::{}", quire_values::shown_text(&quire_values::parse_text(ty, &found[1], home).ok()?, 0, ty, home), &found[2]))
     };
     PATTERN.replace_all(line, |found: &Captures<'_>| shown(found).unwrap_or_else(|| found[0].to_string())).into_owned()
 }

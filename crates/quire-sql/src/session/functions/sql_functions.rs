@@ -11,6 +11,7 @@ use futures::TryStreamExt;
 use quire_error::sqlstate;
 use quire_types::{ColumnDef, ColumnId, FunctionDef, FunctionType, SqlType, TypeId, is_range};
 
+use crate::SqlError;
 use crate::base::result::{OutputColumn, ValueResult};
 use crate::base::row_value::RowValue;
 use crate::base::wire_values::field_of;
@@ -21,7 +22,6 @@ use crate::session::connection::Session;
 use crate::session::prepared::Job;
 use crate::session::transactions::transaction_block::is_transaction_control;
 use crate::table::unique_key::arrow_error;
-use crate::{SqlError, values};
 
 /// The last statement's result: its columns, and its rows.
 struct Given {
@@ -97,7 +97,7 @@ impl Session {
         let assigned = |values: &ArrayRef, from: &Field, to: &Field| {
             // A record without a column definition list is held as its text.
             let ty = SqlType::of_field(to).filter(|ty| *ty != SqlType::Composite(TypeId::RECORD)).unwrap_or(SqlType::Text);
-            values::coerce(values.clone(), from, &ColumnDef::new(ColumnId(0), from.name(), ty), "", &home)
+            quire_values::coerce(values.clone(), from, &ColumnDef::new(ColumnId(0), from.name(), ty), "", &home)
         };
         let fields =
             columns.iter().zip(batch.columns()).map(|(column, values)| field_of(values, column.ty.stored()).with_name(&column.name));

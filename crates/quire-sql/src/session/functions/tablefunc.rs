@@ -13,8 +13,10 @@ use quire_error::sqlstate;
 use quire_kit::cancel;
 use quire_syntax::parse;
 use quire_types::SqlType;
+use quire_values::{ColumnBuilder, TimeContext};
 use sqlparser::ast::Statement;
 
+use crate::SqlError;
 use crate::base::errors::datafusion_error;
 use crate::base::row_value::RowValue;
 use crate::dml::response::Response;
@@ -22,8 +24,6 @@ use crate::planner::parameters::Parameters;
 use crate::session::connection::Session;
 use crate::session::prepared::{Job, KeptStatement};
 use crate::table::unique_key::arrow_error;
-use crate::values::{ColumnBuilder, TimeContext};
-use crate::{SqlError, values};
 
 type TextRow = Vec<Option<String>>;
 
@@ -45,7 +45,7 @@ impl TextTable {
 
     fn extend(&mut self, batch: &RecordBatch, home: &TimeContext<'_>) -> Result<(), SqlError> {
         for row in 0..batch.num_rows() {
-            let text = |(column, ty): (&ArrayRef, &SqlType)| column.is_valid(row).then(|| values::shown_text(column, row, *ty, home));
+            let text = |(column, ty): (&ArrayRef, &SqlType)| column.is_valid(row).then(|| quire_values::shown_text(column, row, *ty, home));
             self.push(batch.columns().iter().zip(&self.types).map(text).collect())?;
         }
         Ok(())
@@ -250,7 +250,7 @@ fn places_of(categories: &TextTable) -> Result<HashMap<&str, usize>, SqlError> {
 
 /// Lengths and digits do not count.
 fn is_same(one: SqlType, other: SqlType) -> bool {
-    values::oid_of(one) == values::oid_of(other)
+    quire_values::oid_of(one) == quire_values::oid_of(other)
 }
 
 fn invalid_result(detail: &str) -> SqlError {

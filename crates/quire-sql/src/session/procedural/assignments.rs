@@ -6,6 +6,7 @@ use quire_error::sqlstate;
 use quire_functions::scalar::ScalarForm;
 use quire_plpgsql::{Datum, Part, Query, Value};
 use quire_types::SqlType;
+use quire_values::TimeContext;
 use sqlparser::ast::{self, AccessExpr, Ident, Subscript};
 
 use crate::SqlError;
@@ -13,7 +14,6 @@ use crate::base::row_value::RowValue;
 use crate::planner::binding::select_values;
 use crate::session::procedural::host::SessionHost;
 use crate::session::procedural::values::{RECORD, shown};
-use crate::values::TimeContext;
 
 /// The number of targets for which a session keeps compiled assignments.
 const TARGETS_MAX: usize = 1000;

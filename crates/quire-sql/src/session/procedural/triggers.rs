@@ -7,6 +7,7 @@ use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use quire_error::sqlstate;
 use quire_plpgsql::{Call, Datum, Function, Returned, Row, RowType, TriggerCall, Value};
 use quire_types::{SqlType, TableDef, TriggerTiming, TypeId};
+use quire_values::TimeContext;
 
 use crate::SqlError;
 use crate::base::row_value::RowValue;
@@ -15,7 +16,6 @@ use crate::session::connection::Session;
 use crate::session::procedural::host::SessionHost;
 use crate::table::unique_key::arrow_error;
 use crate::transaction::row_events::Operation;
-use crate::values::TimeContext;
 
 /// A trigger runs for so many rows, about a millisecond, before other tasks get their turn.
 const ROWS_AT_ONCE: usize = 256;

@@ -8,10 +8,10 @@ use arrow::datatypes::Field;
 use quire_error::sqlstate;
 use quire_plpgsql::{Datum, RowType, Value};
 use quire_types::{Catalog, SqlType, TypeId};
+use quire_values::{Arrays, Shape, TimeContext, named, shown_text, write_styled};
 
 use crate::SqlError;
 use crate::base::row_value::RowValue;
-use crate::values::{Arrays, Shape, TimeContext, named, shown_text, write_styled};
 
 pub(super) const RECORD: SqlType = SqlType::Composite(TypeId::RECORD);
 

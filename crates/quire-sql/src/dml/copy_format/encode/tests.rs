@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use arrow::array::{ArrayRef, Int32Array, StringViewArray};
 use arrow::record_batch::RecordBatch;
+use quire_values::{Style, TimeContext, write_text};
 
 use super::{COPY_DATA, CopyEncoder};
 use crate::base::result::CopyPart;
 use crate::dml::copy_format::options::{CopyFormat, CopyOptions};
-use crate::values::{Style, TimeContext, write_text};
 
 /// The bodies of a part's messages.
 pub(crate) fn bodies(part: &CopyPart) -> Vec<&[u8]> {
