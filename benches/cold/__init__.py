@@ -1,4 +1,4 @@
-"""TPC-H with empty caches and an object store that is far away. `make bench-cold` runs it; docs/benchmarks/README.md says how to
+"""TPC-H with empty caches and an object store that is far away. `make bench-cold` runs it; docs/benchmarks/analytics.md says how to
 read it.
 
 Top down: `__main__` (load, warm, cold) → `moved` (what a run fetched) → `summary` and `report`. `slow_proxy` makes the distance;
