@@ -1,14 +1,14 @@
-//! The archive: what the log has decided, in the object store, so that the database can be had from there alone.
+//! The archive: the log's committed changes in the object store, from which alone the database can be restored.
 //!
-//! Every replica puts what an entry did (not what was asked for) into a `queue`, in the batch that applies the entry: see
-//! `raft::state_machine`. The leader `upload`s the queue about once a second, then an entry of the log removes it everywhere; now and then it
-//! writes a `checkpoint` of everything, so that a restore need not begin at the beginning. `replay` reads both, for `restore` and `verify`,
-//! and for `past`, which makes earlier points for readers. `history` says which commit changed which table.
-//! `timelines` says which log wrote what, when several use one store; `identity` whether a store is a log's at all; `heartbeats` whether a
-//! log still runs; `clock_steps` which LSN a time means after a clock was wrong.
+//! Every replica puts an entry's effects (not the request) into a `queue`, in the batch that applies the entry: see `raft::state_machine`.
+//! The leader `upload`s the queue about once a second, and a later log entry removes it on all replicas. Periodically the leader writes a
+//! full `checkpoint`, so that a restore need not start from the beginning. `replay` reads both, for `restore`, `verify` and `past`, which
+//! builds historical views for readers. `history` finds which commit changed which table. `timelines` tracks which log wrote which objects
+//! when several logs share a store; `identity` checks that a store belongs to a log; `heartbeats` show whether a log still runs;
+//! `clock_steps` maps a time to an LSN after a clock was wrong.
 //!
-//! Applied is committed: two nodes that both believe to lead write the same decisions. Their objects may overlap, and a reader takes each LSN
-//! once. No commit waits for the archive.
+//! Only committed entries are applied, so two nodes that both believe they lead write the same changes. Their objects may overlap, and a
+//! reader takes each LSN once. No commit waits for the archive.
 
 use quire_objects::ObjectError;
 
@@ -44,17 +44,18 @@ pub(crate) mod history;
 
 pub(crate) mod verify;
 
-/// Why something of the archive was not written or read.
+/// An error in reading or writing the archive.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ArchiveError {
     #[error(transparent)]
     Objects(#[from] ObjectError),
     #[error(transparent)]
     Store(#[from] StoreFailure),
-    /// The queue, or a delta batch that it names, is not there: what follows needs a new checkpoint.
+    /// The archive queue after this LSN, or a delta batch that it references, is missing. The archive can continue only with a new
+    /// checkpoint.
     #[error("what was decided after LSN {0} is no longer on this node")]
     Gap(quire_types::Lsn),
-    /// An object is not what was written.
+    /// An archive object is corrupt.
     #[error("{key} is damaged: {reason}")]
     Damaged { key: String, reason: String },
 }

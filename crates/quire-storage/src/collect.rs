@@ -1,11 +1,12 @@
-//! Garbage collection: objects that nothing names any more.
+//! Garbage collection of objects that nothing references.
 //!
-//! Two kinds. Segments that left the manifest (compacted, truncated, dropped) stay for a retention time, because older snapshots read
-//! them, and then go. Orphans were uploaded and never committed, or left the manifest while nobody watched: they go when they are older than
-//! any transaction may be. Both only by the leader, after it has made sure that it still leads and has looked into the manifest again.
+//! There are two kinds. Segments that left the manifest (compacted, truncated, dropped) are deleted after a retention time, because older
+//! snapshots read them. Orphans were uploaded and never committed, or left the manifest while this node was not watching; they are deleted
+//! once they are older than any transaction may be. Only the leader deletes, after confirming its leadership and checking the manifest
+//! again.
 //!
-//! What other logs have written is left to them, and so is what they were restored with, until they have been forgotten for as long as an orphan
-//! stays: see `archive::timelines`. Ages are measured by the earlier of this node's clock and the store's.
+//! Segments that other logs wrote or were restored with are spared until those logs have been forgotten for as long as an orphan is kept:
+//! see `archive::timelines`. Ages are measured by the earlier of this node's clock and the store's.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -27,23 +28,23 @@ use crate::publish;
 use crate::replica::Replica;
 use crate::retired::RetiredSegments;
 
-/// Where segments are.
+/// The key prefix of segments in the object store.
 const SEGMENTS: &str = "segments";
-/// Between two sweeps for orphans, at most: a listing of a large bucket is thousands of requests.
+/// The maximum interval between sweeps for orphan objects. Listing a large bucket takes thousands of requests.
 const SWEEP_MAX: Duration = Duration::from_secs(3600);
-/// Between two looks for segments whose time is over, at most.
+/// The maximum interval between checks for segments whose retention has expired.
 const LOOK_MAX: Duration = Duration::from_secs(10);
-/// And at least, of both.
+/// The minimum interval between garbage collection checks and between orphan sweeps.
 const LOOK_MIN: Duration = Duration::from_millis(100);
 
-/// How long what nobody needs is kept.
+/// Retention times for data that current snapshots no longer need.
 #[derive(Clone, Debug)]
 pub struct KeepOptions {
-    /// Delta rows and segments that no new snapshot names stay readable to older ones for so long.
+    /// How long retired delta rows and segments stay readable to older snapshots.
     pub retention: Duration,
-    /// How far back a restore leads, if that is further.
+    /// How far back a restore can go, if that is longer than `retention`.
     pub history: Duration,
-    /// An object that no manifest names is an orphan at this age. No transaction may upload rows and then stay open for longer.
+    /// The age at which an object in no manifest counts as an orphan. No transaction may upload rows and then stay open for longer.
     pub orphan_age: Duration,
 }
 
@@ -54,24 +55,25 @@ impl Default for KeepOptions {
 }
 
 impl KeepOptions {
-    /// For so long what left the manifest stays in the object store, and the archive of that time.
+    /// Returns how long retired segments, and the archive of their time, stay in the object store.
     pub(crate) fn objects(&self) -> Duration {
         self.retention.max(self.history)
     }
 }
 
-/// Removes objects while its node leads.
+/// The garbage collector, which deletes unreferenced objects while its node is the leader.
 pub(crate) struct Collector {
     replica: Arc<Replica>,
     objects: Objects,
     retired: Arc<RetiredSegments>,
     options: KeepOptions,
-    /// Held for reading by those who are about to commit uploaded segments: an orphan is not removed while one may become none.
+    /// A lock that commits of uploaded segments hold for reading, so that a segment is not deleted as an orphan while it is being
+    /// committed.
     uploads: Arc<RwLock<()>>,
-    /// A restore may need what left the manifest later.
+    /// The archive's progress. A restore may need segments that were retired after that point.
     archived: Arc<Archived>,
     past: Arc<Past>,
-    /// What the store says of other logs.
+    /// The object store's records of the other logs that share it.
     timelines: Mutex<Timelines>,
 }
 
@@ -89,12 +91,12 @@ pub(crate) async fn run_collector(collector: Collector, shutdown: Shutdown) {
         let round = async {
             collector.past.forget_unused();
             collector.remove_retired().await;
-            // What left the manifest before this node watched left it long enough ago.
-            // From level 5 on the state has all of the history.
+            // Sweep only when the retention of segments retired before this node started watching has expired. From level 5 on the state
+            // has the whole history.
             let is_known = collector.replica.published().agreed().level() >= Level::FIFTH;
             let unseen = if is_known { collector.options.retention } else { collector.options.objects() };
             let watched = collector.retired.watched_for() >= unseen && collector.retired.watched_from() <= collector.archived();
-            // What somebody reads may be among what left unseen.
+            // A reader may need a segment that was retired unobserved.
             let watched = watched && !collector.retired.left_unseen_and_read();
             let is_due = watched && collector.replica.is_leader() && swept.is_none_or(|at| clock::since(at) >= sweep);
             if is_due && let Some(now) = collector.replica.store_clock.now_for_removal() {
@@ -125,7 +127,7 @@ impl Collector {
         Collector { replica, objects, retired, options, uploads, archived, past, timelines: Mutex::default() }
     }
 
-    /// Removes segments whose retention is over. Another node than the leader only forgets them: the leader removes them.
+    /// Deletes segments whose retention has expired. A follower only drops them from its list, since the leader deletes them.
     async fn remove_retired(&self) {
         // Only a leader learns the store's time, and only after its check of the store.
         let now = if self.replica.is_leader() { self.replica.store_clock.now_for_removal() } else { Some(clock::wall()) };
@@ -149,7 +151,7 @@ impl Collector {
             Ok(()) => rights,
             Err(_) => None,
         };
-        // A clone of an earlier point brings segments back. The view comes first: what it has lost by then is waiting.
+        // A clone of an earlier point can bring segments back. Take the view first: segments that it has lost by then are waiting again.
         let named = named(&self.replica.view());
         let mut due = due.into_iter().map(|retired| (retired.key.clone(), retired)).collect();
         self.retired.spare_waiting(&mut due);
@@ -171,13 +173,14 @@ impl Collector {
         }
     }
 
-    /// What left the manifest up to here is needed by no restore to the newest point. Before level 3 there is none.
+    /// Returns the LSN up to which retired segments are not needed to restore the newest point. Unlimited below level 3, which has no
+    /// archive.
     fn archived(&self) -> Lsn {
         let level = self.replica.published().agreed().level();
         if level < Level::THIRD { Lsn(u64::MAX) } else { self.archived.progress().through }
     }
 
-    /// What this log may remove, as the store says now.
+    /// Reads from the object store which segments this log may delete.
     async fn rights(&self, now: Duration) -> Result<Rights, ArchiveError> {
         let Some(log) = self.replica.published().log_name() else { return Ok(Rights::default()) };
         let mut timelines = self.timelines.lock().await;
@@ -194,7 +197,8 @@ impl Collector {
         for gone in logs.keys().filter(|other| timelines.may_remove_archive(&log, other, gone_by)) {
             let mut found = self.objects.list(&publish::folder(gone)).await?;
             found.extend(self.objects.list(&format!("quire/{gone}")).await?);
-            // A checkpoint stops counting before it loses a part, and changes go from the oldest: what is left never passes for the whole.
+            // Delete a checkpoint's `done` marker before its parts, and changes oldest first, so that a partial archive never looks
+            // complete.
             found.sort_by_key(|object| !object.key.ends_with("/done"));
             for object in &found {
                 self.objects.delete(&object.key).await?;
@@ -205,7 +209,7 @@ impl Collector {
         Ok(logs.keys().any(|other| timelines.is_intruder(other, gone_by)))
     }
 
-    /// Removes orphans, and what logs have left that are gone.
+    /// Deletes orphan segments and the objects of logs that are gone.
     async fn sweep(&self, now: Duration) -> Result<(), ArchiveError> {
         let is_shared = self.sweep_archives(now).await?;
         let rights = self.rights(now).await?;
@@ -234,7 +238,7 @@ impl Collector {
     }
 }
 
-/// The objects of all manifests.
+/// Returns the object keys of all segments in the view.
 fn named(view: &View) -> HashSet<String> {
     view.segments().map(|s| SegmentMeta::object_key(s.table, s.id, s.term)).collect()
 }

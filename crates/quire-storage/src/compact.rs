@@ -1,10 +1,10 @@
-//! Compaction: segments are written anew, fewer and without the rows that were deleted.
+//! Compaction: rewrites segments into fewer segments without their deleted rows.
 //!
-//! As with seals, objects are put first, and then a log entry swaps them in. Rows keep their ids, so a transaction that began before
-//! finds what it deletes, and nothing that was deleted in the meantime comes back: its id stays in the delete set. Old objects stay for
-//! snapshots that name them, until `collect` removes them. An entry that came too late is `Stale` on every replica.
+//! As with seals, the objects are uploaded first, and then a log entry swaps them in. Rows keep their ids, so an older transaction finds
+//! the rows that it deletes, and a row deleted meanwhile does not come back: its id stays in the delete set. Old objects stay for older
+//! snapshots until `collect` removes them. An entry that comes too late is `Stale` on every replica.
 //!
-//! `choose` decides what is worth it, by bounds; `merge` does it; both are pure. `indexing` adds the runs that a segment lacks.
+//! `choose` picks the work and `merge` does it; both are pure. `indexing` adds the runs that a segment lacks.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -31,14 +31,14 @@ use indexing::Indexed;
 use merge::{MergeError, Merged};
 use runs::NewRuns;
 
-/// After a failure, with the object store for instance, a table waits.
+/// The initial backoff before a table's failed compaction is retried.
 const BACKOFF_FIRST: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(60);
 
-/// How eager compaction is.
+/// The options of background compaction.
 #[derive(Clone, Debug)]
 pub struct CompactOptions {
-    /// How often to look for something to do. After something was done it looks at once.
+    /// The interval between checks for compaction work. After a compaction the next check is immediate.
     pub tick: Duration,
 }
 
@@ -48,28 +48,28 @@ impl Default for CompactOptions {
     }
 }
 
-/// Why segments stayed as they are. They are read as before.
+/// The reason that a compaction failed. The input segments stay readable.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CompactError {
-    /// Only the leader compacts.
+    /// This node is not the leader, and only the leader compacts.
     #[error("this node is not the leader")]
     NotLeader,
-    /// The table or a segment went in the meantime.
+    /// The table or an input segment was removed during the compaction.
     #[error("segments of table {0} are gone")]
     Gone(TableId),
     /// A segment cannot be read.
     #[error(transparent)]
     Object(#[from] ObjectError),
-    /// The rows do not decode or encode.
+    /// The rows could not be decoded or encoded.
     #[error(transparent)]
     Merge(#[from] MergeError),
-    /// The object store would not take a segment.
+    /// Uploading an output segment failed.
     #[error(transparent)]
     Put(#[from] PutError),
-    /// The log did not take the entry, or its answer is not known.
+    /// The log rejected the entry, or its outcome is unknown.
     #[error(transparent)]
     Propose(#[from] ProposeError),
-    /// The state machine found the entry to contradict the state.
+    /// The state machine found the entry inconsistent with the state.
     #[error("the compaction was refused: {0}")]
     Refused(String),
 }
@@ -81,13 +81,13 @@ pub(crate) struct Compactor {
     options: CompactOptions,
     tables: Mutex<HashMap<TableId, Known>>,
     pass: AtomicU64,
-    /// Since when somebody works on the runs of a segment.
+    /// The segments whose index runs are being built, each with the time it was claimed.
     claims: Mutex<HashMap<(TableId, SegmentId), Instant>>,
-    /// One merge is in memory at a time, whoever asks for it.
+    /// Serializes merges, so that only one is in memory at a time.
     turn: tokio::sync::Mutex<()>,
 }
 
-/// What is known of one table.
+/// The compactor's state for one table.
 #[derive(Default)]
 struct Known {
     counted: CountedRows,
@@ -113,7 +113,7 @@ pub(crate) async fn run_compactor(compactor: Arc<Compactor>, shutdown: Shutdown)
 }
 
 impl Compactor {
-    /// Does nothing yet: see [`run_compactor`].
+    /// Creates a compactor, which is idle until [`run_compactor`] drives it.
     pub(crate) fn new(replica: Arc<Replica>, objects: Objects, options: CompactOptions) -> Compactor {
         Compactor {
             replica,
@@ -126,7 +126,7 @@ impl Compactor {
         }
     }
 
-    /// Does what there is to do, one thing a table in turn.
+    /// Runs compaction jobs until none is left, one job per table in turn.
     async fn look(&self) {
         let mut busy = true;
         while busy && self.replica.is_leader() {
@@ -147,7 +147,7 @@ impl Compactor {
         }
     }
 
-    /// Looks at one table until something was written anew, which is said, or there is nothing more to look at.
+    /// Tries a table's compaction jobs until one rewrites segments or none is left. Returns whether segments were rewritten.
     async fn look_at(&self, def: &Arc<TableDef>, pass: u64) -> bool {
         // Taken before a job is chosen, so that its inputs are not replaced while it waits.
         let _turn = self.turn.lock().await;
@@ -180,7 +180,7 @@ impl Compactor {
 
     fn failed(&self, table: TableId, kind: &'static str, error: &CompactError) {
         match error {
-            // another leads, or was first: nothing went wrong
+            // Another node leads or was first, which is not a fault.
             CompactError::NotLeader | CompactError::Gone(_) | CompactError::Propose(_) => {
                 tracing::debug!(table = table.0, kind, %error, "not compacted");
             }
@@ -193,7 +193,7 @@ impl Compactor {
         known.retry = Some((clock::now() + backoff.next_delay(), backoff));
     }
 
-    /// False when it turns out not to be worth it.
+    /// Runs one compaction job. Returns false if the segment has too few deleted rows to be worth rewriting.
     async fn compact(&self, def: &Arc<TableDef>, job: Job, pass: u64) -> Result<bool, CompactError> {
         let start = clock::now();
         let kind = job.kind();
@@ -220,7 +220,7 @@ impl Compactor {
         self.swap(def, &inputs, merged, kind, start).await.map(|()| true)
     }
 
-    /// Puts the outputs of a merge, and has the log take them for its inputs.
+    /// Uploads the outputs of a merge and proposes the log entry that replaces the inputs with them.
     async fn swap(
         &self,
         def: &TableDef,
@@ -268,7 +268,7 @@ impl Compactor {
         }
     }
 
-    /// The deleted rows of a segment, by its row ids.
+    /// Reads a segment's row ids and returns those that are deleted.
     async fn count(&self, segment: &Arc<SegmentMeta>, deleted: &RowSet) -> Result<RowSet, CompactError> {
         let ranges: Vec<_> = merge::row_id_reads(segment).iter().map(|r| r.offset..r.offset + u64::from(r.length)).collect();
         let pages = self.objects.get_ranges(&key(segment), &ranges).await?;

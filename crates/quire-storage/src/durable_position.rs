@@ -1,11 +1,11 @@
-//! How far the log had come when it was last made durable, noted beside it.
+//! A file beside the log that records how far the log was durable.
 //!
-//! After a crash the store takes the first record that is not whole for the log's end. For a tail that was never flushed that is right. For
-//! damage before it, it is not: everything behind would count as never written, and this node would vote as if it had not acknowledged it.
-//! The note tells the two apart.
+//! After a crash the store takes the first incomplete record as the log's end. That is right for a tail that was never flushed, but wrong
+//! for earlier damage: everything after the damage would count as never written, and this node would vote as if it had not acknowledged it.
+//! The position file distinguishes the two cases.
 //!
-//! It is written at each flush of the log, and flushed itself at most once a second by a thread of its own: a flush of the log waits for none
-//! but its own. A killed process leaves the note of the last flush; a machine without power may leave one that is a second older.
+//! The file is written at each flush of the log, and is itself flushed at most once a second by its own thread, so a log flush never waits
+//! for it. A killed process leaves the position of the last flush; a power failure may leave one that is a second older.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -17,11 +17,12 @@ use std::time::Duration;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use quire_types::page_checksum;
 
-/// In the log's directory, so that it goes where the log goes.
+/// The name of the durable position file. It is in the log's directory, so that it moves with the log.
 pub(crate) const FILE: &str = "acknowledged";
-/// Between two flushes of the note.
+/// The minimum interval between flushes of the durable position file.
 const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
-/// The number of the store's last durable write, and its checksum. Less than a sector: a crash leaves the old one or the new one.
+/// The size of the position file: the sequence number of the store's last durable write, and a checksum. Less than a sector, so a crash
+/// leaves the old or the new content.
 const BYTES: usize = 16;
 
 fn encode(upto: u64) -> [u8; BYTES] {
@@ -36,7 +37,8 @@ fn decode(bytes: &[u8]) -> Option<u64> {
     (bytes == encode(upto)).then_some(upto)
 }
 
-/// What is noted in the log's directory; `None` when nothing is, as in a new one and those of earlier versions.
+/// Reads the durable position from the log's directory. `None` if the file is damaged or absent, as in a new directory or one of an earlier
+/// version.
 pub(crate) fn read(dir: &Path) -> io::Result<Option<u64>> {
     let path = dir.join(FILE);
     let bytes = match fs::read(&path) {
@@ -50,7 +52,7 @@ pub(crate) fn read(dir: &Path) -> io::Result<Option<u64>> {
     Ok(upto)
 }
 
-/// The note of a store that is open.
+/// The writer of an open store's durable position file.
 pub(crate) struct Note {
     file: File,
     kept: Arc<Kept>,
@@ -64,15 +66,15 @@ struct Kept {
 
 #[derive(Default)]
 struct State {
-    /// What the file says.
+    /// The position last written to the file.
     upto: u64,
-    /// What it would say after a power failure.
+    /// The position last flushed to disk, which survives a power failure.
     durable: u64,
     closed: bool,
 }
 
 impl Note {
-    /// Begins with what the store has now, all of which is durable. So is the note when this returns.
+    /// Durably creates the position file with the store's current durable position, and starts the flush thread.
     pub(crate) fn begin(dir: &Path, upto: u64) -> io::Result<Note> {
         let (path, new) = (dir.join(FILE), dir.join(format!("{FILE}.new")));
         let file = OpenOptions::new().create(true).write(true).truncate(true).open(&new)?;
@@ -86,7 +88,7 @@ impl Note {
         Ok(Note { file, kept })
     }
 
-    /// Everything up to this write is durable.
+    /// Records that all writes up to `upto` are durable.
     pub(crate) fn advance(&self, upto: u64) -> io::Result<()> {
         let mut state = self.kept.state.lock();
         // Of two flushes at once the later may come first.
@@ -119,7 +121,7 @@ fn flush(file: &File, kept: &Kept) {
             continue;
         }
         if !state.closed {
-            // More will follow; only the end cuts this short.
+            // Wait for more updates to gather; only closing cuts this short.
             kept.changed.wait_for(&mut state, FLUSH_INTERVAL);
         }
         let upto = state.upto;

@@ -1,4 +1,4 @@
-//! What a node has around it: a port, the way to other nodes, objects, room on a disk. A simulation gives it others.
+//! A node's environment: its port, connections to other nodes, object store and disk space. A simulation substitutes its own.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::raft::peer_connections::Reach;
 use crate::space::Space;
 use crate::{StorageError, StorageOptions};
 
-/// Of one node.
+/// A storage node's port, peer connections, object store and disk space monitor.
 pub(crate) struct Surroundings {
     pub(crate) port: Port,
     pub(crate) reach: Reach,
@@ -25,7 +25,7 @@ pub(crate) struct Surroundings {
 }
 
 impl Surroundings {
-    /// As the options say. The port is open when this returns.
+    /// Builds a node's real environment from its options, and opens the port.
     pub(crate) async fn of(options: &StorageOptions) -> Result<Surroundings, StorageError> {
         let port = Port::open(options.listen, options.trust.clone()).await;
         Ok(Surroundings {
@@ -37,7 +37,8 @@ impl Surroundings {
     }
 }
 
-/// A directory that cannot be made is a mistake at a node's first start. Later it is a store that is away, and commits do not need it.
+/// Opens the node's object store. An unusable directory is an error at the node's first start. Later it counts as an outage, since commits
+/// do not need the store.
 fn objects(options: &StorageOptions) -> Result<Objects, ObjectError> {
     let has_run = || {
         std::fs::read_dir(&options.data_dir)
@@ -46,18 +47,18 @@ fn objects(options: &StorageOptions) -> Result<Objects, ObjectError> {
     if !has_run() {
         return Objects::open(&options.object_store);
     }
-    // Nothing is made in place of a directory that is away. The node's check of the store reports it.
+    // Do not create a directory in place of a missing one. The node's identity check reports it.
     let opened = Objects::open_existing(&options.object_store).and_then(|_| Objects::open(&options.object_store));
     opened.or_else(|_| Objects::open_unseen(&options.object_store))
 }
 
 type Served = Result<(), tonic::transport::Error>;
 
-/// Where others reach the node.
+/// A storage node's listening port.
 pub struct Port {
     /// The address that the node listens on.
     pub address: SocketAddr,
-    /// Answers calls until the future completes, and then those under way.
+    /// Serves requests until the given future completes, and then finishes the requests in flight.
     pub serve: Box<dyn FnOnce(Routes, BoxFuture<'static, ()>) -> BoxFuture<'static, Served> + Send>,
 }
 

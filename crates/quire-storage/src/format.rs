@@ -1,7 +1,7 @@
-//! The format of a data directory: a number in the file `format`, in plain text.
+//! The format version of a data directory: a number in the plain text file `format`.
 //!
-//! It says how the directory is laid out, which each node changes by itself; what lies in the log is a matter of its level, which the group
-//! changes together. A version reads every earlier format and refuses later ones. Without the file, the format is 1.
+//! The format describes the directory's layout, which each node upgrades by itself. The log's content depends on the level, which the group
+//! raises together. A version reads every earlier format and rejects later ones. Without the file, the format is 1.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -10,7 +10,7 @@ use std::path::Path;
 const FILE: &str = "format";
 const NEWEST: u32 = 1;
 
-/// Refuses a directory of a later format, and marks one that has no mark.
+/// Rejects a data directory of a later format, and writes the format file if there is none.
 pub(crate) fn check(data_dir: &Path) -> Result<(), String> {
     let path = data_dir.join(FILE);
     match fs::read_to_string(&path) {
@@ -28,7 +28,7 @@ pub(crate) fn check(data_dir: &Path) -> Result<(), String> {
     }
 }
 
-/// Whole or absent, also after a crash.
+/// Writes the format file atomically and durably.
 fn mark(data_dir: &Path, path: &Path) -> io::Result<()> {
     let new = path.with_extension("new");
     let mut file = File::create(&new)?;

@@ -1,4 +1,4 @@
-//! Who belongs to the group, by a node's data directory alone: for who must know it before the node is started.
+//! Reads the group's membership from a node's data directory, without starting the node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -10,25 +10,25 @@ use crate::raft::codec::decode;
 use crate::raft::state_machine::{APPLIED, Applied};
 use crate::store::{Family, RocksStore};
 
-/// A group, as far as a node had applied its log.
+/// The storage group's membership as of the last log entry that one node applied.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KnownGroup {
-    /// The entry that this is from: of two nodes' accounts the later one is right.
+    /// The index of the log entry that this membership comes from. If two nodes disagree, the higher index is right.
     pub as_of: u64,
     /// The members, by number, with their addresses.
     pub members: BTreeMap<NodeId, String>,
-    /// Of them, those that vote.
+    /// The members that are voters.
     pub voters: BTreeSet<NodeId>,
-    /// Who was a member and is not any more.
+    /// The nodes that have been removed from the group.
     pub removed: BTreeSet<NodeId>,
 }
 
-/// The group of a node's data directory, which stays as it is; `None` when the node had nothing of any, or it cannot be read.
+/// Reads the group's membership from a data directory without changing it. `None` if the node has no membership or it cannot be read.
 pub fn known_group(data_dir: &Path) -> Option<KnownGroup> {
     let bytes = match RocksStore::peek(&data_dir.join(LOG), Family::Meta, APPLIED) {
         Ok(bytes) => bytes?,
         Err(error) => {
-            // The node itself says at its start what is wrong.
+            // The node itself reports the problem when it starts.
             tracing::debug!(%error, dir = %data_dir.display(), "cannot tell who is in the group");
             return None;
         }

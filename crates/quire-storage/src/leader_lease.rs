@@ -1,19 +1,20 @@
-//! The leader's lease, kept outside Raft: for a short time after Raft has confirmed the lead, a snapshot needs no message to Raft's task.
+//! The leader lease, kept outside Raft: for a short time after Raft confirms the leadership, a snapshot needs no message to Raft's task.
 //!
-//! At the confirmation the view has all commits of earlier leaders. This node acknowledges its own commits only after it has published them.
-//! So the view has every acknowledged commit for as long as no other node can be elected.
+//! At the confirmation the view has all commits of earlier leaders. This node acknowledges its own commits only after publishing them. So
+//! the view has every acknowledged commit for as long as no other node can be elected.
 
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use quire_kit::clock::Instant;
 
-/// A confirmation serves for half of the time that [`crate::node::LEASED_ANSWER_AGE_MAX`] leaves.
+/// The duration of the leader lease: half of the margin that [`crate::node::LEASED_ANSWER_AGE_MAX`] leaves.
 const DURATION: Duration = Duration::from_millis(50);
-/// An election in which this node helps does not wait for leases. It is over after two of Raft's calls at their slowest.
+/// How long the leader lease is suspended when this node helps in an election, which does not wait for leases. Covers two of Raft's slowest
+/// calls.
 const SUSPENSION: Duration = Duration::from_secs(10);
 
-/// Until when this node is sure to lead.
+/// A lease during which this node is certain to be the leader.
 #[derive(Default)]
 pub(crate) struct LeaderLease(Mutex<State>);
 
@@ -28,7 +29,7 @@ impl LeaderLease {
         Some(now) < self.0.lock().until
     }
 
-    /// Raft has confirmed the lead, in answer to a question of this time.
+    /// Renews the lease after Raft confirmed the leadership in reply to a request made at `asked`.
     pub(crate) fn renew(&self, asked: Instant) {
         let mut state = self.0.lock();
         if state.suspended_until < Some(asked) {
@@ -36,7 +37,7 @@ impl LeaderLease {
         }
     }
 
-    /// This node is about to vote for another one, or to hand it the lead.
+    /// Ends the lease and blocks renewals for a while. Called before this node votes for another node or transfers leadership.
     pub(crate) fn suspend(&self, now: Instant) {
         *self.0.lock() = State { until: None, suspended_until: Some(now + SUSPENSION) };
     }

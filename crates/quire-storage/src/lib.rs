@@ -1,12 +1,12 @@
 //! The storage service: a replicated log that is the database, and the page service in front of the object store.
 //!
-//! Only two things here are durable: the Raft log (and what it has been applied to), in RocksDB, and the objects. The page cache on
-//! a node's disk can be deleted at any time. What the log means is `quire-log`'s; this crate orders, persists, serves and seals.
+//! Only two things here are durable: the Raft log with its applied state, in RocksDB, and the objects. The page cache on a node's disk can
+//! be deleted at any time. `quire-log` decides what an entry does; this crate orders, persists, serves and seals.
 //!
-//! How data goes through it: `rpc` checks a request and turns it into our types; `replica` proposes it to `raft`, which makes it durable on a
-//! majority; `raft::state_machine` applies it and shows readers the new view. In the background `seal` turns old delta rows into segments,
-//! `compact` merges segments and leaves deleted rows out, `collect` removes objects that nothing names, and `archive` keeps what was decided where a
-//! restore finds it. `pages` serves pages of segments from disk or the object store. `publish` describes tables to Iceberg's readers.
+//! Data flow: `rpc` validates a request and converts it to our types; `replica` proposes it to `raft`, which makes it durable on a
+//! majority; `raft::state_machine` applies it and publishes the new view. In the background `seal` turns old delta rows into segments,
+//! `compact` merges segments and drops deleted rows, `collect` removes unreferenced objects, and `archive` uploads committed changes for
+//! restores. `pages` serves pages of segments from disk or the object store. `publish` exposes tables to Iceberg readers.
 #![forbid(unsafe_code)]
 
 mod options;

@@ -1,10 +1,10 @@
-//! The leader's table of locks: who holds which lock, and who waits. Advisory, table and row locks share one graph of waits.
+//! The leader's lock table, with holders and waiters. Advisory, table and row locks share one wait-for graph.
 //!
-//! The table is pure: it collects [`Event`]s, and the service delivers them. Nothing of it is in the log, so a new leader begins with an
-//! empty table. Locks only order transactions; the log certifies every commit as if there were none.
+//! The table is pure: it collects [`Event`]s, and the service delivers them. It is not in the log, so a new leader starts with an empty
+//! table. Locks only order transactions; the log certifies every commit as if there were none.
 //!
-//! A compute node may hold a table in the mode [`LockMode::Cached`], and then grants the weak modes by itself. A request that this mode
-//! keeps waiting revokes it, and the node answers with the locks that it has granted.
+//! A compute node may hold a table in the mode [`LockMode::Cached`], and then grants the weak modes locally. A request that this mode
+//! blocks revokes it, and the node replies with the locks that it has granted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,16 +17,17 @@ mod tests;
 
 use queue::{Hold, Lock, Wait};
 
-/// Advisory locks that one session may hold: some megabytes of the leader's memory.
+/// The maximum number of advisory locks per session, which take some megabytes of the leader's memory.
 const ADVISORY_LOCKS_MAX: usize = 10_000;
-/// Locks that one transaction may hold: about 150 MB. Compute nodes lock rows by bitmaps long before that, except with SKIP LOCKED.
+/// The maximum number of locks per transaction, which take about 150 MB. Compute nodes switch to bitmap row locks long before that, except
+/// with SKIP LOCKED.
 const LOCKS_MAX: usize = 1 << 19;
 
-/// A compute node's connection, or a session's stream for advisory locks.
+/// The id of a lock client: a compute node's connection, or a session's stream for advisory locks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ClientId(pub(crate) u64);
 
-/// Who holds locks: a transaction of a client, by the client's number for it. Number 0 is the client itself.
+/// The id of a lock owner: a client and that client's number for a transaction. Number 0 is the client itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct OwnerId {
     pub(crate) client: ClientId,
@@ -43,48 +44,48 @@ impl ClientId {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Session {
     pub(crate) id: u64,
-    /// What the session's client knows it by.
+    /// The session's process id, as its SQL client knows it.
     pub(crate) pid: i32,
 }
 
-/// A request, by the number that its client gave it.
+/// A lock request, identified by its owner and the number that the client gave it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Asked {
     pub(crate) owner: OwnerId,
     pub(crate) request: u64,
-    /// The owner can release all locks from a mark on.
+    /// The savepoint number of the request. The owner can release all locks from a given mark on.
     pub(crate) mark: u64,
 }
 
-/// What a request does about a lock that is not free.
+/// The wait policy of a lock request that cannot be granted at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Policy {
     Wait,
     /// The request waits only until cached locks are surrendered.
     NoWait,
-    /// The request waits for the present holders alone, holds up nobody, and takes nothing.
+    /// The request only waits for the current holders to finish. It blocks no other request and takes no lock.
     Outwait,
 }
 
-/// What a request for a lock is told.
+/// The immediate result of a lock request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Answer {
     Granted,
-    /// An event will end the wait, unless the owner gives up.
+    /// The request is queued. An event will end the wait unless the owner cancels it.
     Waits,
     Busy,
-    /// The owner and one that waits already each hold what the other asks for.
+    /// The owner and an existing waiter each hold a mode that blocks the other's request.
     Deadlock,
-    /// The owner has as many locks as it may have.
+    /// The owner has reached its limit on the number of locks.
     Full,
 }
 
-/// What a client has to be told.
+/// A notification from the lock table to a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Event {
     Granted(Asked),
     Busy(Asked),
-    /// The waits of the cycle, beginning with the victim's.
+    /// The request was chosen as a deadlock victim. Lists the waits of the cycle, starting with the victim's.
     Deadlock(Asked, Vec<Listed>),
     Revoke(ClientId, TableId),
 }
@@ -96,7 +97,7 @@ pub(crate) struct Listed {
     pub(crate) mode: LockMode,
     pub(crate) owner: OwnerId,
     pub(crate) pid: i32,
-    /// `None` when the lock is granted; else the pids of the sessions in the way.
+    /// The pids of the sessions that block the request; `None` if the lock is granted.
     pub(crate) blockers: Option<Vec<i32>>,
 }
 
@@ -105,11 +106,11 @@ pub(crate) struct Listed {
 pub(crate) struct LockTable {
     locks: BTreeMap<LockName, Lock>,
     owners: BTreeMap<OwnerId, Owner>,
-    /// The owner by which each waiting session waits.
+    /// The lock owner through which each waiting session waits, by session id.
     waiting: BTreeMap<u64, OwnerId>,
     /// The rows of each [`LockName::RowSet`], and the mode in which they are locked.
     sets: BTreeMap<(TableId, u64), (LockMode, RowSet)>,
-    /// Counts grants, waits and sets.
+    /// A logical clock that orders grants and waits, and numbers row sets.
     clock: u64,
     events: Vec<Event>,
 }
@@ -119,26 +120,26 @@ struct Owner {
     session: Session,
     holds: BTreeSet<(u64, LockName, LockMode)>,
     waits_for: Option<LockName>,
-    /// Its commits that are under way. Its locks stay until the log has decided them.
+    /// The number of the owner's commits in flight. Its locks stay until the log has decided them.
     commits: u32,
-    /// It ends when the last of those commits is decided.
+    /// Whether the owner ends as soon as its last commit in flight is decided.
     has_ended: bool,
-    /// The table has forgotten locks that the owner believes it holds.
+    /// Whether the lock table has dropped locks that the owner believes it holds.
     has_lost_locks: bool,
 }
 
-/// Every statement takes such a lock, and a transaction that loses one misses nothing unless a definition changes.
+/// Whether this is a table lock in a weak mode. Every statement takes one, and losing it is harmless unless the table's definition changes.
 pub(crate) fn is_weak_table_lock(name: LockName, mode: LockMode) -> bool {
     matches!(name, LockName::Table(_)) && mode.is_weak()
 }
 
 impl LockTable {
-    /// What has happened since the last call.
+    /// Takes the events that have accumulated since the last call.
     pub(crate) fn take_events(&mut self) -> Vec<Event> {
         std::mem::take(&mut self.events)
     }
 
-    /// Makes an owner known, or says again whose it is.
+    /// Registers a lock owner or updates its session, unless the owner is waiting.
     pub(crate) fn introduce(&mut self, owner: OwnerId, session: Session) {
         if !self.waits(owner) {
             self.owners.entry(owner).or_default().session = session;
@@ -164,18 +165,18 @@ impl LockTable {
             && self.owners.get(&id).is_some_and(|owner| owner.holds.iter().any(|(_, name, mode)| !is_weak_table_lock(*name, *mode)))
     }
 
-    /// Whether any transaction does.
+    /// Whether any transaction holds more than weak table locks.
     pub(crate) fn has_writers(&self) -> bool {
         self.owners.keys().any(|owner| self.is_writer(*owner))
     }
 
-    /// Asks for a lock. A wait that the owner has not given up ends first.
+    /// Requests a lock, first cancelling any earlier wait of the owner.
     pub(crate) fn ask(&mut self, asked: Asked, name: LockName, mode: LockMode, policy: Policy) -> Answer {
         self.give_up(asked.owner);
         let is_advisory = matches!(name, LockName::Advisory { .. });
         let owner = self.owners.entry(asked.owner).or_default();
         let lock = self.locks.get(&name);
-        // An advisory lock that is taken twice is given back twice.
+        // An advisory lock that is taken twice must be released twice.
         if !is_advisory && policy != Policy::Outwait && lock.is_some_and(|lock| lock.modes_of(asked.owner).any(|held| held == mode)) {
             return Answer::Granted;
         }
@@ -218,14 +219,14 @@ impl LockTable {
         }
     }
 
-    /// The owner does not wait any more.
+    /// Cancels the owner's pending lock request, if any.
     pub(crate) fn give_up(&mut self, owner: OwnerId) {
         if let Some(name) = self.stop_waiting(owner) {
             self.settle(name);
         }
     }
 
-    /// Takes an owner out of its queue, and says of which lock that is.
+    /// Removes an owner from its wait queue and returns the name of that lock.
     fn stop_waiting(&mut self, id: OwnerId) -> Option<LockName> {
         let owner = self.owners.get_mut(&id)?;
         let name = owner.waits_for.take()?;
@@ -240,7 +241,7 @@ impl LockTable {
         self.place(asked).is_some()
     }
 
-    /// The request's time is over: from now on it waits as with NOWAIT.
+    /// Handles the timeout of a queued lock request, which from now on behaves as with NOWAIT.
     pub(crate) fn lose_patience(&mut self, asked: Asked) {
         let Some((name, place)) = self.place(asked) else { return };
         let Some(lock) = self.locks.get_mut(&name) else { return };
@@ -299,7 +300,7 @@ impl LockTable {
         self.settle(name);
     }
 
-    /// Ends an owner, as soon as no commit of it is under way.
+    /// Releases an owner's locks and removes the owner, as soon as it has no commit in flight.
     pub(crate) fn end(&mut self, owner: OwnerId) {
         match self.owners.get_mut(&owner) {
             Some(known) if known.commits > 0 => known.has_ended = true,
@@ -322,7 +323,8 @@ impl LockTable {
         self.owners.range(client.itself()..=OwnerId { client, number: u64::MAX })
     }
 
-    /// Whether others may have to wait for a compute node: its transactions hold locks, or it owes a surrender.
+    /// Whether others may have to wait for a compute node: its transactions hold locks, or it has not yet surrendered a revoked cached
+    /// lock.
     pub(crate) fn depends_on(&self, client: ClientId) -> bool {
         let is_revoked = |name: &LockName| {
             self.locks.get(name).is_some_and(|lock| lock.holds.iter().any(|hold| hold.owner == client.itself() && hold.is_revoked))
@@ -330,7 +332,7 @@ impl LockTable {
         self.owners_of(client).any(|(id, owner)| id.number != 0 || owner.holds.iter().any(|(_, name, _)| is_revoked(name)))
     }
 
-    /// Ends the waits for a lock that can end now.
+    /// Grants or fails the queued requests for a lock that no longer have to wait.
     fn settle(&mut self, name: LockName) {
         let mut place = 0;
         while let Some(lock) = self.locks.get(&name)
@@ -353,7 +355,7 @@ impl LockTable {
         }
     }
 
-    /// For each lock who holds it, and then who waits. Rows and keys are listed only while somebody waits for them.
+    /// Lists each lock's holders and then its waiters. Row and key locks are listed only while they have waiters.
     pub(crate) fn list(&self) -> Vec<Listed> {
         let mut all = vec![];
         for (name, lock) in &self.locks {
@@ -388,9 +390,9 @@ impl LockTable {
     }
 }
 
-/// Table locks that compute nodes grant by themselves.
+/// Cached table locks, under which compute nodes grant the weak modes locally.
 impl LockTable {
-    /// Lets a node grant the weak modes on a table, unless somebody holds or wants a mode that excludes one of them.
+    /// Grants a compute node a cached lock on a table, unless a conflicting mode is held or requested. Returns whether it was granted.
     pub(crate) fn cache(&mut self, client: ClientId, table: TableId) -> bool {
         let name = LockName::Table(table);
         self.clock += 1;
@@ -414,13 +416,13 @@ impl LockTable {
         }
     }
 
-    /// Revokes all cached locks, so that the table comes to know every holder.
+    /// Revokes all cached locks, so that the lock table learns of every holder.
     pub(crate) fn revoke_all(&mut self) {
         let tables: Vec<LockName> = self.table_locks().map(|(name, _)| *name).collect();
         tables.into_iter().for_each(|name| self.revoke(name));
     }
 
-    /// Whether a node still owes a surrender.
+    /// Whether some compute node has not yet surrendered a revoked cached lock.
     pub(crate) fn is_revoking(&self) -> bool {
         self.table_locks().any(|(_, lock)| lock.holds.iter().any(|hold| hold.is_revoked))
     }
@@ -445,8 +447,8 @@ impl LockTable {
 
 /// Rows that are locked by bitmaps of their ids.
 impl LockTable {
-    /// Another owner's set of the table that excludes the mode, and of whose rows `has` says that they are in the way. A set is not in the
-    /// way of a key if the set's owner has been told that `owner` holds the key, and so waits for it.
+    /// Finds another owner's row set lock that conflicts with the mode and whose rows satisfy `has`. A set does not block a key that
+    /// `owner` already holds, because the set's owner was told of that key and waits for it.
     pub(crate) fn set_in_the_way(
         &self,
         owner: OwnerId,
@@ -465,8 +467,8 @@ impl LockTable {
         self.locks.get(&name).is_some_and(|lock| lock.modes_of(owner).next().is_some())
     }
 
-    /// Locks rows that no other set has. Gives the keys of the table that others hold or wait for in a mode that excludes this one: only
-    /// the caller can tell which of them are keys of its rows.
+    /// Locks a set of rows that no other set contains. Returns the hashes of the table's keys that others hold or await in a conflicting
+    /// mode; only the caller can tell which belong to its rows.
     pub(crate) fn add_set(&mut self, asked: Asked, table: TableId, mode: LockMode, rows: &RowSet) -> Vec<u64> {
         let is_own = |number: u64| {
             let held = (asked.mark, LockName::RowSet(table, number), LockMode::Exclusive);
@@ -487,19 +489,19 @@ impl LockTable {
     }
 }
 
-/// Commits.
+/// Tracking of commits in flight.
 impl LockTable {
-    /// Whether another transaction holds up the commits to a table.
+    /// Whether a transaction other than `owner` holds the lock that blocks commits to a table.
     pub(crate) fn holds_up_commits(&self, table: TableId, owner: Option<OwnerId>) -> bool {
         self.locks.get(&LockName::Commits(table)).is_some_and(|lock| lock.holds.iter().any(|hold| Some(hold.owner) != owner))
     }
 
-    /// An owner's commit goes into the log.
+    /// Records that a commit of the owner is in flight.
     pub(crate) fn begin_commit(&mut self, owner: OwnerId) {
         self.owners.entry(owner).or_default().commits += 1;
     }
 
-    /// That commit is decided, and applied. A transaction that has not committed keeps its locks, because it may try again.
+    /// Records that the owner's commit was decided and applied. A transaction that failed to commit keeps its locks, because it may retry.
     pub(crate) fn end_commit(&mut self, owner: OwnerId, is_committed: bool) {
         let Some(known) = self.owners.get_mut(&owner) else { return };
         known.commits = known.commits.saturating_sub(1);

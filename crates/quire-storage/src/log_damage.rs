@@ -1,8 +1,8 @@
-//! Opening a node's log, also one that has lost something that was durable.
+//! Opens a node's log, and handles a log that has lost durable writes.
 //!
-//! A node without all that it had acknowledged must not pass for one that has it: its vote could elect a leader to whom acknowledged commits
-//! never happened. Where there are others, its log is set aside and it begins as with a new disk; `raft::rejoin_guard` sees to the rest. A group
-//! of one has nobody to have its commits from, and does not start.
+//! A node that lacks entries it acknowledged must not vote as if it had them: it could elect a leader without acknowledged commits. If the
+//! group has other nodes, the log is set aside and the node starts as with a new disk; `raft::rejoin_guard` does the rest. A single node
+//! has no peer to recover from, and does not start.
 
 use std::fs::{self, File};
 use std::io;
@@ -16,24 +16,25 @@ use crate::durable_position;
 use crate::store::{OpenError, RocksStore};
 
 pub(crate) const LOG: &str = "log";
-/// Where a damaged log is kept until the group has told this node everything.
+/// The directory where a damaged log is kept until the node has caught up with the group.
 const SET_ASIDE: &str = "log.damaged";
 const PAGE: &str = "docs/operating/log-damaged.md";
 
-/// A log that is whole, or new.
+/// An opened log store that is intact or new.
 pub(crate) struct Opened {
     pub(crate) store: Arc<RocksStore>,
     /// Completes when the store has been closed again.
     pub(crate) closed: oneshot::Receiver<()>,
-    /// The damaged log in whose place this one is.
+    /// The path of the damaged log that this log replaces, if any.
     pub(crate) replaces: Option<PathBuf>,
 }
 
-/// Opens the log in a node's data directory; `alone` in a group of one.
+/// Opens the log in a node's data directory. `alone` means that the group has only this node.
 pub(crate) fn open(data_dir: &Path, alone: bool) -> Result<Opened, String> {
     let (dir, set_aside) = (data_dir.join(LOG), data_dir.join(SET_ASIDE));
     let opened = match alone {
-        // Looked at again: if another process has the log open, a file that it removes in this moment looks like damage, and the lock on it tells.
+        // Check twice: if another process has the log open, a file that it is removing looks like damage. The directory's lock then reports
+        // the real cause.
         true => RocksStore::check(&dir).or_else(|_| RocksStore::check(&dir)).and_then(|()| RocksStore::open(&dir)),
         false => RocksStore::open(&dir),
     };
@@ -57,7 +58,7 @@ pub(crate) fn open(data_dir: &Path, alone: bool) -> Result<Opened, String> {
     Ok(Opened { store, closed, replaces: set_aside.exists().then_some(set_aside) })
 }
 
-/// One line: it is what the program says when it does not start.
+/// Formats the one-line startup error for a damaged log in a single-node group.
 fn nobody_to_ask(dir: &Path, reason: &str) -> String {
     format!(
         "its log is damaged: {reason}. There is no other storage node to have the lost commits from. Put back a copy of the directory, or \
@@ -66,7 +67,8 @@ fn nobody_to_ask(dir: &Path, reason: &str) -> String {
     )
 }
 
-/// Moves the log away. If one is there already, this node had not caught up since, and what it has now it has from the others.
+/// Sets a damaged log aside. If an earlier damaged log is still there, deletes this one instead: the node had not caught up, so the other
+/// nodes have all of its content.
 fn replace(data_dir: &Path, dir: &Path, set_aside: &Path) -> io::Result<()> {
     if set_aside.exists() {
         fs::remove_dir_all(dir)?
@@ -96,7 +98,7 @@ mod tests {
 
     const ENTRIES: u64 = 100;
 
-    /// A data directory whose log has some entries, each made durable.
+    /// Creates a data directory whose log has some durable entries.
     fn written() -> tempfile::TempDir {
         let dir = tempfile::tempdir().unwrap();
         let opened = open(dir.path(), true).unwrap();
@@ -117,7 +119,7 @@ mod tests {
         files.filter(|path| path.extension().is_some_and(|e| e == "log")).max().unwrap()
     }
 
-    /// Changes what is written, given its bytes up to the last one that is not zero.
+    /// Edits the bytes of the write-ahead log, without its trailing zeros.
     fn change(dir: &Path, change: impl FnOnce(&mut Vec<u8>)) {
         let path = write_ahead_log(dir);
         let mut bytes = fs::read(&path).unwrap();

@@ -1,4 +1,4 @@
-//! One storage node: its parts put together.
+//! Assembles and runs one storage node.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -60,19 +60,19 @@ use crate::store::OrderedStore;
 use crate::store_watch::{self, StoreCheck, StoreWatch};
 use crate::{StorageError, StorageOptions, format, known_group, overwrite_check};
 
-/// Milliseconds between a leader's signs of life.
+/// The interval between the Raft leader's heartbeats, in milliseconds.
 const HEARTBEAT_MS: u64 = 150;
-/// A leader that hears nothing from a majority for the longer of these times takes no commits, since another may lead after it. Followers ask for
-/// votes when it and a random time between the two have passed in silence: after 1.5 to 2 s, so that the group goes on within three. That is ten
-/// heartbeats: a busy two-core machine delays a few now and then.
+/// Raft's minimum and maximum election timeouts, in milliseconds. A leader without replies from a majority for the maximum takes no
+/// commits, since another node may lead after that. Followers ask for votes after the maximum plus a random timeout: 1.5 to 2 s, so that
+/// the group recovers within three. That is ten heartbeats, since a busy two-core machine delays a few now and then.
 const ELECTION_MS: (u64, u64) = (500, 1000);
-/// Nobody else leads while a [read lease](crate::read_leases) or the [leader's own](crate::leader_lease) holds, if a majority has answered what
-/// the leader sent so long before the lease began.
+/// The maximum age of the leader's last message acknowledged by a majority when a [read lease](crate::read_leases) or [leader
+/// lease](crate::leader_lease) begins. Within this bound no other node can lead during the lease.
 pub(crate) const LEASED_ANSWER_AGE_MAX: Duration = Duration::from_millis(ELECTION_MS.1 - 100);
 const _: () = assert!(ELECTION_MS.0 + ELECTION_MS.1 >= 10 * HEARTBEAT_MS, "a late heartbeat is no reason for an election");
-/// Between two looks at whether Raft still runs. Who waits for its figures to change is woken several times a commit.
+/// The interval between checks that Raft is still running. Polling avoids being woken by Raft's metrics several times per commit.
 const WATCH_INTERVAL: Duration = Duration::from_millis(100);
-/// A clean stop waits this long for requests under way.
+/// How long a clean shutdown waits for requests in flight.
 const DRAIN: Duration = Duration::from_secs(5);
 
 /// A running storage node.
@@ -87,12 +87,13 @@ pub struct StorageNode {
     sealer: Arc<Sealer>,
     server: task::JoinHandle<()>,
     pages: Arc<PageStore>,
-    /// Completes when the store is closed, and with it the lock on its directory is gone.
+    /// Completes when the store is closed and the lock on its directory is released.
     store_closed: oneshot::Receiver<()>,
 }
 
 impl StorageNode {
-    /// Starts a node that runs until `shutdown`, or until its log cannot be written. It listens when this returns; whether the group has a leader is another matter.
+    /// Starts a storage node that runs until `shutdown` or until its log cannot be written. The node is listening when this returns, but
+    /// the group may have no leader yet.
     pub fn start(options: StorageOptions, shutdown: Shutdown) -> BoxFuture<'static, Result<StorageNode, StorageError>> {
         // Boxed here, so that this crate compiles all that it calls, and not the caller's once more.
         Box::pin(async move {
@@ -139,7 +140,7 @@ impl StorageNode {
         let ahead = network.ahead();
         let raft = Raft::new(options.node_id.0, config, network, log, machine);
         let raft = raft.await.map_err(|e| StorageError::Raft(e.to_string()))?;
-        // Before this it would say that it has no entries, and others would take the group for a new one.
+        // Until Raft has loaded its state, the node would report no entries, and others would take the group for a new one.
         raft.with_raft_state(|_| ()).await.map_err(|e| StorageError::Raft(e.to_string()))?;
         let gate = Gate::load(store.clone()).map_err(|e| dir_error(e.to_string()))?;
         if let Some(log) = gate.invited_to().map_err(|e| dir_error(e.to_string()))? {
@@ -310,13 +311,13 @@ impl StorageNode {
         })
     }
 
-    /// The address it listens on.
+    /// Returns the address that the node listens on.
     pub fn local_addr(&self) -> SocketAddr {
         self.address
     }
 
-    /// Tells whether the node is all that the group needs it for, or why not: there is a leader, this node votes, has what the group has
-    /// committed, and has room for more, so that another may be stopped. What is returned does not keep the node alive.
+    /// Returns a readiness probe that does not keep the node alive. The probe passes if there is a leader and this node votes, has caught
+    /// up and has disk space, so that another node may be stopped.
     pub fn readiness(&self) -> impl Fn() -> Result<(), &'static str> + Send + Sync + 'static {
         let (replica, membership) = (Arc::downgrade(&self.replica), self.membership.clone());
         let (heard, space) = (self.heard.clone(), self.space.clone());
@@ -336,7 +337,7 @@ impl StorageNode {
         }
     }
 
-    /// Makes segments of every table's delta now, whatever its size; only the leader does. The number of tables sealed.
+    /// Seals every table's delta now, regardless of size, and returns the number of tables sealed. Works only on the leader.
     pub async fn seal_all(&self) -> usize {
         let mut sealed = 0;
         for table in self.replica.view().catalog.tables.keys() {
@@ -348,19 +349,18 @@ impl StorageNode {
         sealed
     }
 
-    /// Completes when the node has stopped, after the shutdown was triggered (or its storage failed). An error says that starting it again is
-    /// of no use.
+    /// Waits until the node has stopped after a shutdown or a storage failure. An error means that a restart would not help.
     pub async fn stopped(self) -> Result<(), StorageError> {
         let StorageNode { node_id, replica, published, sealer, server, pages, store_closed, .. } = self;
         drop((replica, sealer));
         if let Err(error) = server.await {
             tracing::warn!(%error, "the storage server's task failed");
         }
-        // Else its writes would be cut off with the runtime, and say so.
+        // Otherwise the cache's writes would be cut off with the runtime, and log errors.
         if clock::timeout(DRAIN, pages.close()).await.is_err() {
             tracing::warn!("pages are still being written to the cache at shutdown; they will be fetched again");
         }
-        // Connections and Raft's tasks end a moment later. The store says nothing when it is closed: it lets go.
+        // Connections and Raft's tasks end a moment later. The store signals that it is closed by dropping the sender.
         if clock::timeout(DRAIN, store_closed).await.is_err() {
             tracing::warn!("the log is still in use at shutdown");
         }
@@ -371,7 +371,7 @@ impl StorageNode {
     }
 }
 
-/// Refuses options that contradict each other, and a port that strangers could reach.
+/// Rejects inconsistent options, and a non-loopback address without certificates or `insecure`.
 fn check(options: &StorageOptions) -> Result<(), StorageError> {
     if !options.peers.contains_key(&options.node_id) {
         return Err(StorageError::Options(format!("node {} is not among the peers", options.node_id)));
@@ -380,13 +380,13 @@ fn check(options: &StorageOptions) -> Result<(), StorageError> {
     if may_listen { Ok(()) } else { Err(StorageError::Open(options.listen.to_string())) }
 }
 
-/// A node whose log cannot be written serves nothing: it stops, and whoever runs it starts it again.
+/// Triggers the node's shutdown if Raft fails, such as when the log cannot be written. A supervisor is expected to restart the node.
 async fn stop_when_raft_fails(raft: Raft, published: Arc<Published>, shutdown: Shutdown) {
     let metrics = raft.metrics();
     loop {
         if let Err(error) = &metrics.borrow_watched().running_state {
             if !shutdown.is_triggered() {
-                // else it has been said
+                // Otherwise the reason has already been logged.
                 if published.ended().is_none() {
                     tracing::error!(%error, page = "docs/operating/disk-full.md", "this storage node stops: its log has failed");
                 }
@@ -402,7 +402,8 @@ async fn stop_when_raft_fails(raft: Raft, published: Arc<Published>, shutdown: S
     }
 }
 
-/// Whether nobody else has what this node's log had. A group that has grown says so in it, though the node may be started as before.
+/// Whether this node is the group's only member. Checks the data directory too, since a group may have grown while the node's options
+/// stayed the same.
 fn is_alone(options: &StorageOptions) -> bool {
     options.peers.len() == 1 && known_group(&options.data_dir).is_none_or(|group| group.members.len() == 1)
 }
@@ -419,23 +420,23 @@ fn raft_config(cluster: &str) -> Result<Arc<Config>, String> {
         heartbeat_interval: HEARTBEAT_MS,
         election_timeout_min: ELECTION_MS.0,
         election_timeout_max: ELECTION_MS.1,
-        // `log_purge` says when: Raft would count entries only.
+        // `log_purge` triggers snapshots, because Raft would count only entries and not bytes.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         install_snapshot_timeout: 60_000,
         enable_pre_vote: Some(true),
-        // A node that has less than it had acknowledged says so first, and is allowed it once: see `rejoin_guard`.
+        // A node that lost acknowledged entries announces that first, and is allowed one reversion: see `rejoin_guard`.
         allow_log_reversion: Some(false),
-        // What a leader had not flushed when it was killed, its followers may have. Leading on in its old term, it would put other
-        // entries under the same indexes and terms, which Raft takes for the same (dissertation, section 3.5): copies would differ.
+        // Followers may have entries that a killed leader had not flushed. If it resumed in its old term, it would write other entries
+        // under the same indexes and terms, which Raft takes for equal (dissertation, section 3.5), and replicas would diverge.
         enable_leader_restore: Some(false),
         ..Config::default()
     };
     config.validate().map(Arc::new).map_err(|e| e.to_string())
 }
 
-/// Makes this node a member of the group. The node with the lowest number forms a new one; whoever leads gives a log that has no name
-/// the one that was claimed in the object store.
+/// Makes this node a member of the group. The node with the lowest number forms a new group. The leader gives an unnamed log the name
+/// claimed in the object store.
 async fn set_up(replica: Arc<Replica>, gate: Gate, joining: Joining, damaged: Option<PathBuf>, shutdown: Shutdown) {
     let joined = rejoin_guard::join(&gate, replica.raft(), &joining, &shutdown).await;
     let may_form = match joined.and_then(|()| gate.may_form()) {

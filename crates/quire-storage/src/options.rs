@@ -13,7 +13,7 @@ use crate::compact::CompactOptions;
 use crate::pressure::PressureOptions;
 use crate::seal::SealOptions;
 
-/// What a storage node is started with.
+/// The configuration of a storage node.
 #[derive(Clone, Debug)]
 pub struct StorageOptions {
     /// This node's number.
@@ -22,24 +22,24 @@ pub struct StorageOptions {
     pub listen: SocketAddr,
     /// All members of the group by number, this node among them, with the addresses that others dial.
     pub peers: BTreeMap<NodeId, String>,
-    /// By what nodes know each other. Without it everybody who reaches the address may do everything.
+    /// The certificates with which nodes authenticate each other. Without them any client that reaches the address has full access.
     pub trust: Option<Arc<Trust>>,
-    /// Listen beyond this machine without it, too.
+    /// Whether to allow a non-loopback listen address without certificates.
     pub insecure: bool,
     /// Where the log, the state and the page cache are kept.
     pub data_dir: PathBuf,
     /// URL of the object store.
     pub object_store: String,
-    /// Encoded pages kept on this node's disk, bytes.
+    /// The capacity of the node's on-disk page cache, in bytes.
     pub cache_disk_bytes: u64,
     /// When delta rows become segments.
     pub seal: SealOptions,
-    /// How eagerly segments are written anew.
+    /// The options of background compaction.
     pub compact: CompactOptions,
-    /// How long what nobody needs is kept.
+    /// The retention times of retired data and orphan objects.
     pub keep: KeepOptions,
     /// When commits wait for sealing and compaction.
     pub pressure: PressureOptions,
-    /// For tests: after so many of a hundred requests for locks, the leader silently forgets all locks of the asking transaction.
+    /// For tests: the percentage of lock requests after which the leader silently drops all locks of the requesting transaction.
     pub forget_locks_percent: u8,
 }

@@ -1,7 +1,7 @@
-//! Object stores that write over an object although they are told not to are refused.
+//! Rejects object stores that ignore put-if-absent and overwrite objects.
 //!
-//! Of two nodes that both believe to lead, one would replace what the other wrote; and of two databases in one store, the second would take it
-//! for its own and remove the first one's objects.
+//! With such a store, two nodes that both believe they lead could replace each other's objects. A second database in the same store could
+//! also claim it and remove the first one's objects.
 
 use std::time::Duration;
 
@@ -10,16 +10,17 @@ use quire_objects::Objects;
 
 use crate::StorageError;
 
-/// The start waits no longer for a store that does not answer: small commits do without it.
+/// How long startup waits for the object store's overwrite check. Small commits work without the store.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
-/// After that it is asked again and again.
+/// The initial backoff for repeating the overwrite check in the background.
 const AGAIN_FIRST: Duration = Duration::from_secs(1);
 const AGAIN_MAX: Duration = Duration::from_secs(60);
 
 const WRITES_OVER: &str =
     "it ignores If-None-Match and writes over objects that exist, which Quire relies on not to happen (see docs/operating/s3.md)";
 
-/// Asks the store, and refuses it if it is such a one. Without an answer the node starts, and stops should the answer turn out so.
+/// Fails if the object store overwrites objects despite put-if-absent. If the store does not answer, the node starts, and stops later if
+/// the check then fails.
 pub(crate) async fn refuse(objects: &Objects, shutdown: &Shutdown) -> Result<(), StorageError> {
     match clock::timeout(ANSWER_MAX, objects.puts_only_if_absent()).await {
         Ok(Ok(true)) => return Ok(()),

@@ -1,7 +1,7 @@
-//! Pages of sealed segments: this node's own cache over the object tier.
+//! Serves pages of sealed segments through this node's cache over the object store.
 //!
-//! Any node serves any page: a request names the object, so nothing need be applied first. Bytes are checked against
-//! the manifest's checksum wherever they come from; what fails is read again from the tier below and never given out.
+//! Any node serves any page: a request names the object, so nothing need be applied first. Bytes from every tier are checked against the
+//! manifest's checksum. A corrupt page is read again from the tier below and is never returned.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -18,32 +18,32 @@ use quire_objects::{ObjectError, Objects, OpenObject};
 use quire_types::{PageError, PageRead, PageSource, SegmentId, SegmentMeta, TableId, Term, page_checksum};
 use tokio::sync::oneshot;
 
-/// Bytes of one read from the object tier; a few run at once.
+/// The maximum bytes of one read from the object store. A few such reads run concurrently.
 const PIECE_BYTES_MAX: u64 = 4 << 20;
-/// Pieces of one batch at once.
+/// The number of concurrent object store reads within one batch of pages.
 const PIECES_AT_ONCE: usize = 4;
-/// Batches of one object at once. While they are busy the next batch gathers: with few, a scan waits for the object store once for each
-/// pair of them.
+/// The maximum number of concurrent read batches per object. Further pages gather for the next batch. With fewer, a scan would wait for the
+/// object store once for each pair of batches.
 const BATCHES_MAX: usize = 8;
-/// For one page, the object store's retries included. Callers give up sooner and ask again.
+/// The timeout for reading one page, including the object store's retries. Callers time out sooner and retry.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// One of the runtime's threads may be held for so many stored bytes: for less than a millisecond, or a few if they compress very well.
+/// The maximum stored bytes processed inline on a runtime thread. That takes under a millisecond, or a few if the bytes compress very well.
 pub(crate) const SHORT_WORK_BYTES_MAX: usize = 256 << 10;
 
-/// The pages this node can serve, and the way in for new segments. Cheap to share.
+/// A storage node's cached access to pages, and its path for storing new segments. Cheap to share.
 pub(crate) struct PageStore {
     objects: Objects,
     cache: PageCache,
 }
 
-/// Gives the bytes of a part of a segment.
+/// A callback that reads a byte range of a segment.
 pub(crate) type ReadPart<'a> = &'a mut dyn FnMut(&PageRead) -> Result<Bytes, PageError>;
 
 /// Why a segment was not stored.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum StoreError {
-    /// The object store would not take it.
+    /// The object store rejected the segment.
     #[error(transparent)]
     Object(#[from] ObjectError),
     /// Another object has this name: two writers chose one segment id.
@@ -61,17 +61,17 @@ impl PageStore {
         Ok(PageStore { objects, cache: PageCache::open(cache, source).await? })
     }
 
-    /// Writes what is still on its way into the cache.
+    /// Flushes the page cache's pending writes and closes it.
     pub(crate) async fn close(&self) {
         self.cache.close().await;
     }
 
-    /// One page, checksum verified, and where it was found.
+    /// Reads one page with its checksum verified, and returns the cache tier that had it.
     pub(crate) async fn read(&self, read: PageRead) -> Result<(Bytes, Tier), PageError> {
         if quire_segment::is_run_block(read.page) { Box::pin(self.read_part(read)).await } else { self.read_cached(read).await }
     }
 
-    /// Likewise a part that is not worth caching where the store is a directory.
+    /// Reads a verified part of a segment, bypassing the cache if the object store is a local directory.
     pub(crate) async fn read_part(&self, read: PageRead) -> Result<(Bytes, Tier), PageError> {
         match self.read_directly(&[read], read.length as usize <= SHORT_WORK_BYTES_MAX, move |part| part(&read).ok()).await {
             Some(bytes) => Ok((bytes, Tier::Remote)),
@@ -87,8 +87,8 @@ impl PageStore {
         }
     }
 
-    /// Runs work on these small parts of one object, checksums verified. A directory gives them sooner than the cache could.
-    /// `None` for another store, and if something is wrong: [`PageStore::read`] then finds a good copy or the reason.
+    /// Runs `work` on small checksum-verified parts of one object, read directly from a local directory store, which is faster than the
+    /// cache. Returns `None` for other stores and on any failure; [`PageStore::read`] then finds a good copy or the error.
     pub(crate) async fn read_directly<T: Send + 'static>(
         &self,
         reads: &[PageRead],
@@ -117,16 +117,16 @@ impl PageStore {
     }
 }
 
-/// The object tier as a source of pages. Pages of one object that are wanted at the same time are read together.
+/// A page source that reads from the object store, batching concurrent requests for the same object.
 struct ObjectPages {
     objects: Objects,
     gathering: Arc<Mutex<HashMap<Object, Gathering>>>,
 }
 
-/// What names an object.
+/// The table, segment id and term that make up a segment object's key.
 type Object = (TableId, SegmentId, Term);
 
-/// Pages of one object that are wanted, and how many batches are being read.
+/// The pending page reads of one object, and the number of batches reading it.
 #[derive(Default)]
 struct Gathering {
     wanted: Vec<Wanted>,
@@ -157,7 +157,7 @@ impl PageSource for ObjectPages {
     }
 }
 
-/// Reads what is wanted of one object until nothing is.
+/// A task that serves the pending page reads of one object until none is left.
 struct Batch {
     objects: Objects,
     gathering: Arc<Mutex<HashMap<Object, Gathering>>>,
@@ -168,13 +168,13 @@ struct Batch {
 impl Batch {
     async fn run(mut self) {
         loop {
-            // whoever is about to ask for a neighbouring page gets the chance
+            // Let tasks that are about to request a neighbouring page join this batch.
             tokio::task::yield_now().await;
             let mut wanted = {
                 let mut gathering = self.gathering.lock();
                 let wanted = gathering.get_mut(&self.object).map(|g| std::mem::take(&mut g.wanted)).unwrap_or_default();
                 if wanted.is_empty() {
-                    // under the same lock as the check, so that no page is put in unseen
+                    // Leave under the same lock as the check, so that no new request is missed.
                     Batch::leave(&mut gathering, self.object);
                     self.counted = false;
                     return;
@@ -206,7 +206,7 @@ impl Drop for Batch {
     }
 }
 
-/// Cuts wanted pages, by offset, into pieces of bounded size.
+/// Sorts pending page reads by offset and splits them into groups of bounded size.
 fn pieces(mut wanted: Vec<Wanted>) -> Vec<Vec<Wanted>> {
     wanted.sort_by_key(|w| w.read.offset);
     let mut pieces: Vec<Vec<Wanted>> = Vec::new();
@@ -258,7 +258,7 @@ async fn read_piece(objects: &Objects, piece: Vec<Wanted>) {
     }
 }
 
-/// A page whose bytes were wrong: once more from the object, in case they were damaged on the way.
+/// Reads a page from the object store again after a checksum mismatch, in case it was damaged in transit.
 async fn read_again(objects: &Objects, read: &PageRead) -> Result<Bytes, PageError> {
     metrics::counter!("quire_storage_page_checksum_failures_total").increment(1);
     tracing::warn!(page = %read.page, table = read.table.0, "page checksum mismatch, reading the object again");

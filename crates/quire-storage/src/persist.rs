@@ -1,17 +1,23 @@
 //! The state machine as keys and values: what [`quire_log::Applied`] writes, and what a restart reads.
 //!
-//! Keys in the family `state`, numbers big endian: `a` schema, `b` table (behind it its triggers, also a
-//! view's), `c` view (definitions by id), `d` table row limit, `e` table LSN ordinal → segment (from level 5 on its id), `S` segment → what it is like, `f` table first row id → delta batch, `g` table LSN → deleted rows, `h` table chunk → deleted rows, `i` sequence,
-//! `j` how far it has come since its definition was written, `k` relation and what of it → comment, `l` schema → comment (0: the
-//! database's), `m` role, `n` group and member → membership, `o` relation and what of it → owner or grants, `v` schema (0: the database)
-//! and what of it → likewise, `w` schema (0: all), role and kind → default rights, `p` position, `q` number → outcome, `r` LSN → keys, `s`
-//! table → LSNs of its last writes, `t` LSN → purged rows, `u` LSN → locked rows, `x` extension, `y` type, `z` type and what of it → owner,
-//! grants or comment, `B` function, `C` function and what of it → likewise, `R` LSN, table and segment → a segment that left,
-//! `L` LSN and table → a drop or a large delete, `T` database and oid → text object. Values are
-//! `StateRecord`s. In the family `delta`: table, first row id → encoded rows.
+//! Keys in the family `state` have a one-letter prefix and big-endian numbers. Values are `StateRecord`s.
 //!
-//! A commit writes the ids that it deletes and no more (`g`). When rows are purged, the chunks of the delete set that changed since the
-//! last time are written whole (`h`) and the commits' own records go: neither their number nor the work of one entry grows with the set.
+//! - Definitions by id: `A` database, `a` schema, `b` table (followed by the triggers of a table or view), `c` view, `i` sequence, `j` a
+//!   sequence's position since its definition was written, `x` and `X` extension, `y` type, `B` function, `T` database and oid → text
+//!   object.
+//! - Rows: `d` table → row limit, `e` table, LSN and ordinal → segment (from level 5 on its id), `S` segment → its metadata, `f` table and
+//!   first row id → delta batch, `g` table and LSN → deleted rows, `h` table and chunk → deleted rows.
+//! - Comments: `k` relation and part, `l` schema or database (0: the first database).
+//! - Access: `m` role, `n` group and member → membership, `o` relation and part → owner or grants, `v` schema or database → owner or
+//!   grants, `w` schema (0: all), role and kind → default privileges, `z` type and `C` function → owner, grants or comment.
+//! - Certification: `p` position, `q` number → outcome, `r` LSN → keys, `s` table → LSNs of its last writes, `t` LSN → purged rows, `u` LSN
+//!   → locked rows.
+//! - History: `R` LSN, table and segment → a retired segment, `L` LSN and table → a drop or a large delete.
+//!
+//! In the family `delta`: table and first row id → encoded rows.
+//!
+//! A commit writes only the ids that it deletes (`g`). When rows are purged, the changed chunks of the delete set are written whole (`h`)
+//! and the commits' own records are removed. So neither the number of records nor the work of one entry grows with the set.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -44,7 +50,7 @@ pub(crate) enum LoadError {
     Damaged(&'static str),
     #[error("the stored {0} cannot be read: {1}")]
     Unreadable(&'static str, String),
-    /// It is of a later version.
+    /// The stored state was written by a later version.
     #[error("{0}")]
     Newer(String),
 }
@@ -65,7 +71,7 @@ fn put(key: Vec<u8>, record: r::Record) -> Write {
     Write::Put(Family::State, key, v1::StateRecord { record: Some(record) }.encode_to_vec().into())
 }
 
-/// All keys that begin with these parts.
+/// Returns the write that deletes all state keys with this prefix and these leading parts.
 fn clear(prefix: u8, parts: &[u64]) -> Write {
     let start = key(prefix, parts);
     let mut end = start.clone();
@@ -89,7 +95,7 @@ pub(crate) fn clear_delta(table: TableId, end: RowId) -> Write {
     Write::DeleteRange(Family::Delta, delta_key(table, RowId(0)), delta_key(table, end))
 }
 
-/// Delta rows that these changes, which led to `view`, made superfluous: (table, below this row id).
+/// Returns the delta rows that these changes made obsolete, as (table, exclusive upper row id). `view` is the view after the changes.
 pub(crate) fn retired(changes: &[Change], view: &View) -> Vec<(TableId, RowId)> {
     // Rows that the same commit adds after a truncation stay.
     let kept_from = |table: TableId| {
@@ -108,8 +114,8 @@ pub(crate) fn retired(changes: &[Change], view: &View) -> Vec<(TableId, RowId)> 
     changes.iter().filter_map(of).collect()
 }
 
-/// Removes delta rows that neither the view names nor the archive's queue, which has `queued`: what a node that stopped had not come to remove.
-/// Gives back those that only the queue names.
+/// Removes stored delta batches that neither the view nor the archive queue (`queued`) references, as a stopped node may leave behind.
+/// Returns the batches that only the queue references.
 pub(crate) fn remove_orphans(
     store: &dyn OrderedStore,
     view: &View,
@@ -131,7 +137,7 @@ pub(crate) fn remove_orphans(
     Ok(kept)
 }
 
-/// The stored delta rows that the view does not name, as (table, below this row id). A delta loses its oldest rows first.
+/// Finds the stored delta rows that the view does not reference, as (table, exclusive upper row id). A delta loses its oldest rows first.
 pub(crate) fn unnamed_rows(store: &dyn OrderedStore, view: &View) -> Result<BTreeMap<TableId, RowId>, StoreFailure> {
     let mut unnamed = BTreeMap::new();
     store.dump(&[Family::Delta], &mut |_, key, _| {
@@ -144,7 +150,7 @@ pub(crate) fn unnamed_rows(store: &dyn OrderedStore, view: &View) -> Result<BTre
     Ok(unnamed)
 }
 
-/// Whether an entry may take segments out of the manifest. Others need not have the view before them kept.
+/// Whether an entry may remove segments from a manifest. Only such entries need the preceding view to be kept.
 pub(crate) fn may_retire_segments(entry: &LogEntry) -> bool {
     match entry {
         LogEntry::Commit(commit) => !commit.catalog.is_empty() || commit.writes.iter().any(|write| write.truncate),
@@ -152,7 +158,7 @@ pub(crate) fn may_retire_segments(entry: &LogEntry) -> bool {
     }
 }
 
-/// Segments that these changes, made to `before`, took out of their last manifest.
+/// Returns the segments that these changes to the view `before` removed from their last manifest.
 pub(crate) fn retired_segments(changes: &[Change], before: &View, after: &Index) -> Vec<Arc<SegmentMeta>> {
     let all = |table: &TableId| before.tables.get(table).map(|rows| rows.segments.to_vec()).unwrap_or_default();
     let of = |change: &Change| match change {
@@ -165,21 +171,21 @@ pub(crate) fn retired_segments(changes: &[Change], before: &View, after: &Index)
     changes.iter().flat_map(of).filter(|segment| !after.manifests.has(segment.id) && seen.insert(segment.id)).collect()
 }
 
-/// What must be known of the store to change it, without reading it again.
+/// In-memory bookkeeping about the persisted state, so that updates need not read the store.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Index {
     pub(crate) manifests: Manifests,
-    /// Chunks of delete sets that are not as they were last written whole.
+    /// The chunks of each table's delete set that changed since they were last written whole.
     dirty: HashMap<TableId, BTreeSet<u64>>,
 }
 
 impl Index {
-    /// What is written from now on is of this level.
+    /// Sets the feature level whose format later writes use.
     pub(crate) fn raise(&mut self, level: Level) {
         self.manifests.level = level;
     }
 
-    /// The writes of a change at `lsn` that led to `view`.
+    /// Appends the store writes for one change at `lsn`. `view` is the view after the entry.
     fn change(&mut self, lsn: Lsn, ordinal: u64, change: &Change, view: &View, out: &mut Vec<Write>) {
         let value = |change: &Change| r::Record::Change(change.into());
         match change {
@@ -228,7 +234,7 @@ impl Index {
     }
 }
 
-/// One chunk of a table's delete set as it is now.
+/// Returns the write that stores the current content of one chunk of a table's delete set.
 fn chunk_write(table: TableId, chunk: u64, deleted: &RowSet) -> Write {
     let (key, rows) = (key(b'h', &[table.0.into(), chunk]), deleted.chunk(chunk));
     match rows.is_empty() {
@@ -237,7 +243,7 @@ fn chunk_write(table: TableId, chunk: u64, deleted: &RowSet) -> Write {
     }
 }
 
-/// Adds what applying an entry writes that led to `view`; gives back the changes that it made.
+/// Appends the store writes for an applied entry, and returns the entry's changes. `view` is the view after the entry.
 pub(crate) fn writes(index: &mut Index, view: &View, applied: Applied, out: &mut Vec<Write>) -> Vec<Change> {
     let Applied { changes, records, delta, .. } = applied;
     change_writes(index, view, 0, &changes, out);
@@ -246,14 +252,14 @@ pub(crate) fn writes(index: &mut Index, view: &View, applied: Applied, out: &mut
     changes
 }
 
-/// Adds the writes of changes that led to `view`, of which its entry has made so many before.
+/// Appends the store writes for changes that led to `view`. `before` is the number of the same entry's changes already written.
 pub(crate) fn change_writes(index: &mut Index, view: &View, before: u64, changes: &[Change], out: &mut Vec<Write>) {
     for (ordinal, change) in (before..).zip(changes) {
         index.change(view.lsn, ordinal, change, view, out);
     }
 }
 
-/// The records of a state in which nobody reads or writes by a snapshot from before this view: what such a one would need is forgotten.
+/// Returns the certification records for a restored state, which treat every snapshot older than this view as too old.
 pub(crate) fn settled(view: &View) -> Vec<Write> {
     let lsn = view.lsn;
     let lsns = TableLsns { insert: lsn, write: lsn, all_keys: lsn, purged: lsn, locks: lsn, key_read: lsn, all_key_reads: lsn };
@@ -269,7 +275,7 @@ fn catalog_writes(catalog: &CatalogChange, out: &mut Vec<Write>) {
         CatalogChange::RenameSchema { schema, .. } => {
             out.push(put(key(b'a', &[schema.id.0.into()]), value(CatalogChange::CreateSchema(schema.clone()))));
         }
-        // What is there from the start leaves a mark when it goes.
+        // Dropping an initial schema must leave a tombstone.
         CatalogChange::DropSchema(id) if id.is_initial() => out.push(put(key(b'a', &[id.0.into()]), value(catalog.clone()))),
         CatalogChange::DropSchema(id) => out.push(clear(b'a', &[id.0.into()])),
         CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table) => {
@@ -334,7 +340,8 @@ fn catalog_writes(catalog: &CatalogChange, out: &mut Vec<Write>) {
     }
 }
 
-/// Comments that a change says, takes away, or takes along with what they are about. `view` is what the whole entry led to.
+/// Appends the store writes for the comments that a catalog change sets, removes or drops with their object. `view` is the view after the
+/// whole entry.
 fn comment_writes(change: &CatalogChange, view: &View, out: &mut Vec<Write>) {
     match change {
         CatalogChange::SetComment { target, text } => out.push(comment_write(target, text.as_ref())),
@@ -350,7 +357,7 @@ fn comment_writes(change: &CatalogChange, view: &View, out: &mut Vec<Write>) {
             out.push(comment_write(&CommentTarget::Trigger(trigger.table, trigger.id), None));
         }
         CatalogChange::Type(TypeChange { was: Some(_), now: Some(ty) }) => {
-            // Nor does this one say what is gone of the type.
+            // The change does not say which attributes and checks are gone, so rewrite the remaining comments.
             out.extend([3, 4].map(|kind| clear(b'z', &[ty.id.0.into(), kind])));
             let left = view.catalog.comments.of(Some(RightsTarget::Type(ty.id))).filter(|(target, _)| target.part_of() == Some(ty.id));
             out.extend(left.map(|(target, text)| comment_write(target, Some(text))));
@@ -386,7 +393,7 @@ fn comment_write(target: &CommentTarget, text: Option<&Arc<str>>) -> Write {
     put(key, r::Record::Change((&change).into()))
 }
 
-/// Those of one relation lie together, behind its definition.
+/// Returns the store key of a comment. A relation's comments are adjacent and sort after its definition.
 fn comment_key(target: &CommentTarget) -> Vec<u8> {
     let named = |id: &TableId, kind: u64, name: &str| [key(b'k', &[id.0.into(), kind]).as_slice(), name.as_bytes()].concat();
     match target {

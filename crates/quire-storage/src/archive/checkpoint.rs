@@ -1,4 +1,4 @@
-//! Everything at one LSN, in the object store, so that a restore need not read all changes since the log began.
+//! Archive checkpoints: the full state at one LSN, so that a restore need not read all changes since the log began.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -24,46 +24,46 @@ use crate::replica::Replica;
 use crate::retired::RetiredSegments;
 use crate::store::OrderedStore;
 
-/// Between two looks whether one is due.
+/// The interval between checks whether a checkpoint is due.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-/// Uncompressed bytes after which a part is closed.
+/// The uncompressed size at which a checkpoint part is closed.
 const PART_BYTES: usize = 64 << 20;
-/// Changes since the last one that are worth a new one, at least; if that was larger, as many as it has. So reading the changes takes no longer
-/// than reading the checkpoint, or than some hundred milliseconds.
+/// The minimum volume of changes that triggers a new checkpoint; the last checkpoint's size if that is larger. So replaying the changes
+/// takes no longer than reading the checkpoint, or than a few hundred milliseconds.
 const CHANGED_BYTES_MIN: u64 = 64 << 20;
-/// Objects of changes since the last one that are worth a new one, however small they are: five minutes of commits, and five rounds of reads.
+/// The number of change objects that triggers a new checkpoint regardless of their size: five minutes of commits, and five rounds of reads.
 const OBJECTS_MAX: u64 = 300;
-/// However few there are.
+/// The age of the last checkpoint at which any change triggers a new one.
 const AGE_MAX: Duration = Duration::from_secs(3600);
-/// After a failure.
+/// The delay before a failed checkpoint is retried.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Writes checkpoints while its node leads.
+/// Writes archive checkpoints while its node is the leader.
 pub(crate) struct Checkpointer {
     pub(crate) replica: Arc<Replica>,
     pub(crate) store: Arc<dyn OrderedStore>,
     pub(crate) objects: Objects,
     pub(crate) archived: Arc<Archived>,
-    /// For so long what compaction replaced is there, and so can be restored.
+    /// How long segments replaced by compaction are retained, and so how far back a restore can go.
     pub(crate) history: Duration,
-    /// Who reads earlier points.
+    /// The retired segments, with the readers of historical views that still need them.
     pub(crate) retired: Arc<RetiredSegments>,
 }
 
-/// The last checkpoint, as the leader of a term knows it.
+/// What the leader of one term knows about the latest archive checkpoint.
 struct Last {
     term: Term,
     lsn: Lsn,
     bytes: u64,
-    /// What had been queued for the archive when it was made.
+    /// The archive queue's total byte count at the time of the checkpoint.
     queued_bytes: u64,
-    /// Objects of changes that earlier leaders wrote after it.
+    /// The number of change objects that earlier leaders wrote after the checkpoint.
     objects_before: u64,
-    /// The objects of changes that this node had written when it was made, or found.
+    /// The number of change objects that this node had uploaded when the checkpoint was written or found.
     uploaded: u64,
-    /// `None` when there is none.
+    /// When the checkpoint was written or found; `None` if there is no checkpoint.
     made: Option<Instant>,
-    /// Segments that need not be described again.
+    /// The segments whose metadata earlier checkpoints already contain.
     described: Described,
 }
 
@@ -105,14 +105,14 @@ impl Checkpointer {
             other => other.insert(self.find_last(&names, term).await?),
         };
         self.archived.checkpointed(known.lsn);
-        // The view first: no entry of it is later than what was agreed on after it.
+        // `agreed` is live, so reading its terms after the view gives a time no earlier than any entry of the view.
         let view = self.replica.view();
         let Terms { at, gap, queued_bytes, .. } = agreed.terms();
         let changed = queued_bytes.saturating_sub(known.queued_bytes);
         let uploaded = self.archived.uploaded();
         let is_much = changed >= CHANGED_BYTES_MIN.max(known.bytes) || known.objects_before + (uploaded - known.uploaded) >= OBJECTS_MAX;
         let is_due = match known.made {
-            // After a gap too: only what follows a checkpoint leads anywhere.
+            // A gap also needs a checkpoint: changes after a gap can only be replayed from one.
             Some(made) => is_much || clock::since(made) >= AGE_MAX || known.lsn < gap,
             None => true,
         };
@@ -131,7 +131,7 @@ impl Checkpointer {
         self.remove_old(&names).await
     }
 
-    /// The newest checkpoint that another leader has written.
+    /// Finds the newest checkpoint in the archive, which an earlier leader may have written.
     async fn find_last(&self, names: &Names, term: Term) -> Result<Last, ArchiveError> {
         let queued_bytes = self.replica.published().agreed().terms().queued_bytes;
         let (uploaded, described) = (self.archived.uploaded(), Described::default());
@@ -145,7 +145,7 @@ impl Checkpointer {
         Ok(Last { term, lsn, bytes, queued_bytes, objects_before, uploaded, made, described })
     }
 
-    /// Removes what leads only to states whose segments are gone.
+    /// Removes the checkpoints and changes that lead only to states whose segments are no longer retained.
     async fn remove_old(&self, names: &Names) -> Result<(), ArchiveError> {
         let listing = names.list(&self.objects).await?;
         let Some(now) = self.replica.store_clock.now_for_removal() else { return Ok(()) };
@@ -154,7 +154,7 @@ impl Checkpointer {
         let kept_from = if self.replica.published().agreed().level() < Level::FIFTH {
             kept_from.lsn
         } else {
-            // What the log has not given up can be read: the archive has the way there.
+            // Every point from the horizon on must stay readable, so keep the checkpoint that leads to the horizon.
             self.move_horizon(kept_from).await?;
             let horizon = self.replica.published().agreed().terms().horizon.lsn;
             let Some(base) = listing.checkpoints.iter().rev().find(|checkpoint| checkpoint.lsn <= horizon) else { return Ok(()) };
@@ -172,7 +172,7 @@ impl Checkpointer {
 }
 
 impl Checkpointer {
-    /// Gives up what was before a checkpoint, unless somebody reads it.
+    /// Advances the horizon to a checkpoint, unless a reader still needs an earlier point.
     async fn move_horizon(&self, to: &CheckpointName) -> Result<(), ArchiveError> {
         let is_read = self.retired.readers.need_objects(to.lsn, self.history);
         if to.lsn <= self.replica.published().agreed().terms().horizon.lsn || is_read {
@@ -186,7 +186,8 @@ impl Checkpointer {
     }
 }
 
-/// Keys of checkpoints before this one, but for what later ones need, and of changes that it has; first those that make others whole.
+/// Returns the keys that a checkpoint at `kept_from` makes obsolete: older checkpoints except `needed` parts, and the changes it covers.
+/// Completion markers come first.
 fn old(listing: &Listing, kept_from: Lsn, needed: &HashSet<String>) -> Vec<String> {
     let checkpoints = listing.checkpoints.iter().filter(|c| c.lsn < kept_from).map(|c| names::done(&c.prefix));
     let parts = listing.parts.iter().filter(|(lsn, key)| *lsn < kept_from && !needed.contains(key)).map(|(_, key)| key.clone());
@@ -194,7 +195,8 @@ fn old(listing: &Listing, kept_from: Lsn, needed: &HashSet<String>) -> Vec<Strin
     checkpoints.chain(parts).chain(changes).collect()
 }
 
-/// Writes a checkpoint; gives back the bytes that a restore reads of it. Segments that are `described` are only named; before level 5 there are none.
+/// Writes an archive checkpoint and returns the bytes that a restore reads for it. Segments in `described` are referenced by id only;
+/// `described` is `None` below level 5.
 pub(crate) async fn write(
     objects: &Objects,
     store: Arc<dyn OrderedStore>,
@@ -224,7 +226,7 @@ pub(crate) async fn write(
     Ok(done.bytes)
 }
 
-/// The objects of a checkpoint, one after the other.
+/// Writes the numbered part objects of one checkpoint.
 struct Parts<'a> {
     objects: &'a Objects,
     store: Arc<dyn OrderedStore>,
@@ -237,7 +239,7 @@ struct Parts<'a> {
 }
 
 impl Parts<'_> {
-    /// Writes changes into as many as they need; `written` is told the key of each, what it has, and its bytes.
+    /// Writes changes into as many checkpoint parts as needed. Calls `written` with each part's key, changes and size.
     async fn write(&mut self, changes: Vec<Change>, mut written: impl FnMut(String, &[Change], u64)) -> Result<(), ArchiveError> {
         let changes: Arc<[Change]> = changes.into();
         let mut from = 0;
@@ -255,7 +257,8 @@ impl Parts<'_> {
     }
 }
 
-/// A part with the first of these changes and the rows that they need, and how many it has.
+/// Encodes one checkpoint part from a prefix of `left` and the delta rows that it references. Returns the bytes and the number of changes
+/// included.
 fn next_part(store: &dyn OrderedStore, log: String, lsn: Lsn, at: LogTime, left: &[Change]) -> Result<(Bytes, usize), ArchiveError> {
     let mut decided = v1::Decided { lsn: lsn.0, at_us: at.0, ..Default::default() };
     let mut bytes = 0;
@@ -273,7 +276,7 @@ fn next_part(store: &dyn OrderedStore, log: String, lsn: Lsn, at: LogTime, left:
     Ok((encoding::encode(&v1::ArchivePart { log, decided: vec![decided] }), count))
 }
 
-/// What the last object of a checkpoint says.
+/// Reads a checkpoint's `done` object, which describes the checkpoint and marks it complete.
 pub(crate) async fn read_done(objects: &Objects, checkpoint: &CheckpointName) -> Result<v1::ArchiveCheckpoint, ArchiveError> {
     encoding::read_listed(objects, &names::done(&checkpoint.prefix), checkpoint.done_bytes).await
 }

@@ -1,9 +1,9 @@
-//! Which LSN a time means, when the log's time was set back.
+//! Maps a time to an LSN when the log's time was set back.
 //!
-//! The log's time only goes forward, so one commit under a clock that is ahead would give its time to all later commits. A leader therefore
-//! sets the log's time back when both its own clock and the object store's are earlier, and records the step in an empty object
-//! `quire/<log>/clock/<LSN>-<time before>-<time after>`. Around a step the times in the archive are out of order, and a replay cannot stop at the
-//! first commit that is too late.
+//! The log's time normally only increases, so one commit under a clock that is ahead would give its time to all later commits. A leader
+//! therefore sets the log's time back when both its own clock and the object store's are earlier, and records the step in an empty object
+//! `quire/<log>/clock/<LSN>-<time before>-<time after>`. Around a step the times in the archive are out of order, and a replay cannot stop
+//! at the first commit that is too late.
 
 use std::time::Duration;
 
@@ -22,13 +22,13 @@ use crate::store::{Family, OrderedStore, StoreFailure};
 
 /// Clocks that differ by less count as equal: S3 gives times in whole seconds, and a put takes time.
 const SKEW_MAX: Duration = Duration::from_secs(5);
-/// Objects of the archive that are read at once; each may have 8 MiB.
+/// The number of archive objects read concurrently. Each may have 8 MiB.
 const READS_AT_ONCE: usize = 16;
 
-/// The log's time was set back.
+/// A record that the log's time was set back from `from` to `to`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Step {
-    /// Everything up to this LSN was committed by the time `to`.
+    /// The last LSN that had been committed by the corrected time `to`.
     pub(crate) lsn: Lsn,
     pub(crate) from: LogTime,
     pub(crate) to: LogTime,
@@ -40,7 +40,8 @@ impl Step {
         Some(Step { lsn: Lsn(numbers.next()??), from: LogTime(numbers.next()??), to: LogTime(numbers.next()??) })
     }
 
-    /// The step that no leader has made yet, if the log's time at an LSN is ahead of a clock that was read after that LSN was committed.
+    /// Returns the clock step that no leader has recorded yet, if the log's time `at` is ahead of a clock reading taken after `lsn` was
+    /// committed.
     pub(crate) fn missing(lsn: Lsn, at: LogTime, clock: Duration) -> Option<Step> {
         is_ahead(at, clock).then(|| Step { lsn, from: at, to: LogTime((clock + SKEW_MAX).as_micros() as u64) })
     }
@@ -55,7 +56,7 @@ fn folder(log: &str) -> String {
     format!("quire/{log}/clock")
 }
 
-/// Whether a time is later than a clock's reading by more than clocks differ.
+/// Whether a log time is later than a clock reading by more than the tolerated skew.
 pub(crate) fn is_ahead(at: LogTime, clock: Duration) -> bool {
     Duration::from_micros(at.0) > clock + SKEW_MAX
 }
@@ -72,13 +73,13 @@ fn time_of(decided: &v1::Decided) -> (Lsn, LogTime) {
     (Lsn(decided.lsn), LogTime(decided.at_us))
 }
 
-/// The steps back from a later time than `to`, in the log's order: the recorded ones, and a [missing](Step::missing) one.
+/// Returns the clock steps whose old time is later than `to`, in log order: the recorded steps and the [missing](Step::missing) one.
 pub(crate) async fn steps_after(objects: &Objects, log: &str, to: LogTime, missing: Option<Step>) -> Result<Vec<Step>, ObjectError> {
     let recorded = objects.list(&folder(log)).await?;
     Ok(recorded.iter().filter_map(|object| Step::of_key(&object.key)).chain(missing).filter(|step| to < step.from).collect())
 }
 
-/// The target for a replay up to a time, given the [`steps_after`] that time and the times of commits that are not archived yet.
+/// Resolves a time to a restore target, given the [`steps_after`] that time and the times of commits that are not archived yet.
 pub(crate) async fn resolve(
     objects: &Objects,
     log: &str,
@@ -108,7 +109,8 @@ pub(crate) async fn resolve(
     })
 }
 
-/// The times of the commits from a checkpoint before both `to` and the first step, up to a commit after both `to` and the last step.
+/// Reads commit times from the archive, from a checkpoint before both `to` and the first step up to a commit after both `to` and the last
+/// step.
 async fn archived_times(
     objects: &Objects,
     listing: &Listing,
@@ -137,10 +139,10 @@ async fn archived_times(
     Ok(times)
 }
 
-/// The last commit by a time, among commits and steps in the log's order. The error is the first LSN whose time is in doubt.
+/// Finds the last commit at or before `to` among commits and clock steps in log order. Fails with the first LSN whose time is ambiguous.
 ///
-/// A commit is no later than any that follows it. So commits that seem too late are included when an early enough time follows them, unless
-/// that time also contradicts the commits before them: then either clock may have been the wrong one.
+/// A commit is no later than any commit after it. So commits that seem too late are included if an early enough time follows them, unless
+/// that time also contradicts the commits before them: then either clock may have been wrong.
 fn last_committed_by(times: &[(Lsn, LogTime)], to: LogTime) -> Result<RestoreTarget, Lsn> {
     let mut from = 0;
     loop {

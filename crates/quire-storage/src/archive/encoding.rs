@@ -11,19 +11,20 @@ use quire_types::page_checksum;
 use super::ArchiveError;
 
 const FORMAT: u8 = 1;
-/// Of a checkpoint that names segments which others describe: who does not know that would restore a database without them.
+/// The format number of a checkpoint that references segment metadata in other checkpoints. An older reader must reject it, or it would
+/// restore a database without those segments.
 const FORMAT_OF_NAMES: u8 = 2;
-/// Of a checkpoint whose tables share segments.
+/// The format number of a checkpoint whose tables share segments.
 const FORMAT_OF_SHARES: u8 = 3;
 const HEAD_BYTES: usize = 9;
-/// Largest part, uncompressed: what an entry can bring, and as much again as a part has before it is closed.
+/// The maximum uncompressed size of an archive part: the largest entry, plus the size at which a part is closed.
 const RAW_BYTES_MAX: usize = 1 << 30;
 
 pub(crate) fn encode(message: &impl Message) -> Bytes {
     encode_as(FORMAT, message)
 }
 
-/// The last object of a checkpoint.
+/// Encodes a checkpoint's `done` object in the oldest format that can represent it.
 pub(crate) fn encode_done(done: &v1::ArchiveCheckpoint) -> Bytes {
     let of_names = if done.tables.is_empty() { FORMAT_OF_NAMES } else { FORMAT_OF_SHARES };
     encode_as(if done.segments.is_empty() { FORMAT } else { of_names }, done)
@@ -56,12 +57,12 @@ fn decode<M: Message + Default>(mut bytes: Bytes) -> Result<M, String> {
     M::decode(Bytes::from(raw)).map_err(|error| error.to_string())
 }
 
-/// Reads an object and looks whether it is what was written.
+/// Reads, verifies and decodes an archive object.
 pub(crate) async fn read<M: Message + Default + 'static>(objects: &Objects, key: &str) -> Result<M, ArchiveError> {
     read_listed(objects, key, objects.head(key).await?.bytes).await
 }
 
-/// Like [`read`], in one request, for an object whose length a listing gave.
+/// Reads, verifies and decodes an archive object in a single request, given its length from a listing.
 pub(crate) async fn read_listed<M: Message + Default + 'static>(objects: &Objects, key: &str, length: u64) -> Result<M, ArchiveError> {
     open(key, objects.get_range(key, 0..length).await?).await
 }
@@ -72,7 +73,7 @@ pub(crate) async fn open<M: Message + Default + 'static>(key: &str, bytes: Bytes
     decoded.map_err(|reason| ArchiveError::Damaged { key: key.to_string(), reason })
 }
 
-/// Writes an object that has a name of its own.
+/// Writes an archive object under a new key. Fails if the key exists with different content.
 pub(crate) async fn put(objects: &Objects, key: &str, bytes: Bytes) -> Result<(), ArchiveError> {
     let length = bytes.len() as u64;
     match objects.put(key, bytes).await? {

@@ -1,7 +1,7 @@
-//! Signs of life in the object store: empty objects `quire/alive/<log>/<time>-<LSN>`, of which the leader keeps the latest.
+//! Heartbeats in the object store: empty objects `quire/alive/<log>/<time>-<LSN>`, of which the leader keeps the latest.
 //!
-//! An idle database adds nothing to its archive. Its heartbeats tell it from a lost one, and tell a restore that nothing was committed
-//! between the archive's last commit and their time.
+//! An idle database adds nothing to its archive. Heartbeats distinguish it from a lost database, and tell a restore that nothing was
+//! committed between the archive's last commit and the heartbeat's time.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,19 +15,19 @@ use super::clock_steps::Step;
 use super::names::Names;
 
 const ALIVE: &str = "quire/alive";
-/// Between two heartbeats. On S3 they cost a fifth of a put every second.
+/// The interval between heartbeats in the object store. On S3 they cost a fifth of a put per second.
 pub(crate) const INTERVAL: Duration = Duration::from_secs(5);
-/// A database that runs writes a heartbeat within this time, also if one fails or a leader is elected meanwhile.
+/// The longest time that a running database goes without a heartbeat, even if a put fails or a leader is elected.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(12);
-/// Between two listings while a heartbeat is awaited.
+/// The interval between listings while waiting for a heartbeat.
 pub(crate) const POLL: Duration = Duration::from_millis(500);
 
-/// A database ran at some time.
+/// A record in the object store that the database was running at some time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Heartbeat {
-    /// The time, by the leader's clock.
+    /// The heartbeat's time by the leader's clock.
     pub at: LogTime,
-    /// The last LSN that was committed by then.
+    /// The last LSN committed at the time of the heartbeat.
     pub lsn: Lsn,
     /// When the heartbeat was written, by the store's clock.
     pub stored_at: LogTime,
@@ -40,7 +40,7 @@ impl Heartbeat {
         Some(Heartbeat { at, lsn, stored_at: LogTime(object.modified.as_micros() as u64) })
     }
 
-    /// The step that is missing when the leader's clock was ahead to the last. The archive ends with the LSN `archived`.
+    /// Returns the unrecorded clock step, if the leader's clock was still ahead at this heartbeat. `archived` is the archive's last LSN.
     pub(crate) fn missing_step(self, archived: Lsn) -> Option<Step> {
         Step::missing(archived, self.at, Duration::from_micros(self.stored_at.0) + INTERVAL)
     }
@@ -63,7 +63,7 @@ pub(crate) async fn keys(objects: &Objects, log: &str) -> Result<BTreeSet<String
     Ok(objects.list(&format!("{ALIVE}/{log}")).await?.into_iter().map(|object| object.key).collect())
 }
 
-/// The heartbeat of a log that was written last.
+/// Returns the most recently written heartbeat of a log.
 pub(crate) async fn latest(objects: &Objects, log: &str) -> Result<Option<Heartbeat>, ObjectError> {
     let found = objects.list(&format!("{ALIVE}/{log}")).await?;
     Ok(found.iter().max_by_key(|object| object.modified).and_then(Heartbeat::of))
@@ -74,7 +74,8 @@ pub(crate) async fn logs(objects: &Objects) -> Result<BTreeSet<String>, ObjectEr
     Ok(objects.list(ALIVE).await?.iter().filter_map(|object| object.key.split('/').nth(2)).map(str::to_string).collect())
 }
 
-/// Whether a log's database runs: watches the store for up to [`SILENCE_MAX`]. Compares no times, so a wrong clock does not mislead it.
+/// Whether a log's database is running, found by watching the store for up to [`SILENCE_MAX`]. Compares no times, so a wrong clock does not
+/// affect the result.
 pub(crate) async fn is_running(objects: &Objects, log: &str) -> Result<bool, ObjectError> {
     let (heartbeats, archive) = (keys(objects, log).await?, Names::of(log).list(objects).await?);
     let began = clock::now();

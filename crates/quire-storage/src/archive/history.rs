@@ -1,4 +1,4 @@
-//! Which commit changed which table: the queue and the archive, read backwards as far as a person waits.
+//! Finds which commits changed which tables, by reading the queue and the archive backwards within an interactive time budget.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -14,28 +14,28 @@ use super::replay::ReadAhead;
 use super::restore::RestoreError;
 use crate::store::OrderedStore;
 
-/// Events of one answer: about a megabyte.
+/// The maximum number of history events in one reply: about a megabyte.
 pub(crate) const EVENTS_MAX: usize = 20_000;
-/// Objects that are read for it, and their bytes: about a second each.
+/// The maximum number of archive objects read for one history request. This limit and the byte limit each allow about a second.
 const OBJECTS_MAX: usize = 2048;
 const BYTES_MAX: u64 = 64 << 20;
-/// A search goes back over so many: more than a day of a quiet log, and ten requests to list those of a busy one.
+/// The number of checkpoints that a history search goes back: more than a day of a quiet log, and ten list requests for a busy one.
 const CHECKPOINTS_MAX: usize = 32;
 
-/// A search from newer commits to older ones.
+/// A search for the history events of some tables, from newer commits to older ones.
 pub(crate) struct Search {
     pub(crate) tables: BTreeSet<TableId>,
     /// The search ends above this LSN.
     pub(crate) horizon: Lsn,
-    /// The newest commit that has not been looked at.
+    /// The LSN of the newest commit that has not been examined yet.
     pub(crate) next: Lsn,
     pub(crate) events: Vec<Event>,
 }
 
 impl Search {
-    /// Goes back until the horizon, a limit, or a hole in the archive. `next` is 0 if nothing is left.
+    /// Searches backwards until the horizon, a limit, or a hole in the archive. In the result, `next` is 0 if nothing is left to search.
     pub(crate) async fn run(mut self, store: Arc<dyn OrderedStore>, objects: &Objects, log: &str) -> Result<Search, RestoreError> {
-        // First the queue: what has left it by then is listed.
+        // Read the queue first: anything that has left it by then appears in the listing.
         let first = Lsn(self.next.0.saturating_sub(EVENTS_MAX as u64));
         self = task::blocking(move || {
             let queued = queue::between(store.as_ref(), first, self.next)?;

@@ -20,12 +20,12 @@ use super::timelines::{self, Timeline, Timelines};
 use crate::replica::Published;
 use crate::store::{Family, OrderedStore, StoreFailure, Write};
 
-/// In the family `meta`: the name of the log, a space, and the URL of the store that had the name at the last check.
+/// The `meta` key that stores the log's name, a space, and the URL of the object store that passed the last identity check.
 const LAST_CHECK: &[u8] = b"store";
 
-/// One node's check of its object store.
+/// Checks that the object store belongs to this node's log, and blocks writes until then.
 pub(crate) struct Identity {
-    /// Not guarded: the claim is written before the check has passed.
+    /// The object store without the write lock, because the claim is written before the check passes.
     objects: Objects,
     store: Arc<dyn OrderedStore>,
     published: Arc<Published>,
@@ -35,19 +35,19 @@ pub(crate) struct Identity {
     is_forgotten: AtomicBool,
 }
 
-/// Why a check has not passed.
+/// The reason that the object store's identity check has not passed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CheckError {
-    /// The node must not run with this store. The text says what to do.
+    /// The object store belongs to another database, so the node must not run. The message says what to do.
     #[error("{0}")]
     WrongStore(String),
-    /// The store had the log's name at this URL, and now has no name at all: a file system that is not mounted, most likely.
+    /// The object store at this URL had the log's name and now has none, most likely because a file system is not mounted.
     #[error("the object store has lost quire/log")]
     Emptied,
-    /// The log is of a version that did not claim its store, and the leader has not made up for that yet.
+    /// The log comes from a version that did not claim its object store, and the leader has not claimed it yet.
     #[error("the leader has not claimed the object store yet")]
     Unclaimed,
-    /// The store does not answer. Try again.
+    /// The object store did not answer. The caller may retry.
     #[error(transparent)]
     Unanswered(#[from] ArchiveError),
 }
@@ -64,12 +64,12 @@ impl From<StoreFailure> for CheckError {
     }
 }
 
-/// What the caller of a check knows of the log's group.
+/// This node's role in the Raft group when it checks its object store.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Role<'a> {
-    /// This node leads, and so may claim a store for a log that has none.
+    /// This node is the leader, and so may claim a store for a log that has none.
     Leader,
-    /// This node does not lead.
+    /// This node is not the leader.
     Follower,
     /// This node is about to join, and another node has found the log's name in the store with this URL.
     Joining { others_use: &'a str },
@@ -81,7 +81,7 @@ impl Identity {
         Identity { objects, store, published, write_lock, checked: Mutex::default(), is_forgotten: AtomicBool::new(false) }
     }
 
-    /// The store for all other parts of the node: puts and deletes fail until a check has passed.
+    /// Returns the object store handle for the rest of the node, on which puts and deletes fail until the identity check has passed.
     pub(crate) fn guarded_objects(&self) -> Objects {
         self.objects.behind(self.write_lock.clone())
     }
@@ -91,12 +91,12 @@ impl Identity {
         self.checked.lock().clone()
     }
 
-    /// Whether an operator has said that this node's log is gone for good.
+    /// Whether an operator has declared this node's log permanently gone.
     pub(crate) fn is_forgotten(&self) -> bool {
         self.is_forgotten.load(Ordering::Relaxed)
     }
 
-    /// Returns the previous value.
+    /// Records whether an operator has declared this node's log permanently gone. Returns the previous value.
     pub(crate) fn set_forgotten(&self, is_forgotten: bool) -> bool {
         self.is_forgotten.swap(is_forgotten, Ordering::Relaxed)
     }
@@ -138,7 +138,7 @@ impl Identity {
         }
         let result = self.look_for(log, role).await;
         if let Err(error) = &result {
-            // A writer is told the store's own error, since that may name wrong credentials.
+            // Writers get the store's own error, since it may point to wrong credentials.
             self.write_lock.close(match error {
                 CheckError::Unanswered(ArchiveError::Objects(error)) => error.clone(),
                 _ => unchecked(&self.objects),
@@ -152,7 +152,7 @@ impl Identity {
     }
 
     async fn look_for(&self, log: &str, role: Role<'_>) -> Result<(), CheckError> {
-        // Before the store is read: whatever the log has stored by now is there by then.
+        // Take the view before reading the store, so that everything the view references is already stored.
         let (view, terms) = (self.published.view(), self.published.agreed().terms());
         let first = timelines::first(&self.objects).await?;
         if first.as_deref() == Some(log) || self.names_as_restored(log).await? {
@@ -183,7 +183,8 @@ impl Identity {
         Ok(timelines.is_restored(log))
     }
 
-    /// Released versions used a store without its naming them. Their archive or their segments show which store that is.
+    /// Whether the store contains this log's archive or segments. That identifies the store of a released version that did not record the
+    /// log's name.
     async fn has_data_of(&self, log: &str, view: &View) -> Result<bool, ObjectError> {
         let listing = Names::of(log).list(&self.objects).await?;
         if !listing.changes.is_empty() || !listing.checkpoints.is_empty() {
@@ -193,7 +194,7 @@ impl Identity {
         Ok(!named.is_empty() && self.objects.list("segments").await?.iter().any(|object| named.contains(&object.key)))
     }
 
-    /// Takes the store of a released version's log as it is.
+    /// Claims the object store for a log from a released version that had not claimed it.
     async fn adopt(&self, log: &str) -> Result<(), CheckError> {
         if let Some(other) = timelines::claim(&self.objects, log).await?.filter(|first| first != log) {
             tracing::warn!(other, objects = self.objects.url(), "two databases share one object store: neither removes orphans there");

@@ -13,25 +13,25 @@ use quire_types::{Lsn, Term};
 
 const ROOT: &str = "quire";
 
-/// Where the archive of a log is.
+/// Builds and lists the object keys of one log's archive.
 #[derive(Clone, Debug)]
 pub(crate) struct Names {
     root: String,
 }
 
-/// A checkpoint that is whole.
+/// A complete checkpoint found in a listing of the archive.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct CheckpointName {
     pub(crate) lsn: Lsn,
-    /// What its objects' keys begin with.
+    /// The key prefix of the checkpoint's objects.
     pub(crate) prefix: String,
-    /// The length of its last object, `done`.
+    /// The size of the checkpoint's last object, `done`.
     pub(crate) done_bytes: u64,
-    /// When `done` was written, as time since 1970-01-01 UTC by the store's clock.
+    /// When the checkpoint's `done` object was written, as time since 1970-01-01 UTC by the store's clock.
     pub(crate) finished: Duration,
 }
 
-/// An object with changes.
+/// An archive object with the changes of an LSN range, as found in a listing.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ChangesName {
     pub(crate) first: Lsn,
@@ -40,12 +40,12 @@ pub(crate) struct ChangesName {
     pub(crate) bytes: u64,
 }
 
-/// What the store has of one log, by LSN.
+/// The checkpoints and change objects of one log's archive, sorted by LSN.
 #[derive(Debug, Default)]
 pub(crate) struct Listing {
     pub(crate) checkpoints: Vec<CheckpointName>,
     pub(crate) changes: Vec<ChangesName>,
-    /// Every key below the log's root that is part of a checkpoint, also of those that were never finished.
+    /// The LSN and key of every checkpoint object, including those of unfinished checkpoints.
     pub(crate) parts: Vec<(Lsn, String)>,
 }
 
@@ -64,7 +64,7 @@ impl Names {
         format!("{}/changes/{:016x}-{:016x}-{term}", self.root, first.0, last.0)
     }
 
-    /// What the keys of a new checkpoint begin with.
+    /// Returns the key prefix for a new checkpoint.
     pub(crate) fn checkpoint(&self, lsn: Lsn, random: u64) -> String {
         format!("{}/checkpoints/{:016x}-{random:016x}", self.root, lsn.0)
     }
@@ -73,17 +73,18 @@ impl Names {
         Ok(self.sort(objects.list(&self.root).await?))
     }
 
-    /// A listing without changes.
+    /// Lists only the archive's checkpoints.
     pub(crate) async fn checkpoints(&self, objects: &Objects) -> Result<Listing, ObjectError> {
         Ok(self.sort(objects.list(&format!("{}/checkpoints", self.root)).await?))
     }
 
-    /// Adds at least the changes after `lsn` to such a listing. To list all changes of a day takes 87 requests, one after the other.
+    /// Adds at least the change objects after `lsn` to a listing of checkpoints. Avoids a full listing, which takes 87 sequential requests
+    /// for a day of changes.
     pub(crate) async fn with_changes(&self, objects: &Objects, listing: Listing, lsn: Lsn) -> Result<Listing, ObjectError> {
         if let Some(earlier) = listing.checkpoints.iter().rfind(|checkpoint| checkpoint.lsn < lsn) {
             let folder = format!("{}/changes", self.root);
             let found = self.sort(objects.list_after(&folder, Some(&format!("{folder}/{:016x}", earlier.lsn.0))).await?);
-            // Otherwise one object may reach over both checkpoints.
+            // Otherwise one object may span both checkpoints.
             if found.first_change().is_some_and(|first| first.0 <= lsn.0 + 1) {
                 return Ok(Listing { changes: found.changes, ..listing });
             }
@@ -137,7 +138,7 @@ pub(crate) fn part(prefix: &str, number: usize) -> String {
     format!("{prefix}/{number:06}")
 }
 
-/// The key of the object that makes a checkpoint whole.
+/// Returns the key of the `done` object, which marks a checkpoint complete.
 pub(crate) fn done(prefix: &str) -> String {
     format!("{prefix}/{DONE}")
 }

@@ -1,7 +1,7 @@
-//! The database as it was at earlier points, made of the archive: a checkpoint, and what was decided after it.
+//! Historical views of the database, rebuilt from an archive checkpoint and the changes after it.
 //!
-//! Compute nodes read it like any snapshot. Its segments are in the object store until the log gives them up; rows of its deltas, which are in other
-//! segments by now or were deleted, are kept here with it.
+//! Compute nodes read such a view like any snapshot. Its segments stay in the object store until the horizon passes them. Its delta rows,
+//! which have since been sealed or deleted, are cached here with the view.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
@@ -26,39 +26,39 @@ use crate::raft::Horizon;
 use crate::replica::Replica;
 use crate::store::OrderedStore;
 
-/// Points that are kept for the next who reads them.
+/// The maximum number of cached historical views.
 const KEPT_MAX: usize = 4;
-/// Of their delta rows, all but those of the last one.
+/// The limit on the delta rows of all cached historical views, in bytes. The newest view is cached regardless.
 const KEPT_BYTES_MAX: usize = 256 << 20;
-/// Without a reader for so long, a point is forgotten.
+/// The idle time after which a historical view is evicted from the cache.
 const UNUSED_MAX: Duration = Duration::from_secs(300);
-/// Decisions read from the queue at a time.
+/// The bytes read from the archive queue at a time.
 const QUEUED_BYTES: usize = 8 << 20;
-/// The archive is read again when the leader has moved something there meanwhile.
+/// The maximum number of attempts to build a historical view. An attempt fails if the leader uploads part of the queue meanwhile.
 const ATTEMPTS_MAX: usize = 3;
 
-/// Makes and keeps them.
+/// Builds and caches historical views of the database for time travel.
 pub(crate) struct Past {
     replica: Arc<Replica>,
     store: Arc<dyn OrderedStore>,
     objects: Objects,
     kept: Mutex<VecDeque<(Arc<Point>, Instant)>>,
-    /// One at a time: each takes as much memory as a restore.
+    /// Serializes the building of historical views, each of which takes as much memory as a restore.
     making: Arc<tokio::sync::Mutex<()>>,
 }
 
-/// The database at one LSN.
+/// A historical view of the database at one LSN, with its delta rows.
 pub(crate) struct Point {
-    /// What was asked for.
+    /// The LSN or time that was requested.
     target: RestoreTarget,
     pub(crate) view: Arc<View>,
     rows: HashMap<(TableId, RowId), Bytes>,
 }
 
-/// Why the database cannot be read as of a point.
+/// The reason that the database cannot be read as of an earlier point.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PastError {
-    /// It is given up, or yet to come. For people.
+    /// The requested point is before the horizon or in the future. Contains a message for the user.
     #[error("{0}")]
     Unreadable(String),
     /// The archive cannot be read now.
@@ -88,14 +88,14 @@ impl Past {
         Past { replica, store, objects, kept: Mutex::default(), making: Arc::default() }
     }
 
-    /// The database at a point, as far as this node has applied the log.
+    /// Returns the historical view at an LSN or time, within the part of the log that this node has applied.
     pub(crate) async fn at(self: &Arc<Self>, target: RestoreTarget) -> Result<Arc<Point>, PastError> {
         self.check(target)?;
         if let Some(point) = self.find(target) {
             return Ok(point);
         }
         let (past, turn) = (self.clone(), self.making.clone().lock_owned().await);
-        // A caller that gives up and asks again finds the point made.
+        // Build in a task, so that a caller that times out and retries finds the view cached.
         let making = task::spawn("earlier point", async move {
             let _turn = turn;
             Box::pin(past.make_and_keep(target)).await
@@ -124,7 +124,7 @@ impl Past {
         Ok(point)
     }
 
-    /// The rows of a delta batch that a snapshot names and nobody keeps any more beside the archive.
+    /// Returns the rows of a delta batch of an old snapshot that only the archive still has.
     pub(crate) async fn delta(self: &Arc<Self>, lsn: Lsn, table: TableId, first: RowId) -> Option<Bytes> {
         let point =
             self.at(RestoreTarget::Lsn(lsn)).await.inspect_err(|error| tracing::debug!(%error, %lsn, "no rows of an old snapshot")).ok()?;
@@ -138,7 +138,7 @@ impl Past {
         point.ok().and_then(|point| Some(point.view.tables.get(&table)?.segments.clone())).unwrap_or_default()
     }
 
-    /// Forgets what nobody has read for a time.
+    /// Evicts the historical views that have been idle for too long.
     pub(crate) fn forget_unused(&self) {
         self.kept.lock().retain(|(_, used)| clock::since(*used) < UNUSED_MAX);
     }
@@ -170,7 +170,7 @@ impl Past {
         }
     }
 
-    /// A time becomes an LSN where a clock was wrong.
+    /// Resolves a target time to an LSN if the log's time was set back around it. Returns other targets unchanged.
     async fn resolve(&self, target: RestoreTarget) -> Result<RestoreTarget, RestoreError> {
         let RestoreTarget::Time(to) = target else { return Ok(target) };
         let published = self.replica.published();
@@ -199,7 +199,7 @@ impl Past {
 
     async fn read(&self, target: RestoreTarget) -> Result<Result<Point, PastError>, ArchiveError> {
         let log = self.replica.published().log_name().unwrap_or_default();
-        // First the queue: what has left it by then is listed.
+        // Read the queue first: anything that has left it by then appears in the listing.
         let store = self.store.clone();
         let queued = task::blocking(move || queue::first(store.as_ref())).await?;
         let names = Names::of(&log);
@@ -219,7 +219,7 @@ impl Past {
             Ok(replay) => replay,
             Err(error) => return Ok(Err(error.into())),
         };
-        // What is not archived yet lies here.
+        // Continue with the queued changes that are not archived yet.
         let archived = listing.changes.last().map_or(Lsn(0), |changes| changes.last);
         let mut is_over = replay.view.lsn < archived || target == RestoreTarget::Lsn(replay.view.lsn);
         while !is_over {
@@ -247,15 +247,15 @@ fn too_old(oldest: Lsn, at: LogTime) -> PastError {
     PastError::Unreadable(format!("the oldest point that can be read is LSN {oldest}, of {}", shown(at)))
 }
 
-/// Keeps the delta rows that it is told of.
+/// A replay observer that collects delta rows.
 #[derive(Default)]
 struct Rows {
     rows: HashMap<(TableId, RowId), Bytes>,
-    /// As many as there were when those were left out that no view needs.
+    /// The number of delta batches left after the last pruning of unreferenced batches.
     pruned: usize,
 }
 
-/// So many more than at the last time are worth a look.
+/// The number of delta batches, beyond twice the count after the last pruning, that triggers another pruning.
 const PRUNED_ROWS: usize = 4096;
 
 impl Follower for Rows {

@@ -1,6 +1,6 @@
-//! What was decided and is not archived yet: on every storage node, in the batch that applies the entry.
+//! The queue of committed changes that are not archived yet. Every storage node writes it in the batch that applies the entry.
 //!
-//! By LSN a `Decided` without rows: those lie in the family `delta`, where they stay until they are archived.
+//! The queue maps each LSN to a `Decided` without rows. The rows stay in the family `delta` until they are archived.
 
 use std::collections::BTreeSet;
 
@@ -14,14 +14,14 @@ use super::ArchiveError;
 use crate::persist::delta_key;
 use crate::store::{Family, OrderedStore, StoreFailure, Write};
 
-/// Decisions read at a time: one that brings segments has 40 kB for each.
+/// The number of archive queue records read in one scan. A record has about 40 kB for each segment that it adds.
 const SCANNED_MAX: usize = 128;
 
 fn key(lsn: Lsn) -> Vec<u8> {
     lsn.0.to_be_bytes().to_vec()
 }
 
-/// The write that queues what an entry did, and its bytes; so many went through the queue before.
+/// Returns the write that queues an entry's changes for the archive, and their size. `queued_bytes` is the total queued so far.
 pub(crate) fn put(lsn: Lsn, at: LogTime, changes: &[Change], queued_bytes: u64) -> (Write, u64) {
     let mut decided = v1::Decided { lsn: lsn.0, at_us: at.0, changes: changes.iter().map(Into::into).collect(), ..Default::default() };
     let rows = changes.iter().map(|change| if let Change::DeltaAdded { delta, .. } = change { delta.bytes } else { 0 });
@@ -30,7 +30,7 @@ pub(crate) fn put(lsn: Lsn, at: LogTime, changes: &[Change], queued_bytes: u64) 
     (Write::Put(Family::Archive, key(lsn), decided.encode_to_vec().into()), bytes)
 }
 
-/// Removes what was decided up to here.
+/// Returns the write that removes the archive queue's records up to and including `through`.
 pub(crate) fn clear(through: Lsn) -> Write {
     Write::DeleteRange(Family::Archive, key(Lsn(0)), key(Lsn(through.0 + 1)))
 }
@@ -43,7 +43,7 @@ pub(crate) fn truncate(store: &dyn OrderedStore, last: Lsn) -> Result<(), StoreF
     store.write(vec![Write::DeleteRange(Family::Archive, key(Lsn(last.0 + 1)), key(Lsn(u64::MAX)))])
 }
 
-/// The next decisions after an LSN, with their rows, of about so many bytes.
+/// Reads about `bytes_max` of archive queue records after an LSN, with their delta rows.
 pub(crate) fn after(store: &dyn OrderedStore, after: Lsn, bytes_max: usize) -> Result<Vec<v1::Decided>, ArchiveError> {
     let mut found: Vec<v1::Decided> = vec![];
     let (mut last, mut bytes) = (after, 0);
@@ -56,7 +56,7 @@ pub(crate) fn after(store: &dyn OrderedStore, after: Lsn, bytes_max: usize) -> R
             next.rows = match rows {
                 Some(rows) => rows,
                 None if found.is_empty() => return Err(ArchiveError::Gap(last)),
-                // What is before the gap first.
+                // Return the records before the gap first.
                 None => return Ok(found),
             };
             next.queued_bytes = 0;
@@ -73,19 +73,19 @@ pub(crate) fn after(store: &dyn OrderedStore, after: Lsn, bytes_max: usize) -> R
     }
 }
 
-/// The decisions from `first` to `last` that are here, without their rows.
+/// Reads the archive queue's records from `first` to `last`, without their delta rows.
 pub(crate) fn between(store: &dyn OrderedStore, first: Lsn, last: Lsn) -> Result<Vec<v1::Decided>, ArchiveError> {
     let found = store.scan(Family::Archive, &key(first), Some(&key(Lsn(last.0 + 1))), usize::MAX)?;
     found.into_iter().map(|(_, value)| read(value)).collect()
 }
 
-/// The first decision that is here.
+/// Returns the LSN of the oldest record in the archive queue.
 pub(crate) fn first(store: &dyn OrderedStore) -> Result<Option<Lsn>, ArchiveError> {
     let first = store.scan(Family::Archive, &key(Lsn(0)), None, 1)?.pop();
     first.map(|(_, first)| Ok(Lsn(read(first)?.lsn))).transpose()
 }
 
-/// The time of the first decision after an LSN, and the bytes from there on; `None` when there is none.
+/// Returns the time of the first queued record after an LSN, and the queued bytes from there on; `None` if there is no such record.
 pub(crate) fn waiting(store: &dyn OrderedStore, after: Lsn) -> Result<Option<(LogTime, u64)>, ArchiveError> {
     let first = store.scan(Family::Archive, &key(Lsn(after.0 + 1)), None, 1)?.pop();
     let (Some((_, first)), Some((_, last))) = (first, store.last(Family::Archive)?) else { return Ok(None) };
@@ -93,18 +93,18 @@ pub(crate) fn waiting(store: &dyn OrderedStore, after: Lsn) -> Result<Option<(Lo
     Ok(Some((LogTime(first.at_us), last.queued_bytes.saturating_sub(first.queued_bytes) + first.encoded_len() as u64)))
 }
 
-/// The delta batches that the queue needs.
+/// Returns the delta batches that the archive queue references.
 pub(crate) fn rows(store: &dyn OrderedStore) -> Result<BTreeSet<(TableId, RowId)>, StoreFailure> {
     let mut rows = BTreeSet::new();
     store.dump(&[Family::Archive], &mut |_, _, value| {
-        // What cannot be read is a gap when it comes to be archived.
+        // An unreadable record is reported as a gap when it is due for upload.
         let Ok(decided) = read(Bytes::copy_from_slice(value)) else { return };
         rows.extend(decided.changes.iter().filter_map(added));
     })?;
     Ok(rows)
 }
 
-/// The bytes that have gone through the queue, as its last decision says.
+/// Returns the total bytes ever queued for the archive, from the queue's last record.
 pub(crate) fn queued_bytes(store: &dyn OrderedStore) -> Result<u64, StoreFailure> {
     Ok(store.last(Family::Archive)?.and_then(|(_, last)| read(last).ok()).map_or(0, |last| last.queued_bytes))
 }
@@ -121,12 +121,12 @@ pub(crate) fn added(change: &v1::Change) -> Option<(TableId, RowId)> {
     }
 }
 
-/// The delta batch whose rows these are.
+/// Returns the table and first row id of an archived delta batch.
 pub(crate) fn batch(rows: &v1::DecidedRows) -> (TableId, RowId) {
     (TableId(rows.table), RowId(rows.first))
 }
 
-/// The rows of the delta batches that these changes add; `None` when one is gone.
+/// Reads the rows of the delta batches that these changes add; `None` if a batch is missing.
 pub(crate) fn rows_of(store: &dyn OrderedStore, changes: &[v1::Change]) -> Result<Option<Vec<v1::DecidedRows>>, StoreFailure> {
     let batch = |(table, first): (TableId, RowId)| {
         let rows = store.get(Family::Delta, &delta_key(table, first))?;

@@ -1,6 +1,6 @@
-//! The archive read in order: the view that a checkpoint and the changes after it lead to.
+//! Replays the archive: builds the view from a checkpoint and the changes after it.
 //!
-//! Nothing is certified again, so every version gets the same database out of the same archive.
+//! Nothing is certified again, so every version gets the same database from the same archive.
 
 use std::collections::VecDeque;
 use std::time::{Duration, UNIX_EPOCH};
@@ -18,21 +18,21 @@ use super::restore::RestoreError;
 use super::segment_descriptions::Descriptions;
 use super::{checkpoint, encoding, names, queue};
 
-/// Objects that are read at once: a store answers that many about as fast as one.
+/// The number of archive objects fetched concurrently. A store answers that many about as fast as one.
 const READ_AT_ONCE: usize = 64;
-/// No further object joins them once they have so many bytes.
+/// The total size at which no further object is added to one concurrent fetch.
 const READ_AT_ONCE_BYTES: u64 = 32 << 20;
-/// Checkpoints whose times are read at once: a day of history has hundreds.
+/// The number of checkpoints whose times are read concurrently. A day of history has hundreds.
 const TIMES_READ_AT_ONCE: usize = 16;
 
-/// Up to where to restore.
+/// The point up to which a database is restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RestoreTarget {
-    /// Everything that was archived.
+    /// Restore everything that was archived.
     Newest,
-    /// This LSN and no later one.
+    /// Restore up to and including this LSN.
     Lsn(Lsn),
-    /// Everything that was committed by then.
+    /// Restore everything committed at or before this time.
     Time(LogTime),
 }
 
@@ -46,12 +46,12 @@ impl RestoreTarget {
     }
 }
 
-/// Who is told what was decided, by LSN; each time with the view that it led to.
+/// An observer of an archive replay, called for each LSN with the changes and the resulting view.
 pub(crate) trait Follower: Send + 'static {
     fn follow(&mut self, view: &View, changes: &[Change], rows: Vec<v1::DecidedRows>, bytes: usize) -> Result<(), RestoreError>;
 }
 
-/// For who only wants the view.
+/// A replay observer that does nothing, for callers that need only the final view.
 pub(crate) struct Nobody;
 
 impl Follower for Nobody {
@@ -60,7 +60,7 @@ impl Follower for Nobody {
     }
 }
 
-/// A state of the database, and who is told of it.
+/// An archive replay in progress: the current view and time, and the observer.
 pub(crate) struct Replay<F> {
     pub(crate) view: View,
     pub(crate) at: LogTime,
@@ -68,12 +68,12 @@ pub(crate) struct Replay<F> {
 }
 
 impl<F: Follower> Replay<F> {
-    /// Before everything.
+    /// Creates a replay that starts from an empty database.
     pub(crate) fn new(follower: F) -> Replay<F> {
         Replay { view: View::default(), at: LogTime(0), follower }
     }
 
-    /// Takes a checkpoint into an empty database; without one it stays empty.
+    /// Loads a checkpoint into an empty replay. Without a checkpoint the replay stays empty.
     pub(crate) async fn begin(mut self, objects: &Objects, log: &str, from: Option<&CheckpointName>) -> Result<Replay<F>, RestoreError> {
         let Some(from) = from else { return Ok(self) };
         let done = checkpoint::read_done(objects, from).await?;
@@ -101,7 +101,7 @@ impl<F: Follower> Replay<F> {
         Ok(self)
     }
 
-    /// Takes the changes after that, up to the target.
+    /// Replays the archived changes after the current view, up to the target. Fails at a hole in the archive.
     pub(crate) async fn go_on(
         mut self,
         objects: &Objects,
@@ -124,7 +124,7 @@ impl<F: Follower> Replay<F> {
         }
     }
 
-    /// Takes what is new among these, up to the target; whether that was before their end.
+    /// Applies the records that are newer than the view, up to the target. Also returns whether a record beyond the target was reached.
     pub(crate) async fn take_up_to(self, mut decided: Vec<v1::Decided>, target: RestoreTarget) -> Result<(Replay<F>, bool), RestoreError> {
         decided.retain(|decided| decided.lsn > self.view.lsn.0);
         let within = decided.iter().take_while(|decided| target.includes(decided.lsn, decided.at_us)).count();
@@ -155,7 +155,8 @@ impl<F: Follower> Replay<F> {
     }
 }
 
-/// The objects that lead on from `reached` towards the target without a hole; and the first LSN behind the hole, if one ends them.
+/// Returns the change objects that continue from `reached` towards the target without a hole, and the first LSN after the hole if there is
+/// one.
 fn unbroken_run(all: &[ChangesName], mut reached: Lsn, target: RestoreTarget) -> (Vec<&ChangesName>, Option<Lsn>) {
     let mut run = vec![];
     for changes in all {
@@ -173,11 +174,11 @@ fn unbroken_run(all: &[ChangesName], mut reached: Lsn, target: RestoreTarget) ->
     (run, None)
 }
 
-/// Gives objects of the archive in order, and fetches many at once. An object that cannot be read is an error only when its turn comes.
+/// Reads archive objects in order, prefetching many at once. A failed fetch is reported only when that object is consumed.
 pub(super) struct ReadAhead<'a> {
     objects: &'a Objects,
     log: &'a str,
-    /// Keys and lengths.
+    /// The keys and lengths of the objects not fetched yet.
     unread: VecDeque<(String, u64)>,
     fetched: VecDeque<(String, Result<Bytes, ObjectError>)>,
 }
@@ -187,7 +188,7 @@ impl<'a> ReadAhead<'a> {
         ReadAhead { objects, log, unread, fetched: VecDeque::new() }
     }
 
-    /// The decisions in the next object; `None` after the last object.
+    /// Returns the records of the next archive object; `None` after the last object.
     pub(super) async fn read_next(&mut self) -> Result<Option<Vec<v1::Decided>>, RestoreError> {
         if self.fetched.is_empty() {
             self.fetch().await;
@@ -216,8 +217,8 @@ impl<'a> ReadAhead<'a> {
     }
 }
 
-/// The newest checkpoint that is not past the target; `None` when there is none and the changes, of which `first` is the first, begin with the
-/// log.
+/// Finds the newest checkpoint at or before the target. Returns `None` if there is none but the changes start at the log's beginning;
+/// `first` is the first change's LSN.
 pub(crate) async fn base(
     objects: &Objects,
     listing: &Listing,
@@ -242,7 +243,7 @@ pub(crate) async fn base(
     Err(RestoreError::Unreachable(begins))
 }
 
-/// A checkpoint's time, which takes a request, if the target is a time.
+/// Reads a checkpoint's time if the target is a time. Otherwise returns 0 and saves the request.
 async fn time_for(objects: &Objects, checkpoint: &CheckpointName, target: RestoreTarget) -> Result<u64, RestoreError> {
     match target {
         RestoreTarget::Time(_) => Ok(checkpoint::read_done(objects, checkpoint).await?.at_us),
@@ -250,7 +251,7 @@ async fn time_for(objects: &Objects, checkpoint: &CheckpointName, target: Restor
     }
 }
 
-/// A time as people write it.
+/// Formats a log time as RFC 3339.
 pub(crate) fn shown(at: LogTime) -> String {
     humantime::format_rfc3339_micros(UNIX_EPOCH + Duration::from_micros(at.0)).to_string()
 }

@@ -1,7 +1,7 @@
-//! A data directory out of the object store alone.
+//! Restores a data directory from the object store alone.
 //!
-//! What was decided is written down as a replica writes it when it applies entries. What decisions on old snapshots need (claimed keys, locks,
-//! outcomes) is left out: the restored log is a new one under a name of its own, and has no old snapshots. Segments stay where they are.
+//! Changes are persisted as a replica persists them when it applies entries. The certification state for old snapshots (claimed keys,
+//! locks, outcomes) is left out: the restored log is a new log with its own name, and has no old snapshots. Segments stay where they are.
 
 use std::collections::{BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
@@ -26,102 +26,101 @@ use crate::persist::{self, Index};
 use crate::raft::restored;
 use crate::store::{Family, OrderedStore, RocksStore, StoreFailure, Write};
 
-/// Writes that are made at once.
+/// The size of one write batch during a restore.
 const BATCH_BYTES: usize = 32 << 20;
-/// Where the directory's log is made, until it is whole.
+/// The directory in which the restored log is built until it is complete.
 const UNFINISHED: &str = "log.restored";
 
-/// What to restore, and where to.
+/// The source, target point and destination of a restore.
 #[derive(Clone, Debug)]
 pub struct RestoreOptions {
     /// URL of the object store.
     pub object_store: String,
     /// A storage node's new data directory.
     pub data_dir: PathBuf,
-    /// The log to restore; may be absent when the store has only one.
+    /// The name of the log to restore; optional if the store has only one.
     pub log: Option<String>,
-    /// Up to where.
+    /// The point up to which to restore.
     pub target: RestoreTarget,
-    /// The old database is gone for good: the new one removes what nobody needs any more of it.
+    /// Whether the old database is permanently gone, so that the new database may remove its unneeded objects.
     pub old_is_gone: bool,
 }
 
-/// What was restored.
+/// The summary of a completed restore.
 #[derive(Clone, Debug)]
 pub struct Restored {
-    /// The log that it was.
+    /// The name of the log that was restored from.
     pub parent: String,
-    /// The new log; empty after a rehearsal.
+    /// The name of the new log; empty after a dry run.
     pub log: String,
-    /// The last LSN of the one, after which the other goes on.
+    /// The last restored LSN, after which the new log continues.
     pub lsn: Lsn,
-    /// When that was committed.
+    /// The commit time of the last restored LSN.
     pub at: LogTime,
-    /// Tables.
+    /// The number of restored tables.
     pub tables: usize,
-    /// Rows in them.
+    /// The total number of restored rows.
     pub rows: u64,
-    /// The old database's last sign of life; released versions give none.
+    /// The old database's last heartbeat. Released versions write none.
     pub heartbeat: Option<Heartbeat>,
 }
 
-/// Why nothing was restored.
+/// The reason that a restore failed.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
-    /// There is something in the data directory.
+    /// The data directory is not empty.
     #[error("{0} is not empty: a restore needs an empty directory. Stop the storage node, and move away what is there")]
     NotEmpty(String),
-    /// The database that is said to be gone runs.
+    /// The database that was declared gone is still running.
     #[error(
         "the database with the log {0} still runs, so it is not gone: nothing was changed. Stop its storage nodes first. To try a restore, use \
          `quire restore --dry-run`; for a copy beside it, leave out --old-is-gone"
     )]
     StillRuns(String),
-    /// The restore has worked, and only the last step of `old_is_gone` has not.
+    /// The restore succeeded, but marking the old database as gone failed.
     #[error("the database is restored, but the old one is not forgotten: run `quire admin forget --log-name {log}`. {reason}")]
     NotForgotten {
-        /// The old log.
+        /// The name of the old log.
         log: String,
-        /// Why.
         reason: String,
     },
-    /// The object store has no archive, or not of that log.
+    /// The object store has no archive, or none of the requested log.
     #[error("{0}")]
     NoArchive(String),
-    /// It has several.
+    /// The object store has archives of several logs, and none was chosen.
     #[error("{url} has the archives of several databases. Say with --log-name which one:{logs}")]
     Several {
-        /// The object store.
+        /// The object store's URL.
         url: String,
-        /// A line for each.
+        /// The logs found in the store, one per line.
         logs: String,
     },
-    /// The target is outside of what the archive has.
+    /// The restore target is outside the range that the archive covers.
     #[error("the archive does not lead there: {0}")]
     Unreachable(String),
-    /// Something is missing before the target.
+    /// The archive has a hole before the restore target.
     #[error("the archive has a hole: after LSN {after} ({at}) it goes on at {next}. --to-lsn {after} leads to what was before it")]
     Hole {
-        /// The last before it.
+        /// The last LSN before the hole in the archive.
         after: Lsn,
-        /// When that was committed.
+        /// The formatted commit time of the last LSN before the hole.
         at: String,
-        /// The first after it.
+        /// The first LSN after the hole in the archive.
         next: Lsn,
     },
-    /// Segments of the target are gone.
+    /// Segments that the restore target needs are missing from the object store.
     #[error(
         "at LSN {lsn}, {missing} of {segments} segments are not in the object store as they were written ({example}, for one). What was replaced \
          longer ago than the storage nodes' --history is removed: try a later point"
     )]
     SegmentsGone {
-        /// The target.
+        /// The LSN of the restore target.
         lsn: Lsn,
-        /// How many are gone.
+        /// The number of missing segments.
         missing: usize,
-        /// Of how many.
+        /// The total number of segments at the restore target.
         segments: usize,
-        /// One of them.
+        /// The object key of one missing segment.
         example: String,
     },
     /// Reading the archive failed.
@@ -132,12 +131,7 @@ pub enum RestoreError {
     Store(String),
     /// Writing the data directory failed.
     #[error("cannot write {dir}: {reason}")]
-    DataDir {
-        /// The directory.
-        dir: String,
-        /// Why.
-        reason: String,
-    },
+    DataDir { dir: String, reason: String },
 }
 
 impl From<ArchiveError> for RestoreError {
@@ -158,12 +152,12 @@ impl From<StoreFailure> for RestoreError {
     }
 }
 
-/// Restores a database into the data directory of one storage node. Without success it leaves everything as it was.
+/// Restores a database into the data directory of one storage node. A failed restore changes nothing.
 pub async fn restore(options: RestoreOptions) -> Result<Restored, RestoreError> {
     restore_from(Objects::open_existing(&options.object_store)?, options).await
 }
 
-/// Does all of a restore that does not write to the object store, and leaves the data directory as it was.
+/// Performs a dry run of a restore, which writes nothing to the object store and leaves the data directory as it was.
 pub async fn rehearse(options: RestoreOptions) -> Result<Restored, RestoreError> {
     let read_only = Objects::open_existing(&options.object_store)?
         .behind(WriteLock::closed(ObjectError::Denied { reason: "this is a dry run".into() }));
@@ -181,7 +175,7 @@ pub async fn rehearse(options: RestoreOptions) -> Result<Restored, RestoreError>
     result
 }
 
-/// Like [`restore`], out of these objects.
+/// Restores a database like [`restore`], from an already opened object store.
 pub(crate) async fn restore_from(objects: Objects, options: RestoreOptions) -> Result<Restored, RestoreError> {
     let is_new = prepare(&options.data_dir)?;
     let restored = Box::pin(restore_into(objects.clone(), &options)).await.inspect_err(|_| clean_up(&options.data_dir, is_new))?;
@@ -192,7 +186,8 @@ pub(crate) async fn restore_from(objects: Objects, options: RestoreOptions) -> R
     Ok(restored)
 }
 
-/// Says that a database is gone for good, unless it runs. Others that use the object store then remove what only it needed.
+/// Marks a database as permanently gone, so that other users of the object store remove the objects that only it needed. Fails if the
+/// database is running.
 pub async fn forget(object_store: &str, log: &str) -> Result<(), RestoreError> {
     let archive = Archive::open(object_store, Some(log.to_string())).await?;
     check_stopped(&archive).await?;
@@ -210,12 +205,12 @@ fn unwritable(data_dir: &Path, reason: impl ToString) -> RestoreError {
     RestoreError::DataDir { dir: data_dir.display().to_string(), reason: reason.to_string() }
 }
 
-/// Refuses a data directory that has anything but a file system's `lost+found`. Returns whether the directory is yet to be made.
+/// Checks that the data directory is empty except for `lost+found`. Returns whether the directory has yet to be created.
 fn prepare(data_dir: &Path) -> Result<bool, RestoreError> {
     if !data_dir.exists() {
         return Ok(true);
     }
-    // What is left of a restore that was killed.
+    // Remove the remains of a restore that was killed.
     remove(&data_dir.join(UNFINISHED)).map_err(|error| unwritable(data_dir, error))?;
     let mut entries = std::fs::read_dir(data_dir).map_err(|error| unwritable(data_dir, error))?;
     match entries.all(|entry| entry.is_ok_and(|entry| entry.file_name() == "lost+found")) {
@@ -239,7 +234,7 @@ fn remove(dir: &Path) -> std::io::Result<()> {
     }
 }
 
-/// The database at the target, in the unfinished log of a data directory.
+/// The result of replaying the archive into a data directory's unfinished log.
 struct Replayed {
     view: View,
     at: LogTime,
@@ -291,7 +286,7 @@ async fn restore_into(objects: Objects, options: &RestoreOptions) -> Result<Rest
     let log = format!("{:032x}", random::u128());
     let timeline = timelines::begin(&objects, &log, &parent, &view).await?;
     let finished = async {
-        // Again, since only now nobody removes them.
+        // Check again, since only now are the segments protected from removal.
         check_segments(&objects, &view).await?;
         let store = writer.store.clone();
         let view = task::blocking({
@@ -299,9 +294,9 @@ async fn restore_into(objects: Objects, options: &RestoreOptions) -> Result<Rest
             move || writer.finish(view, &log, timeline, at)
         });
         let view = view.await?;
-        // The new log's archive begins whole.
+        // The new log's archive starts with a full checkpoint.
         checkpoint::write(&objects, store, &log, &view, at, Some(&mut Described::default())).await?;
-        // The store says nothing when it is closed: it lets go.
+        // The store signals that it is closed by dropping the sender.
         let _closed = closed.await;
         format::check(data_dir).map_err(|reason| unwritable(data_dir, reason))?;
         let named = std::fs::rename(data_dir.join(UNFINISHED), data_dir.join("log"));
@@ -332,7 +327,7 @@ pub(crate) struct Archive {
 }
 
 impl Archive {
-    /// Of the log with this name, or the only one.
+    /// Opens the archive of the named log, or of the store's only log.
     pub(crate) async fn open(url: &str, log: Option<String>) -> Result<Archive, RestoreError> {
         Archive::of(Objects::open_existing(url)?, log).await
     }
@@ -350,7 +345,7 @@ impl Archive {
     }
 }
 
-/// The only log in the store that is not gone.
+/// Returns the name of the store's only log that is not gone. Fails if there is none or more than one.
 async fn only(objects: &Objects) -> Result<String, RestoreError> {
     let mut timelines = Timelines::default();
     timelines.read(objects).await?;
@@ -373,7 +368,7 @@ async fn only(objects: &Objects) -> Result<String, RestoreError> {
     }
 }
 
-/// Nobody knows yet what will have been committed.
+/// Rejects a restore target time in the future.
 fn check_time(target: RestoreTarget) -> Result<(), RestoreError> {
     match target {
         RestoreTarget::Time(to) if u128::from(to.0) > clock::wall().as_micros() => {
@@ -383,13 +378,13 @@ fn check_time(target: RestoreTarget) -> Result<(), RestoreError> {
     }
 }
 
-/// Refuses a time after the archive's end: more may have been committed by then. The replay has led to `lsn`, of the time `at`.
+/// Rejects a target time after the archive's end, since later commits may be missing. `lsn` and `at` are where the replay ended.
 async fn check_reached(archive: &Archive, to: LogTime, lsn: Lsn, at: LogTime) -> Result<(), RestoreError> {
     if at == to || archive.listing.changes.iter().any(|changes| changes.last > lsn) {
         return Ok(());
     }
     loop {
-        // The heartbeat that follows a time of a moment ago is yet to be written.
+        // For a very recent time, the next heartbeat may not be written yet.
         let may_come = clock::wall() < Duration::from_micros(to.0) + heartbeats::SILENCE_MAX;
         let known_until = match heartbeats::latest(&archive.objects, &archive.log).await? {
             Some(heartbeat) if heartbeat.lsn <= lsn && heartbeat.trusted_time() >= to => return Ok(()),
@@ -419,7 +414,7 @@ fn check_target(target: RestoreTarget, view: &View, at: LogTime) -> Result<(), R
     }
 }
 
-/// Every segment that the database names must be there, in its length.
+/// Checks that every segment of the view is in the object store with its recorded size.
 async fn check_segments(objects: &Objects, view: &View) -> Result<(), RestoreError> {
     let (missing, segments) = missing_segments(objects, view).await?;
     match missing.first() {
@@ -428,7 +423,7 @@ async fn check_segments(objects: &Objects, view: &View) -> Result<(), RestoreErr
     }
 }
 
-/// Those that are not there in their length, and how many there are in all.
+/// Returns the view's segments that are missing from the object store or have the wrong size, and the total number of segments.
 pub(crate) async fn missing_segments(objects: &Objects, view: &View) -> Result<(Vec<Arc<SegmentMeta>>, usize), RestoreError> {
     let found: HashMap<String, u64> = objects.list("segments").await?.into_iter().map(|object| (object.key, object.bytes)).collect();
     let segments: Vec<&Arc<SegmentMeta>> = view.segments().collect();
@@ -440,11 +435,11 @@ pub(crate) fn key_of(segment: &SegmentMeta) -> String {
     SegmentMeta::object_key(segment.table, segment.id, segment.term)
 }
 
-/// Writes down what it is told.
+/// A replay observer that persists the changes in a new data directory.
 struct Writer {
     store: Arc<dyn OrderedStore>,
     index: Index,
-    /// So many changes so far at this LSN: those of a checkpoint come in parts.
+    /// The current LSN and the number of its changes written so far. A checkpoint's changes arrive in several parts.
     changes: (Lsn, u64),
     writes: Vec<Write>,
     written_bytes: usize,
@@ -468,7 +463,7 @@ impl Writer {
         Ok(self.store.write(std::mem::take(&mut self.writes))?)
     }
 
-    /// Makes it the beginning of a log of this name.
+    /// Completes the restored state as the start of a new log named `log`, and syncs it.
     fn finish(mut self, view: View, log: &str, timeline: Timeline, at: LogTime) -> Result<View, RestoreError> {
         self.writes.extend(persist::settled(&view));
         self.index.manifests.settle(&mut self.writes);

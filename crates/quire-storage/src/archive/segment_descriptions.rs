@@ -1,4 +1,5 @@
-//! What segments are like, in the archive: written by one checkpoint, and named by those that follow, so that each writes only what is new.
+//! Segment metadata in the archive. One checkpoint writes a segment's metadata and later checkpoints reference it, so each writes only what
+//! is new.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -7,7 +8,7 @@ use quire_proto::v1;
 use quire_proto::v1::change::Change as Kind;
 use quire_types::{Change, SegmentId, SegmentMeta, View};
 
-/// Parts of checkpoints that describe segments, as the leader knows that wrote them. Another one begins anew.
+/// The checkpoint parts with segment metadata that this leader has written. A new leader starts with none.
 #[derive(Debug, Default)]
 pub(crate) struct Described(Vec<Part>);
 
@@ -19,7 +20,8 @@ struct Part {
 }
 
 impl Described {
-    /// Segments of the view that no part describes. Parts of which less than half is still in the view are left behind: a restore reads whole ones.
+    /// Returns the view's segments whose metadata no part contains. First drops the parts that are less than half live, because a restore
+    /// reads whole parts.
     pub(super) fn missing(&mut self, view: &View) -> Vec<Change> {
         let named: HashSet<SegmentId> = view.segments().map(|segment| segment.id).collect();
         self.0.retain(|part| 2 * part.segments.iter().filter(|segment| named.contains(segment)).count() >= part.segments.len());
@@ -27,7 +29,7 @@ impl Described {
         view.segments().filter(is_missing).cloned().map(Change::SegmentAdded).collect()
     }
 
-    /// A new part has these.
+    /// Records a newly written checkpoint part and the segments that it describes.
     pub(super) fn add(&mut self, key: String, changes: &[Change], bytes: u64) {
         let id = |change: &Change| if let Change::SegmentAdded(segment) = change { Some(segment.id) } else { None };
         self.0.push(Part { key, segments: changes.iter().filter_map(id).collect(), bytes });
@@ -42,7 +44,7 @@ impl Described {
     }
 }
 
-/// Puts together what the parts of a checkpoint describe.
+/// The segment metadata collected from a checkpoint's parts, by segment id.
 #[derive(Default)]
 pub(super) struct Descriptions(HashMap<u64, v1::SegmentMeta>);
 
@@ -55,7 +57,7 @@ impl Descriptions {
         }
     }
 
-    /// The changes by which the segments of a checkpoint join their tables; `None` if one is described nowhere.
+    /// Returns the changes that add a checkpoint's segments to their tables; `None` if a segment's metadata is missing.
     pub(super) fn take(mut self, done: &v1::ArchiveCheckpoint) -> Option<Vec<v1::Change>> {
         let mut first_tables = HashMap::new();
         let mut change = |at: usize, id: u64| {

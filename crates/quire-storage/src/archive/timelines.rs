@@ -1,10 +1,11 @@
-//! Timelines: which log owns the objects, when several logs use one store: that of a database, and those that were restored from it.
+//! Timelines: which log owns which objects when a database's log and the logs restored from it share one store.
 //!
-//! Each restored log has a number of its own there, its timeline, which is the upper half of its Raft terms. A segment's name has the term in
-//! which it was written, so it says by whom. A log removes only segments of its own, and none that another one was restored with.
+//! Each restored log has its own number in the store, its timeline, which is the upper half of its Raft terms. A segment's name contains
+//! the term in which it was written, and so identifies the log. A log removes only its own segments, and none that another log was restored
+//! with.
 //!
-//! An operator *forgets* a log, which also removes its heartbeats. The log is *gone* for as long as it writes no new one. Some time after that
-//! the other logs remove its archive, and the segments that only it needed. A forgotten log that runs removes nothing itself.
+//! An operator *forgets* a log, which also removes its heartbeats. The log is *gone* for as long as it writes no new heartbeat. Some time
+//! later the other logs remove its archive and the segments that only it needed. A forgotten log that still runs removes nothing itself.
 //!
 //! The records of the first log and of restored logs are never changed or removed, so they are read once.
 
@@ -18,11 +19,12 @@ use quire_types::{Lsn, SegmentId, SegmentMeta, TableId, Term, View};
 
 use super::{ArchiveError, encoding, heartbeats};
 
-/// Names the log that began here without a restore. Released versions let further ones begin; those remove no orphans.
+/// The key of the object that names the log which began in this store without a restore. Released versions allowed further such logs; those
+/// remove no orphans.
 const FIRST: &str = "quire/log";
-/// Below it, by number, who was restored.
+/// The key prefix of the records of restored logs, by timeline number.
 const RESTORED: &str = "quire/timelines";
-/// Below it, by name, who is gone for good.
+/// The key prefix of the markers of forgotten logs, by log name.
 const GONE: &str = "quire/gone";
 
 /// The number of a log in its store; 0 for those that were not restored.
@@ -30,18 +32,18 @@ const GONE: &str = "quire/gone";
 pub(crate) struct Timeline(u32);
 
 impl Timeline {
-    /// Whose terms these are.
+    /// Returns the timeline that a Raft term belongs to.
     pub(crate) fn of(term: Term) -> Timeline {
         Timeline((term.0 >> 32) as u32)
     }
 
-    /// Whose segment has this key.
+    /// Returns the timeline that wrote the segment with this object key.
     fn of_key(key: &str) -> Option<Timeline> {
         let (_, term) = key.strip_suffix(".parquet")?.rsplit_once('-')?;
         term.parse().ok().map(|term| Timeline::of(Term(term)))
     }
 
-    /// Before the first term in which its log has a leader.
+    /// Returns the Raft term just before the timeline's first term with a leader.
     pub(crate) fn before(self) -> Term {
         Term(u64::from(self.0) << 32)
     }
@@ -51,7 +53,7 @@ impl Timeline {
     }
 }
 
-/// What a store says of the logs that use it.
+/// The object store's records of the logs that use it: the first, the restored and the forgotten ones.
 #[derive(Debug, Default)]
 pub(crate) struct Timelines {
     first: Option<String>,
@@ -62,35 +64,35 @@ pub(crate) struct Timelines {
     beating: BTreeSet<String>,
 }
 
-/// What a log may remove.
+/// The set of segments that one log may delete from a shared object store.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Rights {
     own: BTreeSet<Timeline>,
-    /// Whether what no manifest names is its own, too, where it was not written by a restored log.
+    /// Whether the log also owns the orphans of timeline 0, which no restored log wrote.
     owns_first: bool,
-    /// Other logs were restored with these.
+    /// The keys of segments that other live logs were restored with, which must not be deleted.
     pinned: HashSet<String>,
 }
 
 impl Rights {
-    /// A segment that was in this log's manifest.
+    /// Whether this log may delete a segment that has left its manifest.
     pub(crate) fn may_remove(&self, key: &str) -> bool {
         Timeline::of_key(key).is_some_and(|of| self.own.contains(&of)) && !self.pinned.contains(key)
     }
 
-    /// Without the right to sweep what restored logs have not written.
+    /// Returns this scope without the right to delete orphans of timeline 0.
     pub(crate) fn without_first(self) -> Rights {
         Rights { owns_first: false, ..self }
     }
 
-    /// A segment that is in no manifest which this log knows.
+    /// Whether this log may delete an orphan segment, which is in no manifest that the log knows.
     pub(crate) fn may_sweep(&self, key: &str) -> bool {
         self.may_remove(key) && (self.owns_first || Timeline::of_key(key) != Some(Timeline::default()))
     }
 }
 
 impl Timelines {
-    /// Reads what is new.
+    /// Refreshes the records of the store's logs from the object store.
     pub(crate) async fn read(&mut self, objects: &Objects) -> Result<(), ArchiveError> {
         if self.first.is_none() {
             self.first = first(objects).await?;
@@ -132,14 +134,14 @@ impl Timelines {
         self.first.as_deref() != Some(log) && !self.is_restored(log) && !self.was_gone_by(log, gone_by)
     }
 
-    /// What this log may remove. Only logs that were forgotten by the time `gone_by` count as gone.
+    /// Computes which segments a log may delete. Only logs that were forgotten by the time `gone_by` count as gone.
     pub(crate) fn rights(&self, log: &str, gone_by: Duration) -> Rights {
         let mut rights = Rights::default();
         if self.forgotten.contains_key(log) {
             return rights;
         }
         let is_gone = |log: &str| self.was_gone_by(log, gone_by);
-        // From log to log, as far back as they are gone.
+        // Follow the chain of parents for as long as they are gone.
         let mut next = Some(log);
         while let Some(name) = next {
             let restored = self.restored.iter().find(|(_, restored)| restored.log == name);
@@ -147,7 +149,7 @@ impl Timelines {
             rights.own.insert(restored.map_or(Timeline::default(), |(number, _)| *number));
             next = restored.map(|(_, restored)| restored.parent.as_str()).filter(|parent| is_gone(parent));
         }
-        // A copy that is gone may have no heir.
+        // A restored log that is gone may have no descendant to clean up after it.
         rights.own.extend(self.restored.iter().filter(|(_, copy)| is_gone(&copy.log)).map(|(number, _)| *number));
         let others = self.restored.values().filter(|other| other.log != log && !is_gone(&other.log));
         rights.pinned = others.flat_map(|other| other.segments.iter().map(key_of)).collect();
@@ -155,18 +157,18 @@ impl Timelines {
     }
 }
 
-/// Another database that was restored from this log's, and lives.
+/// A live database that was restored from this log.
 pub(crate) struct Other {
     pub(crate) log: String,
-    /// As of this LSN.
+    /// The LSN at which the other database was restored.
     pub(crate) lsn: Lsn,
-    /// Time since 1970-01-01 UTC.
+    /// When the other database was restored, as time since 1970-01-01 UTC.
     pub(crate) since: Duration,
-    /// Of this log's segments that it was restored with.
+    /// The total size of the segments that the other database was restored with.
     pub(crate) bytes: u64,
 }
 
-/// Those that were restored from this log.
+/// Lists the live databases that were restored from a log.
 pub(crate) async fn others(objects: &Objects, log: &str) -> Result<Vec<Other>, ArchiveError> {
     let mut timelines = Timelines::default();
     timelines.read(objects).await?;
@@ -209,7 +211,7 @@ pub(crate) async fn claim(objects: &Objects, log: &str) -> Result<Option<String>
     first(objects).await
 }
 
-/// Gives a log that is restored from the state `view` of another one its number. From then on nobody else removes the segments of that.
+/// Registers a log restored from `parent` at `view`, and returns its new timeline. From then on no other log removes the view's segments.
 pub(crate) async fn begin(objects: &Objects, log: &str, parent: &str, view: &View) -> Result<Timeline, ArchiveError> {
     let segments = view.segments();
     let restored = v1::RestoredLog {
@@ -231,7 +233,7 @@ pub(crate) async fn begin(objects: &Objects, log: &str, parent: &str, view: &Vie
     }
 }
 
-/// Whether the log of this number began in this store.
+/// Whether the store records `log` as the restored log with this timeline.
 pub(crate) async fn has(objects: &Objects, log: &str, timeline: Timeline) -> Result<bool, ArchiveError> {
     match encoding::read::<v1::RestoredLog>(objects, &timeline.key()).await {
         Ok(restored) => Ok(restored.log == log),
@@ -240,7 +242,7 @@ pub(crate) async fn has(objects: &Objects, log: &str, timeline: Timeline) -> Res
     }
 }
 
-/// Says that a log is gone for good.
+/// Marks a log as permanently gone and removes its heartbeats.
 pub(crate) async fn forget(objects: &Objects, log: &str) -> Result<(), ArchiveError> {
     let (key, heartbeats) = (format!("{GONE}/{log}"), heartbeats::keys(objects, log).await?);
     if !heartbeats.is_empty() {
@@ -254,7 +256,7 @@ pub(crate) async fn forget(objects: &Objects, log: &str) -> Result<(), ArchiveEr
     Ok(())
 }
 
-/// Whether somebody has said that a log is gone for good.
+/// Whether a log has been marked as permanently gone.
 pub(crate) async fn is_forgotten(objects: &Objects, log: &str) -> Result<bool, ObjectError> {
     match objects.head(&format!("{GONE}/{log}")).await {
         Ok(_) => Ok(true),

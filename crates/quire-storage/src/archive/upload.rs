@@ -1,4 +1,4 @@
-//! The queue of what was decided, into the object store.
+//! Uploads the queue of committed changes to the archive in the object store.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -20,56 +20,56 @@ use crate::replica::Replica;
 use crate::space::Space;
 use crate::store::OrderedStore;
 
-/// Between two looks at the queue, and so about how far the archive is behind. On S3 a put a second costs $13 a month.
+/// The interval between uploads of the archive queue, and so about the archive's lag. On S3 a put a second costs $13 a month.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-/// After a look that took long.
+/// The minimum pause after a slow upload round.
 const LOOK_INTERVAL_MIN: Duration = Duration::from_millis(100);
-/// Between two measurements of the lag while a look does not end.
+/// The interval between measurements of the archive's lag while an upload round is running.
 const MEASURE_INTERVAL: Duration = Duration::from_millis(500);
-/// Uncompressed bytes after which an object is closed.
+/// The uncompressed size at which an archive object is closed.
 const PART_BYTES: usize = 8 << 20;
-/// Between two entries of the log that say how far the archive is: until then the queue is kept, some seconds' worth.
+/// The interval between log entries that record the archive's progress. The queue is kept until such an entry.
 const MARK_INTERVAL: Duration = Duration::from_secs(5);
-/// An object that takes longer is tried again: the next one may have more to say.
+/// The timeout of an archive upload. The next round retries, possibly with more changes.
 const PUT_MAX: Duration = Duration::from_secs(60);
-/// Of the disk, what the queue may take while the object store is away.
+/// The archive queue may take one part in this many of the disk while the object store is unavailable.
 const QUEUE_SHARE: u64 = 8;
-/// The store is away for longer than it takes to begin a new connection, or to elect a leader.
+/// How long uploads must fail before a warning is logged. Longer than a reconnect or a leader election.
 const BEHIND: Duration = Duration::from_secs(60);
 
-/// How far the archive is, for the status and for those who remove objects.
+/// The archive's progress, for status reports and garbage collection.
 #[derive(Debug, Default)]
 pub(crate) struct Archived {
     inner: Mutex<Progress>,
     /// The newest checkpoint that this node knows of.
     checkpoint: Mutex<Lsn>,
-    /// `None` unless this node leads.
+    /// The upload position from which the lag is measured; `None` unless this node is the leader.
     position: Mutex<Option<Position>>,
-    /// Objects of changes that this node has written.
+    /// The number of change objects that this node has uploaded.
     uploaded: AtomicU64,
 }
 
-/// What the lag is measured from: a copy of what [`Leading`] has, which can be read while a request hangs.
+/// A copy of the leader's upload position, from which the lag can be measured while a request hangs.
 #[derive(Clone, Copy, Debug)]
 struct Position {
     through: Lsn,
     stuck: Option<(Lsn, Instant)>,
-    /// When a decision after `through` was first seen in the queue.
+    /// When a record after `through` was first seen in the archive queue.
     waiting_since: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Progress {
-    /// A restore leads up to here.
+    /// The last LSN that can be restored from the archive.
     pub(crate) through: Lsn,
-    /// Age of the oldest decision that is not.
+    /// The age of the oldest commit that is not archived yet.
     pub(crate) lag: Duration,
-    /// Bytes of those decisions.
+    /// The size of the changes that are not archived yet.
     pub(crate) queued_bytes: u64,
 }
 
 impl Archived {
-    /// As this node knows, which is exact while it leads.
+    /// Returns the archive's progress, which is exact only on the leader.
     pub(crate) fn progress(&self) -> Progress {
         *self.inner.lock()
     }
@@ -78,18 +78,18 @@ impl Archived {
         *self.inner.lock() = progress;
     }
 
-    /// Objects of changes that this node has written since its start.
+    /// Returns the number of change objects that this node has uploaded since it started.
     pub(crate) fn uploaded(&self) -> u64 {
         self.uploaded.load(Ordering::Relaxed)
     }
 
-    /// There is a checkpoint of this LSN.
+    /// Records that the archive has a checkpoint at this LSN.
     pub(crate) fn checkpointed(&self, lsn: Lsn) {
         *self.checkpoint.lock() = lsn;
     }
 }
 
-/// Uploads the queue while its node leads.
+/// Uploads the archive queue while its node is the leader.
 pub(crate) struct Uploader {
     pub(crate) replica: Arc<Replica>,
     pub(crate) store: Arc<dyn OrderedStore>,
@@ -98,16 +98,16 @@ pub(crate) struct Uploader {
     pub(crate) archived: Arc<Archived>,
 }
 
-/// What a leader remembers from one look to the next.
+/// The uploader's state during one term as leader.
 struct Leading {
     term: Term,
     log: String,
-    /// Everything up to here is in the object store, or lost for it.
+    /// The LSN up to which changes are archived or given up as a gap.
     through: Lsn,
-    /// The last LSN before a gap behind which there is no checkpoint yet, and since when.
+    /// The last LSN before an archive gap that no checkpoint follows yet, and the time since which that is so.
     stuck: Option<(Lsn, Instant)>,
     marked_at: Instant,
-    /// Since when nothing could be written.
+    /// The time since which all uploads have failed.
     failing: Option<Instant>,
     complained: bool,
 }
@@ -171,7 +171,7 @@ impl Uploader {
         self.mark(leading).await;
     }
 
-    /// Writes what is in the queue as one object, or as several full ones. What is committed meanwhile waits for the next look.
+    /// Uploads the queued changes as one archive object, or as several full ones. Later commits wait for the next round.
     async fn upload(&self, leading: &mut Leading) -> Result<(), ArchiveError> {
         loop {
             leading.through = leading.through.max(self.replica.published().agreed().terms().archived);
@@ -191,7 +191,7 @@ impl Uploader {
         }
     }
 
-    /// Something is not in the queue any more: another leader has archived it, or it is lost.
+    /// Handles changes that are missing from the queue: skips them if another leader archived them, otherwise records a gap.
     async fn missing(&self, leading: &mut Leading, after: Lsn) {
         if self.replica.linearize().await.is_err() {
             return;
@@ -203,7 +203,7 @@ impl Uploader {
         }
     }
 
-    /// Says once that the archive is behind.
+    /// Logs an upload failure, with a single warning once failures have lasted too long.
     fn complain(&self, leading: &mut Leading, error: &ArchiveError) {
         let since = *leading.failing.get_or_insert_with(clock::now);
         tracing::debug!(%error, "cannot archive yet");
@@ -212,7 +212,7 @@ impl Uploader {
         }
     }
 
-    /// Measures how far the archive is behind, and gives up its continuity before the queue fills the disk.
+    /// Measures the archive's lag, and accepts a gap in the archive before the queue fills the disk.
     async fn report(&self, leading: &mut Leading) {
         self.publish(leading);
         self.measure().await;
@@ -222,7 +222,7 @@ impl Uploader {
         }
     }
 
-    /// Says from where the lag is measured.
+    /// Publishes the upload position from which the archive's lag is measured.
     fn publish(&self, leading: &mut Leading) {
         leading.stuck = match self.replica.published().agreed().terms().gap > *self.archived.checkpoint.lock() {
             true => leading.stuck.or(Some((Lsn(0), clock::now()))),
@@ -233,7 +233,7 @@ impl Uploader {
         *position = Some(Position { through: leading.through, stuck: leading.stuck, waiting_since });
     }
 
-    /// Keeps the lag true while a look waits for the object store.
+    /// Keeps updating the archive's lag while an upload waits for the object store.
     async fn keep_measuring(&self) -> Infallible {
         loop {
             clock::sleep(MEASURE_INTERVAL).await;
@@ -241,7 +241,7 @@ impl Uploader {
         }
     }
 
-    /// Finds out how long the oldest decision after the published position has waited.
+    /// Updates the archive's lag from the age of the oldest queued change after the published position.
     async fn measure(&self) {
         let Some(after) = self.archived.position.lock().map(|position| position.through) else { return };
         let store = self.store.clone();
@@ -266,7 +266,7 @@ impl Uploader {
         self.archived.set(Progress { through, lag, queued_bytes });
     }
 
-    /// Drops the queue: commits go on, and the archive begins anew with a checkpoint.
+    /// Drops the archive queue and records a gap, so that commits can continue. The archive resumes with a checkpoint.
     async fn give_up(&self, leading: &mut Leading, after: Lsn) {
         let now = self.replica.view().lsn;
         tracing::error!(
@@ -284,7 +284,7 @@ impl Uploader {
         (leading.through, leading.marked_at) = (now, clock::now());
     }
 
-    /// Lets all replicas forget what is in the object store.
+    /// Proposes a log entry with the archive's progress, so that all replicas trim their queues.
     async fn mark(&self, leading: &mut Leading) {
         if leading.through <= self.replica.published().agreed().terms().archived || clock::since(leading.marked_at) < MARK_INTERVAL {
             return;
@@ -304,16 +304,16 @@ fn age(at: LogTime) -> Duration {
     clock::wall().saturating_sub(Duration::from_micros(at.0))
 }
 
-/// The next object.
+/// An encoded archive object that is ready for upload, with its LSN range.
 struct Gathered {
     first: Lsn,
     last: Lsn,
     bytes: Bytes,
-    /// It was closed for its size: more may be queued.
+    /// Whether the object reached its size limit, so that more changes may be queued.
     is_full: bool,
 }
 
-/// `None` when everything is archived.
+/// Encodes the queued changes after `after` as the next archive object; `None` if everything is archived.
 fn gather(store: &dyn OrderedStore, log: String, after: Lsn) -> Result<Option<Gathered>, ArchiveError> {
     let decided = queue::after(store, after, PART_BYTES)?;
     let (Some(first), Some(last)) = (decided.first().map(|d| Lsn(d.lsn)), decided.last().map(|d| Lsn(d.lsn))) else { return Ok(None) };

@@ -1,4 +1,4 @@
-//! Whether a database can be had from the object store: everything in its archive is read as a restore reads it.
+//! Verifies that a database can be restored from the object store, by reading its whole archive as a restore does.
 
 use std::collections::BTreeMap;
 
@@ -12,50 +12,50 @@ use super::replay::{Nobody, Replay, RestoreTarget};
 use super::restore::{Archive, RestoreError, key_of, missing_segments};
 use super::timelines;
 
-/// Segments that are read at once.
+/// The number of segments verified concurrently.
 const SEGMENTS_AT_ONCE: usize = 4;
-/// Bytes of one of them in memory.
+/// The maximum bytes of one segment held in memory during verification.
 const READ_BYTES_MAX: u64 = 8 * PAGE_BYTES_MAX as u64;
 
-/// What to look at.
+/// The options of an archive verification.
 #[derive(Clone, Debug)]
 pub struct VerifyOptions {
     /// URL of the object store.
     pub object_store: String,
-    /// The log; may be absent when the store has only one.
+    /// The name of the log to verify; optional if the store has only one.
     pub log: Option<String>,
-    /// Read every page of the segments, too.
+    /// Whether to also read and checksum every page of the segments.
     pub reads_pages: bool,
 }
 
-/// What a restore to the newest point would give, and what is wrong.
+/// The result of an archive verification: the restorable range, the newest state's size, and any problems.
 #[derive(Clone, Debug)]
 pub struct Verified {
-    /// The log.
+    /// The name of the verified log.
     pub log: String,
-    /// A restore leads to this LSN and later ones.
+    /// The oldest LSN that can be restored.
     pub first: Lsn,
-    /// When that was committed, or a little later.
+    /// The commit time of the oldest restorable LSN, or slightly later.
     pub first_at: LogTime,
-    /// The newest.
+    /// The newest LSN that can be restored.
     pub last: Lsn,
-    /// When that was committed.
+    /// The commit time of the newest restorable LSN.
     pub last_at: LogTime,
-    /// Tables as of the newest LSN.
+    /// The number of tables at the newest LSN.
     pub tables: usize,
-    /// Rows in them.
+    /// The total number of rows at the newest LSN.
     pub rows: u64,
-    /// Segments in them.
+    /// The number of segments at the newest LSN.
     pub segments: usize,
-    /// Their bytes.
+    /// The total size of the segments at the newest LSN.
     pub bytes: u64,
-    /// The database's last sign of life; released versions give none.
+    /// The database's last heartbeat. Released versions write none.
     pub heartbeat: Option<Heartbeat>,
-    /// A line for everything that is missing or not as it was written.
+    /// A message for each missing or corrupt item.
     pub problems: Vec<String>,
 }
 
-/// Looks at the archive and the segments. An error says that it could not look.
+/// Verifies a log's archive and segments. Damage is reported in the result; an error means that the verification could not run.
 pub async fn verify(options: VerifyOptions) -> Result<Verified, RestoreError> {
     let Archive { objects, log, listing } = Archive::open(&options.object_store, options.log).await?;
     let heartbeat = heartbeats::latest(&objects, &log).await?;
@@ -107,7 +107,8 @@ pub async fn verify(options: VerifyOptions) -> Result<Verified, RestoreError> {
     })
 }
 
-/// From each checkpoint to the next one, and from the last one on. Changes that begin with the log need none.
+/// Splits the archive into spans from each checkpoint to the next, and from the last one to the end. Changes that start at LSN 1 need no
+/// checkpoint.
 fn stretches(listing: &Listing) -> Vec<(Option<&CheckpointName>, RestoreTarget)> {
     // Two leaders may have written one for the same LSN.
     let checkpoints: BTreeMap<Lsn, &CheckpointName> = listing.checkpoints.iter().map(|checkpoint| (checkpoint.lsn, checkpoint)).collect();
@@ -117,7 +118,7 @@ fn stretches(listing: &Listing) -> Vec<(Option<&CheckpointName>, RestoreTarget)>
     begins.zip(ends.chain([RestoreTarget::Newest])).collect()
 }
 
-/// A part of the archive that hangs together.
+/// The result of replaying one contiguous span of the archive.
 #[derive(Clone)]
 struct Stretch {
     first: Lsn,
@@ -169,7 +170,7 @@ async fn damaged_segments(objects: &Objects, view: &View) -> Result<Vec<String>,
             match damage(objects, &segment).await {
                 Ok(0) => Ok(None),
                 Ok(pages) => Ok(Some(format!("{pages} pages of {} are damaged ({})", key_of(&segment), table_of(view, &segment)))),
-                // It has been said that it is not there.
+                // A missing segment has already been reported.
                 Err(ObjectError::NotFound { .. } | ObjectError::TooShort { .. }) => Ok(None),
                 Err(error) => Err(RestoreError::from(error)),
             }
@@ -179,7 +180,7 @@ async fn damaged_segments(objects: &Objects, view: &View) -> Result<Vec<String>,
     Ok(found.into_iter().flatten().collect())
 }
 
-/// Pages that are not as the manifest says.
+/// Counts the pages of a segment whose checksums differ from the manifest's.
 async fn damage(objects: &Objects, segment: &SegmentMeta) -> Result<usize, ObjectError> {
     let key = key_of(segment);
     let pages: Vec<_> = segment.row_groups.iter().flat_map(|group| &group.pages).collect();

@@ -1,4 +1,4 @@
-//! Which segments to write anew. Pure: it looks at a table's view and what is known of its segments.
+//! Chooses which segments to compact, as a pure function of a table's view and earlier counts of deleted rows.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, HashMap};
@@ -8,80 +8,80 @@ use quire_types::{ColumnId, Datum, PAGE_BYTES_MAX, RowIds, RowSet, SEGMENT_ROWS,
 
 use super::merge::columns_of;
 
-/// Segments of one tier that become one of the next. With eight, a row is written at most four times after its seal, and a table
-/// has at most seven small segments of each tier for longer than a merge takes.
+/// The number of segments of one size tier that are merged into one of the next. With eight, a row is rewritten at most four times after
+/// its seal, and a table has at most seven small segments per tier for longer than a merge takes.
 pub(crate) const FANOUT: usize = 8;
-/// Rows from which on a segment is of the lowest tier but one; each further tier has eight times as many.
+/// The row count at which a segment reaches the second size tier. Each further tier starts at eight times as many.
 const TIER_ROWS: u64 = 1024;
-/// A segment of so many rows, or bytes, is not small any more and is merged no further.
+/// The row count at which a segment is no longer small and is not merged further.
 pub(crate) const FULL_ROWS: u64 = SEGMENT_ROWS as u64 / 2;
 pub(crate) const FULL_BYTES: u64 = 64 << 20;
-/// What one merge reads at most: decoded and sorted it is in memory a few times over.
+/// The maximum input size of one merge. Decoded and sorted, the input is in memory a few times over.
 const INPUT_BYTES_MAX: u64 = 128 << 20;
 const _: () = assert!(2 * FULL_BYTES <= INPUT_BYTES_MAX, "two small segments always fit into one merge");
-/// The same two bounds for the widest column once it is decoded: large values may take a small part of that in an object.
+/// The decoded size of its widest column at which a segment is no longer small. Large values may compress to a small fraction of that.
 const FULL_DECODED_BYTES: u64 = 256 << 20;
 const INPUT_DECODED_BYTES_MAX: u64 = 2 * FULL_DECODED_BYTES;
-/// LZ4 makes nothing smaller than by this factor.
+/// The maximum compression ratio of LZ4.
 const COMPRESSION_MAX: u64 = 255;
-/// Of a segment's rows, one in so many deleted is reason to write it anew: a fifth, so that a table takes at most a quarter more than
-/// its live rows, and a rewrite writes at most four rows for each that it drops.
+/// A segment is rewritten when one in this many of its rows is deleted. With a fifth, a table takes at most a quarter more than its live
+/// rows, and a rewrite writes at most four rows for each that it drops.
 const DELETED_ONE_IN: u64 = 5;
-/// Fewer deleted rows are no reason, unless they are all of them: the few rows of a small table that every transaction updates would be
-/// rewritten again and again. A merge leaves them out.
+/// The minimum number of deleted rows that triggers a rewrite, unless all rows are deleted. Otherwise a small table that every transaction
+/// updates would be rewritten constantly. Merges still drop such rows.
 const DELETED_MIN: u64 = 1024;
-/// What is known of a segment's deleted rows is good until the table's delete set has changed by one in so many of its rows.
+/// A count of a segment's deleted rows stays valid until the table's delete set has changed by one in this many of the segment's rows.
 const CHANGED_ONE_IN: u64 = 20;
 
-/// What to do.
+/// A unit of compaction work.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Job {
-    /// Many of its rows may be deleted: count them, then write it anew, or drop it, or leave it.
+    /// A segment that may have many deleted rows. The job counts them, and then rewrites, drops or keeps the segment.
     Rewrite(Arc<SegmentMeta>),
-    /// Small segments become one.
+    /// Merges small segments into one.
     Merge(Vec<Arc<SegmentMeta>>),
 }
 
-/// When the deleted rows of a segment were counted, and were not reason enough.
+/// A record that a segment's deleted rows were counted and were too few for a rewrite.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Counted {
-    /// The size of the table's delete set then.
+    /// The size of the table's delete set at the time of the count.
     pub(crate) of: u64,
-    /// In which pass over the tables. A segment is counted once in each, however fast rows are deleted.
+    /// The compactor's pass in which the segment was counted. A segment is counted at most once per pass, however fast rows are deleted.
     pub(crate) pass: u64,
 }
 
-/// What was counted, by segment.
+/// The latest count of deleted rows, by segment.
 pub(crate) type CountedRows = HashMap<SegmentId, Counted>;
 
-/// True when the segment is small: one that is merged with others.
+/// Whether a segment is small enough to be merged with others.
 pub(crate) fn is_small(segment: &SegmentMeta) -> bool {
     segment.rows < FULL_ROWS && segment.bytes < FULL_BYTES && decoded_bytes(segment) < FULL_DECODED_BYTES
 }
 
-/// About the most that the segment's widest column takes once it is decoded. The encoder gives a row group as many rows as fill a page of
-/// that column, but at least one, whatever its size.
+/// Estimates an upper bound of the decoded size of a segment's widest column. The encoder gives a row group as many rows as fill a page of
+/// that column, but at least one row of any size.
 fn decoded_bytes(segment: &SegmentMeta) -> u64 {
     let row_groups = segment.row_groups.len() as u64;
     if row_groups == segment.rows { segment.bytes.saturating_mul(COMPRESSION_MAX) } else { row_groups * PAGE_BYTES_MAX as u64 }
 }
 
-/// True when so many of a segment's rows are deleted that it is written anew or dropped.
+/// Whether enough of a segment's rows are deleted for it to be rewritten or dropped.
 pub(crate) fn is_worn(deleted: u64, rows: u64) -> bool {
     rows > 0 && (deleted >= rows || deleted >= DELETED_MIN && deleted.saturating_mul(DELETED_ONE_IN) >= rows)
 }
 
-/// Rows of the segment that are deleted, or more: other segments' rows have ids in between.
+/// Returns an upper bound of a segment's deleted rows. Other segments' rows may have ids within its range.
 pub(crate) fn deleted_at_most(segment: &SegmentMeta, deleted: &RowSet) -> u64 {
     deleted.count_in(segment.row_id_min..=segment.row_id_max).min(segment.rows)
 }
 
-/// True when every id between the smallest and the largest is of this segment.
+/// Whether a segment holds every row id between its smallest and its largest.
 pub(crate) fn is_dense(segment: &SegmentMeta) -> bool {
     matches!(segment.row_ids, RowIds::Base(_)) || segment.row_id_max.0 - segment.row_id_min.0 + 1 == segment.rows
 }
 
-/// The most useful thing to do to the table, if there is one.
+/// Chooses the most useful compaction job for a table, if any.
 pub(crate) fn choose(def: &TableDef, rows: &TableView, counted: &CountedRows, pass: u64) -> Option<Job> {
     let worn = rows.segments.iter().find(|s| may_be_worn(s, &rows.deleted, counted.get(&s.id), pass));
     // A clone that has only shared segments would copy them by a merge.
@@ -100,7 +100,7 @@ fn may_be_worn(segment: &SegmentMeta, deleted: &RowSet, counted: Option<&Counted
     }
 }
 
-/// Neighbours of one tier, when there are enough of them.
+/// Chooses neighbouring small segments of one size tier to merge, if a tier has enough of them.
 fn merge(def: &TableDef, rows: &TableView) -> Option<Job> {
     let mut tiers: BTreeMap<(u32, Vec<ColumnId>), Vec<Arc<SegmentMeta>>> = BTreeMap::new();
     for segment in rows.segments.iter().filter(|s| is_small(s)) {
@@ -145,7 +145,7 @@ fn compare(a: Option<&Datum>, b: Option<&Datum>) -> Ordering {
         (Some(Datum::Decimal(a)), Some(Datum::Decimal(b))) => a.cmp(b),
         (Some(Datum::Text(a)), Some(Datum::Text(b))) => a.cmp(b),
         (Some(Datum::Bytes(a)), Some(Datum::Bytes(b))) => a.cmp(b),
-        // unknown ones first, and kinds apart: a column has one kind
+        // Unknown bounds sort first. A column has only one kind of value.
         (a, b) => a.map(kind).cmp(&b.map(kind)),
     }
 }

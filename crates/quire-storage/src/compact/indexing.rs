@@ -1,4 +1,4 @@
-//! Writes segments anew that lack the run of an index, because they are older than the index or because the run is computed.
+//! Rewrites segments that lack an index's run, because they are older than the index or because the run is computed.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -12,11 +12,11 @@ use super::runs::{NewRuns, lacks_plain_run};
 use super::{CompactError, Compactor};
 
 const KIND: &str = "index";
-/// For so long a segment is left to whoever has claimed it. One who takes longer may only have worked in vain.
+/// How long a claim on building a segment's runs lasts. A builder that takes longer only risks wasted work.
 const CLAIM_DURATION: Duration = Duration::from_secs(30);
-/// After a segment the compactor rests for as long as it has worked, but no longer than this: merges wait meanwhile.
+/// The maximum pause after indexing a segment. The compactor pauses for as long as it worked, and merges wait meanwhile.
 const REST_MAX: Duration = Duration::from_secs(1);
-/// Footers of one table that are parsed in one look, which take some milliseconds.
+/// The maximum number of one table's segment footers parsed in one pass, which takes some milliseconds.
 const FOOTERS_MAX: usize = 32;
 
 /// The segments that have all plain runs of a version of their table.
@@ -27,7 +27,7 @@ pub(super) struct Indexed {
 }
 
 impl Compactor {
-    /// Writes one segment of the table anew that lacks a plain run. Says whether it has.
+    /// Rewrites one segment of the table that lacks a plain index run. Returns whether a segment was rewritten.
     pub(super) async fn index_next(&self, def: &TableDef) -> bool {
         let Some(segment) = self.unindexed(def) else { return false };
         let start = clock::now();
@@ -42,7 +42,8 @@ impl Compactor {
         added.is_ok()
     }
 
-    /// Claims such a segment. One that a clone shares would be copied, so it waits until a compute node asks for its runs.
+    /// Finds and claims a segment that lacks a plain index run. Skips segments shared from another table, which a rewrite would copy, until
+    /// a compute node asks for their runs.
     fn unindexed(&self, def: &TableDef) -> Option<Arc<SegmentMeta>> {
         let (view, mut tables) = (self.replica.view(), self.tables.lock());
         let known = tables.get_mut(&def.id).filter(|known| known.retry.as_ref().is_none_or(|(at, _)| *at <= clock::now()))?;
@@ -64,7 +65,7 @@ impl Compactor {
         None
     }
 
-    /// Whether the caller is the only one who works on a segment's runs.
+    /// Claims the building of a segment's index runs. Returns false if another builder holds the claim.
     pub(crate) fn claim(&self, table: TableId, segment: SegmentId) -> bool {
         let mut claims = self.claims.lock();
         claims.retain(|_, since| clock::since(*since) < CLAIM_DURATION);
@@ -73,7 +74,7 @@ impl Compactor {
         is_free
     }
 
-    /// Replaces a segment by one that has all plain runs, and the new computed ones.
+    /// Rewrites a segment with all plain index runs and the given computed runs.
     pub(crate) async fn add_runs(&self, table: TableId, segment: Arc<SegmentMeta>, new: Option<NewRuns>) -> Result<(), CompactError> {
         let _turn = self.turn.lock().await;
         let (start, view) = (clock::now(), self.replica.view());

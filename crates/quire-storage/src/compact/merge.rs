@@ -1,4 +1,4 @@
-//! Segments into one sorted run of segments: no clock, no IO.
+//! Merges segments into new sorted segments, without clock or IO.
 
 use std::sync::Arc;
 
@@ -13,18 +13,17 @@ use quire_types::{ColumnId, PageRead, ROW_ID_COLUMN, RowId, RowIds, RowSet, Segm
 use super::runs::{self, InputRuns, NewRuns};
 use crate::rewrite;
 
-/// Why segments do not merge.
+/// The reason that segments could not be merged.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum MergeError {
-    /// A page is not what the manifest says.
+    /// A page's checksum differs from the manifest's.
     #[error("page {page} of {object} has a wrong checksum")]
     Damaged {
-        /// The page.
         page: quire_types::PageId,
-        /// Its object.
+        /// The key of the object with the damaged page.
         object: String,
     },
-    /// Rows do not decode or encode.
+    /// The rows could not be decoded or encoded.
     #[error(transparent)]
     Segment(#[from] SegmentError),
     /// An Arrow kernel failed.
@@ -32,22 +31,21 @@ pub(crate) enum MergeError {
     Arrow(#[from] ArrowError),
 }
 
-/// What a merge makes.
+/// The output of merging segments.
 pub(crate) struct Merged {
-    /// Segments with their objects.
+    /// The new segments, each with its encoded object.
     pub(crate) segments: Vec<(SegmentMeta, Bytes)>,
-    /// Deleted rows, which are in none of them.
+    /// The deleted rows that the merge left out.
     pub(crate) dropped: RowSet,
 }
 
-/// Columns of the table that the segment has. A column that was added to the table later is not written: what older rows have in it
-/// is decided where they are read.
+/// Returns the table's columns that a segment stores. Columns added later are not written by a merge; readers supply their values.
 pub(crate) fn columns_of(def: &TableDef, segment: &SegmentMeta) -> Vec<ColumnId> {
     def.columns.iter().map(|c| c.id).filter(|id| segment.column_ordinal(*id).is_some()).collect()
 }
 
-/// Reads whole objects, all of which have the same columns, leaves out deleted rows, and sorts and encodes the others. Rows keep their ids.
-/// `new` runs are those of an only input.
+/// Merges whole segment objects with the same columns: drops deleted rows, then sorts and encodes the rest. Rows keep their ids. `new` runs
+/// require a single input.
 pub(crate) fn merge(
     def: &TableDef,
     inputs: &[(Arc<SegmentMeta>, Bytes)],
@@ -121,7 +119,7 @@ pub(crate) fn row_id_reads(segment: &SegmentMeta) -> Vec<PageRead> {
     (0..segment.row_groups.len()).filter_map(|row_group| segment.page_read(row_group, ROW_ID_COLUMN)).collect()
 }
 
-/// Which rows of a segment are deleted, by its row id pages in the order of [`row_id_reads`].
+/// Returns the deleted rows of a segment, given its row id pages in the order of [`row_id_reads`].
 pub(crate) fn deleted_of(segment: &SegmentMeta, pages: Vec<Bytes>, deleted: &RowSet) -> Result<RowSet, MergeError> {
     if let RowIds::Base(_) = segment.row_ids {
         return Ok(deleted.iter_from(segment.row_id_min).take_while(|row| *row <= segment.row_id_max).collect());

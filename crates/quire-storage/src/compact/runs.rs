@@ -1,6 +1,6 @@
-//! The runs of a segment that is written anew, beside those that the encoder makes. No clock, no IO.
+//! The index runs of a rewritten segment, beyond those that the encoder builds. No clock, no IO.
 //!
-//! Storage cannot compute the keys of an expression. It carries such a run over by the ids of the rows, if all inputs have it.
+//! Storage cannot evaluate expression keys. It carries a computed run over by row id if all inputs have that run.
 
 use std::collections::HashMap;
 
@@ -10,7 +10,7 @@ use bytes::Bytes;
 use quire_segment::{EncodedRun, Footer, PlainRun, Run, RunBuilder, RunId, SegmentError};
 use quire_types::{ColumnId, SegmentMeta, TableDef};
 
-/// What a compute node has sent for a segment.
+/// The computed index runs that a compute node has built for a segment.
 pub(crate) struct NewRuns {
     pub(crate) runs: Vec<EncodedRun>,
     /// All runs that the table's indexes use.
@@ -29,7 +29,7 @@ pub(super) fn lacks_plain_run(def: &TableDef, segment: &SegmentMeta) -> Result<b
     Ok(PlainRun::wanted(def, segment.rows, footer.sorted_by()).iter().any(|run| footer.run(segment, run.id).is_none()))
 }
 
-/// The computed runs that a segment passes on. A damaged one is left out, and a compute node makes it again.
+/// Returns the computed index runs that a rewrite keeps from a segment. A damaged run is dropped, and a compute node rebuilds it.
 pub(super) fn computed_runs(
     def: &TableDef,
     segment: &SegmentMeta,
@@ -38,7 +38,8 @@ pub(super) fn computed_runs(
     new: Option<&NewRuns>,
 ) -> Vec<EncodedRun> {
     let mut runs = new.map(|new| new.runs.clone()).unwrap_or_default();
-    // Compute nodes of two versions may use different runs for one index. Each new run spares an unused one, or they would take turns for ever.
+    // Compute nodes of two versions may use different runs for one index. Keep one unused run for each new run, or they would replace each
+    // other's forever.
     let mut spared = 0..if new.is_none() && may_compute(def) { usize::MAX } else { runs.len() };
     for id in footer.run_ids().filter(|id| id.is_computed()) {
         let is_kept = runs.iter().all(|run| run.id != id) && (new.is_some_and(|new| new.used.contains(&id)) || spared.next().is_some());
@@ -55,7 +56,7 @@ fn may_compute(def: &TableDef) -> bool {
     PlainRun::of_indexes(def).any(|run| run.is_none_or(|run| run.columns.iter().any(|(column, _)| column.ty.is_read_as_text())))
 }
 
-/// The runs of an output, whose rows have the `stored` columns and then their ids.
+/// Builds the extra index runs of an output segment, whose rows have the `stored` columns followed by their ids.
 pub(super) fn of_output(
     def: &TableDef,
     stored: &[ColumnId],

@@ -1,4 +1,4 @@
-//! The search for deadlocks. A cycle is complete when its last session begins to wait, so one search for each wait finds every cycle.
+//! Deadlock detection. A cycle is complete when its last session begins to wait, so one search for each wait finds every cycle.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -7,10 +7,10 @@ use quire_types::LockName;
 use super::queue::{Blocker, Wait};
 use super::{Asked, Event, LockTable, OwnerId};
 
-/// Cycles that one search breaks by changing the order of queues. After so many the searching request is refused.
+/// The maximum number of wait queue reorderings in one deadlock search. Beyond that the searching request fails as a deadlock.
 const REORDERINGS_MAX: usize = 32;
 
-/// A waiting request and one of its blockers.
+/// An edge of the wait-for graph: a waiting request and one of its blockers.
 #[derive(Clone, Copy)]
 struct Edge {
     name: LockName,
@@ -20,8 +20,8 @@ struct Edge {
 }
 
 impl LockTable {
-    /// Refuses a request that waits for its own session by way of others. As in PostgreSQL, a cycle that passes through the order of a
-    /// queue is broken by changing that order. True when the search has to be repeated, because a node has not surrendered its locks yet.
+    /// Fails a lock request if it is part of a deadlock. As in PostgreSQL, a cycle caused by queue order is broken by reordering the queue.
+    /// Returns true if the search must be repeated because a node has not surrendered its cached locks yet.
     pub(crate) fn search_deadlock(&mut self, asked: Asked) -> bool {
         for reorderings in 0.. {
             if self.place(asked).is_none() {
@@ -44,7 +44,7 @@ impl LockTable {
         self.edges(asked.owner).iter().any(|edge| edge.blocker.is_cached)
     }
 
-    /// A shortest cycle that begins with an owner's wait.
+    /// Finds a shortest cycle in the wait-for graph that starts with an owner's wait.
     fn cycle(&self, start: OwnerId, through_queues: bool) -> Option<Vec<Edge>> {
         // For each waiting owner that was reached, the edge that led to it.
         let mut reached: BTreeMap<OwnerId, Edge> = BTreeMap::new();

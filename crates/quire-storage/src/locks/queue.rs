@@ -1,4 +1,4 @@
-//! One lock: its holders, its queue, and who is in whose way.
+//! The holders, wait queue and blockers of a single lock.
 
 use quire_types::{LockMode, LockName};
 
@@ -15,9 +15,9 @@ pub(super) struct Hold {
     pub(super) owner: OwnerId,
     pub(super) mode: LockMode,
     pub(super) mark: u64,
-    /// By the table's clock.
+    /// When the lock was granted, by the lock table's logical clock.
     pub(super) since: u64,
-    /// Of a cached lock: its node has been asked to surrender it.
+    /// Whether the compute node has been asked to surrender this cached lock.
     pub(super) is_revoked: bool,
 }
 
@@ -26,7 +26,7 @@ pub(super) struct Wait {
     pub(super) asked: Asked,
     pub(super) mode: LockMode,
     pub(super) policy: Policy,
-    /// By the table's clock.
+    /// When the wait began, by the lock table's logical clock.
     pub(super) since: u64,
 }
 
@@ -34,13 +34,14 @@ pub(super) struct Wait {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Blocker {
     pub(super) owner: OwnerId,
-    /// The blocker is a node's cached lock, so it is not known yet whether a transaction is in the way.
+    /// Whether the blocker is a node's cached lock, so that it is not yet known whether a transaction conflicts.
     pub(super) is_cached: bool,
-    /// The blocker holds nothing in the way, but waits at this earlier place of the queue.
+    /// The blocker's position in the wait queue, if it blocks only by being ahead and holds no conflicting mode.
     pub(super) ahead_at: Option<usize>,
 }
 
-/// Whether requests wait for earlier requests too. As in PostgreSQL those for rows do not: whoever can share a row with its holders gets it.
+/// Whether requests for this lock also wait for earlier requests. As in PostgreSQL, row lock requests do not: a request compatible with the
+/// holders is granted.
 fn is_fair(name: LockName) -> bool {
     !matches!(name, LockName::Key(..))
 }
@@ -50,19 +51,19 @@ impl Lock {
         self.holds.iter().filter(move |hold| hold.owner == owner).map(|hold| hold.mode)
     }
 
-    /// A new request goes to the end of the queue, but before the first one that waits for its owner.
+    /// Returns the queue position for a new lock request: the end, or before the first waiter that the request's owner blocks.
     pub(super) fn place_for(&self, name: LockName, wait: &Wait) -> usize {
         let waits_for_owner =
             |other: &Wait| other.policy != Policy::Outwait && self.modes_of(wait.asked.owner).any(|held| other.mode.waits_for(held));
         is_fair(name).then(|| self.waits.iter().position(waits_for_owner)).flatten().unwrap_or(self.waits.len())
     }
 
-    /// Whether a new request would wait for the owner that it goes before, and which waits for the request's owner.
+    /// Whether a new request inserted at `place` is blocked by the waiter that it overtakes, which is an immediate deadlock.
     pub(super) fn is_mutual(&self, wait: &Wait, place: usize) -> bool {
         self.waits.get(place).is_some_and(|other| self.modes_of(other.asked.owner).any(|held| wait.mode.waits_for(held)))
     }
 
-    /// Who keeps a request at this place of the queue waiting.
+    /// Returns the holders and earlier waiters that block a request at this queue position.
     pub(super) fn blockers(&self, name: LockName, wait: &Wait, place: usize) -> impl Iterator<Item = Blocker> {
         let Wait { asked, mode, policy, since } = *wait;
         let outwaits = policy == Policy::Outwait;

@@ -1,4 +1,4 @@
-//! Roles, owners and rights as keys and values. Those of a relation or schema lie together and go with it.
+//! Persists roles, owners and privileges as keys and values. The keys of a relation or schema are adjacent and are deleted with it.
 
 use quire_proto::v1::state_record::Record;
 use quire_types::{
@@ -9,13 +9,13 @@ use quire_types::{
 use super::{clear, key, put};
 use crate::store::{Family, Write};
 
-/// What of something a record is about.
+/// The key part that marks an object's owner record.
 const OWNER: u64 = 0;
 const GRANTS: u64 = 1;
-/// Behind it, the column.
+/// The key part that marks a column's grants. The column id follows.
 const COLUMN_GRANTS: u64 = 2;
 
-/// What a change writes and removes. `view` is what the whole entry led to.
+/// Appends the store writes for a catalog change's effect on roles, owners and grants. `view` is the view after the whole entry.
 pub(super) fn writes(change: &CatalogChange, view: &View, out: &mut Vec<Write>) {
     match change {
         CatalogChange::Access(change) => out.push(write(change)),
@@ -58,7 +58,7 @@ fn column_grants(view: &View, table: TableId) -> impl Iterator<Item = AccessChan
 }
 
 fn write(change: &AccessChange) -> Write {
-    // What is there from the start leaves a mark when it goes.
+    // Dropping an initial role or membership must leave a tombstone.
     let is_initial = |role: &RoleId| Access::initial().roles.contains_key(role);
     let (key, is_kept) = match change {
         AccessChange::Role { was, now } => {

@@ -1,5 +1,5 @@
-//! Losses: the drops, truncations and large deletes since the horizon, by LSN and table. They are what people look for in a day of history,
-//! which the archive has too many objects to be searched for.
+//! Losses: the drops, truncations and large deletes since the horizon, by LSN and table. Users search a day of history for these, and the
+//! archive has too many objects for such a search.
 
 use prost::Message;
 use quire_proto::v1::{self, state_record as r};
@@ -9,10 +9,11 @@ use super::{LoadError, key, put};
 use crate::store::{Family, OrderedStore, Write};
 
 const PREFIX: u8 = b'L';
-/// A commit that deletes or updates so many rows of a table costs far more than its record.
+/// The number of deleted or updated rows from which a commit is recorded as a loss. Such a commit costs far more than its record.
 const DELETED_MIN: u64 = 1000;
 
-/// The records of what an entry lost. `before` is the view before an entry that drops or truncates.
+/// Returns the writes that record an entry's drops, truncations and large deletes. `before` is the preceding view, if the entry drops or
+/// truncates.
 pub(crate) fn writes((lsn, at): (Lsn, LogTime), changes: &[Change], before: Option<&View>) -> Vec<Write> {
     let deletes_many = |change: &Change| matches!(change, Change::RowsDeleted { rows, .. } if rows.len() >= DELETED_MIN);
     if before.is_none() && !changes.iter().any(deletes_many) {
@@ -37,12 +38,12 @@ pub(crate) fn writes((lsn, at): (Lsn, LogTime), changes: &[Change], before: Opti
     Event::all(lsn, at, changes).into_iter().filter_map(loss).map(write).collect()
 }
 
-/// Forgets the losses up to here.
+/// Returns the write that removes the loss records up to and including `through`.
 pub(crate) fn clear(through: Lsn) -> Write {
     Write::DeleteRange(Family::State, key(PREFIX, &[]), key(PREFIX, &[through.0 + 1]))
 }
 
-/// All losses, oldest first.
+/// Loads all recorded drops, truncations and large deletes, oldest first.
 pub(crate) fn load(store: &dyn OrderedStore) -> Result<Vec<Event>, LoadError> {
     let found = store.scan(Family::State, &key(PREFIX, &[]), Some(key(PREFIX + 1, &[]).as_slice()), usize::MAX)?;
     let read = |value| match v1::StateRecord::decode(value).ok()?.record? {
