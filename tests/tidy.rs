@@ -24,12 +24,13 @@ const FLOORS: &[(&str, u8, &[&str])] = &[
     ("quire-iceberg", 2, &["quire-segment"]),
     ("quire-vector", 1, &[]),
     ("quire-scan", 2, &["quire-kit", "quire-segment", "quire-vector"]),
-    ("quire-operators", 2, &["quire-kit", "quire-segment", "quire-vector", "quire-walk"]),
-    ("quire-optimizer", 2, &["quire-walk"]),
+    ("quire-operators", 2, &["quire-kit", "quire-segment", "quire-vector", "quire-walk", "quire-test-sql"]),
+    ("quire-optimizer", 2, &["quire-test-sql", "quire-walk"]),
     ("quire-error", 1, &["quire-kit"]),
     ("quire-binder", 2, &["quire-error", "quire-kit"]),
     ("quire-functions", 2, &["quire-error", "quire-kit"]),
     ("quire-walk", 1, &[]),
+    ("quire-test-sql", 1, &[]),
     ("quire-client", 2, &["quire-kit", "quire-link", "quire-proto"]),
     (
         "quire-storage",
@@ -104,8 +105,11 @@ const NEVER_REACHES: &[(&str, &[&str])] = &[
 
 /// (dependency, the crates that may name it).
 const NAMED_ONLY_IN: &[(&str, &[&str])] = &[
-    ("datafusion", &["quire-sql", "quire-walk", "quire-functions", "quire-optimizer", "quire-operators", "quire-distributed"]),
-    ("sqlparser", &["quire-error", "quire-walk", "quire-binder", "quire-sql"]),
+    (
+        "datafusion",
+        &["quire-test-sql", "quire-sql", "quire-walk", "quire-functions", "quire-optimizer", "quire-operators", "quire-distributed"],
+    ),
+    ("sqlparser", &["quire-test-sql", "quire-error", "quire-walk", "quire-binder", "quire-sql"]),
     ("openraft", &["quire-storage"]),
     ("rocksdb", &["quire-storage"]),
     ("object_store", &["quire-objects", "quire-import"]),

@@ -11,6 +11,7 @@ use datafusion::execution::SessionStateBuilder;
 use datafusion::logical_expr::{LogicalPlan, TableSource};
 use datafusion::optimizer::Optimizer;
 use datafusion::prelude::{SessionConfig, SessionContext};
+use quire_test_sql::TestSql;
 
 use crate::{OptimizerOptions, TableStatistics, optimizer_rules};
 
@@ -125,6 +126,6 @@ pub(crate) fn tpch(join_reordering: bool) -> SessionContext {
 
 /// A query's optimized plan.
 pub(crate) async fn optimized(context: &SessionContext, sql: &str) -> LogicalPlan {
-    let frame = Box::pin(context.sql(sql)).await.expect("a valid query");
+    let frame = context.query(sql).expect("a valid query");
     frame.into_optimized_plan().expect("a plan")
 }

@@ -16,6 +16,7 @@ use datafusion::physical_plan::{ExecutionPlan, collect_partitioned, displayable}
 use datafusion::prelude::{SessionConfig, SessionContext};
 use futures::TryStreamExt;
 use proptest::prelude::*;
+use quire_test_sql::TestSql;
 
 use super::table::Table;
 use super::{GroupingOptions, with_groupings};
@@ -79,7 +80,7 @@ fn session(rows: &[Row], partitions: usize, batch_rows: usize, memory: usize) ->
 /// The sorted rows of each partition, and the plan that has run.
 fn answer(session: &SessionContext, query: &str, is_ours: bool) -> (Vec<Vec<Vec<String>>>, Arc<dyn ExecutionPlan>) {
     tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
-        let plan = Box::pin(Box::pin(session.sql(query)).await.unwrap().create_physical_plan()).await.unwrap();
+        let plan = Box::pin(session.query(query).unwrap().create_physical_plan()).await.unwrap();
         let plan = if is_ours { with_groupings(plan, OPTIONS).unwrap() } else { plan };
         let sorted = |batches: Vec<RecordBatch>| {
             let row = |batch: &RecordBatch, row| {

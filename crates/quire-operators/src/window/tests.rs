@@ -6,6 +6,7 @@ use datafusion::prelude::{SessionConfig, SessionContext};
 use proptest::collection::vec;
 use proptest::prelude::any;
 use proptest::sample::select;
+use quire_test_sql::TestSql;
 
 use super::*;
 use crate::sort::tests::{all, cases, context, seeds, stream_of, table};
@@ -68,7 +69,7 @@ fn overflow() -> DataFusionError {
 async fn plan(batches: &[RecordBatch], sql: &str) -> Arc<dyn ExecutionPlan> {
     let session = SessionContext::new_with_config(SessionConfig::new().with_target_partitions(1));
     session.register_table("r", Arc::new(MemTable::try_new(batches[0].schema(), vec![batches.to_vec()]).unwrap())).unwrap();
-    let query = Box::pin(session.sql(sql)).await.unwrap();
+    let query = session.query(sql).unwrap();
     Box::pin(query.create_physical_plan()).await.unwrap()
 }
 

@@ -13,6 +13,7 @@ use datafusion::physical_plan::displayable;
 use datafusion::prelude::{SessionConfig, SessionContext};
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
+use quire_test_sql::TestSql;
 
 use crate::stub::{StubTable, in_order, same};
 use crate::{OptimizerOptions, physical_rules};
@@ -69,13 +70,13 @@ fn context(rows: usize, ordered_grouping: bool) -> SessionContext {
 }
 
 async fn plan(context: &SessionContext, query: &str) -> String {
-    let plan = context.sql(query).await.unwrap().create_physical_plan().await.unwrap();
+    let plan = context.query(query).unwrap().create_physical_plan().await.unwrap();
     displayable(plan.as_ref()).indent(false).to_string()
 }
 
 /// The lines of an answer, sorted.
 async fn answer(context: &SessionContext, query: &str) -> Vec<String> {
-    let batches = context.sql(query).await.unwrap().collect().await.unwrap();
+    let batches = context.query(query).unwrap().collect().await.unwrap();
     let mut lines: Vec<String> = pretty_format_batches(&batches).unwrap().to_string().lines().map(str::to_string).collect();
     lines.sort();
     lines

@@ -2,17 +2,19 @@
 
 use std::sync::Arc;
 
+use arrow::array::{ArrayRef, Int32Array, RecordBatch, StringViewArray};
 use arrow::util::pretty::pretty_format_batches;
 use datafusion::execution::SessionStateBuilder;
 use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::prelude::{SessionConfig, SessionContext};
+use quire_test_sql::TestSql;
 
 use super::Recursion;
 use super::exec::RecursionExec;
 use super::rows::RowTerm;
 
-async fn context(with_rule: bool) -> SessionContext {
+fn context(with_rule: bool) -> SessionContext {
     let mut rules = PhysicalOptimizer::new().rules;
     if with_rule {
         rules.push(Arc::new(Recursion(|_, column| Ok(column.clone()))));
@@ -20,14 +22,16 @@ async fn context(with_rule: bool) -> SessionContext {
     let config = SessionConfig::new().with_target_partitions(2);
     let state = SessionStateBuilder::new().with_default_features().with_config(config).with_physical_optimizer_rules(rules).build();
     let context = SessionContext::new_with_state(state);
-    let tables = [
-        "create table edge (a int, b int, name varchar) as values (1, 2, 'x'), (2, 3, 'y'), (3, 1, null), (3, 4, 'z'), (4, null, 'w'), (null, 5, 'v')",
-        "create table barred (a int) as values (4), (null)",
-        "create table nothing (a int, b int) as select 1, 2 where false",
-    ];
-    for table in tables {
-        context.sql(table).await.unwrap().collect().await.unwrap();
-    }
+    let integers = |values: &[Option<i32>]| Arc::new(Int32Array::from(values.to_vec())) as ArrayRef;
+    let edge = RecordBatch::try_from_iter([
+        ("a", integers(&[Some(1), Some(2), Some(3), Some(3), Some(4), None])),
+        ("b", integers(&[Some(2), Some(3), Some(1), Some(4), None, Some(5)])),
+        ("name", Arc::new(StringViewArray::from(vec![Some("x"), Some("y"), None, Some("z"), Some("w"), Some("v")]))),
+    ])
+    .unwrap();
+    context.register_batch("nothing", edge.project(&[0, 1]).unwrap().slice(0, 0)).unwrap();
+    context.register_batch("barred", RecordBatch::try_from_iter([("a", integers(&[Some(4), None]))]).unwrap()).unwrap();
+    context.register_batch("edge", edge).unwrap();
     context
 }
 
@@ -40,7 +44,7 @@ async fn check(sql: &str) -> bool {
     let mut shown = vec![];
     let mut by_rows = false;
     for with_rule in [false, true] {
-        let frame = context(with_rule).await.sql(sql).await.unwrap();
+        let frame = context(with_rule).query(sql).unwrap();
         let task = Arc::new(frame.task_ctx());
         let plan = frame.create_physical_plan().await.unwrap();
         if with_rule {
@@ -89,9 +93,9 @@ async fn other_terms_run_as_operators() {
 
 #[tokio::test]
 async fn rows_before_an_error_are_given() {
-    let context = context(true).await;
+    let context = context(true);
     let endless = "with recursive t as (select 1 as n union all select 10 / (5 - n) * 0 + n + 1 from t) select n from t";
-    let rows = context.sql(&format!("{endless} limit 5")).await.unwrap().collect().await.unwrap();
+    let rows = context.query(&format!("{endless} limit 5")).unwrap().collect().await.unwrap();
     assert_eq!(rows.iter().map(|batch| batch.num_rows()).sum::<usize>(), 5);
-    assert!(context.sql(endless).await.unwrap().collect().await.is_err());
+    assert!(context.query(endless).unwrap().collect().await.is_err());
 }

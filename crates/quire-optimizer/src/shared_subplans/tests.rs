@@ -16,6 +16,7 @@ use datafusion::physical_plan::{ExecutionPlan, displayable};
 use datafusion::prelude::{SessionConfig, SessionContext};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
+use quire_test_sql::TestSql;
 
 use super::exec::{Shared, SharedExec};
 use crate::OptimizerOptions;
@@ -97,7 +98,7 @@ fn context(table: &Counted, shared_subplans: bool) -> SessionContext {
 /// The answer, and how many partitions were read for it.
 async fn answer(query: &str, table: &Counted, shared_subplans: bool) -> (String, usize) {
     let before = table.read();
-    let batches = context(table, shared_subplans).sql(query).await.unwrap().collect().await.unwrap();
+    let batches = context(table, shared_subplans).query(query).unwrap().collect().await.unwrap();
     (pretty_format_batches(&batches).unwrap().to_string(), table.read() - before)
 }
 
@@ -137,7 +138,7 @@ async fn windows_are_shared_if_they_are_the_same() {
     for (a, b) in [(running, running), (moving, moving), (previous, previous), (running, moving)] {
         let query = format!("SELECT (SELECT max(w) FROM (SELECT {a} AS w FROM t)), (SELECT sum(w) FROM (SELECT {b} AS w FROM t))");
         let table = Counted::new(1, After::End);
-        let plan = context(&table, true).sql(&query).await.unwrap().create_physical_plan().await.unwrap();
+        let plan = context(&table, true).query(&query).unwrap().create_physical_plan().await.unwrap();
         let shown = displayable(plan.as_ref()).indent(false).to_string();
         let mut pairs = shown.lines().zip(shown.lines().skip(1));
         assert_eq!(pairs.any(|(above, below)| above.contains("SharedExec") && below.contains("WindowAggExec")), a == b, "{shown}");
@@ -171,7 +172,7 @@ async fn nothing_to_read() {
 async fn explain_says_what_is_shared() {
     let table = Counted::new(BATCHES, After::End);
     let query = format!("{SUMS} SELECT k, total FROM r WHERE total = (SELECT max(total) FROM r)");
-    let plan = context(&table, true).sql(&query).await.unwrap().create_physical_plan().await.unwrap();
+    let plan = context(&table, true).query(&query).unwrap().create_physical_plan().await.unwrap();
     let shown = displayable(plan.as_ref()).indent(false).to_string();
     assert_eq!(shown.matches("SharedExec: id=1").count(), 2, "{shown}");
 }
@@ -180,7 +181,7 @@ async fn explain_says_what_is_shared() {
 async fn an_error_fails_the_query() {
     let table = Counted::new(BATCHES, After::Error);
     let query = format!("{SUMS} SELECT a.k, a.total, b.total FROM r a JOIN r b ON a.k = b.k");
-    let error = context(&table, true).sql(&query).await.unwrap().collect().await.unwrap_err();
+    let error = context(&table, true).query(&query).unwrap().collect().await.unwrap_err();
     assert!(error.to_string().contains("the scan failed"), "{error}");
 }
 

@@ -11,6 +11,7 @@ use datafusion::prelude::SessionContext;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
+use quire_test_sql::TestSql;
 
 use super::{Claims, register, session};
 use crate::OptimizerOptions;
@@ -102,7 +103,7 @@ fn create(context: &SessionContext, table: &str, rows: &[Row]) {
 
 /// The answer's rows, sorted.
 async fn answer(context: &SessionContext, query: &str) -> Vec<String> {
-    let batches = context.sql(query).await.unwrap().collect().await.unwrap();
+    let batches = context.query(query).unwrap().collect().await.unwrap();
     let text = pretty_format_batches(&batches).unwrap().to_string();
     let mut rows: Vec<String> = text.lines().filter(|line| line.starts_with('|')).skip(1).map(str::to_string).collect();
     rows.sort();
@@ -144,7 +145,7 @@ fn a_small_outer_side_restricts_the_aggregates() {
     let (with, _) = sessions(&[vec![], vec![], vec![]], claims);
     block_on(async {
         for query in RESTRICTED {
-            let plan = with.sql(query).await.unwrap().into_optimized_plan().unwrap().display_indent().to_string();
+            let plan = with.query(query).unwrap().into_optimized_plan().unwrap().display_indent().to_string();
             assert_eq!(plan.matches("SubqueryAlias: __quire_magic").count(), 1, "{query}\n{plan}");
         }
     });
@@ -158,7 +159,7 @@ fn check_reduced(queries: &[(&str, &str, usize)]) {
         let (with, without) = sessions(&tables, [(50_000, (100, 100, 100)); 3]);
         block_on(async {
             for (query, word, times) in queries {
-                let plan = with.sql(query).await.unwrap().into_optimized_plan().unwrap().display_indent().to_string();
+                let plan = with.query(query).unwrap().into_optimized_plan().unwrap().display_indent().to_string();
                 assert_eq!(plan.matches(*word).count(), *times, "{query}\n{plan}");
                 assert_eq!(answer(&with, query).await, answer(&without, query).await, "{query}");
             }

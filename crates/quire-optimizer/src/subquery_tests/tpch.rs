@@ -7,6 +7,7 @@ use datafusion::common::stats::Precision;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{ColumnStatistics, ScalarValue, Statistics};
 use datafusion::logical_expr::{Join, JoinType, LogicalPlan};
+use quire_test_sql::TestSql;
 use quire_walk::Walk;
 
 use super::{Claims, register, session};
@@ -169,7 +170,7 @@ async fn plan(query: &str, options: OptimizerOptions) -> LogicalPlan {
         let fields: Vec<Field> = columns.iter().map(|(name, kind, _)| Field::new(*name, data_type(*kind), false)).collect();
         register(&context, name, Arc::new(Schema::new(fields)), None);
     }
-    context.sql(query).await.unwrap().into_optimized_plan().unwrap()
+    context.query(query).unwrap().into_optimized_plan().unwrap()
 }
 
 /// The tables that a plan reads, in the order of their names.

@@ -5,7 +5,6 @@ use datafusion::error::DataFusionError;
 use quire_client::ClientError;
 use quire_error::sqlstate;
 use quire_scan::ScanError;
-use quire_syntax::errors::parser_error;
 use quire_types::{Outcome, PageError, TableDef};
 
 use crate::SqlError;
@@ -111,7 +110,6 @@ pub(crate) fn datafusion_error(error: DataFusionError) -> SqlError {
         DataFusionError::Context(_, inner) | DataFusionError::Diagnostic(_, inner) => datafusion_error(*inner),
         DataFusionError::Shared(inner) => shared_error(&inner),
         DataFusionError::Collection(mut errors) if !errors.is_empty() => datafusion_error(errors.swap_remove(0)),
-        DataFusionError::SQL(error, _) => parser_error(&error, ""),
         DataFusionError::External(error) => match error.downcast::<ScanError>() {
             Ok(error) => scan_error(*error),
             Err(error) => match error.downcast::<SqlError>() {

@@ -9,6 +9,7 @@ use datafusion::common::{ColumnStatistics, Result, Statistics};
 use datafusion::datasource::MemTable;
 use datafusion::prelude::SessionContext;
 use proptest::prelude::*;
+use quire_test_sql::TestSql;
 
 use crate::fixture::{Known, context};
 
@@ -45,7 +46,7 @@ impl Tables {
 
 /// A query's rows, in no order.
 async fn run(session: &SessionContext, sql: &str) -> Result<Vec<String>> {
-    let frame = Box::pin(session.sql(sql)).await?;
+    let frame = session.query(sql)?;
     let batches = Box::pin(frame.collect()).await?;
     let mut lines: Vec<String> = pretty_format_batches(&batches)?.to_string().lines().map(str::to_owned).collect();
     lines.sort();
