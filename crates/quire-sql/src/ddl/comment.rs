@@ -8,7 +8,7 @@ use quire_types::{CatalogChange, ColumnId, CommentTarget, DEFAULT_SCHEMA, Rights
 use sqlparser::ast::{Ident, ObjectName};
 
 use crate::SqlError;
-use crate::ddl::access::roles::role_named;
+use crate::ddl::access::role_access::role_named;
 use crate::ddl::databases;
 use crate::ddl::extensions::comment_on_extension;
 use crate::ddl::types::domains::not_a_domain;

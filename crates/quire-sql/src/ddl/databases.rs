@@ -18,7 +18,7 @@ use crate::SqlError;
 use crate::base::errors::client_error;
 use crate::base::locale::{self, Category};
 use crate::base::oids::new_oid;
-use crate::ddl::access::roles::{change, role_named};
+use crate::ddl::access::role_access::{change, role_named};
 use crate::ddl::branching::branches::{branch, branch_source};
 use crate::ddl::collation_level::fit_locale_to_level;
 use crate::ddl::stored_settings::{Applied, change_stored_settings};

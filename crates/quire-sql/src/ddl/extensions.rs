@@ -8,10 +8,9 @@ use sqlparser::ast::{DropExtension, Ident, ReferentialAction};
 
 use crate::SqlError;
 use crate::base::builtin::{EXTENSIONS, Extension, MODDATETIME, PLPGSQL, extension};
-use crate::ddl::dropping::dependents::notice_cascade;
+use crate::ddl::dropping::dependents::{depended_on, notice_cascade};
 use crate::ddl::dropping::object_dependents::drop_users_of;
 use crate::ddl::dropping::used_objects::Used;
-use crate::ddl::tables::alter_table::depended_on;
 use crate::ddl::text_objects::drop_users_of_unaccent;
 use crate::dml::response::Response;
 use crate::names::dependencies::described;

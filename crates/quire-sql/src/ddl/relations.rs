@@ -8,24 +8,24 @@ use quire_error::sqlstate;
 use quire_syntax::identifiers::{fold, split};
 use quire_syntax::statements::access::RoleName;
 use quire_types::{
-    Catalog, CatalogChange, ColumnDef, ColumnId, ConstraintKind, Rights, RightsTarget, SchemaDef, SchemaId, SqlType, TableDef, TableId,
-    TypeId, ViewDef, ViewRead,
+    Catalog, CatalogChange, ColumnDef, ColumnId, Rights, RightsTarget, SchemaDef, SchemaId, SqlType, TableDef, TableId, TypeId, ViewDef,
+    ViewRead,
 };
-use sqlparser::ast::{self, CascadeOption, CreateTable, CreateView, Ident, SchemaName, Truncate, TruncateIdentityOption, ViewColumnDef};
+use sqlparser::ast::{self, CreateTable, CreateView, Ident, SchemaName, ViewColumnDef};
 
 use crate::SqlError;
 use crate::base::builtin::{TEMP_ALIAS, TEMP_SCHEMA};
 use crate::base::oids;
-use crate::ddl::access::ownership::give;
-use crate::ddl::access::roles::role_named;
+use crate::ddl::access::new_owner::give;
+use crate::ddl::access::role_access::role_named;
 use crate::ddl::collation_level::{fit_collations_to_level, fit_partition_key_to_level};
-use crate::ddl::sequences::restart_owned_sequences;
+use crate::ddl::relation_checks::{check_creates_in, check_row_type};
 use crate::ddl::tables::column_types::ColumnType;
 use crate::ddl::tables::expressions::check_computable;
 use crate::ddl::tables::partition_bounds::{bound_of, check_partition_key};
 use crate::ddl::tables::partitions::place_below;
 use crate::ddl::tables::{plain_table, table_builder};
-use crate::ddl::types::composite_types::check_column_type;
+use crate::ddl::types::type_checks::check_column_type;
 use crate::ddl::views;
 use crate::dml::batches::insert::insert_query;
 use crate::dml::modifying_ctes::changes_rows;
@@ -33,12 +33,10 @@ use crate::dml::response::Response;
 use crate::lower::definitions::if_meaningful;
 use crate::lower::environment::SessionEnvironment;
 use crate::lower::kernels::refuse_missing;
-use crate::names::inherited::referenced_with;
 use crate::names::required_rights;
 use crate::names::user_types::domain_default;
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
-use crate::table::permits::Purpose;
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
 use crate::transaction::temporary_tables::check_references;
@@ -115,11 +113,6 @@ pub(crate) async fn create_table(
     }
     transaction.say_again("CREATE TABLE", new.comments)?;
     Ok(Response::Complete("CREATE TABLE".into()))
-}
-
-/// 42501 for a temporary relation within a security-restricted operation: the relation could hide one that the session uses later.
-pub(super) fn check_creates_in(cx: &StatementContext, schema: SchemaId) -> Result<(), SqlError> {
-    if schema == TEMP_SCHEMA { cx.cell.check_unrestricted("create temporary table") } else { Ok(()) }
 }
 
 async fn create_table_as(
@@ -316,73 +309,6 @@ pub(crate) fn rename_schema(
     let schema = SchemaDef { name: to, ..known.as_ref().clone() };
     transaction.change(WHAT, CatalogChange::RenameSchema { schema, from })?;
     Ok(Response::Complete(WHAT.into()))
-}
-
-pub(crate) fn run_truncate(cx: &mut StatementContext, truncate: &Truncate, transaction: &mut Transaction) -> Result<Response, SqlError> {
-    let path = cx.search_path();
-    let resolver = cx.resolver(transaction, &path);
-    let mut tables = truncate.table_names.iter().map(|t| resolver.table(&t.name)).collect::<Result<Vec<_>, _>>()?;
-    if tables.iter().zip(&truncate.table_names).any(|(table, named)| named.only && table.is_partitioned()) {
-        return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, "cannot truncate only a partitioned table")
-            .with_hint("Do not specify the ONLY keyword, or use TRUNCATE ONLY on the partitions directly."));
-    }
-    let whole = tables.iter().zip(&truncate.table_names).filter(|(_, named)| !named.only).map(|(table, _)| table);
-    let below: Vec<_> = whole.flat_map(|table| transaction.catalog().descendants(table)).collect();
-    for table in below {
-        if !tables.iter().any(|other| other.id == table.id) {
-            tables.push(table);
-        }
-    }
-    let cascade = matches!(truncate.cascade, Some(CascadeOption::Cascade));
-    let mut cascaded = vec![];
-    let mut at = 0;
-    while let Some(table) = tables.get(at).cloned() {
-        let referenced = referenced_with(transaction.catalog(), &table);
-        let references_it = |other: &TableDef| {
-            let points_here =
-                |c: &ConstraintKind| matches!(c, ConstraintKind::ForeignKey { references, .. } if referenced.contains(references));
-            other.constraints.iter().any(|c| points_here(&c.kind))
-        };
-        let others: Vec<Arc<TableDef>> = transaction.catalog().tables.values().filter(|other| references_it(other)).cloned().collect();
-        for other in others {
-            if tables.iter().any(|t| t.id == other.id) {
-                continue;
-            }
-            if !cascade {
-                return Err(SqlError::new(
-                    sqlstate::FEATURE_NOT_SUPPORTED,
-                    "cannot truncate a table referenced in a foreign key constraint",
-                )
-                .with_detail(format!("Table \"{}\" references \"{}\".", other.name, table.name))
-                .with_hint(format!("Truncate table \"{}\" at the same time, or use TRUNCATE ... CASCADE.", other.name)));
-            }
-            cx.require(RightsTarget::Relation(other.id), Rights::TRUNCATE, transaction)?;
-            cascaded.push(format!("truncate cascades to table \"{}\"", other.name));
-            tables.push(other);
-        }
-        at += 1;
-    }
-    for message in cascaded {
-        cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, message);
-    }
-    for table in tables {
-        if matches!(truncate.identity, Some(TruncateIdentityOption::Restart)) {
-            restart_owned_sequences(cx, table.id, transaction)?;
-        }
-        let permit = cx.cell.permits.table(&table, Purpose::Write, transaction.catalog())?;
-        transaction.truncate("TRUNCATE TABLE", permit)?;
-    }
-    Ok(Response::Complete("TRUNCATE TABLE".into()))
-}
-
-/// 42710 for a relation that is called like a type.
-pub(super) fn check_row_type(catalog: &Catalog, schema: SchemaId, name: &str) -> Result<(), SqlError> {
-    match catalog.types.named(schema, name) {
-        None => Ok(()),
-        Some(_) => Err(SqlError::new(sqlstate::DUPLICATE_OBJECT, format!("type \"{name}\" already exists")).with_hint(
-            "A relation has an associated type of the same name, so you must use a name that doesn't conflict with any existing type.",
-        )),
-    }
 }
 
 /// Whether a view's query reads something temporary there.

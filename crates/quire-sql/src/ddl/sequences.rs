@@ -13,10 +13,8 @@ use sqlparser::ast::{ObjectName, ObjectNamePart};
 
 use crate::SqlError;
 use crate::base::builtin::{TEMP_ALIAS, TEMP_SCHEMA};
-use crate::ddl::dropping::dependents::{drop_dependent_views, notice_cascade};
-use crate::ddl::dropping::drops::dropped;
-use crate::ddl::relations::check_creates_in;
-use crate::ddl::tables::alter_table::{check_free, depended_on};
+use crate::ddl::dropping::dependents::{depended_on, drop_dependent_views, dropped, notice_cascade};
+use crate::ddl::relation_checks::{check_creates_in, check_free};
 use crate::dml::response::Response;
 use crate::names::resolver::{Relation, Resolver};
 use crate::names::sequence_defaults::{not_a_sequence, sequences_of};

@@ -13,21 +13,17 @@ use quire_types::{
     Catalog, CatalogChange, ColumnId, FunctionDef, FunctionId, FunctionType, Rights, RightsTarget, TableDef, TableId, TriggerChange,
     TriggerDef, TriggerEnabled, TriggerEvents, TriggerTiming,
 };
-use sqlparser::ast::{Ident, ObjectName, Truncate};
+use sqlparser::ast::{Ident, ObjectName};
 
 use crate::SqlError;
 use crate::base::builtin::MODDATETIME;
 use crate::base::oids::new_oid;
-use crate::ddl::relations::run_truncate;
 use crate::ddl::tables::expressions::renamed;
 use crate::dml::response::Response;
-use crate::dml::statement_end::end_triggers;
-use crate::dml::triggers::firing::{begin_triggers, triggers};
 use crate::lower::environment::SessionEnvironment;
 use crate::names::resolver::Relation;
 use crate::planner::statement_context::StatementContext;
 use crate::postgres::builtin_functions;
-use crate::transaction::row_events::Operation;
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
 
@@ -161,29 +157,6 @@ fn create_trigger(cx: &mut StatementContext, create: &CreateTrigger, transaction
         enabled: TriggerEnabled::Origin,
     };
     put_trigger("CREATE TRIGGER", was, Some(trigger), transaction)
-}
-
-/// TRUNCATE, with the triggers of the tables that it names.
-pub(crate) async fn truncate_tables(
-    cx: &mut StatementContext,
-    truncate: &Truncate,
-    transaction: &mut Transaction,
-) -> Result<Response, SqlError> {
-    const TRUNCATES: [Operation; 1] = [Operation::Truncate];
-    let path = cx.search_path();
-    let mut fired = vec![];
-    for target in &truncate.table_names {
-        let Some(table) = cx.resolver(transaction, &path).find_table(&target.name)? else { continue };
-        fired.extend(triggers(cx, &table, &[], transaction)?);
-    }
-    for triggers in &fired {
-        begin_triggers(cx, Some(triggers), &TRUNCATES, transaction).await?;
-    }
-    let done = run_truncate(cx, truncate, transaction)?;
-    for triggers in fired {
-        end_triggers(cx, Some(triggers), &TRUNCATES, transaction).await?;
-    }
-    Ok(done)
 }
 
 /// Records a change of a trigger. Its table gets a new version: whoever planned a change of its rows without it must plan it again.

@@ -14,7 +14,8 @@ use sqlparser::ast::{AlterTable, AlterTableOperation, CreateTableOptions, Expr, 
 
 use crate::SqlError;
 use crate::ddl::indexes::index_options::named_values;
-use crate::ddl::tables::alter_table::{alter_table_with, check_free};
+use crate::ddl::relation_checks::check_free;
+use crate::ddl::tables::alter_table::alter_table_with;
 use crate::dml::response::Response;
 use crate::lower::environment::SessionEnvironment;
 use crate::names::resolver::Relation;

@@ -24,7 +24,7 @@ use crate::ddl::materialized_views::create_materialized_view;
 use crate::ddl::pg_statements::run_pg;
 use crate::ddl::relations::{create_schema, create_table, create_view};
 use crate::ddl::tables::alter_table::alter_table;
-use crate::ddl::triggers::truncate_tables;
+use crate::ddl::tables::truncate::truncate_tables;
 use crate::ddl::types::domains::drop_domain;
 use crate::ddl::types::user_types::{alter_type, create_type};
 use crate::dml::call_statement::{bind_call, call_in, call_procedure};

@@ -13,7 +13,7 @@ use quire_types::{
 use sqlparser::ast::{Ident, ObjectName};
 
 use crate::SqlError;
-use crate::ddl::access::roles::{change, grantee, role_named};
+use crate::ddl::access::role_access::{change, grantee, role_named};
 use crate::ddl::databases;
 use crate::names::functions::missing_routine;
 use crate::names::resolver::{Relation, Resolver};

@@ -15,7 +15,7 @@ use sqlparser::ast::{
 
 use crate::SqlError;
 use crate::base::oids;
-use crate::ddl::access::roles::grantee;
+use crate::ddl::access::role_access::grantee;
 use crate::dml::response::Response;
 use crate::lower::environment::SessionEnvironment;
 use crate::names::dependencies;

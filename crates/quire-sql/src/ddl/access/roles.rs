@@ -8,9 +8,7 @@ use quire_error::sqlstate;
 use quire_syntax::errors::AtSpan;
 use quire_syntax::identifiers::fold;
 use quire_syntax::statements::access::{AccessStatement, MembershipStatement, RoleName, RoleOption, RoleSetting, Secret};
-use quire_types::{
-    AccessChange, Catalog, CatalogChange, FIRST_ROLE, Membership, PUBLIC, RightsTarget, RoleDef, RoleId, SqlType, StoredPassword,
-};
+use quire_types::{AccessChange, Catalog, FIRST_ROLE, Membership, RightsTarget, RoleDef, RoleId, SqlType, StoredPassword};
 use sqlparser::ast::Ident;
 
 use crate::SqlError;
@@ -18,19 +16,11 @@ use crate::base::oids;
 use crate::base::password::Verifier;
 use crate::ddl::access::grants::{change_defaults, grant};
 use crate::ddl::access::ownership::{change_owner, drop_owned, reassign_owned};
+use crate::ddl::access::role_access::{change, denied, no_role, role_named};
 use crate::ddl::stored_settings::{Applied, change_stored_settings};
 use crate::dml::response::Response;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
-
-pub(crate) fn denied(message: impl Into<String>) -> SqlError {
-    SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, message)
-}
-
-/// 42704.
-pub(super) fn no_role(name: &str) -> SqlError {
-    SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("role \"{name}\" does not exist"))
-}
 
 /// Runs a statement about roles and rights.
 pub(crate) async fn change_access(
@@ -87,26 +77,6 @@ pub(crate) async fn change_access(
         AccessStatement::Become { .. } => return Err(SqlError::internal("who a session is has nothing to do with the catalog")),
     };
     Ok(Response::Complete(tag.into()))
-}
-
-/// The role that a statement names.
-pub(crate) fn role_named(cx: &StatementContext, name: &RoleName, catalog: &Catalog) -> Result<RoleId, SqlError> {
-    let identity = cx.cell.identity()?;
-    match name {
-        RoleName::Current => Ok(identity.current),
-        RoleName::Session => Ok(identity.session),
-        RoleName::Public => Err(no_role("public")),
-        RoleName::Named(ident) => {
-            let name = fold(ident);
-            let role = catalog.access.role_named(&name).map(|role| role.id);
-            role.ok_or_else(|| no_role(&name).at_span(ident.span))
-        }
-    }
-}
-
-/// Likewise, with everybody.
-pub(crate) fn grantee(cx: &StatementContext, name: &RoleName, catalog: &Catalog) -> Result<RoleId, SqlError> {
-    if matches!(name, RoleName::Public) { Ok(PUBLIC) } else { role_named(cx, name, catalog) }
 }
 
 fn may_make_roles(cx: &StatementContext, transaction: &Transaction) -> Result<(RoleId, bool), SqlError> {
@@ -357,13 +327,6 @@ fn change_members(cx: &mut StatementContext, statement: &MembershipStatement, tr
         }
     }
     Ok(())
-}
-
-// --- owners -------------------------------------------------------------------------------
-
-/// Records a change.
-pub(crate) fn change(transaction: &mut Transaction, what: &str, change: AccessChange) -> Result<(), SqlError> {
-    transaction.change(what, CatalogChange::Access(change))
 }
 
 /// 42710 for a name that is taken, 42939 for one that nobody can have.

@@ -18,7 +18,7 @@ use crate::base::builtin::TEMP_SCHEMA;
 use crate::ddl::branching::branches::{check_earlier_copy, now_and_then, take_rights};
 use crate::ddl::branching::cloned_rows::clone_rows;
 use crate::ddl::branching::renumbering::Renumbering;
-use crate::ddl::relations::check_row_type;
+use crate::ddl::relation_checks::check_row_type;
 use crate::dml::response::Response;
 use crate::names::resolver::Resolver;
 use crate::planner::statement_context::StatementContext;

@@ -16,7 +16,7 @@ use sqlparser::ast::Ident;
 use crate::SqlError;
 use crate::base::oids::new_oid;
 use crate::base::parameters::superusers_parameter;
-use crate::ddl::access::roles::change;
+use crate::ddl::access::role_access::change;
 use crate::ddl::branching::branches::{branch, earlier_source, now_and_then};
 use crate::ddl::databases::{check_creates_databases, drop_contents, missing, set_owner};
 use crate::dml::response::Response;

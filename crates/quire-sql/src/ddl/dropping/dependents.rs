@@ -6,7 +6,9 @@ use std::sync::Arc;
 use quire_binder::Dependency;
 use quire_binder::stored::{self, Site};
 use quire_error::sqlstate;
+use quire_syntax::identifiers::split;
 use quire_types::{CatalogChange, ColumnId, FunctionId, TableId, ViewDef};
+use sqlparser::ast::ObjectName;
 
 use crate::SqlError;
 use crate::ddl::access::policies::{PolicyOf, described as described_policy, policies_reading};
@@ -15,6 +17,7 @@ use crate::lower::environment::SessionEnvironment;
 use crate::names::dependencies::{dependent_views, described, direct_views, read_by_body};
 use crate::names::functions::signature;
 use crate::names::materialized_views::owner;
+use crate::names::resolver::Relation;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
@@ -129,4 +132,39 @@ pub(crate) fn notice_cascade(cx: &mut StatementContext, dropped: &[String]) {
             );
         }
     }
+}
+
+/// 2BP01.
+pub(crate) fn depended_on(what: &str, lines: &[String]) -> SqlError {
+    SqlError::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, format!("cannot drop {what} because other objects depend on it"))
+        .with_detail(lines.join("\n"))
+        .with_hint("Use DROP ... CASCADE to drop the dependent objects too.")
+}
+
+/// The relations that a DROP names, each once. 42P01 where there is none, 42809 where it is of another kind.
+pub(crate) fn dropped<T>(
+    cx: &mut StatementContext,
+    kind: &str,
+    names: &[ObjectName],
+    if_exists: bool,
+    of_kind: impl Fn(Relation) -> Result<Arc<T>, Relation>,
+    transaction: &Transaction,
+) -> Result<Vec<Arc<T>>, SqlError> {
+    let path = cx.search_path();
+    let mut found: Vec<Arc<T>> = vec![];
+    for name in names {
+        match cx.resolver(transaction, &path).find_relation(name)?.map(&of_kind) {
+            Some(Ok(relation)) if found.iter().any(|known| Arc::ptr_eq(known, &relation)) => {}
+            Some(Ok(relation)) => found.push(relation),
+            Some(Err(other)) => return Err(other.not_dropped_as(&format!("a {kind}"), name)),
+            None => {
+                let missing = format!("{kind} \"{}\" does not exist", split(name)?.1);
+                if !if_exists {
+                    return Err(SqlError::new(sqlstate::UNDEFINED_TABLE, missing));
+                }
+                cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("{missing}, skipping"));
+            }
+        }
+    }
+    Ok(found)
 }

@@ -1,28 +1,27 @@
 //! DROP of tables, views and schemas, and of what depends on them.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use quire_error::sqlstate;
 use quire_syntax::identifiers::split;
-use quire_types::{CatalogChange, ConstraintKind, TableDef, TableId};
+use quire_types::{CatalogChange, TableId};
 use sqlparser::ast::{ObjectName, ObjectType};
 
 use crate::SqlError;
-use crate::ddl::dropping::dependents::{drop_dependent_views, notice_cascade};
+use crate::ddl::dropping::dependent_foreign_keys::drop_references;
+use crate::ddl::dropping::dependents::{drop_dependent_views, dropped, notice_cascade};
+use crate::ddl::dropping::drop_tables::drop_tables;
 use crate::ddl::dropping::object_dependents::drop_users_of_rows;
 use crate::ddl::extensions::drop_users_of_extension;
 use crate::ddl::functions::drop_functions;
 use crate::ddl::materialized_views::drop_materialized_views;
-use crate::ddl::sequences::{drop_defaults, drop_foreign_users, drop_owned_sequences, drop_sequences};
-use crate::ddl::tables::alter_table::{depended_on, drop_foreign_keys};
-use crate::ddl::tables::altered_children::{heirs, with_partitions};
+use crate::ddl::sequences::{drop_defaults, drop_sequences};
+use crate::ddl::tables::inheritance::heirs;
 use crate::ddl::text_objects::{self, drop_text_objects};
 use crate::ddl::types::user_types::{drop_together, drop_types};
 use crate::dml::response::Response;
 use crate::names::dependencies;
 use crate::names::functions::signature;
-use crate::names::inherited::referenced_with;
 use crate::names::materialized_views::owner;
 use crate::names::resolver::Relation;
 use crate::names::user_types::shown;
@@ -50,83 +49,6 @@ pub(crate) async fn drop_objects(
     }?;
     drop_users_of_rows(cx, &before, cascade, transaction).await?;
     Ok(done)
-}
-
-/// The relations that a DROP names, each once. 42P01 where there is none, 42809 where it is of another kind.
-pub(crate) fn dropped<T>(
-    cx: &mut StatementContext,
-    kind: &str,
-    names: &[ObjectName],
-    if_exists: bool,
-    of_kind: impl Fn(Relation) -> Result<Arc<T>, Relation>,
-    transaction: &Transaction,
-) -> Result<Vec<Arc<T>>, SqlError> {
-    let path = cx.search_path();
-    let mut found: Vec<Arc<T>> = vec![];
-    for name in names {
-        match cx.resolver(transaction, &path).find_relation(name)?.map(&of_kind) {
-            Some(Ok(relation)) if found.iter().any(|known| Arc::ptr_eq(known, &relation)) => {}
-            Some(Ok(relation)) => found.push(relation),
-            Some(Err(other)) => return Err(other.not_dropped_as(&format!("a {kind}"), name)),
-            None => {
-                let missing = format!("{kind} \"{}\" does not exist", split(name)?.1);
-                if !if_exists {
-                    return Err(SqlError::new(sqlstate::UNDEFINED_TABLE, missing));
-                }
-                cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("{missing}, skipping"));
-            }
-        }
-    }
-    Ok(found)
-}
-
-pub(crate) fn drop_tables(
-    cx: &mut StatementContext,
-    names: &[ObjectName],
-    if_exists: bool,
-    cascade: bool,
-    transaction: &mut Transaction,
-) -> Result<Response, SqlError> {
-    let of_kind = |relation| if let Relation::Table(table) = relation { Ok(table) } else { Err(relation) };
-    let tables = dropped(cx, "table", names, if_exists, of_kind, transaction)?;
-    drop_found_tables(cx, &tables, cascade, transaction)?;
-    Ok(Response::Complete("DROP TABLE".into()))
-}
-
-/// Drops tables with their partitions.
-pub(super) fn drop_found_tables(
-    cx: &mut StatementContext,
-    tables: &[Arc<TableDef>],
-    cascade: bool,
-    transaction: &mut Transaction,
-) -> Result<(), SqlError> {
-    let path = cx.search_path();
-    let what = dependencies::described_all(transaction.catalog(), &path, tables.iter().map(|table| table.id));
-    let mut tables = with_partitions(tables, transaction);
-    let heirs = heirs(&tables, transaction);
-    let described = |id: TableId| dependencies::described(transaction.catalog(), &path, id);
-    if !heirs.is_empty() && !cascade {
-        let lines = heirs.iter().map(|(heir, parent)| format!("{} depends on {}", described(heir.id), described(*parent)));
-        return Err(depended_on(&what, &lines.collect::<Vec<_>>()));
-    }
-    let with_heirs: Vec<String> = heirs.iter().map(|(heir, _)| described(heir.id)).collect();
-    tables.extend(heirs.into_iter().map(|(heir, _)| heir));
-    let ids: BTreeSet<TableId> = tables.iter().map(|t| t.id).collect();
-    let mut dropped = with_heirs;
-    dropped.extend(drop_dependent_views(cx, &ids, &what, cascade, transaction)?);
-    for table in &tables {
-        dropped.extend(drop_references(table, &ids, cascade, transaction)?);
-    }
-    let owners: Vec<_> = tables.iter().map(|t| (t.id, None)).collect();
-    dropped.extend(drop_foreign_users(cx, &owners, &what, cascade, transaction)?);
-    drop_owned_sequences(&owners, transaction)?;
-    transaction.disown("DROP TABLE", &ids)?;
-    for table in &tables {
-        let version = transaction.catalog().tables.get(&table.id).map_or(table.version, |t| t.version);
-        transaction.change("DROP TABLE", CatalogChange::DropTable { id: table.id, version })?;
-    }
-    notice_cascade(cx, &dropped);
-    Ok(())
 }
 
 pub(crate) fn drop_views(
@@ -232,34 +154,4 @@ pub(crate) async fn drop_schemas(
     }
     notice_cascade(cx, &dropped);
     Ok(Response::Complete("DROP SCHEMA".into()))
-}
-
-/// Foreign keys that point at a table about to be dropped: an error, or with CASCADE they go too. Gives what went, described.
-fn drop_references(
-    table: &TableDef,
-    also_dropped: &BTreeSet<TableId>,
-    cascade: bool,
-    transaction: &mut Transaction,
-) -> Result<Vec<String>, SqlError> {
-    let referenced = referenced_with(transaction.catalog(), table);
-    let points_here =
-        |kind: &ConstraintKind| matches!(kind, ConstraintKind::ForeignKey { references, .. } if referenced.contains(references));
-    let others: Vec<Arc<TableDef>> = transaction.catalog().tables.values().cloned().collect();
-    let mut dropped = vec![];
-    for other in others.iter().filter(|t| !also_dropped.contains(&t.id)) {
-        let constraints: Vec<_> = other.constraints.iter().filter(|c| points_here(&c.kind)).collect();
-        let Some(first) = constraints.first() else { continue };
-        if !cascade {
-            return Err(SqlError::new(
-                sqlstate::DEPENDENT_OBJECTS_STILL_EXIST,
-                format!("cannot drop table {} because other objects depend on it", table.name),
-            )
-            .with_detail(format!("constraint {} on table {} depends on table {}", first.name, other.name, table.name))
-            .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
-        }
-        dropped.extend(constraints.iter().map(|c| format!("constraint {} on table {}", c.name, other.name)));
-        let keys: Vec<_> = constraints.iter().map(|c| (other.clone(), c.name.clone())).collect();
-        drop_foreign_keys(&keys, transaction)?;
-    }
-    Ok(dropped)
 }

@@ -11,12 +11,14 @@ use sqlparser::ast::Ident;
 
 use crate::SqlError;
 use crate::ddl::access::policies::{self, PolicyOf};
-use crate::ddl::dropping::dependents::{drop_dependent_views, notice_cascade};
-use crate::ddl::dropping::drops::drop_found_tables;
+use crate::ddl::dropping::dependent_foreign_keys::{drop_foreign_keys, foreign_keys_over};
+use crate::ddl::dropping::dependents::{depended_on, drop_dependent_views, notice_cascade};
+use crate::ddl::dropping::drop_column::drop_column;
+use crate::ddl::dropping::drop_tables::drop_found_tables;
 use crate::ddl::dropping::used_objects::Used;
 use crate::ddl::functions::drop_functions;
-use crate::ddl::tables::alter_table::{carry_out, depended_on, drop_column, drop_foreign_keys, foreign_keys_over};
 use crate::ddl::tables::altered_definition::Alteration;
+use crate::ddl::tables::apply_alteration::carry_out;
 use crate::ddl::tables::expressions::columns_in_texts;
 use crate::ddl::types::user_types::drop_together;
 use crate::lower::definitions::{columns_read, if_meaningful};

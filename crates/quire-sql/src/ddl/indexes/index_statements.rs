@@ -18,15 +18,17 @@ use sqlparser::ast::{CastKind, CreateIndex, Expr, Ident, IndexColumn, IndexType,
 
 use crate::SqlError;
 use crate::base::builtin::BLOOM;
-use crate::ddl::dropping::dependents::notice_cascade;
+use crate::ddl::dropping::dependent_foreign_keys::{ForeignKeyOf, drop_foreign_keys, foreign_keys_onto, take_out};
+use crate::ddl::dropping::dependents::{depended_on, notice_cascade};
 use crate::ddl::indexes::concurrent_index::catch_up_with_writers;
 use crate::ddl::indexes::index_forms::{has_class, no_class, type_of};
 use crate::ddl::indexes::index_options::{index_options, named_values};
-use crate::ddl::tables::alter_table::{ForeignKeyOf, carry_out, check_free, depended_on, drop_foreign_keys, foreign_keys_onto, take_out};
-use crate::ddl::tables::altered_children::pass_on_constraints;
+use crate::ddl::relation_checks::check_free;
 use crate::ddl::tables::altered_definition::Alteration;
+use crate::ddl::tables::apply_alteration::carry_out;
 use crate::ddl::tables::expressions::{condition_text, key_part};
-use crate::ddl::tables::partitions::check_not_inherited;
+use crate::ddl::tables::inheritance::check_not_inherited;
+use crate::ddl::tables::inherited_constraints::pass_on_constraints;
 use crate::ddl::tables::table_builder::{TableBuilder, constraint_exists};
 use crate::dml::constraints::exclusions::check_operators;
 use crate::dml::response::Response;

@@ -4,47 +4,43 @@
 //! then in rows that were stored before. A new constraint is checked against the rows of the snapshot, and the commit asserts that none was
 //! written since. Only a change of type that changes values, and a default that is not one value, write the rows again.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quire_binder::stored::Site;
 use quire_error::sqlstate;
-use quire_syntax::identifiers::{fold, missing_relation, relation_exists, split};
+use quire_syntax::identifiers::{fold, missing_relation, split};
 use quire_syntax::statements::ViewAction;
 use quire_syntax::statements::alter_table::FurtherAction;
 use quire_syntax::statements::sequence_options::SequenceOptions;
-use quire_types::{
-    CatalogChange, ColumnId, ConstraintKind, Generated, KeyPart, Rights, RightsTarget, SchemaId, SqlType, TableDef, TableId, TriggerChange,
-    TriggerDef, TriggerEnabled, ViewDef,
-};
+use quire_types::{ConstraintKind, Generated, KeyPart, Rights, RightsTarget, SqlType, TableDef, TriggerDef, TriggerEnabled, ViewDef};
 use sqlparser::ast::{
     AlterColumnOperation, AlterTable, AlterTableOperation, DropBehavior, GeneratedAs, Ident, RenameTableNameKind, ReplicaIdentity,
     TableConstraint,
 };
 
 use crate::SqlError;
-use crate::ddl::access::ownership::give_to;
-use crate::ddl::access::policies::{self, PolicyOf};
+use crate::ddl::access::new_owner::give_to;
+use crate::ddl::access::policies;
 use crate::ddl::collation_level::fit_collations_to_level;
-use crate::ddl::dropping::dependents::{drop_dependent_views, functions_using, notice_cascade, policies_using, views_using};
-use crate::ddl::functions::drop_functions;
-use crate::ddl::indexes::index_forms::check_indexes;
+use crate::ddl::dropping::dependent_foreign_keys::{drop_foreign_keys, foreign_keys_onto};
+use crate::ddl::dropping::dependents::{depended_on, notice_cascade, policies_using, views_using};
+use crate::ddl::dropping::drop_column::drop_column;
 use crate::ddl::indexes::index_statements::rename_index;
-use crate::ddl::sequences::{alter_identity, drop_owned_sequences, move_sequence_to, rename_sequence};
+use crate::ddl::relation_checks::check_free;
+use crate::ddl::sequences::{alter_identity, move_sequence_to, rename_sequence};
 use crate::ddl::tables::alter_table_extras::{alter_further, change_place, use_index};
 use crate::ddl::tables::altered_children::{alter_children, check_inherited};
 use crate::ddl::tables::altered_definition::Alteration;
-use crate::ddl::tables::altered_rows::{check_existing_rows, fill_added, is_enforced, rewrite_rows};
-use crate::ddl::tables::expressions::{as_written, check_computable};
+use crate::ddl::tables::altered_rows::fill_added;
+use crate::ddl::tables::apply_alteration::carry_out;
+use crate::ddl::tables::expressions::as_written;
 use crate::ddl::tables::foreign_key_options::switch_foreign_keys;
-use crate::ddl::tables::table_builder::NewTable;
 use crate::ddl::triggers::{self, enable_triggers};
 use crate::ddl::views::alter_plain_view;
-use crate::dml::constraints::deferred_constraints::check_settled;
 use crate::dml::response::Response;
 use crate::lower::environment::SessionEnvironment;
 use crate::names::dependencies;
-use crate::names::materialized_views::{query_of, relation_of};
+use crate::names::materialized_views::query_of;
 use crate::names::resolver::{Relation, Resolver};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
@@ -337,70 +333,6 @@ pub(super) fn set_schema(
     Ok(())
 }
 
-pub(crate) async fn drop_column(
-    cx: &mut StatementContext,
-    alteration: &mut Alteration<'_>,
-    name: &Ident,
-    if_exists: bool,
-    cascade: bool,
-    transaction: &mut Transaction,
-) -> Result<(), SqlError> {
-    let (table, shown) = (alteration.def().name.clone(), fold(name));
-    if if_exists && alteration.def().column_index(&shown).is_none() {
-        cx.notice(
-            "NOTICE",
-            sqlstate::SUCCESSFUL_COMPLETION,
-            format!("column \"{shown}\" of relation \"{table}\" does not exist, skipping"),
-        );
-        return Ok(());
-    }
-    let column = alteration.column(name)?.clone();
-    let what = format!("column {} of table {table}", column.name);
-    let views = views_using(cx, alteration.old.id, column.id, transaction)?;
-    let keys = foreign_keys_over(transaction, alteration.def(), &[column.id]);
-    let mut lines: Vec<String> =
-        keys.iter().map(|(other, key)| format!("constraint {key} on table {} depends on {what}", other.name)).collect();
-    let path = cx.search_path();
-    let described: Vec<String> = views.iter().map(|view| dependencies::described(transaction.catalog(), &path, view.id)).collect();
-    lines.extend(described.iter().map(|view| format!("{view} depends on {what}")));
-    let policies = policies_using(cx, alteration.old.id, column.id, transaction)?;
-    lines.extend(policies.iter().map(|policy| format!("{} depends on {what}", policies::described(transaction.catalog(), &path, policy))));
-    let triggers = triggers::using(&cx.cell, &alteration.old, column.id, transaction.catalog())?;
-    lines.extend(triggers.iter().map(|trigger| format!("trigger {} on table {table} depends on {what}", trigger.name)));
-    let functions = functions_using(cx, alteration.old.id, column.id, transaction)?;
-    lines.extend(functions.values().map(|function| format!("{function} depends on {what}")));
-    if !cascade && !lines.is_empty() {
-        return Err(depended_on(&what, &lines));
-    }
-    let mut dropped = drop_foreign_keys(&keys, transaction)?;
-    let going = functions.keys().copied().collect();
-    Box::pin(drop_functions(cx, &going, true, transaction)).await?;
-    dropped.extend(functions.into_values());
-    for trigger in triggers {
-        dropped.push(format!("trigger {} on table {table}", trigger.name));
-        transaction.change("ALTER TABLE", CatalogChange::Trigger(TriggerChange { was: Some(trigger), now: None }))?;
-    }
-    let (own, others): (Vec<PolicyOf>, Vec<PolicyOf>) = policies.into_iter().partition(|(of, _)| *of == alteration.old.id);
-    dropped.extend(own.iter().map(|policy| policies::described(transaction.catalog(), &path, policy)));
-    alteration.builder.def.row_security.policies.retain(|policy| !own.iter().any(|(_, name)| *name == policy.name));
-    dropped.extend(transaction.drop_policies("ALTER TABLE", &path, &others)?);
-    let ids: BTreeSet<TableId> = views.iter().flat_map(|view| [view.id, relation_of(view)]).collect();
-    if !ids.is_empty() {
-        let further = drop_dependent_views(cx, &ids, &what, true, transaction)?;
-        for id in ids {
-            let change = match transaction.catalog().tables.get(&id) {
-                Some(rows) => CatalogChange::DropTable { id, version: rows.version },
-                None => CatalogChange::DropView(id),
-            };
-            transaction.change("ALTER TABLE", change)?;
-        }
-        dropped.extend(described.into_iter().chain(further));
-    }
-    notice_cascade(cx, &dropped);
-    alteration.drop_column(column.id)?;
-    drop_owned_sequences(&[(alteration.old.id, Some(column.id))], transaction)
-}
-
 fn drop_constraint(
     cx: &mut StatementContext,
     alteration: &mut Alteration<'_>,
@@ -447,59 +379,6 @@ fn drop_constraint(
     Ok(())
 }
 
-/// Checks the rows or writes them again, and records the new definition.
-pub(crate) async fn carry_out(
-    cx: &mut StatementContext,
-    mut alteration: Alteration<'_>,
-    transaction: &mut Transaction,
-) -> Result<(), SqlError> {
-    alteration.note_constraints();
-    alteration.rebind_constraints()?;
-    let added_keys: Vec<ColumnId> = alteration
-        .def()
-        .constraints
-        .iter()
-        .zip(&alteration.origins)
-        .filter_map(|(c, origin)| match &c.kind {
-            ConstraintKind::PrimaryKey(columns) if origin.is_none() => Some(columns.clone()),
-            _ => None,
-        })
-        .flatten()
-        .collect();
-    for id in added_keys {
-        alteration.forbid_null(id)?;
-    }
-    let Alteration { old, builder, mut origins, not_null, conversions, keeps_equal, added, rewrite, .. } = alteration;
-    check_settled(cx, &old, transaction).await?;
-    let NewTable { mut def, sequences, notices, .. } = builder.finish()?;
-    notices.into_iter().for_each(|notice| cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, notice));
-    origins.resize(def.constraints.len(), None);
-    // Values may become others where no type does.
-    if def == *old && sequences.is_empty() && !rewrite {
-        return Ok(());
-    }
-    def.version = old.version + 1;
-    let rewrite =
-        rewrite || added.iter().any(|id| def.column(*id).is_some_and(crate::ddl::tables::altered_definition::takes_from_sequence));
-    check_indexes(&def, transaction.catalog())?;
-    check_computable(cx, &def)?;
-    for sequence in sequences {
-        transaction.change("ALTER TABLE", CatalogChange::CreateSequence(sequence))?;
-    }
-    let new = def.constraints.iter().zip(&origins).filter(|(one, origin)| origin.is_none() && !is_enforced(&def, one, transaction));
-    let new: Vec<_> = new.map(|(constraint, _)| constraint).collect();
-    transaction.touch_referenced("ALTER TABLE", &def, &new)?;
-    if def.is_partitioned() {
-        // Its partitions have the rows.
-        return transaction.redefine("ALTER TABLE", def, &origins);
-    }
-    let new = crate::ddl::tables::altered_rows::NewDefinition { old, def, origins, not_null, conversions, keeps_equal };
-    match rewrite {
-        true => rewrite_rows(cx, new, transaction).await,
-        false => check_existing_rows(cx, new, transaction).await,
-    }
-}
-
 /// Postgres' order of the actions: what goes goes first, and constraints come last.
 fn pass(operation: &AlterTableOperation) -> u8 {
     match operation {
@@ -523,74 +402,6 @@ fn is_of_names(operation: &AlterTableOperation) -> bool {
 
 fn is_cascade(behavior: Option<DropBehavior>) -> bool {
     behavior == Some(DropBehavior::Cascade)
-}
-
-/// 42P07.
-pub(crate) fn check_free(transaction: &Transaction, schema: SchemaId, name: &str) -> Result<(), SqlError> {
-    if transaction.catalog().name_taken(schema, name) {
-        return Err(relation_exists(name));
-    }
-    Ok(())
-}
-
-/// 2BP01.
-pub(crate) fn depended_on(what: &str, lines: &[String]) -> SqlError {
-    SqlError::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, format!("cannot drop {what} because other objects depend on it"))
-        .with_detail(lines.join("\n"))
-        .with_hint("Use DROP ... CASCADE to drop the dependent objects too.")
-}
-
-pub(crate) type ForeignKeyOf = (std::sync::Arc<TableDef>, String);
-
-/// Foreign keys of other tables that point at any of these columns of the table.
-pub(crate) fn foreign_keys_over(transaction: &Transaction, table: &TableDef, columns: &[ColumnId]) -> Vec<ForeignKeyOf> {
-    let over = |kind: &ConstraintKind| match kind {
-        ConstraintKind::ForeignKey { references, referenced, .. } => {
-            *references == table.id && columns.iter().any(|id| referenced.contains(id))
-        }
-        _ => false,
-    };
-    foreign_keys(transaction, over).into_iter().filter(|(other, _)| other.id != table.id).collect()
-}
-
-/// Foreign keys that point at just this key, those of the table itself included.
-pub(crate) fn foreign_keys_onto(transaction: &Transaction, table: &TableDef, key: &[ColumnId]) -> Vec<ForeignKeyOf> {
-    let onto = |kind: &ConstraintKind| match kind {
-        ConstraintKind::ForeignKey { references, referenced, .. } => {
-            *references == table.id && referenced.len() == key.len() && referenced.iter().all(|id| key.contains(id))
-        }
-        _ => false,
-    };
-    foreign_keys(transaction, onto)
-}
-
-fn foreign_keys(transaction: &Transaction, wanted: impl Fn(&ConstraintKind) -> bool) -> Vec<ForeignKeyOf> {
-    let of = |table: &std::sync::Arc<TableDef>| {
-        let named: Vec<_> = table.constraints.iter().filter(|c| wanted(&c.kind)).map(|c| (table.clone(), c.name.clone())).collect();
-        named
-    };
-    transaction.catalog().tables.values().flat_map(of).collect()
-}
-
-/// Takes foreign keys out of their tables; what went, described.
-pub(crate) fn drop_foreign_keys(keys: &[ForeignKeyOf], transaction: &mut Transaction) -> Result<Vec<String>, SqlError> {
-    let mut dropped = vec![];
-    for (table, name) in keys {
-        take_out(table.id, name, transaction)?;
-        dropped.push(format!("constraint {name} on table {}", table.name));
-    }
-    Ok(dropped)
-}
-
-/// Takes the constraint or index of this name out of its table.
-pub(crate) fn take_out(table: TableId, name: &str, transaction: &mut Transaction) -> Result<(), SqlError> {
-    let Some(current) = transaction.catalog().tables.get(&table).cloned() else { return Ok(()) };
-    let mut def = current.as_ref().clone();
-    let ordinals: Vec<Option<u32>> =
-        def.constraints.iter().enumerate().filter(|(_, c)| c.name != name).map(|(i, _)| Some(i as u32)).collect();
-    def.constraints.retain(|c| c.name != name);
-    def.version += 1;
-    transaction.redefine("ALTER TABLE", def, &ordinals)
 }
 
 /// Checks the index of REPLICA IDENTITY USING INDEX as PostgreSQL does.

@@ -13,10 +13,12 @@ use quire_types::{ColumnDef, ColumnId, ConstraintKind, Generated, IndexForm, Tab
 use sqlparser::ast::{ConstraintUsingIndex, Ident, Statement};
 
 use crate::SqlError;
+use crate::ddl::relation_checks::check_free;
 use crate::ddl::relations::create_table;
 use crate::ddl::sequences::{alter_identity, drop_owned_sequences};
-use crate::ddl::tables::alter_table::{alter_table_with, carry_out, check_free, set_schema};
+use crate::ddl::tables::alter_table::{alter_table_with, set_schema};
 use crate::ddl::tables::altered_definition::Alteration;
+use crate::ddl::tables::apply_alteration::carry_out;
 use crate::ddl::tables::partitions::{add_parent, attach_partition, detach_partition, remove_parent};
 use crate::ddl::tables::table_builder::deferrable;
 use crate::dml::response::Response;

@@ -13,15 +13,11 @@ use sqlparser::ast::{
 };
 
 use crate::SqlError;
-use crate::ddl::access::policies::redefined;
-use crate::ddl::tables::alter_table::{alter_table_from, carry_out};
-use crate::ddl::tables::altered_definition::Alteration;
-use crate::ddl::tables::expressions::rebound;
+use crate::ddl::tables::alter_table::alter_table_from;
 use crate::ddl::tables::foreign_key_options::is_all;
+use crate::ddl::tables::inherited_constraints::pass_on_constraints;
 use crate::ddl::tables::partition_bounds::key_columns;
-use crate::lower::definitions::if_meaningful;
-use crate::names::inherited::{constraints_below, kind_in};
-use crate::names::resolver::Resolver;
+use crate::names::inherited::constraints_below;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
@@ -53,59 +49,6 @@ pub(crate) async fn alter_children(
         }
     }
     pass_on_constraints(cx, old, transaction).await
-}
-
-/// A child's constraints are found by their texts, and releases spell one definition differently. So the constraints of a child and
-/// of its descendants get the texts of those of the parent that mean the same.
-pub(super) fn share_spellings(
-    cx: &StatementContext,
-    parent: &TableDef,
-    child: TableId,
-    transaction: &mut Transaction,
-) -> Result<(), SqlError> {
-    let Some(child) = transaction.catalog().tables.get(&child).cloned() else { return Ok(()) };
-    let (below, mut def) = (constraints_below(parent, &child), child.as_ref().clone());
-    let meaning = |kind: &ConstraintKind| if_meaningful(rebound(&cx.cell, kind, &child, &child));
-    for (constraint, _) in parent.constraints.iter().zip(&below).filter(|(_, below)| below.is_none()) {
-        let Some(kind) = kind_in(&constraint.kind, parent, &child) else { continue };
-        let Some(wanted) = meaning(&kind)? else { continue };
-        for (_, own) in def.constraints.iter_mut().enumerate().filter(|(at, _)| !below.contains(&Some(*at))) {
-            if meaning(&own.kind)?.as_ref() == Some(&wanted) {
-                own.kind = kind.clone();
-            }
-        }
-    }
-    if def == *child {
-        return Ok(());
-    }
-    def.inheritance.children.iter().try_for_each(|below| share_spellings(cx, &def, *below, transaction))?;
-    redefined("ALTER TABLE", def, transaction)
-}
-
-/// Constraints and indexes that a table has got, to its children. `old` is as it was before.
-pub(crate) async fn pass_on_constraints(cx: &mut StatementContext, old: &TableDef, transaction: &mut Transaction) -> Result<(), SqlError> {
-    let Some(table) = transaction.catalog().tables.get(&old.id).cloned() else { return Ok(()) };
-    let is_new = |name: &String| !old.constraints.iter().any(|constraint| constraint.name == *name);
-    let is_passed = |kind: &ConstraintKind| table.is_partitioned() || matches!(kind, ConstraintKind::Check(_));
-    let added = table.constraints.iter().enumerate().filter(|(_, one)| is_new(&one.name) && is_passed(&one.kind));
-    let added: Vec<usize> = added.map(|(ordinal, _)| ordinal).collect();
-    if added.is_empty() {
-        return Ok(());
-    }
-    for child in table.inheritance.children.clone() {
-        share_spellings(cx, &table, child, transaction)?;
-        let Some(before) = transaction.catalog().tables.get(&child).cloned() else { continue };
-        let below = constraints_below(&table, &before);
-        let (path, catalog) = (cx.search_path(), transaction.catalog().clone());
-        let resolver = Resolver { catalog: &catalog, search_path: &path };
-        let mut alteration = Alteration::new(before.clone(), &resolver, &cx.cell);
-        for ordinal in added.iter().filter(|ordinal| below[**ordinal].is_none()) {
-            alteration.builder.inherit_constraint(&table, &table.constraints[*ordinal])?;
-        }
-        Box::pin(carry_out(cx, alteration, transaction)).await?;
-        Box::pin(pass_on_constraints(cx, &before, transaction)).await?;
-    }
-    Ok(())
 }
 
 /// A `serial` that has been added to a table, as its children get it: they take their numbers from the same sequence.
@@ -280,32 +223,4 @@ pub(crate) fn check_inherited(
         }
         _ => Ok(()),
     }
-}
-
-/// Tables that go with others: their partitions.
-pub(crate) fn with_partitions(tables: &[Arc<TableDef>], transaction: &Transaction) -> Vec<Arc<TableDef>> {
-    let mut all: Vec<Arc<TableDef>> = vec![];
-    for table in tables.iter().flat_map(|table| match table.is_partitioned() {
-        true => transaction.catalog().descendants(table),
-        false => vec![table.clone()],
-    }) {
-        if !all.iter().any(|other| other.id == table.id) {
-            all.push(table);
-        }
-    }
-    all
-}
-
-/// Tables that inherit from those that are to be dropped, and are none of them.
-pub(crate) fn heirs(tables: &[Arc<TableDef>], transaction: &Transaction) -> Vec<(Arc<TableDef>, TableId)> {
-    let mut found: Vec<(Arc<TableDef>, TableId)> = vec![];
-    for table in tables {
-        for below in transaction.catalog().descendants(table) {
-            if !tables.iter().any(|other| other.id == below.id) && !found.iter().any(|(other, _)| other.id == below.id) {
-                let parent = below.inheritance.parents.first().copied().unwrap_or(table.id);
-                found.push((below, parent));
-            }
-        }
-    }
-    found
 }

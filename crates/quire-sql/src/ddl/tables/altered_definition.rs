@@ -16,7 +16,7 @@ use crate::SqlError;
 use crate::ddl::tables::column_types::ColumnType;
 use crate::ddl::tables::expressions::{columns_in_texts, rebound, renamed, texts};
 use crate::ddl::tables::table_builder::{TableBuilder, constraint_exists};
-use crate::ddl::types::composite_types::check_column_type;
+use crate::ddl::types::type_checks::check_column_type;
 use crate::lower::definitions::columns_read;
 use crate::lower::environment::SessionEnvironment;
 use crate::names::resolver::Resolver;

@@ -11,7 +11,7 @@ use sqlparser::ast;
 
 use crate::SqlError;
 use crate::ddl::tables::column_types::ColumnType;
-use crate::ddl::types::composite_types::check_column_type;
+use crate::ddl::types::type_checks::check_column_type;
 use crate::lower::definitions::{collation_of, columns_read, compile_default, compile_generated, compile_stored};
 use crate::lower::environment::SessionEnvironment;
 use crate::planner::statement_context::StatementContext;

@@ -7,7 +7,7 @@ use sqlparser::ast::{self, ColumnOption, CreateTable};
 
 use crate::SqlError;
 use crate::ddl::tables::column_types::ColumnType;
-use crate::ddl::tables::partitions::{check_parent, check_permanence};
+use crate::ddl::tables::inheritance::{check_parent, check_permanence};
 use crate::ddl::tables::table_builder::TableBuilder;
 use crate::names::inherited::kind_in;
 

@@ -13,18 +13,18 @@ use quire_types::{ConstraintDef, ConstraintKind, Inheritance, PartitionBound, Ri
 use sqlparser::ast::{ForValues, ObjectName};
 
 use crate::SqlError;
-use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::errors::datafusion_error;
-use crate::ddl::tables::alter_table::carry_out;
-use crate::ddl::tables::altered_children::{pass_on_constraints, share_spellings};
 use crate::ddl::tables::altered_definition::Alteration;
 use crate::ddl::tables::altered_rows::check_constraint;
+use crate::ddl::tables::apply_alteration::carry_out;
+use crate::ddl::tables::inheritance::{check_parent, check_permanence};
+use crate::ddl::tables::inherited_constraints::{pass_on_constraints, share_spellings};
 use crate::ddl::tables::inherited_definitions::check_same_type;
 use crate::ddl::tables::partition_bounds::bound_of;
 use crate::dml::batches::partition_rows::places;
 use crate::dml::own_queries::{compose, select, stored_rows};
 use crate::dml::response::Response;
-use crate::names::inherited::{constraint_above, constraints_below, kind_in, referenced_with};
+use crate::names::inherited::{constraints_below, kind_in, referenced_with};
 use crate::names::resolver::{Relation, Resolver};
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
@@ -354,36 +354,4 @@ pub(crate) fn own_of(table: &TableDef) -> (Vec<quire_types::ColumnId>, Vec<Strin
     let is_check = |constraint: &&ConstraintDef| matches!(constraint.kind, ConstraintKind::Check(_));
     let checks = table.constraints.iter().filter(is_check).map(|check| check.name.clone()).collect();
     (table.columns.iter().map(|column| column.id).collect(), checks)
-}
-
-/// 42809 for what no table inherits from.
-pub(crate) fn check_parent(parent: &TableDef) -> Result<(), SqlError> {
-    let what = match (parent.is_partitioned(), parent.is_partition()) {
-        (true, _) => "partitioned table",
-        (_, true) => "partition",
-        _ => return Ok(()),
-    };
-    Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("cannot inherit from {what} \"{}\"", parent.name)))
-}
-
-/// 42809: nobody else has a session's temporary tables.
-pub(crate) fn check_permanence(parent: &TableDef, child: &TableDef) -> Result<(), SqlError> {
-    match (parent.schema == TEMP_SCHEMA, child.schema == TEMP_SCHEMA) {
-        (true, false) => {
-            Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("cannot inherit from temporary relation \"{}\"", parent.name)))
-        }
-        (false, true) if child.is_partition() || parent.is_partitioned() => {
-            let message = format!("cannot create a temporary relation as partition of permanent relation \"{}\"", parent.name);
-            Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, message))
-        }
-        _ => Ok(()),
-    }
-}
-
-/// 2BP01 for an index that a table above needs.
-pub(crate) fn check_not_inherited(transaction: &Transaction, table: &TableDef, ordinal: usize) -> Result<(), SqlError> {
-    let Some((parent, above)) = constraint_above(transaction.catalog(), table, ordinal) else { return Ok(()) };
-    let (name, other) = (&table.constraints[ordinal].name, &parent.constraints[above].name);
-    Err(SqlError::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, format!("cannot drop index {name} because index {other} requires it"))
-        .with_hint(format!("You can drop index {other} instead.")))
 }

@@ -7,7 +7,7 @@ use quire_types::{ColumnDef, ColumnId, TableDef, TableId};
 
 use crate::SqlError;
 use crate::base::oids::new_oid;
-use crate::ddl::types::composite_types::check_column_type;
+use crate::ddl::types::type_checks::check_column_type;
 
 /// Columns of a table, as in Postgres.
 pub(crate) const COLUMNS_MAX: usize = 1600;

@@ -25,7 +25,7 @@ use crate::ddl::tables::expressions::{condition_text, default_text, generated_te
 use crate::ddl::tables::foreign_key_options::set_on_delete;
 use crate::ddl::tables::partition_bounds::check_keys;
 use crate::ddl::tables::plain_table::{COLUMNS_MAX, duplicate_column};
-use crate::ddl::types::composite_types::{check_column_type, check_unique_keys};
+use crate::ddl::types::type_checks::{check_column_type, check_unique_keys};
 use crate::lower::definitions::{columns_read, index_column_names};
 use crate::names::resolver::Resolver;
 use crate::names::sequence_defaults::sequence_default;

@@ -10,8 +10,8 @@ use sqlparser::ast;
 
 use crate::SqlError;
 use crate::ddl::rewritten_definitions::Rewriting;
-use crate::ddl::tables::alter_table::carry_out;
 use crate::ddl::tables::altered_definition::Alteration;
+use crate::ddl::tables::apply_alteration::carry_out;
 use crate::lower::environment::SessionEnvironment;
 use crate::names::resolver::Resolver;
 use crate::planner::statement_context::StatementContext;

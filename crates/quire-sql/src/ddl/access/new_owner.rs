@@ -1,0 +1,76 @@
+//! Gives an object to a new owner, after checking that the current role may do so.
+
+use quire_syntax::statements::access::RoleName;
+use quire_types::{AccessChange, Catalog, Rights, RightsTarget, RoleId, TableId};
+use sqlparser::ast::Owner as SyntaxOwner;
+
+use crate::SqlError;
+use crate::ddl::access::role_access::{change, denied, role_named};
+use crate::planner::statement_context::StatementContext;
+use crate::transaction::state::Transaction;
+
+/// The same within an ALTER TABLE that does more.
+pub(crate) fn give_to(
+    cx: &mut StatementContext,
+    table: TableId,
+    owner: &SyntaxOwner,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let owner = match owner {
+        SyntaxOwner::Ident(ident) => RoleName::Named(ident.clone()),
+        SyntaxOwner::CurrentRole | SyntaxOwner::CurrentUser => RoleName::Current,
+        SyntaxOwner::SessionUser => RoleName::Session,
+    };
+    let owner = role_named(cx, &owner, transaction.catalog())?;
+    give(cx, "ALTER TABLE", RightsTarget::Relation(table), owner, transaction)
+}
+
+/// Gives something to another owner: by its owner, who must be a member of the new one.
+pub(crate) fn give(
+    cx: &mut StatementContext,
+    what: &str,
+    target: RightsTarget,
+    owner: RoleId,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    cx.require(target, Rights::OWNERSHIP, transaction)?;
+    let current = cx.cell.identity()?.current;
+    let access = &transaction.catalog().access;
+    if !access.is_member(current, owner) {
+        return Err(denied(format!("must be member of role \"{}\"", access.name_of(owner))));
+    }
+    for target in with_sequences(target, transaction.catalog()) {
+        set_owner(what, target, owner, transaction)?;
+    }
+    Ok(())
+}
+
+/// A table with the sequences that its columns own.
+fn with_sequences(target: RightsTarget, catalog: &Catalog) -> Vec<RightsTarget> {
+    let RightsTarget::Relation(id) = target else { return vec![target] };
+    let owned = catalog.sequences.values().filter(|sequence| sequence.owner.is_some_and(|(table, _)| table == id));
+    std::iter::once(target).chain(owned.map(|sequence| RightsTarget::Relation(sequence.id))).collect()
+}
+
+/// The new owner has the grants of the old one, too.
+pub(super) fn set_owner(what: &str, of: RightsTarget, now: RoleId, transaction: &mut Transaction) -> Result<(), SqlError> {
+    let catalog = transaction.catalog().clone();
+    let was = catalog.owner_of(of);
+    if was == now {
+        return Ok(());
+    }
+    change(transaction, what, AccessChange::Owner { of, was, now })?;
+    let columns = catalog.access.grants.iter().filter(|(on, _)| match (on, of) {
+        (RightsTarget::Column(id, _), RightsTarget::Relation(of)) => *id == of,
+        (on, of) => **on == of,
+    });
+    for (on, grants) in columns {
+        let mut moved = vec![];
+        for grant in grants.iter() {
+            let of_new = |role| if role == was { now } else { role };
+            quire_types::Grant { to: of_new(grant.to), by: of_new(grant.by), ..*grant }.add_to(&mut moved);
+        }
+        change(transaction, what, AccessChange::Grants { on: *on, was: Some(grants.clone()), now: Some(moved.into()) })?;
+    }
+    Ok(())
+}

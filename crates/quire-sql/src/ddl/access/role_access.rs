@@ -1,0 +1,46 @@
+//! What all statements about roles and privileges share: looking up a role, and recording a change of access.
+
+use quire_error::sqlstate;
+use quire_syntax::identifiers::fold;
+use quire_syntax::statements::access::RoleName;
+use quire_types::{AccessChange, Catalog, CatalogChange, PUBLIC, RoleId};
+
+use crate::SqlError;
+use crate::planner::statement_context::StatementContext;
+use crate::transaction::state::Transaction;
+
+pub(crate) fn denied(message: impl Into<String>) -> SqlError {
+    SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, message)
+}
+
+/// 42704.
+pub(super) fn no_role(name: &str) -> SqlError {
+    SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("role \"{name}\" does not exist"))
+}
+
+/// The role that a statement names.
+pub(crate) fn role_named(cx: &StatementContext, name: &RoleName, catalog: &Catalog) -> Result<RoleId, SqlError> {
+    let identity = cx.cell.identity()?;
+    match name {
+        RoleName::Current => Ok(identity.current),
+        RoleName::Session => Ok(identity.session),
+        RoleName::Public => Err(no_role("public")),
+        RoleName::Named(ident) => {
+            let name = fold(ident);
+            let role = catalog.access.role_named(&name).map(|role| role.id);
+            role.ok_or_else(|| no_role(&name).at_span(ident.span))
+        }
+    }
+}
+
+/// Likewise, with everybody.
+pub(crate) fn grantee(cx: &StatementContext, name: &RoleName, catalog: &Catalog) -> Result<RoleId, SqlError> {
+    if matches!(name, RoleName::Public) { Ok(PUBLIC) } else { role_named(cx, name, catalog) }
+}
+
+// --- owners -------------------------------------------------------------------------------
+
+/// Records a change.
+pub(crate) fn change(transaction: &mut Transaction, what: &str, change: AccessChange) -> Result<(), SqlError> {
+    transaction.change(what, CatalogChange::Access(change))
+}

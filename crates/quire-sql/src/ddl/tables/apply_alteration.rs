@@ -1,0 +1,67 @@
+//! Applies an altered table definition: checks or rewrites the existing rows, and records the new definition.
+
+use quire_error::sqlstate;
+use quire_types::{CatalogChange, ColumnId, ConstraintKind};
+
+use crate::SqlError;
+use crate::ddl::indexes::index_forms::check_indexes;
+use crate::ddl::tables::altered_definition::Alteration;
+use crate::ddl::tables::altered_rows::{check_existing_rows, is_enforced, rewrite_rows};
+use crate::ddl::tables::expressions::check_computable;
+use crate::ddl::tables::table_builder::NewTable;
+use crate::dml::constraints::deferred_constraints::check_settled;
+use crate::planner::statement_context::StatementContext;
+use crate::transaction::state::Transaction;
+
+/// Checks the rows or writes them again, and records the new definition.
+pub(crate) async fn carry_out(
+    cx: &mut StatementContext,
+    mut alteration: Alteration<'_>,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    alteration.note_constraints();
+    alteration.rebind_constraints()?;
+    let added_keys: Vec<ColumnId> = alteration
+        .def()
+        .constraints
+        .iter()
+        .zip(&alteration.origins)
+        .filter_map(|(c, origin)| match &c.kind {
+            ConstraintKind::PrimaryKey(columns) if origin.is_none() => Some(columns.clone()),
+            _ => None,
+        })
+        .flatten()
+        .collect();
+    for id in added_keys {
+        alteration.forbid_null(id)?;
+    }
+    let Alteration { old, builder, mut origins, not_null, conversions, keeps_equal, added, rewrite, .. } = alteration;
+    check_settled(cx, &old, transaction).await?;
+    let NewTable { mut def, sequences, notices, .. } = builder.finish()?;
+    notices.into_iter().for_each(|notice| cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, notice));
+    origins.resize(def.constraints.len(), None);
+    // Values may become others where no type does.
+    if def == *old && sequences.is_empty() && !rewrite {
+        return Ok(());
+    }
+    def.version = old.version + 1;
+    let rewrite =
+        rewrite || added.iter().any(|id| def.column(*id).is_some_and(crate::ddl::tables::altered_definition::takes_from_sequence));
+    check_indexes(&def, transaction.catalog())?;
+    check_computable(cx, &def)?;
+    for sequence in sequences {
+        transaction.change("ALTER TABLE", CatalogChange::CreateSequence(sequence))?;
+    }
+    let new = def.constraints.iter().zip(&origins).filter(|(one, origin)| origin.is_none() && !is_enforced(&def, one, transaction));
+    let new: Vec<_> = new.map(|(constraint, _)| constraint).collect();
+    transaction.touch_referenced("ALTER TABLE", &def, &new)?;
+    if def.is_partitioned() {
+        // Its partitions have the rows.
+        return transaction.redefine("ALTER TABLE", def, &origins);
+    }
+    let new = crate::ddl::tables::altered_rows::NewDefinition { old, def, origins, not_null, conversions, keeps_equal };
+    match rewrite {
+        true => rewrite_rows(cx, new, transaction).await,
+        false => check_existing_rows(cx, new, transaction).await,
+    }
+}

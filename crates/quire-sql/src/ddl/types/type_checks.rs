@@ -1,0 +1,48 @@
+//! Checks that a type can be used for a column or in a key.
+
+use quire_error::sqlstate;
+use quire_functions::functions::is_spelled_once;
+use quire_types::{AttributeDef, Catalog, SqlType, TableDef, TypeId};
+
+use crate::SqlError;
+use crate::ddl::indexes::index_forms::type_of;
+
+/// 42P16 for a column of rows of no declared type, and 0A000 for one of a relation's rows.
+pub(crate) fn check_column_type(name: &str, ty: SqlType) -> Result<(), SqlError> {
+    match ty.element().unwrap_or(ty) {
+        SqlType::Composite(TypeId::RECORD) | SqlType::Void => {
+            Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, format!("column \"{name}\" has pseudo-type {}", ty.name())))
+        }
+        SqlType::Composite(id) if !id.is_defined() => {
+            let error = SqlError::unsupported("a column of the type of a relation's rows");
+            Err(error.with_hint("Make a composite type of the same columns: CREATE TYPE."))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// 0A000 for a type of a unique key whose values may be equal and be kept in different texts: keys are told apart by what is kept.
+fn check_key_type(catalog: &Catalog, ty: SqlType) -> Result<(), SqlError> {
+    match (ty, ty.element()) {
+        (SqlType::Composite(id), _) => check_key_attributes(&catalog.attributes(id).unwrap_or_default()),
+        (_, Some(SqlType::Composite(_))) => Err(SqlError::unsupported("a unique key over arrays of a composite type")),
+        _ => Ok(()),
+    }
+}
+
+pub(super) fn check_key_attributes(attributes: &[AttributeDef]) -> Result<(), SqlError> {
+    let Some(attribute) = attributes.iter().find(|attribute| attribute.is_dropped || !is_spelled_once(attribute.ty)) else { return Ok(()) };
+    let what = if attribute.is_dropped { "a dropped attribute".into() } else { format!("an attribute of type {}", attribute.ty.name()) };
+    Err(SqlError::unsupported(format!("a unique key over a composite type with {what}")))
+}
+
+/// The types of what a table's unique keys are over.
+pub(super) fn key_types(table: &TableDef) -> impl Iterator<Item = SqlType> {
+    let columns = table.unique_keys().flat_map(|(_, _, columns)| columns).filter_map(|id| table.column(*id));
+    let computed = table.constraints.iter().filter_map(|constraint| constraint.kind.unique_form()).flat_map(|form| &form.keys);
+    columns.map(|column| column.ty).chain(computed.map(|key| type_of(table, key)))
+}
+
+pub(crate) fn check_unique_keys(catalog: &Catalog, table: &TableDef) -> Result<(), SqlError> {
+    key_types(table).try_for_each(|ty| check_key_type(catalog, ty))
+}
