@@ -1,4 +1,5 @@
-//! Picks scattered rows out of segments. Each value needs a strip of some kilobytes, which thus never crosses the network.
+//! Picks scattered rows out of segments on the storage node. Each value needs a strip of some kilobytes, which thus never crosses the
+//! network.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, HashMap};
@@ -18,27 +19,28 @@ use tokio::sync::Semaphore;
 use crate::pages::{PageStore, ReadPart, SHORT_WORK_BYTES_MAX};
 use crate::rpc::scans::field;
 
-/// Requests that are served at once, each with up to [`READ_BYTES_MAX`] in memory. Others wait.
+/// The maximum number of concurrent row pick requests, each with up to [`READ_BYTES_MAX`] in memory. Further requests wait.
 const OPEN_MAX: usize = 16;
-/// Rows times columns of a request; and the values that it may decode for them, which take some tens of milliseconds.
+/// The maximum rows times columns of one pick request. The next limit bounds the values decoded for it, which take some tens of
+/// milliseconds.
 const VALUES_MAX: usize = 1 << 17;
 const DECODED_VALUES_MAX: usize = 16 << 20;
-/// A reply of so many bytes is encoded sooner than another thread could begin.
+/// The maximum size of a reply that is encoded inline, which is faster than handing it to another thread.
 const INLINE_BYTES_MAX: usize = 64 << 10;
-/// Footers and directories in memory: enough for some 300 million rows.
+/// The capacity of the cache of segment footers and strip directories: enough for some 300 million rows.
 const OPENED_BYTES_MAX: usize = 128 << 20;
-/// Dictionaries in memory. To decompress one can take as long as to pick a hundred values.
+/// The capacity of the dictionary cache. Decompressing one dictionary can take as long as picking a hundred values.
 const DICTIONARIES_BYTES_MAX: usize = 64 << 20;
-/// A request for at most so many strips, with so many values in all, is short work.
+/// The maximum number of strips in a pick request that is served inline on a runtime thread.
 const SHORT_WORK_STRIPS_MAX: usize = 64;
 const SHORT_WORK_VALUES_MAX: usize = 128 << 10;
-/// A parsed footer takes about so many times its bytes.
+/// The approximate ratio of a parsed footer's memory to its encoded size.
 const FOOTER_GROWTH: usize = 8;
 
-/// Why rows were not picked.
+/// The reason that a row pick request failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PickError {
-    /// Bytes cannot be read.
+    /// A part of the segment could not be read.
     #[error(transparent)]
     Page(#[from] PageError),
     /// The request does not fit the segment.
@@ -63,14 +65,14 @@ struct Opened {
     bytes: usize,
 }
 
-/// What is read of one segment.
+/// The strips and dictionaries that a pick request reads from one segment.
 struct Plan {
     segment: Arc<SegmentMeta>,
     opened: Arc<Opened>,
     rows: usize,
-    /// For each column; `None` if the segment lacks it.
+    /// The strip reads for each requested column; `None` if the segment lacks the column.
     columns: Vec<Option<Vec<Pick>>>,
-    /// Those that were in memory when the plan was made.
+    /// The dictionaries that were already cached when the plan was made.
     dictionaries: HashMap<PageId, Arc<StripDictionary>>,
 }
 
@@ -79,7 +81,7 @@ impl Plan {
         self.columns.iter().flatten().flatten()
     }
 
-    /// The strips, and once each dictionary that is not in memory.
+    /// Returns the plan's reads: every strip, and each uncached dictionary once.
     fn reads(&self) -> impl Iterator<Item = PageRead> {
         let lacking = self.picks().filter_map(|pick| pick.dictionary).filter(|read| !self.dictionaries.contains_key(&read.page));
         let lacking: BTreeMap<_, _> = lacking.map(|read| (read.offset, read)).collect();
@@ -94,7 +96,7 @@ impl Plan {
         }))
     }
 
-    /// `None` if the reply gets too long.
+    /// Reads and decodes the plan's values. Returns `None` if the reply would exceed its size limit.
     fn values(&self, reply: &Reply, read: ReadPart<'_>) -> Result<Option<Values>, PickError> {
         let reserved = Cell::new(0);
         let values = self.gather(reply, read, &|bytes| {
@@ -125,10 +127,10 @@ impl Plan {
     }
 }
 
-/// What is picked of one segment: the arrays of each column.
+/// The values picked from one segment, as a list of arrays for each column.
 type Values = Vec<Vec<ArrayRef>>;
 
-/// What the segments of one request share.
+/// The state shared by all segments of one pick request.
 struct Reply {
     columns: Vec<(ColumnId, SqlType)>,
     /// The size of the values so far.
@@ -156,7 +158,7 @@ impl Picker {
         }
     }
 
-    /// The rows at ascending positions of segments, encoded like delta rows; `None` if that is too much work.
+    /// Fetches the rows at ascending positions of segments, encoded like delta rows. Returns `None` if the request exceeds the work limits.
     pub(crate) async fn pick(
         &self,
         rows: Vec<(Arc<SegmentMeta>, Vec<u32>)>,
@@ -184,7 +186,8 @@ impl Picker {
         Ok(Some(if is_small { encode()? } else { task::blocking(encode).await? }))
     }
 
-    /// From a directory, each strip is decoded as soon as it is read, while the processor's cache has it.
+    /// Reads and decodes one segment's values. From a local directory, each strip is decoded as soon as it is read, while it is in the CPU
+    /// cache.
     async fn values(&self, plan: Arc<Plan>, reply: Arc<Reply>) -> Result<Option<Values>, PickError> {
         let (reads, shared) = (plan.reads().collect::<Vec<_>>(), (plan.clone(), reply.clone()));
         if let Some(values) = self.store.read_directly(&reads, reply.is_short_work, move |read| shared.0.values(&shared.1, read).ok()).await

@@ -1,7 +1,7 @@
-//! Back-pressure: commits to a table whose delta or small segments outgrow their bounds wait a little before they are proposed.
+//! Back-pressure: commits to a table whose delta or small segments exceed their limits are delayed before they are proposed.
 //!
-//! The wait grows with the excess, so writers come down to the pace at which rows are sealed and merged. It is never an error, and other
-//! tables' commits do not wait.
+//! The delay grows with the excess, so writers slow to the pace of sealing and merging. It is never an error, and commits to other tables
+//! are not delayed.
 
 use std::time::Duration;
 
@@ -9,40 +9,40 @@ use quire_types::{Commit, TableView, View};
 
 use crate::compact::choose::is_small;
 
-/// Longest wait of one commit. A client has 30 s for an answer, in which it asks a few times.
+/// The maximum back-pressure delay of one commit. A client waits 30 s for an answer, and retries a few times within that.
 const DELAY_MAX: Duration = Duration::from_secs(1);
-/// The wait is longest at so many times a bound.
+/// The multiple of a limit at which the back-pressure delay reaches its maximum.
 const WORST: f64 = 4.0;
 
-/// Bounds of one table above which commits to it wait.
+/// The per-table limits above which commits to the table are delayed.
 #[derive(Clone, Debug)]
 pub struct PressureOptions {
-    /// Rows in its delta.
+    /// The number of rows in a table's delta above which commits are delayed.
     pub delta_rows_max: u64,
-    /// Bytes of encoded rows in its delta.
+    /// The encoded size of a table's delta above which commits are delayed.
     pub delta_bytes_max: u64,
-    /// Batches in its delta, one a commit.
+    /// The number of batches in a table's delta, one per commit, above which commits are delayed.
     pub delta_batches_max: u64,
-    /// Segments that wait to be merged.
+    /// The number of a table's small, unmerged segments above which commits are delayed.
     pub small_segments_max: u64,
 }
 
 impl Default for PressureOptions {
-    /// Four times what makes a seal due (eight times for batches: ten thousand commits a second bring 1,000 between two looks), and four
-    /// times the small segments that compaction leaves.
+    /// The default limits are four times the thresholds of a seal (eight times for batches: ten thousand commits a second add 1,000 between
+    /// two checks), and four times the small segments that compaction leaves.
     fn default() -> Self {
         PressureOptions { delta_rows_max: 524_288, delta_bytes_max: 256 << 20, delta_batches_max: 8192, small_segments_max: 128 }
     }
 }
 
-/// How long the commit waits: as the worst of the tables demands that it inserts into or deletes from.
+/// Computes a commit's back-pressure delay from the most overloaded table that it inserts into or deletes from.
 pub(crate) fn delay(view: &View, commit: &Commit, options: &PressureOptions) -> Duration {
     let written = commit.writes.iter().filter(|w| w.row_count > 0 || !w.segments.is_empty() || w.deletes_rows());
     let worst = written.filter_map(|w| view.tables.get(&w.table)).map(|rows| excess(rows, options)).fold(0.0, f64::max);
     DELAY_MAX.mul_f64(((worst - 1.0) / (WORST - 1.0)).clamp(0.0, 1.0))
 }
 
-/// The largest of the table's measures as a multiple of its bound.
+/// Returns the highest ratio of a table's delta size or small segment count to its limit.
 fn excess(rows: &TableView, options: &PressureOptions) -> f64 {
     let share = |measure: u64, bound: u64| measure as f64 / bound.max(1) as f64;
     // Segments are counted only when there are enough of them to matter.

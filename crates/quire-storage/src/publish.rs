@@ -1,7 +1,8 @@
-//! Iceberg: the leader describes the tables of published databases to other engines, all of a database at one LSN.
+//! Iceberg publishing: the leader exposes the tables of published databases to other engines, all tables of a database at one LSN.
 //!
-//! Nothing of it is in the log, and a new leader begins anew. `table` makes a table's snapshot out of what `segment` makes of each segment,
-//! `numerics` measures values for the choice of decimal types, and `files` puts the objects and removes those that no recent snapshot names.
+//! None of this is in the log, and a new leader starts over. `table` builds a table's snapshot from the data files that `segment` prepares,
+//! `numerics` measures values to choose decimal types, and `files` uploads the objects and removes those that no recent snapshot
+//! references.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,25 +29,26 @@ mod table;
 use files::Files;
 use table::Table;
 
-/// Between two looks for changes.
+/// The interval between the Iceberg publisher's checks for changes.
 const TICK: Duration = Duration::from_secs(1);
-/// Between two snapshots of a database, at least. With the work of a round, the newest one is less than 15 s old.
+/// The minimum interval between two Iceberg snapshots of a database. Including a round's work, the newest snapshot is less than 15 s old.
 const INTERVAL: Duration = Duration::from_secs(7);
-/// A round begins to read no large segment after so long. The segment's table is late, and the others are not.
+/// The time after which a publishing round starts reading no more large segments. Only the tables of those segments then lag behind.
 const READING_MAX: Duration = Duration::from_secs(3);
-/// A smaller segment is read however long the round has taken, so that a table's seals do not wait for another table's load.
+/// The size from which a segment counts as large. Smaller segments are read however long the round has taken, so that a table's seals do
+/// not wait for another table's load.
 const LARGE_BYTES: u64 = 4 << 20;
-/// Tables whose objects are put at once.
+/// The number of tables published concurrently.
 const TABLES_AT_ONCE: usize = 16;
-/// The files of a replaced snapshot stay for so long, if the history keeps its segments.
+/// How long the files of a replaced Iceberg snapshot are kept, if the history retains its segments that long.
 const KEEP: Duration = Duration::from_secs(3600);
 
-/// Where the Iceberg files of a log are.
+/// Returns the key prefix of a log's Iceberg files.
 pub(crate) fn folder(log: &str) -> String {
     format!("iceberg/{log}")
 }
 
-/// Why a table stays as it was published last.
+/// The reason that a table's Iceberg snapshot could not be updated.
 #[derive(Debug, thiserror::Error)]
 enum PublishError {
     #[error("its segments are being checked or converted")]
@@ -63,12 +65,12 @@ fn unreadable(error: impl ToString) -> PublishError {
     PublishError::Rows(error.to_string())
 }
 
-/// What readers are told.
+/// The current Iceberg publication status and metadata JSON of each table, by database.
 #[derive(Default)]
 pub(crate) struct Publications(Mutex<BTreeMap<DatabaseId, BTreeMap<TableId, (Publication, Arc<str>)>>>);
 
 impl Publications {
-    /// The tables of a database, without their metadata.
+    /// Returns the publication status of a database's tables, without their metadata JSON.
     pub(crate) fn of_database(&self, database: DatabaseId) -> Vec<Publication> {
         self.0.lock().get(&database).into_iter().flatten().map(|(_, (publication, _))| publication.clone()).collect()
     }
@@ -79,7 +81,7 @@ impl Publications {
     }
 }
 
-/// Publishes while its node leads.
+/// Publishes databases as Iceberg tables while its node is the leader.
 pub(crate) struct Publisher {
     replica: Arc<Replica>,
     objects: Objects,
@@ -87,11 +89,11 @@ pub(crate) struct Publisher {
     retired: Arc<RetiredSegments>,
     keep: Duration,
     pub(crate) publications: Arc<Publications>,
-    /// The oldest LSN at which a current snapshot's segments were all in their manifest.
+    /// The oldest LSN whose segments the current Iceberg snapshots still need.
     held: Mutex<Option<Lsn>>,
 }
 
-/// One publication of one database.
+/// One round of publishing one database as Iceberg tables.
 struct Round<'a> {
     publisher: &'a Publisher,
     files: &'a Files,
@@ -148,7 +150,7 @@ impl Publisher {
         }
     }
 
-    /// Publishes until the node's term ends.
+    /// Publishes Iceberg snapshots until this node's term as leader ends.
     async fn lead(&self, files: Files) {
         let term = self.replica.term();
         let leading = async {

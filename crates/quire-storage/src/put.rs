@@ -1,4 +1,4 @@
-//! Segments into the object store, before the log says that they are there.
+//! Uploads segments to the object store before a log entry references them.
 
 use bytes::Bytes;
 use quire_objects::{ObjectError, Objects};
@@ -7,15 +7,15 @@ use quire_types::SegmentMeta;
 /// Why a segment was not stored.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PutError {
-    /// The object store would not take it.
+    /// The object store rejected the segment.
     #[error(transparent)]
     Object(#[from] ObjectError),
-    /// An object has a name that was chosen at random. Not chance: two generators with one seed.
+    /// An object with this randomly chosen name already exists, which indicates two generators with the same seed.
     #[error("object {0} exists with other content")]
     Taken(String),
 }
 
-/// Stores segments under their names, durable when it returns; `by` says who writes, in the metric.
+/// Durably uploads segments and returns their metadata. `by` labels the writer in the metric.
 pub(crate) async fn all(objects: &Objects, segments: Vec<(SegmentMeta, Bytes)>, by: &'static str) -> Result<Vec<SegmentMeta>, PutError> {
     let mut metas = Vec::with_capacity(segments.len());
     for (meta, bytes) in segments {

@@ -1,21 +1,22 @@
-//! Read leases: while much is read and nothing written, the leader promises with a snapshot that it will be the latest for some milliseconds.
+//! Read leases: during heavy reading without writes, the leader guarantees that a snapshot stays the latest for some milliseconds.
 //!
-//! Whatever could break the promise waits for its end: a proposal, or giving the lead away.
+//! Anything that could break the guarantee, a proposal or a leadership transfer, waits for the lease to end.
 
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use quire_kit::clock::{self, Instant};
 
-/// How long a promise holds, and so the longest that a write waits.
+/// The duration of a read lease, and so the longest that a write waits for one.
 pub(crate) const LEASE: Duration = Duration::from_millis(5);
-/// None is made so soon after a write: waiting takes a fiftieth of the writers' time at most.
+/// The time after a write during which no read lease is granted, so that writers spend at most a fiftieth of their time waiting.
 const QUIET: Duration = Duration::from_millis(250);
-/// Nor before so many snapshots were asked for without a pause: they have cost about what a write would wait.
+/// The number of snapshot requests without a pause before read leases are granted. Those requests have cost about as much as a write would
+/// wait.
 const SERIES: u32 = 16;
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// What a node has promised.
+/// Tracks the read leases that this node has granted.
 pub(crate) struct ReadLeases(Mutex<State>);
 
 struct State {
@@ -26,18 +27,19 @@ struct State {
     series: u32,
 }
 
-/// While it lives, nothing is promised.
+/// A guard that prevents new read leases while a change is in progress.
 #[must_use]
 pub(crate) struct Changing<'a>(&'a ReadLeases);
 
 impl ReadLeases {
-    /// What the process before this one has promised still holds.
+    /// Creates the lease tracker, assuming that a lease from the node's previous process may still hold.
     pub(crate) fn new() -> ReadLeases {
         let now = clock::now();
         ReadLeases(Mutex::new(State { until: now + LEASE, changes: 0, last_changed: now, last_asked: now, series: 0 }))
     }
 
-    /// A snapshot is asked for. True when this node changes nothing for [`LEASE`] from now, and has no change under way.
+    /// Registers a snapshot request and tries to grant a read lease. True means that no change is in progress and none starts for
+    /// [`LEASE`].
     pub(crate) fn grant(&self) -> bool {
         let mut state = self.0.lock();
         let now = clock::now();
@@ -50,7 +52,7 @@ impl ReadLeases {
         is_granted
     }
 
-    /// Waits until no promise holds.
+    /// Waits until all read leases have expired, and returns a guard that prevents new ones.
     pub(crate) async fn end(&self) -> Changing<'_> {
         let until = {
             let mut state = self.0.lock();
@@ -83,7 +85,7 @@ mod tests {
 
     use super::*;
 
-    /// How many of so many snapshots in a row have a lease.
+    /// Requests `asked` snapshots in a row and counts those that get a lease.
     fn granted(leases: &ReadLeases, asked: u32) -> usize {
         (0..asked).filter(|_| leases.grant()).count()
     }

@@ -1,7 +1,7 @@
 //! Leases on old snapshots, which compute nodes renew.
 //!
-//! Each node hears it for itself and keeps what it has for them. Nothing of it is in the log: who has just started waits until every reader must
-//! have been heard, before it gives up anything that left earlier.
+//! Each storage node receives the renewals itself and retains data accordingly. Leases are not in the log, so a node that has just started
+//! waits one lease period before it releases anything retired earlier.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -10,34 +10,34 @@ use parking_lot::Mutex;
 use quire_kit::clock::{self, Instant};
 use quire_types::Lsn;
 
-/// A compute node says it every few seconds. One that has been silent for so long reads nothing any more.
+/// The duration of a reader's lease on an old snapshot. Compute nodes renew it every few seconds.
 const LEASE: Duration = Duration::from_secs(60);
-/// Of the disk, this share must be free for old rows to be kept for readers: commits need it more.
+/// One part in this many of the disk must be free for old rows to be retained for readers. Commits need the space more.
 const FREE_SHARE: u64 = 8;
 
 /// The id of the Iceberg publisher, which needs old objects and no old delta rows. The ids of other readers are random.
 pub(crate) const PUBLISHER: u128 = 0;
 pub(crate) const PUBLISHER_NAME: &str = "iceberg";
 
-/// Which snapshots they are.
+/// The registry of the oldest snapshots that readers still use.
 pub(crate) struct Readers {
     by_id: Mutex<HashMap<u128, Reader>>,
-    /// Nobody reads longer: a transaction that was forgotten keeps what it saw for no more.
+    /// The maximum time that data is retained for a reader, so that an abandoned transaction does not hold it forever.
     longest: Duration,
-    /// A reader may begin so far back.
+    /// How far in the past a time travel reader may start.
     history: Duration,
-    /// What was said earlier was not heard.
+    /// When this node started receiving lease renewals.
     listening_since: Instant,
 }
 
-/// A compute node.
+/// A compute node's lease on its oldest snapshot.
 #[derive(Clone, Debug)]
 pub(crate) struct Reader {
-    /// For people.
+    /// The reader's display name.
     pub(crate) name: String,
-    /// Its oldest snapshot.
+    /// The LSN of the reader's oldest snapshot.
     pub(crate) oldest: Lsn,
-    /// When it first said so: time since 1970-01-01 UTC.
+    /// When the reader first reported this oldest snapshot, as time since 1970-01-01 UTC.
     pub(crate) since: Duration,
     said: Instant,
 }
@@ -47,17 +47,17 @@ impl Readers {
         Readers { by_id: Mutex::default(), longest, history: Duration::ZERO, listening_since: clock::now() }
     }
 
-    /// With readers of earlier points.
+    /// Sets how far in the past time travel readers may start.
     pub(crate) fn with_history(self, history: Duration) -> Readers {
         Readers { history, ..self }
     }
 
-    /// A compute node reads at this snapshot and later ones.
+    /// Renews a reader's lease on the snapshot `oldest` and all later ones.
     pub(crate) fn hold(&self, reader: u128, name: &str, oldest: Lsn) {
         self.hold_from(reader, name, oldest, clock::now());
     }
 
-    /// It begins to read at this one, whatever else it reads at.
+    /// Extends a reader's lease to also cover the snapshot at `lsn`.
     pub(crate) fn hold_also(&self, reader: u128, lsn: Lsn) {
         let known = self.by_id.lock().get(&reader).map(|known| (known.name.clone(), known.oldest));
         let (name, oldest) = known.unwrap_or_default();
@@ -72,12 +72,12 @@ impl Readers {
         all.insert(reader, Reader { name, oldest, since, said: now });
     }
 
-    /// Whether somebody needs what no snapshot from `lsn` on has, which left so long ago.
+    /// Whether a reader may still need data that was retired at `lsn`, `age` ago.
     pub(crate) fn need(&self, lsn: Lsn, age: Duration) -> bool {
         self.need_at(lsn, age, clock::now())
     }
 
-    /// Likewise of objects, which are still there for a reader that begins at the end of the history.
+    /// Whether a reader, a time travel query or the Iceberg publisher may still need objects that were retired at `lsn`, `age` ago.
     pub(crate) fn need_objects(&self, lsn: Lsn, age: Duration) -> bool {
         let beyond = age.saturating_sub(self.history);
         let is_published = self.by_id.lock().get(&PUBLISHER).is_some_and(|known| known.oldest < lsn && clock::since(known.said) < LEASE);
@@ -92,19 +92,19 @@ impl Readers {
                 || self.by_id.lock().iter().any(|(id, known)| *id != PUBLISHER && known.oldest < lsn && now - known.said < LEASE))
     }
 
-    /// Those who read now.
+    /// Returns the readers whose leases are current.
     pub(crate) fn all(&self) -> Vec<Reader> {
         let now = clock::now();
         self.by_id.lock().values().filter(|known| now - known.said < LEASE).cloned().collect()
     }
 
-    /// There is no room to keep anything for them.
+    /// Drops all readers' leases, for when the disk has no room to retain their data.
     pub(crate) fn forget(&self) {
         self.by_id.lock().clear();
     }
 }
 
-/// Whether a disk with so many free bytes has room for what only old snapshots name.
+/// Whether a disk with these free and total bytes has room to retain data for old snapshots.
 pub(crate) fn has_room((free, total): (u64, u64)) -> bool {
     free >= total / FREE_SHARE
 }

@@ -1,32 +1,32 @@
-//! What NOTIFY has told, as far back as those may ask who lost the leader for a while.
+//! A buffer of recent NOTIFY messages, for listeners that lost their connection to the leader for a while.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use quire_types::{Lsn, Notification};
 
-/// Notifications that are remembered, in bytes: some hundred thousand of the usual size, and so the several seconds that an election takes. Who
-/// listens and was away for longer has missed some.
+/// The capacity of the notification buffer: some hundred thousand of the usual size, which covers the seconds that an election takes. A
+/// listener that is away for longer misses some.
 const REMEMBERED_BYTES_MAX: usize = 32 << 20;
 
-/// What one commit told.
+/// The NOTIFY messages of one commit.
 #[derive(Debug)]
 pub(crate) struct ToldBy {
     pub(crate) lsn: Lsn,
     pub(crate) notifications: Vec<Notification>,
 }
 
-/// In memory only, on each node: all of them apply the same commits.
+/// A node's in-memory buffer of recent notifications. All nodes have one, since all apply the same commits.
 #[derive(Default)]
 pub(crate) struct Notified {
-    /// Nothing is missing that was told after this.
+    /// The LSN after which the buffer has every notification.
     after: Lsn,
     commits: VecDeque<Arc<ToldBy>>,
     bytes: usize,
 }
 
 impl Notified {
-    /// Of a node that has got its state without applying what led there.
+    /// Creates an empty buffer for a node that loaded its state at `lsn` without applying the earlier entries.
     pub(crate) fn beginning_at(lsn: Lsn) -> Notified {
         Notified { after: lsn, ..Notified::default() }
     }
@@ -41,7 +41,7 @@ impl Notified {
         }
     }
 
-    /// What was told after `lsn`, in order; `None` when some of it may be forgotten.
+    /// Returns the notifications committed after `lsn`, in order; `None` if some may have been evicted.
     pub(crate) fn since(&self, lsn: Lsn) -> Option<Vec<Arc<ToldBy>>> {
         let from = self.commits.partition_point(|told| told.lsn <= lsn);
         (lsn >= self.after).then(|| self.commits.range(from..).cloned().collect())

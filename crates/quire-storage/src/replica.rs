@@ -1,4 +1,4 @@
-//! This node's copy of the database as the rest of the service uses it: read the view, propose to the log.
+//! This node's replica as the rest of the service uses it: reading the view and proposing to the log.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -26,25 +26,25 @@ use crate::recent_notifications::{Notified, ToldBy};
 use crate::store::{Family, OrderedStore, StoreFailure};
 use crate::store_clock::StoreClock;
 
-/// Log entries whose changes are kept for callers that are a little behind; others get everything.
+/// The number of recent log entries whose changes are cached for callers that lag slightly. Other callers get the whole view.
 const RECENT_MAX: usize = 4096;
-/// Changes in them.
+/// The maximum total number of changes cached for recent log entries.
 const RECENT_CHANGES_MAX: usize = 65_536;
-/// The rows of an entry of at most so many bytes are kept with its changes, since who reads these will want them next: 32 MiB in all. More is
-/// worth a request of its own.
+/// The maximum size of an entry whose rows are cached with its changes, since readers will want them next: 32 MiB in all. Larger rows are
+/// worth their own request.
 pub(crate) const RECENT_ENTRY_BYTES_MAX: usize = 8 << 10;
 
-/// A majority says within this that the node still leads, also over a slow link. Who asked looks for another leader meanwhile.
+/// The timeout for a majority to confirm that this node leads, enough for a slow link. The caller looks for another leader meanwhile.
 const CONFIRM_MAX: Duration = Duration::from_secs(5);
 
-/// What the state machine shows the rest of the node.
+/// The state that the state machine publishes to the rest of the node: the view, recent changes and membership.
 #[derive(Default)]
 pub(crate) struct Published {
     inner: Mutex<Shown>,
     advanced: tokio::sync::Notify,
     agreed: Agreed,
     members: Mutex<Members>,
-    /// The group goes on without this node.
+    /// Whether this node has been removed from the group.
     left: AtomicBool,
     /// Why the node is not to be started again as it is.
     ended: OnceLock<String>,

@@ -1,10 +1,11 @@
-//! Manifests as records: which segments a table has, and what each of them is like.
+//! Persists manifests: which segments a table has, and each segment's metadata.
 //!
-//! From level 5 on each segment's description is written once, under its id, and the manifest has its name only. A description stays for as long
-//! as somebody may read the database as it was when the segment was there: compute nodes ask for it then. Before, the record in the manifest was
-//! the description, and for segments from that time it still is until they leave.
+//! From level 5 on a segment's metadata is written once under its id, and the manifest record has only the id. The metadata stays for as
+//! long as a snapshot that contains the segment can be read, since compute nodes ask for it. Below level 5 the manifest record held the
+//! metadata, and it still does for segments from that time until they are removed.
 //!
-//! From level 8 on several manifests may have a segment. It has left when the last of them lets go of it, and a clone of an earlier point brings it back.
+//! From level 8 on several manifests may share a segment. The segment is retired when the last manifest drops it, and a clone of an earlier
+//! point brings it back.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -19,24 +20,25 @@ use crate::store::{Family, OrderedStore, Write};
 
 const DESCRIPTION: u8 = b'S';
 const PLACE: u8 = b'e';
-/// Descriptions of segments that left, from level 8 on: a day of seals would be gigabytes. Older ones are read from the archive.
+/// The maximum number of retired segments whose metadata is stored, from level 8 on. A day of seals would take gigabytes; older metadata is
+/// read from the archive.
 const LEFT_MAX: usize = 4096;
 
-/// What must be known of the stored manifests to change them, without reading them again.
+/// In-memory bookkeeping about the persisted manifests, so that updates need not read the store.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Manifests {
-    /// Where in the manifest each segment's record lies.
+    /// The store key of each segment's manifest record, by table.
     places: HashMap<TableId, HashMap<SegmentId, Place>>,
-    /// How many manifests have each segment.
+    /// The number of manifests that contain each segment.
     uses: HashMap<SegmentId, u32>,
-    /// Those that have a description of their own, also after they left.
+    /// The segments that have a separate metadata record, including retired ones.
     described: HashSet<SegmentId>,
-    /// Those that left and are still described, by the entry that took them out.
+    /// The retired segments whose metadata is still stored, ordered by the LSN that retired them.
     left: BTreeSet<(Lsn, SegmentId)>,
     pub(super) level: Level,
 }
 
-/// Table, LSN and ordinal.
+/// The table, LSN and ordinal that make up the key of a manifest record.
 type Place = (TableId, u64, u64);
 
 fn place_key((table, lsn, ordinal): Place) -> Vec<u8> {
@@ -48,7 +50,7 @@ fn description(segment: &SegmentMeta) -> Write {
 }
 
 impl Manifests {
-    /// A segment joins a table's manifest at this LSN and ordinal.
+    /// Appends the writes that add a segment to a table's manifest at this LSN and ordinal.
     pub(super) fn add(&mut self, table: TableId, segment: &Arc<SegmentMeta>, (lsn, ordinal): (Lsn, u64), out: &mut Vec<Write>) {
         let place = (table, lsn.0, ordinal);
         if self.described.contains(&segment.id) && !self.has(segment.id) {
@@ -80,7 +82,7 @@ impl Manifests {
         }
     }
 
-    /// A segment leaves a table's manifest.
+    /// Appends the write that removes a segment from a table's manifest.
     pub(super) fn remove(&mut self, table: TableId, segment: SegmentId, out: &mut Vec<Write>) {
         let Some(place) = self.places.get_mut(&table).and_then(|places| places.remove(&segment)) else { return };
         out.push(Write::Delete(Family::State, place_key(place)));
@@ -90,7 +92,7 @@ impl Manifests {
         }
     }
 
-    /// The table's manifest is gone.
+    /// Removes the bookkeeping for a dropped or truncated table's manifest.
     pub(super) fn forget(&mut self, table: TableId) {
         self.places.remove(&table).unwrap_or_default().into_keys().for_each(|segment| self.release(segment));
     }
@@ -101,7 +103,7 @@ impl Manifests {
         }
     }
 
-    /// Notes what left by the entry at `lsn`, from level 5 on.
+    /// Appends the writes that record the segments retired by the entry at `lsn`. Used from level 5 on.
     pub(crate) fn note_left(&mut self, (lsn, at): (Lsn, LogTime), segments: &[Arc<SegmentMeta>], out: &mut Vec<Write>) {
         for segment in segments {
             out.push(removed_segments::write(lsn, at, segment));
@@ -115,7 +117,7 @@ impl Manifests {
         }
     }
 
-    /// Nobody reads any more what left up to here.
+    /// Appends the writes that delete the records and metadata of segments retired up to `through`.
     pub(crate) fn give_up(&mut self, through: Lsn, out: &mut Vec<Write>) {
         let later = self.left.split_off(&(Lsn(through.0 + 1), SegmentId(0)));
         let given_up = std::mem::replace(&mut self.left, later);
@@ -123,7 +125,7 @@ impl Manifests {
         out.extend(given_up.into_iter().filter_map(|(_, segment)| self.undescribe(segment)));
     }
 
-    /// Nobody has ever read what left.
+    /// Appends the writes that delete the metadata of all retired segments, for a restored log that has no old snapshots.
     pub(crate) fn settle(&mut self, out: &mut Vec<Write>) {
         let gone: Vec<SegmentId> = self.described.iter().filter(|segment| !self.has(**segment)).copied().collect();
         out.extend(gone.into_iter().filter_map(|segment| self.undescribe(segment)));
@@ -134,11 +136,11 @@ impl Manifests {
     }
 }
 
-/// Reads manifests record by record, in the order of their keys: descriptions come first.
+/// Rebuilds the manifest bookkeeping from stored records in key order, in which segment metadata comes first.
 #[derive(Default)]
 pub(super) struct Loading {
     manifests: Manifests,
-    /// When each segment left last.
+    /// The LSN at which each segment was last retired.
     left: HashMap<SegmentId, Lsn>,
     descriptions: HashMap<SegmentId, Arc<SegmentMeta>>,
 }
@@ -159,13 +161,13 @@ impl Loading {
         Manifests { left: left.map(|(segment, lsn)| (lsn, segment)).collect(), ..manifests }
     }
 
-    /// A segment of a manifest, by its name.
+    /// Loads a manifest record that holds only a segment id, and returns the change that adds the segment.
     pub(super) fn named(&mut self, key: &[u8], segment: SegmentId) -> Result<Change, LoadError> {
         let segment = self.descriptions.get(&segment).cloned().ok_or(LoadError::Damaged("segment without a description"))?;
         Ok(Change::joined(self.place(key, &segment)?, segment))
     }
 
-    /// Notes where a segment's record lies, and returns the table.
+    /// Registers the key of a segment's manifest record, and returns the record's table.
     pub(super) fn place(&mut self, key: &[u8], segment: &SegmentMeta) -> Result<TableId, LoadError> {
         let number = |from: usize| Some(u64::from_be_bytes(key.get(from..from + 8)?.try_into().ok()?));
         let ((table, lsn), ordinal) = number(1).zip(number(9)).zip(number(17)).ok_or(LoadError::Damaged("key of a segment"))?;
@@ -175,7 +177,7 @@ impl Loading {
     }
 }
 
-/// What a segment is like that may have left; `None` when it left long ago.
+/// Reads the stored metadata of a current or retired segment; `None` if the segment was retired too long ago.
 pub(crate) fn find(store: &dyn OrderedStore, segment: SegmentId) -> Result<Option<v1::SegmentMeta>, LoadError> {
     let Some(value) = store.get(Family::State, &key(DESCRIPTION, &[segment.0]))? else { return Ok(None) };
     match v1::StateRecord::decode(value).map(|record| record.record) {

@@ -1,4 +1,4 @@
-//! Segments that left the manifest, for as long as the database can be read as it was before: by LSN, table and segment.
+//! Persists the retired segments that earlier snapshots can still read, keyed by LSN, table and segment.
 
 use prost::Message;
 use quire_proto::v1::{self, state_record as r};
@@ -10,19 +10,19 @@ use crate::store::{Family, OrderedStore, Write};
 
 const PREFIX: u8 = b'R';
 
-/// Notes that a segment left by the entry at `lsn`.
+/// Returns the write that records that the entry at `lsn` retired a segment.
 pub(crate) fn write(lsn: Lsn, at: LogTime, segment: &SegmentMeta) -> Write {
     let SegmentMeta { id, table, term, bytes, .. } = segment;
     let retired = r::Retired { lsn: lsn.0, at_us: at.0, table: table.0, segment: id.0, term: term.0, bytes: *bytes };
     put(key(PREFIX, &[lsn.0, table.0.into(), id.0]), r::Record::Retired(retired))
 }
 
-/// Forgets those that left up to here.
+/// Returns the write that deletes the records of segments retired up to and including `through`.
 pub(crate) fn clear(through: Lsn) -> Write {
     Write::DeleteRange(Family::State, key(PREFIX, &[]), key(PREFIX, &[through.0 + 1]))
 }
 
-/// Those that are there, oldest first.
+/// Loads the records of retired segments, oldest first.
 pub(crate) fn load(store: &dyn OrderedStore) -> Result<Vec<Retired>, LoadError> {
     let found = store.scan(Family::State, &key(PREFIX, &[]), Some(key(PREFIX + 1, &[]).as_slice()), usize::MAX)?;
     let read = |value| match v1::StateRecord::decode(value).map(|record| record.record) {
@@ -32,7 +32,7 @@ pub(crate) fn load(store: &dyn OrderedStore) -> Result<Vec<Retired>, LoadError> 
     found.into_iter().map(|(_, value)| read(value)).collect()
 }
 
-/// As the node keeps it in memory.
+/// Converts a stored record of a retired segment to its in-memory form.
 fn of(retired: &r::Retired) -> Retired {
     Retired {
         at: LogTime(retired.at_us),

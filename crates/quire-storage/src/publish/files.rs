@@ -1,4 +1,5 @@
-//! The objects below `iceberg/<log>/`: each is put once, and removed some time after the last snapshot that names it was replaced.
+//! Manages the objects below `iceberg/<log>/`. Each is written once, and removed some time after the last snapshot that references it was
+//! replaced.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,21 +15,21 @@ use quire_types::{Lsn, TableId};
 use super::table::Table;
 use crate::replica::Replica;
 
-/// Between two collections.
+/// The minimum interval between garbage collections of Iceberg files.
 const COLLECT_INTERVAL: Duration = Duration::from_secs(5);
-/// A collection begins no further removals after so long, because the next snapshot waits for it.
+/// The time after which a collection of Iceberg files starts no further deletes, because the next snapshot waits for it.
 const COLLECT_MAX: Duration = Duration::from_secs(2);
 const REMOVED_AT_ONCE: usize = 64;
 
 pub(super) struct Files {
     objects: Objects,
-    /// What turns a key into a URL.
+    /// The prefix that turns an object key into a URL.
     root: String,
     folder: String,
     pub(super) keep: Duration,
-    /// By URL, since when no snapshot names the object.
+    /// The time since which no snapshot has referenced each object, by URL; `None` while it is in use.
     unused: Mutex<BTreeMap<String, Option<Instant>>>,
-    /// When the last collection was, and whether one has listed the objects of earlier leaders.
+    /// The time of the last collection, and whether the objects of earlier leaders have been listed.
     collected: Mutex<(Instant, bool)>,
 }
 
@@ -47,12 +48,12 @@ impl Files {
         self.url(&format!("{}/{table}", self.folder))
     }
 
-    /// A URL in `data` or `metadata` that no other leader chooses. The names of a folder sort by LSN.
+    /// Returns a new URL in a table's `data` or `metadata` folder, which no other leader chooses. The names sort by LSN.
     pub(super) fn new_url(&self, table: TableId, lsn: Lsn, (folder, suffix): (&str, &str)) -> String {
         format!("{}/{folder}/{:020}-{:016x}.{suffix}", self.location(table), lsn.0, random::u64())
     }
 
-    /// Puts an object unless it is there.
+    /// Uploads an Iceberg file unless it already exists.
     pub(super) async fn put(&self, url: &str, bytes: Bytes) -> Result<(), ObjectError> {
         self.unused.lock().insert(url.to_string(), None);
         metrics::counter!("quire_storage_written_bytes_total", "by" => "iceberg").increment(bytes.len() as u64);
@@ -63,7 +64,7 @@ impl Files {
         Ok(self.objects.head(&url[self.root.len()..]).await?.bytes)
     }
 
-    /// Removes the objects that these tables have not named for long enough.
+    /// Deletes the Iceberg files that none of these tables has referenced for the retention time.
     pub(super) async fn collect(&self, tables: Vec<&Table>, replica: &Replica) -> Result<(), ObjectError> {
         let (now, (last, has_listed)) = (clock::now(), *self.collected.lock());
         if now - last < COLLECT_INTERVAL {

@@ -10,11 +10,11 @@ use quire_types::{ColumnDef, ColumnId, RowId, RowSet, SegmentMeta};
 use super::segment::{Reader, with_values};
 use super::{PublishError, Round};
 
-/// The sizes of the live numerics of one segment.
+/// The digits needed by the live values of one segment's numeric columns.
 #[derive(Default)]
 pub(super) struct Measurement {
     pub(super) sizes: BTreeMap<ColumnId, NumericSize>,
-    /// The rows that raised a size. No size falls while they are all live.
+    /// The rows that increased a measured size. The sizes stay valid while all of these rows are live.
     widest: RowSet,
 }
 

@@ -1,4 +1,5 @@
-//! A segment as a data file: the segment itself, or a converted copy where readers would misread it; and its deleted positions.
+//! Publishes a segment as an Iceberg data file, with its position deletes. The file is the segment itself, or a converted copy if readers
+//! would misread the segment.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,13 +15,13 @@ use quire_types::{ColumnDef, ColumnId, ROW_ID_COLUMN, RowId, RowIds, RowSet, Seg
 
 use super::{PublishError, Round, unreadable};
 
-/// What is published of a segment.
+/// The Iceberg data file and position delete file of one segment.
 pub(super) struct Published {
-    /// The columns in which its rows have values, with their stored types and the scales of their decimals.
+    /// The columns for which the segment has values, with their stored types and decimal scales.
     columns: Vec<(ColumnId, SqlType, Option<i8>)>,
     pub(super) data: Arc<DataFile>,
     pub(super) is_copy: bool,
-    /// By column, the rows that a reader would misread.
+    /// The rows whose values an Iceberg reader would misread, by column.
     pub(super) misread: BTreeMap<ColumnId, RowSet>,
     pub(super) deletes: Option<Arc<DataFile>>,
     pub(super) may_have_new_deletes: bool,
@@ -43,7 +44,7 @@ impl Published {
         with_values(segment, columns).all(|column| self.columns.contains(&(column.id, column.ty, scales.get(&column.id).copied())))
     }
 
-    /// Checks the values of a segment, and converts it if need be.
+    /// Prepares a segment's Iceberg data file: checks the values, and writes a converted copy if needed.
     pub(super) async fn new(
         round: &Round<'_>,
         table: TableId,
@@ -75,7 +76,7 @@ impl Published {
         })
     }
 
-    /// Writes the segment's deleted positions if they have become more.
+    /// Writes a new position delete file for the segment if more of its rows have been deleted.
     pub(super) async fn delete(
         &mut self,
         round: &Round<'_>,
@@ -107,7 +108,8 @@ impl<'a> Reader<'a> {
         Ok(Reader { round, segment, footer: Arc::new(Footer::parse(segment).map_err(unreadable)?) })
     }
 
-    /// The same rows in the same order. The name says what the copy has, so the next leader finds it.
+    /// Writes a converted copy of the segment with the same rows in the same order. The name is derived from the content, so the next
+    /// leader reuses the copy.
     async fn copy(&self, table: TableId, columns: &[ColumnDef], scales: &Scales) -> Result<DataFile, PublishError> {
         // A Parquet file without columns has no rows.
         let nulls = [ColumnDef::new(ColumnId(quire_segment::field_ids::LAST), "_quire_nothing", SqlType::Bool)];

@@ -1,4 +1,4 @@
-//! One table's snapshots: its segments, their deleted positions, and its delta as one more data file.
+//! Builds one table's Iceberg snapshots from its segments, their position deletes, and its delta as one more data file.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -17,30 +17,31 @@ use super::segment::Published;
 use super::{PublishError, Round, unreadable};
 use crate::seal;
 
-/// Earlier snapshots in a metadata file. With them a reader gets several tables at one LSN, although it loads one after the other.
+/// The maximum number of earlier snapshots in an Iceberg metadata file. They let a reader get several tables at one LSN although it loads
+/// them one by one.
 const EARLIER_MAX: usize = 16;
-/// Segments whose deleted positions are written at once, each with 8 MiB of row ids.
+/// The number of segments whose position deletes are written concurrently. Each holds 8 MiB of row ids.
 const DELETES_AT_ONCE: usize = 4;
 
 #[derive(Default)]
 pub(super) struct Table {
     pub(super) publication: Publication,
     pub(super) metadata: Arc<str>,
-    /// The newest LSN at which the table was as it is published.
+    /// The newest LSN at which the published snapshot was known to match the table.
     pub(super) right_at: Option<Lsn>,
-    /// The table as it is published, and why it is left out.
+    /// The definition and rows that were published, and the reason if the table is omitted.
     source: Option<(Arc<TableDef>, Arc<TableView>, Option<&'static str>)>,
     contents: Arc<Contents>,
     snapshots: Vec<Snapshot>,
-    /// What is ready of the next snapshot.
+    /// The segments already prepared for the next Iceberg snapshot.
     segments: HashMap<SegmentId, Published>,
     measurements: HashMap<SegmentId, Measurement>,
     scales: Scales,
-    /// The deleted rows of which `segments` know.
+    /// The deleted rows already accounted for in `segments`.
     deleted: RowSet,
 }
 
-/// What the snapshots of an unchanged table have in common.
+/// The Iceberg schema and manifests, which successive snapshots of an unchanged table share.
 #[derive(Default)]
 struct Contents {
     schema: Arc<Value>,
@@ -75,7 +76,7 @@ impl Table {
         !self.publication.is_late && self.source.as_ref().is_some_and(is_same)
     }
 
-    /// Publishes the table at the round's LSN, or notes why it is late.
+    /// Publishes the table at the round's LSN, or records why the table lags behind.
     pub(super) async fn publish(&mut self, round: &Round<'_>) {
         let Err(error) = self.try_to_publish(round).await else { return };
         if !matches!(error, PublishError::Unprepared) {
@@ -165,7 +166,7 @@ impl Table {
         Ok(Contents { schema, stored_schema, manifests, list, omissions })
     }
 
-    /// The size of each numeric column over the live rows of all segments. What is measured stays measured if this fails.
+    /// Measures the digits that each numeric column needs over the live rows of all segments. Finished measurements are kept on failure.
     async fn measure_segments(&mut self, round: &Round<'_>, rows: &TableView, columns: &[ColumnDef]) -> Result<Sizes, PublishError> {
         let mut sizes: Sizes =
             columns.iter().filter(|column| is_converted(column.ty)).map(|column| (column.id, NumericSize::default())).collect();
@@ -182,7 +183,7 @@ impl Table {
         Ok(sizes)
     }
 
-    /// Brings `segments` up to date. What is done stays done if this fails.
+    /// Prepares the data and delete files of the table's current segments. Finished work is kept on failure.
     async fn prepare_segments(&mut self, round: &Round<'_>, rows: &TableView, columns: &[ColumnDef]) -> Result<(), PublishError> {
         let (table, mut newly_deleted) = (self.publication.table, rows.deleted.clone());
         newly_deleted.remove(&std::mem::replace(&mut self.deleted, rows.deleted.clone()));
@@ -202,7 +203,7 @@ impl Table {
         futures::stream::iter(deletes).buffer_unordered(DELETES_AT_ONCE).try_collect().await
     }
 
-    /// A manifest of these files: the last snapshot's, if that has the same.
+    /// Writes an Iceberg manifest for these files, or reuses the last snapshot's if it lists the same files.
     async fn manifest(
         &self,
         round: &Round<'_>,
@@ -227,12 +228,12 @@ impl Table {
 
 type Sizes = BTreeMap<ColumnId, NumericSize>;
 
-/// What is published of the rows that are in no segment yet.
+/// The Iceberg data file for a table's delta rows.
 struct Delta {
     file: Option<Arc<DataFile>>,
-    /// The columns in which a reader would misread one of these rows.
+    /// The columns in which an Iceberg reader would misread a delta row.
     misread: BTreeSet<ColumnId>,
-    /// The scales that hold these rows and those of the segments.
+    /// The decimal scales that fit both the delta's rows and the segments' rows.
     scales: Scales,
 }
 

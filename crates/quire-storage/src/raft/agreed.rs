@@ -1,4 +1,4 @@
-//! What the log has agreed on beside the database, as far as this node has applied it.
+//! The replicated settings and positions that the log holds beside the database, as far as this node has applied the log.
 
 use std::sync::Arc;
 
@@ -9,25 +9,25 @@ use quire_types::{LogTime, Lsn, Term};
 use super::Horizon;
 use super::codec::Form;
 
-/// Clones share it. The state machine says what it is.
+/// A shared handle to the log's level, time, horizon and archive position, which the state machine updates.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Agreed(Arc<Mutex<Terms>>);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Terms {
-    /// The level in force.
+    /// The feature level in force.
     pub(crate) level: Level,
-    /// The last entry's term.
+    /// The Raft term of the last applied entry.
     pub(crate) term: Term,
-    /// The last entry's time.
+    /// The time of the last applied entry.
     pub(crate) at: LogTime,
-    /// What was decided up to here has left the queue of the archive.
+    /// The LSN up to which changes have been removed from the archive queue.
     pub(crate) archived: Lsn,
-    /// Of it, not everything up to here is in the archive: it needs a checkpoint that is not older.
+    /// The LSN up to which the archive may have gaps. The archive needs a checkpoint at or after this LSN.
     pub(crate) gap: Lsn,
-    /// Earlier points cannot be read. Before level 5 nothing is known of it.
+    /// The oldest point that can be read. Unknown below level 5.
     pub(crate) horizon: Horizon,
-    /// Bytes that ever went through this node's queue; only differences mean something.
+    /// The total bytes ever added to this node's archive queue. Only differences are meaningful.
     pub(crate) queued_bytes: u64,
 }
 
@@ -40,12 +40,12 @@ impl Agreed {
         *self.0.lock()
     }
 
-    /// The level in force.
+    /// Returns the feature level in force.
     pub(crate) fn level(&self) -> Level {
         self.terms().level
     }
 
-    /// How to write for Raft.
+    /// Returns the encoding for Raft's records and messages at the current level.
     pub(crate) fn form(&self) -> Form {
         Form::at(self.level())
     }

@@ -1,4 +1,4 @@
-//! By what the nodes of a storage group know each other's messages: the group's log or, while a node knows of none, the members that it was
+//! How the nodes of a storage group recognize each other's messages: by the log's name or, until a node knows that, by the members it was
 //! started with.
 
 use std::collections::BTreeMap;
@@ -13,26 +13,26 @@ use tonic::Status;
 use crate::archive::timelines::Timeline;
 use crate::replica::Published;
 
-/// In what a node says of its group, behind the members: versions from before messages named the log find it there.
+/// The separator between the member list and a restored log's name in a message's `cluster` field, where older versions look for the name.
 const LOG: char = ';';
 
-/// The group that this node belongs to. Clones share it.
+/// The identity of this node's storage group, used to tag and check Raft messages. Clones share it.
 #[derive(Clone)]
 pub(crate) struct Cluster(Arc<Inner>);
 
 struct Inner {
-    /// Who was in it when this node was started and, if it was restored, which log that made.
+    /// The member list at this node's start, followed by the log's name if the node was restored.
     started_with: String,
     published: Arc<Published>,
-    /// The log that this node is to have, before it has any of it.
+    /// The name of the log that this node is joining, before it has any entries.
     awaited: Mutex<Option<String>>,
 }
 
-/// What a message says of it.
+/// The group identity carried by a Raft message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Said {
     pub(crate) cluster: String,
-    /// Empty when the sender knows none.
+    /// The name of the sender's log; empty if the sender knows none.
     pub(crate) log: String,
 }
 
@@ -44,33 +44,33 @@ impl Cluster {
         Cluster(Arc::new(Inner { started_with, published, awaited: Mutex::default() }))
     }
 
-    /// Who was in it when this node was started.
+    /// Returns the member list that this node was started with.
     pub(crate) fn started_with(&self) -> &str {
         &self.0.started_with
     }
 
-    /// This node will have that log.
+    /// Records the name of the log that this node is joining.
     pub(crate) fn await_log(&self, log: String) {
         *self.0.awaited.lock() = Some(log);
     }
 
-    /// The log that this node has or will have.
+    /// Returns the name of the log that this node has or is joining.
     pub(crate) fn log(&self) -> Option<String> {
         self.0.published.log_name().or_else(|| self.0.awaited.lock().clone())
     }
 
-    /// For a message.
+    /// Returns the group identity to put in outgoing messages.
     pub(crate) fn said(&self) -> Said {
         Said { cluster: self.0.started_with.clone(), log: self.log().unwrap_or_default() }
     }
 
-    /// One of Raft's messages for a node; 0 for an answer.
+    /// Wraps a Raft payload in a message for node `to`, which is 0 for a reply.
     pub(crate) fn message(&self, to: u64, payload: Bytes) -> v1::RaftMessage {
         let Said { cluster, log } = self.said();
         v1::RaftMessage { cluster, log, to, payload, ahead: vec![] }
     }
 
-    /// Refuses messages of another group. Two nodes that were restored each by itself have other pasts, which Raft would take for one.
+    /// Rejects a message from another group. Two separately restored nodes have different histories, which Raft would take for the same.
     pub(crate) fn check(&self, theirs: Said) -> Result<(), Status> {
         check(&self.said(), &theirs).map_err(Status::invalid_argument)
     }
@@ -82,7 +82,7 @@ fn started_with(peers: &BTreeMap<NodeId, String>, restored: Option<&str>) -> Str
 }
 
 impl Said {
-    /// The members and the log that it names.
+    /// Splits the identity into its member list and log name.
     fn parts(&self) -> (&str, Option<&str>) {
         let (peers, restored) = self.cluster.split_once(LOG).map_or((self.cluster.as_str(), None), |(peers, log)| (peers, Some(log)));
         (peers, Some(self.log.as_str()).filter(|log| !log.is_empty()).or(restored))

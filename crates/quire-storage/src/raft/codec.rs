@@ -1,8 +1,8 @@
-//! What Raft keeps and sends, as bytes.
+//! The byte encoding of Raft's stored records and messages.
 //!
-//! From level 2 on it is one byte, 1, and a message of `proto/envelope.proto`. Before, it was openraft's own types as MessagePack with named
-//! fields: a node writes that while its group is at level 1, so that earlier versions understand it, and reads it for ever. The first byte
-//! tells: MessagePack's is 128 or more.
+//! From level 2 on it is the byte 1 followed by a message of `proto/envelope.proto`. At level 1 it is openraft's own types as MessagePack
+//! with named fields, which earlier versions understand and every version reads. The first byte distinguishes the two: MessagePack's is 128
+//! or more.
 
 use std::io;
 
@@ -16,17 +16,17 @@ use serde::de::DeserializeOwned;
 const ENVELOPE: u8 = 1;
 const MESSAGE_PACK_FIRST: u8 = 128;
 
-/// How a value is written.
+/// The encoding of a Raft record or message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Form {
-    /// openraft's own types.
+    /// openraft's own types as MessagePack, used at level 1.
     MessagePack,
-    /// Messages of ours.
+    /// Quire's protobuf messages, used from level 2 on.
     Envelope,
 }
 
 impl Form {
-    /// What all nodes of a group at this level read.
+    /// Returns the encoding that all nodes of a group at this level can read.
     pub(crate) fn at(level: Level) -> Form {
         if level >= Level::SECOND { Form::Envelope } else { Form::MessagePack }
     }
@@ -41,7 +41,7 @@ impl Form {
     }
 }
 
-/// A type that Raft keeps or sends, and its message.
+/// A Raft type that converts to and from one of Quire's protobuf messages.
 pub(crate) trait Enveloped: Serialize + DeserializeOwned {
     type Message: Message + Default;
 
@@ -63,7 +63,7 @@ pub(crate) fn encode<T: Enveloped>(form: Form, value: &T) -> Result<Bytes, io::E
     }
 }
 
-/// Large parts share the bytes that are given.
+/// Decodes a Raft record or message in either encoding. Large fields share the input buffer.
 pub(crate) fn decode<T: Enveloped>(bytes: &Bytes) -> Result<T, io::Error> {
     match Form::of(bytes)? {
         Form::MessagePack => from_message_pack(bytes),
@@ -164,7 +164,7 @@ mod tests {
         }
     }
 
-    /// Byte for byte what versions before there were levels wrote.
+    /// Uses the exact bytes that versions before feature levels wrote.
     #[test]
     fn a_record_of_the_first_version_is_read() {
         let old = b"\x82\xa6log_id\x82\xa9leader_id\x82\xa4term\x07\xa7node_id\x02\xa5index\x05\xa7payload\x81\xa6Normal\x81\xa7Entries\x91\xc4\x02hi";

@@ -1,7 +1,7 @@
-//! Tells followers how far the log is committed along with the next entries, where those come soon.
+//! Piggybacks the commit index on the next entries sent to a follower, if those come soon.
 //!
-//! openraft sends a request without entries after each commit. Where commits follow each other, that is every second request, and the next entries
-//! wait behind it. Nobody waits for it: a commit is acknowledged when the leader has applied it.
+//! openraft sends a request without entries after each commit. Under load that is every second request, and the next entries wait behind
+//! it. No client waits for that request: a commit is acknowledged when the leader has applied it.
 
 use std::time::Duration;
 
@@ -13,15 +13,15 @@ use quire_kit::clock::{self, Instant};
 
 use super::Group;
 
-/// For so long a request without entries waits for one that takes its place: a follower applies the last entry that much later.
+/// How long an append request without entries waits for a later request to replace it. A follower applies the last entry that much later.
 const WAIT_MAX: Duration = Duration::from_millis(10);
-/// While appends follow each other, a follower applies the entries of this time together.
+/// How long the commit index is held back during continuous appends, so that a follower applies those entries together.
 const HELD_MAX: Duration = Duration::from_millis(40);
 
 type Request = AppendEntriesRequest<Group>;
 
-/// The requests, but for those without entries that the next one follows at once: it goes on from the same place, and says all that they did. A
-/// heartbeat is the last of its stream, and does not wait.
+/// Drops each append request without entries that is quickly followed by another, which carries the same information. A heartbeat is the
+/// last of its stream and does not wait.
 pub(super) fn joined(requests: impl Stream<Item = Request> + Send + Unpin + 'static) -> BoxStream<'static, Request> {
     let next = |mut requests: stream::Fuse<_>| async move {
         let request: Request = requests.next().await?;
@@ -34,13 +34,13 @@ pub(super) fn joined(requests: impl Stream<Item = Request> + Send + Unpin + 'sta
     stream::unfold(requests.fuse(), next).boxed()
 }
 
-/// What a follower was last told to be committed, and when.
+/// The commit index last sent to a follower, and when it was sent.
 #[derive(Default)]
 pub(super) struct Told(Option<(LogIdOf<Group>, Instant)>);
 
 impl Told {
-    /// Repeats the last notice while it is new, so that the follower applies the entries of several appends at once. Only a request with entries
-    /// that are not committed yet is changed: their commit brings another notice.
+    /// Repeats the previous commit index while it is recent, so that the follower applies several appends at once. Changes only requests
+    /// with uncommitted entries, whose commit triggers another notice.
     pub(super) fn hold_back(&mut self, request: &mut Request, now: Instant) {
         let Some(committed) = request.leader_commit else { return };
         match self.0 {

@@ -72,7 +72,7 @@ fn to_members(membership: v1::RaftMembership) -> Result<Members> {
     Membership::new(voters, nodes).map_err(|_| Malformed("membership"))
 }
 
-/// Its position and itself; no membership is none of nobody.
+/// Converts a stored membership to its log position and message. An empty membership gives `None`.
 pub(super) fn stored_members(membership: &StoredMembershipOf<Group>) -> (Option<v1::RaftLogId>, Option<v1::RaftMembership>) {
     let is_there = !membership.membership().get_joint_config().is_empty();
     (log_id(membership.log_id()), is_there.then(|| members(membership.membership())))
@@ -243,7 +243,7 @@ impl Enveloped for TransferLeaderResponse<Group> {
     }
 }
 
-/// What goes before a state machine's snapshot.
+/// The header that precedes a state machine snapshot: the sender's vote and the snapshot's metadata.
 pub(crate) type SnapshotHead = (VoteOf<Group>, SnapshotMetaOf<Group>);
 
 impl Enveloped for SnapshotHead {

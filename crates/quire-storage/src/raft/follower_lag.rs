@@ -5,11 +5,11 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quire_kit::clock::{self, Instant};
 
-/// A node that has not heard from the leader for so long, or has not reached what the group had committed so long ago, is no stand-in for
-/// another: more than any pause that a busy machine makes, and as long as the group may take to elect a leader.
+/// How long a follower may go without hearing from the leader, or lag behind its commits, and still count as ready. Longer than any pause
+/// on a busy machine, and as long as an election may take.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// What the leader said last.
+/// Tracks whether this follower keeps up with the leader's commit index.
 #[derive(Default)]
 pub(crate) struct Heard {
     last: Mutex<Option<Position>>,
@@ -17,24 +17,24 @@ pub(crate) struct Heard {
 
 #[derive(Clone, Copy, Debug)]
 struct Position {
-    /// When the leader last said anything.
+    /// When this node last heard from the leader.
     at: Instant,
-    /// What the group had committed at a moment. Another one follows when this node has applied it.
+    /// A commit index that the leader reported. It is replaced by a newer one when this node has applied it.
     goal: Option<u64>,
     goal_since: Instant,
-    /// Such a goal was reached since the node started.
+    /// Whether this node has caught up with the leader at least once since it started.
     was_level: bool,
 }
 
 impl Heard {
-    /// The leader says how far the group has committed; this node has applied so much.
+    /// Records the leader's commit index and this node's applied index.
     pub(crate) fn hear(&self, committed: Option<u64>, applied: Option<u64>) {
         let now = clock::now();
         let mut last = self.last.lock();
         *last = Some(hear(*last, committed, applied, now));
     }
 
-    /// Whether this node, which follows, has what the group has, or why not.
+    /// Checks that this follower hears from the leader and has caught up. The error is the reason.
     pub(crate) fn check(&self) -> Result<(), &'static str> {
         check(*self.last.lock(), clock::now())
     }

@@ -24,16 +24,17 @@ use super::cluster::{Cluster, Said};
 use super::peer_connections::Line;
 use super::watch::{Sender, Watch};
 
-/// Less is carried by the message itself: 17 ms of a link of 60 MB/s.
+/// The minimum size of an entry that is sent ahead. Smaller entries travel in the append itself, which takes 17 ms on a link of 60 MB/s.
 const BYTES_MIN: usize = 1 << 20;
-/// What is kept on either side at most, four of the largest commits. More entries at a time go whole.
+/// The limit on the sent-ahead bytes that a leader or follower buffers: four of the largest commits. Further entries travel in their
+/// appends.
 const KEPT_BYTES_MAX: usize = 192 << 20;
-/// A commit's client waits for half as long.
+/// How long bytes that were sent ahead are buffered. A commit's client waits half as long.
 const KEPT_FOR: Duration = Duration::from_secs(60);
-/// The next part leaves when this one has arrived. Signs of life wait behind no more than it: 9 ms at 60 MB/s.
+/// The size of one part of an entry that is sent ahead. Parts go one at a time, so heartbeats wait behind at most one: 9 ms at 60 MB/s.
 const PART_BYTES: usize = 512 << 10;
 
-/// What this node has sent ahead while it leads.
+/// Sends large entries to the followers ahead of their appends, and tracks which follower has which.
 pub(crate) struct Ahead {
     cluster: Cluster,
     others: Mutex<BTreeMap<u64, RaftClient<Line>>>,
@@ -43,7 +44,7 @@ pub(crate) struct Ahead {
 struct Sent {
     name: u128,
     bytes: Bytes,
-    /// Nodes that can still make use of it.
+    /// The transfer state at each node that can still use the entry.
     nodes: Sender<BTreeMap<u64, Arrival>>,
 }
 
@@ -64,7 +65,7 @@ impl Ahead {
         Arc::new(Ahead { cluster, others: Mutex::default(), sent: Mutex::default() })
     }
 
-    /// Another node of the group, and a connection for this alone.
+    /// Registers another node with a dedicated connection for sending large entries ahead.
     pub(crate) fn know(&self, node: u64, connect: impl FnOnce() -> Option<RaftClient<Line>>) {
         let mut others = self.others.lock();
         if !others.contains_key(&node)
@@ -74,12 +75,12 @@ impl Ahead {
         }
     }
 
-    /// Only these are in the group.
+    /// Drops the connections to nodes that are no longer members.
     pub(crate) fn keep_only(&self, is_member: impl Fn(u64) -> bool) {
         self.others.lock().retain(|node, _| is_member(*node));
     }
 
-    /// Brings the bytes to the other nodes if there are many; returns when a majority has them, or will not have them in this way.
+    /// Sends a large entry's bytes to the other nodes. Returns when a majority has them or cannot get them this way.
     pub(crate) async fn send(self: &Arc<Self>, bytes: &Bytes) {
         if bytes.len() < BYTES_MIN {
             return;
@@ -135,12 +136,12 @@ impl Ahead {
             Ok(Err(status)) => tracing::debug!(node, %status, length, "a large entry did not go ahead"),
             Err(late) => tracing::debug!(node, %late, length, "a large entry did not go ahead"),
         }
-        // also when it has been forgotten: somebody may wait for it
+        // Also if the entry has expired, since a task may still be waiting for it.
         sent.is_no_use_to(node);
         self.forget_useless();
     }
 
-    /// The name under which a node has these bytes. Waits while they are on their way.
+    /// Returns the id under which a node holds these sent-ahead bytes, waiting while they are in transit.
     pub(crate) async fn name_at(&self, node: u64, bytes: &Bytes) -> Option<u128> {
         if bytes.len() < BYTES_MIN {
             return None;
@@ -152,7 +153,7 @@ impl Ahead {
         settled.is_ok_and(|nodes| nodes.contains_key(&node)).then_some(sent.name)
     }
 
-    /// The node has no more use for it.
+    /// Records that a node no longer needs an entry that was sent ahead.
     pub(crate) fn done(&self, node: u64, name: u128) {
         if let Some(sent) = self.sent.lock().iter().find(|sent| sent.name == name) {
             sent.is_no_use_to(node);
@@ -165,7 +166,7 @@ impl Ahead {
     }
 }
 
-/// What leaders have sent ahead to this node, in memory.
+/// A follower's in-memory buffer of the large entries that leaders have sent ahead.
 #[derive(Default)]
 pub(crate) struct Arrived {
     kept: Mutex<HashMap<u128, Parts>>,
@@ -175,12 +176,12 @@ pub(crate) struct Arrived {
 struct Parts {
     length: usize,
     gathered: BytesMut,
-    /// When all are there.
+    /// The complete entry, once all parts have arrived.
     whole: Option<Bytes>,
 }
 
 impl Arrived {
-    /// Takes the part of `length` bytes that begins at `offset`.
+    /// Buffers the part at `offset` of a sent-ahead entry whose total size is `length`.
     pub(crate) fn take(self: &Arc<Self>, name: u128, length: usize, offset: usize, data: &[u8]) -> Result<(), Status> {
         let mut kept = self.kept.lock();
         if offset == 0 {
@@ -217,7 +218,7 @@ async fn forget_later(arrived: Weak<Arrived>, name: u128) {
     }
 }
 
-/// The encoded entries that an entry of Raft's log carries.
+/// Returns the encoded Quire entries within a Raft log entry.
 pub(crate) fn carried(entry: &EntryOf<Group>) -> &[Bytes] {
     match &entry.payload {
         EntryPayload::Normal(proposal) => proposal.parts(),
@@ -225,7 +226,7 @@ pub(crate) fn carried(entry: &EntryOf<Group>) -> &[Bytes] {
     }
 }
 
-/// The same, to be filled in.
+/// Returns mutable access to the encoded Quire entries within a Raft log entry.
 pub(crate) fn carried_mut(entry: &mut EntryOf<Group>) -> &mut [Bytes] {
     match &mut entry.payload {
         EntryPayload::Normal(proposal) => proposal.parts_mut(),

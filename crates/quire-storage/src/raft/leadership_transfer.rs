@@ -1,4 +1,4 @@
-//! Giving the lead away: before a clean stop, and while this node's disk has no room for new commits.
+//! Leadership transfer: before a clean shutdown, and while this node's disk has no room for new commits.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,24 +14,24 @@ use super::peer_connections::Reach;
 use crate::replica::Replica;
 use crate::space::Space;
 
-/// A node that does not say by then how it is would not be quick to lead either.
+/// The timeout for a candidate successor's status. A slower node would not take over quickly either.
 const ASK_TIMEOUT: Duration = Duration::from_millis(500);
-/// A node that has just come back gets so long to take up what it lacks of the log. This node leads meanwhile, and commits go on.
+/// How long a candidate successor may take to catch up with the log. This node leads meanwhile, and commits continue.
 const CATCH_UP_MAX: Duration = Duration::from_secs(2);
 const CATCH_UP_LOOK: Duration = Duration::from_millis(20);
-/// The successor flushes its log, asks for votes and gets them: some milliseconds. After this the next one is asked, too.
+/// How long to wait for a successor to take over before asking the next one too. Flushing its log and getting votes takes some
+/// milliseconds.
 const SUCCESSION: Duration = Duration::from_millis(300);
-/// When all have been asked. After this the others elect somebody by themselves.
+/// The total wait for a successor to take over. After that the others hold an ordinary election.
 const SUCCESSION_MAX: Duration = Duration::from_secs(1);
-/// Between two looks at the disk.
+/// The interval between checks of free disk space.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
-/// Before it asks again, when nobody else has room.
+/// The delay before retrying a leadership transfer when no other node has disk space.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Lets another node lead that is fit for it and has the log. True when one does; clients are told which meanwhile.
+/// Transfers leadership to a caught-up node that `is_fit` accepts. Returns whether another node took over.
 ///
-/// From the moment that a successor is named this node takes no commits, and there is no way back. So it names none that would have to catch
-/// up first.
+/// Once a successor is named this node takes no commits, and that cannot be undone. So it names no node that would have to catch up first.
 async fn hand_over(replica: &Replica, reach: &Reach, is_fit: fn(&v1::StatusReply) -> bool) -> bool {
     let raft = replica.raft();
     if !raft.is_leader() {
@@ -63,14 +63,15 @@ async fn hand_over(replica: &Replica, reach: &Reach, is_fit: fn(&v1::StatusReply
     is_named && is_succeeded_within(raft, SUCCESSION_MAX - SUCCESSION).await
 }
 
-/// Waits until a node has all that is committed. False at once if it does not answer or is not fit, and when this node leads no more.
+/// Waits until a node has all committed entries. Returns false at once if the node does not answer or is unfit, or if this node stops
+/// leading.
 async fn becomes_ready(raft: &Raft, reach: &Reach, (node, address): (u64, &str), is_fit: fn(&v1::StatusReply) -> bool) -> bool {
     while raft.is_leader() {
         let committed = raft.metrics().borrow_watched().last_applied.map(|id| id.index);
         let status = clock::timeout(ASK_TIMEOUT, reach.status(address)).await.ok().flatten();
         let Some(status) = status.filter(is_fit) else { return false };
         let matched = raft.metrics().borrow_watched().replication.as_ref().and_then(|all| all.get(&node).copied()?).map(|id| id.index);
-        // Both must say so: the node may have lost entries since it took them, or have such of another leader.
+        // Both must agree: the node may have lost entries since it acknowledged them, or have entries of another leader.
         if !status.is_joining && Some(status.last_log_index).min(matched) >= committed {
             return true;
         }
@@ -90,13 +91,13 @@ async fn is_succeeded_within(raft: &Raft, patience: Duration) -> bool {
     clock::timeout(patience, succeeded).await.ok().flatten().is_some()
 }
 
-/// Completes when the node may stop serving: at shutdown, when another node leads or none can.
+/// Waits for shutdown and then tries to transfer leadership. When this returns, the node may stop serving.
 pub(crate) async fn leave(replica: Arc<Replica>, reach: Reach, shutdown: Shutdown) {
     shutdown.triggered().await;
     hand_over(&replica, &reach, |_| true).await;
 }
 
-/// While the disk is full, another node leads if one has room. Runs until `shutdown`.
+/// Transfers leadership to a node with free space whenever this leader's disk is full. Runs until `shutdown`.
 pub(crate) async fn run_room_watch(replica: Arc<Replica>, reach: Reach, space: Arc<Space>, shutdown: Shutdown) {
     let mut interval = LOOK_INTERVAL;
     loop {

@@ -1,4 +1,4 @@
-//! Raising the log's level when every node of the group knows a later one.
+//! Raises the log's feature level when every node of the group supports a higher one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,9 +11,9 @@ use quire_log::Level;
 use super::peer_connections::Reach;
 use crate::replica::Replica;
 
-/// Between two questions to the others, during an upgrade.
+/// The interval at which the leader asks the other nodes for their supported level during an upgrade.
 const ASK_INTERVAL: Duration = Duration::from_secs(2);
-/// Alone there is nobody to ask, and nobody to wait for.
+/// The interval between attempts to raise the level in a single-node group, which has no other node to wait for.
 const ALONE_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Raises the level while this node leads, until it is the newest that this version knows.
@@ -38,7 +38,7 @@ pub(crate) fn is_alone(replica: &Replica) -> bool {
     replica.raft().metrics().borrow_watched().membership_config.nodes().count() == 1
 }
 
-/// Raises the level if this node leads and every node says that it can.
+/// Makes one attempt to raise the feature level, if this node leads and every node supports a higher level.
 pub(crate) async fn once(replica: &Replica, reach: &Reach) {
     if !replica.is_leader() {
         return;
@@ -54,12 +54,12 @@ pub(crate) async fn once(replica: &Replica, reach: &Reach) {
     }
 }
 
-/// Versions from before there were levels say nothing.
+/// Converts a node's reported newest level. Versions from before feature levels report 0, which means level 1.
 fn known_by(newest_level: u32) -> Level {
     Level(newest_level).max(Level::FIRST)
 }
 
-/// The newest level that this node and all others know; `None` while one of them does not say.
+/// Returns the highest level that this node and all others support; `None` if a node did not answer.
 fn common(others: &[Option<Level>]) -> Option<Level> {
     others.iter().try_fold(Level::NEWEST, |common, known| Some(common.min((*known)?)))
 }

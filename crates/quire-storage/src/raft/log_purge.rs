@@ -14,21 +14,21 @@ use quire_kit::{Shutdown, clock};
 
 use super::{Group, Raft};
 
-/// A length of the log, reached by entries or by bytes, whichever comes first.
+/// A limit on the Raft log's length, in entries and in bytes, whichever is reached first.
 #[derive(Clone, Copy)]
 struct Length {
     entries: usize,
     bytes: u64,
 }
 
-/// A log that is longer is purged.
+/// The length above which the Raft log is purged.
 const PURGED_FROM: Length = Length { entries: 20_000, bytes: 128 << 20 };
-/// What a purge leaves: enough for a follower's restart at a thousand commits, or some megabytes, a second.
+/// The length of the Raft log after a purge: enough for a follower's restart at a thousand commits, or some megabytes, a second.
 const KEPT: Length = Length { entries: 10_000, bytes: 64 << 20 };
-/// What a purge leaves at most for a follower that is catching up: minutes of commits, in which a large snapshot arrives. With less, the
-/// follower would need the next snapshot as soon as it has installed one.
+/// The maximum length of the Raft log retained for a follower that is catching up: minutes of commits, enough for a large snapshot to
+/// arrive. With less, the follower would need another snapshot right after installing one.
 const KEPT_FOR_FOLLOWER: Length = Length { entries: 1_000_000, bytes: 2 << 30 };
-/// A follower that has not answered for so long is not waited for.
+/// The silence after which the Raft log is no longer retained for a follower.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -37,7 +37,7 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 pub(crate) struct EntrySizes {
     /// Each entry's index, and the bytes that were appended before it.
     starts: VecDeque<(u64, u64)>,
-    /// The bytes that were appended so far.
+    /// The total bytes appended to the Raft log so far.
     end: u64,
 }
 
@@ -48,7 +48,7 @@ impl EntrySizes {
         self.end += bytes as u64;
     }
 
-    /// Forgets the entries from `first` on.
+    /// Removes the sizes of the entries from index `first` on.
     pub(super) fn truncate(&mut self, first: u64) {
         while let Some(&(index, start)) = self.starts.back()
             && index >= first
@@ -58,7 +58,7 @@ impl EntrySizes {
         }
     }
 
-    /// Forgets the entries up to `last`.
+    /// Removes the sizes of the entries up to and including index `last`.
     pub(super) fn purge(&mut self, last: u64) {
         let count = self.starts.partition_point(|(index, _)| *index <= last);
         self.starts.drain(..count);
@@ -68,14 +68,14 @@ impl EntrySizes {
         self.starts.front().map_or(0, |(_, start)| self.end - start)
     }
 
-    /// The last entry that has to go for the log to be within `length`.
+    /// Returns the index of the last entry that must be purged for the log to fit within `length`.
     fn last_beyond(&self, length: Length) -> Option<u64> {
         let by_bytes = self.starts.partition_point(|(_, start)| self.end - start > length.bytes);
         let count = by_bytes.max(self.starts.len().saturating_sub(length.entries));
         Some(self.starts[count.checked_sub(1)?].0)
     }
 
-    /// The last entry to purge now. `needed` is the first entry that a follower lacks which still answers.
+    /// Returns the index of the last entry to purge now. `needed` is the first entry that a responsive follower lacks.
     fn last_to_purge(&self, needed: Option<u64>) -> Option<u64> {
         self.last_beyond(PURGED_FROM)?;
         let last = self.last_beyond(KEPT)?;
@@ -114,7 +114,7 @@ async fn purge(raft: &Raft, sizes: &Mutex<EntrySizes>) -> Result<(), Fatal<Group
     let followers = metrics.replication.iter().flatten().filter(|(node, _)| answers(node));
     let needed = followers.map(|(_, matched)| matched.map_or(0, |matched| matched.index + 1)).min();
     let last = sizes.lock().last_to_purge(needed).min(metrics.last_applied.map(|id| id.index));
-    // Raft purges only what a snapshot covers. Making one costs next to nothing; the next look finds it.
+    // Raft purges only what a snapshot covers. Making one is almost free, and the next check finds it.
     let covered = metrics.snapshot.map(|id| id.index);
     if covered < last {
         raft.trigger().snapshot().await?;

@@ -21,18 +21,18 @@ use crate::store::{Family, OrderedStore, Write};
 
 pub(super) const VOTE: &[u8] = b"vote";
 pub(super) const PURGED: &[u8] = b"purged";
-/// Bytes of entries in one read, so that a follower far behind is sent many messages rather than one too large.
+/// The maximum bytes of Raft entries in one read, so that a follower far behind gets many messages instead of one that is too large.
 const READ_BYTES_MAX: usize = 8 << 20;
 
-/// The log of one node. Clones share it.
+/// One node's Raft log. Clones share it.
 #[derive(Clone)]
 pub(crate) struct LogStore {
     store: Arc<dyn OrderedStore>,
     tail: Arc<Mutex<LogTail>>,
     sizes: Arc<Mutex<EntrySizes>>,
-    /// Says how to write.
+    /// The source of the current level, which decides the encoding.
     agreed: Agreed,
-    /// To the thread that fsyncs.
+    /// The queue to the thread that fsyncs the log.
     flusher: Gathering<IOFlushed<Group>>,
 }
 
@@ -49,7 +49,7 @@ impl LogStore {
         Ok(LogStore { store, tail: Arc::default(), sizes: Arc::new(Mutex::new(sizes)), agreed, flusher })
     }
 
-    /// The sizes of the log's entries, now and later.
+    /// Returns the shared, continuously updated sizes of the log's entries.
     pub(crate) fn sizes(&self) -> Arc<Mutex<EntrySizes>> {
         self.sizes.clone()
     }
@@ -64,7 +64,7 @@ impl LogStore {
     }
 }
 
-/// Completes appends: whatever has gathered while the disk was busy shares an fsync.
+/// Fsyncs the log once for a batch of appends, and completes them.
 fn flush(store: &dyn OrderedStore, appends: Vec<IOFlushed<Group>>) {
     let began = clock::now();
     let result = store.sync();

@@ -8,17 +8,17 @@ use openraft::type_config::alias::EntryOf;
 
 use super::Group;
 
-/// As many as a spare follower is behind.
+/// The maximum number of Raft entries cached in memory: as many as a spare follower lags behind.
 const ENTRIES_MAX: usize = super::spare_followers::ENTRIES_MAX;
-/// A larger entry is not kept, so that all take 8 MiB at most.
+/// The maximum size of a cached Raft entry, so that the cache takes at most 8 MiB.
 const ENTRY_BYTES_MAX: usize = 64 << 10;
 
-/// Entries that follow each other, as the store has them.
+/// An in-memory cache of the last consecutive entries of the Raft log.
 #[derive(Default)]
 pub(super) struct LogTail(VecDeque<EntryOf<Group>>);
 
 impl LogTail {
-    /// The log has this entry now, of so many bytes.
+    /// Caches a newly appended entry whose encoded size is `bytes`.
     pub(super) fn push(&mut self, entry: EntryOf<Group>, bytes: usize) {
         if bytes > ENTRY_BYTES_MAX {
             return self.clear();
@@ -32,12 +32,12 @@ impl LogTail {
         self.0.push_back(entry);
     }
 
-    /// The log has lost entries.
+    /// Empties the cache, after the log was truncated or purged.
     pub(super) fn clear(&mut self) {
         self.0.clear();
     }
 
-    /// Those of these indexes, if all are here.
+    /// Returns the entries in an index range, if all of them are cached.
     pub(super) fn get(&self, indexes: Range<u64>) -> Option<Vec<EntryOf<Group>>> {
         let first = self.0.front()?.index();
         let (from, to) = (indexes.start.checked_sub(first)?, indexes.end.checked_sub(first)?);

@@ -1,7 +1,7 @@
-//! Looks after the members of the group: the leader ends changes that were cut short, and a node that was removed finds out and stops.
+//! Maintains the group's membership: the leader completes interrupted changes, and a removed node detects its removal and stops.
 //!
-//! Nobody tells a removed node: the log ends for it before the entry that removes it. It would ask for votes for ever, which harms nobody, and
-//! serve pages of a database that it hears nothing of any more.
+//! No message tells a removed node: its log ends before the entry that removes it. It would ask for votes forever, which is harmless, and
+//! serve pages of a database that it no longer follows.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,13 +21,13 @@ use crate::replica::Replica;
 use crate::rpc::members;
 
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-/// For who belongs to the group, from another node.
+/// The timeout for asking another node for the group's members.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What a node needs for it.
+/// The state of the background task that maintains the group's membership.
 pub(crate) struct Watch {
     pub(crate) node: NodeId,
-    /// Those that the node was started with, itself among them.
+    /// The members that this node was started with, including itself.
     pub(crate) peers: BTreeMap<NodeId, String>,
     pub(crate) replica: Arc<Replica>,
     pub(crate) cluster: Cluster,
@@ -36,7 +36,7 @@ pub(crate) struct Watch {
     pub(crate) changes: Changes,
 }
 
-/// Runs until `shutdown`, which it triggers when this node was removed.
+/// Maintains the group's membership until `shutdown`, and triggers the shutdown if this node was removed.
 pub(crate) async fn run(watch: Watch, shutdown: Shutdown) {
     watch.compare_address();
     loop {
@@ -57,7 +57,7 @@ pub(crate) async fn run(watch: Watch, shutdown: Shutdown) {
 }
 
 impl Watch {
-    /// The others dial what the group has, whatever this node was started with.
+    /// Warns if the group knows this node by a different address than its options give, since the others dial the group's address.
     fn compare_address(&self) {
         let members = self.replica.published().members().addresses;
         if let (Some(known), Some(given)) = (members.get(&self.node.0), self.peers.get(&self.node))
@@ -94,8 +94,8 @@ impl Watch {
     }
 }
 
-/// Whether the group with this log has removed the node. One that has lost its disk knows of no log: it belongs to the group of its peers, if they
-/// are of one.
+/// Whether the replies show that the group with this log has removed the node. A node with a lost disk knows no log, and uses its peers'
+/// log if they agree on one.
 fn was_removed(node: NodeId, log: Option<&str>, answers: &[v1::ListMembersReply]) -> bool {
     let mut theirs = answers.iter().map(|members| members.log.as_str()).filter(|log| !log.is_empty());
     let Some(log) = log.or_else(|| theirs.next().filter(|first| theirs.all(|other| other == *first))) else { return false };

@@ -1,8 +1,8 @@
-//! Changing who belongs to the group, while it works.
+//! Online changes of the group's membership.
 //!
-//! Where a change stands, only the group's own members say. Whoever asks again for what was asked before goes on from there: after a command that
-//! was cut short, and after a leader that was killed. New nodes have the log before they vote. From one set of voters to another leads a time in
-//! which a majority of both decides (Raft dissertation, section 4.3); `members` ends it should nobody else.
+//! The progress of a change is derived only from the group's current membership, so repeating a request resumes it after an interrupted
+//! command or a killed leader. New nodes receive the log before they vote. Moving from one set of voters to another passes through joint
+//! consensus, in which majorities of both decide (Raft dissertation, section 4.3); `members` completes an abandoned change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,74 +22,75 @@ use super::peer_connections::Reach;
 use crate::replica::{ProposeError, Replica, leader_of};
 use crate::rpc::members;
 
-/// A new node may lack so many entries when it gets its vote: a busy group appends them in some tenths of a second, and is never level.
+/// The maximum number of entries that a new node may lag when it becomes a voter. A busy group appends that many in some tenths of a
+/// second, and is never fully caught up.
 const BEHIND_MAX: u64 = 1_000;
-/// An invitation, a change, and a look at what they led to, with one more of each.
+/// The maximum number of steps in one membership change call: an invitation, a change and a final check, each twice.
 const STEPS_MAX: usize = 6;
 
-/// For a node to note that it joins.
+/// The timeout for a new node to accept its invitation.
 const INVITATION_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What the members are to be.
+/// A requested change of the group's membership.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Wish {
-    /// These are to be there, with their addresses.
+    /// The nodes to add, with their addresses.
     pub(crate) add: BTreeMap<u64, String>,
-    /// And do not vote.
+    /// Whether the added nodes are non-voting learners.
     pub(crate) readers: bool,
-    /// These are not to be there.
+    /// The nodes to remove.
     pub(crate) remove: BTreeSet<u64>,
 }
 
-/// How the group is.
+/// The current membership and health of the storage group.
 #[derive(Clone, Debug, Default)]
 struct Group {
     addresses: BTreeMap<u64, String>,
-    /// Those of the newer set, while there are two.
+    /// The voting nodes; during joint consensus, those of the new configuration.
     voters: BTreeSet<u64>,
     is_changing: bool,
     removed: BTreeSet<u64>,
-    /// Who answers, and is fit to vote.
+    /// The nodes that respond and are able to vote.
     up: BTreeSet<u64>,
-    /// Entries that a node lacks, where that is known.
+    /// The number of entries by which each node lags, where known.
     behind: BTreeMap<u64, u64>,
 }
 
-/// What a new node does not have yet.
+/// How far a new node is from being ready to vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Lacks {
-    /// Entries; `None` when nothing is known to have arrived there.
+    /// The number of entries by which the node lags; `None` if nothing is known to have reached it.
     pub(crate) entries: Option<u64>,
     pub(crate) is_up: bool,
 }
 
-/// What is to be done next.
+/// The next step of a membership change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Step {
-    /// The group does not know them yet.
+    /// Invite these nodes, which the group does not know yet.
     Invite(BTreeMap<u64, String>),
-    /// They do not have enough of the log yet, or do not answer.
+    /// Wait for these new nodes, which lag too far or do not respond.
     Wait(BTreeMap<u64, Lacks>),
-    /// From now on these vote, and those are gone that do not vote today.
+    /// Make `voters` the voting nodes, and remove the learners in `forget`.
     Change { voters: BTreeSet<u64>, forget: BTreeSet<u64> },
-    /// Nothing.
+    /// The requested membership is reached.
     Done,
 }
 
-/// Why the members stay as they are.
+/// The reason that a membership change failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ChangeError {
-    /// It will not be done, however often it is asked for.
+    /// The membership change is invalid, and retrying will not help.
     #[error("{0}")]
     Refused(String),
-    /// Not now.
+    /// The membership cannot be changed now. The caller may retry.
     #[error("{0}")]
     Busy(String),
     #[error(transparent)]
     Propose(#[from] ProposeError),
 }
 
-/// The next step from how the group is to how it is wished to be, or why that is not to be.
+/// Computes the next step from the current membership towards the requested one, or the reason to reject the request.
 fn next(group: &Group, wish: &Wish) -> Result<Step, String> {
     if wish.add.is_empty() && wish.remove.is_empty() {
         return Err("say which nodes to add or to remove".into());
@@ -110,7 +111,7 @@ fn next(group: &Group, wish: &Wish) -> Result<Step, String> {
     let unknown: BTreeMap<u64, String> = unknown.collect();
     let new_voters = wish.add.keys().copied().filter(|_| !wish.readers);
     let voters: BTreeSet<u64> = group.voters.difference(&wish.remove).copied().chain(new_voters).collect();
-    // Before anybody is invited: who is told no finds nothing changed.
+    // Check before inviting, so that a rejected request changes nothing.
     check_voters(group, &voters, &unknown)?;
     if !unknown.is_empty() {
         return Ok(Step::Invite(unknown));
@@ -143,7 +144,7 @@ fn check_new(group: &Group, id: u64, address: &str) -> Result<(), String> {
     }
 }
 
-/// A majority of those who would vote must be there; who is about to be invited will be, or the change does not go on.
+/// Checks that a majority of the proposed voters is up. Nodes about to be invited count as up, since the change stops if they are not.
 fn check_voters(group: &Group, voters: &BTreeSet<u64>, invited: &BTreeMap<u64, String>) -> Result<(), String> {
     if voters.is_empty() {
         return Err("the group needs a node that votes: add another one first".into());
@@ -159,7 +160,7 @@ fn check_voters(group: &Group, voters: &BTreeSet<u64>, invited: &BTreeMap<u64, S
     Err(format!("nodes {names} would vote, and only {there} of them can now: the group would stand still without {needed}"))
 }
 
-/// Changes the members while this node leads, for one caller at a time. Clones share the turn.
+/// Performs membership changes on the leader, for one caller at a time. Clones share the lock.
 #[derive(Clone)]
 pub(crate) struct Changes {
     replica: Arc<Replica>,
@@ -172,7 +173,8 @@ impl Changes {
         Changes { replica, reach, turn: Arc::default() }
     }
 
-    /// Goes as far as it can without waiting for new nodes; those that it waits for. Nobody, when it is done.
+    /// Advances a membership change as far as possible without waiting. Returns the new nodes that are not ready yet; empty when the change
+    /// is complete.
     pub(crate) async fn go_on(&self, wish: &Wish) -> Result<BTreeMap<u64, Lacks>, ChangeError> {
         let Ok(_turn) = self.turn.try_lock() else { return Err(ChangeError::Busy("the members are being changed".into())) };
         self.replica.check_leads()?;
@@ -180,7 +182,7 @@ impl Changes {
         if in_force < Level::FOURTH {
             return Err(ProposeError::NotYet { needed: Level::FOURTH, in_force }.into());
         }
-        // A leader of the past would invite nodes in vain.
+        // A deposed leader would invite nodes in vain.
         self.replica.linearize().await?;
         for _ in 0..STEPS_MAX {
             match next(&self.group(wish).await?, wish).map_err(ChangeError::Refused)? {
@@ -197,7 +199,7 @@ impl Changes {
         Err(ChangeError::Busy("the members change in other ways, too".into()))
     }
 
-    /// Ends a change that somebody has begun and not ended.
+    /// Completes a membership change that was left in joint consensus.
     pub(crate) async fn settle(&self) -> Result<(), ChangeError> {
         let Ok(_turn) = self.turn.try_lock() else { return Ok(()) };
         match self.effective().await?.get_joint_config().len() {
@@ -209,7 +211,7 @@ impl Changes {
         }
     }
 
-    /// The only node's address is another one now.
+    /// Updates the address of a single-node group's only member.
     pub(crate) async fn move_alone(&self, node: u64, address: &str) -> Result<(), ChangeError> {
         let Ok(_turn) = self.turn.try_lock() else { return Ok(()) };
         let members = self.effective().await?;
@@ -248,7 +250,7 @@ impl Changes {
         })
     }
 
-    /// First the nodes, then the group: a node that the group knows has agreed.
+    /// Invites new nodes and then adds them as learners, so that every node the group knows has agreed to join.
     async fn invite(&self, nodes: BTreeMap<u64, String>) -> Result<(), ChangeError> {
         let log = self.replica.published().log_name().ok_or_else(|| ChangeError::Busy("the log has no name yet".into()))?;
         let level = self.replica.published().agreed().level().0;

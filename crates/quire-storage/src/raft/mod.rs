@@ -36,7 +36,7 @@ pub(crate) mod state_machine;
 mod watch;
 
 openraft::declare_raft_types!(
-    /// The types of this group.
+    /// The openraft type configuration of the storage group.
     pub(crate) Group:
         D = Proposal,
         R = Reply,
@@ -45,32 +45,32 @@ openraft::declare_raft_types!(
 
 pub(crate) type Raft = openraft::Raft<Group, state_machine::StateMachine>;
 
-/// What goes into the log. Groups at level 1 know the first three.
+/// The payload of a Raft log entry. Groups at level 1 know only the first three variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Proposal {
-    /// A `LogEntry` of model.proto, as old logs have it.
+    /// A single encoded `LogEntry` of model.proto, as found in old logs.
     Entry(Bytes),
-    /// Several, each with an LSN and an outcome of its own: they share a flush and a round trip.
+    /// Several encoded log entries that share a flush and a round trip. Each gets its own LSN and outcome.
     Entries(Vec<Bytes>),
-    /// Names the log; the first one counts.
+    /// Sets the log's name. Only the first such proposal takes effect.
     Name(String),
-    /// Several, and when the leader proposed them.
+    /// Several encoded log entries, with the time at which the leader proposed them.
     Timed { at: LogTime, entries: Vec<Bytes> },
-    /// A higher level; proposed when every node of the group knows it, as `version` of Quire does.
+    /// Raises the feature level once every node supports it. `version` is a Quire version that knows the level.
     Raise { to: u32, version: String },
-    /// What was decided up to an LSN is in the archive, or will never be.
+    /// Records that changes up to an LSN are archived or, with `gap`, never will be.
     Archived { through: Lsn, gap: bool },
-    /// Earlier points are given up.
+    /// Advances the horizon, before which the database cannot be read.
     Horizon(Horizon),
-    /// The log's time goes back, after a clock was ahead.
+    /// Sets the log's time back after a clock was ahead.
     SetTime(LogTime),
 }
 
-/// The database can be read as of this LSN and later ones.
+/// The oldest point as of which the database can be read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Horizon {
     pub(crate) lsn: Lsn,
-    /// When it was committed.
+    /// The commit time of the horizon's LSN.
     pub(crate) at: LogTime,
 }
 
@@ -87,7 +87,7 @@ impl From<v1::Horizon> for Horizon {
 }
 
 impl Proposal {
-    /// The encoded entries in it.
+    /// Returns the encoded log entries in the proposal.
     pub(crate) fn parts(&self) -> &[Bytes] {
         match self {
             Proposal::Entry(bytes) => std::slice::from_ref(bytes),
@@ -96,7 +96,7 @@ impl Proposal {
         }
     }
 
-    /// The same, to be filled in.
+    /// Returns mutable access to the encoded log entries in the proposal.
     pub(crate) fn parts_mut(&mut self) -> &mut [Bytes] {
         match self {
             Proposal::Entry(bytes) => std::slice::from_mut(bytes),
@@ -122,6 +122,6 @@ impl fmt::Display for Proposal {
     }
 }
 
-/// What applying it answered: an outcome for each entry, none for Raft's own.
+/// The result of applying a Raft entry: an outcome for each log entry in it, and none for Raft's own entries.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Reply(pub(crate) Vec<Outcome>);

@@ -39,16 +39,16 @@ use super::snapshot::SnapshotBytes;
 use super::spare_followers::{self, Followers};
 use crate::replica::Published;
 
-/// Parts of a snapshot transfer.
+/// The size of one part of a snapshot transfer.
 const PART_BYTES: usize = 1 << 20;
-/// Entries and snapshots get this long to arrive and be flushed, and a second more for each of so many bytes. Cut off, they would be sent again
-/// from the beginning; that the other node is gone is seen by the connection, and heartbeats have one of their own.
+/// The base timeout for entries or a snapshot to arrive and be flushed, which grows with their size. A timeout restarts the transfer. The
+/// connection detects a dead node, and heartbeats have their own connection.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
 const TRANSFER_BYTES_PER_SECOND: usize = 1 << 20;
-/// Largest message between nodes: an entry of the largest commit, with room.
+/// The maximum size of a message between storage nodes: the largest commit's entry plus headroom.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 288 << 20;
 
-/// A larger append has a call of its own, whose buffers are freed with it.
+/// The maximum size of an append sent over the persistent stream. A larger append gets its own call, whose buffers are freed afterwards.
 const KEPT_CALL_BYTES_MAX: usize = 1 << 20;
 
 /// Makes connections to the other nodes.
@@ -66,7 +66,7 @@ impl Network {
         Network { ahead: Ahead::new(cluster.clone()), cluster, reach, published, followers: Arc::default() }
     }
 
-    /// What goes ahead of its entry.
+    /// Returns the sender of large entries that go ahead of their appends.
     pub(crate) fn ahead(&self) -> Arc<Ahead> {
         self.ahead.clone()
     }
@@ -104,18 +104,18 @@ pub(crate) struct Peer {
     cluster: Cluster,
     node: u64,
     address: String,
-    /// `None` when the address is none.
+    /// The gRPC client; `None` if the address is invalid.
     client: Option<RaftClient<Line>>,
-    /// As of the last call.
+    /// Whether the node answered the last call.
     reachable: AtomicBool,
-    /// Says how to write, and who votes.
+    /// The source of the current encoding and list of voters.
     published: Arc<Published>,
     ahead: Arc<Ahead>,
     appends: KeptCall<v1::RaftMessage, v1::RaftMessage>,
     told: commit_notices::Told,
     followers: Arc<Followers>,
     next_pause: spare_followers::NextPause,
-    /// False for the connection that carries heartbeats.
+    /// Whether this connection has carried entries. False for the connection that carries heartbeats.
     has_appended: bool,
 }
 
@@ -134,7 +134,7 @@ impl Peer {
         self.client.clone().ok_or_else(bad)
     }
 
-    /// Says once, not at every heartbeat, that a node cannot be reached, and when it can be again.
+    /// Logs when a node becomes unreachable or reachable again, rather than at every heartbeat.
     fn note(&self, failure: Option<&Status>) {
         let was_reachable = self.reachable.swap(failure.is_none(), Ordering::Relaxed);
         match failure {
@@ -152,7 +152,7 @@ impl Peer {
         self.answer(self.ask(call, message, deadline).await?)
     }
 
-    /// What the node says, or why it says nothing.
+    /// Sends one Raft message, and returns the reply's payload or the gRPC error.
     async fn ask(&self, call: Call, message: v1::RaftMessage, deadline: Duration) -> Result<Result<Bytes, Status>, Unreachable<Group>> {
         let mut message = tonic::Request::new(message);
         message.set_timeout(deadline);
@@ -178,8 +178,8 @@ impl Peer {
         Ok(decode(&answer).map_err(|e| NetworkError::new(&e))?)
     }
 
-    /// Tells the node that this one leads, again in each interval until it answers: it must hear so often that nobody else wants to lead, however
-    /// long an answer takes. Whichever call is answered, it was made after openraft asked for it.
+    /// Sends a heartbeat every `interval` until one is answered, so that a slow reply does not make the follower start an election. Any
+    /// answered call counts, since all began after openraft's request.
     async fn sign_of_life(
         &self,
         sign: &AppendEntriesRequest<Group>,
@@ -194,7 +194,7 @@ impl Peer {
         }
     }
 
-    /// A small append, over the call that stays open. `None` when the node is of a version without that call.
+    /// Sends a small append over the persistent stream. Returns `None` if the node's version lacks that call.
     async fn append_small(&self, request: &AppendEntriesRequest<Group>) -> Result<Option<AppendEntriesResponse<Group>>, RPCError<Group>> {
         let Some(client) = &self.client else { return Ok(None) };
         let payload = encode(self.published.agreed().form(), request).map_err(|e| NetworkError::new(&e))?;
@@ -205,7 +205,7 @@ impl Peer {
         answer.transpose().map(|answer| self.answer(answer.map(|answer| answer.payload))).transpose()
     }
 
-    /// An append with a call of its own.
+    /// Sends an append in its own call.
     async fn append_alone(&self, request: &AppendEntriesRequest<Group>) -> Result<AppendEntriesResponse<Group>, RPCError<Group>> {
         match self.append_rest(request).await {
             Some(answer) => answer,
@@ -213,7 +213,7 @@ impl Peer {
         }
     }
 
-    /// Entries of which the node has large parts already, without these. `None` when it has none, or says that it does not have them any more.
+    /// Sends an append without the large entries that were sent ahead. Returns `None` if the node has none of them or no longer has them.
     async fn append_rest(&self, whole: &AppendEntriesRequest<Group>) -> Option<Result<AppendEntriesResponse<Group>, RPCError<Group>>> {
         let mut there = vec![];
         for (entry, carrying) in whole.entries.iter().enumerate() {
@@ -254,7 +254,7 @@ impl Peer {
     }
 }
 
-/// How long so many bytes may take to arrive and be written down.
+/// Returns the timeout for transferring and persisting this many bytes.
 fn transfer_deadline(bytes: usize) -> Duration {
     TRANSFER_TIMEOUT + Duration::from_secs((bytes / TRANSFER_BYTES_PER_SECOND) as u64)
 }
@@ -357,7 +357,7 @@ impl RaftNetworkV2<Group> for Peer {
     }
 }
 
-/// Cuts a snapshot into parts, each of which the connection must take within `patience`. Returns the bytes sent.
+/// Sends a snapshot in parts, each of which the connection must accept within `patience`. Returns the bytes sent.
 async fn send_snapshot(
     parts: &mpsc::Sender<v1::SnapshotPart>,
     header: v1::RaftMessage,
@@ -383,8 +383,8 @@ async fn send_snapshot(
     Ok(bytes)
 }
 
-/// The parts up to the last one. If the sender gives up earlier, an empty part ends the request: receivers of every version refuse that,
-/// where those that do not know `continues` would install half a snapshot.
+/// The request stream of a snapshot's parts. If the sender aborts, an empty part ends the stream. Receivers of every version reject that,
+/// whereas those that do not know `continues` would otherwise install half a snapshot.
 struct SnapshotRequest(Option<mpsc::Receiver<v1::SnapshotPart>>);
 
 impl Stream for SnapshotRequest {

@@ -14,21 +14,21 @@ use tower::ServiceExt;
 use tower::util::BoxCloneSyncService;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// A connection that fell silent, without being closed, is replaced after the sum of these two.
+/// The HTTP/2 keepalive interval. A silent connection is replaced after this interval plus the keepalive timeout.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(2);
-/// For the status of another node.
+/// The timeout for another node's status request.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Carries calls to one address. It connects when it is first used, and anew when the connection breaks.
+/// A gRPC channel to one address, which connects on first use and reconnects after a failure.
 pub type Line = BoxCloneSyncService<Request<Body>, Response<Body>, Status>;
 
-/// How this node reaches them. Cheap to clone.
+/// A factory for connections to the other storage nodes. Cheap to clone.
 #[derive(Clone)]
 pub struct Reach(Arc<dyn Fn(&str) -> Option<Line> + Send + Sync>);
 
 impl Reach {
-    /// By lines that `connect` makes.
+    /// Creates a connection factory from a function, such as a simulated network.
     pub fn by(connect: impl Fn(&str) -> Option<Line> + Send + Sync + 'static) -> Reach {
         Reach(Arc::new(connect))
     }
@@ -46,12 +46,12 @@ impl Reach {
         })
     }
 
-    /// A line to the address; `None` when it is none.
+    /// Returns a channel to the address; `None` if the address is invalid.
     pub(crate) fn connect(&self, address: &str) -> Option<Line> {
         (self.0)(address)
     }
 
-    /// What the node there says of itself, if it does.
+    /// Requests the status of the node at an address; `None` if it does not answer.
     pub(crate) async fn status(&self, address: &str) -> Option<v1::StatusReply> {
         let mut client = v1::admin_client::AdminClient::new(self.connect(address)?);
         let status = clock::timeout(ASK_TIMEOUT, client.status(v1::StatusRequest {})).await.ok()?;

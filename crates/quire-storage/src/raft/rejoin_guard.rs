@@ -1,12 +1,12 @@
 //! Keeps a node with a new or damaged disk from voting until it has caught up.
 //!
-//! Raft rests on a node never forgetting its vote and its log. A node whose disk was lost, and that comes back empty under its old number, has
-//! forgotten both: with its vote a leader of the past could be elected, with its acknowledgement that leader could commit. So a node without the
-//! mark of membership on its disk listens to nobody until it has heard the latest term from all others that vote, whoever may count on its own
-//! vote among them, and has told a leader of that term or later that its log begins anew; then it takes entries of that leader and later ones;
-//! and it votes again when it has what the leader had in its log. The same goes for a node whose log was damaged (`log_damage`).
+//! Raft requires that a node never forgets its vote and its log. A node that lost its disk and returns empty under its old number has
+//! forgotten both: its vote could elect a stale leader, and its acknowledgement could let that leader commit. So a node without the
+//! membership marker on its disk rejects all Raft messages until it has learned the latest term from all other voters, any of which may
+//! count on its vote, and has told a leader of that term or later that its log restarts. It then accepts entries from that leader and later
+//! ones, and votes again once it has what that leader had in its log. The same applies to a node whose log was damaged (`log_damage`).
 //!
-//! A node under a number that the group never had has nothing to have forgotten. It takes part as soon as the leader has invited it.
+//! A node with a number that the group never had has nothing to forget. It takes part as soon as the leader has invited it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,31 +30,32 @@ use crate::store::{Family, OrderedStore, StoreFailure, Write};
 use crate::store_watch::StoreCheck;
 
 pub(super) const MEMBER: &[u8] = b"member";
-/// Marks a member of a group that was restored on another node: it forms no group of its own, also when it starts again before it has anything.
+/// The `meta` key that marks a node which joined an existing group, such as one restored on another node. Such a node never forms a group,
+/// even if it restarts before it has entries.
 const JOINED: &[u8] = b"joined";
-/// The name of the log that the node was invited to.
+/// The `meta` key that stores the name of the log that the node was invited to.
 const INVITED: &[u8] = b"invited";
-/// For a leader to take note.
+/// The timeout for telling the leader that this node's log restarts.
 const TELL_TIMEOUT: Duration = Duration::from_secs(2);
-/// The founder of a group waits so long for the others, which ask for its claim at least twice a second.
+/// How long a group's founder waits for the other members, which poll for its claim at least twice a second.
 const MEMBERS_WAIT: Duration = Duration::from_secs(1);
 const MEMBERS_POLL: Duration = Duration::from_millis(20);
 
-/// What a node may do.
+/// How far a node may take part in Raft.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Standing {
-    /// Its disk is new, and whether the group is new too is not known.
+    /// The node's disk is new, and it is not yet known whether the group is new too.
     Unknown,
-    /// The group is not new, and this node is none of its members.
+    /// The group already exists, and this node is not a member.
     Outside,
-    /// The group is not new: entries of this term or later are taken.
+    /// The node is rejoining: it accepts entries of this term or later, but does not vote.
     CatchingUp { term: u64 },
-    /// Everything.
+    /// The node is a full member.
     Member,
 }
 
 impl Standing {
-    /// Why the node does not take part yet.
+    /// Checks that the node is a full member. The error is the reason.
     fn check(self) -> Result<(), &'static str> {
         match self {
             Standing::Member => Ok(()),
@@ -64,12 +65,12 @@ impl Standing {
     }
 }
 
-/// Stands before the Raft messages that come in.
+/// Rejects incoming Raft messages until this node may safely take part in the group.
 #[derive(Clone)]
 pub(crate) struct Gate {
     store: Arc<dyn OrderedStore>,
     standing: Arc<Mutex<Standing>>,
-    /// Held by who makes this node a member: of a new group, or of one that invites it.
+    /// Serializes the two ways of becoming a member: forming a group and accepting an invitation.
     turn: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -79,7 +80,7 @@ impl Gate {
         Ok(Gate { store, standing: Arc::new(Mutex::new(standing)), turn: Arc::default() })
     }
 
-    /// The log that the node was invited to. It may have nothing of it yet.
+    /// Returns the name of the log that the node was invited to, of which it may have no entries yet.
     pub(crate) fn invited_to(&self) -> Result<Option<String>, StoreFailure> {
         Ok(self.store.get(Family::Meta, INVITED)?.map(|log| String::from_utf8_lossy(&log).into_owned()))
     }
@@ -88,13 +89,13 @@ impl Gate {
         *self.standing.lock() == Standing::Member
     }
 
-    /// Whether the node is a member, or why not. What is returned does not keep the store open.
+    /// Returns a probe of whether the node is a full member. The probe does not keep the store open.
     pub(crate) fn membership(&self) -> impl Fn() -> Result<(), &'static str> + Send + Sync + 'static {
         let standing = self.standing.clone();
         move || standing.lock().check()
     }
 
-    /// May entries of this term be taken?
+    /// Checks that this node may accept entries of this term.
     pub(crate) fn admit_entries(&self, term: u64) -> Result<(), Status> {
         match *self.standing.lock() {
             Standing::Member => Ok(()),
@@ -105,18 +106,18 @@ impl Gate {
         }
     }
 
-    /// May this node be asked for its vote?
+    /// Checks that this node may vote.
     pub(crate) fn admit_vote(&self) -> Result<(), Status> {
         if self.is_member() { Ok(()) } else { Err(Status::unavailable("this node has a new disk and does not vote yet")) }
     }
 
-    /// May this node form a new group?
+    /// Whether this node may form a new group.
     pub(crate) fn may_form(&self) -> Result<bool, StoreFailure> {
         Ok(self.is_member() && self.store.get(Family::Meta, JOINED)?.is_none())
     }
 
-    /// From now on, and after restarts, a full member of the group with this log, which had nobody of this node's number before. False when the
-    /// node takes part in a group already, or is about to. Durable when it returns.
+    /// Accepts an invitation under a node number that the group never had, and durably makes this node a full member. Returns false if the
+    /// node is already in a group or rejoining one.
     pub(crate) async fn accept(&self, log: &str) -> Result<bool, StoreFailure> {
         let _turn = self.turn.lock().await;
         if !matches!(*self.standing.lock(), Standing::Unknown | Standing::Outside) {
@@ -127,8 +128,7 @@ impl Gate {
         Ok(true)
     }
 
-    /// From now on, and after restarts, a full member, of a group that another node has, or of one that is yet to be formed. Durable when it
-    /// returns.
+    /// Durably makes this node a full member. `another_has_it` means that the group already exists on another node.
     async fn become_member(&self, another_has_it: bool) -> Result<(), StoreFailure> {
         let _turn = self.turn.lock().await;
         if self.is_member() {
@@ -137,7 +137,7 @@ impl Gate {
         self.mark(if another_has_it { vec![mark(JOINED), mark(MEMBER)] } else { vec![mark(MEMBER)] }).await
     }
 
-    /// Unless somebody has made it a member meanwhile.
+    /// Changes the node's standing from `from` to `to`, unless it has changed meanwhile.
     fn stand(&self, from: Standing, to: Standing) {
         let mut standing = self.standing.lock();
         if *standing == from {
@@ -161,21 +161,21 @@ fn mark(key: &[u8]) -> Write {
     Write::Put(Family::Meta, key.to_vec(), Bytes::from_static(b"1"))
 }
 
-/// What to do, by what the others say.
+/// What a node with a new disk should do, based on the other nodes' status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Advice {
-    /// Nobody has any entries: the group is new.
+    /// Form a new group, since no node has any entries.
     Form,
-    /// Take entries of this term or later.
+    /// Catch up by accepting entries of this term or later.
     CatchUp { term: u64 },
-    /// The group has a log, and others for members.
+    /// Wait for an invitation, since the group exists without this node.
     StayOutside,
-    /// Ask again.
+    /// Ask the other nodes again later.
     Wait,
 }
 
-/// What `node` should do, by the answers of some of the `others` that were asked. Of a group that had a log, as one whose damaged log was set
-/// aside knows of its own, no new one is formed.
+/// Decides how `node` joins, from the `answers` of some of the `others` that were asked. A node that `had_log`, such as a damaged one,
+/// never forms a new group.
 fn advise(node: u64, answers: &[v1::StatusReply], others: usize, had_log: bool) -> Advice {
     if !had_log && answers.len() == others && answers.iter().all(|answer| answer.last_log_index == 0) {
         return Advice::Form;
@@ -184,7 +184,7 @@ fn advise(node: u64, answers: &[v1::StatusReply], others: usize, had_log: bool) 
     if leader.members.iter().all(|member| member.node_id != node) {
         return Advice::StayOutside;
     }
-    // One that is silent may count on a vote that this node does not remember.
+    // A silent voter may count on a vote that this node no longer remembers.
     let mut voters = leader.members.iter().filter(|member| member.node_id != node && member.role != "learner");
     match voters.all(|voter| answers.iter().any(|answer| answer.node_id == voter.node_id)) {
         true => Advice::CatchUp { term: answers.iter().map(|answer| answer.term).max().unwrap_or(0) },
@@ -192,14 +192,14 @@ fn advise(node: u64, answers: &[v1::StatusReply], others: usize, had_log: bool) 
     }
 }
 
-/// The node that wants to join, and the group.
+/// What a node needs in order to join its storage group.
 pub(crate) struct Joining {
     pub(crate) node: NodeId,
-    /// Where somebody of the group is.
+    /// The addresses of the group's nodes from the node's options.
     pub(crate) peers: BTreeMap<NodeId, String>,
     pub(crate) reach: Reach,
     pub(crate) cluster: Cluster,
-    /// The node was in the group, and has lost its log since.
+    /// Whether the node was a member and has since lost its log.
     pub(crate) had_log: bool,
     pub(crate) store_check: Arc<StoreCheck>,
 }
@@ -219,8 +219,8 @@ impl Joining {
         }
     }
 
-    /// Whether the object store lets this node follow the advice. A new group needs the founder's claim in the store of each member; a node
-    /// joins an existing log unless the store is found to be a wrong one.
+    /// Whether the object store allows this node to form or join the group. A new group needs the founder's claim in each member's store; a
+    /// node joins an existing log unless the store is found to be the wrong one.
     async fn store_allows(&self, advice: Advice, answers: &[v1::StatusReply]) -> bool {
         if advice == Advice::Wait {
             return true;
@@ -237,7 +237,8 @@ impl Joining {
         }
     }
 
-    /// What the others say that are known, and whom they know.
+    /// Requests the status of all other known nodes, and adds the leader's members to `known`. Returns the replies and the number of nodes
+    /// asked.
     async fn ask(&self, known: &mut BTreeMap<u64, String>) -> (Vec<v1::StatusReply>, usize) {
         let others: Vec<String> = known.iter().filter(|(id, _)| **id != self.node.0).map(|(_, address)| address.clone()).collect();
         let answers: Vec<v1::StatusReply> =
@@ -248,7 +249,7 @@ impl Joining {
         (answers, others.len())
     }
 
-    /// Tells a leader of this term or later, if one has answered, that this node's log begins anew. The leader's term when it knows.
+    /// Tells a leader of `term` or later that this node's log restarts. Returns the leader's term on success.
     async fn begin_anew(&self, answers: &[v1::StatusReply], known: &BTreeMap<u64, String>, term: u64) -> Option<u64> {
         let leader = leader_since(answers, term)?;
         let address = known.get(&leader.node_id)?;
@@ -267,12 +268,12 @@ impl Joining {
     }
 }
 
-/// Who leads in this term or later, by its own account: the latest, if there are two.
+/// Returns the status of the node that claims to lead in `term` or later; the one with the highest term if several do.
 fn leader_since(answers: &[v1::StatusReply], term: u64) -> Option<&v1::StatusReply> {
     answers.iter().filter(|s| s.leader == s.node_id && s.leader != 0 && s.term >= term).max_by_key(|s| s.term)
 }
 
-/// Makes a node a member: at once when the group is new, else when it has caught up or was invited. Ends when it is one, or at shutdown.
+/// Makes this node a member: at once if the group is new, otherwise after it has caught up or been invited. Returns then, or at shutdown.
 pub(crate) async fn join(gate: &Gate, raft: &Raft, joining: &Joining, shutdown: &Shutdown) -> Result<(), StoreFailure> {
     let mut known: BTreeMap<u64, String> = joining.peers.iter().map(|(id, address)| (id.0, address.clone())).collect();
     let mut backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(500));
@@ -283,7 +284,7 @@ pub(crate) async fn join(gate: &Gate, raft: &Raft, joining: &Joining, shutdown: 
         let logs: BTreeSet<&str> = answers.iter().map(|s| s.log_id.as_str()).filter(|log| !log.is_empty()).collect();
         let advice = match logs.len() {
             0 | 1 => advise(joining.node.0, &answers, asked, joining.had_log),
-            // Restored each by itself. With this one's vote either could lead, and the other's commits would be lost.
+            // The nodes were restored separately. With this node's vote either could lead, and the other's commits would be lost.
             _ => Advice::Wait,
         };
         let is_new = matches!(standing, Standing::Unknown | Standing::Outside);
@@ -322,7 +323,7 @@ pub(crate) async fn join(gate: &Gate, raft: &Raft, joining: &Joining, shutdown: 
 mod tests {
     use super::*;
 
-    /// A node's answer: its number, term and last entry, and the members if it leads.
+    /// Builds a node's status reply: its number, term and last entry, and the members if it leads.
     fn answer(node_id: u64, term: u64, last_log_index: u64, members: &[(u64, &str)]) -> v1::StatusReply {
         let leader = if members.is_empty() { 0 } else { node_id };
         let member = |(node_id, role): &(u64, &str)| v1::Member { node_id: *node_id, role: (*role).to_string(), ..Default::default() };

@@ -1,4 +1,4 @@
-//! A log that begins with a restored database: Raft's records, as if one entry had brought it, are completed when the node knows its group.
+//! Starts a Raft log from a restored database, as if one entry had produced it. Raft's records are completed when the node knows its group.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,12 +20,12 @@ use crate::StorageError;
 use crate::archive::timelines::{self, Timeline};
 use crate::store::{Family, OrderedStore, Write};
 
-/// Says that the records are to be completed.
+/// The `meta` key that marks a restored directory whose Raft records are not completed yet.
 const RESTORED: &[u8] = b"restored";
 
-/// What a restore writes beside the database. `before` is less than any term in which the log has a leader.
+/// Returns the Raft records that a restore writes beside the database. `before` is lower than any term in which the log has a leader.
 pub(crate) fn mark(log: &str, before: Term, lsn: Lsn, at: LogTime) -> Result<[Write; 2], std::io::Error> {
-    // An entry of nobody, and the first one: who has nothing yet is as good a member of the group as who has this, and no entry is missing.
+    // Use index 0 and no leader, so that an empty node is as valid a member as this one and no entry is missing.
     let last: LogIdOf<Group> = LogId { leader_id: LeaderId { term: before.0, node_id: 0 }, index: 0 };
     let applied = Applied {
         last: Some(last),
@@ -45,8 +45,8 @@ fn put(key: &[u8], value: Bytes) -> Write {
     Write::Put(Family::Meta, key.to_vec(), value)
 }
 
-/// At the first start on a restored directory: the database is what the group's first entry has led to. Nobody can send this entry, so who comes
-/// with an empty directory is sent the database.
+/// Completes Raft's records at the first start on a restored directory, as if the group's first entry had produced the database. No node
+/// can send that entry, so an empty node receives a snapshot.
 pub(crate) async fn begin(store: &dyn OrderedStore, objects: &Objects, peers: &BTreeMap<NodeId, String>) -> Result<(), StorageError> {
     let unusable = |error: std::io::Error| StorageError::Raft(format!("the restored database cannot be used: {error}"));
     let is_restored = store.get(Family::Meta, RESTORED).map_err(|error| unusable(error.into()))?.is_some();
@@ -58,7 +58,7 @@ pub(crate) async fn begin(store: &dyn OrderedStore, objects: &Objects, peers: &B
     complete(store, applied, peers).map_err(unusable)
 }
 
-/// In another store than the one that it was restored from there are no segments.
+/// Checks that the object store is the one that the directory was restored from, since no other has the segments.
 async fn check_objects(objects: &Objects, applied: &Applied) -> Result<(), StorageError> {
     let log = applied.log_name.as_deref().unwrap_or_default();
     let timeline = Timeline::of(Term(applied.last.map_or(0, |last| last.leader_id.term)));

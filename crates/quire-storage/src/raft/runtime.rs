@@ -1,4 +1,4 @@
-//! openraft's async runtime: time, tasks and random numbers by way of `quire-kit`, and most of what tasks share as tokio has it.
+//! openraft's async runtime: time, tasks and random numbers come from `quire-kit`, and most synchronization types from tokio.
 
 use std::future::Future;
 use std::io;
@@ -17,11 +17,11 @@ use quire_kit::{random, task};
 
 type Seeded = DeterministicRng<TokioRuntime>;
 
-/// Calls of other nodes get so long, though openraft would give them up after some tenths of a second, and go without a vote or a sign of life
-/// whose answer was on its way. Where all answers take longer, on a slow link or a busy machine, nobody would ever lead.
+/// The timeout of Raft's calls to other nodes. openraft's own, some tenths of a second, would discard votes and heartbeat replies in
+/// transit, so that no leader could be elected on a slow link or busy machine.
 pub(super) const CALL_MAX: Duration = Duration::from_secs(5);
 
-/// The process' runtime.
+/// The async runtime adapter for openraft.
 #[derive(Debug)]
 pub(crate) struct Runtime(TokioRuntime);
 
@@ -54,7 +54,7 @@ impl AsyncRuntime for Runtime {
         Self::sleep(deadline - Moment::now())
     }
 
-    /// openraft limits its calls in this way, and how long it looks whether it has stopped.
+    /// Applies a timeout of at least [`CALL_MAX`]. openraft uses this for its calls, and when it checks whether it has stopped.
     fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> Self::Timeout<R, F> {
         Timeout { future: Box::pin(future), over: Self::sleep(duration.max(CALL_MAX)) }
     }
@@ -67,7 +67,7 @@ impl AsyncRuntime for Runtime {
         TokioRuntime::is_panic(error)
     }
 
-    /// openraft draws from a generator of its own version of `rand`: that one follows from a number of ours.
+    /// Returns a generator of openraft's own version of `rand`, seeded from Quire's generator.
     fn thread_rng() -> Self::ThreadLocalRng {
         let generator = Seeded::scope(random::u64(), async { Seeded::thread_rng() });
         generator.now_or_never().expect("it waits for nothing")
@@ -93,7 +93,7 @@ impl AsyncRuntime for Runtime {
     }
 }
 
-/// A future and its time.
+/// A future with a deadline on Quire's clock.
 pub(crate) struct Timeout<F> {
     future: Pin<Box<F>>,
     over: BoxFuture<'static, ()>,
@@ -110,7 +110,7 @@ impl<F: Future> Future for Timeout<F> {
     }
 }
 
-/// A moment, as openraft wants it.
+/// An instant on Quire's clock that implements openraft's `Instant`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Moment(pub(super) clock::Instant);
 

@@ -28,18 +28,18 @@ use crate::store::{Family, OrderedStore, Pair};
 /// The bytes of a snapshot, in pieces of any size.
 pub(crate) type SnapshotBytes = BoxStream<'static, io::Result<Bytes>>;
 
-/// The families in a snapshot, by their numbers there. Each node has a log of its own.
+/// The column families in a snapshot, indexed by their numbers in the stream. The Raft log is not included.
 const FAMILIES: [Family; 3] = [Family::State, Family::Delta, Family::Archive];
 /// Bytes read from a spool file at a time.
 const SPOOL_READ_BYTES: u64 = 1 << 20;
 
-/// Makes snapshots while entries go on being applied.
+/// Builds state machine snapshots while entries continue to be applied.
 pub(crate) struct Builder(pub(super) Arc<dyn OrderedStore>);
 
 impl RaftSnapshotBuilder<Group> for Builder {
     type SnapshotData = SnapshotBytes;
 
-    /// Reads only the applied position. The pairs are read, as of the same moment, when somebody polls the bytes.
+    /// Builds a snapshot by reading only the applied position. The key-value pairs are read lazily, as of the same moment.
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<Group, SnapshotBytes>> {
         let mut batches = self.0.clone().stream([&[Family::Meta], FAMILIES.as_slice()].concat());
         // The few small records of that family are one batch.
@@ -73,7 +73,7 @@ fn put_field(out: &mut BytesMut, field: &[u8]) {
     out.extend_from_slice(field);
 }
 
-/// Takes a snapshot apart, one pair at a time.
+/// Parses a snapshot stream into key-value pairs.
 pub(super) struct Reader {
     bytes: SnapshotBytes,
     buffer: BytesMut,
@@ -91,7 +91,7 @@ impl Reader {
         Ok((applied, reader))
     }
 
-    /// The next pair; `None` at the end.
+    /// Returns the snapshot's next key-value pair with its family; `None` at the end.
     pub(super) async fn next_pair(&mut self) -> io::Result<Option<(Family, Pair)>> {
         if !self.fill(1).await? {
             return Ok(None);
@@ -110,7 +110,7 @@ impl Reader {
         if self.fill(length).await? { Ok(self.buffer.split_to(length).freeze()) } else { Err(damaged("ends too early")) }
     }
 
-    /// Buffers so many bytes; false when the snapshot has fewer left.
+    /// Buffers at least `length` bytes. Returns false if the snapshot has fewer left.
     async fn fill(&mut self, length: usize) -> io::Result<bool> {
         while self.buffer.len() < length {
             let Some(piece) = self.bytes.try_next().await? else { return Ok(false) };
@@ -124,7 +124,7 @@ fn damaged(how: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("a state machine snapshot {how}"))
 }
 
-/// A snapshot that is arriving. Its file has no name, so its space is free again however the process ends.
+/// A temporary file for an incoming snapshot. The file is unlinked, so its space is freed however the process ends.
 pub(crate) struct Spool {
     file: Arc<File>,
     length: u64,
@@ -150,7 +150,7 @@ impl Spool {
         task::blocking(move || file.as_ref().write_all(&bytes)).await
     }
 
-    /// All that was appended.
+    /// Converts the spool into a stream of all appended bytes.
     pub(crate) fn into_bytes(self) -> SnapshotBytes {
         let Spool { file, length } = self;
         let read = move |offset: u64| {

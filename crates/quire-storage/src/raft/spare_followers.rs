@@ -1,8 +1,8 @@
-//! Followers that the majority does not need get their entries in larger batches.
+//! Sends entries in larger batches to followers that the majority does not need.
 //!
-//! An append costs a message each way and an fsync, however few entries it has. A follower that answers when enough others have the entries
-//! already is a spare, and pauses before its next append. If a faster one stalls meanwhile, commits wait for the rest of that pause; the spare then
-//! answers first and pauses no more. Only Raft decides what is committed.
+//! An append costs a round trip and an fsync, however few entries it has. A follower that answers after enough others already have the
+//! entries is a spare, and pauses before its next append. If a faster follower stalls meanwhile, commits wait for the rest of that pause;
+//! the spare then answers first and stops pausing. Only Raft decides what is committed.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -18,16 +18,16 @@ use quire_kit::clock::{self, Instant};
 
 use super::Group;
 
-/// A pause lasts so many times as long as the append before it, within these bounds. The longest is the most that a commit loses when a
-/// follower stalls.
+/// A spare follower's pause as a multiple of its last append's duration, clamped to the following bounds. The maximum is the most that a
+/// commit loses when a follower stalls.
 const PAUSE_APPENDS: u32 = 12;
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(50);
-/// An append of so many entries or bytes is worth its cost, and its follower may be catching up: no pause follows.
+/// The number of entries in an append from which no pause follows: the append is worth its cost, and the follower may be catching up.
 pub(super) const ENTRIES_MAX: usize = 128;
 pub(super) const BYTES_MAX: usize = 1 << 20;
 
-/// How far each follower has answered.
+/// Tracks how far each follower has acknowledged the log, to detect spare followers.
 #[derive(Default)]
 pub(super) struct Followers(Mutex<BTreeMap<u64, Follower>>);
 
@@ -37,7 +37,8 @@ struct Follower {
 }
 
 impl Followers {
-    /// Notes that a follower has the log up to an entry, by an append that took this time. Gives its pause if it is a spare.
+    /// Records that a follower acknowledged the log up to `has` in an append that took `time`. Returns the follower's pause if it is a
+    /// spare.
     pub(super) fn answered(&self, node: u64, has: LogIdOf<Group>, voters: &[u64], time: Range<Instant>) -> Option<Duration> {
         let mut followers = self.0.lock();
         followers.retain(|other, _| *other != node && voters.contains(other));
@@ -52,10 +53,10 @@ impl Followers {
 
 type Requests = BoxStream<'static, AppendEntriesRequest<Group>>;
 
-/// The pause that is to come before a follower's next append.
+/// The pending pause before a follower's next append.
 pub(super) type NextPause = Arc<Mutex<Option<Duration>>>;
 
-/// The requests, with the pauses between them. Raft makes a request when it is asked for one, of all entries up to then.
+/// Inserts a spare follower's pauses between append requests. Raft builds each request on demand, with all entries up to then.
 pub(super) fn paced(requests: Requests, next_pause: NextPause) -> Requests {
     let next = |(mut requests, next_pause): (Requests, NextPause)| async move {
         let pause = next_pause.lock().take();
@@ -73,7 +74,7 @@ mod tests {
 
     use super::*;
 
-    /// Answers as (node, index, pauses since the start, whether the node is a spare). Node 1 leads.
+    /// Checks a series of (node, index, pauses since the start, whether the node is a spare). Node 1 leads.
     fn check(voters: &[u64], answers: &[(u64, u64, u32, bool)]) {
         let (followers, start) = (Followers::default(), clock::now());
         for answer @ (node, index, pauses, is_spare) in answers {

@@ -1,4 +1,4 @@
-//! Applying committed entries: `quire-log` decides, one batch writes it down, readers are shown the new view.
+//! Applies committed entries: `quire-log` decides, one batch persists the result, and the new view is published to readers.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
@@ -33,36 +33,36 @@ use crate::retired::{Retired, RetiredSegments};
 use crate::store::{self, Family, OrderedStore, Write};
 
 pub(crate) const APPLIED: &[u8] = b"applied";
-/// Entries that are applied and written down as one, when so many are there.
+/// The maximum number of Raft entries applied and persisted in one batch.
 const APPLIED_TOGETHER_MAX: usize = 64;
-/// Bytes of a snapshot's delta rows and archive queue that are written at once.
+/// The size of one write batch of delta rows and archive queue records while a snapshot is installed.
 const INSTALLED_TOGETHER_BYTES: usize = 8 << 20;
 
-/// How far the state machine has come; written in the same batch as what the entries did.
+/// The state machine's applied position and replicated settings, written in the same batch as the entries' effects.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Applied {
     pub(super) last: Option<LogIdOf<Group>>,
     pub(super) membership: StoredMembershipOf<Group>,
     pub(super) log_name: Option<String>,
-    /// This and what follows is as good as absent at level 1.
+    /// The feature level in force. This field and the following ones are not stored at level 1.
     #[serde(skip)]
     pub(super) level: Level,
-    /// A version of Quire that knows the level.
+    /// A Quire version that supports the current level, for error messages.
     #[serde(skip)]
     pub(super) level_version: String,
-    /// Of the last entry that had one.
+    /// The time of the last applied entry that had a time.
     #[serde(skip)]
     pub(super) at: LogTime,
-    /// What was decided up to here has left the queue of the archive.
+    /// The LSN up to which changes have been removed from the archive queue.
     #[serde(skip)]
     pub(super) archived: Lsn,
-    /// Of it, not everything up to here is in the archive.
+    /// The LSN up to which the archive may have gaps.
     #[serde(skip)]
     pub(super) gap: Lsn,
-    /// Nodes that were members and are not any more: their numbers are not given again.
+    /// The nodes that were removed from the group. Their numbers are not reused.
     #[serde(skip)]
     pub(super) removed: BTreeSet<u64>,
-    /// Earlier points cannot be read. Before level 5 the log does not know.
+    /// The oldest point that can be read. Unknown below level 5.
     #[serde(skip)]
     pub(super) horizon: Horizon,
 }
@@ -110,7 +110,7 @@ impl Applied {
         self.membership = StoredMembershipOf::<Group>::new(Some(at), members);
     }
 
-    /// The group for who reads it off the disk.
+    /// Returns the applied membership in its public form.
     pub(crate) fn group(&self) -> KnownGroup {
         let Members { as_of, addresses, voters, removed } = self.members();
         KnownGroup {
@@ -130,7 +130,7 @@ impl Applied {
         }
     }
 
-    /// Says which version is needed when the state is of a level that this one does not know.
+    /// Checks that this version supports the state's level. The error names the version needed.
     fn check_level(&self) -> Result<(), String> {
         if self.level <= Level::NEWEST {
             return Ok(());
@@ -144,38 +144,38 @@ impl Applied {
     }
 }
 
-/// What to do with a node whose version is too old.
+/// The manual page for a node whose version is too old.
 const PAGE: &str = "docs/operating/newer-entry.md";
 
-/// One replica.
+/// The Raft state machine of one replica.
 pub(crate) struct StateMachine {
     store: Arc<dyn OrderedStore>,
     state: State,
     index: persist::Index,
     applied: Applied,
     published: Arc<Published>,
-    /// Delta rows that no new snapshot names, oldest first.
+    /// Sealed or dropped delta rows that are retained for older snapshots, oldest first.
     retired: VecDeque<RetiredRows>,
-    /// Such delta rows stay readable for so long, for statements and transactions on older snapshots.
+    /// How long retired delta rows stay readable for statements and transactions on older snapshots.
     retention: Duration,
-    /// Segments that no new snapshot names.
+    /// The retired segments that are retained for older snapshots.
     retired_segments: Arc<RetiredSegments>,
-    /// Bytes that went through the queue of the archive.
+    /// The total bytes ever added to the archive queue.
     queued_bytes: u64,
 }
 
-/// Delta rows of a table that are in segments now, or gone.
+/// A range of a table's delta rows that were sealed, truncated or dropped.
 struct RetiredRows {
     since: Instant,
-    /// By this entry.
+    /// The LSN of the entry that retired the rows.
     lsn: Lsn,
     table: TableId,
-    /// All with smaller ids.
+    /// The exclusive upper bound of the retired row ids.
     below: RowId,
 }
 
 impl StateMachine {
-    /// The replica as the store has it.
+    /// Loads the state machine from the store.
     pub(crate) fn load(
         store: Arc<dyn OrderedStore>,
         published: Arc<Published>,
@@ -188,7 +188,7 @@ impl StateMachine {
             }
             None => Applied::default(),
         };
-        // First of all: a later version's records may be none of those that this one knows.
+        // Check this first: a later version's records may be unreadable for this version.
         applied.check_level().map_err(persist::LoadError::Newer)?;
         let (mut state, mut index) = persist::load(store.as_ref())?;
         state.raise(applied.level);
@@ -208,19 +208,19 @@ impl StateMachine {
         Ok(machine)
     }
 
-    /// Shows what is agreed on beside the database.
+    /// Publishes the applied level, time, horizon and archive position to the rest of the node.
     fn agree(&self) {
         let Applied { level, at, archived, gap, horizon, .. } = self.applied;
         let term = Term(self.applied.last.map_or(0, |last| last.leader_id.term));
         self.published.agreed().set(Terms { level, term, at, archived, gap, horizon, queued_bytes: self.queued_bytes });
     }
 
-    /// What a transaction was told, while it is remembered.
+    /// Returns a transaction's outcome, if it is still retained.
     pub(crate) fn outcome(&self, txn_id: TxnId) -> Option<Outcome> {
         self.state.outcome(txn_id)
     }
 
-    /// Decides what an entry does; what is to be written down and shown goes to the others' of its batch.
+    /// Applies one Raft entry in memory, and adds its writes and published changes to `batch`.
     fn decide(
         &mut self,
         payload: EntryPayload<Proposal, u64, BasicNode>,
@@ -269,12 +269,12 @@ impl StateMachine {
         }
         if to > self.applied.level {
             if self.applied.level < Level::THIRD && to >= Level::THIRD {
-                // From here on there is a queue for the archive. What was before, only a checkpoint can bring there.
+                // The archive queue starts here. Only a checkpoint can archive the earlier state.
                 self.applied.archived = self.state.view().lsn;
                 self.applied.gap = self.state.view().lsn;
             }
             if self.applied.level < Level::FIFTH && to >= Level::FIFTH {
-                // What left earlier is not in the state.
+                // The state has no record of segments retired earlier.
                 self.applied.horizon = Horizon { lsn: self.state.view().lsn, at: self.applied.at };
             }
             (self.applied.level, self.applied.level_version) = (to, version);
@@ -295,7 +295,7 @@ impl StateMachine {
         }
     }
 
-    /// Nobody reads at earlier LSNs any more: what only they need is the leader's to remove.
+    /// Advances the horizon, so that the leader may delete what only earlier LSNs need.
     fn give_up_before(&mut self, horizon: Horizon, batch: &mut Decided) {
         let horizon = Horizon { lsn: horizon.lsn.min(self.state.view().lsn), ..horizon };
         self.index.manifests.give_up(horizon.lsn, &mut batch.writes);
@@ -307,7 +307,7 @@ impl StateMachine {
         self.retired_segments.give_up(horizon.lsn);
     }
 
-    /// All of them or, when there is one that this version does not know, none.
+    /// Applies all of the encoded entries, or none if this version cannot decode one of them.
     fn decide_all(&mut self, entries: Vec<Bytes>, at: LogTime, batch: &mut Decided) -> Result<Vec<Outcome>, Unknown> {
         let decode = |bytes: Bytes| {
             let length = bytes.len();
@@ -325,7 +325,7 @@ impl StateMachine {
         };
         let is_small = bytes <= RECENT_ENTRY_BYTES_MAX;
         let lsn_before = self.state.view().lsn;
-        // What a kept view shares with the state is copied when it changes: kept only where it is needed.
+        // A retained view forces copies of whatever it shares with the state, so retain it only when needed.
         let before = persist::may_retire_segments(&entry).then(|| self.state.view().clone());
         batch.is_urgent |= before.is_some();
         let applied = self.state.apply(entry);
@@ -333,7 +333,7 @@ impl StateMachine {
         let rows = if is_small { applied.delta.clone() } else { vec![] };
         let view = self.state.view();
         let changes = persist::writes(&mut self.index, view, applied, &mut batch.writes);
-        // Also when nothing changed: what was committed at an LSN is certified against snapshots of that LSN.
+        // Publish also if nothing changed: a commit at an LSN is certified against snapshots of that LSN.
         if view.lsn != lsn_before {
             let (now, lsn) = (clock::now(), view.lsn);
             let retired = persist::retired(&changes, view);
@@ -363,12 +363,12 @@ impl StateMachine {
         outcome
     }
 
-    /// Whether the archive needs nothing more of the time before this entry. Before level 3 there is none.
+    /// Whether the archive no longer needs data from before this LSN. Always true below level 3, which has no archive.
     fn is_archived(&self, lsn: Lsn) -> bool {
         self.applied.level < Level::THIRD || lsn <= self.applied.archived
     }
 
-    /// Writes down, as one, what entries did, and shows it.
+    /// Persists a batch of applied entries atomically, and publishes the new view.
     fn record(&mut self, batch: Decided) -> Result<(), io::Error> {
         let Decided { mut writes, told, notified, changes_members, is_urgent } = batch;
         while let Some(retired) = self.retired.front()
@@ -424,17 +424,17 @@ impl StateMachine {
     }
 }
 
-/// An entry that this version cannot read. Others can: whoever went on without it would differ from them.
+/// The error for a log entry that this version cannot read. The node must stop, since skipping the entry would make it diverge.
 struct Unknown(String);
 
-/// What entries did that is not written down yet.
+/// The effects of applied entries that are not yet persisted and published.
 #[derive(Default)]
 struct Decided {
     writes: Vec<Write>,
     told: Vec<Told>,
     notified: Vec<ToldBy>,
     changes_members: bool,
-    /// An entry has done more than to change rows, so the batch is not [written behind](OrderedStore::write_behind).
+    /// Whether an entry did more than change rows, so that the batch must not be [written behind](OrderedStore::write_behind).
     is_urgent: bool,
 }
 
@@ -468,7 +468,7 @@ impl RaftStateMachine<Group> for StateMachine {
                     failed = Some(io::Error::other(format!("the log has no entry between {:?} and {log_id}", self.applied.last)));
                     break;
                 }
-                // A panic here would come back at every replay and on every replica alike: better that all stop at once and say so.
+                // A panic here would recur at every replay and on every replica, so stop at once and report it.
                 let (this, decided) = (&mut *self, &mut batch);
                 let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| this.decide(entry.payload, log_id, decided)));
                 let reply = result.unwrap_or_else(|_| {
@@ -528,7 +528,7 @@ impl RaftStateMachine<Group> for StateMachine {
         let retired = task::blocking(move || persist::unnamed_rows(store.as_ref(), &view)).await?;
         self.retired = retired.into_iter().map(|(table, below)| RetiredRows { since, lsn, table, below }).collect();
         self.agree();
-        // What left the manifest between the two states was not seen.
+        // This node did not see which segments were retired between the two states.
         let left = persist::removed_segments::load(self.store.as_ref()).map_err(io::Error::other)?;
         self.retired_segments.begin_again(self.state.view().lsn, left);
         self.published.reset(self.state.view().clone(), self.applied.log_name.clone());

@@ -1,6 +1,7 @@
-//! A value whose changes tasks wait for, as openraft wants it.
+//! A watch channel for openraft.
 //!
-//! tokio draws the order in which it wakes them. Here it is the order in which they began to wait, so that a simulation's seed decides it.
+//! tokio wakes waiters in random order. This channel wakes them in the order they began to wait, so that a simulation's seed decides the
+//! order.
 
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use openraft::{OptionalSend, OptionalSync};
 use parking_lot::{MappedRwLockReadGuard, RwLock, RwLockReadGuard};
 use tokio::sync::Notify;
 
-/// The kind of channel.
+/// The watch channel type for openraft's runtime, with a deterministic wake order.
 pub(crate) struct Watch;
 
 struct Shared<T> {
@@ -19,22 +20,22 @@ struct Shared<T> {
 
 struct State<T> {
     value: T,
-    /// How often it has changed.
+    /// The number of times that the watched value has changed.
     changes: u64,
-    /// Nobody is left who could change it.
+    /// Whether all senders have been dropped.
     is_last: bool,
 }
 
-/// Cheap to clone.
+/// The sending half of a watch channel. Cheap to clone.
 pub(crate) struct Sender<T>(Arc<Sending<T>>);
 
-/// What all senders have together.
+/// The handle shared by all senders of a watch channel, which closes the channel when dropped.
 struct Sending<T>(Arc<Shared<T>>);
 
-/// Clones have seen what this one has.
+/// The receiving half of a watch channel. A clone has seen the same changes as its original.
 pub(crate) struct Receiver<T> {
     shared: Arc<Shared<T>>,
-    /// So many changes.
+    /// The number of changes that this receiver has seen.
     seen: u64,
 }
 
@@ -77,7 +78,7 @@ impl watch::Watch for Watch {
 
 impl<T: OptionalSend + OptionalSync> WatchSender<Watch, T> for Sender<T> {
     fn send(&self, value: T) -> Result<(), SendError<T>> {
-        // All senders together have one.
+        // All senders share one reference, so a count of 1 means no receivers.
         if Arc::strong_count(&self.0.0) == 1 {
             return Err(SendError(value));
         }
@@ -115,7 +116,7 @@ impl<T: OptionalSend + OptionalSync> WatchSender<Watch, T> for Sender<T> {
 impl<T: OptionalSend + OptionalSync> WatchReceiver<Watch, T> for Receiver<T> {
     async fn changed(&mut self) -> Result<(), RecvError> {
         loop {
-            // Before the look: what changes after it is heard of.
+            // Register before checking, so that no later change is missed.
             let changed = self.shared.changed.notified();
             {
                 let state = self.shared.state.read();
