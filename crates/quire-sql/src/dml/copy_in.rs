@@ -10,12 +10,12 @@ use quire_types::TableDef;
 
 use crate::SqlError;
 
-use crate::base::errors::datafusion_error;
 use crate::dml::batches::functions_beside_writer::complete_beside_writer;
 use crate::dml::batches::insert::insert_batches;
 use crate::dml::batches::row_sink::{RowSink, finish_rows};
 use crate::dml::column_defaults::complete_in;
 use crate::dml::copy_format::{CopyDecoder, CopyError};
+use crate::execution::errors::datafusion_error;
 use crate::node::progress::{Done, Progress, Work};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;

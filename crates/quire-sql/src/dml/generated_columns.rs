@@ -10,7 +10,7 @@ use quire_types::{ColumnDef, Generated, TableDef};
 use quire_values::TimeContext;
 
 use crate::SqlError;
-use crate::base::errors::datafusion_error;
+use crate::execution::errors::datafusion_error;
 use crate::lower::definitions::compile_generated;
 use crate::planner::statement_context::StatementContext;
 

@@ -19,7 +19,7 @@ use quire_binder::{Binder, Options, Type};
 use quire_types::{Collation, SqlType, TableDef, ViewDef};
 
 use crate::SqlError;
-use crate::base::errors::datafusion_error;
+use crate::execution::errors::datafusion_error;
 use crate::lower::environment::SessionEnvironment;
 use crate::lower::row_expressions;
 use crate::planner::query;

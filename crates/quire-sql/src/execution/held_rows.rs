@@ -20,7 +20,7 @@ use quire_error::sqlstate;
 use quire_types::{bytes_of_rows, compact};
 
 use crate::SqlError;
-use crate::base::errors::datafusion_error;
+use crate::execution::errors::datafusion_error;
 
 /// A statement's first batches are not counted if they are small, so that a statement by key takes no lock.
 const UNCOUNTED_BATCHES_MAX: usize = 16;

@@ -2,6 +2,7 @@
 //! union's rows; and a join that looks for rows in their order.
 
 pub(crate) mod cancellable_rules;
+pub(crate) mod errors;
 pub(crate) mod framed;
 pub(crate) mod fresh_operators;
 pub(crate) mod guarded_operators;

@@ -18,7 +18,7 @@ use quire_functions::functions::{home_of, sql_error};
 use quire_types::TypeId;
 use quire_values::Shape;
 
-use crate::base::errors::datafusion_error;
+use crate::execution::errors::datafusion_error;
 use crate::lower::Lowering;
 use crate::lower::definitions::domain_check;
 use crate::lower::row_expressions::compile_for_reuse;

@@ -16,7 +16,7 @@ use quire_binder::Result;
 use quire_binder::tree::{self};
 use quire_optimizer::{simplified, value_in_turn};
 
-use crate::base::errors::datafusion_error;
+use crate::execution::errors::datafusion_error;
 use crate::lower::Lowering;
 use crate::lower::value::is_constant;
 use crate::transaction::scope::ScopeCell;

@@ -17,8 +17,8 @@ use quire_binder::{Result, Type};
 use quire_types::SqlType;
 
 use crate::SqlError;
-use crate::base::errors::datafusion_error;
 use crate::base::row_value::RowValue;
+use crate::execution::errors::datafusion_error;
 use crate::lower::row_expressions::{physical, unsimplified};
 use crate::lower::{Lowering, Value};
 use crate::table::unique_key::arrow_error;

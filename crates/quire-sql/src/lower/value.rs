@@ -15,7 +15,7 @@ use quire_optimizer::USER_FUNCTION;
 use quire_types::{FIELD_CATALOG_TYPE, FIELD_COLUMN_ID, SqlType};
 use quire_walk::Walk;
 
-use crate::base::errors::datafusion_error;
+use crate::execution::errors::datafusion_error;
 use crate::lower::Lowering;
 
 /// DataFusion drops metadata, so lowering never asks it for a type.

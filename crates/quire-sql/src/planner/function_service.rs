@@ -18,10 +18,10 @@ use quire_types::function_properties::{Properties, Property};
 use quire_types::{FunctionDef, FunctionVolatility, RoleId, SqlType, TableDef, TriggerDef};
 
 use crate::SqlError;
-use crate::base::errors::datafusion_error;
 use crate::base::result::Notice;
 use crate::base::row_value::RowValue;
 use crate::base::wire_values::as_stored;
+use crate::execution::errors::datafusion_error;
 use crate::lower::user_functions::{UserCall, UserFunction};
 use crate::names::user_function::{FunctionCall, Served};
 use crate::planner::binding::Bound;

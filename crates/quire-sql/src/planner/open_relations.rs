@@ -10,7 +10,7 @@ use quire_binder::tree::{self, HiddenColumn, Id, Source, Table};
 use quire_types::{Catalog, ROW_ID_FIELD, TableDef};
 
 use crate::SqlError;
-use crate::base::errors::datafusion_error;
+use crate::execution::errors::datafusion_error;
 use crate::lower::query::OpenRelation;
 use crate::lower::query::survey::Survey;
 use crate::planner::sequence_relation;

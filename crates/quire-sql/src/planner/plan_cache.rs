@@ -36,9 +36,9 @@ use quire_walk::{PlanWalk, Walk};
 
 use crate::SqlError;
 use crate::base::constants;
-use crate::base::errors::datafusion_error;
 use crate::base::result::OutputColumn;
 use crate::base::settings::{InForce, Planning};
+use crate::execution::errors::datafusion_error;
 use crate::lower::Lowering;
 use crate::planner::plan_cache::open::OpenPlan;
 use crate::planner::plan_cache::operators::Operators;

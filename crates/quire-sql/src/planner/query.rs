@@ -15,10 +15,10 @@ use quire_kit::threads::{self, Apart};
 use quire_types::SqlType;
 
 use crate::SqlError;
-use crate::base::errors::datafusion_error;
 use crate::base::result::{OutputColumn, output_columns};
 use crate::base::wire_type::WireType;
 use crate::execution::cancellable_rules::unless_cancelled;
+use crate::execution::errors::datafusion_error;
 use crate::lower::Lowering;
 use crate::lower::query::Lowered;
 use crate::lower::query::survey::Survey;

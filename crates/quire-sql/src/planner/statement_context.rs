@@ -17,13 +17,13 @@ use quire_types::TableDef;
 use quire_values::TimeContext;
 
 use crate::SqlError;
-use crate::base::errors::datafusion_error;
 use crate::base::options::SessionOptions;
 use crate::base::result::{Notice, OutputColumn, Rows, Run, ValueResult};
 use crate::base::row_printer::are_small;
 use crate::base::row_value::RowValue;
 use crate::base::settings::{InForce, SharedSettings};
 use crate::base::wire_values::to_wire;
+use crate::execution::errors::datafusion_error;
 use crate::names::resolver::Resolver;
 use crate::names::user_types;
 use crate::planner::binding_context::RecentContexts;

@@ -21,13 +21,13 @@ use quire_types::Catalog;
 
 use crate::SqlError;
 use crate::base::cancel::{CancelHandle, Lifetime};
-use crate::base::errors::datafusion_error;
 use crate::base::options::SessionOptions;
 use crate::base::result::{Notice, OutputColumn};
 use crate::base::row_printer::{RowPrinter, are_small};
 use crate::base::settings::{IS_SUPERUSER, Settings, SharedSettings};
 use crate::base::transaction_modes::Modes;
 use crate::dml::response::Response;
+use crate::execution::errors::datafusion_error;
 use crate::names::user_types;
 use crate::node::open_sessions::{self, Entered, OpenSession};
 use crate::node::statement_shape::{LastShapes, Shape};

@@ -12,7 +12,7 @@ use quire_scan::OwnRows;
 use quire_types::{Deferrable, Lsn, TableDef, TableId, TableView};
 
 use crate::SqlError;
-use crate::base::errors::scan_error;
+use crate::execution::errors::scan_error;
 use crate::table::delta_runs::VisibleRun;
 use crate::table::key_runs::form_over;
 use crate::table::page_reader::PageColumns;

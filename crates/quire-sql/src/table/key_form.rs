@@ -18,7 +18,7 @@ use quire_types::{Collation, ColumnId, IndexForm, SqlType, TableDef, TableId};
 use quire_values::TimeContext;
 
 use crate::SqlError;
-use crate::base::errors::datafusion_error;
+use crate::execution::errors::datafusion_error;
 use crate::table::index_settings::IndexSettings;
 use crate::table::key_runs::{UNDECLARED, equality_form};
 use crate::table::partitions::part_type;

@@ -20,7 +20,7 @@ use quire_segment::{Block, Leaf, WHOLE_BYTES_MAX};
 use quire_types::{ColumnId, PageId, PageRead, SegmentId, SegmentMeta, SqlType, TableId, bytes_of};
 
 use crate::SqlError;
-use crate::base::errors::scan_error;
+use crate::execution::errors::scan_error;
 use crate::table::batch_index::BatchIndex;
 use crate::table::page_reader::{PageColumns, decode_error, moved};
 use crate::table::row_reader::{Place, RowReader, WantedOrder, WantedPage, Window, kept_bytes, run_error, windows};

@@ -16,7 +16,7 @@ use quire_segment::{Block, Leaf, MARK_ROWS, Run, SegmentError};
 use quire_types::{ColumnDef, ColumnId, PageId, PageRead, ROW_ID_COLUMN, RowIds, SegmentId, SegmentMeta, SqlType};
 
 use crate::SqlError;
-use crate::base::errors::scan_error;
+use crate::execution::errors::scan_error;
 use crate::table::page_reader::{PageColumns, decode_error, missing};
 use crate::table::spans::{Index, Span, SpanOrder};
 use crate::table::usage::CursorCounts;

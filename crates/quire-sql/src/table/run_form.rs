@@ -13,7 +13,7 @@ use quire_types::{ColumnDef, ColumnId, IndexForm, IndexKey, IndexMethod, KeyPart
 use quire_values::terms::Scheme;
 
 use crate::SqlError;
-use crate::base::errors::datafusion_error;
+use crate::execution::errors::datafusion_error;
 use crate::table::index_settings::IndexSettings;
 
 /// Part of each computed run's fingerprint. Raise it when terms change, or the result of an immutable function: the runs are then made again.

@@ -16,7 +16,7 @@ use quire_segment::{RUN_ROWS_MIN, StoredRun, key_successor};
 use quire_types::{ColumnId, Datum, PageId, RowGroupMeta, SegmentMeta, Segments, TableDef};
 
 use crate::SqlError;
-use crate::base::errors::scan_error;
+use crate::execution::errors::scan_error;
 use crate::table::batch_index::DeadRanks;
 use crate::table::key_range::{BEYOND_ALL, Probe};
 use crate::table::key_runs::UNDECLARED;

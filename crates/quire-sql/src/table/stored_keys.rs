@@ -13,7 +13,7 @@ use quire_segment::{Bounds, unpack};
 use quire_types::{Datum, Lsn, RowId, SegmentMeta, TableDef, TableView};
 
 use crate::SqlError;
-use crate::base::errors::scan_error;
+use crate::execution::errors::scan_error;
 use crate::table::access::OpenTable;
 use crate::table::cursor::Cursor;
 use crate::table::page_reader::PageColumns;

@@ -18,7 +18,7 @@ use quire_segment::{Directory, Footer, MARK_ROWS, Strip, WHOLE_BYTES_MAX, decode
 use quire_types::{ColumnId, PageId, PageRead, SegmentMeta, SqlType, compact, concatenated, page_checksum};
 
 use crate::SqlError;
-use crate::base::errors::scan_error;
+use crate::execution::errors::scan_error;
 use crate::table::page_reader::{PageColumns, decode_error, moved};
 
 /// About what a whole page takes from this node's disk. Parts that take longer come from an object store that is far, or down.

@@ -12,8 +12,8 @@ use quire_types::bytes_of_rows;
 use tokio::sync::Mutex;
 
 use crate::SqlError;
-use crate::base::errors::datafusion_error;
 use crate::base::result::OutputColumn;
+use crate::execution::errors::datafusion_error;
 use crate::transaction::cursor_places::CursorPlace;
 
 /// By their names. A session shares them with the functions that run in its transaction.

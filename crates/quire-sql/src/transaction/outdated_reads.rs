@@ -11,7 +11,8 @@ use quire_scan::OwnRows;
 use quire_types::Outcome;
 
 use crate::SqlError;
-use crate::base::errors::{client_error, outcome_error, scan_error};
+use crate::base::errors::{client_error, outcome_error};
+use crate::execution::errors::scan_error;
 use crate::table::page_reader::PageColumns;
 use crate::table::permits::Permit;
 use crate::table::read_set::{ReadSample, Reads};

@@ -13,7 +13,7 @@ use quire_types::{
 };
 
 use crate::SqlError;
-use crate::base::errors::scan_error;
+use crate::execution::errors::scan_error;
 use crate::execution::held_rows::HeldRows;
 use crate::table::page_reader::widen;
 use crate::table::unique_key::{UniqueKey, arrow_error};

@@ -16,8 +16,9 @@ use quire_types::{
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
-use crate::base::errors::{outcome_error, scan_error};
+use crate::base::errors::outcome_error;
 use crate::base::transaction_modes::Modes;
+use crate::execution::errors::scan_error;
 use crate::execution::held_rows::HeldRows;
 use crate::node::notifications::Said;
 use crate::table::page_reader::PageColumns;

@@ -15,9 +15,10 @@ use quire_types::{
 };
 
 use crate::SqlError;
-use crate::base::errors::{client_error, scan_error};
+use crate::base::errors::client_error;
 use crate::ddl::branching::renumbering::Renumbering;
 use crate::dml::batches::new_segments::{SEGMENT_BYTES_MAX, take_rows, upload};
+use crate::execution::errors::scan_error;
 use crate::planner::statement_context::StatementContext;
 use crate::table::permits::Permit;
 use crate::table::unique_key::arrow_error;

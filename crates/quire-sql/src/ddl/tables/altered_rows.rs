@@ -11,7 +11,6 @@ use sqlparser::ast;
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
-use crate::base::errors::datafusion_error;
 use crate::ddl::tables::altered_definition::Alteration;
 use crate::ddl::tables::altered_foreign_keys::check_foreign_keys;
 use crate::dml::batches::insert::{compile_checks, complete};
@@ -23,6 +22,7 @@ use crate::dml::constraints::index_keys::{repeated_key, unique_keys};
 use crate::dml::constraints::key_effects::{MIXED, foreign_key_violated};
 use crate::dml::generated_columns::stored_columns;
 use crate::dml::own_queries::{compose, equality_key, exists, select, stored_rows};
+use crate::execution::errors::datafusion_error;
 use crate::lower::definitions::bind_default;
 use crate::lower::environment::SessionEnvironment;
 use crate::planner::query;

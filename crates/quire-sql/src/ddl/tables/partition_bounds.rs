@@ -14,9 +14,9 @@ use quire_types::{
 use sqlparser::ast::{Expr, ForValues, Function, FunctionArg, FunctionArgExpr, FunctionArguments, PartitionBoundValue};
 
 use crate::SqlError;
-use crate::base::errors::datafusion_error;
 use crate::ddl::tables::expressions::key_part;
 use crate::ddl::tables::table_builder::TableBuilder;
+use crate::execution::errors::datafusion_error;
 use crate::lower::Lowering;
 use crate::lower::definitions::{collation_of, columns_read};
 use crate::lower::environment::SessionEnvironment;

@@ -13,7 +13,6 @@ use quire_types::{ConstraintDef, ConstraintKind, Inheritance, PartitionBound, Ri
 use sqlparser::ast::{ForValues, ObjectName};
 
 use crate::SqlError;
-use crate::base::errors::datafusion_error;
 use crate::ddl::tables::altered_definition::Alteration;
 use crate::ddl::tables::altered_rows::check_constraint;
 use crate::ddl::tables::apply_alteration::carry_out;
@@ -24,6 +23,7 @@ use crate::ddl::tables::partition_bounds::bound_of;
 use crate::dml::batches::partition_rows::places;
 use crate::dml::own_queries::{compose, select, stored_rows};
 use crate::dml::response::Response;
+use crate::execution::errors::datafusion_error;
 use crate::names::inherited::{constraints_below, kind_in, referenced_with};
 use crate::names::resolver::{Relation, Resolver};
 use crate::planner::query;

@@ -20,7 +20,6 @@ use quire_types::{Catalog, ColumnDef, TableDef, TableId};
 use quire_walk::PlanWalk;
 
 use crate::SqlError;
-use crate::base::errors::datafusion_error;
 use crate::dml::batches::change_queries::{change_query, holders_query};
 use crate::dml::batches::change_start::{Begun, Intent, WriteMode, begin_change};
 use crate::dml::batches::found_rows::{Found, program_rows};
@@ -34,6 +33,7 @@ use crate::dml::batches::varying_queries::{count_nodes, varies};
 use crate::dml::own_queries::spelled_out;
 use crate::dml::returning::{Written, with_joined};
 use crate::dml::statement_end::{begin_parts, end_parts, end_triggers};
+use crate::execution::errors::datafusion_error;
 use crate::names::inherited::constraint_below;
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;

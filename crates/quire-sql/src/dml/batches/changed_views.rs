@@ -10,13 +10,13 @@ use quire_binder::tree::{Change, CheckKind};
 use quire_types::TableDef;
 
 use crate::SqlError;
-use crate::base::errors::datafusion_error;
 use crate::dml::batches::change_queries::joined_columns;
 use crate::dml::batches::update_delete::{changed_columns, table_rows};
 use crate::dml::constraints::row_checks::enforce_checks;
 use crate::dml::returning::{Written, with_joined};
 use crate::dml::statement_end::end_triggers;
 use crate::dml::triggers::firing::{before_rows, begin_triggers, chosen, triggers};
+use crate::execution::errors::datafusion_error;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::row_events::Operation;
 use crate::transaction::state::Transaction;

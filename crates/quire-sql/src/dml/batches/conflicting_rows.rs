@@ -6,12 +6,12 @@ use quire_binder::Type;
 use quire_binder::tree::{Action, Change, Column, Expr, Id, Query};
 
 use crate::SqlError;
-use crate::base::errors::datafusion_error;
 use crate::dml::batches::found_rows::program_rows;
 use crate::dml::constraints::index_keys::same_key;
 use crate::dml::own_queries::{
     Layers, compose_after, from_item, guarded, id_and_columns, new_columns, numbered, numbered_rows, spelled_out, stage,
 };
+use crate::execution::errors::datafusion_error;
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
 use crate::table::unique_key::UniqueKey;

@@ -12,7 +12,6 @@ use quire_kit::cancel;
 use quire_types::{ConstraintKind, LockMode, TableDef};
 
 use crate::SqlError;
-use crate::base::errors::{datafusion_error, scan_error};
 use crate::dml::batches::change_queries::change_query;
 use crate::dml::batches::change_start::{Begun, Intent, begin_change};
 use crate::dml::batches::changed_partitions::{insert_on_conflict_in_parts, insert_partitioned};
@@ -33,6 +32,7 @@ use crate::dml::generated_columns::stored_columns;
 use crate::dml::returning::Written;
 use crate::dml::statement_end::end_foreign_keys;
 use crate::dml::triggers::firing::{has_triggers, replicates};
+use crate::execution::errors::{datafusion_error, scan_error};
 use crate::lower::definitions::bind_over;
 use crate::lower::domain_checks::DomainChecks;
 use crate::planner::query::{self, Query};

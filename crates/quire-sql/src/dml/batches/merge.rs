@@ -12,7 +12,6 @@ use quire_error::sqlstate;
 use quire_types::TableDef;
 
 use crate::SqlError;
-use crate::base::errors::datafusion_error;
 use crate::dml::batches::change_queries::merged_values;
 use crate::dml::batches::change_start::{Intent, WriteMode, begin_change};
 use crate::dml::batches::found_rows::{Found, find_rows};
@@ -22,6 +21,7 @@ use crate::dml::batches::table_change::{
 use crate::dml::batches::update_delete::{ChangedColumns, changed_columns, row_ids, table_rows};
 use crate::dml::returning::Written;
 use crate::dml::triggers::firing::chosen;
+use crate::execution::errors::datafusion_error;
 
 use crate::dml::batches::changed_partitions::insert_in_parts;
 use crate::dml::batches::functions_beside_writer::complete_beside_writer;

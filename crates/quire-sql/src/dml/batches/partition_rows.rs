@@ -12,7 +12,7 @@ use quire_types::{Catalog, KeyPart, SqlType, TableDef, TableId};
 use quire_values::TimeContext;
 
 use crate::SqlError;
-use crate::base::errors::datafusion_error;
+use crate::execution::errors::datafusion_error;
 use crate::lower::definitions::compile_stored;
 use crate::planner::statement_context::StatementContext;
 use crate::table::partitions::{Partitions, part_type};

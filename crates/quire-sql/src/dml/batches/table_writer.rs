@@ -18,10 +18,11 @@ use tokio::sync::oneshot;
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
-use crate::base::errors::{datafusion_error, outcome_error, scan_error};
+use crate::base::errors::outcome_error;
 use crate::dml::batches::new_segments::{LOG_BYTES_MAX, LOG_ROWS_MAX, SEGMENT_BYTES_MAX, encode, put, take_rows};
 use crate::dml::batches::partition_rows::Place;
 use crate::dml::constraints::key_effects::KeyEffects;
+use crate::execution::errors::{datafusion_error, scan_error};
 use crate::execution::held_rows::HeldRows;
 use crate::lower::domain_checks::DomainChecks;
 use crate::table::page_reader::PageColumns;

@@ -11,7 +11,6 @@ use quire_types::{LockMode, TableDef};
 use quire_values::TimeContext;
 
 use crate::SqlError;
-use crate::base::errors::datafusion_error;
 use crate::dml::batches::change_queries::joined_columns;
 use crate::dml::batches::change_start::{Intent, WriteMode, begin_change};
 use crate::dml::batches::changed_views::change_instead;
@@ -23,6 +22,7 @@ use crate::dml::constraints::row_checks::enforce_checks;
 use crate::dml::generated_columns::{StoredColumns, stored_columns};
 use crate::dml::returning::{Written, with_joined};
 use crate::dml::triggers::firing::chosen;
+use crate::execution::errors::datafusion_error;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::pending_write::slices;
 use crate::transaction::row_events::Operation;

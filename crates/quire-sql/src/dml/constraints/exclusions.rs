@@ -20,13 +20,13 @@ use roaring::RoaringTreemap;
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
-use crate::base::errors::datafusion_error;
 use crate::dml::constraints::index_keys::key_form;
 use crate::dml::constraints::key_effects::{Excluding, distinct};
 use crate::dml::own_queries::{
     binary, columns_of, compose, derived, equality_key, exists, from_item, new_columns, not_distinct, numbered, numbered_rows, query_of,
     select, stage, stored_rows,
 };
+use crate::execution::errors::datafusion_error;
 use crate::pg_catalog::objects::indexes::shown_keys;
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;

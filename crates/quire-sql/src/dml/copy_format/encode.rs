@@ -12,12 +12,12 @@ use quire_values::encodings::Encoding;
 use quire_values::{Output, Printer, Style, TimeContext};
 
 use crate::SqlError;
-use crate::base::errors::datafusion_error;
 use crate::base::result::CopyPart;
 use crate::dml::copy_format::decode_binary::SIGNATURE;
 use crate::dml::copy_format::encode_parquet::ParquetEncoder;
 use crate::dml::copy_format::options::{CopyFormat, CopyOptions, Dialect, Header, positions};
 use crate::dml::copy_format::source::UTF8_MARK;
+use crate::execution::errors::datafusion_error;
 
 /// The type of a CopyData message.
 const COPY_DATA: u8 = b'd';

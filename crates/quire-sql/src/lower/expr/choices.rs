@@ -11,7 +11,7 @@ use quire_types::KeyKind;
 use quire_walk::Walk;
 
 use super::comparisons::comparison_of;
-use crate::base::errors::datafusion_error;
+use crate::execution::errors::datafusion_error;
 use crate::lower::Lowering;
 use crate::lower::numeric::Scaled;
 use crate::lower::value::{Value, is_repeatable, pinned};

@@ -8,7 +8,7 @@ use quire_binder::{Result, Type};
 use quire_types::SqlType;
 use quire_values::parse_text;
 
-use crate::base::errors::datafusion_error;
+use crate::execution::errors::datafusion_error;
 use crate::lower::Lowering;
 use crate::lower::numeric::narrowed;
 use crate::lower::value::{Value, plain_field, sql_type_of};

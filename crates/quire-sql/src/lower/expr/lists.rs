@@ -15,7 +15,7 @@ use quire_values::Shape;
 use super::chained;
 use super::comparisons::{comparison_of, key_kind};
 use super::representations::list_field;
-use crate::base::errors::datafusion_error;
+use crate::execution::errors::datafusion_error;
 use crate::lower::Lowering;
 use crate::lower::numeric::without_scale;
 use crate::lower::value::{Value, is_constant, is_repeatable, pinned};

@@ -16,7 +16,7 @@ use quire_values::Arrays;
 
 use super::choices::coalesce_of;
 use super::representations::{UNTYPED_NULL, list_field};
-use crate::base::errors::datafusion_error;
+use crate::execution::errors::datafusion_error;
 use crate::lower::Lowering;
 use crate::lower::value::{Value, arguments_of, is_repeatable, pinned};
 

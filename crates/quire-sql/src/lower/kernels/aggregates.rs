@@ -17,7 +17,7 @@ use quire_walk::Walk;
 use super::missing::described;
 use super::registry::{coerced, unregistered};
 use super::table::{Kernel, kernel_of};
-use crate::base::errors::datafusion_error;
+use crate::execution::errors::datafusion_error;
 use crate::lower::value::is_constant;
 use crate::lower::{Lowering, Value};
 

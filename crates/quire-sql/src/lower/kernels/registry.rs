@@ -10,7 +10,7 @@ use quire_binder::{Result, SqlError, Type};
 use quire_functions::functions::Typed;
 use quire_types::{FIELD_CATALOG_TYPE, SqlType};
 
-use crate::base::errors::datafusion_error;
+use crate::execution::errors::datafusion_error;
 use crate::lower::{Lowering, Value};
 
 impl Lowering<'_> {

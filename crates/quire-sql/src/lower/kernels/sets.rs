@@ -14,7 +14,7 @@ use quire_types::SqlType;
 
 use super::registry::element_type;
 use super::table::{Kernel, kernel_of};
-use crate::base::errors::datafusion_error;
+use crate::execution::errors::datafusion_error;
 use crate::lower::value::pinned;
 use crate::lower::{Lowering, Value};
 

@@ -14,7 +14,7 @@ use quire_functions::functions::{FIELD_UNIFORM_SCALE, FINITE_PART, MULTIRANGE_CO
 use quire_types::{RangeOver, SqlType};
 
 use super::registry::unregistered;
-use crate::base::errors::datafusion_error;
+use crate::execution::errors::datafusion_error;
 use crate::lower::numeric::without_scale;
 use crate::lower::value::pinned;
 use crate::lower::{Lowering, Value};

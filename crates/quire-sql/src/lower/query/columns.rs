@@ -7,7 +7,7 @@ use quire_binder::tree::{self, Id};
 use quire_walk::Walk;
 
 use crate::SqlError;
-use crate::base::errors::datafusion_error;
+use crate::execution::errors::datafusion_error;
 use crate::lower::{Lowering, Result, Value};
 
 impl Lowering<'_> {

@@ -19,7 +19,7 @@ use quire_types::KeyKind;
 use quire_values::DAY_MICROS;
 
 use crate::SqlError;
-use crate::base::errors::datafusion_error;
+use crate::execution::errors::datafusion_error;
 use crate::execution::framed::Framed;
 use crate::lower::numeric::{narrowed, without_scale};
 use crate::lower::{Lowering, Result, Value};

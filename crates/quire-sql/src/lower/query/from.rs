@@ -13,7 +13,7 @@ use super::limits::{fenced, is_fence};
 use super::nodes::{self, List};
 use super::{Handles, Rows};
 use crate::SqlError;
-use crate::base::errors::datafusion_error;
+use crate::execution::errors::datafusion_error;
 use crate::lower::{Lowering, Result, Value};
 
 /// Items of FROM, joined.

@@ -18,7 +18,7 @@ use super::Rows;
 use super::hoisting::needs_projection;
 use super::nodes::{self, List, from_scaled_parts, named, scaled_parts};
 use crate::SqlError;
-use crate::base::errors::datafusion_error;
+use crate::execution::errors::datafusion_error;
 use crate::lower::{Lowering, Result, Value};
 
 /// DataFusion tells grouping sets apart by a 64-bit number with a bit for each key.

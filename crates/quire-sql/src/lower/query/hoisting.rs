@@ -15,7 +15,7 @@ use quire_walk::Walk;
 use super::correlation::{expr_has_subquery, plan_varies, subquery_of};
 use super::nodes::List;
 use crate::SqlError;
-use crate::base::errors::datafusion_error;
+use crate::execution::errors::datafusion_error;
 use crate::lower::{Lowering, Result, Value, too_many_copies};
 
 /// [`Lowering::once`] hoists so many values for one node. Each repeats the conditions before it, and may need a projection of its own.

@@ -19,7 +19,7 @@ use super::correlation::{expr_has_subquery, outer_references};
 use super::lock_rows::LockRows;
 use super::nodes::{self, List};
 use crate::SqlError;
-use crate::base::errors::datafusion_error;
+use crate::execution::errors::datafusion_error;
 use crate::lower::{Lowering, Result, Value};
 
 /// No query gives so many rows. DataFusion adds counts up, and takes a sum beyond a `bigint` for negative.

@@ -14,7 +14,7 @@ use datafusion::logical_expr::{
 use quire_binder::Type;
 
 use super::Rows;
-use crate::base::errors::datafusion_error;
+use crate::execution::errors::datafusion_error;
 use crate::lower::numeric::{has_own_scale, split, with_scale};
 use crate::lower::{Lowering, Result, Value};
 

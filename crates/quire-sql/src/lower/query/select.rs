@@ -10,7 +10,7 @@ use quire_types::KeyKind;
 use super::hoisting::needs_projection;
 use super::nodes::{self, List};
 use super::{Handles, Rows};
-use crate::base::errors::datafusion_error;
+use crate::execution::errors::datafusion_error;
 use crate::lower::{Lowering, Result, Value};
 
 pub(super) fn labels(columns: &[Column]) -> Vec<&str> {

@@ -16,7 +16,7 @@ use quire_optimizer::with_true_dependencies;
 use super::Rows;
 use super::nodes::{self, List};
 use crate::SqlError;
-use crate::base::errors::datafusion_error;
+use crate::execution::errors::datafusion_error;
 use crate::lower::{Lowering, Result, Value};
 
 fn is_set_call(expr: &Expr) -> bool {

@@ -13,7 +13,7 @@ use quire_binder::tree::{Column, Expr, SetOperation, SetOperator};
 use super::nodes::{self, List, from_scaled_parts, scaled_parts};
 use super::select::labels;
 use super::{Handles, Rows};
-use crate::base::errors::datafusion_error;
+use crate::execution::errors::datafusion_error;
 use crate::lower::numeric::Scaled;
 use crate::lower::{Lowering, Result, Value};
 

@@ -16,7 +16,7 @@ use super::correlation::{as_subquery, expr_has_subquery, outer_references, plan_
 use super::nodes::{self, List};
 use super::select::labels;
 use super::{Handles, Rows};
-use crate::base::errors::datafusion_error;
+use crate::execution::errors::datafusion_error;
 use crate::lower::{Lowering, Result, Value};
 
 /// Begins the qualifier of an uncorrelated subquery whose rows are compared with a value.

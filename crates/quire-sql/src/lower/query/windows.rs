@@ -18,7 +18,7 @@ use super::frames::Framing;
 use super::grouping::Calls;
 use super::{Rows, nodes};
 use crate::SqlError;
-use crate::base::errors::datafusion_error;
+use crate::execution::errors::datafusion_error;
 use crate::lower::{Lowering, Result, Value};
 
 /// Aggregates of one argument that ignore the rows in which the argument is NULL.

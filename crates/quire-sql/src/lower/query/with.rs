@@ -16,7 +16,7 @@ use super::nodes::{self, List};
 use super::select::labels;
 use super::{Handles, Rows};
 use crate::SqlError;
-use crate::base::errors::datafusion_error;
+use crate::execution::errors::datafusion_error;
 use crate::lower::value::pinned;
 use crate::lower::{Lowering, Result, Value, too_many_copies};
 

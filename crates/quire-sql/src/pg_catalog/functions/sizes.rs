@@ -6,7 +6,7 @@ use quire_segment::{Footer, RUN_ROWS_MIN, RunId};
 use quire_types::{Catalog, Manifest, SegmentMeta, TableDef};
 
 use crate::SqlError;
-use crate::base::errors::datafusion_error;
+use crate::execution::errors::datafusion_error;
 use crate::pg_catalog::row_cache::{Place, system_relation};
 use crate::pg_catalog::visible_catalog::Seen;
 use crate::planner::indexes::index_forms::run_forms;

@@ -18,8 +18,8 @@ use quire_types::ROW_GROUP_ROWS;
 use quire_walk::PlanWalk;
 
 use crate::SqlError;
-use crate::base::errors::datafusion_error;
 use crate::base::settings::Distribute;
+use crate::execution::errors::datafusion_error;
 use crate::planner::distributed::distribution_cost::{is_small, pays};
 use crate::planner::distributed::task_host::Cutting;
 use crate::planner::plan_cache::Origin;

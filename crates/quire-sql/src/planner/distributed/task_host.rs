@@ -17,7 +17,7 @@ use quire_functions::functions::count_memory_in;
 use quire_optimizer::{PhysicalRule, rules_of_run};
 
 use crate::SqlError;
-use crate::base::errors::datafusion_error;
+use crate::execution::errors::datafusion_error;
 use crate::execution::fresh_operators;
 use crate::execution::guarded_operators::union_order;
 use crate::execution::spill_limits::with_session_limit;

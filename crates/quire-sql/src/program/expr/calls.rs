@@ -8,8 +8,8 @@ use quire_types::function_properties::Property;
 use quire_types::{SqlType, TypeId};
 use smallvec::SmallVec;
 
-use crate::base::errors::datafusion_error;
 use crate::base::row_value::RowValue;
+use crate::execution::errors::datafusion_error;
 use crate::lower::row_kernels::input;
 use crate::lower::user_functions::UserCall;
 use crate::names::functions::value_type;

@@ -28,10 +28,11 @@ use quire_types::{Need, Rights, RightsTarget};
 
 use crate::SqlError;
 use crate::base::builtin::DATABASE;
-use crate::base::errors::{client_error, datafusion_error};
+use crate::base::errors::client_error;
 use crate::base::options::{EngineOptions, Login, SessionOptions};
 use crate::base::settings::{GROUP, Settings};
 use crate::execution::cancellable_rules::{mark_tasks, physical_until_cancelled, until_cancelled};
+use crate::execution::errors::datafusion_error;
 use crate::execution::guarded_operators::GuardOperators;
 use crate::execution::held_rows::HeldRows;
 use crate::execution::spill_limits::with_node_limit;

@@ -11,11 +11,11 @@ use quire_syntax::errors::AtSpan;
 use sqlparser::ast::{Statement, UtilityOption};
 
 use crate::SqlError;
-use crate::base::errors::datafusion_error;
 use crate::base::result::OutputColumn;
 use crate::base::wire_type::WireType;
 use crate::dml::modifying_ctes::{OutlinePart, changes_rows, heading, outline, run_change, run_table_change};
 use crate::dml::response::Response;
+use crate::execution::errors::datafusion_error;
 use crate::planner::plan_cache::Runnable;
 use crate::planner::query;
 use crate::program::explain::Explained;

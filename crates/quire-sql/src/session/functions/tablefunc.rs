@@ -17,9 +17,9 @@ use quire_values::{ColumnBuilder, TimeContext};
 use sqlparser::ast::Statement;
 
 use crate::SqlError;
-use crate::base::errors::datafusion_error;
 use crate::base::row_value::RowValue;
 use crate::dml::response::Response;
+use crate::execution::errors::datafusion_error;
 use crate::planner::parameters::Parameters;
 use crate::session::connection::Session;
 use crate::session::prepared::{Job, KeptStatement};

@@ -14,10 +14,10 @@ use quire_syntax::parse::TextSource;
 use quire_types::{SqlType, TypeId};
 
 use crate::SqlError;
-use crate::base::errors::datafusion_error;
 use crate::base::row_value::RowValue;
 use crate::dml::call_statement::{bind_call, call_in};
 use crate::dml::response::Response;
+use crate::execution::errors::datafusion_error;
 use crate::node::open_sessions;
 use crate::planner::binding_context::BindingContext;
 use crate::session::connection::Session;

@@ -10,7 +10,7 @@ use quire_client::{IfLocked, WantedLock};
 use quire_types::{KeyAssert, LockMode, LockName, RowId, TableDef, TableId};
 
 use crate::SqlError;
-use crate::base::errors::scan_error;
+use crate::execution::errors::scan_error;
 use crate::table::page_reader::PageColumns;
 use crate::table::permits::Permit;
 use crate::table::unique_key::UniqueKey;

@@ -17,8 +17,8 @@ use quire_types::{ConstraintKind, LockMode, LockName, RowId, RowSet, TableDef, T
 use smallvec::SmallVec;
 
 use crate::SqlError;
-use crate::base::errors::scan_error;
 use crate::base::row_value::RowValue;
+use crate::execution::errors::scan_error;
 use crate::table::page_reader::PageColumns;
 use crate::table::permits::Permit;
 use crate::table::stored_keys::KeyRows;
