@@ -16,6 +16,7 @@ use crate::base::cancel::Lifetime;
 use crate::base::row_value::RowValue;
 use crate::base::value_rows::ValueRows;
 use crate::base::wire_type::WireType;
+use crate::dml::copy_format::CopyPart;
 
 /// What is said of a prepared statement that would now give other columns.
 pub const CHANGED_RESULT: &str = "cached plan must not change result type";
@@ -177,16 +178,6 @@ pub struct CopyOut {
     pub stream: BoxStream<'static, Result<CopyPart, SqlError>>,
     /// Rows sent so far; after the stream's end, the number in the tag `COPY n`.
     pub rows: Arc<AtomicU64>,
-}
-
-/// Some of what COPY TO STDOUT sends.
-pub struct CopyPart {
-    /// Whole CopyData messages, a row each, as clients expect them.
-    pub messages: Vec<u8>,
-    /// The size of their bodies.
-    pub(crate) data_bytes: usize,
-    /// The rows that the encoder has consumed.
-    pub(crate) rows: usize,
 }
 
 /// A parameter's value: an array of one row in the Arrow type that the parameter's [`WireType`] documents.

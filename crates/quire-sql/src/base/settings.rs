@@ -30,6 +30,7 @@ use crate::base::parameters::{PARAMETERS, all, parameter, unknown};
 use crate::base::result::Notice;
 use crate::base::time_zone;
 use crate::base::transaction_modes::Modes;
+use crate::execution::spill_limits::TempFileLimit;
 
 /// A session's parameters.
 #[derive(Clone, Debug, Default)]
@@ -108,13 +109,6 @@ pub(crate) struct InForce {
     pub(crate) owner: Option<RoleId>,
     /// The role that `"$user"` stands for.
     pub(crate) user: NamedRole,
-}
-
-/// `temp_file_limit`, and the bytes that count against it.
-#[derive(Debug)]
-pub(crate) struct TempFileLimit {
-    pub(crate) bytes_max: Option<u64>,
-    pub(crate) used: Arc<AtomicU64>,
 }
 
 /// What plans depend on: one that was made for a session holds for others where this is the same.

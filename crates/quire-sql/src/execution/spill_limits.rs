@@ -18,7 +18,13 @@ use futures::Stream;
 use quire_error::sqlstate;
 
 use crate::SqlError;
-use crate::base::settings::TempFileLimit;
+
+/// `temp_file_limit`, and the bytes that count against it.
+#[derive(Debug)]
+pub(crate) struct TempFileLimit {
+    pub(crate) bytes_max: Option<u64>,
+    pub(crate) used: Arc<AtomicU64>,
+}
 
 /// The runtime of a node, whose own disk manager has no limit.
 pub(crate) fn with_node_limit(runtime: &RuntimeEnv, bytes_max: u64) -> RuntimeEnv {

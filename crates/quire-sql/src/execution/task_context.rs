@@ -8,8 +8,8 @@ use datafusion::execution::TaskContext;
 use datafusion::execution::config::SessionConfig;
 use datafusion::execution::runtime_env::RuntimeEnv;
 
-use crate::base::settings::TempFileLimit;
 use crate::execution::spill_limits;
+use crate::execution::spill_limits::TempFileLimit;
 
 /// What operators run with: settings, the node's memory, and the session's room for spill files. Functions are in the plan by then.
 pub(crate) fn task_context(state: &dyn PlannerSession) -> Arc<TaskContext> {

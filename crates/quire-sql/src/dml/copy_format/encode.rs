@@ -12,7 +12,6 @@ use quire_values::encodings::Encoding;
 use quire_values::{Output, Printer, Style, TimeContext};
 
 use crate::SqlError;
-use crate::base::result::CopyPart;
 use crate::dml::copy_format::decode_binary::SIGNATURE;
 use crate::dml::copy_format::encode_parquet::ParquetEncoder;
 use crate::dml::copy_format::options::{CopyFormat, CopyOptions, Dialect, Header, positions};
@@ -23,6 +22,16 @@ use crate::execution::errors::datafusion_error;
 const COPY_DATA: u8 = b'd';
 /// A reader stops at a line that has only this.
 const END_OF_DATA: &[u8] = b"\\.";
+
+/// Some of what COPY TO STDOUT sends.
+pub struct CopyPart {
+    /// Whole CopyData messages, a row each, as clients expect them.
+    pub messages: Vec<u8>,
+    /// The size of their bodies.
+    pub(crate) data_bytes: usize,
+    /// The rows that the encoder has consumed.
+    pub(crate) rows: usize,
+}
 
 /// Encodes batches of one schema.
 pub(crate) struct CopyEncoder {

@@ -27,6 +27,7 @@ mod causes;
 
 mod encode;
 pub(crate) use crate::dml::copy_format::encode::CopyEncoder;
+pub use crate::dml::copy_format::encode::CopyPart;
 
 mod encode_parquet;
 

@@ -7,7 +7,7 @@ use arrow::record_batch::RecordBatch;
 use quire_values::{Style, TimeContext, write_text};
 
 use super::{COPY_DATA, CopyEncoder};
-use crate::base::result::CopyPart;
+use crate::dml::copy_format::CopyPart;
 use crate::dml::copy_format::options::{CopyFormat, CopyOptions};
 
 /// The bodies of a part's messages.
