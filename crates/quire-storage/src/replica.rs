@@ -46,7 +46,7 @@ pub(crate) struct Published {
     members: Mutex<Members>,
     /// Whether this node has been removed from the group.
     left: AtomicBool,
-    /// Why the node is not to be started again as it is.
+    /// The reason that the node has stopped for good, if a restart would not help.
     ended: OnceLock<String>,
 }
 
@@ -54,53 +54,53 @@ pub(crate) struct Published {
 struct Shown {
     view: Arc<View>,
     log_name: Option<String>,
-    /// What happened, oldest first, without gaps.
+    /// The effects of recent log entries, oldest first and without gaps.
     recent: VecDeque<Arc<Told>>,
     recent_changes: usize,
     notified: Notified,
 }
 
-/// Who belongs to the group, at an entry of its log.
+/// The storage group's membership as of one log entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Members {
     pub(crate) as_of: u64,
     pub(crate) addresses: BTreeMap<u64, String>,
     pub(crate) voters: Arc<[u64]>,
-    /// Who did, and does not any more.
+    /// The nodes that have been removed from the group.
     pub(crate) removed: BTreeSet<u64>,
 }
 
-/// What an entry did.
+/// The changes of one applied log entry, as sent to compute nodes.
 pub(crate) struct Told {
     pub(crate) lsn: Lsn,
     pub(crate) changes: Vec<Change>,
-    /// Of a small entry, the delta rows that it brought: table, first row id, encoded rows.
+    /// The delta rows of a small entry, as (table, first row id, encoded rows).
     pub(crate) rows: Vec<(TableId, RowId, Bytes)>,
 }
 
-/// What happened since an LSN.
+/// The changes that bring a caller's view from its known LSN up to date.
 pub(crate) struct Since {
     /// The log's name.
     pub(crate) log_name: String,
-    /// The view that the changes lead to.
+    /// The LSN of the view after the changes.
     pub(crate) lsn: Lsn,
-    /// True when they begin from nothing.
+    /// Whether the changes rebuild the whole view from an empty one.
     pub(crate) full: bool,
-    /// What happened, in order.
+    /// The changes of each log entry, in order.
     pub(crate) told: Vec<Arc<Told>>,
-    /// Has the segments that were left out of it, for a caller who is told their names only.
+    /// The view from which to list segments by id only, if the changes omit the segments.
     pub(crate) unsaid: Option<Arc<View>>,
 }
 
 impl Published {
-    /// A state that did not come by applying entries: at start, or from another node.
+    /// Publishes a view that was loaded at startup or from a Raft snapshot, and clears the recent changes.
     pub(crate) fn reset(&self, view: View, log_name: Option<String>) {
         let notified = Notified::beginning_at(view.lsn);
         *self.inner.lock() = Shown { view: Arc::new(view), log_name, notified, ..Shown::default() };
         self.advanced.notify_waiters();
     }
 
-    /// Entries were applied.
+    /// Publishes the view, changes and notifications of newly applied entries, and wakes waiters.
     pub(crate) fn advance(&self, view: View, told: Vec<Told>, notified: Vec<ToldBy>) {
         let mut shown = self.inner.lock();
         notified.into_iter().for_each(|told| shown.notified.add(told));
@@ -121,12 +121,12 @@ impl Published {
         self.inner.lock().log_name = log_name;
     }
 
-    /// Level and time.
+    /// Returns the log's level, time, horizon and archive position.
     pub(crate) fn agreed(&self) -> &Agreed {
         &self.agreed
     }
 
-    /// The group has other members.
+    /// Publishes a new group membership.
     pub(crate) fn belong(&self, members: Members) {
         *self.members.lock() = members;
     }
@@ -136,17 +136,17 @@ impl Published {
         self.members.lock().clone()
     }
 
-    /// The members that vote.
+    /// Returns the ids of the voting members.
     pub(crate) fn voters(&self) -> Arc<[u64]> {
         self.members.lock().voters.clone()
     }
 
-    /// This node cannot go on, now or after a restart; the first reason counts.
+    /// Records that this node cannot continue, even after a restart. Only the first reason is kept.
     pub(crate) fn end(&self, reason: String) {
         self.ended.get_or_init(|| reason);
     }
 
-    /// This node was removed from the group.
+    /// Records that this node was removed from the group.
     pub(crate) fn leave(&self) {
         self.left.store(true, Ordering::Relaxed);
     }
@@ -167,8 +167,8 @@ impl Published {
         self.inner.lock().log_name.clone()
     }
 
-    /// What a caller must be told who knows the log up to `known`; `None` while the log has no name. Where that is everything, the names of segments
-    /// may do: from level 5 on every node has the descriptions for as long as somebody may ask for them.
+    /// Returns the changes for a caller that knows the log up to `known`; `None` while the log has no name. With `names_only`, a full view
+    /// lists segments by id only: from level 5 on every node retains their metadata for as long as it may be requested.
     pub(crate) fn since(&self, log_name: &str, known: Lsn, names_only: bool) -> Option<Since> {
         let shown = self.inner.lock();
         let name = shown.log_name.clone()?;
@@ -176,7 +176,7 @@ impl Published {
         let continues =
             name == log_name && known <= lsn && (known == lsn || shown.recent.front().is_some_and(|first| first.lsn.0 <= known.0 + 1));
         if continues && known > Lsn(0) {
-            // By LSN and without gaps, and most callers are a few behind: no walk over all of them under the lock.
+            // Most callers are only a few entries behind, so use a binary search instead of a walk under the lock.
             let from = shown.recent.partition_point(|told| told.lsn <= known);
             let told = shown.recent.range(from..).cloned().collect();
             return Some(Since { log_name: name, lsn, full: false, told, unsaid: None });
@@ -188,7 +188,7 @@ impl Published {
         Some(Since { log_name: name, lsn, full: true, told: vec![Arc::new(Told { lsn, changes, rows: vec![] })], unsaid })
     }
 
-    /// How far the log has come, and what commits after `lsn` told others; `None` when that may be forgotten.
+    /// Returns the current LSN and the notifications committed after `lsn`, which are `None` if some may have been evicted.
     pub(crate) fn notified(&self, lsn: Lsn) -> (Lsn, Option<Vec<Arc<ToldBy>>>) {
         let shown = self.inner.lock();
         (shown.view.lsn, shown.notified.since(lsn))
@@ -211,24 +211,24 @@ impl Published {
     }
 }
 
-/// Why a proposal has no outcome.
+/// The reason that a proposal to the log has no outcome.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum ProposeError {
     /// Another node leads, or none does. Nothing was written.
     #[error("this node does not lead the log")]
     NotLeader(Option<(NodeId, String)>),
-    /// The entry may or may not come to be applied. Ask again with the same transaction id.
+    /// The entry may or may not be applied. The caller should retry with the same transaction id.
     #[error("the outcome is not known: {0}")]
     Unknown(String),
     /// This node's storage has failed.
     #[error("this node has stopped: {0}")]
     Stopped(String),
-    /// Some node of the group may not know such an entry. Nothing was written.
+    /// The entry needs a higher feature level than the log has. Nothing was written.
     #[error("it needs level {needed} of the log, which is at level {in_force}")]
     NotYet { needed: Level, in_force: Level },
 }
 
-/// One node's copy.
+/// This node's replica of the database, for reading the view and proposing log entries.
 pub(crate) struct Replica {
     raft: Raft,
     pub(crate) store: Arc<dyn OrderedStore>,
@@ -260,20 +260,20 @@ impl Replica {
         &self.published
     }
 
-    /// What this node has applied.
+    /// Returns the latest view that this node has applied.
     pub(crate) fn view(&self) -> Arc<View> {
         self.published.view()
     }
 
-    /// A delta batch's encoded rows; `None` when it is not (or no longer) kept.
+    /// Reads a delta batch's encoded rows; `None` if this node does not have the batch.
     pub(crate) fn delta(&self, table: TableId, first: RowId) -> Result<Option<Bytes>, StoreFailure> {
         self.store.get(Family::Delta, &delta_key(table, first))
     }
 
-    /// The encoded rows of consecutive delta batches; `None` when one is not (or no longer) kept.
+    /// Reads the encoded rows of consecutive delta batches; `None` if this node lacks any of them.
     pub(crate) fn deltas(&self, table: TableId, deltas: &[DeltaMeta]) -> Result<Option<Vec<Bytes>>, StoreFailure> {
         let (Some(first), Some(last)) = (deltas.first(), deltas.last()) else { return Ok(Some(vec![])) };
-        // One walk: their keys lie side by side.
+        // The keys are adjacent, so one scan reads them all.
         let (start, end) = (delta_key(table, first.first), delta_key(table, RowId(last.first.0 + 1)));
         let mut pairs = self.store.scan(Family::Delta, &start, Some(end.as_slice()), usize::MAX)?.into_iter();
         let rows_of = |delta: &DeltaMeta| {
@@ -288,7 +288,7 @@ impl Replica {
         self.raft.is_leader()
     }
 
-    /// An error that names the leader when this node does not lead, as far as it knows.
+    /// Checks that this node believes it is the leader. The error names the leader, if known.
     pub(crate) fn check_leads(&self) -> Result<(), ProposeError> {
         if self.is_leader() {
             return Ok(());
@@ -301,19 +301,19 @@ impl Replica {
         Err(ProposeError::NotLeader(leader))
     }
 
-    /// The term as far as this node knows. It is part of the names of objects, and tells by which log they were written.
+    /// Returns the latest Raft term that this node knows. The term is part of object names and identifies the log that wrote them.
     pub(crate) fn term(&self) -> Term {
-        // Raft says it a moment after it has begun, and after a node that was empty has got everything.
+        // Raft's metrics lag briefly after a start, and after an empty node has received a snapshot.
         Term(self.raft.metrics().borrow_watched().current_term).max(self.published.agreed().terms().term)
     }
 
-    /// Puts an entry into the log; its outcome once it is fsynced on a majority and applied here.
+    /// Proposes a log entry, and returns its outcome once the entry is fsynced on a majority and applied here.
     pub(crate) async fn propose(&self, entry: LogEntry) -> Result<Outcome, ProposeError> {
         let outcomes = self.propose_all(std::slice::from_ref(&entry)).await?;
         outcomes.into_iter().next().ok_or_else(no_outcome)
     }
 
-    /// Puts several into the log at once; the outcome of each.
+    /// Proposes several log entries as one Raft entry, and returns the outcome of each.
     pub(crate) async fn propose_all(&self, entries: &[LogEntry]) -> Result<Vec<Outcome>, ProposeError> {
         let agreed = self.published.agreed();
         check_level(entries, agreed.level())?;
@@ -327,7 +327,7 @@ impl Replica {
         if outcomes.len() == entries.len() { Ok(outcomes) } else { Err(no_outcome()) }
     }
 
-    /// What a transaction was told, as far as this node has applied the log; `None` when it was not met, or is no longer remembered.
+    /// Looks up a transaction's outcome in this node's applied state; `None` if the transaction is unknown or no longer retained.
     pub(crate) async fn outcome(&self, txn_id: TxnId) -> Result<Option<Outcome>, ProposeError> {
         let look = self.raft.with_state_machine(move |machine| {
             let outcome = machine.outcome(txn_id);
@@ -336,7 +336,7 @@ impl Replica {
         look.await.map_err(|fatal| ProposeError::Stopped(fatal.to_string()))
     }
 
-    /// Large entries go ahead only to those who are in the group.
+    /// Stops sending large entries ahead to nodes that are no longer members.
     pub(crate) fn send_ahead_only_to(&self, is_member: impl Fn(u64) -> bool) {
         self.ahead.keep_only(is_member);
     }
@@ -351,12 +351,12 @@ impl Replica {
         self.write(Proposal::Raise { to: to.0, version: env!("CARGO_PKG_VERSION").to_string() }).await.map(|_| ())
     }
 
-    /// Lets all nodes forget what was decided up to here: it is in the archive, or, with a gap, will never be.
+    /// Proposes that all nodes trim the archive queue up to `through`. With `gap`, those changes are not in the archive.
     pub(crate) async fn propose_archived(&self, through: Lsn, gap: bool) -> Result<(), ProposeError> {
         self.write(Proposal::Archived { through, gap }).await.map(|_| ())
     }
 
-    /// Gives up what only points before this one need.
+    /// Proposes a new horizon, which releases the data that only earlier points need.
     pub(crate) async fn propose_horizon(&self, horizon: Horizon) -> Result<(), ProposeError> {
         self.write(Proposal::Horizon(horizon)).await.map(|_| ())
     }
@@ -381,7 +381,7 @@ impl Replica {
                     if !still_leads {
                         return Err(ProposeError::NotLeader(leader_of(&to)));
                     }
-                    // Nothing was written: what a majority said last is too old. Where answers are slow, that is often so, for a moment.
+                    // Nothing was written: the majority's last acknowledgement is too old. With slow replies that often happens briefly.
                     self.confirm(None).await.map_err(|error| match error {
                         ProposeError::Unknown(_) => ProposeError::NotLeader(None),
                         other => other,
@@ -402,9 +402,10 @@ impl Replica {
         self.confirm(Some(Duration::ZERO)).await
     }
 
-    /// Likewise; and for how long from the call nothing more is committed, which is no time unless [that pays](crate::read_leases).
+    /// Waits until the view has every acknowledged commit, and returns the duration of a [read lease](crate::read_leases) during which
+    /// nothing more commits. The duration is zero if no lease is granted.
     pub(crate) async fn linearize_leased(&self) -> Result<Duration, ProposeError> {
-        // Raft by itself hands over the lead of a node that votes no more, 150 ms after that is committed.
+        // Raft itself transfers leadership from a node that is no longer a voter, 150 ms after that change commits.
         if self.leases.grant() && self.votes() {
             return self.confirm(Some(LEASED_ANSWER_AGE_MAX)).await.map(|()| LEASE);
         }
@@ -414,7 +415,8 @@ impl Replica {
         Ok(Duration::ZERO)
     }
 
-    /// Linearizes, and renews the [leader's lease](crate::leader_lease) if a majority has answered lately enough.
+    /// Waits until the view has every acknowledged commit, and renews the [leader lease](crate::leader_lease) if a majority has answered
+    /// recently enough.
     async fn renew_lease(&self) -> Result<(), ProposeError> {
         let (asked, votes) = (clock::now(), self.votes());
         let at_once = LinearizerOption::new(Some(LEASED_ANSWER_AGE_MAX), false).with_wait_timeout(Duration::ZERO);
@@ -431,7 +433,8 @@ impl Replica {
         metrics.membership_config.voter_ids().any(|id| id == metrics.id)
     }
 
-    /// Waits until a majority has answered this node as its leader; what it asked may be so old, and as old as the lease when nothing is said.
+    /// Waits until a majority confirms this node's leadership. Acknowledgements up to `age_max` old count; the default is Raft's lease
+    /// duration.
     async fn confirm(&self, age_max: Option<Duration>) -> Result<(), ProposeError> {
         match self.raft.ensure_linearizable(LinearizerOption::new(age_max, true).with_wait_timeout(CONFIRM_MAX)).await {
             Ok(_) => Ok(()),
@@ -442,7 +445,7 @@ impl Replica {
     }
 }
 
-/// Entries of a higher level than the one in force are not proposed.
+/// Checks that no entry needs a higher feature level than the one in force.
 fn check_level(entries: &[LogEntry], in_force: Level) -> Result<(), ProposeError> {
     match entries.iter().map(Level::needed_by).max() {
         Some(needed) if needed > in_force => Err(ProposeError::NotYet { needed, in_force }),

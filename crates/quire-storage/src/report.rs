@@ -1,5 +1,4 @@
-//! What a node knows of itself, as metrics: positions in the log, room on the disk, and the sizes that sealing, compaction and garbage
-//! collection keep within bounds.
+//! A storage node's metrics: log positions, disk space, and the sizes that sealing, compaction and garbage collection keep bounded.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -17,34 +16,34 @@ use crate::retired::RetiredSegments;
 use crate::rpc::holds::Holds;
 use crate::space::Space;
 
-/// Between two reports. Prometheus asks every 15 s or so.
+/// The interval between updates of the storage metrics. Prometheus scrapes about every 15 s.
 const EVERY: Duration = Duration::from_secs(2);
 
-/// Sizes of all tables.
+/// Storage size totals over all tables.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Sizes {
-    /// Rows in deltas.
+    /// The total number of rows in all deltas.
     pub(crate) delta_rows: u64,
-    /// Bytes in deltas.
+    /// The total encoded size of all deltas.
     pub(crate) delta_bytes: u64,
-    /// Batches in deltas.
+    /// The total number of batches in all deltas.
     pub(crate) delta_batches: u64,
-    /// Rows in the largest delta.
+    /// The number of rows in the largest delta.
     pub(crate) delta_rows_largest: u64,
-    /// Segments.
+    /// The total number of segments.
     pub(crate) segments: u64,
-    /// Of them, those that are merged further.
+    /// The number of segments that are small enough to be merged further.
     pub(crate) small_segments: u64,
-    /// Bytes of segments.
+    /// The total size of all segments.
     pub(crate) segment_bytes: u64,
-    /// Of them, those of rows that are not deleted: an estimate.
+    /// The estimated size of the segments' rows that are not deleted.
     pub(crate) live_bytes: u64,
-    /// Deleted rows that are still stored.
+    /// The number of deleted rows that are still stored.
     pub(crate) deleted_rows: u64,
 }
 
 impl Sizes {
-    /// What the view has.
+    /// Computes the size totals of a view.
     pub(crate) fn of(view: &View) -> Sizes {
         let mut sizes = Sizes::default();
         let mut seen = HashSet::new();
@@ -52,7 +51,7 @@ impl Sizes {
         sizes
     }
 
-    /// A shared segment counts for the first table that has it.
+    /// Adds one table's sizes to the totals. A shared segment is counted only for the first table that has it.
     fn add(&mut self, rows: &TableView, seen: &mut HashSet<SegmentId>) {
         self.delta_rows += rows.delta.rows();
         self.delta_bytes += rows.delta.bytes();
@@ -68,14 +67,15 @@ impl Sizes {
             bytes += segment.bytes;
             deleted += deleted_at_most(segment, &rows.deleted);
         }
-        // Ids of one segment may lie between those of another: no more rows of segments are deleted than rows are.
+        // Segments' id ranges may overlap, so cap the estimate at the table's number of deleted rows.
         let live = 1.0 - deleted.min(rows.deleted.len()).min(stored) as f64 / stored.max(1) as f64;
         self.segment_bytes += bytes;
         self.live_bytes += (bytes as f64 * live) as u64;
     }
 }
 
-/// Reports until `shutdown`. Each node's gauges have its number, since `quire dev` runs several in one process.
+/// Updates the storage metrics until `shutdown`. Each gauge is labelled with the node's id, since `quire dev` runs several nodes in one
+/// process.
 pub(crate) async fn run_reporter(
     replica: Arc<Replica>,
     retired: Arc<RetiredSegments>,
@@ -107,7 +107,7 @@ fn report(replica: &Replica, retired: &RetiredSegments, space: &Space, archived:
     let last = raft.last_log_index.unwrap_or(0);
     set("quire_storage_log_index", last as f64);
     set("quire_storage_apply_lag_entries", last.saturating_sub(raft.last_applied.map_or(0, |l| l.index)) as f64);
-    // Only the leader knows; what a node said when it led is taken back.
+    // Only the leader knows the lag. A former leader resets its gauges to 0.
     for (member, _) in raft.membership_config.nodes().filter(|(id, _)| **id != raft.id) {
         let matched = raft.replication.as_ref().and_then(|r| r.get(member)?.as_ref().map(|l| l.index));
         let lag = if leads { last.saturating_sub(matched.unwrap_or(0)) } else { 0 };

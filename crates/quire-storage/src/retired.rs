@@ -1,7 +1,7 @@
-//! Segments that left the manifest. Their objects stay for a time: older snapshots still read them, and restores lead to earlier points.
+//! Retired segments: segments that left the manifest. Their objects are retained for older snapshots and for restores to earlier points.
 //!
-//! From level 5 on the state of the log has them too, so that a node that starts knows them all, and an entry of the log gives them up: nobody
-//! removes what others may still read. Before, each node knows what it has seen leave since it started.
+//! From level 5 on the log's state records them too, so a restarted node knows them all, and a log entry releases them: no node deletes
+//! what others may still read. Below level 5, each node knows only the segments retired since it started.
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::time::Duration;
@@ -13,33 +13,33 @@ use quire_types::{LogTime, Lsn, SegmentMeta};
 use crate::raft::Horizon;
 use crate::readers::Readers;
 
-/// What left. Every node keeps it, so that whoever leads next knows.
+/// The list of retired segments whose objects are still retained. Every node has the list, so that the next leader knows it.
 pub(crate) struct RetiredSegments {
     inner: Mutex<Inner>,
-    /// Who still reads what left.
+    /// The readers whose old snapshots may still need retired segments.
     pub(crate) readers: Readers,
 }
 
 struct Inner {
-    /// Oldest first.
+    /// The retired segments that are still retained, oldest first.
     waiting: VecDeque<Retired>,
     bytes: u64,
-    /// Nobody needs them any more: their objects may go.
+    /// The retired segments that no snapshot needs any more, whose objects may be deleted.
     given_up: Vec<Retired>,
-    /// Nothing has left unseen since then, and since this entry.
+    /// The time and LSN since which this node has observed every segment retirement.
     watching_since: (Instant, Lsn),
 }
 
-/// One of them.
+/// A segment that has left its last manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Retired {
-    /// When it left.
+    /// When the segment was retired.
     pub(crate) at: LogTime,
-    /// By which entry.
+    /// The LSN of the entry that retired the segment.
     pub(crate) lsn: Lsn,
-    /// Its object.
+    /// The key of the segment's object.
     pub(crate) key: String,
-    /// The object's length.
+    /// The size of the segment's object.
     pub(crate) bytes: u64,
 }
 
@@ -50,13 +50,13 @@ impl Retired {
 }
 
 impl RetiredSegments {
-    /// Nothing has left yet.
+    /// Creates an empty list of retired segments.
     pub(crate) fn new(readers: Readers) -> RetiredSegments {
         let inner = Inner { waiting: VecDeque::new(), bytes: 0, given_up: vec![], watching_since: (clock::now(), Lsn(0)) };
         RetiredSegments { inner: Mutex::new(inner), readers }
     }
 
-    /// These left, by a later entry than those before.
+    /// Appends newly retired segments, which must come from a later entry than the existing ones.
     pub(crate) fn add(&self, segments: impl IntoIterator<Item = Retired>) {
         let mut inner = self.inner.lock();
         for segment in segments {
@@ -65,7 +65,7 @@ impl RetiredSegments {
         }
     }
 
-    /// A state that did not come by applying entries has these, oldest first. Something else may have left unseen up to `lsn`.
+    /// Resets the list from a loaded state, with `waiting` oldest first. Other segments may have been retired unobserved up to `lsn`.
     pub(crate) fn begin_again(&self, lsn: Lsn, waiting: Vec<Retired>) {
         let mut inner = self.inner.lock();
         inner.watching_since = (clock::now(), lsn);
@@ -75,14 +75,15 @@ impl RetiredSegments {
         }
     }
 
-    /// Up to where what left did so `retention` ago or longer, and not after `archived`, and nobody reads it: a restore may need the rest.
+    /// Returns the latest horizon up to which all retired segments are older than `retention`, not after `archived`, and needed by no
+    /// reader. A restore may need the later ones.
     pub(crate) fn due(&self, retention: Duration, archived: Lsn) -> Option<Horizon> {
         let inner = self.inner.lock();
         let is_due = |r: &&Retired| age(r.at) >= retention && r.lsn <= archived && !self.readers.need_objects(r.lsn, age(r.at));
         inner.waiting.iter().take_while(is_due).last().map(|r| Horizon { lsn: r.lsn, at: r.at })
     }
 
-    /// Nobody reads any more what left up to here.
+    /// Marks the segments retired up to `through` as deletable.
     pub(crate) fn give_up(&self, through: Lsn) {
         let mut inner = self.inner.lock();
         let count = inner.waiting.partition_point(|r| r.lsn <= through);
@@ -91,17 +92,17 @@ impl RetiredSegments {
         inner.given_up.extend(given_up);
     }
 
-    /// Those that were given up, to be removed or, by who does not lead, forgotten.
+    /// Takes the deletable retired segments. The leader deletes their objects; a follower just drops them.
     pub(crate) fn take_given_up(&self) -> Vec<Retired> {
         std::mem::take(&mut self.inner.lock().given_up)
     }
 
-    /// Puts one back that could not be removed; it is tried again next time.
+    /// Requeues a retired segment whose deletion failed.
     pub(crate) fn put_back(&self, retired: Retired) {
         self.inner.lock().given_up.push(retired);
     }
 
-    /// Takes those out of `due` that a clone has brought back, and that have left again since.
+    /// Removes from `due` the segments that a clone brought back and that have been retired again since.
     pub(crate) fn spare_waiting(&self, due: &mut BTreeMap<String, Retired>) {
         let inner = self.inner.lock();
         for later in inner.waiting.iter().chain(&inner.given_up) {
@@ -109,37 +110,37 @@ impl RetiredSegments {
         }
     }
 
-    /// The objects that wait.
+    /// Returns the object keys of all retired segments that are not deleted yet.
     pub(crate) fn keys(&self) -> HashSet<String> {
         let inner = self.inner.lock();
         inner.waiting.iter().chain(&inner.given_up).map(|r| r.key.clone()).collect()
     }
 
-    /// How many wait, and their bytes.
+    /// Returns the number and total size of the retained retired segments.
     pub(crate) fn size(&self) -> (usize, u64) {
         let inner = self.inner.lock();
         (inner.waiting.len(), inner.bytes)
     }
 
-    /// Bytes of those that left after an LSN, which who reads as of then needs.
+    /// Returns the size of the segments retired after an LSN, which a reader at that LSN keeps alive.
     pub(crate) fn bytes_after(&self, lsn: Lsn) -> u64 {
         let inner = self.inner.lock();
         let from = inner.waiting.partition_point(|r| r.lsn <= lsn);
         inner.waiting.range(from..).map(|r| r.bytes).sum()
     }
 
-    /// How long every segment that left has been seen leaving.
+    /// Returns how long this node has observed every segment retirement.
     pub(crate) fn watched_for(&self) -> Duration {
         clock::since(self.inner.lock().watching_since.0)
     }
 
-    /// Whether somebody reads at a snapshot from before this node was there to see what left.
+    /// Whether a reader may use a snapshot from before this node began to observe segment retirements.
     pub(crate) fn left_unseen_and_read(&self) -> bool {
         let (since, lsn) = self.inner.lock().watching_since;
         self.readers.need(lsn, clock::since(since))
     }
 
-    /// The entry up to which some may have left unseen.
+    /// Returns the LSN up to which segments may have been retired without this node observing it.
     pub(crate) fn watched_from(&self) -> Lsn {
         self.inner.lock().watching_since.1
     }

@@ -1,4 +1,4 @@
-//! What sealing and compaction have in common: rows with their ids, sorted and encoded. No clock, no IO.
+//! Steps shared by sealing and compaction: filtering, sorting and encoding rows with their ids. No clock, no IO.
 
 use std::sync::Arc;
 
@@ -10,14 +10,14 @@ use bytes::Bytes;
 use quire_segment::{EncodeOptions, EncodedRun, Encoder, SegmentError};
 use quire_types::{ROW_ID_FIELD, RowId, RowSet, SEGMENT_ROWS, SegmentId, SegmentMeta, TableDef, Term};
 
-/// The schema with the row id after the other columns.
+/// Returns the schema with the row id column appended.
 pub(crate) fn with_row_ids(schema: &SchemaRef) -> SchemaRef {
     let mut fields: Vec<_> = schema.fields().iter().cloned().collect();
     fields.push(Arc::new(Field::new(ROW_ID_FIELD, DataType::Int64, false)));
     Arc::new(Schema::new(fields))
 }
 
-/// Leaves out deleted rows, and notes in `dropped` which they were. The last column of `rows` is the row id.
+/// Filters out deleted rows and adds their ids to `dropped`. The last column of `rows` is the row id.
 pub(crate) fn without_deleted(rows: RecordBatch, deleted: &RowSet, dropped: &mut RowSet) -> Result<RecordBatch, ArrowError> {
     let Some(last) = rows.num_columns().checked_sub(1).filter(|_| !deleted.is_empty()) else { return Ok(rows) };
     let ids = rows.column(last).as_primitive::<Int64Type>().values();
@@ -29,10 +29,10 @@ pub(crate) fn without_deleted(rows: RecordBatch, deleted: &RowSet, dropped: &mut
     filter_record_batch(&rows, &live)
 }
 
-/// Gives the runs of a segment's rows that the encoder cannot make.
+/// A callback that builds the index runs of a segment's rows that the encoder cannot build itself.
 type MoreRuns<'a> = dyn Fn(&RecordBatch) -> Result<Vec<EncodedRun>, SegmentError> + 'a;
 
-/// Sorts rows by the clustering key and encodes them, a full segment at a time, or in so many `parts`; none makes no segment.
+/// Sorts rows by the clustering key and encodes them as full segments, or split into `parts` segments. No rows give no segment.
 pub(crate) fn encode(
     def: &TableDef,
     rows: RecordBatch,

@@ -1,12 +1,11 @@
-//! Sealing: delta rows become sorted segments.
+//! Sealing: turns delta rows into sorted segments.
 //!
-//! The order is what makes it safe: the objects are put first, then a log entry says that they hold those rows. A crash
-//! in between leaves objects that no manifest names; garbage collection finds them. An entry that came too late (another
-//! leader sealed the rows, the table is gone) is `Stale` on every replica, and then this node removes its objects; after
-//! an entry whose fate it does not know it leaves them alone.
+//! The order makes it safe: the objects are uploaded first, then a log entry records that they hold those rows. A crash in between leaves
+//! orphan objects for garbage collection. An entry that comes too late (another leader sealed the rows, or the table is gone) is `Stale` on
+//! every replica, and this node then deletes its objects. If the entry's outcome is unknown, the objects stay.
 //!
-//! Rows that are deleted already are left out, and their ids leave the table's delete set by the same entry: a row that is updated a
-//! hundred times between two seals is written once.
+//! Already deleted rows are left out, and the same entry removes their ids from the table's delete set. So a row that is updated a hundred
+//! times between two seals is written once.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -24,26 +23,27 @@ use crate::store::StoreFailure;
 
 pub(crate) mod rows;
 
-/// Bytes of encoded rows in one seal: it is in memory a few times over while it is sorted and encoded.
+/// The maximum size of the encoded rows in one seal. They are in memory a few times over while being sorted and encoded.
 const SEAL_BYTES_MAX: u64 = 256 << 20;
-/// After a failure, with the object store for instance, a table waits.
+/// The initial backoff before a table's failed seal is retried.
 const BACKOFF_FIRST: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(60);
 
-/// When to seal a table's delta: at the first of the four.
+/// The thresholds for sealing a table's delta. Reaching any one of them triggers a seal.
 #[derive(Clone, Debug)]
 pub struct SealOptions {
-    /// Rows.
+    /// The number of delta rows that triggers a seal.
     pub rows_max: u64,
-    /// Bytes of encoded rows.
+    /// The encoded size of the delta that triggers a seal.
     pub bytes_max: u64,
-    /// Batches, one a commit: a scan takes each by itself, so a thousand single rows cost it more than one batch of them.
+    /// The number of delta batches, one per commit, that triggers a seal. A scan handles each batch separately, so many small batches cost
+    /// more than one large one.
     pub batches_max: usize,
-    /// Time since this node first saw the oldest row.
+    /// The age of the oldest delta row that triggers a seal, counted from when this node first saw the row.
     pub age_max: Duration,
-    /// How often to look.
+    /// The interval between checks for tables to seal.
     pub tick: Duration,
-    /// Into how many segments a seal cuts its rows. Tests of distributed queries ask for several.
+    /// The number of segments that a seal splits its rows into. Tests of distributed queries use several.
     pub parts: usize,
 }
 
@@ -60,63 +60,55 @@ impl Default for SealOptions {
     }
 }
 
-/// Why a table was not sealed. Its rows stay in the delta, where they are safe and slow.
+/// The reason that a seal failed. The rows stay in the delta, where they are safe but slower to scan.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SealError {
-    /// Only the leader seals.
+    /// This node is not the leader, and only the leader seals.
     #[error("this node is not the leader")]
     NotLeader,
-    /// No such table, or a batch went while it was looked at: sealed by another, truncated.
+    /// The table or a delta batch disappeared during the seal, because it was dropped, truncated or sealed by another leader.
     #[error("table {0} or its delta is gone")]
     Gone(TableId),
-    /// The delta has columns of other types than the table's definition, which only a damaged batch can have.
+    /// A delta batch's column types differ from the table's, which means that the batch is damaged.
     #[error("delta batch {first} of table {table}, of version {version}, has columns of other types than the table")]
     Columns {
-        /// The table.
         table: TableId,
-        /// The batch.
+        /// The first row id of the delta batch.
         first: RowId,
-        /// The batch's version.
+        /// The table version that the delta batch was written for.
         version: u64,
     },
-    /// Delta rows do not decode.
+    /// A delta batch could not be decoded.
     #[error("delta batch {first} of table {table} does not decode: {reason}")]
     Decode {
-        /// The table.
         table: TableId,
-        /// The batch.
+        /// The first row id of the delta batch.
         first: RowId,
-        /// Why.
         reason: String,
     },
     /// The delta cannot be read.
     #[error(transparent)]
     Store(#[from] StoreFailure),
-    /// The rows do not encode.
+    /// The rows could not be encoded as a segment.
     #[error("rows of table {table} do not encode: {reason}")]
-    Encode {
-        /// The table.
-        table: TableId,
-        /// Why.
-        reason: String,
-    },
-    /// The object store would not take a segment.
+    Encode { table: TableId, reason: String },
+    /// Uploading a segment failed.
     #[error(transparent)]
     Put(#[from] PutError),
-    /// The log did not take the entry, or its answer is not known.
+    /// The log rejected the entry, or its outcome is unknown.
     #[error(transparent)]
     Propose(#[from] ProposeError),
-    /// The state machine found the entry to contradict the state.
+    /// The state machine found the entry inconsistent with the state.
     #[error("the seal was refused: {0}")]
     Refused(String),
 }
 
-/// What one seal did.
+/// The numbers of rows and segments that a seal wrote.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Sealed {
-    /// Rows that are in segments now.
+    /// The number of rows written to segments.
     pub rows: u64,
-    /// The segments.
+    /// The number of segments written.
     pub segments: u64,
 }
 
@@ -125,7 +117,7 @@ pub(crate) struct Sealer {
     replica: Arc<Replica>,
     objects: Objects,
     options: SealOptions,
-    /// One seal at a time, whoever asks for it.
+    /// The sealer's per-table state. Its lock also allows only one seal at a time.
     watch: tokio::sync::Mutex<Watch>,
 }
 
@@ -147,7 +139,7 @@ pub(crate) async fn run_sealer(sealer: Arc<Sealer>, shutdown: Shutdown) {
 }
 
 impl Sealer {
-    /// Does nothing yet: see [`run_sealer`].
+    /// Creates a sealer, which is idle until [`run_sealer`] drives it.
     pub(crate) fn new(replica: Arc<Replica>, objects: Objects, options: SealOptions) -> Sealer {
         Sealer { replica, objects, options, watch: tokio::sync::Mutex::default() }
     }
@@ -166,7 +158,7 @@ impl Sealer {
         Ok(done)
     }
 
-    /// Seals what is due.
+    /// Seals every table whose delta has reached a threshold.
     async fn look(&self) {
         let mut watch = self.watch.lock().await;
         let view = self.replica.view();
@@ -185,7 +177,7 @@ impl Sealer {
         }
     }
 
-    /// Seals once, and again while there is still too much.
+    /// Seals a table once, and again while its delta still exceeds a size threshold.
     async fn seal_while_due(&self, table: TableId) -> Result<(), SealError> {
         loop {
             self.seal(table).await?;
@@ -259,7 +251,7 @@ impl Sealer {
     }
 }
 
-/// True when the delta shall be sealed.
+/// Whether a table's delta has reached a threshold for sealing.
 fn due(rows: &TableView, age: Option<Duration>, options: &SealOptions) -> bool {
     !rows.delta.is_empty()
         && (rows.delta_rows() >= options.rows_max
@@ -268,7 +260,7 @@ fn due(rows: &TableView, age: Option<Duration>, options: &SealOptions) -> bool {
             || age.is_some_and(|age| age >= options.age_max))
 }
 
-/// The oldest batches, at least one, that make about one segment.
+/// Chooses the oldest delta batches that fill about one segment, and at least one batch.
 fn choose(delta: impl Iterator<Item = DeltaMeta>) -> Vec<DeltaMeta> {
     let (mut rows, mut bytes) = (0, 0);
     let mut chosen = Vec::new();
@@ -283,33 +275,33 @@ fn choose(delta: impl Iterator<Item = DeltaMeta>) -> Vec<DeltaMeta> {
     chosen
 }
 
-/// What a sealer remembers from one look to the next.
+/// The sealer's record of delta ages and failures for each table.
 #[derive(Default)]
 struct Watch {
     tables: HashMap<TableId, Seen>,
-    /// Batches of columns that cannot be sealed, said once.
+    /// The (table, version) pairs whose column mismatch has already been logged.
     complained: HashSet<(TableId, u64)>,
 }
 
 /// When rows of one table's delta were first seen, and when to try again after a failure.
 #[derive(Default)]
 struct Seen {
-    /// At this time all rows below this id had been seen. Ascending.
+    /// Pairs of a row id and the time by which all lower ids had been seen, ascending.
     marks: Vec<(RowId, Instant)>,
-    /// The age of the oldest row that is still in the delta began then.
+    /// When the oldest row still in the delta was first seen.
     since: Option<Instant>,
     retry: Option<(Instant, Backoff)>,
     now: Option<Instant>,
 }
 
-/// Marks of one table: one a tick as long as rows come, until they are sealed.
+/// The maximum number of age marks per table. One is added per tick while rows arrive, until they are sealed.
 const MARKS_MAX: usize = 4096;
 
 impl Watch {
-    /// Takes note of what is in the deltas.
+    /// Updates the age marks from the tables' current deltas.
     fn notice<'a>(&mut self, tables: impl Iterator<Item = (TableId, &'a TableView)>, now: Instant) {
         let mut before = std::mem::take(&mut self.tables);
-        // Of most tables there is nothing to remember: a database may have thousands that rest.
+        // Skip tables with empty deltas: a database may have thousands of idle tables.
         for (table, rows) in tables {
             let Some(oldest) = rows.delta.first() else { continue };
             let mut seen = before.remove(&table).unwrap_or_default();
@@ -324,13 +316,13 @@ impl Watch {
         self.complained.retain(|(table, _)| self.tables.contains_key(table));
     }
 
-    /// How long ago, as of the last look, the oldest delta row of the table was first seen.
+    /// Returns the age of a table's oldest delta row as of the last check.
     fn age(&self, table: TableId) -> Option<Duration> {
         let seen = self.tables.get(&table)?;
         Some(seen.now?.saturating_duration_since(seen.since?))
     }
 
-    /// True while the table waits after a failure.
+    /// Whether a table is backing off after a failed seal.
     fn waits(&self, table: TableId) -> bool {
         self.tables.get(&table).is_some_and(|seen| match (&seen.retry, seen.now) {
             (Some((at, _)), Some(now)) => now < *at,
@@ -346,7 +338,7 @@ impl Watch {
 
     fn failed(&mut self, table: TableId, error: &SealError) {
         match error {
-            // another leads, or was first: nothing went wrong
+            // Another node leads or was first, which is not a fault.
             SealError::NotLeader | SealError::Gone(_) | SealError::Propose(_) => {
                 tracing::debug!(table = table.0, %error, "not sealed");
             }

@@ -1,6 +1,6 @@
-//! What the simulation in `tests/simulation` needs of a node: a start with other surroundings, and a look at its state.
+//! Hooks for the simulation in `tests/simulation`: starting a node in a simulated environment, and inspecting its state.
 //!
-//! The simulation is a program of its own that links this library, so that the library is optimized only once. Nothing else uses this module.
+//! The simulation is a separate program that links this library, so that the library is optimized only once. Nothing else uses this module.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -31,34 +31,33 @@ use crate::{durable_position, log_damage, rpc};
 pub use crate::environment::Port;
 pub use crate::raft::peer_connections::{Line, Reach};
 
-/// The largest message of a client.
+/// The maximum size of a client's message to a storage node.
 pub const MESSAGE_BYTES_MAX: usize = rpc::MESSAGE_BYTES_MAX;
 
-/// What a simulated node has in place of a machine.
+/// The simulated port, network, object store and disk of one storage node.
 pub struct Machine {
-    /// Where others reach the node.
+    /// The port on which the node serves requests.
     pub port: Port,
-    /// How the node reaches others.
+    /// The factory for the node's connections to other nodes.
     pub reach: Reach,
-    /// The object store.
     pub objects: Objects,
-    /// The free bytes of the disk, and all its bytes.
+    /// Returns the simulated disk's free and total bytes.
     pub disk_bytes: Box<dyn Fn() -> Option<(u64, u64)> + Send + Sync>,
 }
 
-/// Like [`StorageNode::start`], on a simulated machine. Futures are boxed here, so that the caller does not compile them again.
+/// Starts a storage node on a simulated machine. The future is boxed here, so that the caller does not compile it again.
 pub fn start(options: StorageOptions, machine: Machine, shutdown: Shutdown) -> BoxFuture<'static, Result<StorageNode, StorageError>> {
     let Machine { port, reach, objects, disk_bytes } = machine;
     let space = Arc::new(Space::by(options.data_dir.clone(), disk_bytes));
     Box::pin(StorageNode::open(options, Surroundings { port, reach, objects, space }, shutdown))
 }
 
-/// Like [`crate::restore`], out of these objects.
+/// Restores a database like [`crate::restore`], from an already opened object store.
 pub fn restore(objects: Objects, options: RestoreOptions) -> BoxFuture<'static, Result<Restored, RestoreError>> {
     Box::pin(restore_from(objects, options))
 }
 
-/// The file in which a node notes how far its log has come.
+/// Returns the path of the file that records how far a node's log is durable.
 pub fn durable_position_file(data_dir: &Path) -> PathBuf {
     data_dir.join(log_damage::LOG).join(durable_position::FILE)
 }
@@ -73,7 +72,7 @@ impl Inspector<'_> {
         self.0.replica.is_leader()
     }
 
-    /// Whether the node has everything that it ever acknowledged.
+    /// Whether the node is a full member, with every entry that it ever acknowledged.
     pub fn is_whole(self) -> bool {
         (self.0.membership)().is_ok()
     }
@@ -89,7 +88,7 @@ impl Inspector<'_> {
         self.0.replica.raft().metrics().borrow_watched().last_applied.map(|id| id.index)
     }
 
-    /// How far the archive goes, by the log's account.
+    /// Returns the LSN up to which the log records the archive as complete.
     pub fn archived(self) -> Lsn {
         self.0.replica.published().agreed().terms().archived
     }
@@ -99,7 +98,7 @@ impl Inspector<'_> {
         self.0.replica.published().agreed().terms().horizon.lsn
     }
 
-    /// The node's state machine as it is now.
+    /// Returns the node's current view and store.
     pub fn state(self) -> State {
         State { view: self.0.replica.view(), store: self.0.replica.store.clone() }
     }
@@ -107,7 +106,7 @@ impl Inspector<'_> {
 
 /// A state machine: its read view and its store.
 pub struct State {
-    /// What readers see.
+    /// The state machine's current read view.
     pub view: Arc<View>,
     store: Arc<dyn OrderedStore>,
 }
@@ -115,18 +114,18 @@ pub struct State {
 /// Pairs of a key and its value, in the order of the keys.
 pub type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
 
-/// What all replicas of a state machine have in common.
+/// A copy of the stored state that must be identical on all replicas.
 pub struct Dump {
     /// Catalog, manifests, outcomes and claimed keys.
     pub state: Pairs,
-    /// The delta rows that the view names. Each node removes the others by its own clock.
+    /// The delta rows that the view references. Each node removes other delta rows by its own clock.
     pub deltas: Pairs,
-    /// What is decided and not archived yet.
+    /// The committed changes that are not archived yet.
     pub archive_queue: Pairs,
 }
 
 impl State {
-    /// The state in a data directory that no node uses. Panics if the directory cannot be read.
+    /// Loads the state from the data directory of a stopped node. Panics if the directory cannot be read.
     pub fn open(data_dir: &Path) -> State {
         let (store, _) = RocksStore::open(&data_dir.join(log_damage::LOG)).expect("the directory has a log");
         let published = Arc::new(Published::default());
@@ -142,7 +141,7 @@ impl State {
         self.store.get(Family::Delta, &delta_key(table, first)).expect("the store is readable")
     }
 
-    /// A copy, to compare with other replicas.
+    /// Copies the stored state, for comparison with other replicas.
     pub fn dump(&self) -> Dump {
         let batches = self.view.tables.iter().flat_map(|(table, rows)| rows.delta.iter().map(|batch| delta_key(*table, batch.first)));
         let named: BTreeSet<Vec<u8>> = batches.collect();
@@ -165,12 +164,12 @@ pub struct Archive {
 }
 
 impl Archive {
-    /// Lists them.
+    /// Lists the objects of a log's archive.
     pub fn list(objects: Objects, log: String) -> BoxFuture<'static, Result<Archive, quire_objects::ObjectError>> {
         Box::pin(async move { Ok(Archive { listing: Names::of(&log).list(&objects).await?, objects, log }) })
     }
 
-    /// The last LSN of each object of changes.
+    /// Returns the last LSN of each change object in the archive.
     pub fn changes(&self) -> Vec<Lsn> {
         self.listing.changes.iter().map(|changes| changes.last).collect()
     }
@@ -180,7 +179,7 @@ impl Archive {
         self.listing.checkpoints.iter().map(|checkpoint| checkpoint.lsn).collect()
     }
 
-    /// Replays all changes without a checkpoint; the LSN that they lead to.
+    /// Replays all archived changes without a checkpoint, and returns the final LSN.
     pub fn replay(&self) -> BoxFuture<'_, Result<Lsn, RestoreError>> {
         Box::pin(async { Ok(Replay::new(Nobody).go_on(&self.objects, &self.log, &self.listing, RestoreTarget::Newest).await?.view.lsn) })
     }

@@ -1,4 +1,4 @@
-//! Room on the disk: new rows are refused while there is still enough of it for everything that was accepted.
+//! Disk space checks: new commits are rejected while there is still enough room for everything already accepted.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -6,17 +6,17 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quire_kit::clock::{self, Instant};
 
-/// How long an answer holds: at a hundred megabytes a second the reserve lasts longer.
+/// How long the result of a disk space check is cached. At a hundred megabytes a second the reserve lasts longer.
 const ANSWER_AGE_MAX: Duration = Duration::from_millis(200);
-/// Kept free, unless the disk is small: the log's files, a flush of each family of keys, a state machine snapshot.
+/// The disk space kept free, unless the disk is small, for the log's files, a flush of each column family and a state machine snapshot.
 const RESERVE_BYTES_MAX: u64 = 512 << 20;
-/// Of a small disk, this share is kept free.
+/// One part in this many of a small disk is kept free.
 const RESERVE_SHARE: u64 = 32;
 
-/// Free bytes, and all of them; `None` when that cannot be seen.
+/// A disk's free and total bytes; `None` if they cannot be determined.
 type Measured = Option<(u64, u64)>;
 
-/// Watches one disk.
+/// A monitor of one disk's free space.
 pub(crate) struct Space {
     dir: PathBuf,
     measure: Box<dyn Fn() -> Measured + Send + Sync>,
@@ -24,20 +24,20 @@ pub(crate) struct Space {
 }
 
 impl Space {
-    /// The disk that has this directory.
+    /// Creates a monitor for the disk that contains this directory.
     pub(crate) fn of_disk(dir: PathBuf) -> Space {
         let seen = dir.clone();
         Space::by(dir, move || match rustix::fs::statvfs(&seen) {
             Ok(disk) => Some((disk.f_bavail.saturating_mul(disk.f_frsize), disk.f_blocks.saturating_mul(disk.f_frsize))),
             Err(error) => {
-                // The write itself will tell.
+                // A real problem will show when a write fails.
                 tracing::debug!(%error, dir = %seen.display(), "cannot look at the disk");
                 None
             }
         })
     }
 
-    /// The same, as `measure` sees it.
+    /// Creates a disk monitor with a custom measuring function, such as a simulation's.
     pub(crate) fn by(dir: PathBuf, measure: impl Fn() -> Measured + Send + Sync + 'static) -> Space {
         Space { dir, measure: Box::new(measure), last: Mutex::new(None) }
     }
@@ -47,7 +47,7 @@ impl Space {
         &self.dir
     }
 
-    /// Is there room for more? If not, why.
+    /// Checks that the disk has more than its reserve free. The error is a message.
     pub(crate) fn check(&self) -> Result<(), String> {
         let mut last = self.last.lock();
         if let Some((_, answer)) = last.as_ref().filter(|(at, _)| clock::since(*at) < ANSWER_AGE_MAX) {
@@ -58,7 +58,7 @@ impl Space {
         answer
     }
 
-    /// Free bytes of the disk, and all of them; `None` when that cannot be seen.
+    /// Returns the disk's free and total bytes; `None` if they cannot be determined.
     pub(crate) fn measure(&self) -> Measured {
         (self.measure)()
     }

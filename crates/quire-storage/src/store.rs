@@ -1,6 +1,6 @@
-//! The ordered store: keys in order, batches that happen or do not, and a barrier that makes them durable.
+//! The ordered key-value store: sorted keys, atomic batches, and a sync that makes them durable.
 //!
-//! This is a seam at the edge of the world: RocksDB in production, a map in a simulation.
+//! The store is a trait, implemented with RocksDB.
 
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
@@ -17,23 +17,23 @@ use tokio::sync::oneshot;
 
 use crate::durable_position::{self, Note};
 
-/// A family of keys with an order of its own.
+/// A column family: a separately ordered key space of the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Family {
     /// Raft log entries by index.
     Log,
-    /// Raft's vote and the like.
+    /// The column family for Raft's vote, the applied position and other node metadata.
     Meta,
-    /// The state machine.
+    /// The column family for the state machine: catalog, manifests and certification records.
     State,
-    /// Delta rows.
+    /// The column family for encoded delta rows.
     Delta,
-    /// What was decided and is not archived yet. It is RocksDB's own family, so that a directory in which it is empty opens with versions that
-    /// do not know it.
+    /// The column family for the archive queue. It is RocksDB's default family, so that older versions can open a directory in which it is
+    /// empty.
     Archive,
 }
 
-/// In the order of the enum.
+/// All column families, in the order of the enum.
 const FAMILIES: [Family; 5] = [Family::Log, Family::Meta, Family::State, Family::Delta, Family::Archive];
 
 impl Family {
@@ -59,11 +59,11 @@ pub(crate) enum Write {
     DeleteRange(Family, Vec<u8>, Vec<u8>),
 }
 
-/// What RocksDB puts before the writes of a batch, and at most before each.
+/// The size of a RocksDB write batch's header, which also bounds the overhead of each write.
 const BATCH_HEAD_BYTES: usize = 12;
 
 impl Write {
-    /// What it adds to a batch.
+    /// Returns an upper bound of the bytes that this write adds to a batch.
     pub(crate) fn bytes(&self) -> usize {
         let own = match self {
             Write::Put(_, key, value) => key.len() + value.len(),
@@ -77,7 +77,7 @@ impl Write {
         matches!(self, Write::Put(Family::Log, ..))
     }
 
-    /// The one key that it is about.
+    /// Returns the family and key of a single-key write; `None` for a range deletion.
     fn key(&self) -> Option<(Family, &[u8])> {
         match self {
             Write::Put(family, key, _) | Write::Delete(family, key) => Some((*family, key)),
@@ -86,8 +86,8 @@ impl Write {
     }
 }
 
-/// Writes that come to the same and cost less. Between two removals of ranges their keys ascend, so that RocksDB finds the place of each
-/// beside the last one's, and of each key there is the last write only: the log's position, and a table's last writes, are in every entry's.
+/// Returns equivalent but cheaper writes. Between range deletions the keys are sorted, so that RocksDB inserts each beside the last. Only
+/// the last write of each key is kept, since every entry rewrites the log's position and a table's LSNs.
 pub(crate) fn in_order(mut writes: Vec<Write>) -> Vec<Write> {
     for between in writes.split_mut(|write| write.key().is_none()) {
         // The last write of a key comes first, and stays.
@@ -98,7 +98,7 @@ pub(crate) fn in_order(mut writes: Vec<Write>) -> Vec<Write> {
     writes
 }
 
-/// Leaves out each removal of a range that the next one covers. Once the log's window of keys is full, every commit moves the end of one range.
+/// Drops each range deletion that a later one covers. Once the log's key window is full, every commit moves the end of one range.
 fn drop_covered_ranges(writes: &mut Vec<Write>) {
     let mut later: BTreeMap<(Family, Vec<u8>), Vec<u8>> = BTreeMap::new();
     writes.reverse();
@@ -109,7 +109,7 @@ fn drop_covered_ranges(writes: &mut Vec<Write>) {
     writes.reverse();
 }
 
-/// What the store said when it failed. The node that gets one stops serving.
+/// An error from the key-value store. A node that gets one stops serving.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct StoreFailure(String);
@@ -126,13 +126,13 @@ impl From<StoreFailure> for std::io::Error {
     }
 }
 
-/// Why a store does not open.
+/// The reason that the key-value store failed to open.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum OpenError {
-    /// Something of what had been made durable is not there, or not readable.
+    /// Data that had been made durable is missing or unreadable.
     #[error("{0}")]
     Damaged(String),
-    /// Something else, which may pass.
+    /// Opening failed for a reason other than corruption, which may be temporary.
     #[error("{0}")]
     Failed(String),
 }
@@ -154,18 +154,18 @@ impl From<std::io::Error> for OpenError {
 
 pub(crate) type Pair = (Vec<u8>, Bytes);
 
-/// Consecutive pairs of one family.
+/// A batch of consecutive key-value pairs from one column family.
 pub(crate) type PairBatch = Result<(Family, Vec<Pair>), StoreFailure>;
 
-/// A batch of a stream is closed after so many bytes: a millisecond's reading.
+/// The size at which a streamed batch of pairs is closed: about a millisecond of reading.
 const STREAM_BATCH_BYTES: usize = 1 << 20;
-/// When the write-ahead log has so many bytes, the families with writes in its oldest file are flushed. So this bounds the memtables too,
-/// and a node's memory is level after minutes even when a family is written slowly.
+/// The size of the write-ahead log at which the families with writes in its oldest file are flushed. This also bounds the memtables, so a
+/// node's memory levels off within minutes even if a family is written slowly.
 const WRITE_AHEAD_BYTES_MAX: u64 = 64 << 20;
-/// RocksDB's diagnostic log and its manifest begin a new file after so many bytes; by default they grow without end and up to 1 GiB.
+/// The size at which RocksDB's diagnostic log and manifest start a new file. By default they grow without limit and up to 1 GiB.
 const OWN_FILE_BYTES_MAX: usize = 4 << 20;
 
-/// Writes that wait in memory: those of some hundred small commits, which RocksDB takes in a millisecond or two.
+/// The size at which buffered writes are passed to RocksDB: some hundred small commits, which take a millisecond or two.
 const BEHIND_BYTES_MAX: usize = 128 << 10;
 
 /// An ordered key-value store.
@@ -173,45 +173,45 @@ pub(crate) trait OrderedStore: Send + Sync + 'static {
     /// The value of a key.
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, StoreFailure>;
 
-    /// Keys from `start` on (`start` included) below `end`, in order, at most `limit` of them.
+    /// Returns up to `limit` pairs in key order, from `start` inclusive to `end` exclusive.
     fn scan(&self, family: Family, start: &[u8], end: Option<&[u8]>, limit: usize) -> Result<Vec<Pair>, StoreFailure>;
 
-    /// The last key of a family.
+    /// Returns the last key of a family with its value.
     fn last(&self, family: Family) -> Result<Option<Pair>, StoreFailure>;
 
-    /// All of the writes, in order, or none. Visible when it returns; durable after the next [`OrderedStore::sync`], and until then lost
-    /// also when only the process ends.
+    /// Applies the writes atomically and in order. They are visible on return and durable after the next [`OrderedStore::sync`]; until then
+    /// even a process crash loses them.
     fn write(&self, writes: Vec<Write>) -> Result<(), StoreFailure>;
 
-    /// Like [`OrderedStore::write`], for what Raft's log can replay. The writes may wait in memory, to go into one batch with later ones.
-    /// They are visible at once, and durable only with the next write that is more than an append to the log.
+    /// Buffers writes that Raft's log can replay, to batch them with later ones. They are visible at once, but durable only with the next
+    /// write that is more than an append to the log.
     fn write_behind(&self, writes: Vec<Write>) -> Result<(), StoreFailure>;
 
-    /// Everything written before the call is durable when it returns.
+    /// Makes everything written before the call durable.
     fn sync(&self) -> Result<(), StoreFailure>;
 
-    /// Every key of some families as of one moment, handed to `visit` in order.
+    /// Calls `visit` with every pair of some families, in order and from one consistent snapshot.
     fn dump(&self, families: &[Family], visit: &mut dyn FnMut(Family, &[u8], &[u8])) -> Result<(), StoreFailure>;
 
-    /// Every pair of some families as of the first poll, read when the caller asks for more. Each family has at least one batch.
+    /// Streams every pair of some families lazily, from a snapshot taken at the first poll. Each family yields at least one batch.
     fn stream(self: Arc<Self>, families: Vec<Family>) -> BoxStream<'static, PairBatch>;
 }
 
-/// RocksDB.
+/// The ordered store implemented with RocksDB.
 pub(crate) struct RocksStore {
     db: DB,
     note: Note,
     behind: Mutex<Behind>,
-    /// Dropped after `db`, which takes a moment to close: whoever waits for the end waits for this.
+    /// A sender that is dropped after `db`, to signal that the database has finished closing.
     _closed: oneshot::Sender<()>,
 }
 
-/// See [`OrderedStore::write_behind`].
+/// The buffer of writes from [`OrderedStore::write_behind`] that RocksDB does not have yet.
 #[derive(Default)]
 struct Behind {
     writes: Vec<Write>,
     bytes: usize,
-    /// Writes were lost, perhaps in a reader's call. No later ones may follow them.
+    /// The error with which buffered writes were lost, possibly during a read. No later write may follow them.
     failure: Option<StoreFailure>,
 }
 
@@ -224,10 +224,9 @@ impl Drop for RocksStore {
 }
 
 impl RocksStore {
-    /// Opens the store, making it when there is none. One process at a time may. What comes with it completes when it has been closed again,
-    /// by whomever used it last.
+    /// Opens or creates the store, which only one process may have open. The returned receiver completes when the store has been closed.
     ///
-    /// A tail that was never made durable may be torn: it counts as never written. With less than was made durable it does not open.
+    /// A torn tail that was never durable counts as never written. Opening fails if durable writes are missing.
     pub(crate) fn open(dir: &Path) -> Result<(Arc<RocksStore>, oneshot::Receiver<()>), OpenError> {
         let noted = durable_position::read(dir)?;
         let db = DB::open_cf_descriptors(&options(), dir, families())?;
@@ -237,8 +236,8 @@ impl RocksStore {
         Ok((Arc::new(RocksStore { db, note, behind: Mutex::default(), _closed: closed }), when_closed))
     }
 
-    /// Looks whether the store has all that was made durable, and changes nothing: opening one that has not would remove what is behind the
-    /// damage. One without a note cannot tell.
+    /// Checks read-only that the store has all its durable writes, since opening a damaged store would discard everything after the damage.
+    /// Passes if there is no durable position file.
     pub(crate) fn check(dir: &Path) -> Result<(), OpenError> {
         let noted = durable_position::read(dir)?;
         if noted.is_some() {
@@ -247,7 +246,7 @@ impl RocksStore {
         Ok(())
     }
 
-    /// The value of a key in a store that nobody opens for it, or changes; `None` also when there is no store.
+    /// Reads one key from a store opened read-only; `None` also if there is no store.
     pub(crate) fn peek(dir: &Path, family: Family, key: &[u8]) -> Result<Option<Bytes>, OpenError> {
         if !dir.join("CURRENT").exists() {
             return Ok(None);
@@ -257,7 +256,7 @@ impl RocksStore {
         Ok(db.get_cf(&handle, key)?.map(Bytes::from))
     }
 
-    /// Gives RocksDB the writes that wait. The lock is held meanwhile, so that nobody reads or writes past them.
+    /// Passes the buffered writes to RocksDB. Holds the lock meanwhile, so that no read or write overtakes them.
     fn catch_up(&self) -> Result<(), StoreFailure> {
         let mut behind = self.behind.lock();
         if behind.failure.is_none() && !behind.writes.is_empty() {
@@ -268,13 +267,13 @@ impl RocksStore {
         behind.failure.clone().map_or(Ok(()), Err)
     }
 
-    /// Nothing of the log is written behind.
+    /// Passes the buffered writes to RocksDB before a read, unless the family is the log, which is never buffered.
     fn catch_up_for(&self, family: Family) -> Result<(), StoreFailure> {
         if family == Family::Log { Ok(()) } else { self.catch_up() }
     }
 
     fn write_now(&self, writes: Vec<Write>) -> Result<(), StoreFailure> {
-        // A family is found by its name, under a lock: once a batch.
+        // Looking up a family by name takes a lock, so do it once per batch.
         let families = FAMILIES.map(|family| LazyCell::new(move || self.family(family)));
         let mut batch = WriteBatch::with_capacity_bytes(writes.iter().map(Write::bytes).sum::<usize>() + BATCH_HEAD_BYTES);
         for write in writes {
@@ -302,7 +301,7 @@ fn options() -> Options {
     options.set_keep_log_file_num(4);
     // Appends go to a preallocated, recycled file: an fdatasync then writes no metadata, which on ext4 is nearly half of its time.
     options.set_recycle_log_file_num(2);
-    // The log ends before the first record that is not whole. Whether it may end there, the note knows.
+    // The log ends before the first incomplete record. The durable position file says whether that is acceptable.
     options.set_wal_recovery_mode(rocksdb::DBRecoveryMode::PointInTime);
     // Appends gather in this process until a flush makes them durable: a write is no system call. A killed node comes back with
     // what was flushed, log and state as of one moment; Raft needs no more.
@@ -319,7 +318,7 @@ fn families() -> [ColumnFamilyDescriptor; 5] {
     })
 }
 
-/// The number of the last write that is there, unless one is noted that is not.
+/// Returns the store's last sequence number. Fails if that is below the recorded durable position.
 fn whole(db: &DB, noted: Option<u64>) -> Result<u64, OpenError> {
     let recovered = db.latest_sequence_number();
     match noted.filter(|noted| recovered < *noted) {
@@ -411,7 +410,7 @@ impl OrderedStore for RocksStore {
     }
 }
 
-/// The next pairs for a stream, and their bytes.
+/// Reads the next batch of pairs for a stream, and returns it with its size.
 fn next_batch(pairs: &mut rocksdb::DBIteratorWithThreadMode<'_, DB>) -> Result<(Vec<Pair>, usize), StoreFailure> {
     let (mut batch, mut bytes) = (vec![], 0);
     while bytes < STREAM_BATCH_BYTES

@@ -7,7 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quire_kit::clock::{self, Instant};
 
-/// The time that the store gave to this node's last heartbeat, and when the node learned of it.
+/// An estimate of the object store's clock: the timestamp of this node's last heartbeat, and when the node read it.
 #[derive(Debug, Default)]
 pub(crate) struct StoreClock(Mutex<Option<(Duration, Instant)>>);
 
@@ -21,7 +21,7 @@ impl StoreClock {
         self.0.lock().map(|(time, learned)| time + clock::since(learned))
     }
 
-    /// The time by which ages are measured before something is removed: the earlier of the store's and this node's.
+    /// Returns the time by which objects are aged for deletion: the earlier of the store's clock and this node's.
     pub(crate) fn now_for_removal(&self) -> Option<Duration> {
         self.now().map(|now| now.min(clock::wall()))
     }

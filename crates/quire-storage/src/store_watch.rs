@@ -1,5 +1,5 @@
-//! A node's standing in the object store, kept up in the background: the check that the store is its database's, the leader's heartbeats, the
-//! alarm of a forgotten log, and the log's time after a clock was ahead.
+//! A node's background tasks on the object store: the identity check, the leader's heartbeats, the alarm for a forgotten log, and setting
+//! the log's time back after a clock was ahead.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,15 +17,15 @@ use crate::archive::identity::{CheckError, Identity, Role};
 use crate::archive::{heartbeats, timelines};
 use crate::replica::{Published, Replica};
 
-/// Neither a start nor a join waits longer for a store that does not answer: small commits do without the store.
+/// How long a start or a join waits for an unresponsive object store. Small commits work without the store.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
-/// Between two looks at what is due. A look that finds nothing due makes no request.
+/// The interval between checks for due object store tasks. A check that finds nothing due makes no request.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
-/// After a check, or a step of the log's time, has failed.
+/// The delay after a failed identity check or a failed correction of the log's time.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
-/// A heartbeat that takes longer is given up for the next one.
+/// The timeout for writing a heartbeat to the object store.
 const HEARTBEAT_MAX: Duration = Duration::from_secs(10);
-/// A clock that differs by more from the store's is worth a warning.
+/// The difference between this node's clock and the object store's above which a warning is logged.
 const CLOCK_SKEW_MAX: Duration = Duration::from_secs(60);
 
 /// Runs the checks of [`Identity`] and acts on their failures: a node with a wrong store stops, any other failure is logged once.
@@ -44,7 +44,8 @@ impl StoreCheck {
         StoreCheck { identity, url, published, shutdown, has_warned: AtomicBool::new(false), has_alarmed: AtomicBool::new(false) }
     }
 
-    /// Refuses the start of a node whose log does not belong to the store. Without an answer the node starts, and checks later.
+    /// Fails the node's start if the object store does not belong to its log. If the store does not answer, the node starts and checks
+    /// later.
     pub(crate) async fn at_start(&self) -> Result<(), StorageError> {
         let Some(log) = self.published.log_name() else { return Ok(()) };
         match clock::timeout(ANSWER_MAX, Box::pin(self.identity.check(&log, Role::Follower))).await {
@@ -55,7 +56,7 @@ impl StoreCheck {
         Ok(())
     }
 
-    /// Claims the store for a new log; the log's name if that has worked.
+    /// Claims the object store for a new log, and returns the log's name on success.
     pub(crate) async fn claim(&self) -> Option<String> {
         self.run(Box::pin(self.identity.claim())).await
     }
@@ -65,7 +66,8 @@ impl StoreCheck {
         self.run(Box::pin(self.identity.check(log, role))).await.is_some()
     }
 
-    /// Whether a node may join a log that has a name: unless the store is a wrong one. Waits only briefly for the store.
+    /// Whether a node may join a named log, which it may unless the object store is found to be the wrong one. Waits only briefly for the
+    /// store.
     pub(crate) async fn may_join(&self, log: &str, role: Role<'_>) -> bool {
         clock::timeout(ANSWER_MAX, self.check(log, role)).await == Ok(true) || !self.shutdown.is_triggered()
     }
@@ -99,7 +101,7 @@ impl StoreCheck {
     }
 }
 
-/// The background work of one node.
+/// The state of a node's background task for identity checks and heartbeats in the object store.
 pub(crate) struct StoreWatch {
     pub(crate) node: NodeId,
     pub(crate) replica: Arc<Replica>,
@@ -107,18 +109,18 @@ pub(crate) struct StoreWatch {
     pub(crate) objects: Objects,
 }
 
-/// What the watch remembers from one look to the next.
+/// The object store watch's state between two rounds.
 #[derive(Default)]
 struct Progress {
     asked_if_forgotten: Option<Instant>,
     /// When the last heartbeat was tried; `None` while another node leads.
     heartbeat_tried: Option<Instant>,
-    /// The log's only heartbeat. `None` when there may be others.
+    /// The key of the log's only heartbeat object; `None` if there may be others.
     heartbeat_key: Option<String>,
     is_clock_off: bool,
 }
 
-/// Watches until `shutdown`. Runs on every node.
+/// Runs the object store's identity checks and heartbeats until `shutdown`. Runs on every node.
 pub(crate) async fn run(watch: StoreWatch, shutdown: Shutdown) {
     let watching = async {
         let mut progress = Progress::default();
@@ -136,7 +138,7 @@ pub(crate) async fn run(watch: StoreWatch, shutdown: Shutdown) {
 }
 
 impl StoreWatch {
-    /// Does what is due, and returns the time until the next look.
+    /// Runs the object store tasks that are due, and returns the delay until the next round.
     async fn look(&self, progress: &mut Progress) -> Duration {
         let Some(log) = self.replica.published().log_name() else { return LOOK_INTERVAL };
         let leads = self.replica.is_leader();

@@ -1,4 +1,4 @@
-//! What people ask: how the group is, and to change its members.
+//! The admin service: the group's status, holds and membership changes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,16 +20,16 @@ use crate::rpc::holds::Holds;
 use crate::space::Space;
 use crate::store_watch::StoreCheck;
 
-/// Administration.
+/// The gRPC service behind `quire admin`.
 #[derive(Clone)]
 pub(crate) struct AdminService {
     pub(crate) replica: Arc<Replica>,
     /// The object store's URL, without secrets.
     pub(crate) object_store: String,
     pub(crate) store_check: Arc<StoreCheck>,
-    /// Room on the disk of its log.
+    /// The monitor of free space on the log's disk.
     pub(crate) space: Arc<Space>,
-    /// How far the archive is.
+    /// The archive's progress.
     pub(crate) archived: Arc<Archived>,
     pub(crate) gate: Gate,
     pub(crate) changes: Changes,
@@ -95,7 +95,7 @@ impl v1::admin_server::Admin for AdminService {
     async fn change_members(&self, request: Request<v1::ChangeMembersRequest>) -> Result<Response<v1::ChangeMembersReply>, Status> {
         let wish = Wish::try_from(request.into_inner())?;
         let changes = self.changes.clone();
-        // In a task: a caller that goes away does not cut it short.
+        // Run in a task, so that a disconnecting caller does not interrupt the change.
         let changed = task::spawn("change the members", async move { changes.go_on(&wish).await }).await;
         match changed.map_err(|error| Status::internal(error.to_string()))? {
             Ok(waits_for) => {

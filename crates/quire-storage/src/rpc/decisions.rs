@@ -1,4 +1,4 @@
-//! Commits on their way through the log, each once: who asks again about one is told what became of its first proposal.
+//! Proposes each commit only once: a retry of a commit in flight gets the outcome of the first proposal.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -17,26 +17,26 @@ use super::locks::Committing;
 use super::propose_status;
 use crate::replica::Replica;
 
-/// Proposals under way; more wait, and callers' deadlines push back.
+/// The maximum number of proposals in flight. Further proposals wait, bounded by their callers' deadlines.
 const PROPOSALS_MAX: usize = 1024;
-/// Before so many bytes go into the log, it is asked whether it has them: an earlier leader may have proposed them.
+/// The commit size from which the log is first asked for an existing outcome, since an earlier leader may have proposed the commit.
 const ASKED_FIRST_BYTES: usize = 1 << 20;
 
-/// What became of commits that were proposed together.
+/// A shared future for the outcomes of commits that were proposed together.
 type Decision = Shared<BoxFuture<'static, Result<Arc<[Outcome]>, Status>>>;
 
-/// Proposes commits.
+/// Proposes commits to the log, and deduplicates retries of commits in flight.
 pub(crate) struct Decisions {
     replica: Arc<Replica>,
     proposals: Semaphore,
     objects: Objects,
-    /// Held for reading while a commit names uploaded segments; see `collect`.
+    /// A lock held for reading while a commit references uploaded segments, so that `collect` does not delete them as orphans.
     uploads: Arc<RwLock<()>>,
-    /// By transaction, the decision and the place in it.
+    /// The commits in flight by transaction id, each with its proposal and its position in that proposal.
     under_way: Mutex<HashMap<TxnId, (Decision, usize)>>,
 }
 
-/// Ends what is under way, also when it fails.
+/// A guard that removes commits from the in-flight map when their proposal ends, even on failure.
 struct Ends {
     decisions: Arc<Decisions>,
     ids: Vec<TxnId>,
@@ -56,8 +56,8 @@ impl Decisions {
         Arc::new(Decisions { replica, proposals: Semaphore::new(PROPOSALS_MAX), objects, uploads, under_way: Mutex::default() })
     }
 
-    /// What becomes of each commit. Those that are not under way yet are proposed together, `delay` from now. Their locks stay
-    /// until they are decided.
+    /// Returns the outcome of each commit. Commits not yet in flight are proposed together after `delay`. Their locks are held until they
+    /// are decided.
     pub(crate) async fn decide(
         self: &Arc<Self>,
         commits: Vec<(Commit, Option<Committing>)>,
@@ -96,7 +96,7 @@ impl Decisions {
             under_way.insert(id, (decision.clone(), place));
         }
         drop(under_way);
-        // A task of its own: it goes on when whoever asked has gone, and will ask again.
+        // Run in a separate task, which continues if the caller disconnects and retries.
         task::spawn("decide", decision.clone());
         let mut places = 0..;
         known.into_iter().map(|known| known.unwrap_or_else(|| (decision.clone(), places.next().unwrap_or_default()))).collect()
@@ -124,8 +124,8 @@ impl Decisions {
         Ok(outcomes)
     }
 
-    /// Sees to it that the segments which commits bring are there, and stay until these are decided: a transaction may have uploaded them
-    /// so long ago that they were taken for orphans.
+    /// Checks that the commits' uploaded segments exist, and returns a guard that protects them from garbage collection. A transaction may
+    /// have uploaded them so long ago that they were deleted as orphans.
     async fn keep_uploads(&self, commits: &[Commit]) -> Result<Option<OwnedRwLockReadGuard<()>>, Status> {
         let segments = commits.iter().flat_map(|commit| &commit.writes).flat_map(|w| &w.segments);
         let keys: Vec<String> = segments.map(|s| SegmentMeta::object_key(s.table, s.id, s.term)).collect();
@@ -147,7 +147,7 @@ impl Decisions {
     }
 }
 
-/// Bytes of rows that a commit brings, in the log or as segments.
+/// Returns the bytes of rows that a commit adds, inline or as segments.
 fn brought(commit: &Commit) -> u64 {
     commit.writes.iter().map(|w| w.rows.len() as u64 + w.segments.iter().map(|s| s.bytes).sum::<u64>()).sum()
 }

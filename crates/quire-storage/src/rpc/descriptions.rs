@@ -1,4 +1,4 @@
-//! What segments are like, for compute nodes that know their names.
+//! Serves segment metadata to compute nodes that know only the segments' ids.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,12 +12,12 @@ use crate::archive::past::Past;
 use crate::persist::manifest;
 use crate::replica::Replica;
 
-/// Segments in one request: their ids are 512 KiB.
+/// The maximum number of segments in one metadata request. Their ids take 512 KiB.
 pub(super) const SEGMENTS_MAX: usize = 65_536;
-/// A message is full at so many bytes; the description of a segment with a thousand columns may be some megabytes larger.
+/// The size at which a reply message is closed. The metadata of a segment with a thousand columns may exceed it by some megabytes.
 const PART_BYTES: usize = 4 << 20;
 
-/// The descriptions, each message made when the one before is on its way.
+/// Returns the requested segments' metadata as reply messages, each built lazily.
 pub(super) async fn of(
     replica: Arc<Replica>,
     past: Arc<Past>,

@@ -17,21 +17,22 @@ use tonic::{Request, Response, Status};
 use super::propose_status;
 use crate::replica::Replica;
 
-/// A report waits so long for a change of the list. Clients look for another leader after 700 ms.
+/// How long a node's report waits for a change of the directory. Clients look for another leader after 700 ms.
 const WAIT: Duration = Duration::from_millis(500);
-/// A node that is silent for so long is gone: it has lost its locks a second earlier.
+/// The silence after which a node is removed from the directory. It has lost its locks a second earlier.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
-/// After so long without any report the silence may be the leader's own.
+/// The gap between any reports after which the leader assumes that it was stalled itself.
 const GAP_MAX: Duration = Duration::from_secs(2);
-/// Every node gets the whole list twice a second.
+/// The maximum number of nodes in the directory. Every node gets the whole list twice a second.
 const NODES_MAX: usize = 1024;
-/// Of the texts of one node: a host name has at most 253 bytes.
+/// The maximum total size of one node's text fields. A host name has at most 253 bytes.
 const TEXT_BYTES_MAX: usize = 1024;
-/// Totals that wait for a compute node. Those of one node are at most some 20 MiB, and usually a thousandth of that.
+/// The limit on departed nodes' statement totals that wait for another compute node. One node's totals take at most about 20 MiB, and
+/// usually a thousandth of that.
 const TOTALS_BYTES_MAX: usize = 64 << 20;
 const SAMPLE_EVERY: Duration = Duration::from_secs(5);
 const HISTORY: Duration = Duration::from_secs(3600);
-/// An hour of 64 groups.
+/// The maximum number of load samples retained: an hour for 64 groups.
 const SAMPLES_MAX: usize = 64 * 720;
 
 pub(crate) struct DirectoryService {
@@ -43,14 +44,14 @@ pub(crate) struct DirectoryService {
 #[derive(Default)]
 struct Directory {
     nodes: BTreeMap<u64, (v1::Peer, Instant)>,
-    /// The first and the last of the reports that have come without a gap.
+    /// The times of the first and last report in the current gapless series.
     heard: Option<(Instant, Instant)>,
-    /// The nodes that have left last. A node's earlier report may arrive after its last one.
+    /// The ids of the nodes that left most recently. A node's earlier report may arrive after its last one.
     left: VecDeque<u64>,
     totals: VecDeque<Bytes>,
-    /// The oldest of the secrets that nodes have reported, which all nodes take over. A new leader has it again from their next reports.
+    /// The oldest secret that any node has reported, which all nodes adopt. A new leader learns it from their next reports.
     secret: Bytes,
-    /// By group: when it last had a node, and what its nodes have counted since the last sample.
+    /// For each compute group, when it last had a node, and its nodes' load counters since the last sample.
     groups: BTreeMap<String, (Instant, v1::PeerLoad)>,
     sampled: Option<Instant>,
     samples: VecDeque<v1::LoadSample>,
@@ -103,7 +104,7 @@ impl v1::directory_server::Directory for DirectoryService {
     }
 }
 
-/// The node with its whole address.
+/// Validates a node's report, and completes an address without a host from the caller's IP address.
 fn checked(mut node: v1::Peer, from: Option<SocketAddr>) -> Result<v1::Peer, Status> {
     if [&node.name, &node.group, &node.address, &node.token, &node.version].iter().map(|text| text.len()).sum::<usize>() > TEXT_BYTES_MAX {
         return Err(Status::invalid_argument(format!("the name, group and address of a node have at most {TEXT_BYTES_MAX} bytes")));
@@ -116,7 +117,7 @@ fn checked(mut node: v1::Peer, from: Option<SocketAddr>) -> Result<v1::Peer, Sta
 }
 
 impl Directory {
-    /// A report has come: forgets the nodes that have been silent while others were heard.
+    /// Records the arrival of a report, and removes the nodes that have been silent for too long.
     fn hear(&mut self, now: Instant) {
         let since = self.heard.filter(|(_, last)| now - *last <= GAP_MAX).map_or(now, |(since, _)| since);
         self.heard = Some((since, now));
@@ -160,14 +161,14 @@ impl Directory {
             self.left.push_front(node.id);
             self.left.truncate(NODES_MAX);
         } else {
-            // A node that stopped without a word is replaced at once by the next one on its port.
+            // A node that died silently is replaced at once by the next node on its port.
             self.nodes.retain(|_, (other, _)| other.address != node.address);
             self.nodes.insert(node.id, (node, now));
         }
         Ok(())
     }
 
-    /// Hands the totals over, unless the node has begun to stop while its report waited.
+    /// Takes the pending statement totals for a compute node, unless the node began to drain while its report waited.
     fn totals_for(&mut self, id: u64) -> Vec<Bytes> {
         let stays = self.nodes.get(&id).is_some_and(|(node, _)| !node.group.is_empty() && !node.is_draining);
         if stays { self.totals.drain(..).collect() } else { vec![] }

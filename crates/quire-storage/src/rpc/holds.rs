@@ -1,4 +1,4 @@
-//! Who needs earlier points of the database, and what that costs: bytes of segments that left the manifest and have to stay.
+//! Holds: who needs earlier points of the database, and how many bytes of retired segments that retains.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,18 +15,18 @@ use crate::readers::{PUBLISHER_NAME, Reader};
 use crate::replica::Replica;
 use crate::retired::RetiredSegments;
 
-/// What a node knows of it.
+/// Reports the holds on earlier points: the history setting, readers, the archive and restored databases.
 pub(crate) struct Holds {
     pub(crate) replica: Arc<Replica>,
     pub(crate) retired: Arc<RetiredSegments>,
     pub(crate) archived: Arc<Archived>,
     pub(crate) objects: Objects,
-    /// How long any point can be read.
+    /// The configured time for which every point stays readable.
     pub(crate) window: Duration,
 }
 
 impl Holds {
-    /// All of them, as the leader knows.
+    /// Lists all holds on earlier points that the leader knows.
     pub(crate) async fn all(&self) -> Result<Vec<v1::Hold>, ArchiveError> {
         let mut holds = self.of_readers();
         holds.insert(0, self.of_settings());
@@ -47,7 +47,7 @@ impl Holds {
         Ok(holds)
     }
 
-    /// For how long the oldest one has lasted, but for that of the settings.
+    /// Returns the age of the oldest hold, not counting the configured history.
     pub(crate) fn oldest(&self) -> Duration {
         // The publisher of an idle database stays at the newest LSN, and keeps nothing.
         let is_idle = |reader: &Reader| reader.name == PUBLISHER_NAME && reader.oldest >= self.replica.view().lsn;

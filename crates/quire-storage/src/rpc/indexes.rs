@@ -1,4 +1,4 @@
-//! The index service on the wire: it checks requests, and hands them to the picker and the compactor.
+//! The index service: validates requests and passes them to the picker and the compactor.
 
 use std::sync::Arc;
 
@@ -14,9 +14,9 @@ use crate::compact::{CompactError, Compactor};
 use crate::picks::{PickError, Picker};
 use crate::replica::Replica;
 
-/// A table has fewer, with its row ids.
+/// The maximum number of columns in a pick request. A table has fewer, even with its row ids.
 const COLUMNS_MAX: usize = 2048;
-/// Runs of one table that a request may name. Each that is stored takes a line of the manifest.
+/// The maximum number of index runs in one request. Each stored run takes an entry in the manifest.
 const RUNS_MAX: usize = 4096;
 
 pub(crate) struct IndexService {

@@ -1,4 +1,5 @@
-//! Notifications, as commits are applied. Only the leader tells them: a node that is cut off would say nothing, and nobody would know.
+//! Streams notifications as commits are applied. Only the leader serves them: a partitioned node would stay silent without the listener
+//! noticing.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,17 +14,17 @@ use super::propose_status;
 use crate::recent_notifications::ToldBy;
 use crate::replica::Replica;
 
-/// Commits that a caller is ahead of what it has read. Beyond them it holds up itself alone.
+/// The number of commits' notifications buffered for a slow listener. Beyond that only this listener's stream waits.
 pub(super) const AHEAD_MAX: usize = 256;
-/// How often a caller is told that there was nothing more, and this node makes sure that it leads. A caller that comes back after the restart of a
-/// node has missed nothing that is older.
+/// The interval at which a listener gets a progress message and this node confirms its leadership. A listener that reconnects after a
+/// node's restart has missed nothing older.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
-/// A majority says within this that the node still leads. If it does not, the caller may hear from another leader what this one does not know.
+/// The timeout for confirming leadership. After that the stream ends, since another leader may have newer notifications.
 const CONFIRM_MAX: Duration = Duration::from_secs(2);
 
 pub(super) type Replies = mpsc::Sender<Result<v1::ListenReply, Status>>;
 
-/// Tells a caller what comes after `after`, for as long as it listens.
+/// Streams the notifications committed after `after` to a listener until it disconnects.
 pub(super) async fn tell(replica: Arc<Replica>, after: Lsn, replies: Replies, stopping: Shutdown) {
     let why = tokio::select! {
         biased;
@@ -31,11 +32,11 @@ pub(super) async fn tell(replica: Arc<Replica>, after: Lsn, replies: Replies, st
         () = stopping.triggered() => Status::unavailable("this node stops"),
         () = replies.closed() => return,
     };
-    // Who is gone has dropped its end.
+    // Sending fails only if the listener has disconnected.
     let _gone = replies.send(Err(why)).await;
 }
 
-/// The reason why it ends.
+/// Sends notifications and progress messages to a listener, and returns the status that ends the stream.
 async fn tell_all(replica: &Replica, mut after: Lsn, replies: &Replies) -> Status {
     let mut next_progress = clock::now();
     loop {
@@ -59,7 +60,7 @@ async fn tell_all(replica: &Replica, mut after: Lsn, replies: &Replies) -> Statu
             }
             next_progress = clock::now() + PROGRESS_INTERVAL;
         }
-        // Late is what `timeout` says when nothing has come.
+        // A timeout only means that no entry was applied.
         let _late = clock::timeout(PROGRESS_INTERVAL, advanced).await;
     }
 }

@@ -1,8 +1,9 @@
-//! The service of locks, which only the leader has. A session's [advisory locks](advisory) have a stream of their own; the
-//! [locks of transactions](transactions) belong to their compute node's connection.
+//! The lock service, which runs only on the leader. A session's [advisory locks](advisory) have their own stream; the [locks of
+//! transactions](transactions) belong to their compute node's connection.
 //!
-//! All locks end with the lead. The log certifies what the locks of transactions guard, so a new leader grants those at once. A leader that
-//! is told to stop first lets the transactions end that hold locks, and leaves all others to its successor: a planned restart fails nobody.
+//! All locks end with the leadership. The log certifies what transaction locks guard, so a new leader grants those at once. A leader that
+//! is told to stop first lets lock-holding transactions finish, and leaves all others to its successor, so a planned restart fails no
+//! transaction.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -25,27 +26,27 @@ mod advisory;
 mod transactions;
 pub(crate) use transactions::Committing;
 
-/// Between two looks at whether this node still leads, and whether compute nodes are silent.
+/// The interval between checks that this node still leads and that compute nodes are not silent.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
-/// A majority answers within milliseconds, and on a machine that is overrun within this.
+/// The timeout for confirming leadership. A majority answers within milliseconds, and within this time on an overloaded machine.
 const CONFIRM_MAX: Duration = Duration::from_secs(1);
 /// PostgreSQL's default of `deadlock_timeout`, for a request that names none.
 const DEADLOCK_TIMEOUT: Duration = Duration::from_secs(1);
-/// Between two looks at whether compute nodes have surrendered their cached locks.
+/// The interval between checks whether compute nodes have surrendered their cached locks.
 const SURRENDER_INTERVAL: Duration = Duration::from_millis(5);
-/// A list of all locks waits so long for them.
+/// How long a listing of all locks waits for compute nodes to surrender their cached locks.
 const SURRENDER_MAX: Duration = Duration::from_secs(1);
-/// A leader that stops waits so long for the transactions that hold locks. New writers wait meanwhile, as they would for an election.
+/// How long a stopping leader waits for transactions that hold locks. New writers wait meanwhile, as they would for an election.
 const CLOSING_MAX: Duration = Duration::from_secs(2);
 
 type Replies<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-/// The locks' service. Clones share the locks.
+/// The gRPC lock service. Clones share the lock table.
 #[derive(Clone)]
 pub(crate) struct LockService {
     replica: Arc<Replica>,
     state: Arc<Mutex<State>>,
-    /// See [`crate::StorageOptions::forget_locks_percent`].
+    /// For tests: the percentage of lock requests after which the transaction's locks are silently dropped.
     forget_percent: u8,
     /// Triggered when the node is told to stop.
     closing: Shutdown,
@@ -60,12 +61,12 @@ struct State {
     waits_since: BTreeMap<OwnerId, u64>,
     /// The term in which the locks were granted.
     term: Term,
-    /// Since when this node leads, as far as it knows.
+    /// When this node became the leader, as far as it knows.
     leads_since: Option<Instant>,
 }
 
 impl State {
-    /// Tells the clients what the table has collected for them.
+    /// Sends the lock table's pending events to their clients.
     fn deliver(&mut self) {
         use v1::lock_answer::Status;
         for event in self.table.take_events() {
@@ -91,7 +92,7 @@ impl State {
         }
     }
 
-    /// Ends a client with its locks, and tells it the reason if the end is not its own.
+    /// Closes a client and releases its locks. Sends `why` to the client, if given.
     fn close(&mut self, client: ClientId, why: Option<&Status>) {
         if let (Some(stream), Some(why)) = (self.sessions.remove(&client), why) {
             stream.end(why);
@@ -103,14 +104,14 @@ impl State {
         self.deliver();
     }
 
-    /// Ends all clients: nobody's turn comes.
+    /// Closes all clients and drops all locks, without granting any waiting request.
     fn end(&mut self, why: &Status) {
         let ended = std::mem::take(self);
         ended.sessions.into_values().for_each(|stream| stream.end(why));
         ended.nodes.into_values().for_each(|node| node.end(why));
     }
 
-    /// Ends the locks of an earlier term: another node may have led since.
+    /// Drops all locks if they are from an earlier term, since another node may have led in between.
     fn lead_in(&mut self, term: Term) {
         if term > self.term {
             self.end(&Status::unavailable("this node has led with an interruption"));
@@ -142,7 +143,7 @@ impl LockService {
         LockService { replica, state: Arc::default(), forget_percent, closing: Shutdown::new() }
     }
 
-    /// A signal that follows `stop` once no transaction holds locks that it would miss, or after [`CLOSING_MAX`].
+    /// Returns a shutdown signal that follows `stop` once no transaction holds more than weak table locks, or after [`CLOSING_MAX`].
     pub(crate) fn delayed_for_transactions(&self, stop: Shutdown) -> Shutdown {
         let (service, delayed) = (self.clone(), Shutdown::new());
         let signal = delayed.clone();
@@ -164,7 +165,8 @@ impl LockService {
         signal
     }
 
-    /// Ends all locks when this node does not lead any more or stops, and those of a compute node that is silent.
+    /// Runs the lock service's background checks: drops all locks when this node stops leading or shuts down, and the locks of silent
+    /// compute nodes.
     pub(crate) async fn run(self, shutdown: Shutdown) {
         loop {
             tokio::select! {
@@ -200,13 +202,13 @@ impl LockService {
         self.state.lock().end(&Status::unavailable("this node stops"));
     }
 
-    /// Makes sure that this node leads.
+    /// Confirms that this node is the leader, within a timeout.
     async fn confirm(&self) -> Result<(), Status> {
         let late = |_| Status::unavailable("this node cannot make sure that it leads");
         clock::timeout(CONFIRM_MAX, self.replica.linearize()).await.map_err(late)?.map_err(propose_status)
     }
 
-    /// Starts the timers of a request that has begun to wait. The times are in milliseconds, and 0 says that the request names none.
+    /// Starts the lock timeout and the deadlock timer of a waiting request. Times are in milliseconds; 0 means unspecified.
     fn watch(&self, state: &mut State, asked: Asked, timeout_ms: u32, deadlock_timeout_ms: u32) {
         state.waits_since.insert(asked.owner, clock::wall().as_micros() as u64);
         let time = |ms: u32| (ms > 0).then(|| Duration::from_millis(ms.into()));
@@ -223,7 +225,7 @@ impl LockService {
             clock::sleep(timeout).await;
             changing(&shared, |table| table.lose_patience(asked));
         };
-        // A setting may be hours, and most waits are over in milliseconds.
+        // A timeout may be hours and most waits end in milliseconds, so stop the timers when the wait is over.
         let shared = self.state.clone();
         let is_over = async move {
             clock::sleep(DEADLOCK_TIMEOUT).await;
@@ -241,7 +243,7 @@ impl LockService {
     }
 }
 
-/// Changes the table, and delivers what comes of the change.
+/// Runs a change on the lock table and delivers the resulting events.
 fn changing<T>(state: &Mutex<State>, change: impl FnOnce(&mut LockTable) -> T) -> T {
     let mut state = state.lock();
     let result = change(&mut state.table);

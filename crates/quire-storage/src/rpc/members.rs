@@ -1,7 +1,7 @@
-//! Who belongs to the group, and the two ways in: of a new node that the leader invites, and of a member that has lost its log.
+//! The membership service: lists the members, and admits a new node that the leader invites or a member that has lost its log.
 //!
-//! To the leader, a follower that has less than it had acknowledged is a breach of everything that Raft rests on: it sends nothing that was
-//! acknowledged a second time, unless it has been told once that this one log begins anew.
+//! A follower with fewer entries than it acknowledged violates Raft's assumptions. The leader does not resend acknowledged entries unless
+//! that follower has announced that its log restarts.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::raft::peer_connections::{Line, Reach};
 use crate::raft::rejoin_guard::Gate;
 use crate::replica::Published;
 
-/// Answers for this node.
+/// The gRPC service for listing members, invitations and log restarts.
 pub(crate) struct MembersService {
     pub(crate) raft: Raft,
     pub(crate) cluster: Cluster,
@@ -80,22 +80,22 @@ impl v1::members_server::Members for MembersService {
     }
 }
 
-/// Tells the leader at `address` that the log of `node` begins anew.
+/// Tells the leader at `address` that the log of `node` restarts from empty.
 pub(crate) async fn tell(reach: &Reach, address: &str, cluster: &Cluster, node: NodeId) -> Result<(), Status> {
     let Said { cluster, log } = cluster.said();
     match client(reach, address)?.begin_anew(v1::BeginAnewRequest { cluster, log, node_id: node.0 }).await {
-        // A leader of an earlier version needs no telling.
+        // A leader of an earlier version does not need the announcement.
         Err(status) if status.code() != Code::Unimplemented => Err(status),
         _ => Ok(()),
     }
 }
 
-/// Asks the node at `address` to join the group with that log.
+/// Invites the node at `address` to join the group.
 pub(crate) async fn invite(reach: &Reach, address: &str, invitation: v1::InviteRequest) -> Result<(), Status> {
     client(reach, address)?.invite(invitation).await.map(|_| ())
 }
 
-/// Whom the node at `address` takes for members.
+/// Requests the member list from the node at `address`.
 pub(crate) async fn list(reach: &Reach, address: &str) -> Result<v1::ListMembersReply, Status> {
     Ok(client(reach, address)?.list(v1::ListMembersRequest {}).await?.into_inner())
 }

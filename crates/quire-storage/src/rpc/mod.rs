@@ -1,4 +1,4 @@
-//! The service on the wire: requests checked and turned into our types, answers turned into protobuf. No generated type goes further.
+//! The gRPC services: they validate requests, convert them to our types, and convert results to protobuf. No generated type goes further.
 
 use futures::stream::{self, BoxStream, StreamExt};
 use quire_kit::Shutdown;
@@ -23,10 +23,11 @@ pub(crate) mod scans;
 pub(crate) mod storage;
 pub(crate) mod tables;
 
-/// Largest message of a client: a commit of up to 48 MiB with the manifest entries of what it loaded, which are 3 KiB for a column of a million rows.
+/// The maximum size of a client's message: a commit of up to 48 MiB plus the manifest entries of its loaded segments, which take 3 KiB per
+/// column of a million rows.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 256 << 20;
 
-/// Metadata that names the leader in a refusal: `<node id>=<address>`, empty when unknown.
+/// The gRPC metadata key that names the leader in a not-leader error: `<node id>=<address>`, empty if unknown.
 const LEADER_KEY: &str = "quire-leader";
 
 fn propose_status(error: ProposeError) -> Status {
@@ -45,7 +46,8 @@ fn propose_status(error: ProposeError) -> Status {
     }
 }
 
-/// The requests of a call that stays open: the first in any case, and the others until the node stops, which the call would hold up.
+/// Wraps a streaming call's requests so that the stream ends at shutdown, which it would otherwise delay. The first request is always
+/// delivered.
 async fn until_stopped<Q: Send + 'static>(
     mut requests: Streaming<Q>,
     stopping: Shutdown,

@@ -1,4 +1,4 @@
-//! The page service on the wire: bounds, back-pressure, errors.
+//! The page service: request limits, back-pressure and error mapping.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,35 +18,35 @@ use super::MESSAGE_BYTES_MAX;
 use super::scans::Scans;
 use crate::pages::{PageStore, StoreError};
 
-/// Pages in one request.
+/// The maximum number of pages in one read request.
 const READS_MAX: usize = 4096;
-/// One page that is sent in parts, when single values made it larger than others. No upload is as large, and compaction writes a value in
-/// about the bytes that it had.
+/// The maximum size of an oversized page that is sent in parts. No upload is that large, and compaction keeps a value at about its size.
 const PAGE_BYTES_LIMIT: usize = 2 * UPLOAD_BYTES_MAX as usize;
-/// One page for a caller that takes no parts: it must fit in a message.
+/// The maximum page size for a caller that does not accept parts, since the page must fit in one message.
 const WHOLE_PAGE_BYTES_LIMIT: usize = MESSAGE_BYTES_MAX - (1 << 10);
-/// Pages of one request that are read at once.
+/// The number of one request's pages that are read concurrently.
 const READS_AT_ONCE: usize = 64;
-/// Page bytes that are read and not yet sent, of all requests: sixteen whole ones.
+/// The limit in KiB on page bytes that are read but not yet sent, over all requests: sixteen full requests.
 const READING_KIB_MAX: usize = 16 * (READ_BYTES_MAX >> 10);
-/// A larger page counts as so many bytes of those: it would wait for ever for more than all, and others are read beside it.
+/// The most that one page counts against the limit on buffered page bytes. A page above the whole limit would wait forever, and other pages
+/// must be read beside it.
 const READING_PAGE_BYTES_MAX: u64 = (READING_KIB_MAX as u64) << 9;
-/// Replies that wait for the connection to take them.
+/// The number of page replies buffered for a connection.
 const REPLIES_WAITING_MAX: usize = 4;
-/// Parts of a page are at least this large, whatever is asked for.
+/// The minimum size of a page's parts, regardless of what the caller requests.
 const PART_BYTES_MIN: usize = 4 << 10;
-/// A caller that takes nothing for so long is gone, and its pages' room is wanted by others.
+/// The timeout for sending a page reply. After that the caller counts as gone and its buffered pages are freed.
 const SEND_TIMEOUT: Duration = Duration::from_secs(30);
-/// Uploads in memory, of all callers; others wait.
+/// The limit in KiB on uploads held in memory, over all callers. Further uploads wait.
 const UPLOADING_KIB_MAX: usize = 1 << 20;
-/// Between two parts of an upload.
+/// The timeout between two parts of an upload.
 const PART_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Serves pages and takes segments.
+/// The gRPC service that serves pages and accepts segment uploads.
 #[derive(Clone)]
 pub(crate) struct PageService {
     store: Arc<PageStore>,
-    /// The term this node believes is current; `None` while it has nothing of the log.
+    /// Returns the Raft term that this node believes is current; `None` while the node has no log.
     term: Arc<dyn Fn() -> Option<Term> + Send + Sync>,
     reading: Arc<Semaphore>,
     uploading: Arc<Semaphore>,
@@ -112,7 +112,7 @@ impl v1::pages_server::Pages for PageService {
     }
 }
 
-/// The request's reads as ours, within the bounds.
+/// Validates a request's page reads against the limits, and converts them.
 fn checked(reads: Vec<v1::PageRead>, part_bytes: usize) -> Result<Vec<PageRead>, Status> {
     if reads.len() > READS_MAX {
         return Err(Status::invalid_argument(format!("{} pages asked for, at most {READS_MAX} at once", reads.len())));
@@ -133,7 +133,7 @@ fn checked(reads: Vec<v1::PageRead>, part_bytes: usize) -> Result<Vec<PageRead>,
     Ok(reads)
 }
 
-/// Reads the pages, several at once, and sends each as soon as it is there.
+/// Reads pages concurrently and sends each as soon as it is available.
 async fn send_pages(
     service: PageService,
     reads: Vec<PageRead>,
@@ -183,7 +183,7 @@ async fn send_pages(
     );
 }
 
-/// A page as replies of at most so many bytes, or one that says why it could not be read.
+/// Splits a page into replies of at most `part_bytes`, or builds one error reply.
 fn in_replies(index: usize, result: Result<(Bytes, Tier), PageError>, part_bytes: usize) -> Vec<v1::ReadPagesReply> {
     use v1::page_failure::Kind;
     use v1::read_pages_reply::Result as Reply;
@@ -209,7 +209,7 @@ fn in_replies(index: usize, result: Result<(Bytes, Tier), PageError>, part_bytes
     }
 }
 
-/// Room for `bytes`, as long as the permit lives.
+/// Reserves `bytes` from a semaphore that counts KiB, for as long as the permit lives.
 async fn acquire(room: &Arc<Semaphore>, bytes: u64) -> Result<tokio::sync::OwnedSemaphorePermit, Status> {
     let kib = bytes.div_ceil(1 << 10).max(1);
     let kib = u32::try_from(kib).map_err(|_| Status::invalid_argument("too many bytes"))?;
@@ -224,7 +224,7 @@ async fn next_part(parts: &mut Streaming<v1::UploadRequest>) -> Result<Option<v1
     }
 }
 
-/// The whole upload, as long and as intact as its header says.
+/// Receives a whole upload, and verifies its length and checksum against the header.
 async fn collect(parts: &mut Streaming<v1::UploadRequest>, header: &v1::UploadHeader) -> Result<Bytes, Status> {
     let length = header.length as usize;
     let mut bytes = Vec::with_capacity(length);

@@ -1,5 +1,5 @@
-//! What a compute node is told, cut into messages: by their bytes, since one change may be a row's id or the manifest entry of a segment with a
-//! thousand columns.
+//! Splits a snapshot update into messages by size, since one change may be a single row id or the metadata of a segment with a thousand
+//! columns.
 
 use prost::Message;
 use quire_proto::v1;
@@ -7,16 +7,16 @@ use quire_types::{Change, RowSet, View};
 
 use crate::replica::Since;
 
-/// A message is full at so many bytes. One change alone may be larger; it came in a message itself.
+/// The size at which a snapshot message is closed. A single change may be larger, but it arrived in one message itself.
 const PART_BYTES: usize = 4 << 20;
-/// Deleted rows in one change, by `RowSet::words`: at most 20 bytes each, where no two rows are near each other.
+/// The maximum size of one change's deleted rows, in `RowSet::words`. A word takes at most 20 bytes, if no two rows are near each other.
 const ROWS_MAX: u64 = 128 << 10;
-/// Names of segments in one list: at most 28 bytes each, mostly 15.
+/// The maximum number of segments in one list of ids. Each takes at most 28 bytes, and usually 15.
 const NAMES_MAX: usize = 128 << 10;
-/// Rows that go along with a snapshot. More is worth a request of its own.
+/// The maximum size of the delta rows sent along with a snapshot. More rows are worth their own request.
 const SNAPSHOT_ROWS_BYTES_MAX: usize = 128 << 10;
 
-/// The messages, at least one, for the LSN. `rows` go with the last.
+/// Builds one or more messages for a snapshot update. `rows` go with the last message.
 pub(crate) fn of(since: Since, rows: Vec<v1::SnapshotRows>) -> impl Iterator<Item = v1::SnapshotReply> + Send {
     let Since { log_name, lsn, full, told, unsaid } = since;
     let part = || v1::SnapshotReply { log_id: log_name.clone(), lsn: lsn.0, full, ..Default::default() };
@@ -45,7 +45,7 @@ pub(crate) fn of(since: Since, rows: Vec<v1::SnapshotRows>) -> impl Iterator<Ite
     parts.into_iter()
 }
 
-/// One change, or several that come to the same.
+/// Converts a change to protobuf, splitting a large delete into several changes.
 fn messages(change: &Change) -> Vec<v1::Change> {
     match change {
         Change::RowsDeleted { table, rows } if rows.words() > ROWS_MAX => {
@@ -66,7 +66,7 @@ fn messages(change: &Change) -> Vec<v1::Change> {
     }
 }
 
-/// The names of all segments.
+/// Lists the ids, row counts and sizes of all segments of a view, by table.
 fn names(view: &View) -> impl Iterator<Item = v1::NamedSegments> {
     let tables = view.tables.iter().flat_map(|(table, rows)| rows.segments.chunks(NAMES_MAX).map(|segments| (table.0, segments)));
     tables.map(|(table, segments)| v1::NamedSegments {
@@ -77,7 +77,7 @@ fn names(view: &View) -> impl Iterator<Item = v1::NamedSegments> {
     })
 }
 
-/// The rows that a snapshot's reader will want next, while they are few: those of the small commits since its last one.
+/// Selects the delta rows to send along with a snapshot: those of the small commits since the reader's last snapshot, up to a size limit.
 pub(super) fn rows_along(since: &Since) -> Vec<v1::SnapshotRows> {
     let mut left = SNAPSHOT_ROWS_BYTES_MAX;
     let mut along = vec![];

@@ -25,24 +25,24 @@ use crate::raft::snapshot::Spool;
 use crate::raft::{Group, Raft};
 use crate::space::Space;
 
-/// A snapshot up to this size is taken on a full disk too, out of its reserve. A larger one could leave no room for the log.
+/// The size up to which a Raft snapshot is accepted on a full disk, out of the reserve. A larger snapshot could leave no room for the log.
 const SNAPSHOT_BYTES_IN_RESERVE: u64 = 16 << 20;
 
-/// Hands messages of this group to openraft.
+/// The gRPC service that passes this group's Raft messages to openraft.
 #[derive(Clone)]
 pub(crate) struct RaftService {
     pub(crate) raft: Raft,
     pub(crate) cluster: Cluster,
     pub(crate) gate: Gate,
-    /// What the leader says of the log.
+    /// Tracks this follower's lag behind the leader.
     pub(crate) heard: Arc<Heard>,
-    /// What it has sent ahead.
+    /// The buffer of large entries that the leader has sent ahead.
     pub(crate) arrived: Arc<Arrived>,
     /// The disk on which a snapshot is spooled.
     pub(crate) space: Arc<Space>,
-    /// A vote for another node ends it.
+    /// The leader lease, which is suspended when another node asks for a vote.
     pub(crate) lease: Arc<LeaderLease>,
-    /// Ends the calls that stay open.
+    /// The shutdown signal, which ends the streaming calls.
     pub(crate) stopping: Shutdown,
 }
 
@@ -58,7 +58,7 @@ impl RaftService {
         self.close(&answer, form)
     }
 
-    /// What a message says, and in which form the answer is understood.
+    /// Validates and decodes a Raft message. Also returns the encoding to use for the reply.
     fn open<T: Enveloped>(&self, message: v1::RaftMessage) -> Result<(T, Form), Status> {
         self.cluster.check(Said { cluster: message.cluster, log: message.log })?;
         if message.to != 0 && message.to != *self.raft.node_id() {
@@ -74,7 +74,7 @@ impl RaftService {
     }
 }
 
-/// The name of what goes ahead.
+/// Parses the 16-byte id of an entry that is sent ahead.
 fn name(bytes: &Bytes) -> Result<u128, Status> {
     let name = <[u8; 16]>::try_from(bytes.as_ref()).map_err(|_| Status::invalid_argument("a name has 16 bytes"))?;
     Ok(u128::from_be_bytes(name))

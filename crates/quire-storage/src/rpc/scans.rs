@@ -22,19 +22,20 @@ use tonic::Status;
 
 use crate::pages::PageStore;
 
-/// Scans that read pages or wait for a processor. Each holds at most [`READ_BYTES_MAX`] of pages.
+/// The maximum number of concurrent pushdown scans, including those waiting for a processor. Each holds at most [`READ_BYTES_MAX`] of
+/// pages.
 const OPEN_MAX: usize = 64;
-/// While the log grows by more entries than these in [`SAMPLE`], 200 a second, the node declines all scans.
+/// The number of log entries per [`SAMPLE`], 200 a second, above which the node declines all pushdown scans.
 const ENTRIES_MAX: u64 = 50;
 const SAMPLE: Duration = Duration::from_millis(250);
 
-/// The scans of one node.
+/// Executes and throttles a storage node's pushdown scans.
 pub(crate) struct Scans {
     view: Box<dyn Fn() -> Arc<View> + Send + Sync>,
     open: Semaphore,
-    /// Half of the processors.
+    /// Limits the decoding of pushdown scans to half of the processors.
     decoders: Arc<Semaphore>,
-    /// When the log was last looked at, its end then, and whether it had grown fast.
+    /// The time and LSN of the last sample of the commit rate, and whether the rate was high.
     sample: Mutex<(Instant, Lsn, bool)>,
 }
 
@@ -111,7 +112,7 @@ impl Scans {
 
     async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> Result<T, SegmentError> + Send + 'static) -> Result<T, Status> {
         let turn = self.decoders.clone().acquire_owned().await.map_err(|_| Status::unavailable("shutting down"))?;
-        // The work goes on when the caller leaves, and keeps its turn.
+        // The work continues if the caller disconnects, and keeps its permit.
         let (done, _turn) = task::blocking(move || (work(), turn)).await;
         done.map_err(|error| Status::invalid_argument(error.to_string()))
     }

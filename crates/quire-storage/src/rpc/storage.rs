@@ -24,46 +24,46 @@ use crate::retired::RetiredSegments;
 use crate::rpc::parts;
 use crate::space::Space;
 
-/// A read of what an LSN has brought waits so long for this node to catch up.
+/// How long a read at an LSN waits for this node to apply that LSN.
 const CATCH_UP: Duration = Duration::from_secs(5);
-/// Batches in one read.
+/// The maximum number of delta batches in one read request.
 const BATCHES_MAX: usize = 65_536;
 
-/// A commit that waits for another transaction's is tried again after this time.
+/// The delay before retrying a commit that another transaction's commit lock blocks.
 const HELD_UP_DELAY: Duration = Duration::from_millis(5);
 
-/// Who reads, as it calls itself.
+/// Parses a reader's 16-byte id.
 fn reader(id: &[u8]) -> Result<u128, Status> {
     <[u8; 16]>::try_from(id).map(u128::from_be_bytes).map_err(|_| Status::invalid_argument("a reader has 16 bytes"))
 }
 
 type Parts<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-/// The log's service.
+/// The gRPC service for snapshots, commits and delta reads.
 #[derive(Clone)]
 pub(crate) struct StorageService {
     replica: Arc<Replica>,
     decisions: Arc<Decisions>,
     guards: Guards,
     locks: LockService,
-    /// Ends the calls that stay open.
+    /// The shutdown signal, which ends the streaming calls.
     stopping: Shutdown,
 }
 
-/// What stands before the log.
+/// The limits and shared state that the storage service consults before proposing commits or serving old snapshots.
 #[derive(Clone)]
 pub(crate) struct Guards {
-    /// Room on this node's disk.
+    /// The monitor of free space on this node's disk.
     pub(crate) space: Arc<Space>,
-    /// When commits wait.
+    /// The back-pressure limits for commits.
     pub(crate) pressure: PressureOptions,
-    /// Where uploaded segments are.
+    /// The object store that holds uploaded segments.
     pub(crate) objects: Objects,
-    /// Held for reading while a commit names uploaded segments; see `collect`.
+    /// A lock held for reading while a commit references uploaded segments, so that `collect` does not delete them as orphans.
     pub(crate) uploads: Arc<RwLock<()>>,
-    /// What old snapshots need.
+    /// The retired segments and the readers' leases on old snapshots.
     pub(crate) retired: Arc<RetiredSegments>,
-    /// Earlier points.
+    /// The builder and cache of historical views.
     pub(crate) past: Arc<Past>,
 }
 
@@ -111,7 +111,7 @@ impl StorageService {
         Ok(Box::pin(futures::stream::iter(parts::of(since, rows).map(leased))))
     }
 
-    /// An earlier point, or in words why there is none.
+    /// Builds the snapshot of an earlier point for a time travel request. The inner error says why the point is unreadable.
     async fn read_past(&self, request: v1::PastRequest) -> Result<Result<Since, String>, Status> {
         use v1::past_request::Point;
         self.replica.linearize().await.map_err(propose_status)?;
@@ -174,7 +174,7 @@ impl StorageService {
             let outcomes = self.decisions.decide(commits.into_iter().map(with_locks).collect(), longest).await?;
             return Ok(outcomes.into_iter().map(Answer::Decided).collect());
         }
-        // The caller sends those again that are held up: nobody waits for another's table.
+        // The caller resends the blocked commits, so that no commit waits for another's table.
         for (delay, _) in delays.iter_mut().zip(&commits).filter(|(_, (commit, locks))| self.locks.holds_up(commit, locks)) {
             *delay = HELD_UP_DELAY.max(*delay);
         }
@@ -187,7 +187,7 @@ impl StorageService {
         delays.into_iter().map(answer).collect::<Option<_>>().ok_or_else(|| Status::unavailable("the log gave no outcome"))
     }
 
-    /// How long back-pressure holds up each commit; `waited` are those that have been.
+    /// Computes each commit's back-pressure delay. `waited` has the positions of commits that were already delayed.
     fn delays(&self, commits: &[Commit], waited: &[u32]) -> Vec<Duration> {
         let view = self.replica.view();
         let delay = |(place, commit): (usize, &Commit)| match waited.contains(&(place as u32)) {
@@ -203,11 +203,11 @@ impl StorageService {
     }
 }
 
-/// What a caller is told of a commit.
+/// The reply to one commit: its outcome, or a delay before resending.
 #[derive(Debug)]
 enum Answer {
     Decided(Outcome),
-    /// To be sent again after this time.
+    /// The commit was not proposed, and must be sent again after this delay.
     Waits(Duration),
 }
 

@@ -1,4 +1,4 @@
-//! The history of tables, and what is published of them.
+//! The service for the history of tables and their Iceberg publication status.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ pub(crate) struct TablesService {
     replica: Arc<Replica>,
     objects: Objects,
     publications: Arc<Publications>,
-    /// One search of the archive at a time, so that commits keep a processor.
+    /// Allows one archive search at a time, so that commits keep a processor.
     searching: Semaphore,
 }
 
@@ -61,7 +61,7 @@ impl v1::tables_server::Tables for TablesService {
         let (log, horizon) = (published.log_name().unwrap_or_default(), published.agreed().terms().horizon.lsn);
         let search = Search { tables, horizon, next: through, events: vec![] };
         let search = search.run(self.replica.store.clone(), &self.objects, &log).await.map_err(unavailable)?;
-        // A loss says more than the archive does of the same event.
+        // A loss record has more detail than the archive's version of the same event, so it wins.
         let mut events = BTreeMap::new();
         events.extend(search.events.into_iter().chain(losses).map(|event| ((event.lsn, event.table), event.into())));
         Ok(Response::new(v1::TableHistoryReply {

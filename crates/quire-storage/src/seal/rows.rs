@@ -1,4 +1,4 @@
-//! Delta batches into encoded segments: no clock, no IO.
+//! Encodes delta batches as segments. No clock, no IO.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -13,11 +13,11 @@ use quire_types::{ColumnDef, DeltaMeta, FIELD_COLUMN_ID, RowSet, SegmentMeta, Ta
 use super::SealError;
 use crate::rewrite;
 
-/// What one seal writes.
+/// The encoded output of one seal.
 pub(crate) struct Encoded {
-    /// Segments with their objects.
+    /// The new segments, each with its encoded object.
     pub(crate) segments: Vec<(SegmentMeta, Bytes)>,
-    /// Deleted rows, which are in none of them.
+    /// The deleted rows that the seal left out.
     pub(crate) dropped: RowSet,
 }
 
@@ -35,7 +35,7 @@ pub(crate) fn encode(
     Ok(Encoded { segments: segments.map_err(|e| SealError::Encode { table: def.id, reason: e.to_string() })?, dropped })
 }
 
-/// The rows of all batches that are not deleted, with the table's present columns and their ids; and the deleted ones.
+/// Decodes the live rows of delta batches with the table's current columns and their row ids. Also returns the ids of the deleted rows.
 pub(crate) fn live(def: &TableDef, batches: &[(DeltaMeta, Bytes)], deleted: &RowSet) -> Result<(RecordBatch, RowSet), SealError> {
     let failed = |reason: String| SealError::Encode { table: def.id, reason };
     let schema = rewrite::with_row_ids(&def.arrow_schema());
@@ -62,7 +62,7 @@ fn decode(decoder: &RowDecoder, def: &TableDef, delta: &DeltaMeta, bytes: &Bytes
     }
 }
 
-/// The rows of delta batches that have the same columns, with the table's present columns and their ids.
+/// Concatenates delta batches with the same schema, maps them to the table's current columns, and appends the row ids.
 fn with_row_ids(def: &TableDef, schema: &SchemaRef, alike: &[(DeltaMeta, RecordBatch)]) -> Result<RecordBatch, SealError> {
     let Some((delta, first)) = alike.first() else { return Ok(RecordBatch::new_empty(schema.clone())) };
     let failed = |reason: String| SealError::Decode { table: def.id, first: delta.first, reason };
@@ -79,8 +79,8 @@ fn with_row_ids(def: &TableDef, schema: &SchemaRef, alike: &[(DeltaMeta, RecordB
     RecordBatch::try_new(schema.clone(), arrays).map_err(|e| failed(e.to_string()))
 }
 
-/// For each column of the table its position in a batch of this schema, when the batch has it; `None` when a type differs, or nothing
-/// tells which column is which.
+/// Maps each table column to its position in a batch's schema, if present. Returns `None` if a type differs or the fields lack distinct
+/// column ids.
 fn columns(def: &TableDef, schema: &Schema) -> Option<Vec<Option<usize>>> {
     let by_id: HashMap<u32, usize> = schema
         .fields()

@@ -1,7 +1,7 @@
-//! Advisory locks: one stream is one session's.
+//! Advisory locks, with one stream per session.
 //!
-//! The lead passes from one node to another without a word between them, and each does its part so that two never grant the same lock. The
-//! old leader ends its streams as soon as it does not lead any more, or cannot make sure of that. The new leader grants nothing for a while.
+//! Leadership passes between nodes without a handshake, so each side ensures that two leaders never grant the same lock. The old leader
+//! ends its streams as soon as it no longer leads or cannot confirm that it does. The new leader grants nothing for a while.
 
 use std::time::Duration;
 
@@ -15,24 +15,24 @@ use tonic::{Status, Streaming};
 use super::{CONFIRM_MAX, LOOK_INTERVAL, LockService, Replies};
 use crate::locks::{Answer, Asked, ClientId, Policy, Session};
 
-/// For so long a new leader grants nothing. One that was cut off knows a second later (its lease), and then looks and asks once more; by then
-/// nobody has been elected for 1.5 s at the earliest.
+/// How long a new leader grants no advisory locks. A partitioned leader notices after a second (its lease) and one more check and
+/// confirmation; an election takes at least 1.5 s.
 const SETTLING: Duration = Duration::from_secs(1);
 const _: () = assert!(1000 + LOOK_INTERVAL.as_millis() + CONFIRM_MAX.as_millis() < 1500 + SETTLING.as_millis(), "two may grant one lock");
-/// A caller waits so long for a new leader to begin; then it looks for another.
+/// How long a caller waits for a new leader to start granting advisory locks before it looks for another leader.
 const BEGIN_MAX: Duration = Duration::from_secs(2);
 
-/// A session's stream.
+/// The reply stream of one session's advisory locks.
 pub(super) struct Stream {
-    /// One for each request, and a session has one request under way: never more than a few wait here.
+    /// The session's reply channel. It is unbounded because a session has only one request in flight.
     replies: mpsc::UnboundedSender<Result<v1::LockReply, Status>>,
-    /// Dropped with this, which tells the task that reads the requests.
+    /// A sender whose drop stops the task that reads the session's requests.
     _is_open: oneshot::Sender<()>,
 }
 
 impl Stream {
     pub(super) fn tell(&self, request: u64, outcome: v1::LockOutcome) {
-        // A session that is gone has dropped its end.
+        // Sending fails only if the session has disconnected.
         let _gone = self.replies.send(Ok(v1::LockReply { id: request, outcome: outcome.into() }));
     }
 
@@ -41,7 +41,7 @@ impl Stream {
     }
 }
 
-/// How a wait has ended, in the words of a stream.
+/// Converts the result of a lock wait to an advisory lock outcome.
 pub(super) fn outcome(status: v1::lock_answer::Status) -> v1::LockOutcome {
     match status {
         v1::lock_answer::Status::Done => v1::LockOutcome::Done,
@@ -79,7 +79,7 @@ impl LockService {
         }
     }
 
-    /// Does what a session asks for, one request after the other.
+    /// Serves a session's advisory lock requests one after the other.
     async fn serve(self, client: ClientId, mut requests: Streaming<v1::LockRequest>, mut ended: oneshot::Receiver<()>) {
         let why = loop {
             let request = tokio::select! {

@@ -1,5 +1,5 @@
-//! The locks of transactions. A compute node has one connection for all of them: its operations come with its requests for snapshots, and
-//! the ends of waits go back as events. Its locks end with that stream of events, or when it is silent while others may wait for it.
+//! The locks of transactions. A compute node has one connection for all of them: its lock operations come with its snapshot requests, and
+//! the ends of waits go back as events. Its locks end with that event stream, or when it is silent while others may wait for it.
 
 use std::sync::Arc;
 
@@ -22,29 +22,29 @@ use crate::locks::{Answer, Asked, ClientId, LockTable, OwnerId, Policy, Session,
 use crate::replica::Published;
 use crate::rpc::parts;
 
-/// A node that holds locks sends a request every half second. After so many looks without one, about 3.5 s, it loses them. Looks are counted
-/// instead of time, so that a leader that was stalled itself does not blame the node.
+/// The number of checks without a request, about 3.5 s, after which a compute node loses its locks. A node with locks sends a request every
+/// half second. Checks are counted instead of time, so that a stalled leader does not blame the node.
 const SILENT_LOOKS_MAX: u32 = 35;
-/// A snapshot goes along with a grant if it has no more entries and bytes than these. Other events wait behind it.
+/// The maximum number of log entries in a snapshot update that is sent with a lock grant. Other events wait behind it.
 const GRANT_ENTRIES_MAX: u64 = 256;
 const GRANT_BYTES_MAX: usize = 256 << 10;
 
-/// A compute node's connection.
+/// A compute node's connection to the lock service.
 pub(super) struct Node {
-    /// One for each wait and each cached lock at most.
+    /// The node's event channel. It is unbounded because there is at most one event per wait and per cached lock.
     events: mpsc::UnboundedSender<Result<v1::LockEvent, Status>>,
-    /// That of its last message with operations.
+    /// The sequence number of the node's last message with lock operations.
     sequence: u64,
     silent_looks: u32,
-    /// A clone is held for each of its requests that this node has not come to yet.
+    /// A reference count of the node's requests that have arrived but are not processed yet.
     requests: Arc<()>,
-    /// The LSN of the last snapshot that it was sent.
+    /// The LSN of the last snapshot sent to the node.
     sent_lsn: Lsn,
 }
 
 impl Node {
     pub(super) fn tell(&self, event: v1::lock_event::Event) {
-        // A node that is gone has dropped its end.
+        // Sending fails only if the node has disconnected.
         let _gone = self.events.send(Ok(v1::LockEvent { event: Some(event) }));
     }
 
@@ -57,11 +57,12 @@ impl Node {
     }
 }
 
-/// The connection of a stream of events. It is closed when the stream is dropped.
+/// A guard that closes a compute node's lock connection when its event stream is dropped.
 struct Attached(Arc<Mutex<State>>, ClientId);
 
 impl Attached {
-    /// What has changed since the node's last snapshot, if that is little, and that snapshot's LSN. It saves the next holder of a busy row a round trip.
+    /// Returns the LSN of the node's last snapshot and the changes since, if they are small. Sent with a grant, they save the next holder
+    /// of a contended row a round trip.
     fn next_snapshot(&self, published: &Published) -> Option<(Lsn, v1::SnapshotReply)> {
         let from = self.0.lock().nodes.get(&self.1)?.sent_lsn;
         if from == Lsn(0) || published.view().lsn.0 > from.0 + GRANT_ENTRIES_MAX {
@@ -81,7 +82,7 @@ impl Drop for Attached {
     }
 }
 
-/// Keeps a transaction's locks while its commit is under way, whatever becomes of its compute node.
+/// A guard that keeps a transaction's locks while its commit is in flight, even if its compute node disconnects.
 pub(crate) struct Committing {
     state: Arc<Mutex<State>>,
     owner: OwnerId,
@@ -89,7 +90,7 @@ pub(crate) struct Committing {
 }
 
 impl Committing {
-    /// The log has decided, and this node shows the decision to readers.
+    /// Ends the commit with its outcome, once this node has published the result to readers.
     pub(crate) fn end(mut self, outcome: &Outcome) {
         self.is_committed = outcome.committed().is_some();
     }
@@ -153,17 +154,18 @@ impl LockService {
         }))
     }
 
-    /// A node is sent the snapshot at this LSN.
+    /// Records that the snapshot at `lsn` is being sent to a compute node.
     pub(crate) fn note_snapshot(&self, connection: u64, lsn: Lsn) {
         self.state.lock().note_snapshot(ClientId(connection), lsn);
     }
 
-    /// A node is not silent while what this gives is kept: its request may wait behind a large entry of the log.
+    /// Returns a guard that keeps a compute node from counting as silent while its request waits, such as behind a large log entry.
     pub(crate) fn hear(&self, message: &v1::LockOperations) -> Option<Arc<()>> {
         self.state.lock().nodes.get(&ClientId(message.connection)).map(|node| node.requests.clone())
     }
 
-    /// Carries out a node's operations. `None` when the node has lost its connection, or loses it by this message.
+    /// Executes a compute node's lock operations. Returns `None` if the node has lost its connection, or loses it because the message is
+    /// malformed.
     pub(crate) fn operate(&self, message: v1::LockOperations) -> Option<v1::LockAnswers> {
         let (client, term) = (ClientId(message.connection), self.replica.term());
         let mut state = self.state.lock();
@@ -198,7 +200,7 @@ impl LockService {
             Operation::Take(take) => {
                 let asked = Asked { owner: introduce(table, client, take.owner)?, request: take.request, mark: take.mark };
                 if self.closing.is_triggered() && !table.is_writer(asked.owner) && !take.locks.iter().all(is_weak) {
-                    // It waits for the end of its connection, and then asks the next leader.
+                    // The request waits until its connection ends, and then goes to the next leader.
                     return Ok(Some(v1::LockAnswer { request: asked.request, status: Stopped::Queued.into(), ..Default::default() }));
                 }
                 let answer = if take.rows.is_empty() { take_named(table, asked, &take)? } else { take_set(table, asked, &take)? };
@@ -234,15 +236,15 @@ impl LockService {
         Ok(None)
     }
 
-    /// Whether a commit has to wait, because another transaction holds up the commits to one of its tables.
+    /// Whether a commit must wait because another transaction holds the commit lock on one of its tables.
     pub(crate) fn holds_up(&self, commit: &Commit, locks: &v1::CommitLocks) -> bool {
         let owner = owner_id(ClientId(locks.connection), locks.owner).ok();
         let state = self.state.lock();
         commit.writes.iter().any(|write| state.table.holds_up_commits(write.table, owner))
     }
 
-    /// Keeps the locks of a commit that is about to be proposed. A commit that lacks a lock which it needs is emptied and marked, and still
-    /// goes into the log: an earlier attempt under its id may have committed, and only the log knows.
+    /// Pins the locks of a commit that is about to be proposed. A commit that lacks a required lock is emptied and marked, but still goes
+    /// into the log: an earlier attempt with its id may have committed, and only the log knows.
     pub(crate) fn begin_commit(&self, commit: &mut Commit, locks: &v1::CommitLocks) -> Option<Committing> {
         let (client, term) = (ClientId(locks.connection), self.replica.term());
         let owner = owner_id(client, locks.owner).ok()?;
@@ -274,7 +276,7 @@ fn introduce(table: &mut LockTable, client: ClientId, owner: Option<v1::LockOwne
     Ok(id)
 }
 
-/// A lock that a transaction may name.
+/// Parses a lock's name and mode, rejecting those that a transaction may not request.
 fn named(lock: &v1::Lock) -> Result<(LockName, LockMode), Malformed> {
     match lock.try_into()? {
         (LockName::Advisory { .. } | LockName::RowSet(..), _) | (_, LockMode::Cached) => Err(Malformed("lock")),
@@ -286,7 +288,7 @@ fn is_weak(lock: &v1::Lock) -> bool {
     named(lock).is_ok_and(|(name, mode)| is_weak_table_lock(name, mode))
 }
 
-/// Locks the keys that a commit claims and references; false when one of them is not free.
+/// Locks the keys that a commit claims and references, without waiting. Returns false if a key is not free.
 fn lock_keys(table: &mut LockTable, owner: OwnerId, commit: &Commit) -> bool {
     let asked = Asked { owner, request: 0, mark: 0 };
     commit.writes.iter().all(|write| {
@@ -301,7 +303,7 @@ fn lock_keys(table: &mut LockTable, owner: OwnerId, commit: &Commit) -> bool {
     })
 }
 
-/// Another owner's bitmap that has the row of a key, or may have it where the row's id is not known.
+/// Finds another owner's row set lock that contains the row of a key, or may contain it if the row's id is unknown.
 fn set_in_the_way(
     table: &LockTable,
     owner: OwnerId,
@@ -365,7 +367,7 @@ fn take_set(table: &mut LockTable, asked: Asked, take: &v1::TakeLocks) -> Result
     Ok(answer)
 }
 
-/// Waits for the end of another owner's bitmap, if the policy allows.
+/// Waits for another owner's row set lock to be released, if the policy allows waiting.
 fn outwait(table: &mut LockTable, asked: Asked, set: LockName, policy: Policy) -> Stopped {
     if policy == Policy::NoWait {
         return Stopped::Busy;
