@@ -14,10 +14,8 @@ mod base;
 mod postgres;
 mod program;
 
-mod execution;
 mod names;
 mod node;
-mod table;
 mod transaction;
 
 mod lower;

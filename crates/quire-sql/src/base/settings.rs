@@ -14,6 +14,7 @@ use quire_error::sqlstate;
 use quire_kit::clock;
 use quire_optimizer::OptimizerOptions;
 use quire_scan::Pushdown;
+use quire_table::execution::spill_limits::TempFileLimit;
 use quire_types::{Access, DatabaseDef, FIRST_ROLE, ICEBERG_SETTING, Isolation, RoleId};
 use quire_values::encodings::Encoding;
 use quire_values::{BytesForm, IntervalForm, Style, TimeContext};
@@ -30,7 +31,6 @@ use crate::base::parameters::{PARAMETERS, all, parameter, unknown};
 use crate::base::result::Notice;
 use crate::base::time_zone;
 use crate::base::transaction_modes::Modes;
-use crate::execution::spill_limits::TempFileLimit;
 
 /// A session's parameters.
 #[derive(Clone, Debug, Default)]

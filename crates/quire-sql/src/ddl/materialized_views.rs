@@ -8,6 +8,7 @@ use quire_error::sqlstate;
 use quire_syntax::identifiers::{fold, split};
 use quire_syntax::rewrite::create_table_as;
 use quire_syntax::statements::Refresh;
+use quire_table::permits::Purpose;
 use quire_types::{CatalogChange, ConstraintKind, Rights, RightsTarget, TableDef, TableId, ViewDef, ViewOptions};
 use sqlparser::ast::{CreateView, ObjectName};
 
@@ -23,7 +24,6 @@ use crate::names::materialized_views::query_of;
 use crate::names::resolver::Relation;
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
-use crate::table::permits::Purpose;
 use crate::transaction::state::Transaction;
 
 const REFRESH: &str = "REFRESH MATERIALIZED VIEW";

@@ -6,6 +6,7 @@ use arrow::array::{Array, ArrayRef, Int64Array, new_null_array};
 use arrow::compute::concat_batches;
 use arrow::datatypes::Field;
 use arrow::record_batch::RecordBatch;
+use quire_table::indexes::unique_key::arrow_error;
 use quire_types::function_properties::{Property, listed_functions};
 use quire_types::{ColumnDef, Generated, TableDef};
 
@@ -16,7 +17,6 @@ use crate::lower::definitions::{bind_default, compile_default};
 use crate::names::sequence_defaults::default_sequence;
 use crate::names::user_calls::PREFIX;
 use crate::planner::statement_context::StatementContext;
-use crate::table::unique_key::arrow_error;
 use crate::transaction::state::Transaction;
 
 /// A column's default for so many new rows.

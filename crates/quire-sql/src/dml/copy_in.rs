@@ -6,16 +6,15 @@ use arrow::array::AsArray;
 use arrow::compute::filter_record_batch;
 use arrow::record_batch::RecordBatch;
 use datafusion::physical_expr::PhysicalExpr;
+use quire_table::execution::errors::datafusion_error;
 use quire_types::TableDef;
 
 use crate::SqlError;
-
 use crate::dml::batches::functions_beside_writer::complete_beside_writer;
 use crate::dml::batches::insert::insert_batches;
 use crate::dml::batches::row_sink::{RowSink, finish_rows};
 use crate::dml::column_defaults::complete_in;
 use crate::dml::copy_format::{CopyDecoder, CopyError};
-use crate::execution::errors::datafusion_error;
 use crate::node::progress::{Done, Progress, Work};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;

@@ -6,11 +6,11 @@ use arrow::array::ArrayRef;
 use arrow::datatypes::{Schema, SchemaRef};
 use arrow::record_batch::RecordBatch;
 use datafusion::physical_expr::PhysicalExpr;
+use quire_table::execution::errors::datafusion_error;
 use quire_types::{ColumnDef, Generated, TableDef};
 use quire_values::TimeContext;
 
 use crate::SqlError;
-use crate::execution::errors::datafusion_error;
 use crate::lower::definitions::compile_generated;
 use crate::planner::statement_context::StatementContext;
 

@@ -6,8 +6,6 @@ use std::sync::Arc;
 use arrow::array::{ArrayRef, Int64Array};
 use arrow::datatypes::{FieldRef, Schema};
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
-use quire_types::function_properties::Property;
-
 use datafusion::physical_expr::PhysicalExpr;
 use futures::StreamExt;
 use quire_binder::tree::walk::{Node, NodeMut, replacing};
@@ -16,16 +14,17 @@ use quire_binder::tree::{
     SubqueryKind, Table,
 };
 use quire_binder::{Binder, Options, Type};
+use quire_table::execution::errors::datafusion_error;
+use quire_table::indexes::unique_key::arrow_error;
+use quire_types::function_properties::Property;
 use quire_types::{Collation, SqlType, TableDef, ViewDef};
 
 use crate::SqlError;
-use crate::execution::errors::datafusion_error;
 use crate::lower::environment::SessionEnvironment;
 use crate::lower::row_expressions;
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
 use crate::program::planned_run::table_of;
-use crate::table::unique_key::arrow_error;
 use crate::transaction::ephemeral_relations::EphemeralRelation;
 use crate::transaction::state::Transaction;
 

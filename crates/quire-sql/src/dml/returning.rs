@@ -8,6 +8,7 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Column as BatchColumn;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use quire_binder::tree::{Action, Change, Column, Expr, HiddenColumn, Returning, SortKey};
+use quire_table::execution::guarded_operators::are_small;
 use quire_types::SqlType;
 
 use crate::SqlError;
@@ -19,7 +20,6 @@ use crate::dml::own_queries::{
     unnamed_column, with_integers,
 };
 use crate::dml::response::Response;
-use crate::execution::guarded_operators::are_small;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 

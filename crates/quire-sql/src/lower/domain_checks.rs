@@ -15,15 +15,15 @@ use datafusion::physical_expr::PhysicalExpr;
 use quire_binder::{Result, SqlError, Type};
 use quire_error::sqlstate;
 use quire_functions::functions::{home_of, sql_error};
+use quire_table::execution::errors::datafusion_error;
+use quire_table::indexes::unique_key::arrow_error;
 use quire_types::TypeId;
 use quire_values::Shape;
 
-use crate::execution::errors::datafusion_error;
 use crate::lower::Lowering;
 use crate::lower::definitions::domain_check;
 use crate::lower::row_expressions::compile_for_reuse;
 use crate::lower::value::Value;
-use crate::table::unique_key::arrow_error;
 use crate::transaction::scope::ScopeCell;
 
 /// What the values of a type must satisfy, in the order of checking.

@@ -15,8 +15,8 @@ use datafusion::physical_expr::{PhysicalExpr, create_physical_expr};
 use quire_binder::Result;
 use quire_binder::tree::{self};
 use quire_optimizer::{simplified, value_in_turn};
+use quire_table::execution::errors::datafusion_error;
 
-use crate::execution::errors::datafusion_error;
 use crate::lower::Lowering;
 use crate::lower::value::is_constant;
 use crate::transaction::scope::ScopeCell;

@@ -14,14 +14,14 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::aggregate::{AggregateExprBuilder, AggregateFunctionExpr};
 use quire_binder::tree::{self, Aggregate, Call, ExprKind, Function, Id, Volatility};
 use quire_binder::{Result, Type};
+use quire_table::execution::errors::datafusion_error;
+use quire_table::indexes::unique_key::arrow_error;
 use quire_types::SqlType;
 
 use crate::SqlError;
 use crate::base::row_value::RowValue;
-use crate::execution::errors::datafusion_error;
 use crate::lower::row_expressions::{physical, unsimplified};
 use crate::lower::{Lowering, Value};
-use crate::table::unique_key::arrow_error;
 use crate::transaction::scope::ScopeCell;
 
 /// The ids of inputs lie above the binder's, and below the temporary ones of a lowering.

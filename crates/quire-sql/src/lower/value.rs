@@ -12,10 +12,10 @@ use datafusion::logical_expr::{Expr, cast};
 use quire_binder::{Result, SqlError, Type};
 use quire_functions::functions::{BPCHAR, Typed, registered};
 use quire_optimizer::USER_FUNCTION;
+use quire_table::execution::errors::datafusion_error;
 use quire_types::{FIELD_CATALOG_TYPE, FIELD_COLUMN_ID, SqlType};
 use quire_walk::Walk;
 
-use crate::execution::errors::datafusion_error;
 use crate::lower::Lowering;
 
 /// DataFusion drops metadata, so lowering never asks it for a type.

@@ -6,10 +6,9 @@ use std::sync::Arc;
 use datafusion::physical_plan::ExecutionPlan;
 use parking_lot::Mutex;
 use quire_distributed::{StageExec, TaskFigures};
+use quire_table::scan_exec::ScanExec;
 use quire_types::{DatabaseId, RoleId};
 use serde::{Deserialize, Serialize};
-
-use crate::table::scan_exec::ScanExec;
 
 /// A query that takes less is not worth the microseconds that its profile takes.
 pub(crate) const SLOW_MILLISECONDS: f64 = 100.0;

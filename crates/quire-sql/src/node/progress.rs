@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use datafusion::physical_plan::ExecutionPlan;
 use parking_lot::Mutex;
+use quire_table::scan_exec::rows_scanned;
 use quire_types::TableId;
-
-use crate::table::scan_exec::rows_scanned;
 
 /// What is under way.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -14,6 +14,7 @@ use datafusion::physical_plan::{ExecutionPlan, SendableRecordBatchStream};
 use futures::future::{BoxFuture, Either, select};
 use futures::{StreamExt, stream};
 use quire_optimizer::contains_expression;
+use quire_table::execution::errors::datafusion_error;
 use quire_types::function_properties::{Properties, Property};
 use quire_types::{FunctionDef, FunctionVolatility, RoleId, SqlType, TableDef, TriggerDef};
 
@@ -21,7 +22,6 @@ use crate::SqlError;
 use crate::base::result::Notice;
 use crate::base::row_value::RowValue;
 use crate::base::wire_values::as_stored;
-use crate::execution::errors::datafusion_error;
 use crate::lower::user_functions::{UserCall, UserFunction};
 use crate::names::user_function::{FunctionCall, Served};
 use crate::planner::binding::Bound;

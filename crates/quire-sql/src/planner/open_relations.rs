@@ -7,16 +7,16 @@ use datafusion::catalog::TableProvider;
 use datafusion::common::TableReference;
 use datafusion::execution::SessionState;
 use quire_binder::tree::{self, HiddenColumn, Id, Source, Table};
+use quire_table::execution::errors::datafusion_error;
+use quire_table::page_reader::PageColumns;
+use quire_table::partition_pruning::Placed;
+use quire_table::permits::Purpose;
 use quire_types::{Catalog, ROW_ID_FIELD, TableDef};
 
 use crate::SqlError;
-use crate::execution::errors::datafusion_error;
 use crate::lower::query::OpenRelation;
 use crate::lower::query::survey::Survey;
 use crate::planner::sequence_relation;
-use crate::table::page_reader::PageColumns;
-use crate::table::partition_pruning::Placed;
-use crate::table::permits::Purpose;
 use crate::transaction::locks::row_handles::RowLocker;
 use crate::transaction::scope::ScopeCell;
 

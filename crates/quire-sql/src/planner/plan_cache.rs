@@ -31,6 +31,9 @@ use quire_binder::tree;
 use quire_functions::functions::CAST;
 use quire_kit::{cancel, threads};
 use quire_optimizer::Estimator;
+use quire_table::execution::errors::datafusion_error;
+use quire_table::permits::Purpose;
+use quire_table::provider::{Manifests, QuireTable};
 use quire_types::{TableDef, TableId, UserTypes};
 use quire_walk::{PlanWalk, Walk};
 
@@ -38,7 +41,6 @@ use crate::SqlError;
 use crate::base::constants;
 use crate::base::result::OutputColumn;
 use crate::base::settings::{InForce, Planning};
-use crate::execution::errors::datafusion_error;
 use crate::lower::Lowering;
 use crate::planner::plan_cache::open::OpenPlan;
 use crate::planner::plan_cache::operators::Operators;
@@ -47,8 +49,6 @@ use crate::planner::plan_cache::statement_key::{COLUMN_BYTES, PlanKey, cacheable
 use crate::planner::query::{self, Planned, Query};
 use crate::planner::statement_context::StatementContext;
 use crate::planner::subqueries::per_row_subqueries::of_optimized;
-use crate::table::permits::Purpose;
-use crate::table::provider::{Manifests, QuireTable};
 use crate::transaction::scope::ScopeCell;
 
 /// All of a node's plans, by an estimate: their statements, and so much for each operator, and for each column of what it gives.

@@ -12,13 +12,13 @@ use datafusion::prelude::SessionContext;
 use futures::{FutureExt, StreamExt};
 use quire_binder::tree;
 use quire_kit::threads::{self, Apart};
+use quire_table::execution::cancellable_rules::unless_cancelled;
+use quire_table::execution::errors::datafusion_error;
 use quire_types::SqlType;
 
 use crate::SqlError;
 use crate::base::result::{OutputColumn, output_columns};
 use crate::base::wire_type::WireType;
-use crate::execution::cancellable_rules::unless_cancelled;
-use crate::execution::errors::datafusion_error;
 use crate::lower::Lowering;
 use crate::lower::query::Lowered;
 use crate::lower::query::survey::Survey;

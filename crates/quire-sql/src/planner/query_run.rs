@@ -26,15 +26,15 @@ use quire_distributed::local_plan;
 use quire_error::sqlstate;
 use quire_kit::{clock, threads};
 use quire_optimizer::contains_expression;
+use quire_table::execution::guarded_operators::union_order;
+use quire_table::execution::task_context::{task_context, with_runtime};
+use quire_table::scan_exec::begin_scans;
 
 use crate::SqlError;
-use crate::execution::guarded_operators::union_order;
-use crate::execution::task_context::{task_context, with_runtime};
 use crate::node::admission::{Admission, Presence, Ticket};
 use crate::node::open_sessions::OpenSession;
 use crate::planner::query_size::is_large;
 use crate::planner::subqueries::per_row_subqueries;
-use crate::table::scan_exec::begin_scans;
 use crate::transaction::scope::ScopeCell;
 
 /// Of the memory that queries hold, while some of it is to become free; without a change over so many looks nothing more will.

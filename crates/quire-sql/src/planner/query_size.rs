@@ -7,8 +7,7 @@ use datafusion::physical_plan::execution_plan::EmissionType;
 use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec};
 use datafusion::physical_plan::memory::LazyMemoryExec;
 use datafusion::physical_plan::statistics::{StatisticsArgs, StatisticsContext};
-
-use crate::table::scan_exec::ScanExec;
+use quire_table::scan_exec::ScanExec;
 
 /// About a row group: fewer rows take some milliseconds and some megabytes.
 const LARGE_ROWS: usize = 100_000;

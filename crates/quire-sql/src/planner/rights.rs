@@ -1,10 +1,11 @@
 //! Checks whether the session's role may do what a statement needs, before any part of it runs. What the check finds becomes the
-//! statement's [permits](crate::table::permits), without which no table is opened.
+//! statement's [permits](quire_table::permits), without which no table is opened.
 
 use std::sync::Arc;
 
 use quire_binder::{Columns, Findings, Privilege};
 use quire_error::sqlstate;
+use quire_table::permits::{Checked, CheckedRight};
 use quire_types::{Catalog, FIRST_ROLE, FunctionDef, Isolation, Need, Rights, RightsTarget, RoleId, TableId};
 use sqlparser::ast::Statement;
 
@@ -14,7 +15,6 @@ use crate::base::errors::client_error;
 use crate::names::required_rights::{self, secrets_refusal};
 use crate::names::resolver::Resolver;
 use crate::planner::statement_context::StatementContext;
-use crate::table::permits::{Checked, CheckedRight};
 use crate::transaction::access::earlier_rights;
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;

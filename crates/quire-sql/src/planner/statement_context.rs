@@ -13,6 +13,7 @@ use quire_binder::Type;
 use quire_binder::tree::{Expr, Query};
 use quire_client::View;
 use quire_error::sqlstate;
+use quire_table::execution::errors::datafusion_error;
 use quire_types::TableDef;
 use quire_values::TimeContext;
 
@@ -23,7 +24,6 @@ use crate::base::row_printer::are_small;
 use crate::base::row_value::RowValue;
 use crate::base::settings::{InForce, SharedSettings};
 use crate::base::wire_values::to_wire;
-use crate::execution::errors::datafusion_error;
 use crate::names::resolver::Resolver;
 use crate::names::user_types;
 use crate::planner::binding_context::RecentContexts;

@@ -7,13 +7,13 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use quire_binder::tree::{Id, SortKey};
+use quire_table::partitions::Partitions;
 use quire_types::{SqlType, TableId};
 
 use super::aggregates::RowAggregate;
 use super::expr::{RowExpr, RowFunction, ValueKey};
 use super::plan::{Fold, LockTarget, ScanSource, TermTest};
 use crate::base::row_value::RowValue;
-use crate::table::partitions::Partitions;
 
 /// A place in the frame.
 pub(super) type Slot = usize;

@@ -7,6 +7,7 @@ use quire_binder::deparse::Printer;
 use quire_binder::tree::walk::{Node, replacing};
 use quire_binder::tree::{Column, Expr, ExprKind, HiddenColumn, Id, Query, SortKey};
 use quire_error::quoted;
+use quire_table::cursor::Direction;
 
 use super::code::Program;
 use super::compiler::{self, Probes};
@@ -20,7 +21,6 @@ use crate::base::value_rows::ValueRows;
 use crate::lower::environment::SessionEnvironment;
 use crate::planner::plan_node::{PlanNode, VARYING_BYTES, order_words};
 use crate::planner::statement_context::StatementContext;
-use crate::table::cursor::Direction;
 use crate::transaction::state::Transaction;
 
 /// A program that counts the rows of its operators.

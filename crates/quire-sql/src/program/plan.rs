@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use foldhash::HashMap;
 use quire_binder::tree::{Column, Expr, Grouping, Id, Purpose, Quantifier, RowLock, SortKey, TableFunction, Window};
+use quire_table::access::{AccessPath, TableAccess};
+use quire_table::cursor::Direction;
+use quire_table::partitions::Partitions;
 use quire_types::{TableDef, TableId};
 use quire_values::terms::Scheme;
 
-use crate::table::access::{AccessPath, TableAccess};
-use crate::table::cursor::Direction;
-use crate::table::partitions::Partitions;
 use crate::transaction::row_keys::RowKey;
 
 /// A search in an index takes about as long as reading so many rows.

@@ -10,13 +10,13 @@ use datafusion::physical_plan::SendableRecordBatchStream;
 use futures::TryStreamExt;
 use quire_binder::tree::walk::NodeMut;
 use quire_binder::tree::{Column, Query, Source};
+use quire_table::execution::errors::datafusion_error;
 use quire_types::{SqlType, TypeId};
 
 use crate::SqlError;
 use crate::base::row_value::RowValue;
 use crate::base::value_rows::ValueRows;
 use crate::base::wire_values::as_stored;
-use crate::execution::errors::datafusion_error;
 use crate::planner::plan_cache::Runnable;
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;

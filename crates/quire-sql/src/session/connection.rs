@@ -17,6 +17,7 @@ use quire_syntax::short_texts::is_short;
 use quire_syntax::source_text::SourceText;
 use quire_syntax::tokens::long_names;
 use quire_syntax::tokens::own_database::OwnDatabase;
+use quire_table::execution::errors::datafusion_error;
 use quire_types::Catalog;
 
 use crate::SqlError;
@@ -27,7 +28,6 @@ use crate::base::row_printer::{RowPrinter, are_small};
 use crate::base::settings::{IS_SUPERUSER, Settings, SharedSettings};
 use crate::base::transaction_modes::Modes;
 use crate::dml::response::Response;
-use crate::execution::errors::datafusion_error;
 use crate::names::user_types;
 use crate::node::open_sessions::{self, Entered, OpenSession};
 use crate::node::statement_shape::{LastShapes, Shape};

@@ -8,12 +8,12 @@ use arrow::record_batch::RecordBatch;
 use datafusion::execution::memory_pool::MemoryReservation;
 use futures::stream::{self, BoxStream, StreamExt};
 use quire_error::sqlstate;
+use quire_table::execution::errors::datafusion_error;
 use quire_types::bytes_of_rows;
 use tokio::sync::Mutex;
 
 use crate::SqlError;
 use crate::base::result::OutputColumn;
-use crate::execution::errors::datafusion_error;
 use crate::transaction::cursor_places::CursorPlace;
 
 /// By their names. A session shares them with the functions that run in its transaction.

@@ -8,16 +8,16 @@ use std::sync::Arc;
 
 use quire_client::{StorageClient, View};
 use quire_scan::OwnRows;
+use quire_table::execution::errors::scan_error;
+use quire_table::indexes::stored_keys::KeyRows;
+use quire_table::indexes::unique_key::UniqueKey;
+use quire_table::page_reader::PageColumns;
+use quire_table::permits::Permit;
+use quire_table::read_set::{ReadSample, Reads};
 use quire_types::Outcome;
 
 use crate::SqlError;
 use crate::base::errors::{client_error, outcome_error};
-use crate::execution::errors::scan_error;
-use crate::table::page_reader::PageColumns;
-use crate::table::permits::Permit;
-use crate::table::read_set::{ReadSample, Reads};
-use crate::table::stored_keys::KeyRows;
-use crate::table::unique_key::UniqueKey;
 use crate::transaction::state::Transaction;
 
 impl Transaction {

@@ -8,15 +8,15 @@ use arrow::record_batch::RecordBatch;
 use bytes::Bytes;
 use imbl::Vector;
 use quire_scan::{OWN_BATCH_ROWS, OWN_SEGMENT_ROWS, OwnRows};
+use quire_table::execution::errors::scan_error;
+use quire_table::execution::held_rows::HeldRows;
+use quire_table::indexes::unique_key::{UniqueKey, arrow_error};
+use quire_table::page_reader::widen;
 use quire_types::{
     KeyAssert, Lsn, RowId, RowIds, RowSet, SegmentMeta, Share, TableDef, TableId, TableWrite, WriteCheckedAt, bytes_of_rows, compact,
 };
 
 use crate::SqlError;
-use crate::execution::errors::scan_error;
-use crate::execution::held_rows::HeldRows;
-use crate::table::page_reader::widen;
-use crate::table::unique_key::{UniqueKey, arrow_error};
 use crate::transaction::pinned_ids::{IdPin, PinCount};
 
 /// Keys that a commit names one by one; more, and it claims the whole table (`all_keys`). 64 Ki hashes are 1 MiB of log.

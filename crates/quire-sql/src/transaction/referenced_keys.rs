@@ -5,11 +5,11 @@
 use std::sync::Arc;
 
 use arrow::record_batch::RecordBatch;
+use quire_table::indexes::unique_key::arrow_error;
 use quire_types::{ConstraintKind, TableDef};
 
 use crate::SqlError;
 use crate::base::row_value::RowValue;
-use crate::table::unique_key::arrow_error;
 use crate::transaction::row_keys::KeyParts;
 
 /// So many keys wait as values, which take ten times the memory of a batch.

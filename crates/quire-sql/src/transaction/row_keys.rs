@@ -6,15 +6,15 @@ use arrow::array::Array;
 use arrow::record_batch::RecordBatch;
 use quire_client::View;
 use quire_scan::OwnRows;
+use quire_table::access::{AccessPath, TableAccess};
+use quire_table::cursor::{Cursor, Direction, KeyRange};
+use quire_table::indexes::unique_key::{UniqueKey, arrow_error};
+use quire_table::permits::Permit;
 use quire_types::{KeyAssert, LockName, SqlType, TableDef, TableId, page_checksum};
 use smallvec::SmallVec;
 
 use crate::SqlError;
 use crate::base::row_value::RowValue;
-use crate::table::access::{AccessPath, TableAccess};
-use crate::table::cursor::{Cursor, Direction, KeyRange};
-use crate::table::permits::Permit;
-use crate::table::unique_key::{UniqueKey, arrow_error};
 
 /// Arrow's row format has a text of up to 32 bytes in blocks of 8.
 const BLOCK_BYTES: usize = 8;

@@ -10,7 +10,10 @@ use datafusion::execution::SessionState;
 use parking_lot::{Mutex, RwLock};
 use quire_client::{PastPoint, View};
 use quire_functions::functions::{InTypes, Moments};
-
+use quire_table::page_reader::{PageColumns, widen};
+use quire_table::permits::{Permits, Purpose};
+use quire_table::provider::QuireTable;
+use quire_table::read_set::{Reads, ReadsOf};
 use quire_types::{Catalog, DatabaseId, FIRST_DATABASE, Notification, RoleId, TableDef, TableId, TxnId};
 
 use crate::SqlError;
@@ -21,10 +24,6 @@ use crate::node::cluster::{Answer, Question};
 use crate::node::notifications::Inbox;
 use crate::node::open_sessions::{OpenSession, OpenSessions};
 use crate::node::progress::Progress;
-use crate::table::page_reader::{PageColumns, widen};
-use crate::table::permits::{Permits, Purpose};
-use crate::table::provider::QuireTable;
-use crate::table::read_set::{Reads, ReadsOf};
 use crate::transaction::ephemeral_relations::EphemeralRelations;
 use crate::transaction::locks::advisory_locks::AdvisoryLocks;
 use crate::transaction::locks::transaction_locks::Locks;

@@ -7,24 +7,23 @@ use imbl::{OrdMap, Vector};
 use parking_lot::Mutex;
 use quire_client::{PastPoint, SessionLocks, View};
 use quire_error::sqlstate;
-use sqlparser::ast::OnCommit;
-
+use quire_table::execution::errors::scan_error;
+use quire_table::execution::held_rows::HeldRows;
+use quire_table::indexes::stored_keys::KeyRows;
+use quire_table::page_reader::PageColumns;
+use quire_table::permits::Permit;
+use quire_table::read_set::Reads;
 use quire_types::{
     AccessChange, Catalog, CatalogChange, CommentTarget, EarlierVersions, FIRST_ROLE, Grant, Isolation, KeyAssert, LockMode, Lsn, Need,
     Notification, Outcome, PUBLIC, Rights, RightsTarget, RoleId, SchemaDef, SequenceDef, Share, TableDef, TableId, TableView, TxnId,
 };
+use sqlparser::ast::OnCommit;
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::errors::outcome_error;
 use crate::base::transaction_modes::Modes;
-use crate::execution::errors::scan_error;
-use crate::execution::held_rows::HeldRows;
 use crate::node::notifications::Said;
-use crate::table::page_reader::PageColumns;
-use crate::table::permits::Permit;
-use crate::table::read_set::Reads;
-use crate::table::stored_keys::KeyRows;
 use crate::transaction::access::default_privileges::first_rights;
 use crate::transaction::deferred_checks::{Deferred, Key, Waiting};
 use crate::transaction::locks::transaction_locks::{Locks, OwnedLocks};

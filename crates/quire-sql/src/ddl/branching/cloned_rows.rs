@@ -9,6 +9,9 @@ use arrow::datatypes::{Field, Int64Type};
 use quire_client::View;
 use quire_error::sqlstate;
 use quire_scan::ColumnSource;
+use quire_table::execution::errors::scan_error;
+use quire_table::indexes::unique_key::arrow_error;
+use quire_table::permits::Permit;
 use quire_types::{
     Catalog, KeyPart, Reg, RowId, RowIds, RowSet, SEGMENT_ROWS, SegmentMeta, Share, SharedSegment, SqlType, TableDef, TableId, TableView,
     bytes_of_rows, range_bytes, range_column,
@@ -18,10 +21,7 @@ use crate::SqlError;
 use crate::base::errors::client_error;
 use crate::ddl::branching::renumbering::Renumbering;
 use crate::dml::batches::new_segments::{SEGMENT_BYTES_MAX, take_rows, upload};
-use crate::execution::errors::scan_error;
 use crate::planner::statement_context::StatementContext;
-use crate::table::permits::Permit;
-use crate::table::unique_key::arrow_error;
 use crate::transaction::state::Transaction;
 
 /// Copied rows that travel in the commit, of all tables together: a third of what a commit may have. The others become segments.

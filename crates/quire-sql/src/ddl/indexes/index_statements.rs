@@ -282,7 +282,7 @@ impl TableBuilder<'_> {
 
 /// Whether rows are found by an index.
 fn is_served(form: &IndexForm, table: &TableDef) -> bool {
-    let is_searched = |key: &IndexKey| Scheme::of(crate::table::partitions::part_type(table, &key.part), key.class.as_deref()).is_some();
+    let is_searched = |key: &IndexKey| Scheme::of(quire_table::partitions::part_type(table, &key.part), key.class.as_deref()).is_some();
     form.method.is_ordered() || matches!(form.method, IndexMethod::Gin | IndexMethod::Gist) && form.keys.iter().any(is_searched)
 }
 

@@ -6,6 +6,7 @@ use futures::StreamExt;
 use quire_binder::tree::{CastContext, Expr, ExprKind, Position, Query, Relation, Test};
 use quire_binder::{Binder, Clause, Options, Type};
 use quire_error::sqlstate;
+use quire_table::execution::errors::datafusion_error;
 use quire_types::{ColumnDef, ColumnId, ConstraintDef, ConstraintKind, IndexForm, RightsTarget, TableDef};
 use sqlparser::ast;
 
@@ -22,7 +23,6 @@ use crate::dml::constraints::index_keys::{repeated_key, unique_keys};
 use crate::dml::constraints::key_effects::{MIXED, foreign_key_violated};
 use crate::dml::generated_columns::stored_columns;
 use crate::dml::own_queries::{compose, equality_key, exists, select, stored_rows};
-use crate::execution::errors::datafusion_error;
 use crate::lower::definitions::bind_default;
 use crate::lower::environment::SessionEnvironment;
 use crate::planner::query;

@@ -7,6 +7,8 @@ use quire_binder::{Binder, Clause, Options, Type};
 use quire_error::sqlstate;
 use quire_segment::missing_datum;
 use quire_syntax::identifiers::fold;
+use quire_table::execution::errors::datafusion_error;
+use quire_table::partitions::{Partitions, can_be_part, part_type};
 use quire_types::{
     Catalog, Collation, ColumnDef, ColumnId, ConstraintKind, Datum, IndexKey, KeyPart, PartitionBound, PartitionKey, PartitionStrategy,
     RangeEnd, SqlType, TableDef, TableId,
@@ -16,13 +18,11 @@ use sqlparser::ast::{Expr, ForValues, Function, FunctionArg, FunctionArgExpr, Fu
 use crate::SqlError;
 use crate::ddl::tables::expressions::key_part;
 use crate::ddl::tables::table_builder::TableBuilder;
-use crate::execution::errors::datafusion_error;
 use crate::lower::Lowering;
 use crate::lower::definitions::{collation_of, columns_read};
 use crate::lower::environment::SessionEnvironment;
 use crate::pg_catalog::objects::partitions::range_ends;
 use crate::planner::statement_context::StatementContext;
-use crate::table::partitions::{Partitions, can_be_part, part_type};
 use crate::transaction::scope::ScopeCell;
 
 /// Parts of a key, as in Postgres.

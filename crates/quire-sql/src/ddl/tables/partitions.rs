@@ -9,6 +9,8 @@ use futures::StreamExt;
 use quire_binder::tree::Column;
 use quire_error::sqlstate;
 use quire_syntax::identifiers::not_a;
+use quire_table::execution::errors::datafusion_error;
+use quire_table::partitions::Partitions;
 use quire_types::{ConstraintDef, ConstraintKind, Inheritance, PartitionBound, Rights, RightsTarget, TableDef, TableId};
 use sqlparser::ast::{ForValues, ObjectName};
 
@@ -23,12 +25,10 @@ use crate::ddl::tables::partition_bounds::bound_of;
 use crate::dml::batches::partition_rows::places;
 use crate::dml::own_queries::{compose, select, stored_rows};
 use crate::dml::response::Response;
-use crate::execution::errors::datafusion_error;
 use crate::names::inherited::{constraints_below, kind_in, referenced_with};
 use crate::names::resolver::{Relation, Resolver};
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
-use crate::table::partitions::Partitions;
 use crate::transaction::state::Transaction;
 
 /// What becomes of a definition's place among others.

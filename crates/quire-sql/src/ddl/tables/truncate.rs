@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use quire_error::sqlstate;
+use quire_table::permits::Purpose;
 use quire_types::{ConstraintKind, Rights, RightsTarget, TableDef};
 use sqlparser::ast::{CascadeOption, Truncate, TruncateIdentityOption};
 
@@ -13,7 +14,6 @@ use crate::dml::statement_end::end_triggers;
 use crate::dml::triggers::firing::{begin_triggers, triggers};
 use crate::names::inherited::referenced_with;
 use crate::planner::statement_context::StatementContext;
-use crate::table::permits::Purpose;
 use crate::transaction::row_events::Operation;
 use crate::transaction::state::Transaction;
 

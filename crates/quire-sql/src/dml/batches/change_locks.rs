@@ -5,13 +5,13 @@ use arrow::compute::filter_record_batch;
 use arrow::record_batch::RecordBatch;
 use quire_client::{IfLocked, WantedLock};
 use quire_scan::OWN_SEGMENT_ROWS;
+use quire_table::indexes::unique_key::{UniqueKey, arrow_error};
 use quire_types::LockMode;
 
 use crate::SqlError;
 use crate::dml::batches::table_change::ChangedRows;
 use crate::dml::batches::table_writer::{WriteTarget, same};
 use crate::planner::statement_context::StatementContext;
-use crate::table::unique_key::{UniqueKey, arrow_error};
 use crate::transaction::locks::key_locks::key_names;
 use crate::transaction::locks::row_locks::{FoundKeys, FoundRows, concurrent, row_key};
 use crate::transaction::state::Transaction;

@@ -16,6 +16,8 @@ use quire_binder::Type;
 use quire_binder::tree::walk::replacing;
 use quire_binder::tree::{Action, Change, Column, Defined, Id, MergeClause, Relation, Source};
 use quire_error::sqlstate;
+use quire_table::execution::errors::datafusion_error;
+use quire_table::provider::QuireTable;
 use quire_types::{Catalog, ColumnDef, TableDef, TableId};
 use quire_walk::PlanWalk;
 
@@ -33,11 +35,9 @@ use crate::dml::batches::varying_queries::{count_nodes, varies};
 use crate::dml::own_queries::spelled_out;
 use crate::dml::returning::{Written, with_joined};
 use crate::dml::statement_end::{begin_parts, end_parts, end_triggers};
-use crate::execution::errors::datafusion_error;
 use crate::names::inherited::constraint_below;
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
-use crate::table::provider::QuireTable;
 use crate::transaction::row_events::Operation;
 use crate::transaction::state::Transaction;
 

@@ -7,6 +7,7 @@ use datafusion::error::DataFusionError;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use quire_binder::tree::{Change, CheckKind};
+use quire_table::execution::errors::datafusion_error;
 use quire_types::TableDef;
 
 use crate::SqlError;
@@ -16,7 +17,6 @@ use crate::dml::constraints::row_checks::enforce_checks;
 use crate::dml::returning::{Written, with_joined};
 use crate::dml::statement_end::end_triggers;
 use crate::dml::triggers::firing::{before_rows, begin_triggers, chosen, triggers};
-use crate::execution::errors::datafusion_error;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::row_events::Operation;
 use crate::transaction::state::Transaction;

@@ -4,6 +4,8 @@ use arrow::record_batch::RecordBatch;
 use futures::StreamExt;
 use quire_binder::Type;
 use quire_binder::tree::{Action, Change, Column, Expr, Id, Query};
+use quire_table::execution::errors::datafusion_error;
+use quire_table::indexes::unique_key::UniqueKey;
 
 use crate::SqlError;
 use crate::dml::batches::found_rows::program_rows;
@@ -11,10 +13,8 @@ use crate::dml::constraints::index_keys::same_key;
 use crate::dml::own_queries::{
     Layers, compose_after, from_item, guarded, id_and_columns, new_columns, numbered, numbered_rows, spelled_out, stage,
 };
-use crate::execution::errors::datafusion_error;
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
-use crate::table::unique_key::UniqueKey;
 use crate::transaction::state::Transaction;
 
 /// More new rows are worth a plan.

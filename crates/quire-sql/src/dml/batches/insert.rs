@@ -9,6 +9,9 @@ use futures::StreamExt;
 use quire_binder::tree::{Action, Change, CheckKind, Insert, Source};
 use quire_binder::{Clause, Type};
 use quire_kit::cancel;
+use quire_table::execution::errors::{datafusion_error, scan_error};
+use quire_table::indexes::unique_key::arrow_error;
+use quire_table::permits::Purpose;
 use quire_types::{ConstraintKind, LockMode, TableDef};
 
 use crate::SqlError;
@@ -32,13 +35,10 @@ use crate::dml::generated_columns::stored_columns;
 use crate::dml::returning::Written;
 use crate::dml::statement_end::end_foreign_keys;
 use crate::dml::triggers::firing::{has_triggers, replicates};
-use crate::execution::errors::{datafusion_error, scan_error};
 use crate::lower::definitions::bind_over;
 use crate::lower::domain_checks::DomainChecks;
 use crate::planner::query::{self, Query};
 use crate::planner::statement_context::StatementContext;
-use crate::table::permits::Purpose;
-use crate::table::unique_key::arrow_error;
 use crate::transaction::pending_write::{PendingWrite, slices};
 use crate::transaction::state::Transaction;
 

@@ -10,13 +10,13 @@ use arrow::record_batch::RecordBatch;
 use quire_binder::Type;
 use quire_binder::tree::{CastContext, Constant, Expr, ExprKind, Insert};
 use quire_kit::cancel;
+use quire_table::indexes::unique_key::arrow_error;
 use quire_types::{ColumnDef, TableDef};
 use quire_values::{ColumnBuilder, TimeContext};
 
 use crate::SqlError;
 use crate::dml::own_queries::{batch_of, compile, evaluate, needs_plan};
 use crate::planner::statement_context::StatementContext;
-use crate::table::unique_key::arrow_error;
 
 /// The rows that are written at once: as many as a query's batch has.
 const BATCH_ROWS: usize = 8192;

@@ -9,23 +9,22 @@ use arrow::record_batch::RecordBatch;
 use futures::StreamExt;
 use quire_binder::tree::{Action, Change, CheckKind, MergeAction, MergeClause};
 use quire_error::sqlstate;
+use quire_table::execution::errors::datafusion_error;
 use quire_types::TableDef;
 
 use crate::SqlError;
 use crate::dml::batches::change_queries::merged_values;
 use crate::dml::batches::change_start::{Intent, WriteMode, begin_change};
+use crate::dml::batches::changed_partitions::insert_in_parts;
 use crate::dml::batches::found_rows::{Found, find_rows};
+use crate::dml::batches::functions_beside_writer::complete_beside_writer;
 use crate::dml::batches::table_change::{
     ChangedRows, TableChange, before_change, before_insert, end_change, table_change, write_changed, write_new,
 };
 use crate::dml::batches::update_delete::{ChangedColumns, changed_columns, row_ids, table_rows};
+use crate::dml::constraints::row_checks::enforce_checks;
 use crate::dml::returning::Written;
 use crate::dml::triggers::firing::chosen;
-use crate::execution::errors::datafusion_error;
-
-use crate::dml::batches::changed_partitions::insert_in_parts;
-use crate::dml::batches::functions_beside_writer::complete_beside_writer;
-use crate::dml::constraints::row_checks::enforce_checks;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::pending_write::slices;
 use crate::transaction::row_events::Operation;

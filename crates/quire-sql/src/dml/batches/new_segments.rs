@@ -11,12 +11,12 @@ use bytes::Bytes;
 use quire_client::StorageClient;
 use quire_kit::{cancel, task};
 use quire_segment::{EncodeOptions, EncodedRun, EncodedSegment, Encoder, RUN_ROWS_MIN, sort_by_clustering};
+use quire_table::indexes::run_forms::Forms;
+use quire_table::indexes::unique_key::UniqueKey;
 use quire_types::{SEGMENT_ROWS, SegmentId, SegmentMeta, TableDef};
 
 use crate::SqlError;
 use crate::base::errors::client_error;
-use crate::table::run_forms::Forms;
-use crate::table::unique_key::UniqueKey;
 use crate::transaction::state::Transaction;
 
 /// Rows of one table that travel in the log rather than as a segment: a segment is worth an upload from about here.

@@ -10,22 +10,20 @@ use std::sync::Arc;
 use arrow::array::BooleanArray;
 use arrow::compute::concat_batches;
 use arrow::record_batch::RecordBatch;
-
 use quire_binder::tree::{Change, Expr, HiddenColumn, Relation};
 use quire_binder::{Binder, Type};
 use quire_scan::OWN_SEGMENT_ROWS;
+use quire_table::indexes::unique_key::arrow_error;
 use quire_types::{LockMode, LockName, RowId};
 
 use crate::SqlError;
+use crate::dml::batches::change_locks::{lock_found, lock_or_find_changed};
 use crate::dml::batches::found_rows::{Batches, Found, find_rows};
 use crate::dml::batches::table_writer::WriteTarget;
 use crate::dml::batches::update_delete::{row_ids, table_rows};
 use crate::dml::own_queries::{binary, compose};
 use crate::dml::triggers::firing::chosen;
-
-use crate::dml::batches::change_locks::{lock_found, lock_or_find_changed};
 use crate::planner::statement_context::StatementContext;
-use crate::table::unique_key::arrow_error;
 use crate::transaction::locks::key_locks::key_names;
 use crate::transaction::locks::row_locks::concurrent;
 use crate::transaction::scope::Scope;

@@ -14,6 +14,7 @@ use arrow::compute::{concat_batches, filter_record_batch};
 use arrow::record_batch::RecordBatch;
 use quire_binder::tree::{Action, Change, CheckKind};
 use quire_error::sqlstate;
+use quire_table::indexes::unique_key::UniqueKey;
 use quire_types::{Deferrable, LockMode, Lsn, TableDef};
 use roaring::RoaringTreemap;
 
@@ -32,7 +33,6 @@ use crate::dml::constraints::foreign_keys::present;
 use crate::dml::constraints::index_keys::unique_keys;
 use crate::dml::constraints::row_checks::enforce_checks;
 use crate::planner::statement_context::StatementContext;
-use crate::table::unique_key::UniqueKey;
 use crate::transaction::locks::row_locks::concurrent;
 use crate::transaction::pending_write::slices;
 use crate::transaction::row_events::Operation;

@@ -8,14 +8,14 @@ use arrow::record_batch::RecordBatch;
 use datafusion::physical_expr::PhysicalExpr;
 use quire_binder::Clause;
 use quire_error::{quoted, sqlstate};
+use quire_table::execution::errors::datafusion_error;
+use quire_table::partitions::{Partitions, part_type};
 use quire_types::{Catalog, KeyPart, SqlType, TableDef, TableId};
 use quire_values::TimeContext;
 
 use crate::SqlError;
-use crate::execution::errors::datafusion_error;
 use crate::lower::definitions::compile_stored;
 use crate::planner::statement_context::StatementContext;
-use crate::table::partitions::{Partitions, part_type};
 
 /// How the key of a partitioned table is made of rows.
 pub(crate) struct KeyOfRows(Vec<(Source, SqlType)>);

@@ -10,7 +10,7 @@ use arrow::compute::{and, not};
 use arrow::record_batch::RecordBatch;
 use quire_error::sqlstate;
 use quire_kit::cancel;
-
+use quire_table::indexes::unique_key::arrow_error;
 use quire_types::{ConstraintDef, Deferrable, LockMode, TableDef};
 use roaring::RoaringTreemap;
 
@@ -26,7 +26,6 @@ use crate::dml::generated_columns::stored_positions;
 use crate::dml::statement_end::{UncheckedKeys, end_foreign_keys, end_triggers, end_unique_keys};
 use crate::dml::triggers::firing::{Triggers, before_rows, chosen};
 use crate::planner::statement_context::StatementContext;
-use crate::table::unique_key::arrow_error;
 use crate::transaction::row_events::Operation;
 use crate::transaction::state::Transaction;
 

@@ -7,6 +7,7 @@ use arrow::datatypes::{Int64Type, SchemaRef};
 use arrow::record_batch::RecordBatch;
 use futures::StreamExt;
 use quire_binder::tree::{Action, Assignments, Change, CheckKind, Source};
+use quire_table::execution::errors::datafusion_error;
 use quire_types::{LockMode, TableDef};
 use quire_values::TimeContext;
 
@@ -22,7 +23,6 @@ use crate::dml::constraints::row_checks::enforce_checks;
 use crate::dml::generated_columns::{StoredColumns, stored_columns};
 use crate::dml::returning::{Written, with_joined};
 use crate::dml::triggers::firing::chosen;
-use crate::execution::errors::datafusion_error;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::pending_write::slices;
 use crate::transaction::row_events::Operation;

@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use arrow::array::Array;
 use arrow::record_batch::RecordBatch;
+use quire_table::indexes::unique_key::UniqueKey;
 use quire_types::{LockMode, LockName, TableDef};
 use roaring::RoaringTreemap;
 
 use crate::SqlError;
 use crate::dml::constraints::foreign_keys::present;
 use crate::planner::statement_context::StatementContext;
-use crate::table::unique_key::UniqueKey;
 use crate::transaction::locks::key_locks::{KeyValues, key_names};
 use crate::transaction::locks::row_locks::row_key;
 use crate::transaction::locks::transaction_locks::Locks;

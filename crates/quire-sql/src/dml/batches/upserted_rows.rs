@@ -3,10 +3,10 @@
 use arrow::array::UInt64Array;
 use arrow::compute::{concat_batches, take_record_batch};
 use arrow::record_batch::RecordBatch;
+use quire_table::indexes::unique_key::arrow_error;
 use quire_types::TableDef;
 
 use crate::SqlError;
-use crate::table::unique_key::arrow_error;
 
 /// What ON CONFLICT keeps for each new row: its numbers, and its entries in the hash tables that find equal keys.
 const ROW_OVERHEAD_BYTES: usize = 128;

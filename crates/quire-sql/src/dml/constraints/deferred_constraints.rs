@@ -13,6 +13,7 @@ use arrow::record_batch::RecordBatch;
 use quire_client::{IfLocked, WantedLock};
 use quire_error::sqlstate;
 use quire_syntax::identifiers::split;
+use quire_table::indexes::unique_key::arrow_error;
 use quire_types::{Catalog, ConstraintKind, Deferrable, LockMode, TableDef};
 use sqlparser::ast::ObjectName;
 
@@ -25,7 +26,6 @@ use crate::dml::constraints::key_effects::distinct;
 use crate::dml::response::Response;
 use crate::dml::triggers::firing::fire_deferred;
 use crate::planner::statement_context::StatementContext;
-use crate::table::unique_key::arrow_error;
 use crate::transaction::deferred_checks::{Key, Waiting};
 use crate::transaction::locks::key_locks::{KEY_LOCKS_MAX, KeyValues, key_names};
 use crate::transaction::state::Transaction;

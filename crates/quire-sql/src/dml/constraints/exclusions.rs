@@ -15,6 +15,9 @@ use quire_binder::tree::{Column, Distinct, Expr, ExprKind, HiddenColumn, Positio
 use quire_binder::{Binder, BoundIndex, Type};
 use quire_client::WantedLock;
 use quire_error::sqlstate;
+use quire_table::execution::errors::datafusion_error;
+use quire_table::indexes::key_form::KeyForm;
+use quire_table::indexes::unique_key::{UniqueKey, arrow_error};
 use quire_types::{ColumnDef, ColumnId, ConstraintDef, IndexForm, IndexKey, KeyAssert, KeyPart, LockMode, LockName, SqlType, TableDef};
 use roaring::RoaringTreemap;
 
@@ -26,12 +29,9 @@ use crate::dml::own_queries::{
     binary, columns_of, compose, derived, equality_key, exists, from_item, new_columns, not_distinct, numbered, numbered_rows, query_of,
     select, stage, stored_rows,
 };
-use crate::execution::errors::datafusion_error;
 use crate::pg_catalog::objects::indexes::shown_keys;
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
-use crate::table::key_form::KeyForm;
-use crate::table::unique_key::{UniqueKey, arrow_error};
 use crate::transaction::deferred_checks::Waiting;
 use crate::transaction::ephemeral_relations::EphemeralRelation;
 use crate::transaction::locks::key_locks::KEY_LOCKS_MAX;

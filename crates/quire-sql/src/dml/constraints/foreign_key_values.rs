@@ -4,11 +4,11 @@ use arrow::array::{Array, ArrayRef, BooleanArray, make_comparator, new_null_arra
 use arrow::compute::{SortOptions, cast, concat, nullif};
 use arrow::datatypes::Field;
 use quire_functions::functions::canonical_array;
+use quire_table::indexes::unique_key::arrow_error;
 use quire_types::{ColumnDef, SqlType};
 use quire_values::TimeContext;
 
 use crate::SqlError;
-use crate::table::unique_key::arrow_error;
 
 /// A value that the type has not is NULL, which no key is: 1.234 points at no 1.2, and noon at no date.
 pub(super) fn as_values_of(key: &ColumnDef, (given, field): (&ArrayRef, &Field), home: &TimeContext<'_>) -> Result<ArrayRef, SqlError> {

@@ -14,6 +14,7 @@ use arrow::record_batch::RecordBatch;
 use futures::future::BoxFuture;
 use quire_client::IfLocked;
 use quire_error::sqlstate;
+use quire_table::indexes::unique_key::{UniqueKey, arrow_error};
 use quire_types::{ColumnDef, ColumnId, ConstraintKind, LockMode, Lsn, ReferentialAction, RightsTarget, TableDef, TableId};
 use quire_values::TimeContext;
 
@@ -29,7 +30,6 @@ use crate::dml::triggers::firing::{FIRE_DEFERRED, triggers};
 use crate::dml::triggers::trigger_access::{TableAccess, table_access};
 use crate::names::inherited::holders;
 use crate::planner::statement_context::StatementContext;
-use crate::table::unique_key::{UniqueKey, arrow_error};
 use crate::transaction::access::identity::ActingAs;
 use crate::transaction::deferred_checks::Waiting;
 use crate::transaction::locks::key_locks::{KEY_LOCKS_MAX, KeyValues};

@@ -4,6 +4,9 @@ use std::sync::Arc;
 
 use quire_binder::tree::{Aggregate, Call, CastContext, Expr, ExprKind, Function, Grouping, Query, Relation, Select, Test};
 use quire_binder::{Binder, BoundIndex, Type, builtins};
+use quire_table::indexes::key_form::KeyForm;
+use quire_table::indexes::unique_key::UniqueKey;
+use quire_table::partitions::part_type;
 use quire_types::{ColumnDef, ColumnId, IndexForm, IndexKey, TableDef};
 
 use crate::SqlError;
@@ -11,9 +14,6 @@ use crate::dml::own_queries::{binary, columns_of, compose, derived, equality_key
 use crate::pg_catalog::objects::indexes::shown_keys;
 use crate::planner::indexes::index_forms;
 use crate::planner::statement_context::StatementContext;
-use crate::table::key_form::KeyForm;
-use crate::table::partitions::part_type;
-use crate::table::unique_key::UniqueKey;
 
 /// All unique keys of a table, in the order of its constraints.
 pub(crate) fn unique_keys(cx: &StatementContext, table: &TableDef) -> Result<Vec<UniqueKey>, SqlError> {

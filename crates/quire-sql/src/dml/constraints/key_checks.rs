@@ -7,6 +7,7 @@ use std::sync::Arc;
 use quire_client::{IfLocked, View, WantedLock};
 use quire_error::sqlstate;
 use quire_scan::OWN_SEGMENT_ROWS;
+use quire_table::cursor::Cursor;
 use quire_types::{LockMode, LockName, Outcome, RowId};
 
 use crate::SqlError;
@@ -15,7 +16,6 @@ use crate::dml::batches::change_locks::LEAVING_LOCKS_MAX;
 use crate::dml::constraints::deferred_constraints::check_distinct;
 use crate::dml::rows::prepared_table::PreparedTable;
 use crate::planner::statement_context::StatementContext;
-use crate::table::cursor::Cursor;
 use crate::transaction::locks::key_locks::KEY_LOCKS_MAX;
 use crate::transaction::locks::row_locks::concurrent;
 use crate::transaction::row_keys::{KeyValue, has_same_rows};

@@ -9,11 +9,11 @@ use arrow::compute::{concat_batches, filter_record_batch};
 use arrow::record_batch::RecordBatch;
 use arrow::row::{RowConverter, SortField};
 use quire_error::sqlstate;
+use quire_table::indexes::unique_key::arrow_error;
 use quire_types::{ColumnId, ConstraintDef, ConstraintKind, TableDef};
 
 use crate::SqlError;
 use crate::lower::definitions::columns_read;
-use crate::table::unique_key::arrow_error;
 use crate::transaction::scope::ScopeCell;
 
 /// The keys of foreign keys, and what exclusion constraints compare, that one statement's rows have to do with.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use futures::StreamExt;
 use quire_client::{IfLocked, WantedLock};
+use quire_table::execution::errors::datafusion_error;
 use quire_types::{LockMode, LockName, Lsn, RowId, TableDef};
 
 use crate::SqlError;
@@ -16,7 +17,6 @@ use crate::dml::batches::update_delete::table_rows;
 use crate::dml::constraints::deferred_constraints::{check_distinct, check_waiting};
 use crate::dml::constraints::index_keys::unique_keys;
 use crate::dml::own_queries::{compose, id_and_columns, own_rows, select};
-use crate::execution::errors::datafusion_error;
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::deferred_checks::Waiting;

@@ -8,6 +8,7 @@ use arrow::compute::cast;
 use arrow::record_batch::RecordBatch;
 use quire_binder::tree::{Action, Assignments, Change, Expr, ExprKind, Quantifier, Query, Relation, Source};
 use quire_binder::{Binder, Type, builtins};
+use quire_table::indexes::unique_key::arrow_error;
 use quire_types::{Catalog, Collation, ColumnId, ConstraintKind, ReferentialAction, SqlType, TableDef};
 
 use crate::SqlError;
@@ -23,7 +24,6 @@ use crate::dml::rows::row_run::Ran;
 use crate::dml::table_cache::prepared_for;
 use crate::planner::statement_context::StatementContext;
 use crate::program::prepared_query::{Inputs, PreparedQuery, STAGED};
-use crate::table::unique_key::arrow_error;
 use crate::transaction::ephemeral_relations::EphemeralRelation;
 use crate::transaction::state::Transaction;
 

@@ -6,6 +6,7 @@ use arrow::record_batch::RecordBatch;
 use quire_error::sqlstate;
 use quire_functions::functions::as_json;
 use quire_kit::cancel;
+use quire_table::execution::errors::datafusion_error;
 use quire_types::json::quoted;
 use quire_types::{ColumnDef, ColumnId, SqlType};
 use quire_values::encodings::Encoding;
@@ -16,7 +17,6 @@ use crate::dml::copy_format::decode_binary::SIGNATURE;
 use crate::dml::copy_format::encode_parquet::ParquetEncoder;
 use crate::dml::copy_format::options::{CopyFormat, CopyOptions, Dialect, Header, positions};
 use crate::dml::copy_format::source::UTF8_MARK;
-use crate::execution::errors::datafusion_error;
 
 /// The type of a CopyData message.
 const COPY_DATA: u8 = b'd';

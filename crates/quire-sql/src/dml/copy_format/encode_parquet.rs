@@ -13,11 +13,11 @@ use parquet::errors::ParquetError;
 use parquet::file::properties::WriterProperties;
 use parquet::schema::types::{SchemaDescriptor, Type, TypePtr};
 use quire_error::sqlstate;
+use quire_table::indexes::unique_key::arrow_error;
 use quire_types::{ROW_GROUP_ROWS, SqlType, list_items};
 use quire_values::{Arrays, write_binary, write_text};
 
 use crate::SqlError;
-use crate::table::unique_key::arrow_error;
 
 /// A row group is in memory until it is whole.
 const ROW_GROUP_BYTES: usize = 64 << 20;

@@ -7,6 +7,8 @@ use arrow::record_batch::RecordBatch;
 use quire_binder::stored::{Site, sequence_of};
 use quire_binder::tree::{CastContext, Expr, ExprKind, Id};
 use quire_binder::{Clause, Type};
+use quire_table::indexes::index_settings::IndexSettings;
+use quire_table::indexes::unique_key::{UniqueKey, arrow_error};
 use quire_types::function_properties::Property;
 use quire_types::{Catalog, ColumnDef, ColumnId, ConstraintKind, SqlType, TableDef};
 
@@ -25,8 +27,6 @@ use crate::lower::domain_checks::DomainChecks;
 use crate::lower::environment::SessionEnvironment;
 use crate::planner::statement_context::StatementContext;
 use crate::program::expr::{Frame, RowExpr};
-use crate::table::index_settings::IndexSettings;
-use crate::table::unique_key::{UniqueKey, arrow_error};
 use crate::transaction::locks::row_locks::row_key;
 use crate::transaction::row_keys::IndexedKey;
 use crate::transaction::state::Transaction;

@@ -6,6 +6,7 @@ use foldhash::HashSet;
 use quire_binder::tree::{Action, CheckKind};
 use quire_client::IfLocked;
 use quire_kit::cancel;
+use quire_table::permits::Purpose;
 use quire_types::LockMode;
 use smallvec::SmallVec;
 
@@ -28,7 +29,6 @@ use crate::dml::statement_end::{begin_parts, end_parts};
 use crate::dml::triggers::firing::replicates;
 use crate::planner::statement_context::StatementContext;
 use crate::program::prepared_query::Inputs;
-use crate::table::permits::Purpose;
 use crate::transaction::locks::row_locks::{FoundKeys, FoundRows, concurrent};
 use crate::transaction::pending_write::Writes;
 use crate::transaction::row_events::Operation;

@@ -13,14 +13,13 @@ use arrow::record_batch::RecordBatch;
 use quire_binder::Type;
 use quire_binder::tree::{Expr, Position};
 use quire_error::sqlstate;
+use quire_table::execution::held_rows::HeldRows;
 use quire_types::{Catalog, ColumnId, SqlType, TableDef, TriggerDef, TriggerEnabled, TriggerEvents, TriggerTiming};
 
 use crate::SqlError;
-
 use crate::dml::generated_columns::stored_columns;
 use crate::dml::own_queries::compose;
 use crate::dml::row_expressions::stored_values;
-use crate::execution::held_rows::HeldRows;
 use crate::lower::definitions::{BoundRow, trigger_condition};
 use crate::planner::function_service::FiredTrigger;
 use crate::planner::statement_context::StatementContext;

@@ -7,11 +7,11 @@ use quire_binder::tree::{self, Choice};
 use quire_binder::{Result, Type, builtins};
 use quire_functions::functions::{WITH_SCALE, coalesce_as_case, operator_call};
 use quire_optimizer::{expression_size, is_deep_choice, sealed};
+use quire_table::execution::errors::datafusion_error;
 use quire_types::KeyKind;
 use quire_walk::Walk;
 
 use super::comparisons::comparison_of;
-use crate::execution::errors::datafusion_error;
 use crate::lower::Lowering;
 use crate::lower::numeric::Scaled;
 use crate::lower::value::{Value, is_repeatable, pinned};

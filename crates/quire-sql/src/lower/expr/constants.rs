@@ -5,10 +5,10 @@ use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{ColumnarValue, Expr, ScalarFunctionArgs};
 use quire_binder::tree::Constant;
 use quire_binder::{Result, Type};
+use quire_table::execution::errors::datafusion_error;
 use quire_types::SqlType;
 use quire_values::parse_text;
 
-use crate::execution::errors::datafusion_error;
 use crate::lower::Lowering;
 use crate::lower::numeric::narrowed;
 use crate::lower::value::{Value, plain_field, sql_type_of};

@@ -10,12 +10,12 @@ use datafusion::logical_expr::{BinaryExpr, Expr, Operator, binary_expr, lit};
 use quire_binder::tree::{self, ExprKind, Quantifier};
 use quire_binder::{Result, SqlError, Type, builtins};
 use quire_functions::functions::{ELEMENT_KEYS, SET_COLUMNS_MAX, among_rows, element_field, has_twins, operator_call};
+use quire_table::execution::errors::datafusion_error;
 use quire_values::Shape;
 
 use super::chained;
 use super::comparisons::{comparison_of, key_kind};
 use super::representations::list_field;
-use crate::execution::errors::datafusion_error;
 use crate::lower::Lowering;
 use crate::lower::numeric::without_scale;
 use crate::lower::value::{Value, is_constant, is_repeatable, pinned};

@@ -11,12 +11,12 @@ use quire_binder::tree::{self, Step};
 use quire_binder::{Result, SqlError, Type};
 use quire_error::sqlstate;
 use quire_functions::functions::{ARRAY, ATTRIBUTE, RECORD, SET_ATTRIBUTE, STACKED, element_field};
+use quire_table::execution::errors::datafusion_error;
 use quire_types::{FIELD_CATALOG_TYPE, FIELD_SQL_TYPE, SqlType, is_catalog_vector};
 use quire_values::Arrays;
 
 use super::choices::coalesce_of;
 use super::representations::{UNTYPED_NULL, list_field};
-use crate::execution::errors::datafusion_error;
 use crate::lower::Lowering;
 use crate::lower::value::{Value, arguments_of, is_repeatable, pinned};
 

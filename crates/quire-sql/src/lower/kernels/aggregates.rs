@@ -11,13 +11,13 @@ use quire_binder::collations::KEY_FUNCTION;
 use quire_binder::tree::{self, Aggregate, Function, SortKey};
 use quire_binder::{Result, SqlError, Type};
 use quire_functions::functions::{self as kernels, INTERVAL_ADDEND, INTERVAL_AVERAGE, INTERVAL_SUM};
+use quire_table::execution::errors::datafusion_error;
 use quire_types::{KeyKind, SqlType};
 use quire_walk::Walk;
 
 use super::missing::described;
 use super::registry::{coerced, unregistered};
 use super::table::{Kernel, kernel_of};
-use crate::execution::errors::datafusion_error;
 use crate::lower::value::is_constant;
 use crate::lower::{Lowering, Value};
 

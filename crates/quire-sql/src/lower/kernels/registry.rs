@@ -8,9 +8,9 @@ use datafusion::logical_expr::{Expr, ReturnFieldArgs, ScalarUDF, cast};
 use quire_binder::tree::CastContext;
 use quire_binder::{Result, SqlError, Type};
 use quire_functions::functions::Typed;
+use quire_table::execution::errors::datafusion_error;
 use quire_types::{FIELD_CATALOG_TYPE, SqlType};
 
-use crate::execution::errors::datafusion_error;
 use crate::lower::{Lowering, Value};
 
 impl Lowering<'_> {

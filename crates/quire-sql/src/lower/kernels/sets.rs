@@ -10,11 +10,11 @@ use quire_binder::tree::{Call, CastContext, Function};
 use quire_binder::{Result, SqlError, Type};
 use quire_error::sqlstate;
 use quire_functions::functions::series_table;
+use quire_table::execution::errors::datafusion_error;
 use quire_types::SqlType;
 
 use super::registry::element_type;
 use super::table::{Kernel, kernel_of};
-use crate::execution::errors::datafusion_error;
 use crate::lower::value::pinned;
 use crate::lower::{Lowering, Value};
 

@@ -11,10 +11,10 @@ use quire_binder::tree::Constant;
 use quire_binder::{Result, SqlError, Type, builtins};
 use quire_error::sqlstate;
 use quire_functions::functions::{FIELD_UNIFORM_SCALE, FINITE_PART, MULTIRANGE_CONSTRUCTORS, Typed, range_constructor};
+use quire_table::execution::errors::datafusion_error;
 use quire_types::{RangeOver, SqlType};
 
 use super::registry::unregistered;
-use crate::execution::errors::datafusion_error;
 use crate::lower::numeric::without_scale;
 use crate::lower::value::pinned;
 use crate::lower::{Lowering, Value};

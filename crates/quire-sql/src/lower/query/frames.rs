@@ -15,12 +15,12 @@ use datafusion::logical_expr::{
 use quire_binder::tree::{self, CastContext, ExprKind, Frame, FrameBound, FrameUnits, SortKey, Window};
 use quire_binder::{Type, builtins};
 use quire_error::sqlstate;
+use quire_table::execution::errors::datafusion_error;
+use quire_table::execution::framed::Framed;
 use quire_types::KeyKind;
 use quire_values::DAY_MICROS;
 
 use crate::SqlError;
-use crate::execution::errors::datafusion_error;
-use crate::execution::framed::Framed;
 use crate::lower::numeric::{narrowed, without_scale};
 use crate::lower::{Lowering, Result, Value};
 

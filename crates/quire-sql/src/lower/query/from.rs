@@ -7,13 +7,13 @@ use datafusion::logical_expr::{JoinType, LogicalPlan, lit};
 use quire_binder::tree::walk::Node;
 use quire_binder::tree::{Expr, ExprKind, FromItem, HiddenColumn, Id, JoinKind, Relation, Source};
 use quire_optimizer::{guarded, with_true_dependencies, without_dependencies};
+use quire_table::execution::errors::datafusion_error;
 
 use super::correlation::{as_subquery, expr_has_subquery};
 use super::limits::{fenced, is_fence};
 use super::nodes::{self, List};
 use super::{Handles, Rows};
 use crate::SqlError;
-use crate::execution::errors::datafusion_error;
 use crate::lower::{Lowering, Result, Value};
 
 /// Items of FROM, joined.

@@ -12,13 +12,13 @@ use datafusion::logical_expr::{Aggregate, Case, Distinct, Expr, GroupingSet, Log
 use quire_binder::Type;
 use quire_binder::tree::{self, Grouping, Id};
 use quire_functions::functions::first_value;
+use quire_table::execution::errors::datafusion_error;
 use quire_types::KeyKind;
 
 use super::Rows;
 use super::hoisting::needs_projection;
 use super::nodes::{self, List, from_scaled_parts, named, scaled_parts};
 use crate::SqlError;
-use crate::execution::errors::datafusion_error;
 use crate::lower::{Lowering, Result, Value};
 
 /// DataFusion tells grouping sets apart by a 64-bit number with a bit for each key.

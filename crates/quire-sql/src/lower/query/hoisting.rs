@@ -10,12 +10,12 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::{BinaryExpr, Case, Expr, LogicalPlan, Operator, lit};
 use quire_binder::tree::{self, ExprKind};
 use quire_optimizer::{expression_size, varies};
+use quire_table::execution::errors::datafusion_error;
 use quire_walk::Walk;
 
 use super::correlation::{expr_has_subquery, plan_varies, subquery_of};
 use super::nodes::List;
 use crate::SqlError;
-use crate::execution::errors::datafusion_error;
 use crate::lower::{Lowering, Result, Value, too_many_copies};
 
 /// [`Lowering::once`] hoists so many values for one node. Each repeats the conditions before it, and may need a projection of its own.

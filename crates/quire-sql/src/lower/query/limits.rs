@@ -14,12 +14,12 @@ use quire_binder::{Type, tree};
 use quire_error::sqlstate;
 use quire_functions::functions::sql_error;
 use quire_optimizer::guarded;
+use quire_table::execution::errors::datafusion_error;
 
 use super::correlation::{expr_has_subquery, outer_references};
 use super::lock_rows::LockRows;
 use super::nodes::{self, List};
 use crate::SqlError;
-use crate::execution::errors::datafusion_error;
 use crate::lower::{Lowering, Result, Value};
 
 /// No query gives so many rows. DataFusion adds counts up, and takes a sum beyond a `bigint` for negative.

@@ -12,9 +12,9 @@ use datafusion::logical_expr::{
     Window,
 };
 use quire_binder::Type;
+use quire_table::execution::errors::datafusion_error;
 
 use super::Rows;
-use crate::execution::errors::datafusion_error;
 use crate::lower::numeric::{has_own_scale, split, with_scale};
 use crate::lower::{Lowering, Result, Value};
 

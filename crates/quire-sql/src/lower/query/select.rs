@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use datafusion::logical_expr::{self as df, DistinctOn, LogicalPlan, SortExpr};
 use quire_binder::tree::{Body, Column, Distinct, Expr, Query, Select, SortKey};
+use quire_table::execution::errors::datafusion_error;
 use quire_types::KeyKind;
 
 use super::hoisting::needs_projection;
 use super::nodes::{self, List};
 use super::{Handles, Rows};
-use crate::execution::errors::datafusion_error;
 use crate::lower::{Lowering, Result, Value};
 
 pub(super) fn labels(columns: &[Column]) -> Vec<&str> {

@@ -12,11 +12,11 @@ use quire_binder::Type;
 use quire_binder::tree::walk::NodeMut;
 use quire_binder::tree::{Column, Expr, ExprKind, TableFunction};
 use quire_optimizer::with_true_dependencies;
+use quire_table::execution::errors::datafusion_error;
 
 use super::Rows;
 use super::nodes::{self, List};
 use crate::SqlError;
-use crate::execution::errors::datafusion_error;
 use crate::lower::{Lowering, Result, Value};
 
 fn is_set_call(expr: &Expr) -> bool {

@@ -9,11 +9,11 @@ use datafusion::datasource::MemTable;
 use datafusion::functions_window::row_number::row_number_udwf;
 use datafusion::logical_expr::{self as df, Join, JoinConstraint, JoinType, LogicalPlan, Union, Values, lit};
 use quire_binder::tree::{Column, Expr, SetOperation, SetOperator};
+use quire_table::execution::errors::datafusion_error;
 
 use super::nodes::{self, List, from_scaled_parts, scaled_parts};
 use super::select::labels;
 use super::{Handles, Rows};
-use crate::execution::errors::datafusion_error;
 use crate::lower::numeric::Scaled;
 use crate::lower::{Lowering, Result, Value};
 

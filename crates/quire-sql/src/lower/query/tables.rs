@@ -14,6 +14,8 @@ use quire_error::sqlstate;
 use quire_functions::functions::IN_SAMPLE;
 use quire_optimizer::guarded;
 use quire_scan::OWN_SEGMENT_ROWS;
+use quire_table::provider::QuireTable;
+use quire_table::row_places;
 use quire_types::TableDef;
 
 use super::lock_rows::LockTarget;
@@ -21,8 +23,6 @@ use super::nodes::{self, List};
 use super::{OpenRelation, Rows};
 use crate::SqlError;
 use crate::lower::{Lowering, Result, Value};
-use crate::table::provider::QuireTable;
-use crate::table::row_places;
 use crate::transaction::locks::row_handles::{HANDLE_COLUMN, MakeHandles, RowLocker, locking_key};
 
 /// Among several tables, the bits of a row id from here on are the table's place in `Catalog::with_rows`.

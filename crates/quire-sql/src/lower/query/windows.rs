@@ -12,13 +12,13 @@ use quire_binder::builtins::FunctionKind;
 use quire_binder::tree::{self, Function, Window};
 use quire_functions::functions::over_frames;
 use quire_optimizer::with_true_dependencies;
+use quire_table::execution::errors::datafusion_error;
 use quire_types::KeyKind;
 
 use super::frames::Framing;
 use super::grouping::Calls;
 use super::{Rows, nodes};
 use crate::SqlError;
-use crate::execution::errors::datafusion_error;
 use crate::lower::{Lowering, Result, Value};
 
 /// Aggregates of one argument that ignore the rows in which the argument is NULL.

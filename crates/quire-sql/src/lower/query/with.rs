@@ -9,6 +9,7 @@ use datafusion::logical_expr::{LogicalPlan, RecursiveQuery};
 use quire_binder::tree::{Body, Cte, Id, Query, Statement};
 use quire_functions::functions::TERM;
 use quire_optimizer::{copy_of, plan_size};
+use quire_table::execution::errors::datafusion_error;
 
 use super::correlation::plan_varies;
 use super::limits::{fenced, is_fence};
@@ -16,7 +17,6 @@ use super::nodes::{self, List};
 use super::select::labels;
 use super::{Handles, Rows};
 use crate::SqlError;
-use crate::execution::errors::datafusion_error;
 use crate::lower::value::pinned;
 use crate::lower::{Lowering, Result, Value, too_many_copies};
 

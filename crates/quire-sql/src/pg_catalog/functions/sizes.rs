@@ -3,15 +3,15 @@
 use datafusion::common::DataFusionError;
 use quire_client::View;
 use quire_segment::{Footer, RUN_ROWS_MIN, RunId};
+use quire_table::execution::errors::datafusion_error;
+use quire_table::indexes::run_forms::{Forms, lacking};
+use quire_table::permits::Permit;
 use quire_types::{Catalog, Manifest, SegmentMeta, TableDef};
 
 use crate::SqlError;
-use crate::execution::errors::datafusion_error;
 use crate::pg_catalog::row_cache::{Place, system_relation};
 use crate::pg_catalog::visible_catalog::Seen;
 use crate::planner::indexes::index_forms::run_forms;
-use crate::table::permits::Permit;
-use crate::table::run_forms::{Forms, lacking};
 
 pub(crate) fn table_bytes(view: &View, table: &TableDef) -> u64 {
     view.tables.get(&table.id).map_or(0, |rows| rows.delta_bytes() + rows.segments.bytes())

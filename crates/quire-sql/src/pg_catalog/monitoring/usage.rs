@@ -6,6 +6,7 @@ use arrow::array::Int64Array;
 use arrow::datatypes::DataType;
 use datafusion::prelude::SessionContext;
 use quire_error::sqlstate;
+use quire_table::usage::TableUsage;
 use quire_types::{Catalog, TableDef, TableId};
 
 use crate::SqlError;
@@ -14,8 +15,6 @@ use crate::pg_catalog::monitoring::hidden_rows::has_hidden_rows;
 use crate::pg_catalog::rows::{Row, count, figure, oid, text};
 use crate::pg_catalog::visible_catalog::Seen;
 use crate::postgres::oids::{database_oid, index_oid, schema_name};
-
-use crate::table::usage::TableUsage;
 use crate::transaction::scope::ScopeCell;
 
 pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {

@@ -9,6 +9,7 @@ use arrow::datatypes::{Float32Type, Int64Type};
 use arrow::record_batch::RecordBatch;
 use datafusion::common::{DataFusionError, Result, ScalarValue};
 use quire_binder::Type;
+use quire_table::row_places::BLOCK_ROWS;
 use quire_types::{
     AttributeDef, Catalog, ColumnDef, ColumnId, ConstraintKind, Generated, IndexForm, RightsTarget, SchemaId, SqlType, TableDef, TableId,
     TypeDef, TypeId, TypeKind, ViewCheck, ViewDef,
@@ -30,7 +31,6 @@ use crate::postgres::builtin_types;
 use crate::postgres::oids::{composite_class_oid, default_oid, index_oid, row_type_oid};
 use crate::postgres::operator_classes::method_oid;
 use crate::postgres::relations::{self, Relation};
-use crate::table::row_places::BLOCK_ROWS;
 
 /// Access methods, by their oids in `pg_am`.
 const HEAP: i64 = 2;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use arrow::array::{ArrayRef, AsArray, BooleanBuilder, Int32Builder, Int64Array, Int64Builder, ListBuilder};
 use arrow::datatypes::{DataType, Int64Type};
 use datafusion::common::ScalarValue;
+use quire_table::partitions::{array_of, part_type};
 use quire_types::{
     Catalog, Collation, Datum, IndexForm, IndexKey, KeyPart, PartitionBound, PartitionKey, PartitionStrategy, RangeEnd, SqlType, TableDef,
     TableId, TextObjectKind,
@@ -21,7 +22,6 @@ use crate::pg_catalog::objects::indexes;
 use crate::pg_catalog::rows::{Row, count, numbers, oid, oids, text};
 use crate::pg_catalog::visible_catalog::Seen;
 use crate::postgres::oids::index_oid;
-use crate::table::partitions::{array_of, part_type};
 use crate::transaction::scope::ScopeCell;
 
 /// `pg_inherits`: of tables, and of their partitions' indexes.

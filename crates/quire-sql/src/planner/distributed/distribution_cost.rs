@@ -12,8 +12,7 @@ use datafusion::physical_plan::statistics::{StatisticsArgs, StatisticsContext};
 use datafusion::physical_plan::{ExecutionPlan, InputOrderMode};
 use quire_operators::aggregate_of;
 use quire_optimizer::is_shared;
-
-use crate::table::scan_exec::ScanExec;
+use quire_table::scan_exec::ScanExec;
 
 type Plan = Arc<dyn ExecutionPlan>;
 

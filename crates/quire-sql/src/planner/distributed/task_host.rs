@@ -15,14 +15,14 @@ use quire_client::StorageClient;
 use quire_distributed::{Host, RowGroup, ScanRows};
 use quire_functions::functions::count_memory_in;
 use quire_optimizer::{PhysicalRule, rules_of_run};
+use quire_table::execution::errors::datafusion_error;
+use quire_table::execution::fresh_operators;
+use quire_table::execution::guarded_operators::union_order;
+use quire_table::execution::spill_limits::with_session_limit;
+use quire_table::page_reader::PageColumns;
+use quire_table::scan_exec::{ScanExec, begin_scans};
 
 use crate::SqlError;
-use crate::execution::errors::datafusion_error;
-use crate::execution::fresh_operators;
-use crate::execution::guarded_operators::union_order;
-use crate::execution::spill_limits::with_session_limit;
-use crate::table::page_reader::PageColumns;
-use crate::table::scan_exec::{ScanExec, begin_scans};
 
 type Plan = Arc<dyn ExecutionPlan>;
 type Filter = Arc<dyn PhysicalExpr>;

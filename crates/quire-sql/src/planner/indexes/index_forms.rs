@@ -10,6 +10,12 @@ use quire_binder::tree::walk::Node;
 use quire_binder::tree::{Expr, ExprKind, Function};
 use quire_binder::{Clause, Type};
 use quire_functions::functions::InStyle;
+use quire_table::indexes::computed_indexes::SearchedForms;
+use quire_table::indexes::index_settings::{IndexSettings, SettingValues};
+use quire_table::indexes::key_form::KeyForm;
+use quire_table::indexes::run_form::{IndexExpressions, RunForm, declared_indexes};
+use quire_table::indexes::run_forms::Forms;
+use quire_table::page_reader::PageColumns;
 use quire_types::function_properties::Property;
 use quire_types::{Catalog, FunctionDef, IndexForm, KeyPart, SqlType, TableDef};
 
@@ -20,12 +26,6 @@ use crate::lower::environment::SessionEnvironment;
 use crate::planner::indexes::index_values::{Purpose, SettingSource, own_search_path, path_setting};
 use crate::planner::indexes::settings_read::{function_texts, settings_read};
 use crate::planner::statement_context::StatementContext;
-use crate::table::computed_indexes::SearchedForms;
-use crate::table::index_settings::{IndexSettings, SettingValues};
-use crate::table::key_form::KeyForm;
-use crate::table::page_reader::PageColumns;
-use crate::table::run_form::{IndexExpressions, RunForm, declared_indexes};
-use crate::table::run_forms::Forms;
 use crate::transaction::scope::ScopeCell;
 
 /// Gives the scope in which an index calls users' functions, with these run-time parameters. A form outlives the session that made it,

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quire_table::indexes::index_settings::{IndexSettings, SettingValues};
 use quire_types::{Catalog, FunctionDef, RightsTarget, RoleId, TableDef};
 
 use crate::SqlError;
@@ -11,7 +12,6 @@ use crate::base::parameters::parameter;
 use crate::base::settings::{IDENTITY, Settings};
 use crate::names::function_calls::calls;
 use crate::planner::indexes::settings_read::{FLOAT_DIGITS, TEXT_SEARCH_CONFIG};
-use crate::table::index_settings::{IndexSettings, SettingValues};
 use crate::transaction::scope::ScopeCell;
 
 /// What the keys are computed for.

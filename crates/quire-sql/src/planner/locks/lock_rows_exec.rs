@@ -27,13 +27,13 @@ use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use quire_binder::tree::LockWait;
 use quire_functions::functions::sql_error;
+use quire_table::execution::guarded_operators::union_order;
+use quire_table::indexes::unique_key::arrow_error;
+use quire_table::scan_exec::begin_scans;
 use quire_types::{TableId, bytes_of_rows};
 
 use crate::SqlError;
-use crate::execution::guarded_operators::union_order;
 use crate::lower::query::lock_rows::LockRows;
-use crate::table::scan_exec::begin_scans;
-use crate::table::unique_key::arrow_error;
 use crate::transaction::locks::row_handles::{RowHandle, RowLocker};
 
 /// Makes the operator of a [`LockRows`] node.

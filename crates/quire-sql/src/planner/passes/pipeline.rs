@@ -12,6 +12,7 @@ use datafusion::optimizer::AnalyzerRule;
 use datafusion::optimizer::analyzer::type_coercion::TypeCoercion;
 use quire_functions::functions::registered;
 use quire_optimizer::{Rules, contains_node, with_fences, with_sealed_choices};
+use quire_table::provider::Manifests;
 
 use crate::lower::query::Features;
 use crate::planner::locks::lock_limits;
@@ -23,7 +24,6 @@ use crate::planner::subqueries::{
     chosen_subqueries, correlated_columns, deep_laterals, exists_as_value, nested_calls, not_decorrelated, outer_join_subqueries,
     per_row_subqueries, scalar_subqueries,
 };
-use crate::table::provider::Manifests;
 
 /// Prepares a lowered plan for the optimizer.
 pub(crate) fn before_optimizer(mut plan: LogicalPlan, has: Features, session: &State) -> Result<LogicalPlan> {

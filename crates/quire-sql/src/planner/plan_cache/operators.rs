@@ -45,13 +45,13 @@ use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::work_table::WorkTableExec;
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties, StatisticsArgs, StatisticsContext};
 use quire_optimizer::{is_less_known, rules_of_run};
+use quire_table::provider::QuireTable;
+use quire_table::scan_exec::ScanExec;
 use quire_walk::{PlanWalk, Walk};
 
 use crate::planner::plan_cache::open;
 use crate::planner::plan_cache::operators::copies::Copies;
 use crate::planner::plan_cache::plan_tables::with_tables;
-use crate::table::provider::QuireTable;
-use crate::table::scan_exec::ScanExec;
 
 /// In the field of a literal: which of the plan's open constants it is.
 const NUMBER: &str = "quire:constant";

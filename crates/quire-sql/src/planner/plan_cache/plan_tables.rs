@@ -7,10 +7,10 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::datasource::{DefaultTableSource, provider_as_source};
 use datafusion::logical_expr::logical_plan::TableScan;
 use datafusion::logical_expr::{Expr, LogicalPlan};
+use quire_table::provider::QuireTable;
 use quire_walk::PlanWalk;
 
 use crate::planner::plan_cache::open;
-use crate::table::provider::QuireTable;
 
 pub(crate) fn table_of(scan: &TableScan) -> Option<&QuireTable> {
     scan.source.downcast_ref::<DefaultTableSource>()?.table_provider.downcast_ref::<QuireTable>()

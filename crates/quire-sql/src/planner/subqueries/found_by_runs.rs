@@ -6,9 +6,9 @@ use datafusion::common::Column;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Between, BinaryExpr, Expr, Filter, LogicalPlan, Operator};
 use quire_optimizer::Estimator;
+use quire_table::provider::Manifests;
 
 use crate::planner::passes::node_expressions::keyed_value;
-use crate::table::provider::Manifests;
 
 /// So many pairs are looked at in less time than a run by itself takes to begin.
 const ROWS_PER_VALUE_MAX: f64 = 1000.0;

@@ -12,9 +12,9 @@ use datafusion::logical_expr::{Expr, LogicalPlan, Subquery};
 use datafusion::physical_plan::collect;
 use quire_kit::cancel;
 use quire_optimizer::contains_expression;
+use quire_table::execution::task_context::task_context;
 use quire_walk::Walk;
 
-use crate::execution::task_context::task_context;
 use crate::lower::query::correlation::subquery_of;
 use crate::planner::passes::pipeline;
 use crate::planner::subqueries::many_runs::table_of_runs;

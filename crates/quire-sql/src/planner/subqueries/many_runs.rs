@@ -15,9 +15,9 @@ use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 use datafusion::physical_plan::collect;
 use quire_kit::cancel;
 use quire_optimizer::contains_expression;
+use quire_table::execution::task_context::task_context;
 use quire_walk::PlanWalk;
 
-use crate::execution::task_context::task_context;
 use crate::lower::query::correlation::{outer_references, subquery_of};
 use crate::planner::passes::pipeline;
 use crate::planner::plan_cache::plan_tables::table_of;

@@ -29,10 +29,10 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use quire_error::sqlstate;
 use quire_functions::functions::sql_error;
+use quire_table::execution::task_context::task_context;
 use quire_types::{concatenated, with_few_buffers};
 
 use crate::SqlError;
-use crate::execution::task_context::task_context;
 use crate::lower::query::correlation::{VARYING_CALL, outer_references, plan_varies};
 use crate::planner::passes::unneeded_sorts::unsorted;
 use crate::planner::subqueries::per_row_subqueries::{State, reads_catalog};

@@ -13,10 +13,10 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::scalar_subquery::ScalarSubqueryExec;
 use futures::future::{BoxFuture, FutureExt};
 use quire_optimizer::rules_of_run;
+use quire_table::execution::fresh_operators;
+use quire_table::scan_exec::ScanExec;
 
-use crate::execution::fresh_operators;
 use crate::planner::subqueries::open_values::{OpenValues, with_constants};
-use crate::table::scan_exec::ScanExec;
 
 pub(crate) struct SubqueryOperators {
     operators: Arc<dyn ExecutionPlan>,

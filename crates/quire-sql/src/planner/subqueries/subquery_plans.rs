@@ -13,6 +13,7 @@ use datafusion::physical_plan::ExecutionPlan;
 use futures::future::{BoxFuture, FutureExt};
 use quire_kit::cancel;
 use quire_optimizer::contains_node;
+use quire_table::scan_exec::rows_scanned;
 
 use crate::lower::query::correlation::plan_varies;
 use crate::planner::passes::pipeline;
@@ -22,7 +23,6 @@ use crate::planner::subqueries::open_values::open;
 use crate::planner::subqueries::outer_values::substituted;
 use crate::planner::subqueries::per_row_subqueries::{State, of_optimized, physical_plan};
 use crate::planner::subqueries::subquery_operators::SubqueryOperators;
-use crate::table::scan_exec::rows_scanned;
 
 /// So many runs are planned before operators are made for all.
 const PLANNED_RUNS: u64 = 3;

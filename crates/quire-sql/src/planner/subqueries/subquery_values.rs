@@ -9,9 +9,8 @@ use datafusion::execution::SessionState;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::physical_plan::{ExecutionPlan, execute_stream};
 use futures::TryStreamExt;
+use quire_table::execution::task_context::task_context;
 use quire_types::{bytes_of, concatenated};
-
-use crate::execution::task_context::task_context;
 
 pub(crate) struct SubqueryValues {
     values: ArrayRef,

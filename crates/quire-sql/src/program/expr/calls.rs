@@ -4,12 +4,12 @@ use quire_binder::builtins::Operator;
 use quire_binder::tree::{Call, CastContext, Constant, Expr, ExprKind, Function, Volatility};
 use quire_binder::{Result, Type};
 use quire_functions::scalar::{JsonTemplate, ScalarForm};
+use quire_table::execution::errors::datafusion_error;
 use quire_types::function_properties::Property;
 use quire_types::{SqlType, TypeId};
 use smallvec::SmallVec;
 
 use crate::base::row_value::RowValue;
-use crate::execution::errors::datafusion_error;
 use crate::lower::row_kernels::input;
 use crate::lower::user_functions::UserCall;
 use crate::names::functions::value_type;

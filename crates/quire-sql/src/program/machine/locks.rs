@@ -2,13 +2,13 @@
 
 use quire_binder::tree::Id;
 use quire_scan::OWN_SEGMENT_ROWS;
+use quire_table::page_reader::PageColumns;
 
 use super::{Flow, Machine, Result};
 use crate::base::row_value::RowValue;
 use crate::base::value_rows::ValueRows;
 use crate::program::code::LockCode;
 use crate::program::plan::{LockTarget, LockedTable};
-use crate::table::page_reader::PageColumns;
 use crate::transaction::locks::row_locks::{FoundKeys, FoundRows};
 use crate::transaction::scope::Scope;
 

@@ -14,6 +14,8 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_error::sqlstate;
 use quire_kit::{cancel, clock};
+use quire_table::cursor::CursorCounts;
+use quire_table::execution::held_rows::Charge;
 
 use self::buffers::Buffer;
 use self::scans::OpenScan;
@@ -22,10 +24,8 @@ use super::expr::{Frame, Runtime};
 use crate::SqlError;
 use crate::base::row_value::RowValue;
 use crate::base::value_rows::ValueRows;
-use crate::execution::held_rows::Charge;
 use crate::lower::user_functions::UserCall;
 use crate::planner::statement_context::StatementContext;
-use crate::table::cursor::CursorCounts;
 use crate::transaction::state::Transaction;
 
 type Result<T> = std::result::Result<T, SqlError>;

@@ -4,15 +4,15 @@ use std::sync::Arc;
 
 use arrow::record_batch::RecordBatch;
 use quire_client::View;
+use quire_table::cursor::{Cursor, Direction, KeyRange};
+use quire_table::indexes::unique_key::UniqueKey;
+use quire_table::permits::Permit;
+use quire_table::read_set::{AbsentKeys, ReadsOf};
 use quire_types::ConstraintKind;
 
 use super::Result;
 use crate::base::row_value::RowValue;
 use crate::program::code::ScanCode;
-use crate::table::cursor::{Cursor, Direction, KeyRange};
-use crate::table::permits::Permit;
-use crate::table::read_set::{AbsentKeys, ReadsOf};
-use crate::table::unique_key::UniqueKey;
 
 pub(super) async fn note(reads: &ReadsOf, scan: &ScanCode, equal: &[RowValue], view: &Arc<View>, permit: Permit<'_>) -> Result<()> {
     // A definition that the transaction has changed may have another key.

@@ -6,6 +6,10 @@ use std::sync::Arc;
 use quire_binder::tree;
 use quire_client::View;
 use quire_scan::OWN_SEGMENT_ROWS;
+use quire_table::access::OpenTable;
+use quire_table::cursor::{Cursor, KeyRange, Step};
+use quire_table::partitions::Partitions;
+use quire_table::permits::{Permit, Purpose};
 use quire_types::TableId;
 use quire_values::terms::Wanted;
 
@@ -13,10 +17,6 @@ use super::{Flow, Machine, Result};
 use crate::base::row_value::RowValue;
 use crate::program::code::{Demand, Instruction, Label, ScanCode, Slot};
 use crate::program::plan::{SEEK_COST, ScanSource};
-use crate::table::access::OpenTable;
-use crate::table::cursor::{Cursor, KeyRange, Step};
-use crate::table::partitions::Partitions;
-use crate::table::permits::{Permit, Purpose};
 use crate::transaction::scope::Scope;
 
 /// A row that a scan finds passes further operators, so it is expected to cost so much.

@@ -2,6 +2,7 @@
 
 use quire_binder::Type;
 use quire_binder::tree::{Constant, Expr, ExprKind, Id, SortKey};
+use quire_table::cursor::Direction;
 
 use super::indexes::{Index, StoredTable};
 use super::query::UNKNOWN_ROWS;
@@ -10,7 +11,6 @@ use super::{DEFAULT_SELECTIVITY, Planner};
 use crate::base::extension_parameters::TrigramThresholds;
 use crate::program::conditions::{is_text, rejects_null};
 use crate::program::plan::{Search, TermTest};
-use crate::table::cursor::Direction;
 
 /// The rows that are expected to share a value of which nothing is known.
 const ROWS_PER_VALUE: f64 = 10.0;

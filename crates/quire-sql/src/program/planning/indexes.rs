@@ -5,6 +5,7 @@ use std::sync::Arc;
 use quire_binder::tree::walk::replacing;
 use quire_binder::tree::{Column, Expr, ExprKind, HiddenColumn, Id, Purpose, Quantifier, Relation, RowLock, Source};
 use quire_binder::{Binder, Options, Type};
+use quire_table::access::{AccessPath, TableAccess};
 use quire_types::TableDef;
 use quire_values::terms::Scheme;
 
@@ -13,7 +14,6 @@ use crate::lower::environment::SessionEnvironment;
 use crate::lower::query::PLACE_BITS;
 use crate::program::conditions::{bare, conjuncts};
 use crate::program::plan::{LockTarget, LockedTable};
-use crate::table::access::{AccessPath, TableAccess};
 use crate::transaction::locks::row_locks::row_key;
 use crate::transaction::row_keys::RowKey;
 use crate::transaction::scope::Scope;

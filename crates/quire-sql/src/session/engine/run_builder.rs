@@ -14,6 +14,9 @@ use quire_kit::clock::{self, Instant};
 use quire_kit::{Backoff, random, task, threads};
 use quire_scan::ColumnSource;
 use quire_segment::{PlainRun, RUN_ROWS_MIN};
+use quire_table::indexes::index_settings::SettingValues;
+use quire_table::indexes::run_form::RunForm;
+use quire_table::indexes::run_forms::{Forms, lacking};
 use quire_types::{Catalog, Manifest, RightsTarget, SegmentId, SegmentMeta, TableDef, TableId};
 
 use crate::base::errors::client_error;
@@ -21,9 +24,6 @@ use crate::base::named_role::NamedRole;
 use crate::base::settings::Settings;
 use crate::planner::indexes::index_forms::{IndexScopes, all_indexes};
 use crate::planner::statement_context::StatementContext;
-use crate::table::index_settings::SettingValues;
-use crate::table::run_form::RunForm;
-use crate::table::run_forms::{Forms, lacking};
 use crate::transaction::scope::{Scope, ScopeCell};
 use crate::{Engine, Login, Session, SessionOptions, SqlError};
 

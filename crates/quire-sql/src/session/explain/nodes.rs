@@ -18,12 +18,11 @@ use datafusion::physical_plan::{ExecutionPlan, InputOrderMode};
 use quire_distributed::StageExec;
 use quire_operators::aggregate_of;
 use quire_scan::ScanCounters;
+use quire_table::scan_exec::ScanExec;
 
 use crate::planner::plan_node::{PlanNode, VARYING_BYTES};
 use crate::planner::query_size::expected_rows;
 use crate::session::explain::expressions::{all_of, sort_key, without_ids, written};
-
-use crate::table::scan_exec::ScanExec;
 
 /// Operators that are a node and have nothing more to say, by their names.
 const PLAIN: [(&str, &str); 13] = [

@@ -8,6 +8,7 @@ use quire_distributed::{local_plan, shown_plan};
 use quire_error::sqlstate;
 use quire_kit::clock;
 use quire_syntax::errors::AtSpan;
+use quire_table::execution::errors::datafusion_error;
 use sqlparser::ast::{Statement, UtilityOption};
 
 use crate::SqlError;
@@ -15,7 +16,6 @@ use crate::base::result::OutputColumn;
 use crate::base::wire_type::WireType;
 use crate::dml::modifying_ctes::{OutlinePart, changes_rows, heading, outline, run_change, run_table_change};
 use crate::dml::response::Response;
-use crate::execution::errors::datafusion_error;
 use crate::planner::plan_cache::Runnable;
 use crate::planner::query;
 use crate::program::explain::Explained;

@@ -9,6 +9,7 @@ use arrow::datatypes::{DataType, Field, FieldRef};
 use arrow::record_batch::RecordBatch;
 use futures::TryStreamExt;
 use quire_error::sqlstate;
+use quire_table::indexes::unique_key::arrow_error;
 use quire_types::{ColumnDef, ColumnId, FunctionDef, FunctionType, SqlType, TypeId, is_range};
 
 use crate::SqlError;
@@ -21,7 +22,6 @@ use crate::planner::function_bodies::NO_FINAL_ROWS;
 use crate::session::connection::Session;
 use crate::session::prepared::Job;
 use crate::session::transactions::transaction_block::is_transaction_control;
-use crate::table::unique_key::arrow_error;
 
 /// The last statement's result: its columns, and its rows.
 struct Given {

@@ -12,6 +12,8 @@ use futures::TryStreamExt;
 use quire_error::sqlstate;
 use quire_kit::cancel;
 use quire_syntax::parse;
+use quire_table::execution::errors::datafusion_error;
+use quire_table::indexes::unique_key::arrow_error;
 use quire_types::SqlType;
 use quire_values::{ColumnBuilder, TimeContext};
 use sqlparser::ast::Statement;
@@ -19,11 +21,9 @@ use sqlparser::ast::Statement;
 use crate::SqlError;
 use crate::base::row_value::RowValue;
 use crate::dml::response::Response;
-use crate::execution::errors::datafusion_error;
 use crate::planner::parameters::Parameters;
 use crate::session::connection::Session;
 use crate::session::prepared::{Job, KeptStatement};
-use crate::table::unique_key::arrow_error;
 
 type TextRow = Vec<Option<String>>;
 

@@ -11,13 +11,13 @@ use quire_plpgsql::{
     Computed, Conflict, Direction, Error, Host, Mention, Notice, Outcome, Part, Prepared, Query, RowSource, Severity, Sql, Value,
 };
 use quire_syntax::parse::TextSource;
+use quire_table::execution::errors::datafusion_error;
 use quire_types::{SqlType, TypeId};
 
 use crate::SqlError;
 use crate::base::row_value::RowValue;
 use crate::dml::call_statement::{bind_call, call_in};
 use crate::dml::response::Response;
-use crate::execution::errors::datafusion_error;
 use crate::node::open_sessions;
 use crate::planner::binding_context::BindingContext;
 use crate::session::connection::Session;

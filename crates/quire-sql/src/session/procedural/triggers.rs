@@ -6,6 +6,7 @@ use arrow::array::{ArrayRef, BooleanArray};
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use quire_error::sqlstate;
 use quire_plpgsql::{Call, Datum, Function, Returned, Row, RowType, TriggerCall, Value};
+use quire_table::indexes::unique_key::arrow_error;
 use quire_types::{SqlType, TableDef, TriggerTiming, TypeId};
 use quire_values::TimeContext;
 
@@ -14,7 +15,6 @@ use crate::base::row_value::RowValue;
 use crate::planner::function_service::{FiredTrigger, Triggered};
 use crate::session::connection::Session;
 use crate::session::procedural::host::SessionHost;
-use crate::table::unique_key::arrow_error;
 use crate::transaction::row_events::Operation;
 
 /// A trigger runs for so many rows, about a millisecond, before other tasks get their turn.

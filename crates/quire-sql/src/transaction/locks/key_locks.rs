@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use arrow::record_batch::RecordBatch;
 use quire_client::{IfLocked, WantedLock};
+use quire_table::execution::errors::scan_error;
+use quire_table::indexes::unique_key::UniqueKey;
+use quire_table::page_reader::PageColumns;
+use quire_table::permits::Permit;
 use quire_types::{KeyAssert, LockMode, LockName, RowId, TableDef, TableId};
 
 use crate::SqlError;
-use crate::execution::errors::scan_error;
-use crate::table::page_reader::PageColumns;
-use crate::table::permits::Permit;
-use crate::table::unique_key::UniqueKey;
 use crate::transaction::scope::Scope;
 
 /// Beyond so many locks a transaction uses bitmaps for all rows, and locks no more keys: those are checked again if the commit meets a

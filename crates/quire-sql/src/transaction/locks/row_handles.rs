@@ -16,14 +16,13 @@ use datafusion::common::cast::as_int64_array;
 use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs, ScalarUDFImpl, Signature, Volatility};
 use quire_binder::tree::{LockWait, RowLock};
 use quire_client::IfLocked;
+use quire_table::indexes::unique_key::{UniqueKey, arrow_error};
+use quire_table::page_reader::PageColumns;
 use quire_types::{TableDef, TableId};
 
 use crate::SqlError;
-use crate::transaction::row_keys::RowKey;
-
-use crate::table::page_reader::PageColumns;
-use crate::table::unique_key::{UniqueKey, arrow_error};
 use crate::transaction::locks::row_locks::{FoundKeys, FoundRows, row_key};
+use crate::transaction::row_keys::RowKey;
 use crate::transaction::scope::{Scope, ScopeCell};
 
 /// What the names of columns with handles begin with.

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use quire_client::{View, WantedLock};
 use quire_kit::task;
+use quire_table::page_reader::PageColumns;
 use quire_types::{LockMode, TableId};
 
 use crate::SqlError;
-use crate::table::page_reader::PageColumns;
 use crate::transaction::locks::postponed_locks::{BackOff, Postponed, PostponedLock, unwinding};
 use crate::transaction::locks::row_locks::{FoundKeys, FoundRows};
 use crate::transaction::locks::transaction_locks::Locks;

@@ -19,12 +19,12 @@ use datafusion::physical_plan::joins::utils::JoinFilter;
 use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec, NestedLoopJoinExecBuilder};
 use datafusion::physical_plan::projection::{ProjectionExec, ProjectionExpr};
 use datafusion::physical_plan::scalar_subquery::{ScalarSubqueryExec, ScalarSubqueryLink};
+use quire_table::execution::fresh_operators;
+use quire_table::provider::QuireTable;
+use quire_table::scan_exec::ScanExec;
 use quire_types::{RowId, TableId};
 
-use crate::execution::fresh_operators;
 use crate::planner::plan_cache::operators::{number_of, reads_moments};
-use crate::table::provider::QuireTable;
-use crate::table::scan_exec::ScanExec;
 
 /// What the copies are made with.
 pub(super) struct Copies<'a> {

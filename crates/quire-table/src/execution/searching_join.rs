@@ -1,0 +1,165 @@
+//! Joins without an equality for all their rows: `t.at BETWEEN p.begin AND p.end`, `t.id = ANY (p.ids)`, `t.id = p.a OR t.id = p.b`.
+//!
+//! DataFusion's nested loop tries all pairs. Here one side is sorted, each row of the other looks for those that it may meet (`search`), and the
+//! condition is asked of these pairs only. As in that loop the left side is kept. Where it is the right one that is sorted, that is done with as many
+//! rows at a time as the left has.
+
+mod pairs;
+mod search;
+#[cfg(test)]
+mod tests;
+
+use std::fmt;
+use std::sync::Arc;
+
+use arrow::compute::concat_batches;
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::common::{DataFusionError, Result, internal_err};
+use datafusion::datasource::memory::MemorySourceConfig;
+use datafusion::execution::TaskContext;
+use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_plan::joins::NestedLoopJoinExec;
+use datafusion::physical_plan::joins::utils::build_join_schema;
+use datafusion::physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet};
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{
+    ChildrenPropertiesMode, DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties, ReplaceChildrenOptions,
+    SendableRecordBatchStream,
+};
+use futures::future::{BoxFuture, Shared};
+use futures::{FutureExt, StreamExt, TryStreamExt, stream};
+use pairs::{Join, Joining, Kept, room_for};
+use parking_lot::Mutex;
+use search::Search;
+
+/// So many rows are compared with another sooner than it is looked for among them.
+const FEW_ROWS_MAX: usize = 32;
+
+/// What runs for a nested loop whose condition tells where to look.
+pub(super) fn of(operator: &Arc<dyn ExecutionPlan>) -> Option<Arc<dyn ExecutionPlan>> {
+    let nested = operator.downcast_ref::<NestedLoopJoinExec>()?;
+    let filter = nested.filter()?;
+    let (_, mut columns) = build_join_schema(&nested.left().schema(), &nested.right().schema(), nested.join_type());
+    if let Some(projection) = nested.projection() {
+        columns = projection.iter().map(|column| columns[*column].clone()).collect();
+    }
+    let join = Join {
+        kind: *nested.join_type(),
+        search: Search::of(filter, [nested.left(), nested.right()])?,
+        filter: filter.clone(),
+        columns,
+        schema: operator.schema(),
+    };
+    Some(Arc::new(SearchingJoinExec {
+        nested: operator.clone(),
+        sides: [nested.left().clone(), nested.right().clone()],
+        join: Arc::new(join),
+        left: Mutex::default(),
+        metrics: ExecutionPlanMetricsSet::new(),
+    }))
+}
+
+/// The left side when it has been read.
+enum Left {
+    /// The nested loop over its rows.
+    Few {
+        nested: Arc<dyn ExecutionPlan>,
+        _memory: MemoryReservation,
+    },
+    Many(Arc<Kept>),
+}
+
+/// All partitions wait for the same.
+type Reading = Shared<BoxFuture<'static, Result<Arc<Left>, Arc<DataFusionError>>>>;
+
+struct SearchingJoinExec {
+    nested: Arc<dyn ExecutionPlan>,
+    sides: [Arc<dyn ExecutionPlan>; 2],
+    join: Arc<Join>,
+    left: Mutex<Option<Reading>>,
+    metrics: ExecutionPlanMetricsSet,
+}
+
+impl SearchingJoinExec {
+    fn reading(&self, context: &Arc<TaskContext>) -> Result<Reading> {
+        let mut known = self.left.lock();
+        if let Some(reading) = &*known {
+            return Ok(reading.clone());
+        }
+        let [left, right] = self.sides.clone();
+        let mut rows = left.execute(0, context.clone())?;
+        let memory = MemoryConsumer::new("SearchingJoin").register(context.memory_pool());
+        let (nested, join) = (self.nested.clone(), self.join.clone());
+        let read = async move {
+            let mut batches = vec![];
+            while let Some(batch) = rows.try_next().await? {
+                memory.try_grow(room_for(&batch, &join))?;
+                batches.push(batch);
+            }
+            let rows = concat_batches(&left.schema(), &batches)?;
+            if rows.num_rows() > FEW_ROWS_MAX || join.search.is_among {
+                return Kept::new(rows, &join, right.output_partitioning().partition_count(), memory).map(Arc::new).map(Left::Many);
+            }
+            let sides = vec![MemorySourceConfig::try_new_exec(&[batches], left.schema(), None)?, right];
+            let nested = nested.replace_children(sides, ReplaceChildrenOptions::new(ChildrenPropertiesMode::Keep))?;
+            Ok(Left::Few { nested, _memory: memory })
+        };
+        Ok(known.insert(read.map(|left| left.map(Arc::new).map_err(Arc::new)).boxed().shared()).clone())
+    }
+}
+
+impl fmt::Debug for SearchingJoinExec {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.nested.fmt(f)
+    }
+}
+
+impl DisplayAs for SearchingJoinExec {
+    fn fmt_as(&self, format: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.nested.fmt_as(format, f)
+    }
+}
+
+impl ExecutionPlan for SearchingJoinExec {
+    fn name(&self) -> &str {
+        "SearchingJoinExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        self.nested.properties()
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
+        self.sides.iter().collect()
+    }
+
+    fn with_new_children(self: Arc<Self>, _: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
+        internal_err!("it is the nested loop that stands in plans")
+    }
+
+    fn apply_expressions(&self, f: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion> {
+        self.nested.apply_expressions(f)
+    }
+
+    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let (reading, join, right) = (self.reading(&context)?, self.join.clone(), self.sides[1].clone());
+        let metrics = BaselineMetrics::new(&self.metrics, partition);
+        let time = metrics.elapsed_compute().clone();
+        let rows = stream::once(async move {
+            Ok::<_, DataFusionError>(match reading.await.map_err(DataFusionError::Shared)?.as_ref() {
+                Left::Few { nested, .. } => nested.execute(partition, context)?.boxed(),
+                Left::Many(kept) => {
+                    let joining = Joining::new(join, kept.clone(), right.execute(partition, context.clone())?, &context, time);
+                    stream::try_unfold(joining, |mut joining| async { Ok(joining.next().await?.map(|rows| (rows, joining))) }).boxed()
+                }
+            })
+        });
+        let rows = rows.try_flatten().inspect_ok(move |rows| metrics.record_output(rows.num_rows()));
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows)))
+    }
+
+    fn metrics(&self) -> Option<MetricsSet> {
+        Some(self.metrics.clone_inner())
+    }
+}

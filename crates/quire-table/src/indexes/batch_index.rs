@@ -1,0 +1,154 @@
+//! An index over a batch of delta rows or of a transaction's own, and the note of which entries of any order are dead.
+
+use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use arrow::array::ArrayRef;
+use quire_error::SqlError;
+use quire_scan::MemoryRows;
+use quire_segment::{Keys, Run};
+use quire_types::Lsn;
+use smallvec::SmallVec;
+
+use crate::indexes::key_range::Probe;
+use crate::indexes::spans::Index;
+use crate::row_reader::run_error;
+
+/// Rows that are indexed within a millisecond, and so on the thread that asks: by columns, and by what has to be computed.
+const QUICK_ROWS_MAX: usize = 8192;
+const QUICK_COMPUTED_ROWS_MAX: usize = 128;
+
+pub(crate) struct BatchIndex {
+    keys: Keys,
+    /// Ascending by key, then by position: the head of each key, and its place in `keys`.
+    sorted: Vec<(Head, u32)>,
+    /// Of a GIN index.
+    pub(crate) terms: Option<Run>,
+    pub(crate) dead: DeadRanks,
+}
+
+/// The first bytes of a key, filled up with zeros. They decide most comparisons.
+type Head = (u64, u64);
+
+#[inline]
+fn head(key: &[u8]) -> Head {
+    let mut bytes = [0; 16];
+    let length = key.len().min(bytes.len());
+    bytes[..length].copy_from_slice(&key[..length]);
+    let head = u128::from_be_bytes(bytes);
+    ((head >> 64) as u64, head as u64)
+}
+
+impl BatchIndex {
+    /// The index of a batch; `None` if it is not there, and takes long to make.
+    #[inline]
+    pub(crate) fn at_hand<'a>(batch: &'a MemoryRows, index: &Index) -> Result<Option<&'a Arc<BatchIndex>>, SqlError> {
+        if let Some(made) = batch.index(index.id()) {
+            return Ok(Some(made));
+        }
+        if index.form.is_none() || batch.rows.num_rows() <= if index.has_every_row() { QUICK_ROWS_MAX } else { QUICK_COMPUTED_ROWS_MAX } {
+            BatchIndex::make(batch, index)?;
+        }
+        Ok(batch.index(index.id()))
+    }
+
+    /// Makes the index, which the batch keeps.
+    pub(crate) fn make(batch: &MemoryRows, index: &Index) -> Result<(), SqlError> {
+        let rows = batch.rows.num_rows();
+        let columns: SmallVec<[ArrayRef; 4]> = index.reads.iter().map(|at| batch.rows.column(*at).clone()).collect();
+        let (keys, terms) = match &index.form {
+            None => (Keys::default(), None),
+            Some(form) if form.scheme.is_none() => (form.keys(&columns, rows)?, None),
+            Some(form) => {
+                let mut builder = form.builder();
+                form.add(&mut builder, &columns, 0..rows as u32)?;
+                (Keys::default(), Some(Run::in_memory(builder.finish(form.id).bytes).map_err(run_error)?))
+            }
+        };
+        let mut sorted: Vec<(Head, u32)> = (0..keys.len()).map(|at| (head(keys.key(at)), at as u32)).collect();
+        let whole = |at: u32| (keys.key(at as usize), at);
+        sorted.sort_unstable_by(|one, other| one.0.cmp(&other.0).then_with(|| whole(one.1).cmp(&whole(other.1))));
+        batch.keep_index(index.id(), Box::new(Arc::new(BatchIndex { keys, sorted, terms, dead: DeadRanks::new(rows) })));
+        Ok(())
+    }
+
+    /// The ranks of the keys in a probe's range.
+    pub(crate) fn ranks(&self, probe: &Probe) -> Range<u32> {
+        let (low, high) = ((head(&probe.low), probe.low.as_slice()), (head(&probe.high), probe.high.as_slice()));
+        let is_below = |entry: &(Head, u32), bound: (Head, &[u8])| {
+            entry.0 < bound.0 || entry.0 == bound.0 && self.keys.key(entry.1 as usize) < bound.1
+        };
+        let start = self.sorted.partition_point(|entry| is_below(entry, low));
+        let count = match &self.sorted[start..] {
+            rest @ [first, ..] if is_below(first, high) => rest.partition_point(|entry| is_below(entry, high)),
+            _ => 0,
+        };
+        start as u32..(start + count) as u32
+    }
+
+    #[inline]
+    pub(crate) fn position(&self, rank: u32) -> u32 {
+        self.keys.position(self.sorted[rank as usize].1 as usize)
+    }
+
+    #[inline]
+    pub(crate) fn key(&self, rank: u32) -> &[u8] {
+        self.keys.key(self.sorted[rank as usize].1 as usize)
+    }
+}
+
+/// For each stretch of an order's entries, an LSN at which all its rows were seen to be deleted. They are at every later one, too, so
+/// the old versions of a hot row and the head of a queue are passed by stretches.
+pub(crate) struct DeadRanks {
+    entries: usize,
+    since: OnceLock<Box<[AtomicU64]>>,
+}
+
+impl DeadRanks {
+    /// The entries of a stretch. A walk checks up to so many one by one at each end of the dead ones.
+    pub(crate) const STRETCH: u32 = 16;
+
+    pub(crate) fn new(entries: usize) -> DeadRanks {
+        DeadRanks { entries, since: OnceLock::new() }
+    }
+
+    /// All rows in the stretch of this rank are deleted at the LSN.
+    pub(crate) fn note(&self, rank: u32, lsn: Lsn) {
+        let stretches = self.entries.div_ceil(DeadRanks::STRETCH as usize);
+        let since = self.since.get_or_init(|| (0..stretches).map(|_| AtomicU64::new(u64::MAX)).collect());
+        since[(rank / DeadRanks::STRETCH) as usize].fetch_min(lsn.0, Ordering::Relaxed);
+    }
+
+    /// Removes the stretches that are dead at an LSN from both ends of a range.
+    #[inline]
+    pub(crate) fn trim(&self, ranks: &mut Range<u32>, lsn: Lsn) {
+        let Some(since) = self.since.get() else { return };
+        let is_dead = |rank: u32| since[(rank / DeadRanks::STRETCH) as usize].load(Ordering::Relaxed) <= lsn.0;
+        while ranks.start < ranks.end && is_dead(ranks.start) {
+            ranks.start = (ranks.start + 1).next_multiple_of(DeadRanks::STRETCH);
+        }
+        while ranks.start < ranks.end && is_dead(ranks.end - 1) {
+            ranks.end = (ranks.end - 1) / DeadRanks::STRETCH * DeadRanks::STRETCH;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dead_stretches_are_passed_only_from_their_lsn_on() {
+        let dead = DeadRanks::new(100);
+        for (rank, lsn) in [(0, 5), (16, 7), (80, 5)] {
+            dead.note(rank, Lsn(lsn));
+        }
+        let left = |lsn| {
+            let mut ranks = 3..90;
+            dead.trim(&mut ranks, Lsn(lsn));
+            ranks
+        };
+        assert_eq!([left(4), left(5), left(7)], [3..90, 16..80, 32..80]);
+    }
+}

@@ -1,0 +1,95 @@
+//! The run-time parameters that the keys of an index depend on.
+//!
+//! An IMMUTABLE function may still read the time zone or another parameter. An index over such a function therefore has one form for
+//! each combination of values, and a statement searches only the form that agrees with its own calls of the function.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+
+use quire_binder::builtins;
+use quire_types::{Catalog, SchemaId};
+
+const BUILTIN_SCHEMA: &str = "pg_catalog";
+
+/// Names of parameters, each with its value.
+pub type SettingValues = Vec<(String, String)>;
+
+#[derive(Default)]
+pub struct IndexSettings {
+    /// The parameters that conversions and built-in functions may read. Cached plans tell the values of these apart.
+    pub implicit: BTreeSet<&'static str>,
+    /// The parameters that `current_setting` reads by a constant name.
+    pub explicit: BTreeSet<String>,
+    /// A body computes the name of the parameter that it reads.
+    pub reads_any: bool,
+    /// A body reads the role or the clock.
+    pub reads_session: bool,
+    /// The words of the bodies that may be looked up in the search path.
+    pub names: HashSet<String>,
+    /// The search path matters beyond those names.
+    pub reads_path: bool,
+    /// The search path of the index's calls, unless `values` has another.
+    pub search_path: Vec<String>,
+    /// The values under which the form computes its keys.
+    pub values: SettingValues,
+}
+
+impl IndexSettings {
+    /// Whether the keys may change while everything that a cached plan depends on stays the same.
+    pub fn has_explicit_reads(&self) -> bool {
+        self.reads_any || !self.explicit.is_empty()
+    }
+
+    /// Whether sessions may disagree on which rows have equal keys.
+    pub fn may_differ(&self) -> bool {
+        !self.implicit.is_empty() || self.reads_path
+    }
+
+    /// Whether a statement with this search path and with the form's `values` computes the same keys as the form.
+    pub fn is_searchable(&self, catalog: &Catalog, search_path: &[String]) -> bool {
+        !self.has_explicit_reads() && !self.reads_session && self.finds_same_objects(catalog, search_path)
+    }
+
+    /// Whether each name that this search path finds means the same as in the index's own search path.
+    pub fn finds_same_objects(&self, catalog: &Catalog, search_path: &[String]) -> bool {
+        let (own, other) = (schemas_of(catalog, &self.search_path), schemas_of(catalog, search_path));
+        if own == other || self.reads_path {
+            return own == other;
+        }
+        self.schemas_by_name(catalog).values().all(|having| {
+            let found = |path: &[Option<SchemaId>]| path.iter().copied().filter(|schema| having.contains(schema)).collect::<Vec<_>>();
+            let by_other = found(&other);
+            by_other.is_empty() || by_other == found(&own)
+        })
+    }
+
+    /// The schemas that have an object of each name. `None` stands for `pg_catalog`.
+    fn schemas_by_name<'a>(&'a self, catalog: &'a Catalog) -> HashMap<&'a String, Vec<Option<SchemaId>>> {
+        let objects = (catalog.functions.0.values().map(|function| (&function.name, function.schema)))
+            .chain(catalog.types.0.values().map(|ty| (&ty.name, ty.schema)))
+            .chain(catalog.text_objects.values().map(|object| (&object.name, object.schema)))
+            .chain(catalog.tables.values().map(|table| (&table.name, table.schema)))
+            .chain(catalog.views.values().map(|view| (&view.name, view.schema)));
+        let mut schemas: HashMap<&String, Vec<Option<SchemaId>>> = HashMap::new();
+        for (name, schema) in objects.filter(|(name, _)| self.names.contains(*name)) {
+            schemas.entry(name).or_default().push(Some(schema));
+        }
+        for (name, having) in &mut schemas {
+            if !builtins::functions_named(name).is_empty() || builtins::type_named(name).is_some() {
+                having.push(None);
+            }
+        }
+        schemas
+    }
+}
+
+/// The schemas in which a search path looks, in order. `None` stands for `pg_catalog`.
+fn schemas_of(catalog: &Catalog, search_path: &[String]) -> Vec<Option<SchemaId>> {
+    let mut schemas = if search_path.iter().any(|name| name == BUILTIN_SCHEMA) { vec![] } else { vec![None] };
+    for name in search_path {
+        let schema = if name == BUILTIN_SCHEMA { Some(None) } else { catalog.schema_by_name(name).map(|schema| Some(schema.id)) };
+        if let Some(schema) = schema.filter(|schema| !schemas.contains(schema)) {
+            schemas.push(schema);
+        }
+    }
+    schemas
+}

@@ -1,0 +1,215 @@
+//! Keys of an index that is about more than columns: what its expressions give for a row, if its predicate takes the row.
+//!
+//! To whoever compares keys, each is one value: the bytes of all its parts. A row that equals no other has none: one that is not in the
+//! index, and one with a NULL unless NULLS NOT DISTINCT was said.
+
+use std::collections::HashMap;
+use std::sync::{Arc, OnceLock};
+
+use arrow::array::{Array, ArrayRef, AsArray, BinaryBuilder, BooleanArray, new_null_array};
+use arrow::compute::{concat, filter_record_batch, prep_null_mask_filter};
+use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use arrow::record_batch::{RecordBatch, RecordBatchOptions};
+use arrow::row::{RowConverter, SortField};
+use datafusion::physical_expr::PhysicalExpr;
+use parking_lot::Mutex;
+use quire_error::SqlError;
+use quire_functions::functions::one_spelling;
+use quire_types::{Collation, ColumnId, IndexForm, SqlType, TableDef, TableId};
+use quire_values::TimeContext;
+
+use crate::execution::errors::datafusion_error;
+use crate::indexes::index_settings::IndexSettings;
+use crate::indexes::key_runs::{UNDECLARED, equality_form};
+use crate::indexes::run_form::{IndexExpressions, RunForm, is_error_of_row};
+use crate::indexes::run_forms::Forms;
+use crate::indexes::unique_key::arrow_error;
+use crate::partitions::part_type;
+
+/// Forms that are kept of one table; there are seldom more.
+const OF_TABLE_MAX: usize = 64;
+/// Tables that forms are kept of.
+const TABLES_MAX: usize = 10_000;
+
+/// An index's keys, ready to evaluate.
+pub struct KeyForm {
+    /// By which rows with a key are found.
+    pub run: Arc<RunForm>,
+    /// The columns that it reads, in this order.
+    pub reads: Vec<ColumnId>,
+    /// The definition that it was made of, and those columns as they were.
+    made_of: (IndexForm, SchemaRef),
+    predicate: Option<Arc<dyn PhysicalExpr>>,
+    keys: Vec<(Arc<dyn PhysicalExpr>, SqlType)>,
+    /// The types of the keys before a collation has made sort keys of some.
+    shown_types: Vec<SqlType>,
+    /// For each key, the collation by which texts of different bytes may be equal.
+    pub collations: Vec<Option<Collation>>,
+    encoder: RowConverter,
+    /// The keys as a violation names them, once somebody has said how.
+    names: OnceLock<String>,
+}
+
+impl KeyForm {
+    fn new(table: &TableDef, index: &IndexForm, mut sql: IndexExpressions) -> Result<KeyForm, SqlError> {
+        let shown_types = index.keys.iter().map(|key| part_type(table, &key.part)).collect();
+        let ordinal = (0..).zip(&table.constraints).find(|(_, constraint)| constraint.kind.index_form() == Some(index));
+        let run = equality_form(table, ordinal.map_or(UNDECLARED, |(ordinal, _)| ordinal), index, &mut sql)?;
+        let IndexExpressions { reads, keys, predicate, .. } = sql;
+        let keys: Vec<_> = keys.into_iter().zip(run.parts.iter().map(|part| part.ty)).collect();
+        let encoder = RowConverter::new(keys.iter().map(|(_, ty)| SortField::new(ty.arrow())).collect()).map_err(arrow_error)?;
+        let made_of = (index.clone(), columns_of(table, &reads));
+        let collations = index.keys.iter().map(|key| key.equality_collation(table).cloned()).collect();
+        Ok(KeyForm { run, collations, shown_types, reads, made_of, predicate, keys, encoder, names: OnceLock::new() })
+    }
+
+    /// The run-time parameters that the keys depend on.
+    pub fn settings(&self) -> Option<&IndexSettings> {
+        self.run.settings.as_deref()
+    }
+
+    /// Has violations name the keys so.
+    pub fn named(self: Arc<KeyForm>, names: impl FnOnce() -> String) -> Arc<KeyForm> {
+        self.names.get_or_init(names);
+        self
+    }
+
+    fn batch(&self, columns: Vec<ArrayRef>, rows: usize) -> Result<RecordBatch, SqlError> {
+        let options = RecordBatchOptions::new().with_row_count(Some(rows));
+        RecordBatch::try_new_with_options(self.made_of.1.clone(), columns, &options).map_err(arrow_error)
+    }
+
+    /// The values of one key's parts, as its run takes them.
+    pub fn parts(&self, keys: &ArrayRef, row: usize) -> Result<Vec<ArrayRef>, SqlError> {
+        self.encoder.convert_rows([self.encoder.parser().parse(keys.as_binary::<i32>().value(row))]).map_err(arrow_error)
+    }
+
+    /// The field of the column that keys are.
+    pub fn field() -> Field {
+        Field::new("key", DataType::Binary, true)
+    }
+
+    /// The keys of rows, given the columns that the form reads.
+    pub fn of_rows(&self, columns: Vec<ArrayRef>, rows: usize) -> Result<ArrayRef, SqlError> {
+        let all = self.batch(columns, rows)?;
+        let inside = self.predicate.as_ref().map(|predicate| taken(predicate, &all)).transpose()?;
+        let counted = match &inside {
+            Some(inside) => filter_record_batch(&all, inside).map_err(arrow_error)?,
+            None => all,
+        };
+        let parts = self.keys.iter().map(|(expr, ty)| value(expr, *ty, &counted)).collect::<Result<Vec<_>, _>>()?;
+        let encoded = self.encoder.convert_columns(&parts).map_err(arrow_error)?;
+        let nulls_equal = self.made_of.0.nulls_not_distinct;
+        let mut keys = BinaryBuilder::with_capacity(rows, 0);
+        let mut next = 0;
+        for row in 0..rows {
+            if inside.as_ref().is_some_and(|inside| !inside.value(row)) {
+                keys.append_null();
+                continue;
+            }
+            match nulls_equal || parts.iter().all(|part| part.is_valid(next)) {
+                true => keys.append_value(encoded.row(next)),
+                false => keys.append_null(),
+            }
+            next += 1;
+        }
+        Ok(Arc::new(keys.finish()))
+    }
+
+    /// Likewise of rows that are there already. Deleted ones are among them, older than the index, of which an expression may have no value
+    /// (`a / b`): they have no key.
+    pub(crate) fn of_stored(&self, columns: Vec<ArrayRef>, rows: usize) -> Result<ArrayRef, SqlError> {
+        let error = match self.of_rows(columns.clone(), rows) {
+            Err(error) if is_error_of_row(&error) => error,
+            keys => return keys,
+        };
+        let half = rows / 2;
+        let part = |from: usize, rows: usize| self.of_stored(columns.iter().map(|column| column.slice(from, rows)).collect(), rows);
+        match rows {
+            0 => Err(error),
+            1 => Ok(new_null_array(&DataType::Binary, 1)),
+            _ => concat(&[part(0, half)?.as_ref(), part(half, rows - half)?.as_ref()]).map_err(arrow_error),
+        }
+    }
+
+    /// `Key (lower(email))=(x) already exists.`
+    pub fn describe(&self, key: &ArrayRef, row: usize, home: &TimeContext<'_>) -> String {
+        // A collation's sort key does not tell its text.
+        if self.run.parts.iter().any(|part| part.is_collated) {
+            return format!("Key ({}) already exists.", self.names.get().map_or("", String::as_str));
+        }
+        let parts = self.parts(key, row).unwrap_or_default();
+        format!("{} already exists.", self.shown(&parts, home))
+    }
+
+    /// `Key (lower(email))=(x)`, of the parts' values in a row.
+    pub fn described(&self, parts: &[ArrayRef], home: &TimeContext<'_>) -> Result<String, SqlError> {
+        let typed = parts.iter().zip(&self.shown_types).map(|(part, ty)| arrow::compute::cast(part, &ty.arrow()));
+        Ok(self.shown(&typed.collect::<Result<Vec<_>, _>>().map_err(arrow_error)?, home))
+    }
+
+    fn shown(&self, parts: &[ArrayRef], home: &TimeContext<'_>) -> String {
+        let names = self.names.get().map_or("", String::as_str);
+        let shown = parts.iter().zip(&self.shown_types).map(|(part, ty)| {
+            if part.is_null(0) {
+                return "null".to_string();
+            }
+            quire_values::shown_text(part, 0, *ty, home)
+        });
+        format!("Key ({names})=({})", shown.collect::<Vec<_>>().join(", "))
+    }
+}
+
+/// The rows for which a predicate is true.
+fn taken(predicate: &Arc<dyn PhysicalExpr>, rows: &RecordBatch) -> Result<BooleanArray, SqlError> {
+    let value = predicate.evaluate(rows).and_then(|v| v.into_array(rows.num_rows())).map_err(datafusion_error)?;
+    let value = value.as_boolean_opt().ok_or_else(|| SqlError::internal("the predicate of an index is not boolean"))?;
+    Ok(if value.null_count() > 0 { prep_null_mask_filter(value) } else { value.clone() })
+}
+
+fn value(expr: &Arc<dyn PhysicalExpr>, ty: SqlType, rows: &RecordBatch) -> Result<ArrayRef, SqlError> {
+    let array = expr.evaluate(rows).and_then(|v| v.into_array(rows.num_rows())).map_err(datafusion_error)?;
+    let array = arrow::compute::cast(&array, &ty.arrow()).map_err(arrow_error)?;
+    Ok(one_spelling(&array, ty))
+}
+
+/// Columns of a table as forms read them.
+fn columns_of(table: &TableDef, reads: &[ColumnId]) -> SchemaRef {
+    let all = table.arrow_schema_nullable();
+    let position = |id: &ColumnId| table.columns.iter().position(|column| column.id == *id);
+    let fields: Vec<_> = reads.iter().filter_map(position).map(|position| all.fields()[position].clone()).collect();
+    Arc::new(Schema::new(fields))
+}
+
+/// The forms of all tables' indexes, so that not each statement makes them anew.
+#[derive(Default)]
+pub struct KeyForms(Mutex<HashMap<TableId, Vec<(Forms, Arc<KeyForm>)>>>);
+
+impl KeyForms {
+    /// The form of a table's index; `make` gives what it takes when it is not there. `runs` are the table's current ones: they are made
+    /// again when its definition or a function changes, and the form with them. The form's settings pass `has_values`.
+    pub fn get(
+        &self,
+        table: &TableDef,
+        index: &IndexForm,
+        runs: &Forms,
+        has_values: &dyn Fn(&IndexSettings) -> bool,
+        make: impl FnOnce() -> Result<IndexExpressions, SqlError>,
+    ) -> Result<Arc<KeyForm>, SqlError> {
+        let is_it = |(of, form): &&(Forms, Arc<KeyForm>)| Arc::ptr_eq(of, runs) && form.made_of.0 == *index;
+        let known: Vec<Arc<KeyForm>> =
+            self.0.lock().get(&table.id).into_iter().flatten().filter(is_it).map(|(_, form)| form.clone()).collect();
+        if let Some(form) = known.into_iter().find(|form| form.settings().is_none_or(has_values)) {
+            return Ok(form);
+        }
+        let form = Arc::new(KeyForm::new(table, index, make()?)?);
+        let mut tables = self.0.lock();
+        if tables.len() >= TABLES_MAX {
+            tables.clear();
+        }
+        let forms = tables.entry(table.id).or_default();
+        forms.insert(0, (runs.clone(), form.clone()));
+        forms.truncate(OF_TABLE_MAX);
+        Ok(form)
+    }
+}

@@ -1,0 +1,232 @@
+//! What a cursor looks for, as values and as the bytes that runs are sorted by.
+
+use std::ops::Bound;
+
+use arrow::array::ArrayRef;
+use quire_error::SqlError;
+use quire_functions::scalar::RowValue;
+use quire_segment::{KEY_BYTES_MAX, key_successor};
+use quire_types::SqlType;
+use smallvec::SmallVec;
+
+use crate::indexes::run_form::{FAILED_KEY, RunPart};
+
+/// Above every key of values.
+pub(crate) const BEYOND_ALL: &[u8] = &[u8::MAX];
+/// Room for four numbers, or a short text.
+const KEY_BYTES: usize = 48;
+
+/// The rows whose first keys equal some values, and whose next keys lie between bounds.
+///
+/// Bounds are in the order of values, whatever the index's direction, and leave out NULLs. A bound of several values may admit more rows
+/// than the comparison of rows does; all else is exact.
+#[derive(Clone, Copy)]
+pub struct KeyRange<'a> {
+    /// NULL finds NULL.
+    pub equal: &'a [RowValue],
+    pub lower: Bound<&'a [RowValue]>,
+    pub upper: Bound<&'a [RowValue]>,
+}
+
+impl<'a> KeyRange<'a> {
+    pub(crate) const ALL: KeyRange<'static> = KeyRange::equal(&[]);
+
+    #[inline]
+    pub const fn equal(equal: &'a [RowValue]) -> KeyRange<'a> {
+        KeyRange { equal, lower: Bound::Unbounded, upper: Bound::Unbounded }
+    }
+}
+
+/// The keys from `low` on and below `high`. The default has none.
+#[derive(Default)]
+pub struct Probe {
+    pub(crate) low: Vec<u8>,
+    pub(crate) high: Vec<u8>,
+    /// Where each of the equal parts ends in `low`.
+    pub(crate) equal_ends: SmallVec<[usize; 4]>,
+    /// The bounds as they were, if they are longer than the keys of runs and have been widened.
+    pub uncut: Option<Box<[Vec<u8>; 2]>>,
+    /// The probe is for the rows whose keys have failed, of which the bounds of pages say nothing.
+    pub(crate) seeks_failed: bool,
+}
+
+/// Where a value lies, seen from the key that was written for it. No key is between the two.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Fit {
+    Exact,
+    Above,
+    Below,
+}
+
+impl Probe {
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.low >= self.high
+    }
+
+    pub fn clear(&mut self) {
+        self.low.clear();
+        self.low.reserve(KEY_BYTES);
+        self.high.clear();
+        self.equal_ends.clear();
+        self.uncut = None;
+        self.seeks_failed = false;
+    }
+
+    /// The rows for which an expression or the predicate of the index fails.
+    pub(crate) fn set_failed(&mut self) {
+        self.clear();
+        self.low.extend_from_slice(FAILED_KEY);
+        self.seeks_failed = true;
+        self.end_prefix();
+    }
+
+    pub fn set(&mut self, parts: &[RunPart], range: &KeyRange<'_>) -> Result<(), SqlError> {
+        self.clear();
+        for (part, value) in parts.iter().zip(range.equal) {
+            if write_value(part, value, &mut self.low)? != Fit::Exact {
+                return Ok(());
+            }
+            self.equal_ends.push(self.low.len());
+        }
+        self.high.extend_from_slice(&self.low);
+        if matches!((range.lower, range.upper), (Bound::Unbounded, Bound::Unbounded)) {
+            key_successor(&mut self.high);
+        } else {
+            let rest = &parts[range.equal.len()..];
+            let (lower, upper) = if rest[0].order.descending { (&mut self.high, &mut self.low) } else { (&mut self.low, &mut self.high) };
+            if !write_bound(rest, range.lower, Fit::Below, lower)? || !write_bound(rest, range.upper, Fit::Above, upper)? {
+                self.clear();
+            }
+        }
+        self.widen();
+        Ok(())
+    }
+
+    /// The keys that begin with a row of these columns.
+    pub fn set_row(&mut self, parts: &[RunPart], columns: &[ArrayRef], row: usize) -> Result<(), SqlError> {
+        self.clear();
+        for (part, column) in parts.iter().zip(columns) {
+            part.push(column, row, &mut self.low)?;
+            self.equal_ends.push(self.low.len());
+        }
+        self.end_prefix();
+        Ok(())
+    }
+
+    /// The keys whose first part is NULL, or else those whose first part is not.
+    pub(crate) fn set_null(&mut self, first: &RunPart, is_null: bool) {
+        self.clear();
+        if is_null {
+            first.order.null(&mut self.low)
+        } else {
+            first.order.not_null(&mut self.low)
+        }
+        self.end_prefix();
+    }
+
+    /// The keys that begin with `low`.
+    fn end_prefix(&mut self) {
+        self.high.extend_from_slice(&self.low);
+        key_successor(&mut self.high);
+        self.widen();
+    }
+
+    fn widen(&mut self) {
+        if self.low.len().max(self.high.len()) <= KEY_BYTES_MAX {
+            return;
+        }
+        self.uncut = Some(Box::new([self.low.clone(), self.high.clone()]));
+        self.equal_ends.clear();
+        self.low.truncate(KEY_BYTES_MAX);
+        if self.high.len() > KEY_BYTES_MAX {
+            self.high.truncate(KEY_BYTES_MAX);
+            key_successor(&mut self.high);
+        }
+    }
+}
+
+/// Completes one end of a probe. `outside` is where the values lie that the bound leaves out. False if the bound is NULL.
+fn write_bound(parts: &[RunPart], bound: Bound<&[RowValue]>, outside: Fit, out: &mut Vec<u8>) -> Result<bool, SqlError> {
+    let descending = parts[0].order.descending;
+    let mut is_inclusive = !matches!(bound, Bound::Excluded(_));
+    match bound {
+        Bound::Unbounded => parts[0].order.not_null(out),
+        Bound::Included(values) | Bound::Excluded(values) => {
+            if values.first().is_none_or(RowValue::is_null) {
+                return Ok(false);
+            }
+            for (at, value) in values.iter().enumerate() {
+                let part = parts.get(at).filter(|part| part.is_ordered() && part.order.descending == descending && !value.is_null());
+                // Where the index goes on in another order, all rows that tie so far are admitted.
+                let fit = part.map_or(Ok(outside), |part| write_value(part, value, out))?;
+                if fit != Fit::Exact {
+                    is_inclusive = fit == outside;
+                    break;
+                }
+            }
+        }
+    }
+    let is_high_end = (outside == Fit::Above) != descending;
+    if is_inclusive == is_high_end {
+        key_successor(out);
+    }
+    Ok(true)
+}
+
+/// Appends one part of a key: the value, or the nearest one that the part's type has.
+#[inline]
+pub(crate) fn write_value(part: &RunPart, value: &RowValue, out: &mut Vec<u8>) -> Result<Fit, SqlError> {
+    match (value, part.ty) {
+        (RowValue::Null, _) => part.order.null(out),
+        (_, SqlType::Numeric { .. } | SqlType::Exact(_)) => return write_other(part, value, out),
+        (RowValue::Int(number), _) => part.order.int(*number, out),
+        (RowValue::Bool(value), _) => part.order.int(i64::from(*value), out),
+        (RowValue::Float(number), _) => part.order.float(*number, out),
+        (RowValue::Text(text), _) if part.is_direct() => part.order.bytes(text.as_bytes(), out),
+        _ => return write_other(part, value, out),
+    }
+    Ok(Fit::Exact)
+}
+
+fn write_other(part: &RunPart, value: &RowValue, out: &mut Vec<u8>) -> Result<Fit, SqlError> {
+    let number = || value.as_int().map_or_else(|| value.clone(), |number| RowValue::Decimal(number.into(), 0));
+    match part.ty {
+        SqlType::Numeric { scale, .. } => {
+            let largest = 10_i128.pow(38) - 1;
+            let (unscaled, fit) = nearest(&number(), scale, -largest, largest);
+            part.order.decimal(unscaled, out);
+            return Ok(fit);
+        }
+        SqlType::Int2 | SqlType::Int4 | SqlType::Int8 => {
+            let (whole, fit) = nearest(value, 0, i64::MIN.into(), i64::MAX.into());
+            part.order.int(whole as i64, out);
+            return Ok(fit);
+        }
+        SqlType::Exact(_) if let RowValue::Other(bytes, row) = value => part.push(bytes, *row, out)?,
+        SqlType::Exact(_) => part.push(&number().to_array(SqlType::NUMERIC)?, 0, out)?,
+        ty => part.push(&value.to_array(ty)?, 0, out)?,
+    }
+    Ok(Fit::Exact)
+}
+
+/// The greatest unscaled number from `least` to `greatest` that is not above a numeric, or else `least`.
+fn nearest(value: &RowValue, scale: i8, mut least: i128, mut greatest: i128) -> (i128, Fit) {
+    if let Some(unscaled) = value.unscaled(scale).filter(|unscaled| (least..=greatest).contains(unscaled)) {
+        return (unscaled, Fit::Exact);
+    }
+    // Comparisons also place NaN, the infinities and numbers of any length.
+    while least < greatest {
+        let middle = greatest - (greatest.abs_diff(least) / 2).cast_signed();
+        if RowValue::Decimal(middle, scale) <= *value {
+            least = middle;
+        } else {
+            greatest = middle - 1;
+        }
+    }
+    match value.cmp(&RowValue::Decimal(least, scale)) {
+        std::cmp::Ordering::Less => (least, Fit::Below),
+        std::cmp::Ordering::Equal => (least, Fit::Exact),
+        std::cmp::Ordering::Greater => (least, Fit::Above),
+    }
+}

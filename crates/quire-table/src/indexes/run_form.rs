@@ -1,0 +1,293 @@
+//! What the entries of an index's run are for given rows. Writers and readers of runs share this code, so they agree on each byte.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions};
+use arrow::compute::{cast, filter_record_batch};
+use arrow::datatypes::{Schema, SchemaRef};
+use datafusion::physical_expr::PhysicalExpr;
+use quire_error::SqlError;
+use quire_functions::functions::{canonical_array, compared_keys, has_equal_keys};
+use quire_segment::{Footer, KeyOrder, Keys, PlainRun, RunBuilder, RunId, has_direct_keys, stored_as, unpack};
+use quire_types::{ColumnDef, ColumnId, IndexForm, IndexKey, IndexMethod, KeyPart, SqlType, TableDef};
+use quire_values::terms::Scheme;
+
+use crate::execution::errors::datafusion_error;
+use crate::indexes::index_settings::IndexSettings;
+
+/// Part of each computed run's fingerprint. Raise it when terms change, or the result of an immutable function: the runs are then made again.
+const COMPUTED_VERSION: u32 = 2;
+/// Rows that are evaluated at once, between two checks for cancellation.
+const BATCH_ROWS: usize = 8192;
+/// The classes of errors that say nothing about a row: connections, conflicts, resources, locks, cancellation, the system, old snapshots, bugs.
+const PASSING_ERRORS: [&str; 8] = ["08", "40", "53", "55", "57", "58", "72", "XX"];
+/// The only key or term of a row for which an expression or the predicate fails. It lies above all keys of values.
+pub(crate) const FAILED_KEY: &[u8] = b"\xff\xfffailed";
+
+type Compiled = Arc<dyn PhysicalExpr>;
+
+/// One run of an index. An ordered index has one, and one more if it has collated keys; an inverted index has one for each key.
+pub struct RunForm {
+    pub id: RunId,
+    /// The index's ordinal among the table's constraints.
+    pub ordinal: u32,
+    pub index: IndexForm,
+    /// Which of the index's keys is the first of `parts`.
+    pub(crate) first_key: usize,
+    /// The columns that it reads, in this order.
+    pub reads: Vec<ColumnId>,
+    pub parts: Vec<RunPart>,
+    pub predicate: Option<Compiled>,
+    /// How a value becomes terms, if the index is inverted.
+    pub scheme: Option<Scheme>,
+    /// Whether rows may have [`FAILED_KEY`]. No other search finds such a row, so each reader has to look for them.
+    pub may_fail: bool,
+    pub settings: Option<Arc<IndexSettings>>,
+    plain: Option<PlainRun>,
+    schema: SchemaRef,
+}
+
+/// One part of a run's keys.
+pub struct RunPart {
+    pub ty: SqlType,
+    pub order: KeyOrder,
+    pub column: Option<ColumnId>,
+    /// Over the columns that the form reads; `None` for a bare column.
+    pub expr: Option<Compiled>,
+    /// Whether its values are the sort keys of a collation.
+    pub(crate) is_collated: bool,
+}
+
+/// The compiled SQL of an index.
+#[derive(Default)]
+pub struct IndexExpressions {
+    pub reads: Vec<ColumnId>,
+    /// One for each key.
+    pub keys: Vec<Compiled>,
+    pub predicate: Option<Compiled>,
+    /// The definitions that their values depend on, as text.
+    pub definitions: String,
+    /// Whether a key or the predicate may raise an error for a row.
+    pub may_fail: bool,
+    /// `None` if they run no user's definition and read no run-time parameter.
+    pub settings: Option<Arc<IndexSettings>>,
+}
+
+impl RunPart {
+    fn new(table: &TableDef, key: &IndexKey, compiled: Option<&Compiled>) -> Option<RunPart> {
+        let order = KeyOrder::of(key);
+        Some(match &key.part {
+            KeyPart::Column(id) => RunPart { ty: table.column(*id)?.ty, order, column: Some(*id), expr: None, is_collated: false },
+            KeyPart::Expression { sql, ty } => {
+                RunPart { ty: *ty, order, column: None, expr: Some(compiled?.clone()), is_collated: sql.contains("quire_collation_key(") }
+            }
+        })
+    }
+
+    /// Whether its bytes sort as its values do. Otherwise they only tell which values are equal.
+    pub fn is_ordered(&self) -> bool {
+        !matches!(self.ty, SqlType::Enum(_) | SqlType::Array(_) | SqlType::Composite(_))
+    }
+
+    /// Whether the methods of [`KeyOrder`] take its values as they are.
+    #[inline]
+    pub(crate) fn is_direct(&self) -> bool {
+        has_direct_keys(self.ty)
+    }
+
+    /// Appends a value of its type to a key.
+    pub fn push(&self, values: &ArrayRef, row: usize, out: &mut Vec<u8>) -> Result<(), SqlError> {
+        let value = unpack(&values.slice(row, 1), &self.ty.arrow()).map_err(run_error)?;
+        self.order.value(self.normal(value).as_ref(), 0, out).map_err(run_error)
+    }
+
+    /// The values in a form in which equal ones have the same bytes.
+    fn normal(&self, values: ArrayRef) -> ArrayRef {
+        match self.ty {
+            _ if self.is_direct() => values,
+            ty if has_equal_keys(ty) => compared_keys(&values, ty),
+            _ => canonical_array(&values),
+        }
+    }
+}
+
+impl RunForm {
+    /// The forms of all indexes that have neither an expression nor a predicate.
+    pub(crate) fn without_sql(table: &TableDef) -> Vec<Arc<RunForm>> {
+        let bare = declared_indexes(table).filter(|(_, index)| index.texts().next().is_none());
+        bare.flat_map(|(ordinal, index)| RunForm::of_index(table, ordinal, &index, None)).map(Arc::new).collect()
+    }
+
+    /// The forms of an index, given its SQL if it has any.
+    pub fn of_index(table: &TableDef, ordinal: u32, index: &IndexForm, sql: Option<&IndexExpressions>) -> Vec<RunForm> {
+        let form = |keys: Range<usize>| RunForm::new(table, ordinal, index, keys, sql);
+        match index.method {
+            method if method.is_ordered() => form(0..index.keys.len()).into_iter().collect(),
+            IndexMethod::Gin | IndexMethod::Gist => (0..index.keys.len()).filter_map(|at| form(at..at + 1)).collect(),
+            _ => vec![],
+        }
+    }
+
+    fn new(table: &TableDef, ordinal: u32, index: &IndexForm, keys: Range<usize>, sql: Option<&IndexExpressions>) -> Option<RunForm> {
+        let part = |at: usize| RunPart::new(table, &index.keys[at], sql.map(|sql| &sql.keys[at]));
+        let parts: Vec<RunPart> = keys.clone().map(part).collect::<Option<_>>()?;
+        let scheme = if index.method.is_ordered() { None } else { Some(Scheme::of(parts[0].ty, index.keys[keys.start].class.as_deref())?) };
+        let reads = sql.map_or_else(|| parts.iter().filter_map(|part| part.column).collect(), |sql| sql.reads.clone());
+        let columns: Vec<&ColumnDef> = reads.iter().map(|id| table.column(*id)).collect::<Option<_>>()?;
+        let plain = PlainRun::of(table, index);
+        Some(RunForm {
+            id: plain.as_ref().map_or_else(|| computed_id(index, keys.clone(), &columns, sql), |plain| plain.id),
+            ordinal,
+            index: index.clone(),
+            first_key: keys.start,
+            schema: Arc::new(Schema::new(columns.iter().map(|column| column.ty.field(&column.name, true)).collect::<Vec<_>>())),
+            reads,
+            parts,
+            predicate: sql.and_then(|sql| sql.predicate.clone()),
+            scheme,
+            may_fail: sql.is_some_and(|sql| sql.may_fail),
+            settings: sql.and_then(|sql| sql.settings.clone()),
+            plain,
+        })
+    }
+
+    /// Whether a segment's rows are in the run's order, so that it has no such run.
+    pub(crate) fn is_clustered(&self, footer: &Footer) -> bool {
+        self.plain.as_ref().is_some_and(|plain| plain.is_clustered(footer.sorted_by()))
+    }
+
+    /// The whole keys or the terms of rows. Equal keys are in the order of their rows. `columns` are those that the form reads, and may be packed.
+    pub fn keys(&self, columns: &[ArrayRef], rows: usize) -> Result<Keys, SqlError> {
+        let mut keys = Keys::default();
+        // Each commit and each own row comes this way, mostly with one row.
+        if rows == 1
+            && self.plain.is_some()
+            && columns.iter().zip(self.schema.fields()).all(|(column, field)| column.data_type() == field.data_type())
+        {
+            return Keys::of_first_row(columns.iter().zip(self.parts.iter().map(|part| part.order))).map_err(run_error);
+        }
+        let failed = self.each_batch(columns, 0..rows as u32, &mut |parts, positions| match self.scheme {
+            Some(scheme) => scheme.each_term(&parts[0].0, &mut |row, term| keys.push(term, positions[row])).map_err(datafusion_error),
+            None => keys.push_rows(parts, positions, usize::MAX).map_err(run_error),
+        })?;
+        failed.into_iter().for_each(|position| keys.push(FAILED_KEY, position));
+        Ok(keys)
+    }
+
+    /// An empty run of its kind.
+    pub fn builder(&self) -> RunBuilder {
+        if self.scheme.is_some() { RunBuilder::of_terms() } else { RunBuilder::of_keys() }
+    }
+
+    /// Adds the rows at these positions to a run. `columns` are as for [`RunForm::keys`].
+    pub fn add(&self, run: &mut RunBuilder, columns: &[ArrayRef], positions: Range<u32>) -> Result<(), SqlError> {
+        let failed = self.each_batch(columns, positions, &mut |parts, positions| match self.scheme {
+            Some(scheme) => scheme.each_term(&parts[0].0, &mut |row, term| run.push(term, &[positions[row]])).map_err(datafusion_error),
+            None => run.push_rows(parts, positions).map_err(run_error),
+        })?;
+        if !failed.is_empty() {
+            run.push(FAILED_KEY, &failed);
+        }
+        Ok(())
+    }
+
+    /// Gives the positions of the rows that have failed.
+    fn each_batch(&self, columns: &[ArrayRef], all: Range<u32>, take: &mut TakeBatch<'_>) -> Result<Vec<u32>, SqlError> {
+        let mut failed = vec![];
+        for start in (0..all.len()).step_by(BATCH_ROWS) {
+            let positions: Vec<u32> = all.clone().skip(start).take(BATCH_ROWS).collect();
+            self.take_rows(&self.batch(columns, start, positions.len())?, &positions, take, &mut failed)?;
+        }
+        Ok(failed)
+    }
+
+    /// Halves rows that fail until the failed ones are found.
+    fn take_rows(&self, rows: &RecordBatch, positions: &[u32], take: &mut TakeBatch<'_>, failed: &mut Vec<u32>) -> Result<(), SqlError> {
+        quire_kit::cancel::check().map_err(|_| SqlError::cancelled())?;
+        match self.entries(rows, positions) {
+            Ok((_, inside)) if inside.is_empty() => {}
+            Ok((parts, inside)) => take(&parts, &inside)?,
+            Err(error) if !self.may_fail || !is_error_of_row(&error) => return Err(error),
+            Err(_) if positions.len() == 1 => failed.push(positions[0]),
+            Err(_) => {
+                let (first, second) = positions.split_at(positions.len() / 2);
+                self.take_rows(&rows.slice(0, first.len()), first, take, failed)?;
+                self.take_rows(&rows.slice(first.len(), second.len()), second, take, failed)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The values of each part for the rows that the predicate takes, and the positions of those rows.
+    fn entries(&self, rows: &RecordBatch, positions: &[u32]) -> Result<(Vec<(ArrayRef, KeyOrder)>, Vec<u32>), SqlError> {
+        let (mut rows, mut positions) = (rows.clone(), positions.to_vec());
+        if let Some(predicate) = &self.predicate {
+            let inside = evaluated(predicate, SqlType::Bool, &rows)?;
+            positions = positions.into_iter().zip(inside.as_boolean()).filter_map(|(position, is_in)| is_in?.then_some(position)).collect();
+            rows = filter_record_batch(&rows, inside.as_boolean()).map_err(run_error)?;
+        }
+        let parts = self.parts.iter().filter(|_| !positions.is_empty()).map(|part| self.values(part, &rows)).collect::<Result<_, _>>()?;
+        Ok((parts, positions))
+    }
+
+    fn batch(&self, columns: &[ArrayRef], start: usize, rows: usize) -> Result<RecordBatch, SqlError> {
+        let columns = columns.iter().zip(self.schema.fields()).map(|(column, field)| unpack(&column.slice(start, rows), field.data_type()));
+        let columns = columns.collect::<Result<_, _>>().map_err(run_error)?;
+        RecordBatch::try_new_with_options(self.schema.clone(), columns, &RecordBatchOptions::new().with_row_count(Some(rows)))
+            .map_err(run_error)
+    }
+
+    fn values(&self, part: &RunPart, rows: &RecordBatch) -> Result<(ArrayRef, KeyOrder), SqlError> {
+        let values = match &part.expr {
+            Some(expr) => evaluated(expr, part.ty, rows)?,
+            None => rows.column(self.reads.iter().position(|id| Some(*id) == part.column).expect("a form reads its columns")).clone(),
+        };
+        Ok((if self.scheme.is_some() { values } else { part.normal(values) }, part.order))
+    }
+}
+
+/// Takes the values of each part for some rows that are in the index, and the positions of those rows.
+type TakeBatch<'a> = dyn FnMut(&[(ArrayRef, KeyOrder)], &[u32]) -> Result<(), SqlError> + 'a;
+
+/// A table's indexes, with their ordinals among its constraints.
+pub fn declared_indexes(table: &TableDef) -> impl Iterator<Item = (u32, IndexForm)> {
+    table.indexes().map(move |(ordinal, _, columns)| {
+        (ordinal, table.constraints[ordinal as usize].kind.index_form().cloned().unwrap_or_else(|| IndexForm::over(columns)))
+    })
+}
+
+fn evaluated(expr: &Compiled, ty: SqlType, rows: &RecordBatch) -> Result<ArrayRef, SqlError> {
+    let values = expr.evaluate(rows).and_then(|value| value.into_array(rows.num_rows())).map_err(datafusion_error)?;
+    cast(&values, &ty.arrow()).map_err(run_error)
+}
+
+/// Whether an error may come from the values of a row. A user's function can raise any SQLSTATE.
+pub(crate) fn is_error_of_row(error: &SqlError) -> bool {
+    !PASSING_ERRORS.iter().any(|class| error.code.starts_with(class))
+}
+
+fn computed_id(index: &IndexForm, keys: Range<usize>, reads: &[&ColumnDef], sql: Option<&IndexExpressions>) -> RunId {
+    let (major, minor, _) = char::UNICODE_VERSION;
+    let mut meaning = vec![format!("{COMPUTED_VERSION} {major}.{minor} {}", index.method.is_ordered())];
+    meaning.extend(reads.iter().map(|column| format!("{} {}", column.id.0, stored_as(column.ty))));
+    for key in &index.keys[keys] {
+        meaning.push(match &key.part {
+            KeyPart::Column(id) => id.0.to_string(),
+            KeyPart::Expression { sql, ty } => format!("{} {sql}", stored_as(*ty)),
+        });
+        meaning.push(format!("{} {}", key.descending, key.nulls_first));
+    }
+    if let Some(sql) = sql {
+        meaning.extend(reads.iter().map(|column| column.name.clone()));
+        meaning.extend([index.predicate.clone().unwrap_or_default(), sql.definitions.clone()]);
+        // Earlier versions gave a failed row the key NULL, so their runs of such an index must not be found.
+        meaning.extend(sql.may_fail.then(|| "failed rows".to_string()));
+        meaning.extend(sql.settings.iter().flat_map(|settings| &settings.values).map(|(name, value)| format!("{name}={value}")));
+    }
+    RunId::computed(&meaning.join("\0"))
+}
+
+fn run_error(error: impl std::fmt::Display) -> SqlError {
+    SqlError::internal(format!("cannot make the keys of an index: {error}"))
+}

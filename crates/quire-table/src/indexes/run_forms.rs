@@ -1,0 +1,104 @@
+//! The forms of all tables' runs, which sessions share, and the tables in which a lookup has missed a run.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use quire_error::SqlError;
+use quire_segment::{Footer, RUN_ROWS_MIN};
+use quire_types::{Catalog, SegmentMeta, TableDef, TableId, UserFunctions, UserTypes};
+
+use crate::indexes::index_settings::IndexSettings;
+use crate::indexes::run_form::RunForm;
+
+/// Tables that forms are kept of.
+const TABLES_MAX: usize = 10_000;
+/// Sets of forms that are kept of one table: older snapshots and open transactions may each see another definition, and sessions may
+/// have other settings.
+const OF_TABLE_MAX: usize = 32;
+
+/// The forms of one table.
+pub type Forms = Arc<[Arc<RunForm>]>;
+
+#[derive(Default)]
+pub struct RunForms {
+    made: Mutex<HashMap<TableId, Vec<Made>>>,
+    missed: Mutex<HashSet<TableId>>,
+}
+
+struct Made {
+    table: TableDef,
+    functions: Arc<UserFunctions>,
+    types: Arc<UserTypes>,
+    forms: Forms,
+}
+
+impl Made {
+    fn is_of(&self, table: &TableDef) -> bool {
+        self.table.version == table.version && self.table.columns == table.columns && self.table.constraints == table.constraints
+    }
+}
+
+impl RunForms {
+    /// The forms that were last used for a table's definition, by a session with any settings. Before any session has made them, those that need no session.
+    pub fn known(&self, table: &TableDef) -> Forms {
+        self.find(table, |_| true).unwrap_or_else(|| RunForm::without_sql(table).into())
+    }
+
+    /// The forms of a table in a catalog whose settings pass a test; `make` is called unless they are here.
+    pub fn get(
+        &self,
+        table: &TableDef,
+        catalog: &Catalog,
+        has_values: &dyn Fn(&IndexSettings) -> bool,
+        make: &dyn Fn() -> Result<Forms, SqlError>,
+    ) -> Result<Forms, SqlError> {
+        let is_current = |made: &Made| {
+            Arc::ptr_eq(&made.functions, &catalog.functions)
+                && Arc::ptr_eq(&made.types, &catalog.types)
+                && made.forms.iter().filter_map(|form| form.settings.as_deref()).all(has_values)
+        };
+        if let Some(forms) = self.find(table, is_current) {
+            return Ok(forms);
+        }
+        let forms = make()?;
+        let mut tables = self.made.lock();
+        if tables.len() >= TABLES_MAX {
+            tables.clear();
+        }
+        let made = tables.entry(table.id).or_default();
+        made.insert(
+            0,
+            Made { table: table.clone(), functions: catalog.functions.clone(), types: catalog.types.clone(), forms: forms.clone() },
+        );
+        made.truncate(OF_TABLE_MAX);
+        Ok(forms)
+    }
+
+    fn find(&self, table: &TableDef, fits: impl Fn(&Made) -> bool) -> Option<Forms> {
+        let mut tables = self.made.lock();
+        let made = tables.get_mut(&table.id)?;
+        let at = made.iter().position(|made| fits(made) && made.is_of(table))?;
+        made[..=at].rotate_right(1);
+        Some(made[0].forms.clone())
+    }
+
+    /// Asks for the runs that a table's segments lack to be made in the background.
+    pub fn missed(&self, table: TableId) {
+        let mut missed = self.missed.lock();
+        if missed.len() < TABLES_MAX {
+            missed.insert(table);
+        }
+    }
+
+    /// The tables for which that was asked since the last call.
+    pub fn take_missed(&self) -> HashSet<TableId> {
+        std::mem::take(&mut self.missed.lock())
+    }
+}
+
+/// The runs that a segment should have and lacks, each once.
+pub fn lacking(forms: &[Arc<RunForm>], segment: &SegmentMeta, footer: &Footer) -> Vec<Arc<RunForm>> {
+    let mut seen: HashSet<_> = footer.run_ids().collect();
+    forms.iter().filter(|form| segment.rows >= RUN_ROWS_MIN && !form.is_clustered(footer) && seen.insert(form.id)).cloned().collect()
+}

@@ -1,0 +1,226 @@
+//! Unique keys: what they are of rows, which are equal, and whether new ones are distinct. Whether they are free at the snapshot is
+//! [looked up](super::stored_keys); the log certifies the rest.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, BooleanArray};
+use arrow::buffer::BooleanBuffer;
+use arrow::compute::filter_record_batch;
+use arrow::compute::kernels::cmp;
+use arrow::datatypes::{DataType, Schema};
+use arrow::record_batch::RecordBatch;
+use arrow::row::{RowConverter, Rows, SortField};
+use quire_error::{SqlError, sqlstate};
+use quire_functions::functions::{canonical_array, collation_keys, compared_keys, has_equal_keys, key_type};
+use quire_types::{Collation, ColumnId, KeyAssert, SqlType, TableDef};
+use quire_values::TimeContext;
+
+use crate::indexes::key_form::KeyForm;
+
+/// A key of a table: a unique constraint or index, or an index that is not unique.
+#[derive(Clone)]
+pub struct UniqueKey {
+    pub ordinal: u32,
+    pub name: String,
+    /// The key's columns; of a computed key those that it reads.
+    pub positions: Vec<usize>,
+    /// How the key is computed, when it is not its columns. It is one column then.
+    pub form: Option<Arc<KeyForm>>,
+    converter: Arc<RowConverter>,
+    /// The types of those of its columns that are compared by keys of their own.
+    keyed: Vec<Option<SqlType>>,
+    /// For each of its columns, the collation by which texts of different bytes may be equal.
+    pub collations: Vec<Option<Collation>>,
+}
+
+impl UniqueKey {
+    /// The unique keys of a table that are columns: all that constraints make.
+    pub fn of(table: &TableDef) -> Result<Vec<UniqueKey>, SqlError> {
+        table.unique_keys().map(|(ordinal, name, columns)| UniqueKey::over(table, ordinal, name, columns)).collect()
+    }
+
+    /// The key that some columns make.
+    pub fn over(table: &TableDef, ordinal: u32, name: &str, columns: &[ColumnId]) -> Result<UniqueKey, SqlError> {
+        let positions = columns.iter().map(|id| position(table, *id)).collect::<Result<Vec<_>, _>>()?;
+        let keyed: Vec<Option<SqlType>> = positions.iter().map(|&p| Some(table.columns[p].ty).filter(|ty| has_equal_keys(*ty))).collect();
+        let index = table.constraints.get(ordinal as usize).filter(|index| index.name == name).and_then(|index| index.kind.index_form());
+        let collation = |(at, &position): (usize, &usize)| match index.and_then(|index| index.keys.get(at)) {
+            Some(key) => key.equality_collation(table).cloned(),
+            None => table.columns[position].equality_collation().cloned(),
+        };
+        let collations: Vec<Option<Collation>> = positions.iter().enumerate().map(collation).collect();
+        let kept = |at: usize| match (&collations[at], keyed[at]) {
+            (Some(_), _) => DataType::BinaryView,
+            (None, Some(ty)) => key_type(ty),
+            (None, None) => table.columns[positions[at]].ty.arrow(),
+        };
+        let converter = Arc::new(RowConverter::new((0..positions.len()).map(kept).map(SortField::new).collect()).map_err(arrow_error)?);
+        Ok(UniqueKey { ordinal, name: name.to_string(), positions, form: None, converter, keyed, collations })
+    }
+
+    /// The key that is computed so, of the index with an ordinal and a name.
+    pub fn computed(table: &TableDef, (ordinal, name): (u32, &str), form: Arc<KeyForm>) -> Result<UniqueKey, SqlError> {
+        let positions = form.reads.iter().map(|id| position(table, *id)).collect::<Result<Vec<_>, _>>()?;
+        let fields = vec![SortField::new(KeyForm::field().data_type().clone())];
+        let converter = Arc::new(RowConverter::new(fields).map_err(arrow_error)?);
+        Ok(UniqueKey { ordinal, name: name.to_string(), positions, form: Some(form), converter, keyed: vec![None], collations: vec![None] })
+    }
+
+    /// The key columns of the rows that have no NULL among them.
+    pub fn columns(&self, rows: &RecordBatch) -> Result<RecordBatch, SqlError> {
+        let keys = self.of_new(rows)?;
+        if keys.columns().iter().all(|c| c.null_count() == 0) {
+            return Ok(keys);
+        }
+        let mut valid = BooleanBuffer::new_set(keys.num_rows());
+        for nulls in keys.columns().iter().filter_map(|c| c.nulls()) {
+            valid = &valid & nulls.inner();
+        }
+        filter_record_batch(&keys, &BooleanArray::new(valid, None)).map_err(arrow_error)
+    }
+
+    /// The key columns of all rows, which are in the table.
+    pub fn project(&self, rows: &RecordBatch) -> Result<RecordBatch, SqlError> {
+        let columns = rows.project(&self.positions).map_err(arrow_error)?;
+        match &self.form {
+            None => Ok(columns),
+            Some(form) => one_column(form.of_stored(columns.columns().to_vec(), rows.num_rows())?),
+        }
+    }
+
+    /// The key columns of rows that are about to be.
+    pub fn of_new(&self, rows: &RecordBatch) -> Result<RecordBatch, SqlError> {
+        let columns = rows.project(&self.positions).map_err(arrow_error)?;
+        match &self.form {
+            None => Ok(columns),
+            Some(form) => one_column(form.of_rows(columns.columns().to_vec(), rows.num_rows())?),
+        }
+    }
+
+    /// Keys as numbers: equal for equal keys, and seldom for others.
+    pub fn hashes(&self, keys: &RecordBatch) -> Result<Vec<u64>, SqlError> {
+        Ok(self.rows(keys)?.iter().map(|row| quire_types::page_checksum(row.as_ref())).collect())
+    }
+
+    pub fn rows(&self, keys: &RecordBatch) -> Result<Rows, SqlError> {
+        self.convert(keys.columns())
+    }
+
+    /// Whether the bytes in which its columns are kept do not tell which rows have a key.
+    pub fn is_hashed(&self) -> bool {
+        self.form.is_some() || self.is_keyed()
+    }
+
+    /// Keys in a form that compares as bytes. Zero has two signs as a float, and 1.5 is 1.50 as a numeric: they are one key.
+    pub fn convert(&self, columns: &[ArrayRef]) -> Result<Rows, SqlError> {
+        let plain = |(at, column): (usize, &ArrayRef)| match (&self.collations[at], self.keyed[at]) {
+            (Some(by), _) => collation_keys(column, by),
+            (None, Some(ty)) => Ok(compared_keys(column, ty)),
+            (None, None) => Ok(canonical_array(column)),
+        };
+        self.converter.convert_columns(&columns.iter().enumerate().map(plain).collect::<Result<Vec<_>, _>>()?).map_err(arrow_error)
+    }
+
+    /// Whether equal keys may have other bytes.
+    fn is_keyed(&self) -> bool {
+        self.keyed.iter().any(Option::is_some) || self.collations.iter().any(Option::is_some)
+    }
+
+    /// Claims for the commit.
+    pub fn asserts(&self, keys: &RecordBatch) -> Result<Vec<KeyAssert>, SqlError> {
+        Ok(self.hashes(keys)?.into_iter().map(|hash| KeyAssert { constraint: self.ordinal, hash }).collect())
+    }
+
+    /// The position of a row whose key an earlier row has; `sorted`: equal keys are neighbours.
+    pub fn duplicate_within(&self, keys: &RecordBatch, sorted: bool) -> Result<Option<usize>, SqlError> {
+        if keys.num_rows() < 2 {
+            return Ok(None);
+        }
+        if sorted && !self.is_keyed() && !keys.columns().iter().any(|column| column.data_type().is_nested()) {
+            return adjacent_duplicate(keys);
+        }
+        let rows = self.rows(keys)?;
+        let mut seen = HashSet::with_capacity(rows.num_rows());
+        Ok(rows.iter().position(|row| !seen.insert(row)))
+    }
+
+    /// Of each row the first one that has its key; `None` for a key with NULLs, which equals no other.
+    pub fn first_alike(&self, rows: &RecordBatch) -> Result<Vec<Option<usize>>, SqlError> {
+        let columns = self.of_new(rows)?;
+        let keys = self.rows(&columns)?;
+        let complete = |row: usize| columns.columns().iter().all(|c| c.is_valid(row));
+        let mut first = HashMap::with_capacity(keys.num_rows());
+        Ok(keys.iter().enumerate().map(|(i, key)| complete(i).then(|| *first.entry(key).or_insert(i))).collect())
+    }
+
+    /// Whether a row has the key of an earlier one.
+    pub fn repeats(&self, rows: &RecordBatch) -> Result<bool, SqlError> {
+        Ok(self.first_alike(rows)?.into_iter().enumerate().any(|(i, first)| first.is_some_and(|first| first != i)))
+    }
+
+    /// Each key once; of equal ones the first.
+    pub fn distinct(&self, keys: &RecordBatch) -> Result<RecordBatch, SqlError> {
+        let rows = self.rows(keys)?;
+        let mut seen = HashSet::with_capacity(rows.num_rows());
+        let first: BooleanArray = rows.iter().map(|row| Some(seen.insert(row))).collect();
+        filter_record_batch(keys, &first).map_err(arrow_error)
+    }
+
+    /// `Key (a, b)=(1, x) already exists.`
+    pub fn describe(&self, table: &TableDef, keys: &RecordBatch, row: usize, home: &TimeContext<'_>) -> String {
+        if let Some(form) = &self.form {
+            return form.describe(keys.column(0), row, home);
+        }
+        let names: Vec<&str> = self.positions.iter().map(|&p| table.columns[p].name.as_str()).collect();
+        let values: Vec<String> = self
+            .positions
+            .iter()
+            .zip(keys.columns())
+            .map(|(&p, column)| quire_values::shown_text(column, row, table.columns[p].ty, home))
+            .collect();
+        format!("Key ({})=({}) already exists.", names.join(", "), values.join(", "))
+    }
+
+    /// 23505.
+    pub fn violation(&self, table: &TableDef, detail: String) -> SqlError {
+        SqlError::new(sqlstate::UNIQUE_VIOLATION, format!("duplicate key value violates unique constraint \"{}\"", self.name))
+            .with_detail(detail)
+            .on_table(table)
+            .on_constraint(&self.name)
+    }
+}
+
+/// A computed key as rows of keys.
+fn one_column(keys: ArrayRef) -> Result<RecordBatch, SqlError> {
+    RecordBatch::try_new(Arc::new(Schema::new(vec![KeyForm::field()])), vec![keys]).map_err(arrow_error)
+}
+
+fn position(table: &TableDef, id: ColumnId) -> Result<usize, SqlError> {
+    table
+        .columns
+        .iter()
+        .position(|c| c.id == id)
+        .ok_or_else(|| SqlError::internal(format!("table {} has a key on a column it lacks", table.name)))
+}
+
+pub fn arrow_error(error: arrow::error::ArrowError) -> SqlError {
+    SqlError::internal(format!("cannot encode keys: {error}"))
+}
+
+fn adjacent_duplicate(keys: &RecordBatch) -> Result<Option<usize>, SqlError> {
+    let rows = keys.num_rows();
+    if rows < 2 {
+        return Ok(None);
+    }
+    let mut equal: Option<BooleanBuffer> = None;
+    for column in keys.columns() {
+        let column = canonical_array(column);
+        let same = cmp::eq(&column.slice(0, rows - 1), &column.slice(1, rows - 1)).map_err(arrow_error)?;
+        equal = Some(match equal {
+            Some(equal) => &equal & same.values(),
+            None => same.values().clone(),
+        });
+    }
+    Ok(equal.and_then(|e| e.set_indices().next()).map(|i| i + 1))
+}

@@ -1,0 +1,299 @@
+//! The entries that a probe finds in one batch or one span, by their ranks in its order.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use quire_error::SqlError;
+use quire_scan::MemoryRows;
+use quire_segment::{Block, KEY_BYTES_MAX, Leaf, Run};
+use quire_values::terms::Wanted;
+
+use crate::access::OpenTable;
+use crate::indexes::batch_index::{BatchIndex, DeadRanks};
+use crate::indexes::clustered_search;
+use crate::indexes::key_range::Probe;
+use crate::indexes::spans::{Index, Span, SpanOrder};
+use crate::indexes::term_search::TermSearch;
+use crate::row_reader::{RowReader, WantedOrder, Window, run_error};
+
+/// What all walks of one lookup share.
+pub(crate) struct Lookup {
+    pub(crate) index: Arc<Index>,
+    pub(crate) probe: Probe,
+    /// What is asked of a GIN index.
+    pub(crate) terms: Option<Wanted>,
+    pub(crate) reader: RowReader,
+    /// The page of row ids that was used last.
+    pub(crate) ids: Option<Window>,
+}
+
+impl Lookup {
+    #[inline]
+    pub(crate) fn new(index: Arc<Index>, reader: RowReader) -> Lookup {
+        Lookup { index, probe: Probe::default(), terms: None, reader, ids: None }
+    }
+}
+
+/// Where the rows of a walk are.
+pub(crate) enum Rows {
+    /// `base` is the id of the batch's first row.
+    Batch {
+        batch: Arc<MemoryRows>,
+        base: u64,
+        visible: Range<u32>,
+    },
+    Span(Arc<Span>),
+}
+
+enum Entries {
+    /// The probe has not been looked up yet.
+    Unknown,
+    /// The positions that terms have found.
+    Listed(Vec<u32>),
+    /// All rows of a batch as they lie.
+    Batch(Arc<BatchIndex>),
+    Sorted(Arc<BatchIndex>),
+    /// The rows of a span as they lie, with the key columns that were read last.
+    Span(Vec<Window>),
+    /// With the leaf that was read last, and the rank of its first entry.
+    Run(Option<(u32, Block)>),
+}
+
+/// What comes next in a walk.
+pub(crate) enum Head {
+    /// A live row; or, without an id, one that may be live and whose id has to be fetched.
+    Row {
+        position: u32,
+        id: Option<u64>,
+    },
+    Missing,
+    End,
+}
+
+pub(crate) struct Walk {
+    pub(crate) rows: Rows,
+    entries: Entries,
+    /// The entries that are left.
+    pub(crate) ranks: Range<u32>,
+    /// For a merge: the key of the head, cut as those of runs are, or a bound of it.
+    pub(crate) key: Vec<u8>,
+}
+
+impl Walk {
+    #[inline]
+    pub(crate) fn new(rows: Rows) -> Walk {
+        Walk { rows, entries: Entries::Unknown, ranks: 0..0, key: vec![] }
+    }
+
+    /// A walk over the ranks that the batch's index has found.
+    #[inline]
+    pub(crate) fn sorted(rows: Rows, index: Arc<BatchIndex>, ranks: Range<u32>) -> Walk {
+        Walk { rows, entries: Entries::Sorted(index), ranks, key: vec![] }
+    }
+
+    /// Whether it is known to have no more entries.
+    #[inline]
+    pub(crate) fn is_over(&self) -> bool {
+        self.ranks.is_empty() && !matches!(self.entries, Entries::Unknown)
+    }
+
+    /// Looks the probe up, unless that has been done. False if something has to be fetched.
+    pub(crate) fn open(&mut self, lookup: &mut Lookup) -> Result<bool, SqlError> {
+        if !matches!(self.entries, Entries::Unknown) {
+            return Ok(true);
+        }
+        let found = match &self.rows {
+            Rows::Batch { batch, visible, .. } => in_batch(lookup, batch, visible)?,
+            Rows::Span(span) if lookup.terms.is_some() => by_terms(lookup, span)?,
+            Rows::Span(span) => in_span(lookup, span, &mut self.key)?,
+        };
+        let Some(found) = found else { return Ok(false) };
+        (self.entries, self.ranks) = found;
+        Ok(true)
+    }
+
+    /// The rank at one end of those that are left.
+    #[inline]
+    pub(crate) fn rank(&self, backward: bool) -> u32 {
+        if backward { self.ranks.end - 1 } else { self.ranks.start }
+    }
+
+    #[inline]
+    pub(crate) fn advance(&mut self, backward: bool) {
+        if backward { self.ranks.end -= 1 } else { self.ranks.start += 1 }
+    }
+
+    /// The position of an entry's row in its batch or segment; `None` if a leaf has to be fetched.
+    #[inline]
+    pub(crate) fn position(&mut self, lookup: &mut Lookup, rank: u32) -> Result<Option<u32>, SqlError> {
+        Ok(Some(match (&mut self.entries, &self.rows) {
+            (Entries::Listed(positions), _) => positions[rank as usize],
+            (Entries::Batch(_), _) => rank,
+            (Entries::Sorted(index), _) => index.position(rank),
+            (Entries::Span(_), Rows::Span(span)) => span.rows.start + rank,
+            (Entries::Run(leaf), Rows::Span(span)) => {
+                if leaf.as_ref().is_none_or(|(first, leaf)| (rank.wrapping_sub(*first) as usize) >= leaf.len()) {
+                    *leaf = leaf_with(lookup, span, rank)?;
+                }
+                return Ok(leaf.as_ref().map(|(first, leaf)| leaf.position((rank - first) as usize)));
+            }
+            _ => unreachable!("the walk is open"),
+        }))
+    }
+
+    /// Passes the rows that the statement does not see.
+    pub(crate) fn head(&mut self, lookup: &mut Lookup, table: &OpenTable, backward: bool) -> Result<Head, SqlError> {
+        let mut dead_in_a_row = 0;
+        loop {
+            let mut ranks = self.ranks.clone();
+            if let Some(dead) = self.dead() {
+                dead.trim(&mut ranks, table.lsn);
+            }
+            self.ranks = ranks;
+            if self.ranks.is_empty() {
+                return Ok(Head::End);
+            }
+            let rank = self.rank(backward);
+            let Some(position) = self.position(lookup, rank)? else { return Ok(Head::Missing) };
+            let (id, is_sealed, is_newer) = match &self.rows {
+                Rows::Batch { base, visible, .. } => (base + u64::from(position), position < visible.start, position >= visible.end),
+                Rows::Span(span) => match lookup.reader.row_id(&mut lookup.ids, &span.segment, position) {
+                    Some(id) => (id, false, false),
+                    None => return Ok(Head::Row { position, id: None }),
+                },
+            };
+            if is_sealed || table.is_dead(id) {
+                dead_in_a_row += 1;
+            } else if is_newer || table.is_deleted_by_transaction(id) {
+                dead_in_a_row = 0;
+            } else {
+                return Ok(Head::Row { position, id: Some(id) });
+            }
+            let ends_stretch = (rank + u32::from(!backward)).is_multiple_of(DeadRanks::STRETCH);
+            if ends_stretch
+                && dead_in_a_row >= DeadRanks::STRETCH
+                && let Some(dead) = self.dead()
+            {
+                dead.note(rank, table.lsn);
+            }
+            self.advance(backward);
+        }
+    }
+
+    #[inline]
+    fn dead(&self) -> Option<&DeadRanks> {
+        match (&self.entries, &self.rows) {
+            (Entries::Batch(index) | Entries::Sorted(index), _) => Some(&index.dead),
+            (Entries::Span(_) | Entries::Run(_), Rows::Span(span)) => Some(&span.dead),
+            _ => None,
+        }
+    }
+
+    /// Whether the key may be cut of the entry that the walk has just advanced over.
+    pub(crate) fn has_cut_key(&self, backward: bool) -> bool {
+        let Entries::Run(Some((first, leaf))) = &self.entries else { return false };
+        let rank = if backward { self.ranks.end } else { self.ranks.start - 1 };
+        let (prefix, suffix) = leaf.key((rank - first) as usize);
+        prefix.len() + suffix.len() == KEY_BYTES_MAX
+    }
+
+    /// Sets `key` to that of the entry whose position was asked for last. False if something has to be fetched.
+    pub(crate) fn read_key(&mut self, lookup: &mut Lookup, rank: u32) -> Result<bool, SqlError> {
+        let before = self.key.len();
+        match (&mut self.entries, &self.rows) {
+            (Entries::Sorted(index), _) => self.key.extend_from_slice(index.key(rank)),
+            (Entries::Run(Some((first, leaf))), _) => leaf.write_key((rank - *first) as usize, &mut self.key),
+            (Entries::Span(columns), Rows::Span(span)) => {
+                let row = (span.as_ref(), span.rows.start + rank);
+                if !clustered_search::write_key(&mut lookup.reader, lookup.index.parts(), row, columns, &mut self.key)? {
+                    return Ok(false);
+                }
+            }
+            _ => unreachable!("only entries with keys are merged"),
+        }
+        self.key.drain(..before);
+        self.key.truncate(KEY_BYTES_MAX);
+        Ok(true)
+    }
+}
+
+type Found = Option<(Entries, Range<u32>)>;
+
+fn listed(positions: Vec<u32>) -> Found {
+    let ranks = 0..positions.len() as u32;
+    Some((Entries::Listed(positions), ranks))
+}
+
+fn in_batch(lookup: &mut Lookup, batch: &Arc<MemoryRows>, visible: &Range<u32>) -> Result<Found, SqlError> {
+    let Some(index) = BatchIndex::at_hand(batch, &lookup.index)? else {
+        lookup.reader.want(WantedOrder::Batch(batch.clone()));
+        return Ok(None);
+    };
+    if !lookup.index.parts().is_empty() {
+        return Ok(Some((Entries::Sorted(index.clone()), index.ranks(&lookup.probe))));
+    }
+    let search = index.terms.as_ref().zip(lookup.terms.as_ref()).and_then(|(run, wanted)| Some((run, TermSearch::new(run, wanted)?)));
+    let Some((run, search)) = search else { return Ok(Some((Entries::Batch(index.clone()), visible.clone()))) };
+    let leaf = |number: &usize| match run.leaf(*number).map_err(run_error)? {
+        Leaf::InMemory(leaf) => Ok(leaf),
+        Leaf::Stored(_) => unreachable!("the run is in memory"),
+    };
+    Ok(listed(search.positions(&search.leaves().iter().map(leaf).collect::<Result<Vec<_>, SqlError>>()?)))
+}
+
+fn by_terms(lookup: &mut Lookup, span: &Arc<Span>) -> Result<Found, SqlError> {
+    let Some(run) = lookup.reader.run(&lookup.index, span)? else { return Ok(None) };
+    let Some(search) = lookup.terms.as_ref().and_then(|wanted| TermSearch::new(&run, wanted)) else {
+        return Ok(Some((Entries::Span(vec![]), 0..span.rows.len() as u32)));
+    };
+    let mut leaves = vec![];
+    for number in search.leaves() {
+        leaves.extend(lookup.reader.leaf(span, &run, *number)?);
+    }
+    Ok(if leaves.len() == search.leaves().len() { listed(search.positions(&leaves)) } else { None })
+}
+
+fn in_span(lookup: &mut Lookup, span: &Arc<Span>, scratch: &mut Vec<u8>) -> Result<Found, SqlError> {
+    let Lookup { index, probe, reader, .. } = lookup;
+    let all = 0..span.rows.len() as u32;
+    let has_all = probe.low <= span.bounds.least && span.bounds.beyond <= probe.high && index.has_every_row();
+    Ok(match span.order {
+        _ if probe.seeks_failed && span.has_no_failed_rows.load(Ordering::Relaxed) => listed(vec![]),
+        SpanOrder::None | SpanOrder::Clustered(_) if has_all => Some((Entries::Span(vec![]), all)),
+        _ if has_all => Some((Entries::Run(None), all)),
+        SpanOrder::Clustered(_) => {
+            clustered_search::ranks(reader, index.parts(), span, probe, scratch)?.map(|ranks| (Entries::Span(vec![]), ranks))
+        }
+        _ => match reader.run(index, span)? {
+            Some(run) => in_run(reader, span, &run, probe)?,
+            None => None,
+        },
+    })
+}
+
+fn in_run(reader: &mut RowReader, span: &Arc<Span>, run: &Run, probe: &Probe) -> Result<Found, SqlError> {
+    let leaves = run.leaves(&probe.low, &probe.high);
+    if leaves.is_empty() {
+        if probe.seeks_failed {
+            span.has_no_failed_rows.store(true, Ordering::Relaxed);
+        }
+        return Ok(listed(vec![]));
+    }
+    let first = reader.leaf(span, run, leaves.start)?;
+    let other = if leaves.len() > 1 { Some(reader.leaf(span, run, leaves.end - 1)?) } else { None };
+    let Some(first) = first else { return Ok(None) };
+    let (before, within) = (run.entries(0..leaves.start), first.first_from(0, &probe.low));
+    let end = match other {
+        None => before + first.first_from(within, &probe.high),
+        Some(Some(last)) => run.entries(0..leaves.end - 1) + last.first_from(0, &probe.high),
+        Some(None) => return Ok(None),
+    };
+    Ok(Some((Entries::Run(Some((before as u32, first))), (before + within) as u32..end as u32)))
+}
+
+fn leaf_with(lookup: &mut Lookup, span: &Arc<Span>, rank: u32) -> Result<Option<(u32, Block)>, SqlError> {
+    let Some(run) = lookup.reader.run(&lookup.index, span)? else { return Ok(None) };
+    let number = run.leaf_of(rank as usize);
+    Ok(lookup.reader.leaf(span, &run, number)?.map(|leaf| (run.entries(0..number) as u32, leaf)))
+}

@@ -1,0 +1,276 @@
+//! Decoded columns and delta rows for the scan: the page cache in front of the storage client.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use arrow::array::ArrayRef;
+use arrow::compute::cast;
+use arrow::record_batch::RecordBatch;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use quire_cache::{CacheError, PageCache};
+use quire_client::{StorageClient, View};
+use quire_kit::clock::{self, Instant};
+use quire_scan::{ScanError, Tier};
+use quire_segment::{Footer, RowDecoder, decode_packed};
+use quire_types::{
+    ColumnDef, ColumnId, Delta, DeltaMeta, Lsn, PageError, PageId, PageRead, SegmentId, SegmentMeta, SqlType, TableDef, TableView,
+};
+
+use crate::access::{Accesses, TableAccess};
+use crate::delta_runs::{DeltaRuns, TableRuns, VisibleRun};
+use crate::indexes::key_form::KeyForms;
+use crate::indexes::run_forms::RunForms;
+use crate::kept_parts::KeptParts;
+use crate::page_looks::PageLooks;
+use crate::partitions::KnownPartitions;
+use crate::permits::Permit;
+use crate::row_reader::SingleValues;
+use crate::statistics::ManifestStatistics;
+use crate::strip_reader::StripReads;
+use crate::usage::Usage;
+
+/// Parsed footers kept; one is some tens of kilobytes, so this is about 100 MB, the footers of 4 billion rows.
+const FOOTERS_MAX: usize = 4096;
+/// Between two sweeps for what sealing and compaction have replaced. A reader of an old snapshot has to decode that again after each.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The [`quire_scan::ColumnSource`] of a compute node.
+pub struct PageColumns {
+    this: Weak<PageColumns>,
+    cache: PageCache,
+    pub client: StorageClient,
+    footers: Mutex<HashMap<SegmentId, Arc<Footer>>>,
+    /// When the caches were last swept.
+    swept: Mutex<Instant>,
+    deltas: DeltaRuns,
+    rows: RowDecoder,
+    accesses: Accesses,
+    pub(crate) single_values: SingleValues,
+    /// Pages of which storage was asked for some rows.
+    pub(crate) filtered: Mutex<HashSet<PageId>>,
+    pub runs: RunForms,
+    /// How unique keys are computed.
+    pub forms: KeyForms,
+    pub(crate) statistics: ManifestStatistics,
+    /// What was made of partitions' bounds.
+    pub partitions: KnownPartitions,
+    pub parts: KeptParts,
+    pub(crate) looks: PageLooks,
+    pub(crate) strips: StripReads,
+    pub usage: Usage,
+}
+
+impl PageColumns {
+    pub fn new(cache: PageCache, client: StorageClient) -> Arc<PageColumns> {
+        Arc::new_cyclic(|this| PageColumns {
+            this: this.clone(),
+            cache,
+            client,
+            footers: Mutex::default(),
+            swept: Mutex::new(clock::now()),
+            deltas: DeltaRuns::default(),
+            rows: RowDecoder::default(),
+            accesses: Accesses::default(),
+            single_values: SingleValues::default(),
+            filtered: Mutex::default(),
+            runs: RunForms::default(),
+            forms: KeyForms::default(),
+            statistics: ManifestStatistics::default(),
+            partitions: KnownPartitions::default(),
+            parts: KeptParts::default(),
+            looks: PageLooks::default(),
+            strips: StripReads::default(),
+            usage: Usage::default(),
+        })
+    }
+
+    /// The access paths of a table's definition.
+    pub fn access(&self, table: &Arc<TableDef>) -> Arc<TableAccess> {
+        self.accesses.of(table, &self.this)
+    }
+
+    #[inline]
+    pub fn cache(&self) -> &PageCache {
+        &self.cache
+    }
+
+    pub(crate) fn row_decoder(&self) -> &RowDecoder {
+        &self.rows
+    }
+
+    pub fn footer(&self, segment: &SegmentMeta) -> Result<Arc<Footer>, ScanError> {
+        if let Some(footer) = self.footers.lock().get(&segment.id) {
+            return Ok(footer.clone());
+        }
+        let footer = Footer::parse(segment).map_err(|e| decode_error(format!("footer of segment {:016x}", segment.id.0), e))?;
+        let footer = Arc::new(footer);
+        self.sweep_if_due();
+        let mut footers = self.footers.lock();
+        if footers.len() >= FOOTERS_MAX {
+            footers.clear();
+        }
+        footers.insert(segment.id, footer.clone());
+        Ok(footer)
+    }
+
+    /// Frees what is cached of segments and delta rows that the newest snapshot does not have. Under steady updates the caches would
+    /// otherwise grow to their limits with rows that nobody reads again. Called whenever a segment or delta rows are new to the caches.
+    fn sweep_if_due(&self) {
+        let Some(mut swept) = self.swept.try_lock().filter(|swept| clock::since(**swept) >= SWEEP_INTERVAL) else { return };
+        *swept = clock::now();
+        let Some(view) = self.client.known_view() else { return };
+        let live: HashSet<SegmentId> = view.tables.values().flat_map(|rows| rows.segments.ids()).collect();
+        self.cache.retain_segments(&live);
+        self.deltas.forget_sealed(&view);
+        self.accesses.release(|table| view.tables.contains_key(table));
+        self.footers.lock().retain(|segment, _| live.contains(segment));
+    }
+
+    pub(crate) async fn page(
+        &self,
+        segment: &Arc<SegmentMeta>,
+        row_group: usize,
+        column: ColumnId,
+        ty: SqlType,
+    ) -> Result<Option<(ArrayRef, Tier, u64)>, ScanError> {
+        let Some(read) = segment.page_read(row_group, column) else { return Ok(None) };
+        let footer = self.footer(segment)?;
+        let meta = segment.clone();
+        let decode = move |bytes| decode_packed(&footer, &meta, row_group, column, ty, bytes).map_err(|e| e.to_string());
+        let page = match self.cache.decoded(read, decode).await {
+            Ok(page) => page,
+            Err(CacheError::Page(error @ PageError::Missing { .. })) => return Err(self.missing(segment, error).await),
+            Err(CacheError::Page(error)) => return Err(ScanError::Page(error)),
+            Err(other) => return Err(decode_error(format!("page {}", read.page), other)),
+        };
+        Ok(Some(moved(page, read)))
+    }
+
+    /// Why an object is not there: a segment that a new snapshot names is lost; another was compacted or truncated, and is kept no longer.
+    async fn missing(&self, segment: &SegmentMeta, error: PageError) -> ScanError {
+        let Ok(view) = self.client.snapshot().await else { return ScanError::Page(error) };
+        let named = view.tables.values().any(|rows| rows.segments.has(segment.id));
+        match named {
+            true => ScanError::Page(error),
+            false => {
+                let table = view.catalog.tables.get(&segment.table).map_or_else(|| segment.table.to_string(), |def| def.name.clone());
+                ScanError::SnapshotTooOld { table }
+            }
+        }
+    }
+
+    /// A table's rows at a snapshot. What its segments are like is asked for when that is not known yet.
+    pub async fn rows(&self, view: &View, permit: Permit<'_>) -> Result<Arc<TableView>, ScanError> {
+        let table = permit.table();
+        let name = || table.name.clone();
+        let rows = self.client.table(view, table.id).await;
+        let rows = rows.map_err(|error| ScanError::Manifest { table: name(), reason: error.to_string() })?;
+        rows.ok_or_else(|| ScanError::SnapshotTooOld { table: name() })
+    }
+
+    /// The rows of a view's delta, in the schema of the table. What is not here yet is read in one request.
+    pub async fn delta_runs(&self, table: &Arc<TableDef>, view: &TableView, lsn: Lsn) -> Result<Vec<VisibleRun>, ScanError> {
+        let mut found = self.delta_now(table, &view.delta)?;
+        loop {
+            let missing = match found {
+                Ok(runs) => return Ok(runs),
+                Err(missing) => missing,
+            };
+            let runs = self.deltas.of(table);
+            let encoded = Box::pin(self.client.deltas(table.id, &missing, lsn)).await;
+            let encoded = encoded.map_err(|error| ScanError::Delta { table: table.name.clone(), reason: error.to_string() })?;
+            let encoded: Option<Vec<Bytes>> = encoded.into_iter().collect();
+            self.keep_deltas(
+                &runs,
+                &view.delta,
+                &missing,
+                &encoded.ok_or_else(|| ScanError::SnapshotTooOld { table: table.name.clone() })?,
+            )?;
+            found = runs.cover(&view.delta);
+        }
+    }
+
+    /// Likewise without asking, with the rows that have come along with snapshots; or else the batches that have to be asked for.
+    pub(crate) fn delta_now(&self, table: &Arc<TableDef>, delta: &Delta) -> Result<Result<Vec<VisibleRun>, Vec<DeltaMeta>>, ScanError> {
+        if delta.is_empty() {
+            return Ok(Ok(vec![]));
+        }
+        let runs = self.deltas.of(table);
+        let found = runs.cover(delta);
+        if let Err(missing) = &found
+            && let Some(encoded) = self.client.deltas_at_hand(table.id, missing)
+        {
+            self.keep_deltas(&runs, delta, missing, &encoded)?;
+            return Ok(runs.cover(delta));
+        }
+        Ok(found)
+    }
+
+    /// Decodes some batches of a delta, consecutive ones together.
+    fn keep_deltas(&self, runs: &TableRuns, delta: &Delta, batches: &[DeltaMeta], mut encoded: &[Bytes]) -> Result<(), ScanError> {
+        self.sweep_if_due();
+        if self.deltas.make_room(batches) {
+            self.accesses.release(|_| true);
+        }
+        let failed = |reason: String| decode_error(format!("delta of table {}", runs.def.name), reason);
+        let unsealed = delta.first().expect("the batches are of this delta").first;
+        for mut batches in batches.chunk_by(|one, next| one.first.0 + one.rows == next.first.0) {
+            let consecutive = encoded.split_off(..batches.len()).expect("each batch has its bytes");
+            for rows in self.rows.decode_all(consecutive).map_err(|error| failed(error.to_string()))? {
+                let last = batches.iter().position(|batch| batch.first.0 + batch.rows == batches[0].first.0 + rows.num_rows() as u64);
+                let decoded =
+                    last.and_then(|last| batches.split_off(..=last)).ok_or_else(|| failed("it has other rows than the log says".into()))?;
+                runs.insert(decoded, &runs.widened(rows)?, unsealed)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The rows of a view's delta, in the schema of the table, if none has to be asked for.
+    pub(crate) fn delta_at_hand(&self, table: &Arc<TableDef>, view: &TableView) -> Option<Vec<RecordBatch>> {
+        Some(self.deltas.of(table).cover(&view.delta).ok()?.iter().map(VisibleRun::rows).collect())
+    }
+}
+
+/// What the cache gave, with the bytes that moved between tiers for it.
+pub(crate) fn moved((array, tier): (ArrayRef, quire_cache::Tier), read: PageRead) -> (ArrayRef, Tier, u64) {
+    match tier {
+        quire_cache::Tier::Memory => (array, Tier::Memory, 0),
+        quire_cache::Tier::Disk => (array, Tier::Disk, u64::from(read.length)),
+        quire_cache::Tier::Remote => (array, Tier::Remote, u64::from(read.length)),
+    }
+}
+
+pub(crate) fn decode_error(what: String, reason: impl ToString) -> ScanError {
+    ScanError::Decode { what, reason: reason.to_string() }
+}
+
+/// What rows hold in a column that was added after they were stored.
+pub(crate) fn missing(column: &ColumnDef, rows: usize) -> Result<ArrayRef, ScanError> {
+    quire_segment::missing_values(column, rows).map_err(|e| decode_error(format!("column {}", column.name), e))
+}
+
+/// A batch written under another definition, in the shape of this one: columns by id, those that it lacks as they are missing.
+pub fn widen(table: &TableDef, batch: RecordBatch) -> Result<RecordBatch, ScanError> {
+    let schema = table.arrow_schema();
+    if batch.schema().fields().len() == schema.fields().len()
+        && batch.schema().fields().iter().zip(schema.fields()).all(|(a, b)| a.data_type() == b.data_type() && column_id(a) == column_id(b))
+    {
+        return Ok(RecordBatch::try_new(schema, batch.columns().to_vec())?);
+    }
+    let old = batch.schema();
+    let columns = schema.fields().iter().zip(&table.columns).map(|(field, column)| {
+        let position = old.fields().iter().position(|f| column_id(f) == column_id(field));
+        match position {
+            Some(position) => Ok(cast(batch.column(position), field.data_type())?),
+            None => missing(column, batch.num_rows()),
+        }
+    });
+    Ok(RecordBatch::try_new(schema.clone(), columns.collect::<Result<Vec<_>, ScanError>>()?)?)
+}
+
+fn column_id(field: &arrow::datatypes::Field) -> Option<&String> {
+    field.metadata().get(quire_types::FIELD_COLUMN_ID)
+}

@@ -1,0 +1,149 @@
+//! The proof that a statement may open a table.
+//!
+//! The check of a statement's rights (`planner/rights.rs`) records here each relation on which it found a right. Rows are read and
+//! written only with a [`Permit`], which is issued only for what was recorded. So a way to a table that the check overlooks ends in
+//! 42501.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use quire_error::{SqlError, sqlstate};
+use quire_types::{Catalog, ColumnId, Need, PUBLIC, Rights, RightsTarget, TableDef, TableId};
+
+/// Why a table is opened.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// The statement names the table in a query. The role itself needs SELECT: what a view's owner may read does not count.
+    Select,
+    /// The statement finds rows to change or lock, looks one up by key, or reads through a view or a policy.
+    Find,
+    /// The statement adds or removes rows.
+    Write,
+    /// A constraint is checked, or a table's owner changes its definition. No row reaches the client, and no text of a user can ask for this.
+    Constraint,
+}
+
+/// A right on a relation that the check has found.
+#[derive(Clone, Debug)]
+pub struct CheckedRight {
+    pub relation: TableId,
+    pub rights: Rights,
+    /// The statement names the relation itself, not a view or a policy that reads it.
+    pub is_direct: bool,
+    /// The columns to which an INSERT or UPDATE gives values. Errors may show these.
+    pub assigned: Option<Vec<ColumnId>>,
+}
+
+/// All that the check of one statement has found. The default permits nothing.
+#[derive(Clone, Debug, Default)]
+pub struct Checked {
+    /// The role is a superuser.
+    pub everything: bool,
+    /// A superuser, be it the owner of a view, reads a catalog with password verifiers.
+    pub secrets: bool,
+    pub relations: Vec<CheckedRight>,
+}
+
+/// What the statement under way may open.
+#[derive(Debug, Default)]
+pub struct Permits(Mutex<Arc<Checked>>);
+
+/// A table whose rows may be opened. Only this file makes one.
+#[derive(Clone, Copy)]
+pub struct Permit<'a>(&'a TableDef);
+
+impl<'a> Permit<'a> {
+    /// The permit of [`Purpose::Constraint`].
+    pub fn for_constraint(table: &'a TableDef) -> Permit<'a> {
+        Permit(table)
+    }
+
+    pub fn table(self) -> &'a TableDef {
+        self.0
+    }
+}
+
+impl CheckedRight {
+    fn serves(&self, purpose: Purpose) -> bool {
+        let changes = Rights::INSERT | Rights::UPDATE | Rights::DELETE | Rights::OWNERSHIP;
+        let any_of = match purpose {
+            Purpose::Select if self.is_direct => Rights::SELECT,
+            Purpose::Select => Rights::NONE,
+            Purpose::Find | Purpose::Constraint => changes | Rights::SELECT,
+            Purpose::Write => changes | Rights::TRUNCATE,
+        };
+        !(self.rights & any_of).is_empty()
+    }
+}
+
+impl Checked {
+    fn has(&self, relation: TableId, purpose: Purpose) -> bool {
+        self.everything || self.relations.iter().any(|right| right.relation == relation && right.serves(purpose))
+    }
+}
+
+impl Permits {
+    /// Begins a statement: what earlier statements were permitted ends.
+    pub fn replace(&self, checked: &Arc<Checked>) {
+        let mut own = self.0.lock();
+        if !Arc::ptr_eq(&own, checked) {
+            *own = checked.clone();
+        }
+    }
+
+    /// Adds what was checked while the statement ran.
+    pub fn add(&self, more: &Checked) {
+        let mut checked = self.0.lock();
+        let checked = Arc::make_mut(&mut checked);
+        checked.secrets |= more.secrets;
+        checked.relations.extend_from_slice(&more.relations);
+    }
+
+    /// Lets the statement change a table with its owner's rights: a table that it has just created, or one that a foreign key's action
+    /// changes.
+    pub fn add_owned(&self, relation: TableId) {
+        let mut checked = self.0.lock();
+        if !checked.has(relation, Purpose::Write) || !checked.has(relation, Purpose::Find) {
+            Arc::make_mut(&mut checked).relations.push(CheckedRight {
+                relation,
+                rights: Rights::OWNERSHIP,
+                is_direct: false,
+                assigned: None,
+            });
+        }
+    }
+
+    /// 42501 unless a right for the purpose was checked, on the table or on one that shows its rows.
+    pub fn table<'a>(&self, table: &'a TableDef, purpose: Purpose, catalog: &Catalog) -> Result<Permit<'a>, SqlError> {
+        let checked = self.0.lock();
+        let is_permitted = purpose == Purpose::Constraint
+            || checked.has(table.id, purpose)
+            || catalog.ancestors(table).iter().any(|above| checked.has(above.id, purpose));
+        if is_permitted { Ok(Permit(table)) } else { Err(refusal(table.id, catalog)) }
+    }
+
+    /// 42501 unless a right to read the sequence was checked.
+    pub fn sequence(&self, id: TableId, catalog: &Catalog) -> Result<(), SqlError> {
+        if self.0.lock().has(id, Purpose::Find) { Ok(()) } else { Err(refusal(id, catalog)) }
+    }
+
+    /// Whether the statement may read password verifiers.
+    pub fn has_secrets(&self) -> bool {
+        let checked = self.0.lock();
+        checked.everything || checked.secrets
+    }
+
+    /// The columns to which every INSERT and UPDATE of the statement gives values; `None` if the statement has neither on the table.
+    pub fn assigned(&self, table: TableId) -> Option<Vec<ColumnId>> {
+        let checked = self.0.lock();
+        let lists = checked.relations.iter().filter(|right| right.relation == table).filter_map(|right| right.assigned.clone());
+        lists.reduce(|common, list| common.into_iter().filter(|column| list.contains(column)).collect())
+    }
+}
+
+fn refusal(relation: TableId, catalog: &Catalog) -> SqlError {
+    SqlError::new(
+        sqlstate::INSUFFICIENT_PRIVILEGE,
+        catalog.denial(&Need { role: PUBLIC, on: RightsTarget::Relation(relation), any_of: Rights::SELECT }),
+    )
+}

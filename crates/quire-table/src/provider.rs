@@ -1,0 +1,261 @@
+//! A table (or its rows as one transaction sees them) as DataFusion's planner sees it.
+
+use std::fmt;
+use std::sync::{Arc, OnceLock};
+
+use arrow::datatypes::{Schema, SchemaRef};
+use arrow::record_batch::RecordBatch;
+use datafusion::catalog::{Session, TableProvider};
+use datafusion::common::{Constraint, Constraints, DFSchema, DataFusionError, Result, Statistics};
+use datafusion::datasource::DefaultTableSource;
+use datafusion::logical_expr::utils::conjunction;
+use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableSource, TableType};
+use datafusion::physical_expr::utils::split_conjunction;
+use datafusion::physical_plan::ExecutionPlan;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use quire_error::SqlError;
+use quire_functions::functions::{sql_error, with_in_lists};
+use quire_optimizer::{Estimate, OptimizerOptions, TableStatistics};
+use quire_scan::{OwnRows, Pushdown, ScanSpec, row_id_field};
+use quire_types::{ColumnId, Lsn, RowId, TableDef, TableView};
+
+use crate::indexes::computed_indexes::ComputedIndexes;
+use crate::page_reader::PageColumns;
+use crate::partition_pruning::Placed;
+use crate::read_set::ReadsOf;
+use crate::scan_exec::{Expected, ScanExec};
+use crate::stored_comparisons::with_bare_columns;
+
+/// One table at one snapshot.
+pub struct QuireTable {
+    pub def: Arc<TableDef>,
+    schema: SchemaRef,
+    pub view: Arc<TableView>,
+    pub lsn: Lsn,
+    pub own: OwnRows,
+    pub source: Arc<PageColumns>,
+    constraints: Constraints,
+    /// Where to say what is read, when that is certified.
+    pub reads: Option<ReadsOf>,
+    statistics: OnceLock<Arc<Statistics>>,
+    /// Where it stands among the partitions of those above it, for whom it is read.
+    placed: Vec<Placed>,
+    /// The query reads a table with partitions or children, as a union of this scan and others.
+    pub is_one_of_several: bool,
+    /// The statement has no permit: the table has no rows here, and a scan fails with this error.
+    refusal: Option<SqlError>,
+}
+
+impl QuireTable {
+    /// The same rows, read as a part of those that tables above show.
+    pub fn placed(self, placed: Vec<Placed>, parts: usize) -> QuireTable {
+        QuireTable { placed, is_one_of_several: parts > 1, ..self }
+    }
+
+    /// The same rows with their ids as one more column, for statements that delete or lock some of them.
+    pub fn with_row_ids(mut self, column: &str) -> QuireTable {
+        let fields = self.schema.fields().iter().map(|f| f.as_ref().clone()).chain([row_id_field().with_name(column)]);
+        self.schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
+        self.statistics = OnceLock::new();
+        self
+    }
+
+    /// The same rows; scans say what they read.
+    pub fn certified(self, reads: Option<ReadsOf>) -> QuireTable {
+        QuireTable { reads, ..self }
+    }
+
+    pub fn new(def: Arc<TableDef>, view: Arc<TableView>, lsn: Lsn, own: OwnRows, source: Arc<PageColumns>) -> QuireTable {
+        let positions = |columns: &[ColumnId]| columns.iter().filter_map(|id| def.columns.iter().position(|c| c.id == *id)).collect();
+        let primary = def.primary_key();
+        // Rows may have the same key where it has NULLs, for which the planner's rules do not look out.
+        let has_nulls = |columns: &[ColumnId]| def.columns.iter().any(|column| column.nullable && columns.contains(&column.id));
+        let constraints = def.certain_keys().filter(|&(_, _, columns)| !has_nulls(columns)).map(|(_, _, columns)| {
+            if primary == Some(columns) { Constraint::PrimaryKey(positions(columns)) } else { Constraint::Unique(positions(columns)) }
+        });
+        let constraints = Constraints::new_unverified(constraints.collect());
+        QuireTable {
+            schema: def.arrow_schema(),
+            constraints,
+            def,
+            view,
+            lsn,
+            own,
+            source,
+            reads: None,
+            statistics: OnceLock::new(),
+            placed: vec![],
+            is_one_of_several: false,
+            refusal: None,
+        }
+    }
+
+    /// A table that the statement has no permit for. Its columns can be described, as CREATE VIEW does.
+    pub fn refused(def: Arc<TableDef>, source: Arc<PageColumns>, refusal: SqlError) -> QuireTable {
+        let table = QuireTable::new(def, Arc::default(), Lsn::default(), OwnRows::default(), source);
+        QuireTable { refusal: Some(refusal), ..table }
+    }
+}
+
+impl QuireTable {
+    /// About how many rows it gives.
+    pub fn row_count(&self) -> u64 {
+        self.statistics().num_rows.get_value().copied().unwrap_or_default() as u64
+    }
+
+    /// Whether it gives the table's columns and nothing else.
+    pub fn has_columns_only(&self) -> bool {
+        self.schema.fields().len() == self.def.columns.len()
+    }
+
+    /// The same table with nothing of a snapshot in it.
+    pub fn without_rows(&self) -> QuireTable {
+        QuireTable::new(self.def.clone(), Arc::default(), Lsn::default(), OwnRows::default(), self.source.clone())
+    }
+
+    /// The same table with inexact statistics, so that a plan stays valid when its rows change.
+    pub fn estimated(&self) -> QuireTable {
+        let statistics = OnceLock::from(Arc::new(self.statistics().as_ref().clone().to_inexact()));
+        let table = QuireTable::new(self.def.clone(), self.view.clone(), self.lsn, self.own.clone(), self.source.clone());
+        QuireTable { statistics, refusal: self.refusal.clone(), ..table }
+    }
+
+    /// The rows of its delta, each batch with the id of its first row. Every scan begins here, also that of a cached plan.
+    pub async fn delta(&self) -> Result<Vec<(RowId, RecordBatch)>> {
+        if let Some(refusal) = &self.refusal {
+            return Err(sql_error(refusal.clone()));
+        }
+        if self.own.truncated {
+            return Ok(vec![]);
+        }
+        let runs = self.source.delta_runs(&self.def, &self.view, self.lsn).await;
+        let runs = runs.map_err(|e| DataFusionError::External(Box::new(e)))?;
+        Ok(runs.iter().map(|run| (run.first(), run.rows())).collect())
+    }
+
+    /// What is known of the rows that it gives.
+    pub(crate) fn statistics(&self) -> Arc<Statistics> {
+        let delta = || self.source.delta_at_hand(&self.def, &self.view);
+        let make = || Arc::new(self.source.statistics.of(&self.def, &self.schema, &self.view, &self.own, delta));
+        self.statistics.get_or_init(make).clone()
+    }
+}
+
+impl fmt::Debug for QuireTable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("QuireTable").field("name", &self.def.name).field("lsn", &self.lsn).finish_non_exhaustive()
+    }
+}
+
+/// Tells rules what the manifests know.
+#[derive(Debug)]
+pub struct Manifests;
+
+impl TableStatistics for Manifests {
+    fn of(&self, table: &dyn TableSource) -> Option<Arc<Statistics>> {
+        let table = &table.downcast_ref::<DefaultTableSource>()?.table_provider;
+        match table.downcast_ref::<QuireTable>() {
+            Some(table) => Some(table.statistics()),
+            None => table.statistics().map(Arc::new),
+        }
+    }
+
+    fn excludes(&self, table: &dyn TableSource, conditions: &[Expr]) -> bool {
+        let table = table.downcast_ref::<DefaultTableSource>().and_then(|table| table.table_provider.downcast_ref::<QuireTable>());
+        // Where it cannot be told the rows are looked at.
+        let is_excluded = |placed: &Placed| placed.is_excluded(conditions).unwrap_or(false);
+        table.is_some_and(|table| table.placed.iter().any(is_excluded))
+    }
+}
+
+/// Whether the session lets scans keep answers in tables.
+pub(crate) fn tabulated(state: &dyn Session) -> bool {
+    state.config_options().extensions.get::<OptimizerOptions>().is_none_or(|options| options.tabulated_conditions)
+}
+
+impl QuireTable {
+    fn planned_scan<'a>(
+        &'a self,
+        state: &'a dyn Session,
+        projection: Option<&'a Vec<usize>>,
+        filters: &'a [Expr],
+        limit: Option<usize>,
+    ) -> BoxFuture<'a, Result<Arc<dyn ExecutionPlan>>> {
+        async move {
+            let delta = self.delta().await?;
+            if let Some(reads) = &self.reads {
+                Box::pin(self.note_reads(reads, state, filters, &delta)).await?;
+            }
+            let schema = DFSchema::try_from(self.schema.clone())?;
+            let mut expected = Expected { table: self.statistics(), selectivity: 1.0 };
+            let filters = match conjunction(filters.to_vec()) {
+                Some(filter) => {
+                    let filter = with_bare_columns(filter)?;
+                    expected.selectivity = quire_optimizer::selectivity(&filter, &schema, &Estimate::of_table(&expected.table));
+                    let filter = with_in_lists(state.create_physical_expr(filter, &schema)?, &self.schema)?;
+                    split_conjunction(&filter).into_iter().cloned().collect()
+                }
+                None => vec![],
+            };
+            let spec = ScanSpec {
+                table: self.def.clone(),
+                schema: self.schema.clone(),
+                view: self.view.clone(),
+                delta,
+                own: self.own.clone(),
+                projection: projection.cloned().unwrap_or_else(|| (0..self.schema.fields().len()).collect()),
+                parts: vec![],
+                predicates: vec![],
+                batch_rows: state.config().batch_size(),
+                limit,
+                tabulated: tabulated(state),
+                ordered: None,
+                first: None,
+                top: None,
+                pushdown: state.config().get_extension::<Pushdown>().map(|pushdown| *pushdown).unwrap_or_default(),
+                share: None,
+            };
+            let scan = ScanExec::try_new(spec, filters, self.source.clone(), state.config().target_partitions(), expected)?;
+            Ok(Arc::new(scan.searching(ComputedIndexes::of_session(state, &self.source, &self.def))) as Arc<dyn ExecutionPlan>)
+        }
+        .boxed()
+    }
+}
+
+impl TableProvider for QuireTable {
+    fn schema(&self) -> SchemaRef {
+        self.schema.clone()
+    }
+
+    fn constraints(&self) -> Option<&Constraints> {
+        Some(&self.constraints)
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::Base
+    }
+
+    fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Result<Vec<TableProviderFilterPushDown>> {
+        Ok(filters
+            .iter()
+            .map(|f| if f.is_volatile() { TableProviderFilterPushDown::Unsupported } else { TableProviderFilterPushDown::Exact })
+            .collect())
+    }
+
+    fn scan<'s, 'a, 'b, 'c, 'f>(
+        &'s self,
+        state: &'a dyn Session,
+        projection: Option<&'b Vec<usize>>,
+        filters: &'c [Expr],
+        limit: Option<usize>,
+    ) -> BoxFuture<'f, Result<Arc<dyn ExecutionPlan>>>
+    where
+        's: 'f,
+        'a: 'f,
+        'b: 'f,
+        'c: 'f,
+    {
+        self.planned_scan(state, projection, filters, limit)
+    }
+}

@@ -1,0 +1,323 @@
+//! Fetches all that a [`RowReader`] has missed, at once: blocks of runs, whole pages where they are worth their memory, and otherwise
+//! single rows, which storage picks in one request.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use arrow::array::{Array, ArrayRef, UInt8Array};
+use arrow::buffer::Buffer;
+use arrow::record_batch::RecordBatch;
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use futures::{FutureExt, StreamExt, stream};
+use quire_cache::CacheError;
+use quire_client::PICKED_ROWS_MAX;
+use quire_error::SqlError;
+use quire_kit::task;
+use quire_scan::{ScanCounters, Tier};
+use quire_segment::{Block, Leaf, WHOLE_BYTES_MAX};
+use quire_types::{ColumnId, PageId, PageRead, SegmentId, SegmentMeta, SqlType, TableId, bytes_of};
+
+use crate::execution::errors::scan_error;
+use crate::indexes::batch_index::BatchIndex;
+use crate::indexes::spans::{Index, Span, SpanOrder, first_row};
+use crate::page_reader::{PageColumns, decode_error, moved};
+use crate::row_reader::{Place, RowReader, WantedOrder, WantedPage, Window, kept_bytes, run_error, windows};
+use crate::strip_reader::RowGroup;
+
+/// Reads of one lookup that are under way at a time.
+const READS_MAX: usize = 256;
+/// Pages that are read at a time for single rows where storage picks none. They may have to be read whole.
+const PAGES_MAX: usize = 8;
+/// Runs that one fetch makes in memory. The lookup lets go of those without a match before it asks for more.
+const RUNS_MAX: usize = 4;
+/// A column fits in memory if it takes at most one part in so many of the page cache.
+const CACHE_PER_COLUMN: u64 = 4;
+/// Likewise an index, of which a table has several.
+const CACHE_PER_INDEX: u64 = 16;
+/// Leaves that are read ahead at a time: a few megabytes.
+const LEAVES_AHEAD: usize = 256;
+/// The pages of a segment with at most so many rows are read whole, however large its table is.
+const SMALL_SEGMENT_ROWS_MAX: u64 = 32_768;
+/// For so many values at once, a page of a column that fits in memory is read whole.
+const MANY_VALUES: usize = 64;
+
+enum Fetched {
+    Page(PageId, ArrayRef),
+    Values(Vec<(Place, Window)>),
+    BetweenMarks(Place, Window),
+    /// Marks and the indexes of batches stay with what they are of.
+    Kept,
+}
+
+type Reading<'a> = BoxFuture<'a, Result<Fetched, SqlError>>;
+
+/// About what a page takes in memory.
+fn decoded_bytes(segment: &SegmentMeta, read: PageRead) -> u64 {
+    u64::from(read.length) + 8 * u64::from(segment.row_groups[read.page.row_group as usize].rows)
+}
+
+impl RowReader {
+    /// Whether a page is read whole for a single value: it takes no longer than a part of it, and does not crowd the cache.
+    pub(crate) fn is_small(&self, segment: &SegmentMeta, page: PageId) -> bool {
+        let is_small =
+            |read: PageRead| read.length <= WHOLE_BYTES_MAX && (segment.rows <= SMALL_SEGMENT_ROWS_MAX || self.fits(segment, read));
+        segment.page_read(page.row_group as usize, page.column).is_none_or(is_small)
+    }
+
+    /// Whether the page's column fits in memory, if its other pages are like this one.
+    fn fits(&self, segment: &SegmentMeta, read: PageRead) -> bool {
+        let row_bytes = decoded_bytes(segment, read) / u64::from(segment.row_groups[read.page.row_group as usize].rows.max(1));
+        row_bytes.saturating_mul(self.table_rows) <= self.source.cache().memory_bytes_max() / CACHE_PER_COLUMN
+    }
+
+    /// Whether the lookup waits for the whole page. If not, a page that is in use begins to come into memory all the same.
+    fn takes_whole(&self, page: PageId, wanted: &WantedPage) -> Result<bool, SqlError> {
+        let (segment, source) = (&wanted.segment, &self.source);
+        let Some(read) = segment.page_read(page.row_group as usize, page.column) else { return Ok(true) };
+        let fits = self.fits(segment, read);
+        if wanted.is_whole || self.is_small(segment, page) || fits && wanted.values.len() >= MANY_VALUES {
+            return Ok(true);
+        }
+        let room = (!fits).then(|| source.cache().memory_bytes_max() / CACHE_PER_COLUMN);
+        if source.looks.is_whole_due(page, decoded_bytes(segment, read), room) {
+            // The cache reads a page in a task of its own, which the first poll starts.
+            Box::pin(source.page(segment, page.row_group as usize, page.column, wanted.ty))
+                .now_or_never()
+                .transpose()
+                .map_err(scan_error)?;
+        }
+        Ok(false)
+    }
+
+    /// Has the other leaves of a run in use come into memory, if the index fits there. Otherwise each would cost some lookup a request.
+    fn read_leaves_ahead(&self, span: &Span, missed: PageRead) -> Result<(), SqlError> {
+        let (SpanOrder::Stored(stored, _), cache) = (&span.order, self.source.cache()) else { return Ok(()) };
+        let Some(root) = cache.decoded_if_resident(&stored.root().page) else { return Ok(()) };
+        let run = stored.open(kept_bytes(&root)).map_err(run_error)?;
+        let row_bytes = (u64::from(missed.length) * run.leaf_count() as u64).div_ceil(span.segment.rows);
+        let fits = row_bytes.saturating_mul(self.table_rows) <= cache.memory_bytes_max() / CACHE_PER_INDEX;
+        if !fits || !self.source.looks.is_whole_due(stored.root().page, 0, None) {
+            return Ok(());
+        }
+        let mut started = 0;
+        for number in 0..run.leaf_count() {
+            if started < LEAVES_AHEAD
+                && let Leaf::Stored(read) = run.leaf(number).map_err(run_error)?
+            {
+                // The first poll starts the read. A lookup that needs the leaf meets its error again.
+                started += usize::from(cached_block(&self.source, &span.segment, read).now_or_never().is_none());
+            }
+        }
+        Ok(())
+    }
+
+    /// Fetches what has been missed.
+    pub(crate) async fn fetch(&mut self, index: &Arc<Index>, counters: &ScanCounters) -> Result<(), SqlError> {
+        let mut misses = self.misses.take().expect("something was missed");
+        let fetch = Fetch { source: &self.source, counters };
+        let (mut reads, mut picked, mut runs): (Vec<Reading<'_>>, _, _) = (vec![], vec![], 0);
+        for order in misses.wanted_orders.drain(..) {
+            if let WantedOrder::Block(span, read) = &order {
+                self.read_leaves_ahead(span, *read)?;
+            }
+            let is_run = matches!(order, WantedOrder::Run(_));
+            runs += usize::from(is_run);
+            if !is_run || runs <= RUNS_MAX {
+                reads.push(fetch.order(index, order).boxed());
+            }
+        }
+        for (page, mut wanted) in misses.wanted_pages.drain() {
+            wanted.values.sort_unstable();
+            wanted.values.dedup();
+            if self.takes_whole(page, &wanted)? {
+                reads.push(fetch.whole(page, wanted).boxed());
+                continue;
+            }
+            wanted.between_marks.dedup();
+            for rows in wanted.between_marks.drain(..) {
+                reads.push(fetch.between_marks(wanted.segment.clone(), page, wanted.ty, rows).boxed());
+            }
+            if !wanted.values.is_empty() {
+                picked.push((page, wanted));
+            }
+        }
+        if !picked.is_empty() {
+            reads.push(fetch.values(index.table.id, picked).boxed());
+        }
+        for fetched in all(reads, READS_MAX).await? {
+            match fetched {
+                Fetched::Page(page, values) => drop(misses.pages.insert(page, values)),
+                Fetched::Values(values) => misses.values.extend(values),
+                Fetched::BetweenMarks(place, window) => drop(misses.between_marks.insert(place, window)),
+                Fetched::Kept => {}
+            }
+        }
+        self.misses = Some(misses);
+        Ok(())
+    }
+}
+
+async fn cached_block(source: &PageColumns, segment: &SegmentMeta, read: PageRead) -> Result<(ArrayRef, quire_cache::Tier), CacheError> {
+    let rows = segment.rows;
+    let checked = move |bytes: Bytes| {
+        // A copy: the bytes may be a small part of a large reply.
+        let block = Buffer::from(bytes.as_ref());
+        Block::check(&block, rows).map_err(|error| error.to_string())?;
+        Ok(Arc::new(UInt8Array::new(block.into(), None)) as ArrayRef)
+    };
+    source.cache().decoded(read, checked).await
+}
+
+/// Runs reads, so many at a time.
+fn all<'a, T: Send + 'a>(reads: Vec<BoxFuture<'a, Result<T, SqlError>>>, at_once: usize) -> BoxFuture<'a, Result<Vec<T>, SqlError>> {
+    futures::TryStreamExt::try_collect(stream::iter(reads).buffer_unordered(at_once)).boxed()
+}
+
+#[derive(Clone, Copy)]
+struct Fetch<'a> {
+    source: &'a PageColumns,
+    counters: &'a ScanCounters,
+}
+
+impl<'a> Fetch<'a> {
+    fn row_group<'b>(self, segment: &'b Arc<SegmentMeta>, number: usize) -> RowGroup<'b>
+    where
+        'a: 'b,
+    {
+        RowGroup { source: self.source, segment, number, counters: self.counters }
+    }
+
+    async fn order(self, index: &Arc<Index>, wanted: WantedOrder) -> Result<Fetched, SqlError> {
+        match wanted {
+            WantedOrder::Block(span, read) => self.block(index, &span, read).await,
+            WantedOrder::Run(span) => index.build(self.source, &span, self.counters).await.map(|(page, run)| Fetched::Page(page, run)),
+            WantedOrder::Marks(span) => {
+                let group = self.row_group(&span.segment, span.row_groups.start);
+                let marks = self
+                    .source
+                    .strips
+                    .sooner(false, group.marks().map(|marks| marks.map(Some)).boxed(), async { Ok(None) }.boxed())
+                    .await?;
+                if let SpanOrder::Clustered(kept) = &span.order {
+                    kept.get_or_init(|| marks.filter(|columns| columns.len() >= index.parts().len()));
+                }
+                Ok(Fetched::Kept)
+            }
+            WantedOrder::Batch(batch) => {
+                let index = index.clone();
+                task::blocking(move || BatchIndex::make(&batch, &index)).await.map(|()| Fetched::Kept)
+            }
+        }
+    }
+
+    /// A block of a stored run. While the object store is down, caches may still have the pages that the run is made of.
+    async fn block(self, index: &Index, span: &Span, read: PageRead) -> Result<Fetched, SqlError> {
+        let stored = async {
+            let block =
+                cached_block(self.source, &span.segment, read).await.map_err(|error| decode_error(format!("page {}", read.page), error))?;
+            let (block, tier, bytes) = moved(block, read);
+            self.counters.page(tier, bytes, &block);
+            Ok(Some((read.page, block)))
+        };
+        let built = async {
+            if let SpanOrder::Stored(_, has_failed) = &span.order {
+                has_failed.store(true, Ordering::Relaxed);
+            }
+            index.build(self.source, span, self.counters).await
+        };
+        self.source.strips.sooner(false, stored.boxed(), built.boxed()).await.map(|(page, block)| Fetched::Page(page, block))
+    }
+
+    async fn whole(self, page: PageId, wanted: WantedPage) -> Result<Fetched, SqlError> {
+        Ok(Fetched::Page(page, self.row_group(&wanted.segment, page.row_group as usize).whole(page.column, wanted.ty).await?))
+    }
+
+    async fn between_marks(self, segment: Arc<SegmentMeta>, page: PageId, ty: SqlType, rows: Range<u32>) -> Result<Fetched, SqlError> {
+        let start = (rows.start - first_row(&segment, page.row_group as usize)) as usize;
+        let values = self.row_group(&segment, page.row_group as usize).range(page.column, ty, start..start + rows.len()).await?;
+        Ok(Fetched::BetweenMarks((page, rows.start), Window { segment: segment.id, rows, values, only: None }))
+    }
+
+    async fn values(self, table: TableId, wanted: Vec<(PageId, WantedPage)>) -> Result<Fetched, SqlError> {
+        let are_near = wanted.len() <= 4 * PAGES_MAX && wanted.iter().all(|(page, _)| self.source.cache().has(page));
+        let picked = async { Ok(if are_near && self.source.strips.were_late() { None } else { self.picked(table, &wanted).await }) };
+        let from_strips = async {
+            let reads: Vec<_> = wanted.iter().map(|(page, wanted)| self.values_of_page(*page, wanted).boxed()).collect();
+            Ok(all(reads, PAGES_MAX).await?.concat())
+        };
+        self.source.strips.sooner(are_near, picked.boxed(), from_strips.boxed()).await.map(Fetched::Values)
+    }
+
+    /// `None` if storage declines.
+    async fn picked(self, table: TableId, wanted: &[(PageId, WantedPage)]) -> Option<Vec<(Place, Window)>> {
+        let pick = Pick::of(wanted);
+        let count: usize = pick.rows.iter().map(|(_, positions)| positions.len()).sum();
+        if count > PICKED_ROWS_MAX {
+            return None;
+        }
+        let bytes = self.source.client.pick(table, &pick.rows, &pick.columns).await?;
+        let is_as_asked = |rows: &RecordBatch| {
+            rows.num_rows() == count
+                && rows.columns().iter().map(|column| column.data_type().clone()).eq(pick.columns.iter().map(|(_, ty)| ty.arrow()))
+        };
+        // A copy, so that the values keep no more than their own bytes.
+        let rows = match self.source.row_decoder().decode(&Bytes::copy_from_slice(&bytes)) {
+            Ok(rows) if is_as_asked(&rows) => rows,
+            other => {
+                tracing::warn!(error = other.err().map(|error| error.to_string()), "storage has sent other rows than it was asked for");
+                return None;
+            }
+        };
+        self.counters.page(Tier::Remote, bytes.len() as u64, rows.column(0));
+        let values = pick.values(wanted, &rows);
+        self.source.single_values.keep(&values, bytes.len());
+        Some(values)
+    }
+
+    async fn values_of_page(self, page: PageId, wanted: &WantedPage) -> Result<Vec<(Place, Window)>, SqlError> {
+        let first = first_row(&wanted.segment, page.row_group as usize);
+        let positions: Vec<usize> = wanted.values.iter().map(|position| (position - first) as usize).collect();
+        let column = self.row_group(&wanted.segment, page.row_group as usize).values(page.column, wanted.ty, &positions).await?;
+        let mut values = vec![];
+        windows(page, &wanted.values, &column, |position| wanted.values.partition_point(|other| *other < position), &mut values);
+        self.source.single_values.keep(&values, bytes_of(&column));
+        Ok(values)
+    }
+}
+
+/// What storage is asked for: each wanted column of each wanted row. Both lists ascend.
+struct Pick {
+    rows: Vec<(SegmentId, Vec<u32>)>,
+    columns: Vec<(ColumnId, SqlType)>,
+}
+
+impl Pick {
+    fn of(wanted: &[(PageId, WantedPage)]) -> Pick {
+        let (mut rows, mut columns) = (BTreeMap::<SegmentId, Vec<u32>>::new(), BTreeMap::new());
+        for (page, wanted) in wanted {
+            rows.entry(page.segment).or_default().extend(&wanted.values);
+            columns.insert(page.column, wanted.ty);
+        }
+        for positions in rows.values_mut() {
+            positions.sort_unstable();
+            positions.dedup();
+        }
+        Pick { rows: rows.into_iter().collect(), columns: columns.into_iter().collect() }
+    }
+
+    /// The wanted values in storage's answer.
+    fn values(&self, wanted: &[(PageId, WantedPage)], answer: &RecordBatch) -> Vec<(Place, Window)> {
+        let rows: Vec<(SegmentId, u32)> =
+            self.rows.iter().flat_map(|(segment, positions)| positions.iter().map(move |at| (*segment, *at))).collect();
+        let mut values = vec![];
+        for (page, wanted) in wanted {
+            let column = answer.column(self.columns.partition_point(|(id, _)| *id < page.column));
+            let row = |position: u32| rows.partition_point(|row| *row < (page.segment, position));
+            windows(*page, &wanted.values, column, row, &mut values);
+        }
+        values
+    }
+}

@@ -1,0 +1,196 @@
+//! The column `ctid`: where a row is, told by its id. Places come in the order of ids, so that conditions on them are ones on ids, by which scans
+//! leave out what they need not read.
+
+use std::sync::Arc;
+
+use arrow::array::{ArrayRef, AsArray, FixedSizeBinaryBuilder, Int64Array};
+use arrow::datatypes::{DataType, Field, FieldRef, Int64Type};
+use datafusion::common::{Result, ScalarValue};
+use datafusion::logical_expr::{
+    ColumnarValue, Operator, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility, create_udf,
+};
+use datafusion::physical_expr::expressions::{BinaryExpr, Column, InListExpr, Literal, lit};
+use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
+use quire_error::{SqlError, sqlstate};
+use quire_functions::functions::sql_error;
+use quire_scan::{OWN_BATCH_ROWS, OWN_SEGMENT_ROWS};
+use quire_types::{SqlType, TID_BYTES};
+use quire_values::{tid_of_place, tid_place};
+
+/// Gives a row's place.
+const FUNCTION: &str = "quire_row_place";
+/// Give `xmin` and `xmax` of the row at a place.
+pub(crate) const WRITTEN_BY: &str = "quire_row_xmin";
+pub(crate) const DELETED_BY: &str = "quire_row_xmax";
+/// PostgreSQL's numbers of transactions begin here.
+const FIRST_TRANSACTION: u64 = 3;
+/// Rows of a block. Who reads a table in parts takes some thousand blocks at once, which are then several row groups.
+pub const BLOCK_ROWS: u64 = 1024;
+/// Where the blocks begin of committed rows, and of the transaction's own in segments and in memory; and the first row ids of each.
+const KINDS: [(u64, u64); 3] = [(0, 0), (1 << 31, OWN_SEGMENT_ROWS), (3 << 30, OWN_BATCH_ROWS)];
+
+/// The place of a row; `None` for one that has more before it than blocks have numbers.
+fn place(id: u64) -> Option<[u8; TID_BYTES as usize]> {
+    let kind = KINDS.iter().rposition(|(_, first)| id >= *first)?;
+    let (block, first) = KINDS[kind];
+    let end = KINDS.get(kind + 1).map_or(1 << 32, |(block, _)| *block);
+    let block = block + (id - first) / BLOCK_ROWS;
+    let row = u16::try_from(1 + (id - first) % BLOCK_ROWS).ok()?;
+    (block < end).then(|| u32::try_from(block).ok().map(|block| tid_of_place(block, row)))?
+}
+
+/// The first row id that is at a place or behind it, and whether it is there.
+fn first_from(kept: &[u8]) -> (i64, bool) {
+    let (block, row) = tid_place(kept);
+    let (block, row) = (u64::from(block), u64::from(row));
+    let (begin, first) = KINDS.into_iter().rfind(|(begin, _)| block >= *begin).unwrap_or_default();
+    let id = first + (block - begin) * BLOCK_ROWS + row.saturating_sub(1).min(BLOCK_ROWS);
+    (id as i64, (1..=BLOCK_ROWS).contains(&row))
+}
+
+/// A condition on places as one on row ids; any other as it is.
+pub(crate) fn by_ids(condition: &Arc<dyn PhysicalExpr>) -> Result<Arc<dyn PhysicalExpr>> {
+    Ok(rewritten(condition).unwrap_or_else(|| condition.clone()))
+}
+
+fn rewritten(condition: &Arc<dyn PhysicalExpr>) -> Option<Arc<dyn PhysicalExpr>> {
+    if let Some(list) = condition.downcast_ref::<InListExpr>().filter(|list| !list.negated()) {
+        let ids = ids_of(list.expr())?;
+        let places = list.list().iter().map(constant).collect::<Option<Vec<_>>>()?;
+        let least = places.iter().map(|place| first_from(place).0).min()?;
+        let most = places.iter().map(|place| first_from(place).0).max()?;
+        let within = and(compared(&ids, Operator::GtEq, least), compared(&ids, Operator::LtEq, most));
+        return Some(and(within, condition.clone()));
+    }
+    let binary = condition.downcast_ref::<BinaryExpr>()?;
+    let (ids, place, op) = match (ids_of(binary.left()), constant(binary.right())) {
+        (Some(ids), Some(place)) => (ids, place, *binary.op()),
+        _ => (ids_of(binary.right())?, constant(binary.left())?, binary.op().swap()?),
+    };
+    let (id, is_there) = first_from(&place);
+    Some(match op {
+        Operator::Eq if is_there => compared(&ids, Operator::Eq, id),
+        Operator::NotEq if is_there => compared(&ids, Operator::NotEq, id),
+        Operator::Eq => lit(false),
+        Operator::NotEq => lit(true),
+        Operator::Lt | Operator::GtEq => compared(&ids, op, id),
+        Operator::Gt if is_there => compared(&ids, Operator::Gt, id),
+        Operator::LtEq if is_there => compared(&ids, Operator::LtEq, id),
+        Operator::Gt => compared(&ids, Operator::GtEq, id),
+        Operator::LtEq => compared(&ids, Operator::Lt, id),
+        _ => return None,
+    })
+}
+
+/// The row ids whose places an expression gives.
+fn ids_of(expr: &Arc<dyn PhysicalExpr>) -> Option<Arc<dyn PhysicalExpr>> {
+    let call = expr.downcast_ref::<ScalarFunctionExpr>().filter(|call| call.name() == FUNCTION)?;
+    call.args().first().filter(|ids| ids.is::<Column>()).cloned()
+}
+
+fn constant(expr: &Arc<dyn PhysicalExpr>) -> Option<Vec<u8>> {
+    match expr.downcast_ref::<Literal>()?.value() {
+        ScalarValue::FixedSizeBinary(TID_BYTES, Some(kept)) => Some(kept.clone()),
+        _ => None,
+    }
+}
+
+fn compared(ids: &Arc<dyn PhysicalExpr>, op: Operator, id: i64) -> Arc<dyn PhysicalExpr> {
+    Arc::new(BinaryExpr::new(ids.clone(), op, lit(id)))
+}
+
+fn and(left: Arc<dyn PhysicalExpr>, right: Arc<dyn PhysicalExpr>) -> Arc<dyn PhysicalExpr> {
+    Arc::new(BinaryExpr::new(left, Operator::And, right))
+}
+
+/// The function.
+pub fn udf() -> ScalarUDF {
+    ScalarUDF::from(RowPlace(Signature::exact(vec![DataType::Int64], Volatility::Immutable)))
+}
+
+/// Those that give `xmin`, which grows with the places, and `xmax`: nobody sees a row that was deleted.
+pub fn version_udfs() -> [ScalarUDF; 2] {
+    let udf = |name, of: fn(&[u8]) -> u32| {
+        let body = move |args: &[ColumnarValue]| {
+            let places = ColumnarValue::values_to_arrays(args)?.remove(0);
+            let numbers = places.as_fixed_size_binary().iter().map(|place| place.map(|place| i64::from(of(place))));
+            Ok(ColumnarValue::Array(Arc::new(numbers.collect::<Int64Array>())))
+        };
+        create_udf(name, vec![SqlType::Tid.arrow()], DataType::Int64, Volatility::Immutable, Arc::new(body))
+    };
+    let written_by = |place: &[u8]| {
+        let (block, row) = tid_place(place);
+        (FIRST_TRANSACTION + u64::from(block) * BLOCK_ROWS + u64::from(row)) as u32
+    };
+    [udf(WRITTEN_BY, written_by), udf(DELETED_BY, |_| 0)]
+}
+
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct RowPlace(Signature);
+
+impl ScalarUDFImpl for RowPlace {
+    fn name(&self) -> &str {
+        FUNCTION
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.0
+    }
+
+    fn return_type(&self, _: &[DataType]) -> Result<DataType> {
+        Ok(SqlType::Tid.arrow())
+    }
+
+    fn return_field_from_args(&self, args: ReturnFieldArgs<'_>) -> Result<FieldRef> {
+        let is_nullable = args.arg_fields.iter().any(|field: &FieldRef| field.is_nullable());
+        Ok(Arc::new(Field::new(FUNCTION, SqlType::Tid.arrow(), is_nullable)))
+    }
+
+    fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
+        let ids = args.args[0].to_array(args.number_rows)?;
+        let ids = ids.as_primitive::<Int64Type>();
+        let mut out = FixedSizeBinaryBuilder::with_capacity(ids.len(), TID_BYTES);
+        for id in ids {
+            match id {
+                Some(id) => out.append_value(place(id as u64).ok_or_else(|| sql_error(no_place()))?)?,
+                None => out.append_null(),
+            }
+        }
+        Ok(ColumnarValue::Array(Arc::new(out.finish()) as ArrayRef))
+    }
+}
+
+fn no_place() -> SqlError {
+    SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, "the table has had more rows than ctid can number")
+}
+
+#[cfg(test)]
+mod tests {
+    use quire_scan::{OWN_BATCH_ROWS, OWN_SEGMENT_ROWS};
+    use quire_values::tid_of_place;
+
+    use super::{BLOCK_ROWS, first_from, place};
+
+    #[test]
+    fn places_come_in_the_order_of_ids() {
+        let ids = [
+            0,
+            1,
+            BLOCK_ROWS - 1,
+            BLOCK_ROWS,
+            1 << 40,
+            OWN_SEGMENT_ROWS,
+            OWN_SEGMENT_ROWS + 5,
+            OWN_BATCH_ROWS,
+            OWN_BATCH_ROWS + BLOCK_ROWS,
+        ];
+        let places: Vec<_> = ids.into_iter().map(|id| place(id).expect("they are few")).collect();
+        assert!(places.is_sorted_by(|a, b| a < b), "{places:?}");
+        for (id, place) in ids.into_iter().zip(&places) {
+            assert_eq!(first_from(place), (id as i64, true));
+        }
+        assert_eq!(place(1 << 42), None);
+        assert_eq!(first_from(&tid_of_place(1, 0)), (BLOCK_ROWS as i64, false));
+        assert_eq!(first_from(&tid_of_place(0, u16::MAX)), (BLOCK_ROWS as i64, false));
+    }
+}

@@ -1,0 +1,295 @@
+//! Single values and blocks of runs, out of memory. What is not there is noted, and [fetched](super::row_fetch) together.
+//!
+//! So a lookup is plain code that never waits: it gives `None`, and is repeated after the fetch.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use arrow::array::{ArrayRef, AsArray};
+use arrow::buffer::Buffer;
+use arrow::datatypes::{Int64Type, UInt8Type};
+use foldhash::HashMap;
+use parking_lot::Mutex;
+use quire_error::SqlError;
+use quire_scan::MemoryRows;
+use quire_segment::{Block, Leaf, MARK_ROWS, Run, SegmentError};
+use quire_types::{ColumnDef, ColumnId, PageId, PageRead, ROW_ID_COLUMN, RowIds, SegmentId, SegmentMeta, SqlType};
+
+use crate::execution::errors::scan_error;
+use crate::indexes::spans::{Index, Span, SpanOrder};
+use crate::page_reader::{PageColumns, decode_error, missing};
+use crate::usage::CursorCounts;
+
+/// The bytes of one generation of [`SingleValues`]: some ten thousand rows.
+const GENERATION_BYTES: usize = 4 << 20;
+
+/// So many consecutive values, from a multiple of this number on, share one window, which is kept under the first one's place.
+const STRETCH_ROWS: u32 = 8;
+
+/// Consecutive rows of one column of a segment.
+#[derive(Clone)]
+pub(crate) struct Window {
+    pub(crate) segment: SegmentId,
+    /// Positions in the segment.
+    pub(crate) rows: Range<u32>,
+    /// Packed or not.
+    pub(crate) values: ArrayRef,
+    /// The one of `values` that all the rows have; `None` if each has its own.
+    pub(crate) only: Option<u32>,
+}
+
+impl Window {
+    #[inline]
+    pub(crate) fn has(&self, segment: SegmentId, position: u32) -> bool {
+        self.segment == segment && self.rows.contains(&position)
+    }
+
+    #[inline]
+    pub(crate) fn cell(&self, position: u32) -> (&ArrayRef, usize) {
+        (&self.values, self.only.unwrap_or(position - self.rows.start) as usize)
+    }
+}
+
+/// A page, and a position in its segment.
+pub(crate) type Place = (PageId, u32);
+
+/// The windows for values of a page at distinct ascending positions. `row_of` tells where a position is in `values`.
+pub(crate) fn windows(
+    page: PageId,
+    mut positions: &[u32],
+    values: &ArrayRef,
+    row_of: impl Fn(u32) -> usize,
+    out: &mut Vec<(Place, Window)>,
+) {
+    while let Some(&first) = positions.first() {
+        let (segment, row) = (page.segment, row_of(first));
+        let window = if first.is_multiple_of(STRETCH_ROWS) && positions.get(STRETCH_ROWS as usize - 1) == Some(&(first + STRETCH_ROWS - 1))
+        {
+            Window { segment, rows: first..first + STRETCH_ROWS, values: values.slice(row, STRETCH_ROWS as usize), only: None }
+        } else {
+            Window { segment, rows: first..first + 1, values: values.clone(), only: Some(row as u32) }
+        };
+        positions = &positions[window.rows.len()..];
+        out.push(((page, first), window));
+    }
+}
+
+fn window_at(windows: &HashMap<Place, Window>, (page, position): Place) -> Option<&Window> {
+    let stretch = || windows.get(&(page, position - position % STRETCH_ROWS)).filter(|window| window.rows.contains(&position));
+    windows.get(&(page, position)).or_else(stretch)
+}
+
+/// The values that were last read without their pages, on this node. A full generation replaces the one before.
+#[derive(Default)]
+pub(crate) struct SingleValues(Mutex<Generations>);
+
+#[derive(Default)]
+struct Generations {
+    new: HashMap<Place, Window>,
+    old: HashMap<Place, Window>,
+    new_bytes: usize,
+}
+
+impl SingleValues {
+    fn get(&self, place: Place) -> Option<Window> {
+        let kept = self.0.lock();
+        window_at(&kept.new, place).or_else(|| window_at(&kept.old, place)).cloned()
+    }
+
+    pub(crate) fn keep(&self, values: &[(Place, Window)], bytes: usize) {
+        let bytes = bytes + size_of_val(values);
+        if bytes > GENERATION_BYTES {
+            return;
+        }
+        let mut kept = self.0.lock();
+        if kept.new_bytes + bytes > GENERATION_BYTES {
+            let Generations { new, old, new_bytes } = &mut *kept;
+            std::mem::swap(new, old);
+            new.clear();
+            *new_bytes = 0;
+        }
+        kept.new_bytes += bytes;
+        kept.new.extend(values.iter().cloned());
+    }
+}
+
+/// What is wanted of one page.
+pub(crate) struct WantedPage {
+    pub(crate) segment: Arc<SegmentMeta>,
+    pub(crate) ty: SqlType,
+    /// Single values, by their positions in the segment.
+    pub(crate) values: Vec<u32>,
+    /// The rows between two marks.
+    pub(crate) between_marks: Vec<Range<u32>>,
+    pub(crate) is_whole: bool,
+}
+
+/// What is wanted of an index.
+pub(crate) enum WantedOrder {
+    Block(Arc<Span>, PageRead),
+    Run(Arc<Span>),
+    Marks(Arc<Span>),
+    Batch(Arc<MemoryRows>),
+}
+
+/// What a lookup lacks, and what was fetched for it. It holds that itself, since the caches may have no room.
+#[derive(Default)]
+pub(crate) struct Misses {
+    pub(crate) wanted_pages: HashMap<PageId, WantedPage>,
+    pub(crate) wanted_orders: Vec<WantedOrder>,
+    pub(crate) pages: HashMap<PageId, ArrayRef>,
+    pub(crate) values: HashMap<Place, Window>,
+    pub(crate) between_marks: HashMap<Place, Window>,
+}
+
+pub(crate) struct RowReader {
+    pub(crate) source: Arc<PageColumns>,
+    /// The rows of all the table's segments.
+    pub(crate) table_rows: u64,
+    pub(crate) misses: Option<Box<Misses>>,
+    pub(crate) counts: CursorCounts,
+}
+
+impl RowReader {
+    #[inline]
+    pub(crate) fn new(source: Arc<PageColumns>, table_rows: u64) -> RowReader {
+        RowReader { source, table_rows, misses: None, counts: CursorCounts::default() }
+    }
+
+    /// Moves a window to a row. False if the value has to be fetched.
+    #[inline]
+    pub(crate) fn reach(
+        &mut self,
+        window: &mut Option<Window>,
+        segment: &Arc<SegmentMeta>,
+        column: &ColumnDef,
+        position: u32,
+    ) -> Result<bool, SqlError> {
+        if window.as_ref().is_some_and(|window| window.has(segment.id, position)) {
+            return Ok(true);
+        }
+        *window = match segment.column_ordinal(column.id) {
+            Some(_) => self.value(segment, (column.id, column.ty), position),
+            None => Some(Window { segment: segment.id, rows: 0..u32::MAX, values: missing(column, 1).map_err(scan_error)?, only: Some(0) }),
+        };
+        Ok(window.is_some())
+    }
+
+    #[inline]
+    pub(crate) fn row_id(&mut self, window: &mut Option<Window>, segment: &Arc<SegmentMeta>, position: u32) -> Option<u64> {
+        if let RowIds::Base(base) = segment.row_ids {
+            return Some(base.0 + u64::from(position));
+        }
+        if !window.as_ref().is_some_and(|window| window.has(segment.id, position)) {
+            *window = self.value(segment, (ROW_ID_COLUMN, SqlType::Int8), position);
+        }
+        let (ids, row) = window.as_ref()?.cell(position);
+        Some(ids.as_primitive::<Int64Type>().value(row) as u64)
+    }
+
+    fn value(&mut self, segment: &Arc<SegmentMeta>, (column, ty): (ColumnId, SqlType), position: u32) -> Option<Window> {
+        let (page, rows) = page_at(segment, column, position);
+        if let Some(misses) = &mut self.misses {
+            if let Some(held) = window_at(&misses.values, (page, position)) {
+                return Some(held.clone());
+            }
+            // The neighbour of a missed value is fetched sooner than the caches are searched for it. Each stretch is searched once.
+            if let Some(wanted) = misses.wanted_pages.get_mut(&page)
+                && wanted.values.last().is_some_and(|last| last.abs_diff(position) == 1 && last / STRETCH_ROWS == position / STRETCH_ROWS)
+            {
+                wanted.values.push(position);
+                return None;
+            }
+        }
+        if let Some(values) = self.page(&page) {
+            return Some(Window { segment: segment.id, rows, values, only: None });
+        }
+        let found = self.source.single_values.get((page, position));
+        if found.is_none() {
+            self.wanted(page, segment, ty).values.push(position);
+        }
+        found
+    }
+
+    /// A key column's whole page, or at least its rows between the marks around a position.
+    pub(crate) fn keys_around(&mut self, segment: &Arc<SegmentMeta>, (column, ty): (ColumnId, SqlType), position: u32) -> Option<Window> {
+        let (page, rows) = page_at(segment, column, position);
+        if let Some(values) = self.page(&page) {
+            return Some(Window { segment: segment.id, rows, values, only: None });
+        }
+        let mark = position - (position - rows.start) % MARK_ROWS as u32;
+        let held = self.misses.as_ref().and_then(|misses| misses.between_marks.get(&(page, mark)).cloned());
+        if held.is_none() {
+            self.wanted(page, segment, ty).between_marks.push(mark..rows.end.min(mark + MARK_ROWS as u32));
+        }
+        held
+    }
+
+    /// A page or a block that is in memory.
+    #[inline]
+    pub(crate) fn page(&mut self, page: &PageId) -> Option<ArrayRef> {
+        if let Some(held) = self.misses.as_ref().and_then(|misses| misses.pages.get(page)) {
+            return Some(held.clone());
+        }
+        self.source.cache().decoded_if_resident(page).inspect(|_| self.counts.pages_memory += 1)
+    }
+
+    pub(crate) fn wanted(&mut self, page: PageId, segment: &Arc<SegmentMeta>, ty: SqlType) -> &mut WantedPage {
+        let new = || WantedPage { segment: segment.clone(), ty, values: vec![], between_marks: vec![], is_whole: false };
+        self.misses.get_or_insert_default().wanted_pages.entry(page).or_insert_with(new)
+    }
+
+    pub(crate) fn want(&mut self, order: WantedOrder) {
+        self.misses.get_or_insert_default().wanted_orders.push(order);
+    }
+
+    /// A span's run. The stored one and the one in memory have the same entries, so a walk may change from one to the other.
+    pub(crate) fn run(&mut self, index: &Index, span: &Arc<Span>) -> Result<Option<Run>, SqlError> {
+        let is_stored_only = matches!(&span.order, SpanOrder::Stored(_, has_failed) if !has_failed.load(Ordering::Relaxed));
+        if !is_stored_only && let Some(run) = self.page(&index.page_of(&self.source, span)?) {
+            return Run::in_memory(kept_bytes(&run)).map(Some).map_err(run_error);
+        }
+        let SpanOrder::Stored(stored, _) = &span.order else {
+            self.want(WantedOrder::Run(span.clone()));
+            return Ok(None);
+        };
+        self.block(span, stored.root()).map(|root| stored.open(root)).transpose().map_err(run_error)
+    }
+
+    pub(crate) fn leaf(&mut self, span: &Arc<Span>, run: &Run, number: usize) -> Result<Option<Block>, SqlError> {
+        match run.leaf(number).map_err(run_error)? {
+            Leaf::InMemory(leaf) => Ok(Some(leaf)),
+            Leaf::Stored(read) => self.block(span, read).map(Block::new).transpose().map_err(run_error),
+        }
+    }
+
+    fn block(&mut self, span: &Arc<Span>, read: PageRead) -> Option<Buffer> {
+        let block = self.page(&read.page);
+        if block.is_none() {
+            self.want(WantedOrder::Block(span.clone(), read));
+        }
+        block.as_ref().map(kept_bytes)
+    }
+}
+
+/// The page of a column that has a position of the segment, and the positions of all its rows.
+#[inline]
+fn page_at(segment: &SegmentMeta, column: ColumnId, position: u32) -> (PageId, Range<u32>) {
+    let (mut row_group, mut rows) = (0, 0..segment.row_groups[0].rows);
+    while rows.end <= position {
+        row_group += 1;
+        rows = rows.end..rows.end + segment.row_groups[row_group].rows;
+    }
+    (PageId { segment: segment.id, row_group: row_group as u32, column }, rows)
+}
+
+/// The page cache keeps blocks and runs as arrays of bytes.
+#[inline]
+pub(crate) fn kept_bytes(kept: &ArrayRef) -> Buffer {
+    kept.as_primitive::<UInt8Type>().values().inner().clone()
+}
+
+pub(crate) fn run_error(error: SegmentError) -> SqlError {
+    scan_error(decode_error("a run of an index".into(), error))
+}

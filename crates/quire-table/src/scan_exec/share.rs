@@ -1,0 +1,148 @@
+//! A scan that several compute nodes share: each reads some row groups.
+
+use std::collections::HashSet;
+use std::pin::pin;
+use std::sync::Arc;
+
+use arrow::datatypes::Schema;
+use bytes::Bytes;
+use datafusion::common::{Result, internal_datafusion_err};
+use datafusion::physical_expr::PhysicalExpr;
+use futures::FutureExt;
+use quire_client::{ScanShare, StorageClient};
+use quire_distributed::{RowGroup, ScanRows};
+use quire_kit::threads;
+use quire_scan::{KeyRanges, OwnRows, Pushdown, ScanError, ScanSpec, row_id_field};
+use quire_types::{Lsn, TableView};
+use serde::{Deserialize, Serialize};
+
+use super::{Expected, ScanExec, external};
+use crate::indexes::computed_indexes::ComputedIndexes;
+use crate::page_reader::PageColumns;
+
+type Filter = Arc<dyn PhysicalExpr>;
+
+/// No setting allows more rows in a batch, or more partitions.
+const SIZE_MAX: usize = 8192;
+
+/// A share on its way to its node.
+#[derive(Serialize, Deserialize)]
+struct Encoded {
+    /// A [`ScanShare`].
+    rows: Bytes,
+    /// The name of the column of row ids, if there is one.
+    row_id: Option<String>,
+    projection: Vec<usize>,
+    filters: Vec<Bytes>,
+    selectivity: f64,
+    limit: Option<usize>,
+    partitions: usize,
+    batch_rows: usize,
+    tabulated: bool,
+    is_ordered: bool,
+    /// Whether there is pushdown, and whether always.
+    pushdown: Option<bool>,
+}
+
+impl ScanExec {
+    /// `None` if the scan cannot be shared: the transaction's own segments would give this node other ranges of the key than the others.
+    pub fn shared_rows(&self) -> Option<ScanRows> {
+        let segments = self.spec.view.segments.iter().filter(|_| !self.spec.own.truncated);
+        let row_groups = segments.flat_map(|segment| {
+            segment.row_groups.iter().enumerate().map(|(ordinal, group)| RowGroup { segment: segment.id, ordinal, rows: group.rows })
+        });
+        let is_shared = self.spec.ordered.is_none() || self.spec.own.segments.is_empty();
+        is_shared.then(|| ScanRows { schema: self.spec.schema.clone(), row_groups: row_groups.collect() })
+    }
+
+    /// The coordinator also reads the delta and the transaction's own rows. Of a scan in order, it reads the whole ranges that have such rows.
+    pub fn share(&self, row_groups: &[RowGroup], is_coordinators: bool) -> ScanExec {
+        let mut row_groups: HashSet<_> = row_groups.iter().map(|group| (group.segment, group.ordinal)).collect();
+        let mut share = self.anew();
+        match &self.spec.ordered {
+            Some(ranges) if is_coordinators => share.spec.ordered = Some(Arc::new(ranges.share(&row_groups))),
+            Some(ranges) => row_groups = &row_groups & &ranges.portable(),
+            None => {}
+        }
+        share.spec.share = Some(Arc::new(row_groups));
+        if !is_coordinators {
+            (share.spec.delta, share.spec.own.batches, share.spec.own.segments) = Default::default();
+        }
+        share
+    }
+
+    /// `lsn` is the scan's snapshot or a later one.
+    pub fn encode(&self, lsn: Lsn, filter: &dyn Fn(&Filter) -> Result<Vec<u8>>) -> Result<Vec<u8>> {
+        let spec = &self.spec;
+        let row_groups = spec.share.clone().ok_or_else(|| internal_datafusion_err!("only a share of a scan travels"))?;
+        let mut deleted = spec.view.deleted.clone();
+        deleted.add(&spec.own.deleted);
+        let segments = spec.view.segments.iter().map(|segment| segment.id).collect();
+        let encoded = Encoded {
+            rows: ScanShare { table: spec.table.clone(), lsn, segments, row_groups, deleted }.encode().into(),
+            row_id: spec.schema.fields().get(spec.table.columns.len()).map(|field| field.name().clone()),
+            projection: spec.projection.clone(),
+            filters: self.filters.iter().map(|expr| filter(expr).map(Bytes::from)).collect::<Result<_>>()?,
+            selectivity: self.expected.selectivity,
+            limit: spec.limit,
+            partitions: self.properties.partitioning.partition_count(),
+            batch_rows: spec.batch_rows,
+            tabulated: spec.tabulated,
+            is_ordered: spec.ordered.is_some(),
+            pushdown: (spec.pushdown != Pushdown::Off).then_some(spec.pushdown == Pushdown::Always),
+        };
+        Ok(rmp_serde::to_vec(&encoded).expect("a share is plain data"))
+    }
+
+    pub fn decode(
+        bytes: &[u8],
+        filter: &dyn Fn(&[u8], &Schema) -> Result<Filter>,
+        source: &Arc<PageColumns>,
+        client: &StorageClient,
+    ) -> Result<ScanExec> {
+        let encoded: Encoded = rmp_serde::from_slice(bytes).map_err(|error| internal_datafusion_err!("a malformed scan: {error}"))?;
+        let ScanShare { table, lsn, segments, row_groups, deleted } =
+            ScanShare::decode(&encoded.rows).map_err(|error| internal_datafusion_err!("{error}"))?;
+        if !(1..=SIZE_MAX).contains(&encoded.batch_rows) || !(1..=SIZE_MAX).contains(&encoded.partitions) {
+            return Err(internal_datafusion_err!("a scan has too many rows in a batch, or too many partitions"));
+        }
+        let name = || table.name.clone();
+        // Mostly they are known, and waiting would hand this thread's tasks to another thread.
+        let mut described = pin!(client.segments(table.id, &segments, lsn));
+        let segments = described.as_mut().now_or_never().unwrap_or_else(|| threads::wait(described));
+        let segments = segments.map_err(|error| external(ScanError::Manifest { table: name(), reason: error.to_string() }))?;
+        let segments = segments.ok_or_else(|| external(ScanError::SnapshotTooOld { table: name() }))?;
+        let view = Arc::new(TableView { segments, deleted, ..TableView::default() });
+        let row_id = encoded.row_id.map(|name| Arc::new(row_id_field().with_name(name)));
+        let schema = Arc::new(Schema::new(table.arrow_schema().fields().iter().cloned().chain(row_id).collect::<Vec<_>>()));
+        let filters = encoded.filters.iter().map(|bytes| filter(bytes, &schema)).collect::<Result<_>>()?;
+        let statistics = source.statistics.of(&table, &schema, &view, &OwnRows::default(), || None);
+        let expected = Expected { table: Arc::new(statistics.to_inexact()), selectivity: encoded.selectivity };
+        let mut spec = ScanSpec {
+            table,
+            schema,
+            view,
+            delta: vec![],
+            own: OwnRows::default(),
+            projection: encoded.projection,
+            parts: vec![],
+            predicates: vec![],
+            batch_rows: encoded.batch_rows,
+            limit: encoded.limit,
+            tabulated: encoded.tabulated,
+            ordered: None,
+            first: None,
+            top: None,
+            pushdown: encoded.pushdown.map_or(Pushdown::Off, |always| if always { Pushdown::Always } else { Pushdown::Auto }),
+            share: None,
+        };
+        if encoded.is_ordered {
+            let ranges = KeyRanges::of(&spec, source.as_ref()).map_err(external)?;
+            let ranges = ranges.ok_or_else(|| internal_datafusion_err!("a scan in order has no ranges of its key"))?;
+            spec.ordered = Some(Arc::new(ranges.share(&row_groups)));
+        }
+        spec.share = Some(row_groups);
+        let computed = ComputedIndexes::of_worker(source, &spec.table);
+        Ok(ScanExec::try_new(spec, filters, source.clone(), encoded.partitions, expected)?.searching(computed))
+    }
+}

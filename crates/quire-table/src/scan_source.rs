@@ -1,0 +1,130 @@
+//! What a scan asks of a compute node: pages, rows that storage filters, indexes, and parts of documents.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use arrow::array::ArrayRef;
+use arrow::compute::SortOptions;
+use arrow::datatypes::Schema;
+use async_trait::async_trait;
+use datafusion::common::DataFusionError;
+use datafusion::physical_expr::PhysicalExpr;
+use quire_client::ScanReply;
+use quire_functions::functions::{MemberOfDocument, member_of_document, part_of_document, path_by_members};
+use quire_scan::{ColumnSource, Filtered, IndexSearch, PageUse, ScanCounters, ScanError, Sought, TakenMember, Tier};
+use quire_segment::Member;
+use quire_types::{ColumnDef, ColumnId, PageId, ROW_ID_COLUMN, RowFilter, SegmentMeta, SqlType, TableDef};
+
+use crate::indexes::scan_lookup::{self, external};
+use crate::page_reader::{PageColumns, decode_error, missing};
+
+/// From storage nodes' caches a page comes in 1 or 2 ms, from an object store in 10 to 50.
+const FAR: Duration = Duration::from_millis(5);
+/// Pages that storage has filtered are remembered up to so many, some 12 MB; then all are forgotten.
+const FILTERED_PAGES_MAX: usize = 500_000;
+
+#[async_trait]
+impl ColumnSource for PageColumns {
+    fn resident(&self, segment: &SegmentMeta, row_group: usize, column: &ColumnDef) -> Option<ArrayRef> {
+        self.cache().decoded_if_resident(&PageId { segment: segment.id, row_group: row_group as u32, column: column.id })
+    }
+
+    fn is_far(&self, segment: &SegmentMeta, row_group: usize, column: &ColumnDef) -> bool {
+        // a column that came later than the segment is nowhere
+        self.cache().remote_latency() >= FAR && segment.page_read(row_group, column.id).is_some_and(|read| !self.cache().has(&read.page))
+    }
+
+    async fn column(&self, segment: &Arc<SegmentMeta>, row_group: usize, column: &ColumnDef) -> Result<(ArrayRef, Tier, u64), ScanError> {
+        match self.page(segment, row_group, column.id, column.ty).await? {
+            Some(page) => Ok(page),
+            None => Ok((missing(column, segment.row_groups[row_group].rows as usize)?, Tier::Memory, 0)),
+        }
+    }
+
+    fn page_use(&self, page: PageId) -> PageUse {
+        match () {
+            () if self.cache().has(&page) => PageUse::Cached,
+            () if self.filtered.lock().contains(&page) => PageUse::Filtered,
+            () => PageUse::New,
+        }
+    }
+
+    async fn filtered(&self, filter: &RowFilter) -> Filtered {
+        {
+            let mut asked = self.filtered.lock();
+            if asked.len() >= FILTERED_PAGES_MAX {
+                asked.clear();
+            }
+            asked.extend(filter.columns.iter().map(|&(column, _)| PageId { segment: filter.segment, row_group: filter.row_group, column }));
+        }
+        let (positions, rows, moved_bytes) = match self.client.scan(filter).await {
+            ScanReply::Found { positions, rows, moved_bytes } => (positions, rows, moved_bytes),
+            ScanReply::TooMany => return Filtered::TooMany,
+            ScanReply::Declined => return Filtered::Declined,
+        };
+        if positions.is_empty() {
+            return Filtered::Rows { positions: positions.into(), columns: vec![], moved_bytes };
+        }
+        match self.row_decoder().decode(&rows) {
+            Ok(rows) if rows.num_rows() == positions.len() && rows.num_columns() == filter.columns.len() => {
+                Filtered::Rows { positions: positions.into(), columns: rows.columns().to_vec(), moved_bytes }
+            }
+            other => {
+                tracing::warn!(error = other.err().map(|error| error.to_string()), "storage has sent other rows than it was asked for");
+                Filtered::Declined
+            }
+        }
+    }
+
+    async fn row_ids(&self, segment: &Arc<SegmentMeta>, row_group: usize) -> Result<ArrayRef, ScanError> {
+        let page = self.page(segment, row_group, ROW_ID_COLUMN, SqlType::Int8).await?;
+        page.map(|(array, _, _)| array).ok_or_else(|| decode_error(format!("segment {:016x}", segment.id.0), "it has no row id column"))
+    }
+
+    async fn find(&self, search: IndexSearch<'_>, column: usize, sought: &Sought) -> Result<Option<Vec<u32>>, ScanError> {
+        scan_lookup::find(self, search, column, sought).await.map_err(external)
+    }
+
+    async fn leading(&self, search: IndexSearch<'_>, column: usize, order: SortOptions) -> Result<Option<Vec<u32>>, ScanError> {
+        scan_lookup::leading(self, search, column, order).await.map_err(external)
+    }
+
+    fn part(&self, column: &ColumnDef, expr: &Arc<dyn PhysicalExpr>) -> Option<(ColumnId, Option<TakenMember>)> {
+        let id = self.parts.id(column, part_of_document(expr)?)?;
+        let member = member_of_document(expr).filter(|_| column.ty == SqlType::Jsonb);
+        let taken = |MemberOfDocument { path, needs, given_by, is_cast, ascends }| TakenMember { path, needs, given_by, is_cast, ascends };
+        Some((id, member.map(taken)))
+    }
+
+    fn by_members(&self, condition: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Result<Option<Arc<dyn PhysicalExpr>>, DataFusionError> {
+        path_by_members(condition, schema)
+    }
+
+    fn member(&self, segment: &SegmentMeta, of: ColumnId, path: &[String]) -> Result<Option<Member>, ScanError> {
+        Ok(self.footer(segment)?.members().iter().find(|member| member.of == of && member.path == path).cloned())
+    }
+
+    fn kept(&self, segment: &SegmentMeta, row_group: usize, part: ColumnId) -> Option<ArrayRef> {
+        self.cache().decoded_if_resident(&PageId { segment: segment.id, row_group: row_group as u32, column: part })
+    }
+
+    fn keep(&self, segment: &SegmentMeta, row_group: usize, part: ColumnId, page: ArrayRef) {
+        self.cache().keep(PageId { segment: segment.id, row_group: row_group as u32, column: part }, page);
+    }
+
+    fn has_strips(&self) -> bool {
+        true
+    }
+
+    async fn few_rows(&self, search: IndexSearch<'_>, columns: &[usize], positions: &[u32]) -> Result<Option<Vec<ArrayRef>>, ScanError> {
+        scan_lookup::few_rows(self, search, columns, positions).await.map(Some).map_err(external)
+    }
+
+    fn scanned(&self, table: &TableDef, index: Option<&str>, counters: &ScanCounters) {
+        self.usage.scanned(table.id, index, counters);
+    }
+
+    fn sorted_by(&self, segment: &SegmentMeta) -> Result<Option<ColumnId>, ScanError> {
+        Ok(self.footer(segment)?.sorted_by().first().copied())
+    }
+}
