@@ -51,7 +51,7 @@ impl Lowering<'_> {
 
     fn builtin(&mut self, signature: &'static Signature, mut args: Vec<Value>, columns: &[(String, Type)], ty: Type) -> Result<Value> {
         match kernel_of(signature) {
-            Kernel::Same => self.named(signature.name, signature.returns_set, args, ty),
+            Kernel::Same | Kernel::Session => self.named(signature.name, signature.returns_set, args, ty),
             Kernel::Named(name) => self.named(name, signature.returns_set, args, ty),
             Kernel::Swapped(name) => self.kernel(name, args.into_iter().rev().collect(), ty),
             Kernel::OfTexts(name) => {

@@ -8,7 +8,7 @@ use quire_binder::tree::{Call, ExprKind, Function, Query};
 use quire_binder::{Result, SqlError, Type};
 use quire_types::Catalog;
 
-use super::table::{Kernel, is_match, kernel_of, spelled};
+use super::table::{Kernel, kernel_of, spelled};
 
 const INTRODUCTION: &str = "# Missing functions
 
@@ -105,4 +105,10 @@ pub fn missing_functions() -> String {
     }
     let rows = subjects.into_iter().map(|(subject, missing)| format!("| {subject} | {} |\n", Vec::from_iter(missing).join(", ")));
     INTRODUCTION.to_string() + &rows.collect::<String>()
+}
+
+/// Whether a text matches a pattern in which `*` stands for any text.
+fn is_match(pattern: &str, text: &str) -> bool {
+    let Some((start, rest)) = pattern.split_once('*') else { return pattern == text };
+    text.strip_prefix(start).is_some_and(|text| (0..=text.len()).any(|skipped| is_match(rest, &text[skipped..])))
 }

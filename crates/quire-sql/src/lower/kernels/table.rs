@@ -1,4 +1,4 @@
-//! The one table from a signature, of a function or of an operator's function, to its kernel.
+//! The table from a signature, of a function or of an operator's function, to its kernel.
 //!
 //! A signature needs no row if quire-functions has a function of its name, if it is a cast, or if [`crate::lower::expr`] computes its operator.
 
@@ -20,6 +20,8 @@ pub(super) enum Kernel {
     Missing,
     /// The function of the signature's own name.
     Same,
+    /// The function of the signature's own name that each session registers, because it needs the session or its catalog.
+    Session,
     Named(&'static str),
     /// A function of the two arguments in the other order.
     Swapped(&'static str),
@@ -41,10 +43,15 @@ pub(super) enum Kernel {
     Window,
 }
 
-/// Patterns are separated by blanks. A pattern is `name` or `name(type,type)`, in which `*` stands for any text. The first match counts.
+/// Each row has entries, separated by blanks, and their kernel. The entry `name(type,type)` is one overload, and `name` is all overloads
+/// that have no entry of their own. The order of the rows means nothing.
 #[rustfmt::skip]
 const KERNELS: &[(&str, Kernel)] = &[
-    ("ts_headline(*json*) hstore(record) like_escape(bytea*) unnest(tsvector) *(*xml*) xml* *(*pg_lsn*) pg_lsn", Missing),
+    // Another entry or a default kernel would apply to these, but cannot compute them.
+    ("hstore(record) like_escape(bytea,bytea) max(pg_lsn) min(pg_lsn) pg_lsn pg_lsn_eq pg_lsn_ge pg_lsn_gt pg_lsn_le pg_lsn_lt pg_lsn_ne \
+      text(xml) ts_headline(json,tsquery) ts_headline(json,tsquery,text) ts_headline(jsonb,tsquery) ts_headline(jsonb,tsquery,text) \
+      ts_headline(regconfig,json,tsquery) ts_headline(regconfig,json,tsquery,text) ts_headline(regconfig,jsonb,tsquery) \
+      ts_headline(regconfig,jsonb,tsquery,text) unnest(tsvector) xml", Missing),
     // Any type
     ("pg_typeof", Rust(special::type_of)),
     ("text", Cast),
@@ -52,14 +59,19 @@ const KERNELS: &[(&str, Kernel)] = &[
     ("enum_eq", Sql("$1 = $2")),
     ("enum_ne", Sql("$1 <> $2")),
     ("nvl ifnull", Sql("coalesce($1, $2)")),
-    ("*larger", Sql("CASE WHEN $1 > $2 THEN $1 WHEN $1 <= $2 THEN $2 END")),
-    ("*smaller", Sql("CASE WHEN $1 < $2 THEN $1 WHEN $1 >= $2 THEN $2 END")),
+    ("array_larger bpchar_larger cashlarger citext_larger date_larger enum_larger float4larger float8larger int2larger int4larger \
+      int8larger interval_larger network_larger numeric_larger oidlarger text_larger tidlarger time_larger timestamp_larger \
+      timestamptz_larger timetz_larger xid8_larger", Sql("CASE WHEN $1 > $2 THEN $1 WHEN $1 <= $2 THEN $2 END")),
+    ("array_smaller bpchar_smaller cashsmaller citext_smaller date_smaller enum_smaller float4smaller float8smaller int2smaller \
+      int4smaller int8smaller interval_smaller network_smaller numeric_smaller oidsmaller text_smaller tidsmaller time_smaller \
+      timestamp_smaller timestamptz_smaller timetz_smaller xid8_smaller", Sql("CASE WHEN $1 < $2 THEN $1 WHEN $1 >= $2 THEN $2 END")),
     ("booland_statefunc", Sql("($1::int4 & $2::int4)::bool")),
     ("boolor_statefunc", Sql("($1::int4 | $2::int4)::bool")),
     // Numbers
     ("pi random", Same),
-    ("abs(numeric) sign(numeric) ceil*(numeric) floor(numeric) round(numeric*) trunc(numeric*)", Rust(special::rounding)),
-    ("int*abs float*abs numeric_abs", Named("abs")),
+    ("abs(numeric) ceil(numeric) ceiling(numeric) floor(numeric) round(numeric) round(numeric,int4) sign(numeric) trunc(numeric) \
+      trunc(numeric,int4)", Rust(special::rounding)),
+    ("float4abs float8abs int2abs int4abs int8abs numeric_abs", Named("abs")),
     ("dpow numeric_power", Named("power")),
     ("dsqrt numeric_sqrt", Named("sqrt")),
     ("dcbrt", Named("cbrt")),
@@ -73,16 +85,16 @@ const KERNELS: &[(&str, Kernel)] = &[
     ("int8dec", Sql("$1 - 1")),
     ("cash_pl", Named("quire_money_add")),
     ("cash_mi", Named("quire_money_subtract")),
-    ("cash_mul_*", Named("quire_money_multiply")),
-    ("*_mul_cash", Swapped("quire_money_multiply")),
-    ("cash_div_*", Named("quire_money_divide")),
+    ("cash_mul_flt4 cash_mul_flt8 cash_mul_int2 cash_mul_int4 cash_mul_int8", Named("quire_money_multiply")),
+    ("flt4_mul_cash flt8_mul_cash int2_mul_cash int4_mul_cash int8_mul_cash", Swapped("quire_money_multiply")),
+    ("cash_div_cash cash_div_flt4 cash_div_flt8 cash_div_int2 cash_div_int4 cash_div_int8", Named("quire_money_divide")),
     // Bits and bytes
-    ("int*and bitand macaddr*_and", Named("quire_and_bits")),
-    ("int*xor bitxor", Named("quire_xor_bits")),
-    ("int*or bitor macaddr*_or", Named("quire_or_bits")),
-    ("int*not bitnot inetnot macaddr*_not", Named("quire_not_bits")),
-    ("int*shl", Named("quire_bits_left")),
-    ("int*shr", Named("quire_bits_right")),
+    ("bitand int2and int4and int8and macaddr8_and macaddr_and", Named("quire_and_bits")),
+    ("bitxor int2xor int4xor int8xor", Named("quire_xor_bits")),
+    ("bitor int2or int4or int8or macaddr8_or macaddr_or", Named("quire_or_bits")),
+    ("bitnot inetnot int2not int4not int8not macaddr8_not macaddr_not", Named("quire_not_bits")),
+    ("int2shl int4shl int8shl", Named("quire_bits_left")),
+    ("int2shr int4shr int8shr", Named("quire_bits_right")),
     ("bitshiftleft", Named("quire_shift_bits")),
     ("bitshiftright", Sql("$1 << (- $2)")),
     ("bitcat", Named("quire_join_bits")),
@@ -93,11 +105,14 @@ const KERNELS: &[(&str, Kernel)] = &[
     ("length(bytea,name)", Sql("length(convert_from($1, $2))")),
     ("convert", Sql("convert_to(convert_from($1, $2), $3)")),
     // citext
-    ("regexp_*(citext,*)", Rust(special::ignoring_case)),
-    ("strpos(citext,*)", Sql("strpos(lower($1::text), lower($2::text))")),
-    ("replace(citext,*)", Named("quire_citext_replace")),
-    ("split_part(citext,*)", Named("quire_citext_split_part")),
-    ("translate(citext,*)", Sql("translate(translate($1::text, lower($2::text), $3), upper($2::text), $3)")),
+    ("regexp_match(citext,citext) regexp_match(citext,citext,text) regexp_matches(citext,citext) regexp_matches(citext,citext,text) \
+      regexp_replace(citext,citext,text) regexp_replace(citext,citext,text,text) regexp_split_to_array(citext,citext) \
+      regexp_split_to_array(citext,citext,text) regexp_split_to_table(citext,citext) regexp_split_to_table(citext,citext,text)",
+     Rust(special::ignoring_case)),
+    ("strpos(citext,citext)", Sql("strpos(lower($1::text), lower($2::text))")),
+    ("replace(citext,citext,citext)", Named("quire_citext_replace")),
+    ("split_part(citext,citext,int4)", Named("quire_citext_split_part")),
+    ("translate(citext,citext,text)", Sql("translate(translate($1::text, lower($2::text), $3), upper($2::text), $3)")),
     // Text
     ("ascii btrim initcap left ltrim reverse right rtrim starts_with strpos", Same),
     ("position", Named("strpos")),
@@ -106,22 +121,23 @@ const KERNELS: &[(&str, Kernel)] = &[
     ("quote_literal", OfTexts("quote_literal")),
     ("quote_nullable", OfTexts("quote_nullable")),
     ("nameconcatoid", Sql("left($1::text, 62 - length($2::text)) || '_' || $2::text")),
-    ("*_pattern_lt enum_lt", Sql("$1 < $2")),
-    ("*_pattern_le enum_le", Sql("$1 <= $2")),
-    ("*_pattern_gt enum_gt", Sql("$1 > $2")),
-    ("*_pattern_ge enum_ge", Sql("$1 >= $2")),
+    ("bpchar_pattern_lt citext_pattern_lt enum_lt text_pattern_lt", Sql("$1 < $2")),
+    ("bpchar_pattern_le citext_pattern_le enum_le text_pattern_le", Sql("$1 <= $2")),
+    ("bpchar_pattern_gt citext_pattern_gt enum_gt text_pattern_gt", Sql("$1 > $2")),
+    ("bpchar_pattern_ge citext_pattern_ge enum_ge text_pattern_ge", Sql("$1 >= $2")),
     ("like", Sql("$1 LIKE $2")),
     ("notlike", Sql("$1 NOT LIKE $2")),
     ("like_escape", Named("quire_like_pattern")),
     ("similar_to_escape(text)", Sql("similar_to_escape($1, chr(92))")),
     ("similar_to_escape", Named("quire_similar_pattern")),
     ("similar_escape", Sql("similar_to_escape($1, coalesce($2, chr(92)))")),
-    ("*icregexeq", Named("quire_regex_imatch")),
-    ("*regexeq", Named("quire_regex_match")),
-    ("*icregexne", Sql("NOT ($1 ~* $2)")),
-    ("*regexne", Sql("NOT ($1 ~ $2)")),
+    ("bpcharicregexeq nameicregexeq texticregexeq", Named("quire_regex_imatch")),
+    ("bpcharregexeq nameregexeq textregexeq", Named("quire_regex_match")),
+    ("bpcharicregexne nameicregexne texticregexne", Sql("NOT ($1 ~* $2)")),
+    ("bpcharregexne nameregexne textregexne", Sql("NOT ($1 ~ $2)")),
     ("unaccent(regdictionary,text)", Named("quire_unaccent_by")),
     ("pg_collation_for", Rust(special::collation_for)),
+    ("quire_collated_choice quire_collated_lower quire_collated_upper quire_collation_key quire_collation_keys", Same),
     ("quire_collated_greatest quire_collated_least", Rust(special::collated_choice)),
     ("quire_min_by quire_max_by", Aggregate(A::Extreme)),
     // ltree, fuzzystrmatch and tablefunc
@@ -133,22 +149,25 @@ const KERNELS: &[(&str, Kernel)] = &[
     ("_ltree_r_isparent", Swapped("ltree_isparent")),
     ("_ltree_risparent", Named("ltree_risparent")),
     ("_ltree_r_risparent", Swapped("ltree_risparent")),
-    ("_ltq_regex *lt_q_regex", Named("ltq_regex")),
-    ("*ltq_rregex *lt_q_rregex", Swapped("ltq_regex")),
+    ("_lt_q_regex _ltq_regex lt_q_regex", Named("ltq_regex")),
+    ("_lt_q_rregex _ltq_rregex lt_q_rregex ltq_rregex", Swapped("ltq_regex")),
     ("_ltxtq_exec", Named("ltxtq_exec")),
-    ("*ltxtq_rexec", Swapped("ltxtq_exec")),
+    ("_ltxtq_rexec ltxtq_rexec", Swapped("ltxtq_exec")),
     ("text_soundex", Named("soundex")),
     // The binder turns these into calls that the session serves, wherever a statement may run queries.
-    ("crosstab* connectby", Rust(|_, name, _, _| Err(crate::SqlError::unsupported(format!("{name} in this place"))))),
+    ("connectby crosstab crosstab2 crosstab3 crosstab4",
+     Rust(|_, name, _, _| Err(crate::SqlError::unsupported(format!("{name} in this place"))))),
 
     // Text search and trigrams
-    ("to_tsvector json*_to_tsvector *to_tsquery ts_headline", Rust(super::text_search::configured)),
+    ("json_to_tsvector jsonb_to_tsvector phraseto_tsquery plainto_tsquery to_tsquery to_tsvector ts_headline websearch_to_tsquery",
+     Rust(super::text_search::configured)),
     ("get_current_ts_config", Rust(super::text_search::current_config)),
     ("ts_token_type", Columns(&["quire_token_numbers", "quire_token_aliases", "quire_token_descriptions"])),
     ("ts_match_qv", Swapped("ts_match_vq")),
     ("ts_match_tq", Sql("to_tsvector($1) @@ $2")),
     ("ts_match_tt", Sql("to_tsvector($1) @@ plainto_tsquery($2)")),
-    ("*similarity_op *word_similarity_commutator_op", Rust(super::trigrams::similar)),
+    ("similarity_op strict_word_similarity_commutator_op strict_word_similarity_op word_similarity_commutator_op word_similarity_op",
+     Rust(super::trigrams::similar)),
     ("set_limit", Sql("CASE WHEN $1 IS NOT NULL THEN set_config('pg_trgm.similarity_threshold', $1::text, false)::float4 END")),
     ("show_limit", Sql("current_setting('pg_trgm.similarity_threshold')::float4")),
     ("similarity_dist", Named("quire_text_distance")),
@@ -157,29 +176,29 @@ const KERNELS: &[(&str, Kernel)] = &[
     ("strict_word_similarity_dist_op", Named("quire_strict_word_distance")),
     ("strict_word_similarity_dist_commutator_op", Swapped("quire_strict_word_distance")),
     // Dates and times
-    ("now current_date current_time current_timestamp localtime localtimestamp statement_timestamp transaction_timestamp", Same),
+    ("now current_date current_time current_timestamp localtime localtimestamp statement_timestamp transaction_timestamp", Session),
     ("extract", Rust(special::extract)),
     ("date_part(text,date)", Sql("date_part($1, $2::timestamp)")),
     ("date_pli", Named("quire_later_day")),
     ("integer_pl_date", Swapped("quire_later_day")),
     ("date_mii", Named("quire_earlier_day")),
     ("date_mi timestamp_mi timestamptz_mi", Named("quire_timestamp_subtract")),
-    ("datetime_pl datetimetz_pl timestamp(date,time) timestamptz(date,time*)", Named("quire_at_time")),
+    ("datetime_pl datetimetz_pl timestamp(date,time) timestamptz(date,time) timestamptz(date,timetz)", Named("quire_at_time")),
     ("timedate_pl timetzdate_pl", Swapped("quire_at_time")),
     ("timestamptz_pl_interval", Named("quire_moment_plus")),
     ("timestamptz_mi_interval", Named("quire_moment_minus")),
     ("timetz_pl_interval", Named("quire_timetz_plus")),
     ("timetz_mi_interval", Sql("$1 + (- $2)")),
-    ("*_pl_interval interval_pl", Named("quire_moved")),
-    ("*_mi_interval interval_mi", Named("quire_moved_back")),
-    ("interval_pl_*", Sql("$2 + $1")),
+    ("date_pl_interval interval_pl time_pl_interval timestamp_pl_interval", Named("quire_moved")),
+    ("date_mi_interval interval_mi time_mi_interval timestamp_mi_interval", Named("quire_moved_back")),
+    ("interval_pl_date interval_pl_time interval_pl_timestamp interval_pl_timestamptz interval_pl_timetz", Sql("$2 + $1")),
     ("time_mi_time", Sql("$1::interval - $2::interval")),
     ("interval_um", Named("quire_interval_negate")),
     ("interval_mul", Named("quire_interval_multiply")),
     ("mul_d_interval", Swapped("quire_interval_multiply")),
     ("interval_div", Named("quire_interval_divide")),
-    ("overlaps(time,interval,*)", Sql("($1, $1 + $2) OVERLAPS ($3, $4)")),
-    ("overlaps(time,*,interval)", Sql("($1, $2) OVERLAPS ($3, $3 + $4)")),
+    ("overlaps(time,interval,time,interval) overlaps(time,interval,time,time)", Sql("($1, $1 + $2) OVERLAPS ($3, $4)")),
+    ("overlaps(time,time,time,interval)", Sql("($1, $2) OVERLAPS ($3, $3 + $4)")),
     // Network addresses
     ("network_sub", Named("quire_subnet")),
     ("network_sup", Swapped("quire_subnet")),
@@ -204,25 +223,28 @@ const KERNELS: &[(&str, Kernel)] = &[
     ("range(int8,int8)", Sql("generate_series($1, $2 - 1)")),
     ("range", Sql("generate_series($1, $2 - sign($3)::int8, $3)")),
     // Ranges and multiranges
-    ("*multirange(_*)", Rust(special::multirange)),
+    ("datemultirange(_daterange) int4multirange(_int4range) int8multirange(_int8range) nummultirange(_numrange) tsmultirange(_tsrange) \
+      tstzmultirange(_tstzrange)", Rust(special::multirange)),
     ("unnest(anymultirange)", Named("quire_ranges_of")),
-    ("*range_contains_elem elem_contained_by_*range", Rust(special::range_has_element)),
-    ("*range_contains*", Named("quire_range_contains")),
-    ("*range_contained_by*", Swapped("quire_range_contains")),
-    ("*range_overlaps*", Named("quire_range_overlaps")),
-    ("*range_before*", Named("quire_range_before")),
-    ("*range_after*", Swapped("quire_range_before")),
-    ("*range_overleft*", Named("quire_range_not_right")),
-    ("*range_overright*", Named("quire_range_not_left")),
-    ("*range_adjacent*", Named("quire_range_adjacent")),
-    ("*range_union", Named("quire_range_union")),
-    ("*range_intersect", Named("quire_range_common")),
-    ("*range_minus", Named("quire_range_difference")),
+    ("elem_contained_by_multirange elem_contained_by_range multirange_contains_elem range_contains_elem", Rust(special::range_has_element)),
+    ("multirange_contains_multirange multirange_contains_range range_contains range_contains_multirange", Named("quire_range_contains")),
+    ("multirange_contained_by_multirange multirange_contained_by_range range_contained_by range_contained_by_multirange",
+     Swapped("quire_range_contains")),
+    ("multirange_overlaps_multirange multirange_overlaps_range range_overlaps range_overlaps_multirange", Named("quire_range_overlaps")),
+    ("multirange_before_multirange multirange_before_range range_before range_before_multirange", Named("quire_range_before")),
+    ("multirange_after_multirange multirange_after_range range_after range_after_multirange", Swapped("quire_range_before")),
+    ("multirange_overleft_multirange multirange_overleft_range range_overleft range_overleft_multirange", Named("quire_range_not_right")),
+    ("multirange_overright_multirange multirange_overright_range range_overright range_overright_multirange",
+     Named("quire_range_not_left")),
+    ("multirange_adjacent_multirange multirange_adjacent_range range_adjacent range_adjacent_multirange", Named("quire_range_adjacent")),
+    ("multirange_union range_union", Named("quire_range_union")),
+    ("multirange_intersect range_intersect", Named("quire_range_common")),
+    ("multirange_minus range_minus", Named("quire_range_difference")),
     // Documents
-    ("json*_object_field json*_array_element", Named("quire_json_get")),
-    ("json*_object_field_text json*_array_element_text", Named("quire_json_get_text")),
-    ("json*_extract_path", Named("quire_json_path")),
-    ("json*_extract_path_text", Named("quire_json_path_text")),
+    ("json_array_element json_object_field jsonb_array_element jsonb_object_field", Named("quire_json_get")),
+    ("json_array_element_text json_object_field_text jsonb_array_element_text jsonb_object_field_text", Named("quire_json_get_text")),
+    ("json_extract_path jsonb_extract_path", Named("quire_json_path")),
+    ("json_extract_path_text jsonb_extract_path_text", Named("quire_json_path_text")),
     ("jsonb_contains", Named("quire_jsonb_contains")),
     ("jsonb_contained", Swapped("quire_jsonb_contains")),
     ("jsonb_exists", Named("quire_jsonb_has")),
@@ -239,35 +261,54 @@ const KERNELS: &[(&str, Kernel)] = &[
     ("jsonb_each_text", Columns(&["quire_rows_of_jsonb_each_text_key", "quire_rows_of_jsonb_each_text_value"])),
     ("populate_record", Sql("pg_catalog.json_populate_record($1, $2::json)")),
     ("each", Columns(&["quire_rows_of_each_key", "quire_rows_of_each_value"])),
-    ("json*_to_record* json*_populate_record*", JsonRecords),
+    ("json_populate_record json_populate_recordset json_to_record json_to_recordset jsonb_populate_record jsonb_populate_recordset \
+      jsonb_to_record jsonb_to_recordset", JsonRecords),
     // The session
-    ("current_database current_schema current_schemas current_setting current_user session_user set_config version quire_*", Same),
-    ("currval lastval nextval setval pg_get_serial_sequence pg_sequence_last_value pg_advisory_* pg_try_advisory_*", Same),
-    ("inet_client_* inet_server_* pg_backend_pid pg_client_encoding pg_conf_load_time pg_postmaster_start_time pg_is_in_recovery", Same),
-    ("pg_notify pg_listening_channels pg_notification_queue_usage pg_trigger_depth pg_export_snapshot pg_current_xact_id txid_current", Same),
-    ("pg_cancel_backend pg_terminate_backend pg_*blocking_pids pg_isolation_test_session_is_blocked", Same),
-    ("pg_stat_clear_snapshot pg_stat_force_next_flush pg_stat_get_numscans pg_stat_reset pg_stat_statements_reset", Same),
-    ("pg_sleep*", Named("pg_sleep")),
+    ("version", Same),
+    ("current_database current_schema current_schemas current_setting current_user quire_catalog_xmin quire_current_of quire_txn_id \
+      quire_txn_status quire_unindexed_rows session_user set_config", Session),
+    ("currval lastval nextval pg_advisory_lock pg_advisory_lock_shared pg_advisory_unlock pg_advisory_unlock_all \
+      pg_advisory_unlock_shared pg_advisory_xact_lock pg_advisory_xact_lock_shared pg_get_serial_sequence pg_sequence_last_value \
+      pg_try_advisory_lock pg_try_advisory_lock_shared pg_try_advisory_xact_lock pg_try_advisory_xact_lock_shared setval", Session),
+    ("inet_client_addr inet_client_port inet_server_addr inet_server_port pg_backend_pid pg_client_encoding pg_conf_load_time \
+      pg_is_in_recovery pg_postmaster_start_time", Session),
+    ("pg_notify pg_listening_channels pg_notification_queue_usage pg_trigger_depth pg_export_snapshot pg_current_xact_id txid_current",
+     Session),
+    ("pg_blocking_pids pg_cancel_backend pg_isolation_test_session_is_blocked pg_safe_snapshot_blocking_pids pg_terminate_backend",
+     Session),
+    ("pg_stat_clear_snapshot pg_stat_force_next_flush pg_stat_get_numscans pg_stat_reset pg_stat_statements_reset", Session),
+    ("pg_sleep pg_sleep_for pg_sleep_until", Named("pg_sleep")),
     ("getpgusername", Named("current_user")),
     // Transaction ids do not wrap around here, so none grows old.
     ("age(xid) mxid_age", Sql("CASE WHEN $1 IS NOT NULL THEN 0 END")),
     // The catalogs
     ("pg_size_pretty(numeric)", Sql("pg_size_pretty($1::int8)")),
-    ("pg_database_size pg_indexes_size pg_relation_size pg_table_size pg_total_relation_size pg_size_pretty pg_relation_filepath", Same),
-    ("acldefault has_*_privilege pg_has_role pg_get_userbyid row_security_active pg_*_is_visible pg_*_is_updatable", Same),
-    ("format_type *_description pg_get_*def pg_get_expr pg_get_function_* pg_get_statisticsobjdef_* pg_partition_root", Same),
-    ("to_regclass to_regnamespace to_regproc to_regprocedure to_regrole to_regtype pg_my_temp_schema pg_is_other_temp_schema", Same),
-    ("getdatabaseencoding pg_char_to_encoding pg_encoding_to_char pg_tablespace_location", Same),
-    ("pg_index_column_has_property pg_relation_is_publishable", Same),
+    ("pg_database_size pg_indexes_size pg_relation_size pg_table_size pg_total_relation_size pg_size_pretty pg_relation_filepath", Session),
+    ("acldefault has_any_column_privilege has_column_privilege has_database_privilege has_foreign_data_wrapper_privilege \
+      has_function_privilege has_language_privilege has_parameter_privilege has_schema_privilege has_sequence_privilege \
+      has_server_privilege has_table_privilege has_tablespace_privilege has_type_privilege pg_collation_is_visible \
+      pg_column_is_updatable pg_conversion_is_visible pg_function_is_visible pg_get_userbyid pg_has_role pg_opclass_is_visible \
+      pg_operator_is_visible pg_opfamily_is_visible pg_relation_is_updatable pg_statistics_obj_is_visible pg_table_is_visible \
+      pg_ts_config_is_visible pg_ts_dict_is_visible pg_ts_parser_is_visible pg_ts_template_is_visible pg_type_is_visible \
+      row_security_active", Session),
+    ("col_description format_type obj_description pg_get_constraintdef pg_get_expr pg_get_function_arg_default pg_get_function_arguments \
+      pg_get_function_identity_arguments pg_get_function_result pg_get_function_sqlbody pg_get_functiondef pg_get_indexdef \
+      pg_get_partition_constraintdef pg_get_partkeydef pg_get_ruledef pg_get_statisticsobjdef pg_get_statisticsobjdef_columns \
+      pg_get_statisticsobjdef_expressions pg_get_triggerdef pg_get_viewdef pg_partition_root shobj_description", Session),
+    ("to_regclass to_regnamespace to_regproc to_regprocedure to_regrole to_regtype pg_my_temp_schema pg_is_other_temp_schema", Session),
+    ("getdatabaseencoding pg_char_to_encoding pg_encoding_to_char pg_tablespace_location", Session),
+    ("pg_index_column_has_property pg_relation_is_publishable", Session),
     ("oidvectortypes", Sql("array_to_string($1::oid[]::regtype[], ', ')")),
     ("pg_partition_ancestors", Named("quire_partition_ancestors")),
-    ("pg_partition_tree", Columns(&["quire_partition_tables", "quire_partition_parents", "quire_partition_leaves", "quire_partition_levels"])),
+    ("pg_partition_tree",
+     Columns(&["quire_partition_tables", "quire_partition_parents", "quire_partition_leaves", "quire_partition_levels"])),
     ("aclexplode", Columns(&["quire_acl_grantor", "quire_acl_grantee", "quire_acl_privilege_type", "quire_acl_is_grantable"])),
     ("pg_options_to_table", Columns(&["quire_option_name", "quire_option_value"])),
     ("pg_get_keywords", Rust(special::keywords)),
     // Aggregates
     ("count", Aggregate(A::Count)),
-    ("sum(money) bit_and bit_or bit_xor bool_and bool_or every stddev* var_* variance corr covar_* regr_*", Aggregate(A::Registered)),
+    ("bit_and bit_or bit_xor bool_and bool_or corr covar_pop covar_samp every regr_avgx regr_avgy regr_count regr_intercept regr_r2 \
+      regr_slope regr_sxx regr_sxy regr_syy stddev stddev_pop stddev_samp sum(money) var_pop var_samp variance", Aggregate(A::Registered)),
     ("sum(interval) avg(interval)", Aggregate(A::IntervalSum)),
     ("sum avg", Aggregate(A::Sum)),
     ("min max", Aggregate(A::Extreme)),
@@ -280,20 +321,25 @@ const KERNELS: &[(&str, Kernel)] = &[
     ("range_intersect_agg", Aggregate(A::Gathered { each: None, all: Some("quire_range_intersect_agg") })),
     ("string_agg", Aggregate(A::Joined)),
     ("mode percentile_cont percentile_disc", Aggregate(A::OrderedSet)),
-    ("*rank(any) cume_dist(any)", Aggregate(A::Hypothetical)),
+    ("cume_dist(any) dense_rank(any) percent_rank(any) rank(any)", Aggregate(A::Hypothetical)),
 ];
 
-/// The table is searched once for each signature that is used.
+fn entries() -> impl Iterator<Item = (&'static str, Kernel)> {
+    KERNELS.iter().flat_map(|(entries, kernel)| entries.split(' ').map(move |entry| (entry, *kernel)))
+}
+
+/// The kernel that the table gives a signature, or else its default kernel.
 pub(super) fn kernel_of(signature: &'static Signature) -> Kernel {
     static FOUND: LazyLock<HashMap<&Signature, OnceLock<Kernel>>> =
         LazyLock::new(|| builtins::functions().iter().map(|signature| (signature, OnceLock::new())).collect());
-    *FOUND[signature].get_or_init(|| search(signature))
+    *FOUND[signature].get_or_init(|| find_kernel(signature))
 }
 
-fn search(signature: &'static Signature) -> Kernel {
-    let (name, spelled) = (signature.name, spelled(signature));
-    let is_meant = |pattern: &str| is_match(pattern, if pattern.contains('(') { &spelled } else { name });
-    if let Some((_, kernel)) = KERNELS.iter().find(|(patterns, _)| patterns.split(' ').any(is_meant)) {
+/// The kernel that the table gives a signature, or else its default kernel.
+fn find_kernel(signature: &'static Signature) -> Kernel {
+    static BY_ENTRY: LazyLock<HashMap<&str, Kernel>> = LazyLock::new(|| entries().collect());
+    let name = signature.name;
+    if let Some(kernel) = BY_ENTRY.get(spelled(signature).as_str()).or_else(|| BY_ENTRY.get(name)) {
         return *kernel;
     }
     let own = if signature.returns_set { scalar_function(&format!("quire_rows_of_{name}")) } else { scalar_function(name) };
@@ -324,20 +370,18 @@ pub(super) fn spelled(signature: &Signature) -> String {
     format!("{}({})", signature.name, signature.arguments.iter().map(|ty| type_name(*ty)).collect::<Vec<_>>().join(","))
 }
 
-pub(super) fn is_match(pattern: &str, text: &str) -> bool {
-    let Some((start, rest)) = pattern.split_once('*') else { return pattern == text };
-    text.strip_prefix(start).is_some_and(|text| (0..=text.len()).any(|skipped| is_match(rest, &text[skipped..])))
-}
-
 #[cfg(test)]
 mod tests {
+    use std::collections::HashSet;
+
     use super::*;
 
     #[test]
-    fn every_pattern_names_a_signature() {
-        let all: Vec<String> = builtins::functions().iter().flat_map(|signature| [signature.name.into(), spelled(signature)]).collect();
-        for pattern in KERNELS.iter().flat_map(|(patterns, _)| patterns.split(' ')) {
-            assert!(all.iter().any(|text| is_match(pattern, text)), "{pattern}");
+    fn every_entry_names_a_signature_and_occurs_once() {
+        let mut unused: HashSet<String> =
+            builtins::functions().iter().flat_map(|signature| [signature.name.into(), spelled(signature)]).collect();
+        for (entry, _) in entries() {
+            assert!(unused.remove(entry), "{entry}");
         }
     }
 }
