@@ -1,10 +1,11 @@
 //! Parses SQL text into syntax trees. Nothing here looks up a name, chooses a type or uses DataFusion.
 //!
 //! [`parse`] is the entry point. [`tokens`] splits a text into statements. Statements that sqlparser lacks are parsed in [`statements`].
-//! For all others, [`rewrite`] changes the tokens into a form that sqlparser accepts, and [`marks`] carry the meaning that this form cannot
+//! For all others, `rewrite` changes the tokens into a form that sqlparser accepts, and [`marks`] carry the meaning that this form cannot
 //! express. `clauses` then rejects the syntax of other databases, which sqlparser also accepts.
 #![forbid(unsafe_code)]
 
+pub mod calls;
 mod clauses;
 pub mod depth_limit;
 pub mod dialect;
@@ -15,7 +16,7 @@ pub mod marks;
 pub mod option_values;
 pub mod outline;
 pub mod parse;
-pub mod rewrite;
+mod rewrite;
 pub mod short_texts;
 pub mod source_text;
 pub mod statements;

@@ -61,7 +61,7 @@ impl Binder<'_> {
                 FunctionArg::ExprNamed { operator, .. } => return Err(syntax_error(operator)),
             };
             let value = self.call_argument(value)?;
-            args.is_variadic = name.as_deref() == Some(marks::VARIADIC);
+            args.is_variadic = marks::is_variadic(argument);
             match name.filter(|_| !args.is_variadic) {
                 // JDBC passes a parameter of type `void` for each OUT argument.
                 None if value.ty == Type::VOID && matches!(value.kind, ExprKind::Parameter(_)) => continue,

@@ -105,7 +105,7 @@ impl<'a> Printer<'a> {
             };
             match name.filter(|_| call.form.named.contains(&place)) {
                 _ if ends_with_array(call) && place + 1 == call.args.len() => match printer.is_stored() {
-                    true => format!("\"{}\" => {text}", marks::VARIADIC),
+                    true => marks::print_variadic(&text),
                     false => format!("VARIADIC {text}"),
                 },
                 Some(name) => format!("{} => {text}", printer.name(name)),

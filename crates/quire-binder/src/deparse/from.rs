@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use quire_syntax::marks;
 use quire_types::{SchemaId, TableId, ViewRead};
 
 use super::{Printer, Referent, Style, looks_like_call, when};
@@ -169,7 +170,7 @@ impl<'a> Printer<'a> {
         let is_found = first == Some(schema) && self.env.external_relation(Some("pg_catalog"), name).is_none();
         let text = self.qualified(self.schema_name(schema), name, is_found);
         let text = match source {
-            Source::Table(table) if table.only && self.style == Style::Legacy => text + " WITH ORDINALITY",
+            Source::Table(table) if table.only && self.style == Style::Legacy => marks::print_only(&text),
             Source::Table(table) if table.only => format!("ONLY {text}"),
             _ => text,
         };

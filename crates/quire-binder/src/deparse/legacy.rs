@@ -2,7 +2,7 @@
 //! They hand the text to DataFusion without resolving it again.
 
 use quire_syntax::marks;
-use quire_types::{LockMode, SqlType, TextObjectKind, TypeId};
+use quire_types::{SqlType, TextObjectKind, TypeId};
 
 use super::calls::ends_with_array;
 use super::{Printer, Referent, Style, when};
@@ -126,10 +126,7 @@ impl<'a> Printer<'a> {
 
     /// The words between FOR and the name of a locked relation.
     pub(super) fn lock_of(&self, lock: RowLock) -> String {
-        match (self.style, lock.mode) {
-            (Style::Legacy, LockMode::ForKeyShare) => format!("SHARE OF \"{}\".", marks::KEY_LOCK),
-            (Style::Legacy, LockMode::ForNoKeyUpdate) => format!("UPDATE OF \"{}\".", marks::KEY_LOCK),
-            _ => format!("{} OF ", lock.strength()),
-        }
+        let marked = if self.style == Style::Legacy { marks::print_key_lock(lock.mode) } else { None };
+        marked.unwrap_or_else(|| format!("{} OF ", lock.strength()))
     }
 }

@@ -11,7 +11,7 @@ use std::collections::{HashMap, HashSet};
 
 pub use calls::looks_like_call;
 use quire_error::quoted;
-use quire_syntax::marks::RETURNED;
+use quire_syntax::marks;
 use quire_types::{Catalog, Collation, FunctionBody, FunctionDef, SchemaId, SqlType, TextObjectKind, ViewRead};
 
 use crate::stored::{Site, joined};
@@ -141,7 +141,7 @@ impl<'a> Printer<'a> {
         }
         if let [Statement::Query(query)] = statements
             && let (Body::Select(select), [column]) = (&query.body, query.columns.as_slice())
-            && column.name == RETURNED
+            && marks::is_return_value(&column.name)
         {
             self.is_flat = true;
             self.declare_computed(select);

@@ -1,5 +1,7 @@
 //! Queries and their clauses.
 
+use quire_syntax::marks;
+
 use super::calls::direction;
 use super::{BREAK, Printer, Referent, STEP, Style, when};
 use crate::tree::{
@@ -221,7 +223,7 @@ impl<'a> Printer<'a> {
         let mut text = format!("{}{keys}{}", when(!keys.is_empty(), &self.keyword("ORDER BY", 1)), self.clause("OFFSET", 0, &query.offset));
         text += &match &query.limit {
             Some(count) if query.with_ties && self.is_stored() => {
-                format!(" LIMIT {}({})", quire_syntax::marks::WITH_TIES, self.hidden(count))
+                format!(" {}", marks::print_limit_with_ties(&self.hidden(count)))
             }
             Some(count) if query.with_ties => format!("{}({}) ROWS WITH TIES", self.keyword("FETCH FIRST", 0), self.hidden(count)),
             Some(count) if count.as_constant() == Some(&Constant::Null) && !self.is_stored() => self.keyword("LIMIT", 0) + "ALL",

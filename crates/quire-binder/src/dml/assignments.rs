@@ -3,9 +3,9 @@
 use quire_error::sqlstate;
 use quire_syntax::identifiers::{fold, without_parentheses};
 use quire_syntax::marks;
-use sqlparser::ast::{self, AccessExpr, Subscript};
+use sqlparser::ast::{self, AccessExpr};
 
-use super::{definition, marked_arguments, quoted_text};
+use super::definition;
 use crate::expr::{is_default, start};
 use crate::names::position;
 use crate::tree::{Assignments, Column, DEFAULT, Expr, ExprKind, Position, Relation, Step, SubqueryKind};
@@ -40,17 +40,12 @@ impl Binder<'_> {
         };
         let mut steps = vec![];
         for part in parts {
-            match part.value.strip_prefix(marks::INSERTED_PART) {
-                Some(call) => steps.extend(subscripted(&self.marked_expression(&format!("{call}, NULL)"))?).0),
+            match marks::inserted_subscripts(part)? {
+                Some(subscripts) => steps.extend(subscripts),
                 None => steps.push(AccessExpr::Dot(ast::Expr::Identifier(part.clone()))),
             }
         }
         Ok(Destination { column, steps, at })
-    }
-
-    /// Parses the text within a mark.
-    pub(super) fn marked_expression(&self, sql: &str) -> Result<ast::Expr> {
-        self.env.parse_expression(sql).map_err(SqlError::without_place)
     }
 
     fn value_or_default(&mut self, value: &ast::Expr) -> Result<Expr> {
@@ -92,7 +87,7 @@ impl Binder<'_> {
         for ast::Assignment { target, value } in list {
             match target {
                 ast::AssignmentTarget::ColumnName(name) => {
-                    let (subscripts, value) = subscripted(value);
+                    let (subscripts, value) = marks::assigned_subscripts(value);
                     given.push((name, subscripts, self.value_or_default(value)?));
                 }
                 ast::AssignmentTarget::Tuple(names) => {
@@ -166,18 +161,4 @@ fn row_fields(call: &ast::Function) -> Result<Vec<ast::Expr>> {
         _ => Err(refused()),
     };
     list.args.iter().map(field).collect()
-}
-
-/// Takes a [`marks::PART`] or a [`marks::SLICE`] apart into the subscripts and the value. Any other value has no subscripts.
-fn subscripted(value: &ast::Expr) -> (Vec<AccessExpr>, &ast::Expr) {
-    if let Some([indexes @ .., value]) = marked_arguments(value, marks::PART).as_deref() {
-        return (indexes.iter().map(|index| AccessExpr::Subscript(Subscript::Index { index: (*index).clone() })).collect(), *value);
-    }
-    let arguments = marked_arguments(value, marks::SLICE);
-    let Some([letters, bounds @ .., value]) = arguments.as_deref() else { return (vec![], value) };
-    let mut bounds = bounds.iter().copied().cloned();
-    let mut bound = |letter: u8| if letter == b'-' { None } else { bounds.next() };
-    let slice =
-        |pair: &[u8]| AccessExpr::Subscript(Subscript::Slice { lower_bound: bound(pair[0]), upper_bound: bound(pair[1]), stride: None });
-    (quoted_text(letters).unwrap_or_default().as_bytes().chunks_exact(2).map(slice).collect(), *value)
 }

@@ -2,12 +2,12 @@
 
 use quire_error::sqlstate;
 use quire_syntax::identifiers::split;
-use quire_syntax::marks;
+use quire_syntax::marks::{self, ConflictElement};
 use sqlparser::ast;
 
 use super::assignments::Destination;
-use super::{hidden_column_in, quoted_text};
-use crate::tree::{Action, Body, Change, ConflictTarget, ConflictUpdate, Expr, HiddenColumn, Insert, OnConflict, Overriding, Relation};
+use super::hidden_column_in;
+use crate::tree::{Action, Body, Change, ConflictTarget, ConflictUpdate, Expr, HiddenColumn, Insert, OnConflict, Relation};
 use crate::{Binder, Clause, Result, SqlError, Type, Visibility};
 
 /// The columns of an INSERT.
@@ -34,9 +34,7 @@ impl ColumnList<'_> {
 impl Binder<'_> {
     pub(super) fn insert_statement(&mut self, insert: &ast::Insert) -> Result<Change> {
         let ast::TableObject::TableName(name) = &insert.table else { return Err(SqlError::unsupported("INSERT INTO a function or query")) };
-        let alias = insert.table_alias.as_ref().map(|alias| &alias.alias);
-        let mark = insert.partitioned.iter().flatten().find_map(quoted_text).or(alias.map(|alias| alias.value.as_str()));
-        let target = self.changed_relation(name, alias.filter(|alias| overriding(&alias.value).is_none()), false)?;
+        let target = self.changed_relation(name, marks::insert_alias(insert), false)?;
         self.set_visibility(target.id, Visibility::Hidden);
         let list = self.inserted_columns(&target, &insert.columns)?;
         let rows = match insert.source.as_deref() {
@@ -54,7 +52,7 @@ impl Binder<'_> {
             None => None,
         };
         let returning = self.returning(insert.returning.as_deref())?;
-        Ok(Change { returning, ..Change::new(target, Action::Insert(Insert { overriding: mark.and_then(overriding), ..rows }, conflict)) })
+        Ok(Change { returning, ..Change::new(target, Action::Insert(Insert { overriding: marks::overriding(insert), ..rows }, conflict)) })
     }
 
     /// The columns that a list names; all of them if the list is empty.
@@ -173,25 +171,17 @@ impl Binder<'_> {
     fn conflict_index(&mut self, names: &[ast::Ident]) -> Result<ConflictTarget> {
         let (mut keys, mut predicate) = (vec![], None);
         for name in names {
-            if let Some(sql) = name.value.strip_prefix(marks::CONFLICT_WHERE) {
-                let condition = self.marked_expression(sql)?;
-                predicate = Some(self.condition(&condition, Clause::IndexPredicate, "WHERE").map_err(SqlError::without_place)?);
-            } else if let Some(sql) = name.value.strip_prefix(marks::CONFLICT_KEY) {
-                let key = self.marked_expression(sql)?;
-                keys.push(self.expr_in(&key, Clause::IndexExpression).map_err(SqlError::without_place)?);
-            } else {
-                keys.push(self.column(std::slice::from_ref(name))?);
+            match marks::conflict_element(name)? {
+                ConflictElement::Predicate(condition) => {
+                    predicate = Some(self.condition(&condition, Clause::IndexPredicate, "WHERE").map_err(SqlError::without_place)?);
+                }
+                ConflictElement::Expression(key) => {
+                    keys.push(self.expr_in(&key, Clause::IndexExpression).map_err(SqlError::without_place)?)
+                }
+                ConflictElement::Column => keys.push(self.column(std::slice::from_ref(name))?),
             }
         }
         Ok(ConflictTarget::Index { keys, predicate })
-    }
-}
-
-fn overriding(mark: &str) -> Option<Overriding> {
-    match mark {
-        marks::OVERRIDING_SYSTEM => Some(Overriding::System),
-        marks::OVERRIDING_USER => Some(Overriding::User),
-        _ => None,
     }
 }
 

@@ -4,7 +4,6 @@ use quire_error::sqlstate;
 use quire_syntax::marks;
 use sqlparser::ast;
 
-use super::is_mark;
 use crate::tree::{Action, Change, FromItem, MergeAction, MergeClause, Relation, Source};
 use crate::{Binder, Clause, Result, SqlError, Visibility};
 
@@ -34,18 +33,13 @@ impl Binder<'_> {
 
     fn merge_action(&mut self, action: &ast::MergeAction, target: &Relation) -> Result<MergeAction> {
         let insert = match action {
+            _ if marks::is_do_nothing(action) => return Ok(MergeAction::Nothing),
             ast::MergeAction::Insert(insert) => insert,
             ast::MergeAction::Delete { .. } => return Ok(MergeAction::Delete),
-            ast::MergeAction::Update(update) => {
-                return match update.assignments.first().map(|assignment| &assignment.target) {
-                    Some(ast::AssignmentTarget::ColumnName(name)) if is_mark(name, marks::DO_NOTHING) => Ok(MergeAction::Nothing),
-                    _ => self.assignments(target, &update.assignments).map(MergeAction::Update),
-                };
-            }
+            ast::MergeAction::Update(update) => return self.assignments(target, &update.assignments).map(MergeAction::Update),
         };
         let new = match (insert.columns.as_slice(), &insert.kind) {
-            ([name], _) if is_mark(name, marks::DO_NOTHING) => return Ok(MergeAction::Nothing),
-            ([name], _) if is_mark(name, marks::DEFAULT_VALUES) => self.inserted_columns(target, &[])?.insert(vec![vec![]]),
+            _ if marks::is_default_values(action) => self.inserted_columns(target, &[])?.insert(vec![vec![]]),
             (names, ast::MergeInsertKind::Values(values)) if values.rows.len() == 1 => {
                 let list = self.inserted_columns(target, names)?;
                 self.inserted_values(&list, values)?

@@ -19,9 +19,8 @@ use quire_types::TableDef;
 use sqlparser::ast;
 
 pub use self::arbiter::BoundIndex;
-use crate::names::position;
 use crate::tree::walk::Node;
-use crate::tree::{Action, Change, Expr, HiddenColumn, Id, Relation, Returning, Source};
+use crate::tree::{Action, CURRENT_OF, Change, Expr, HiddenColumn, Id, Position, Relation, Returning, Source};
 use crate::{Binder, Clause, Result, SqlError, Type};
 
 impl Binder<'_> {
@@ -77,10 +76,10 @@ impl Binder<'_> {
     }
 
     fn changed_factor(&mut self, factor: &ast::TableFactor) -> Result<Relation> {
-        let ast::TableFactor::Table { name, alias, with_ordinality: only, .. } = factor else {
+        let ast::TableFactor::Table { name, alias, .. } = factor else {
             return Err(SqlError::syntax("a table's name is expected"));
         };
-        self.changed_relation(name, alias.as_ref().map(|alias| &alias.name), *only)
+        self.changed_relation(name, alias.as_ref().map(|alias| &alias.name), marks::is_only(factor))
     }
 
     /// Puts the table or view that a statement changes in scope.
@@ -98,10 +97,8 @@ impl Binder<'_> {
 
     /// The WHERE of an UPDATE or a DELETE, which may be CURRENT OF.
     fn change_filter(&mut self, filter: &ast::Expr, target: &Relation) -> Result<Expr> {
-        let (ast::Expr::Function(call), Some(arguments)) = (filter, marked_arguments(filter, marks::CURRENT_OF)) else {
-            return self.condition(filter, Clause::Where, "WHERE");
-        };
-        let (name, at) = (arguments.first().and_then(|name| quoted_text(name)).unwrap_or_default(), position(&call.name));
+        let Some((name, span)) = marks::current_of(filter) else { return self.condition(filter, Clause::Where, "WHERE") };
+        let at = Position::from(span);
         let variable = match self.options.variables {
             Some(variables) => variables.find(self, &[name.to_string()], at)?,
             None => None,
@@ -111,7 +108,7 @@ impl Binder<'_> {
             None => Expr::text(name, Type::TEXT),
         };
         let table = self.cast(target.hidden(HiddenColumn::TableOid), Type::INT8)?;
-        self.call(marks::CURRENT_OF, vec![cursor, table, target.hidden(HiddenColumn::RowId)], at)
+        self.call(CURRENT_OF, vec![cursor, table, target.hidden(HiddenColumn::RowId)], at)
     }
 
     fn returning(&mut self, items: Option<&[ast::SelectItem]>) -> Result<Option<Returning>> {
@@ -173,25 +170,4 @@ fn hidden_column_in<'e>(values: impl IntoIterator<Item = &'e Expr>, relation: &R
         });
     }
     found
-}
-
-/// The arguments of a call that is this mark.
-fn marked_arguments<'e>(expr: &'e ast::Expr, mark: &str) -> Option<Vec<&'e ast::Expr>> {
-    let ast::Expr::Function(ast::Function { name, args: ast::FunctionArguments::List(list), .. }) = expr else { return None };
-    let argument = |argument: &'e ast::FunctionArg| match argument {
-        ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(expr)) => Some(expr),
-        _ => None,
-    };
-    is_mark(name, mark).then(|| list.args.iter().map(argument).collect())?
-}
-
-fn is_mark(name: &ast::ObjectName, mark: &str) -> bool {
-    matches!(name.0.as_slice(), [ast::ObjectNamePart::Identifier(name)] if name.value == mark)
-}
-
-fn quoted_text(expr: &ast::Expr) -> Option<&str> {
-    match expr {
-        ast::Expr::Value(ast::ValueWithSpan { value: ast::Value::SingleQuotedString(text), .. }) => Some(text),
-        _ => None,
-    }
 }

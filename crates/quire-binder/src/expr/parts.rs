@@ -59,11 +59,11 @@ impl Binder<'_> {
                     is_slice = true;
                     [bound(lower_bound.as_ref())?, bound(upper_bound.as_ref())?]
                 }
-                AccessExpr::Dot(other) => match field_word(access).map(fold).ok_or_else(|| syntax_error(other))? {
-                    name if name == marks::ALL_FIELDS => {
+                AccessExpr::Dot(other) => match field_word(access).ok_or_else(|| syntax_error(other))? {
+                    field if marks::is_all_fields(field) => {
                         return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "row expansion via \"*\" is not supported here"));
                     }
-                    name => return Ok(Step::Field(0, name)),
+                    field => return Ok(Step::Field(0, fold(field))),
                 },
             });
         }

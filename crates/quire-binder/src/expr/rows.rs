@@ -97,7 +97,7 @@ impl Binder<'_> {
         let (root, steps) = match without_parentheses(written) {
             ast::Expr::QualifiedWildcard(relation, _) => return self.relation_columns(&words(relation)).map(Some),
             ast::Expr::CompoundFieldAccess { root, access_chain } => match &access_chain[..] {
-                [steps @ .., AccessExpr::Dot(ast::Expr::Identifier(last))] if last.value == marks::ALL_FIELDS => (root, steps),
+                [steps @ .., AccessExpr::Dot(ast::Expr::Identifier(last))] if marks::is_all_fields(last) => (root, steps),
                 _ => return Ok(None),
             },
             _ => return Ok(None),

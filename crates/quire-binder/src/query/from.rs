@@ -2,6 +2,7 @@
 
 use quire_error::sqlstate;
 use quire_syntax::identifiers::{fold, syntax_error};
+use quire_syntax::marks;
 use sqlparser::ast::{self, TableAlias, TableFactor, TableSampleKind, TableSampleMethod};
 
 use super::UNNAMED;
@@ -49,9 +50,8 @@ impl Binder<'_> {
             TableFactor::Table { name, alias, args: None, .. } if let Some(call) = self.keyword_table_call(name)? => {
                 self.function_relation(vec![call], alias.as_ref(), false)
             }
-            // Behind a table, WITH ORDINALITY is the mark for ONLY.
-            TableFactor::Table { name, alias, args: None, with_ordinality: only, sample, .. } => {
-                let (mut relation, item) = self.named_relation(name, alias.as_ref(), *only)?;
+            TableFactor::Table { name, alias, args: None, sample, .. } => {
+                let (mut relation, item) = self.named_relation(name, alias.as_ref(), marks::is_only(factor))?;
                 if let Some(TableSampleKind::BeforeTableAlias(sample) | TableSampleKind::AfterTableAlias(sample)) = sample {
                     self.sample_table(&mut relation, sample, position(name))?;
                 }

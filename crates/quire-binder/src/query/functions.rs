@@ -1,13 +1,14 @@
 //! Functions in FROM: one call, `unnest` of several arrays, or ROWS FROM.
 
 use quire_error::sqlstate;
+use quire_syntax::calls::{arguments_of, plain_arguments};
 use quire_syntax::errors::AtSpan;
 use quire_syntax::identifiers::{fold, is_named, split, syntax_error};
 use quire_syntax::marks;
-use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, TableAlias};
+use sqlparser::ast::{self, FunctionArg, TableAlias};
 
+use super::rename_columns;
 use super::select::check_width;
-use super::{arguments_of, plain_argument, plain_arguments, rename_columns};
 use crate::expr::start;
 use crate::scope::Item;
 use crate::tree::{Expr, ExprKind, Relation, Source, TableFunction};
@@ -25,20 +26,18 @@ impl Binder<'_> {
         if is_named(name, "unnest") && args.len() > 1 {
             return self.unnest_calls(plain_arguments(args)?);
         }
-        if !is_named(name, marks::ROWS_FROM) {
+        if !marks::is_rows_from(name) {
             return Ok(vec![TableCall { expr: self.function_call(name, args)?, name: split(name)?.1, defined: vec![] }]);
         }
         let mut calls = vec![];
         for item in plain_arguments(args)? {
-            let (call, list) = match arguments_of(item, marks::DEFINITION_LIST) {
-                Some([call, list @ ..]) => (plain_argument(call).unwrap_or(item), list),
-                _ => (item, [].as_slice()),
-            };
+            let (call, list) = marks::rows_from_function(item);
             match arguments_of(call, "unnest") {
                 Some(arrays @ [_, _, ..]) if list.is_empty() => calls.extend(self.unnest_calls(plain_arguments(arrays)?)?),
                 _ => {
                     let expr = self.expr(call).and_then(|value| self.resolve_unknown(value))?;
-                    let defined = list.iter().map(|column| self.marked_definition(column)).collect::<Result<_>>()?;
+                    let defined = list.into_iter().map(|column| column.and_then(|(name, ty)| Ok((name, self.type_name(ty)?))));
+                    let defined = defined.collect::<Result<_>>()?;
                     calls.push(TableCall { name: self.column_name(call), expr, defined });
                 }
             }
@@ -55,15 +54,6 @@ impl Binder<'_> {
             return Ok(None);
         }
         Ok(Some(TableCall { name: fold(word), expr: self.expr(&ast::Expr::Identifier(word.clone()))?, defined: vec![] }))
-    }
-
-    fn marked_definition(&mut self, column: &FunctionArg) -> Result<(String, Type)> {
-        match column {
-            FunctionArg::Named { name, arg: FunctionArgExpr::Expr(ast::Expr::Cast { data_type, .. }), .. } => {
-                Ok((fold(name), self.type_name(data_type)?))
-            }
-            other => Err(syntax_error(other)),
-        }
     }
 
     pub(super) fn unnest_calls(&mut self, arrays: Vec<&ast::Expr>) -> Result<Vec<TableCall>> {

@@ -3,13 +3,13 @@
 use std::collections::{BTreeSet, HashSet};
 
 use quire_error::sqlstate;
+use quire_syntax::calls::{arguments_of, plain_arguments};
 use quire_syntax::identifiers::{fold, without_parentheses};
 use quire_syntax::marks;
 use sqlparser::ast;
 
 use super::aggregates::key_of;
 use super::select::{TargetList, check_width};
-use super::{arguments_of, plain_arguments};
 use crate::expr::start;
 use crate::scope::ValueKind;
 use crate::tree::{Expr, Grouping, GroupingSet, Id};
@@ -36,11 +36,8 @@ impl Binder<'_> {
     ) -> Result<(Option<Grouping>, Vec<(usize, Id)>)> {
         let mut keys = Keys { binder: self, targets, keys: vec![], grouped_targets: vec![] };
         let (is_distinct, items) = match written {
-            ast::GroupByExpr::Expressions(items, _) => match items.as_slice() {
-                [] => return Ok((None, vec![])),
-                [ast::Expr::Identifier(mark), items @ ..] if mark.value == marks::DISTINCT_SETS => (true, items),
-                items => (false, items),
-            },
+            ast::GroupByExpr::Expressions(items, _) if items.is_empty() => return Ok((None, vec![])),
+            ast::GroupByExpr::Expressions(items, _) => marks::grouping_keys(items),
             ast::GroupByExpr::All(_) => keys.add_plain_targets().map(|()| (false, [].as_slice()))?,
         };
         let mut written_sets = items.iter().map(|item| keys.item(item)).collect::<Result<Vec<_>>>()?;

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use quire_error::sqlstate;
-use quire_syntax::identifiers::{fold, idents, syntax_error};
+use quire_syntax::identifiers::{fold, syntax_error};
 use quire_syntax::marks;
 use sqlparser::ast::{self, JoinConstraint, JoinOperator};
 
@@ -87,20 +87,15 @@ impl Binder<'_> {
                 self.scope.level_mut().sight = Sight::All;
             }
             JoinConstraint::Natural => self.merge_columns(join, None, sides)?,
-            JoinConstraint::Using(names) => match names.iter().flat_map(idents).map(fold).collect::<Vec<_>>().as_slice() {
-                [names @ .., mark, alias] if mark == marks::USING_ALIAS => {
-                    self.merge_columns(join, Some(names.to_vec()), sides)?;
-                    let merged = Item {
-                        name: Some(alias.clone()),
-                        columns: join.using.clone(),
-                        visibility: Visibility::Qualified,
-                        ..Item::default()
-                    };
+            JoinConstraint::Using(list) => {
+                let (names, alias) = marks::using_columns(list);
+                self.merge_columns(join, Some(names), sides)?;
+                if alias.is_some() {
+                    let merged = Item { name: alias, columns: join.using.clone(), visibility: Visibility::Qualified, ..Item::default() };
                     self.scope.level_mut().items.push(merged);
                     self.check_item_names(first, self.scope.level().items.len() - 1)?;
                 }
-                names => self.merge_columns(join, Some(names.to_vec()), sides)?,
-            },
+            }
         }
         Ok(())
     }

@@ -1,10 +1,10 @@
 //! Locking clauses. A clause reaches the tables of its query, and those of the subqueries and views in that query's FROM.
 
 use quire_error::sqlstate;
-use quire_syntax::identifiers::{fold, idents};
+use quire_syntax::identifiers::fold;
 use quire_syntax::marks;
-use quire_types::{LockMode, PolicyCommand, RoleId};
-use sqlparser::ast::{self, LockType, NonBlock};
+use quire_types::{PolicyCommand, RoleId};
+use sqlparser::ast::{self, NonBlock};
 
 use super::first_present;
 use crate::names::role_within;
@@ -121,13 +121,7 @@ impl Binder<'_> {
 
 /// The lock that a clause asks for, and the name behind its OF.
 fn read_clause(clause: &ast::LockClause) -> (RowLock, Vec<&ast::Ident>) {
-    let (mark, name): (Vec<_>, Vec<_>) = clause.of.iter().flat_map(idents).partition(|ident| ident.value == marks::KEY_LOCK);
-    let mode = match (&clause.lock_type, mark.is_empty()) {
-        (LockType::Update, true) => LockMode::ForUpdate,
-        (LockType::Update, false) => LockMode::ForNoKeyUpdate,
-        (LockType::Share, true) => LockMode::ForShare,
-        (LockType::Share, false) => LockMode::ForKeyShare,
-    };
+    let (mode, name) = marks::row_lock(clause);
     let wait = match clause.nonblock {
         None => LockWait::Wait,
         Some(NonBlock::SkipLocked) => LockWait::SkipLocked,

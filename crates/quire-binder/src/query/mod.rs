@@ -16,7 +16,7 @@ mod with;
 
 pub(crate) use from::rename_columns;
 use quire_error::sqlstate;
-use quire_syntax::identifiers::{is_named, syntax_error};
+use quire_syntax::identifiers::syntax_error;
 use quire_syntax::marks;
 pub(crate) use results::NamedResult;
 use sqlparser::ast::{self, SetExpr};
@@ -63,10 +63,7 @@ impl<'q> Clauses<'q> {
             Some(ast::LimitClause::OffsetCommaLimit { .. }) => return Err(syntax_error(&",")),
             None => (None, None),
         };
-        let limit = limit.map(|count| match arguments_of(count, marks::WITH_TIES) {
-            Some([count]) => Limit { count: plain_argument(count), with_ties: true },
-            _ => Limit { count: Some(count), with_ties: false },
-        });
+        let limit = limit.map(marks::limit_count).map(|(count, with_ties)| Limit { count, with_ties });
         let limit = query.fetch.as_ref().map(|fetch| Limit { count: fetch.quantity.as_ref(), with_ties: fetch.with_ties }).or(limit);
         Ok(Clauses { with: query.with.as_ref(), body: &query.body, order, offset, limit, locks: query.locks.iter().collect() })
     }
@@ -279,22 +276,4 @@ fn change_in(query: &ast::Query) -> Option<&ast::Statement> {
 /// The name of the first clause that is present.
 fn first_present(clauses: &[(bool, &'static str)]) -> Option<&'static str> {
     clauses.iter().find_map(|(is_present, name)| is_present.then_some(*name))
-}
-
-/// The arguments of an expression that calls this function.
-fn arguments_of<'e>(expr: &'e ast::Expr, function: &str) -> Option<&'e [ast::FunctionArg]> {
-    match expr {
-        ast::Expr::Function(ast::Function { name, args: ast::FunctionArguments::List(list), .. }) if is_named(name, function) => {
-            Some(&list.args)
-        }
-        _ => None,
-    }
-}
-
-fn plain_argument(argument: &ast::FunctionArg) -> Option<&ast::Expr> {
-    if let ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(expr)) = argument { Some(expr) } else { None }
-}
-
-fn plain_arguments(arguments: &[ast::FunctionArg]) -> Result<Vec<&ast::Expr>> {
-    arguments.iter().map(|argument| plain_argument(argument).ok_or_else(|| syntax_error(argument))).collect()
 }

@@ -1,8 +1,8 @@
 //! The form that a recursive query must have, and its SEARCH and CYCLE clauses, which become columns of both terms.
 
 use quire_error::sqlstate;
-use quire_syntax::identifiers::{fold, syntax_error};
-use quire_syntax::marks;
+use quire_syntax::identifiers::syntax_error;
+use quire_syntax::marks::{self, TraversalClauseKind};
 use sqlparser::ast;
 
 use super::set_operations::result_value;
@@ -27,10 +27,6 @@ enum TraversalKind {
     BreadthFirst,
     /// The marks of a row that closes a cycle, and of any other row.
     Cycle(Vec<Expr>),
-}
-
-pub(super) fn is_traversal(cte: &ast::Cte) -> bool {
-    [marks::DEPTH_FIRST, marks::BREADTH_FIRST, marks::CYCLE].contains(&cte.alias.name.value.as_str())
 }
 
 /// A query may read itself only where each row of the previous step decides alone what comes of it.
@@ -155,19 +151,18 @@ impl Binder<'_> {
     }
 
     fn traversal(&mut self, clause: &ast::Cte, columns: &[Column]) -> Result<Traversal> {
-        let (at, listed) = (Position::from(clause.alias.name.span), &clause.alias.columns);
-        let (kind, what, added) = match (clause.alias.name.value.as_str(), clause.query.body.as_ref(), listed.len()) {
-            (marks::DEPTH_FIRST, _, 2..) => (TraversalKind::DepthFirst, "search", 1),
-            (marks::BREADTH_FIRST, _, 2..) => (TraversalKind::BreadthFirst, "search", 1),
-            (_, ast::SetExpr::Values(values), 3..) if values.rows.first().is_some_and(|row| row.content.len() == 2) => {
-                let values =
-                    values.rows[0].content.iter().map(|value| self.expr_in(value, crate::Clause::Values)).collect::<Result<_>>()?;
-                (TraversalKind::Cycle(self.unify(values, "CYCLE")?.0), "cycle", 2)
+        let at = Position::from(clause.alias.name.span);
+        let clause = marks::traversal(clause).ok_or_else(|| at.locate(syntax_error(&"SET")))?;
+        let (kind, what) = match clause.kind {
+            TraversalClauseKind::DepthFirst => (TraversalKind::DepthFirst, "search"),
+            TraversalClauseKind::BreadthFirst => (TraversalKind::BreadthFirst, "search"),
+            TraversalClauseKind::Cycle(values) => {
+                let values = values.iter().map(|value| self.expr_in(value, crate::Clause::Values)).collect::<Result<_>>()?;
+                (TraversalKind::Cycle(self.unify(values, "CYCLE")?.0), "cycle")
             }
-            _ => return Err(at.locate(syntax_error(&"SET"))),
         };
-        let (mut names, mut keys) = (listed.iter().map(|column| fold(&column.name)).collect::<Vec<_>>(), vec![]);
-        for name in names.drain(..listed.len() - added) {
+        let mut keys = vec![];
+        for name in clause.keys {
             let place = columns.iter().position(|column| column.name == name);
             let place =
                 place.ok_or_else(|| at.error(sqlstate::SYNTAX_ERROR, format!("{what} column \"{name}\" not in WITH query column list")))?;
@@ -176,7 +171,7 @@ impl Binder<'_> {
             }
             keys.push(place);
         }
-        Ok(Traversal { kind, keys, names })
+        Ok(Traversal { kind, keys, names: clause.added })
     }
 
     /// The added columns of a row. `previous` has those of the row that led to it, and is empty in the first term.

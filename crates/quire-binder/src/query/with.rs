@@ -5,10 +5,11 @@ use std::rc::Rc;
 use quire_error::sqlstate;
 use quire_syntax::errors::AtSpan;
 use quire_syntax::identifiers::fold;
+use quire_syntax::marks::is_traversal;
 use sqlparser::ast::{self, SetExpr};
 
 use super::from::rename_columns_of;
-use super::recursion::{Traversal, check_recursion, is_traversal};
+use super::recursion::{Traversal, check_recursion};
 use super::set_operations::result_value;
 use super::{Clauses, change_in, named_values};
 use crate::leniency::Leniency;

@@ -3,6 +3,7 @@
 //! A binder that expands definitions replaces an updatable view by the relation below it, so all expressions and column positions
 //! refer to the relation whose rows change. Other binders leave the statement as it was written.
 
+pub use quire_syntax::marks::Overriding;
 use quire_types::{TableId, ViewDef};
 
 use super::walk::{Visit, VisitMut, each};
@@ -53,12 +54,8 @@ pub struct Insert {
     pub overriding: Option<Overriding>,
 }
 
-/// OVERRIDING … VALUE
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Overriding {
-    System,
-    User,
-}
+/// The name of the built-in function that WHERE CURRENT OF is bound to.
+pub const CURRENT_OF: &str = "quire_current_of";
 
 /// SET
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use quire_binder::tree::Statement;
 use quire_error::sqlstate;
 use quire_syntax::identifiers::{fold, split};
-use quire_syntax::rewrite::create_table_as;
+use quire_syntax::marks;
 use quire_syntax::statements::Refresh;
 use quire_table::permits::Purpose;
 use quire_types::{CatalogChange, ConstraintKind, Rights, RightsTarget, TableDef, TableId, ViewDef, ViewOptions};
@@ -44,7 +44,7 @@ pub(crate) async fn create_materialized_view(
         }
         return Err(SqlError::new(sqlstate::DUPLICATE_TABLE, format!("relation \"{name}\" already exists")));
     }
-    let kept = create_table_as::whole_query((*create.query).clone());
+    let kept = marks::whole_query((*create.query).clone());
     let options = ViewOptions { unpopulated: kept != create.query, ..ViewOptions::default() };
     let NewView { sql, reads, .. } = new_view(cx, &kept, &create.columns, "materialized views").await?;
     if schema == TEMP_SCHEMA || reads.iter().any(|read| is_temporary(read, transaction.catalog())) {

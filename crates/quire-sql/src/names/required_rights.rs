@@ -3,7 +3,7 @@
 use quire_binder::{Columns, Privilege, Type};
 use quire_error::sqlstate;
 use quire_syntax::identifiers::{fold, split};
-use quire_syntax::rewrite::foreign_keys::referenced_and_set;
+use quire_syntax::marks::referenced_and_set;
 use quire_syntax::statements::PgStatement;
 use quire_syntax::statements::copy::Copied;
 use quire_types::{ConstraintKind, Rights, RightsTarget, SqlType, TableDef, TableId};

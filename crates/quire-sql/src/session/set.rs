@@ -8,7 +8,7 @@ use quire_error::sqlstate;
 use quire_functions::functions::InStyle;
 use quire_kit::clock;
 use quire_syntax::identifiers::{fold, object_name};
-use quire_syntax::rewrite::is_deferrable;
+use quire_syntax::marks;
 use quire_syntax::statements::access::Identity;
 use quire_types::{Catalog, TextObjectKind};
 use quire_values::TimeContext;
@@ -213,8 +213,8 @@ impl Session {
                 if session {
                     for mode in &modes {
                         match mode {
-                            TransactionMode::IsolationLevel(TransactionIsolationLevel::Snapshot) => {
-                                let on = if is_deferrable(&modes) { "on" } else { "off" };
+                            _ if let Some(deferrable) = marks::deferrable(mode, &modes) => {
+                                let on = if deferrable { "on" } else { "off" };
                                 self.assign("default_transaction_deferrable", Some(on), false)?;
                             }
                             TransactionMode::IsolationLevel(level) => {

@@ -8,7 +8,7 @@ use sqlparser::ast::{
 };
 
 use crate::clauses::{queries, refuse, syntax_error};
-use crate::rewrite::overriding;
+use crate::marks;
 
 pub(super) fn insert(insert: &Insert) -> Result<(), SqlError> {
     let Insert {
@@ -47,7 +47,7 @@ pub(super) fn insert(insert: &Insert) -> Result<(), SqlError> {
         (*replace_into, "REPLACE"),
         (!matches!(table, TableObject::TableName(_)), "("),
         (!assignments.is_empty(), "SET"),
-        (partitioned.as_deref().is_some_and(|partitions| !overriding::is_mark(partitions)) || !after_columns.is_empty(), "PARTITION"),
+        (partitioned.as_deref().is_some_and(|partitions| !marks::is_overriding(partitions)) || !after_columns.is_empty(), "PARTITION"),
         (output.is_some(), "OUTPUT"),
         (insert_alias.is_some(), "AS"),
         (settings.is_some(), "SETTINGS"),

@@ -9,7 +9,7 @@ use sqlparser::ast::{
 };
 
 use crate::clauses::{expressions, refuse, syntax_error};
-use crate::rewrite::indexes::UNTYPED;
+use crate::marks::is_untyped;
 
 pub(super) fn create_table(create: &CreateTable) -> Result<(), SqlError> {
     let CreateTable {
@@ -125,7 +125,6 @@ pub(super) fn create_table(create: &CreateTable) -> Result<(), SqlError> {
         (backup.is_some(), "BACKUP"),
     ])?;
     no_options(table_options)?;
-    let is_untyped = |column: &ColumnDef| column.data_type == UNTYPED;
     if query.is_some() {
         // CREATE TABLE AS takes only the names of its columns.
         let has_definitions = !constraints.is_empty() || columns.iter().any(|column| !is_untyped(column) || !column.options.is_empty());

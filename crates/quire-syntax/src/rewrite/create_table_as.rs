@@ -1,16 +1,12 @@
 //! CREATE TABLE … AS and CREATE MATERIALIZED VIEW in the parser's spelling: it wants types for the columns, and does not know WITH NO DATA.
 
 use quire_error::SqlError;
-use sqlparser::ast::{Query, SetExpr, TableFactor};
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use crate::rewrite::indexes::UNTYPED;
+use crate::marks::{NO_DATA, UNTYPED};
 use crate::rewrite::like;
 use crate::words::{at, closing, is, is_word, keyword, word, words};
-
-/// What a query is called within the one without rows that WITH NO DATA makes of it. Only this file knows.
-const NO_DATA: &str = "quire:source";
 
 /// `CREATE TABLE x (a, b) AS query WITH NO DATA`.
 pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>) -> Result<(), SqlError> {
@@ -88,18 +84,6 @@ fn with_data(tokens: &mut Vec<TokenWithSpan>) {
         tokens.push(word(span, "LIMIT"));
         tokens.push(at(span, Token::Number("0".into(), false)));
     }
-}
-
-/// The query that WITH NO DATA was said of.
-pub fn whole_query(query: Query) -> Box<Query> {
-    if let SetExpr::Select(select) = query.body.as_ref()
-        && let [from] = select.from.as_slice()
-        && let TableFactor::Derived { subquery, alias: Some(alias), .. } = &from.relation
-        && alias.name.value == NO_DATA
-    {
-        return subquery.clone();
-    }
-    Box::new(query)
 }
 
 #[cfg(test)]

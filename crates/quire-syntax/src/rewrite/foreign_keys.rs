@@ -1,14 +1,12 @@
 //! `ON DELETE SET NULL (columns)`, which the parser does not know. The columns move behind a marker in the list of referenced columns.
 
 use quire_error::{SqlError, sqlstate};
-use sqlparser::ast::{ForeignKeyConstraint, Ident};
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::errors::AtSpan;
+use crate::marks::SET_COLUMNS;
 use crate::words::{at, closing, is, keyword};
-
-const MARKER: &str = "quire:set";
 
 pub(crate) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, SqlError> {
     if !matches!(keyword(tokens.first()), Keyword::CREATE | Keyword::ALTER) {
@@ -46,13 +44,7 @@ fn move_list(tokens: &mut Vec<TokenWithSpan>, references: usize, open: usize) {
     let place = if has_list { closing(tokens, after_name) } else { Some(after_name) };
     let Some((place, close)) = place.filter(|place| *place < open).zip(closing(tokens, open)) else { return };
     let span = tokens[open].span;
-    let head = [if has_list { Token::Comma } else { Token::LParen }, Token::make_word(MARKER, Some('"')), Token::Comma];
+    let head = [if has_list { Token::Comma } else { Token::LParen }, Token::make_word(SET_COLUMNS, Some('"')), Token::Comma];
     let list: Vec<_> = head.into_iter().map(|token| at(span, token)).chain(tokens.drain(open..=close).skip(1)).collect();
     tokens.splice(place..place + usize::from(has_list), list);
-}
-
-/// The referenced columns of a foreign key, and the columns that its ON DELETE sets.
-pub fn referenced_and_set(key: &ForeignKeyConstraint) -> (&[Ident], &[Ident]) {
-    let mut lists = key.referred_columns.splitn(2, |name| name.value == MARKER);
-    (lists.next().unwrap_or_default(), lists.next().unwrap_or_default())
 }

@@ -1,14 +1,11 @@
 //! Identity columns in the parser's spelling: it knows their options in one order only, and does not know SEQUENCE NAME.
 
-use sqlparser::ast::Ident;
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::identifiers::fold;
+use crate::marks::SEQUENCE_NAME;
 use crate::words::{at, closing, is, is_word, keyword, word};
-
-/// `GENERATED … AS IDENTITY (SEQUENCE NAME s)` becomes `CONSTRAINT "<this>s" GENERATED … AS IDENTITY ()`. Only this file knows.
-const NAMED: &str = "quire:sequence ";
 
 /// The statement in the parser's spelling, when it is one of these.
 pub(crate) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
@@ -33,7 +30,7 @@ fn mark_sequence_names(tokens: &mut Vec<TokenWithSpan>) {
             last += 2;
         }
         let Some(TokenWithSpan { token: Token::Word(name), span }) = tokens.get(last) else { continue };
-        let (mark, span) = (format!("{NAMED}{}", fold(&name.to_ident(*span))), *span);
+        let (mark, span) = (format!("{SEQUENCE_NAME}{}", fold(&name.to_ident(*span))), *span);
         let Some(generated) = (identity.saturating_sub(4)..identity).find(|at| is_word(tokens.get(*at), "GENERATED")) else { continue };
         tokens.drain(option..=last);
         // Of ALTER COLUMN … ADD GENERATED, `alter_table` has taken the name.
@@ -43,11 +40,6 @@ fn mark_sequence_names(tokens: &mut Vec<TokenWithSpan>) {
             tokens.splice(begin..generated, [word(span, "CONSTRAINT"), at(span, Token::make_word(&mark, Some('"')))]);
         }
     }
-}
-
-/// The name that SEQUENCE NAME gave, from the name of an identity column's constraint.
-pub fn sequence_name(constraint: &Ident) -> Option<&str> {
-    constraint.value.strip_prefix(NAMED)
 }
 
 /// AS IDENTITY (START WITH 5 INCREMENT BY 2): in the order that the parser wants.

@@ -1,21 +1,11 @@
 //! CREATE INDEX in the parser's spelling.
 
-use quire_error::SqlError;
-use sqlparser::ast::{DataType, ObjectName};
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use crate::identifiers::{fold, split};
+use crate::marks::{COLLATED, COLLATED_IN, INDEX_ON_ONLY, UNTYPED};
 use crate::rewrite::views;
 use crate::words::{at, closing, is, is_word, keyword, listed, word};
-
-/// CREATE INDEX ON t (a COLLATE x y) becomes ON t (a this.x.y). Only this file knows.
-const COLLATED: &str = "quire:collated";
-/// Likewise for a collation with its schema.
-const COLLATED_IN: &str = "quire:collated in";
-
-/// The type of a column that PARTITION OF or CREATE TABLE AS names without one: the parser knows this one, which Postgres has not.
-pub const UNTYPED: DataType = DataType::TinyBlob;
 
 /// The statement in the parser's spelling, when it is one.
 pub(crate) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
@@ -67,7 +57,7 @@ fn inherited_columns(tokens: &mut Vec<TokenWithSpan>) {
                 element.drain(1..3);
             }
             let span = element[0].span;
-            element.insert(1, word(span, "TINYBLOB"));
+            element.insert(1, word(span, &UNTYPED.to_string()));
         }
         elements.push(element);
     }
@@ -102,9 +92,6 @@ fn unique_columns(tokens: &mut Vec<TokenWithSpan>) {
     tokens.splice(open + 1..close, elements.join(&TokenWithSpan::wrap(Token::Comma)));
 }
 
-/// Of ON ONLY t the index's name keeps note: it has this as its schema.
-pub const ONLY: &str = "quire:only";
-
 fn create_index(tokens: &mut Vec<TokenWithSpan>) {
     let index = if is_word(tokens.get(1), "UNIQUE") { 2 } else { 1 };
     if !is_word(tokens.get(index), "INDEX") {
@@ -116,7 +103,7 @@ fn create_index(tokens: &mut Vec<TokenWithSpan>) {
         tokens.remove(on + 1);
         let span = tokens[on].span;
         if on > index + 1 {
-            tokens.splice(on - 1..on - 1, [at(span, Token::make_word(ONLY, Some('"'))), at(span, Token::Period)]);
+            tokens.splice(on - 1..on - 1, [at(span, Token::make_word(INDEX_ON_ONLY, Some('"'))), at(span, Token::Period)]);
             on += 2;
         }
     }
@@ -151,17 +138,6 @@ fn collations(tokens: &mut Vec<TokenWithSpan>, open: usize) {
             _ => {}
         }
         i += 1;
-    }
-}
-
-/// What is written behind a key: a collation, and a class of operators.
-pub fn collation_and_class(written: Option<&ObjectName>) -> Result<(Option<ObjectName>, Option<String>), SqlError> {
-    let Some(written) = written else { return Ok((None, None)) };
-    let names: Vec<String> = written.0.iter().filter_map(|part| part.as_ident()).map(fold).collect();
-    match names.as_slice() {
-        [marker, _, class @ ..] if marker == COLLATED => Ok((Some(ObjectName(written.0[1..2].to_vec())), class.last().cloned())),
-        [marker, _, _, class @ ..] if marker == COLLATED_IN => Ok((Some(ObjectName(written.0[1..3].to_vec())), class.last().cloned())),
-        _ => Ok((None, Some(split(written)?.1))),
     }
 }
 

@@ -1,12 +1,9 @@
 //! `LIKE source INCLUDING …` among the columns of CREATE TABLE, in the parser's spelling: a column of a name that no other has, whose options say what is meant.
 
-use sqlparser::ast::{ColumnDef, ColumnOption, Expr, ObjectName, Value};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use crate::marks::LIKE;
 use crate::words::{at, closing, is, is_word, word};
-
-/// The column's name. It references the source, and its default is a list of what is included.
-pub(crate) const LIKE: &str = "quire:like";
 
 /// What INCLUDING takes beside ALL. The first ones are nothing here.
 pub(crate) const PARTS: [&str; 9] =
@@ -73,27 +70,6 @@ pub(crate) fn next_comma(tokens: &[TokenWithSpan], element: usize) -> Option<usi
         }
     }
     None
-}
-
-/// The source, and what is included of it, when a column stands for LIKE.
-pub fn source_of(column: &ColumnDef) -> Option<(&ObjectName, Vec<&str>)> {
-    if column.name.value != LIKE {
-        return None;
-    }
-    let mut source = None;
-    let mut included = vec![];
-    for option in &column.options {
-        match &option.option {
-            ColumnOption::ForeignKey(key) => source = Some(&key.foreign_table),
-            ColumnOption::Default(Expr::Value(value)) => {
-                if let Value::SingleQuotedString(list) = &value.value {
-                    included = list.split_whitespace().collect();
-                }
-            }
-            _ => {}
-        }
-    }
-    Some((source?, included))
 }
 
 #[cfg(test)]

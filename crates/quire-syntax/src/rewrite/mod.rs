@@ -2,28 +2,28 @@
 //!
 //! Tokens keep their places in the text, so that errors still point where the user looks.
 
-pub mod collations;
-pub(crate) mod conflict_target;
-pub mod create_table_as;
-pub(crate) mod current_of;
-pub mod foreign_keys;
-pub mod identity;
-pub mod indexes;
-pub(crate) mod insert;
-pub mod like;
-pub(crate) mod locking;
-pub(crate) mod merge_actions;
-pub(crate) mod only;
-pub(crate) mod overriding;
-pub(crate) mod queries;
-pub(crate) mod select_into;
-pub(crate) mod subscripts;
-pub(crate) mod table;
-pub(crate) mod views;
+pub(crate) mod collations;
+mod conflict_target;
+mod create_table_as;
+mod current_of;
+mod foreign_keys;
+mod identity;
+mod indexes;
+mod insert;
+mod like;
+mod locking;
+mod merge_actions;
+mod only;
+mod overriding;
+mod queries;
+mod select_into;
+mod subscripts;
+mod table;
+mod views;
 
 use quire_error::SqlError;
 use quire_types::SqlType;
-use sqlparser::ast::{Statement, TransactionIsolationLevel, TransactionMode};
+use sqlparser::ast::Statement;
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -432,12 +432,6 @@ fn deferrable(tokens: &mut Vec<TokenWithSpan>) {
     let from = at - usize::from(is_word(tokens.get(at.wrapping_sub(1)), "NOT"));
     let marks: Vec<_> = (from..=at).flat_map(|_| words(tokens[at].span, "ISOLATION LEVEL SNAPSHOT")).collect();
     tokens.splice(from..=at, marks);
-}
-
-/// Whether these modes of a transaction say DEFERRABLE, and not NOT DEFERRABLE.
-pub fn is_deferrable(modes: &[TransactionMode]) -> bool {
-    let marks = modes.iter().filter(|mode| **mode == TransactionMode::IsolationLevel(TransactionIsolationLevel::Snapshot)).count();
-    marks == 1
 }
 
 /// `SET SCHEMA 's'`, `SET XML OPTION DOCUMENT`: the standard's words for two settings.

@@ -1,6 +1,5 @@
 //! `OVERRIDING SYSTEM VALUE` of an INSERT, which the parser does not know: where it wants partitions or an alias it is given a mark.
 
-use sqlparser::ast::{Expr, Value};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::marks::{OVERRIDING_SYSTEM, OVERRIDING_USER};
@@ -29,12 +28,6 @@ pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>) {
         false => vec![word(span, "AS"), at(span, Token::make_word(marker, Some('"')))],
     };
     tokens.splice(i..i + 3, marked);
-}
-
-/// Whether an INSERT's partitions are the mark.
-pub(crate) fn is_mark(partitions: &[Expr]) -> bool {
-    let [Expr::Value(value)] = partitions else { return false };
-    matches!(&value.value, Value::SingleQuotedString(text) if text == OVERRIDING_SYSTEM || text == OVERRIDING_USER)
 }
 
 #[cfg(test)]

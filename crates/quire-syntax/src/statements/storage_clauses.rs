@@ -2,18 +2,15 @@
 
 use quire_error::{SqlError, sqlstate};
 use quire_types::IndexMethod;
-use sqlparser::ast::{Expr, FunctionArg, FunctionArgExpr, FunctionArguments, IndexColumn};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::identifiers::fold;
+use crate::marks::INCLUDED;
 use crate::rewrite::collations;
 use crate::statements::reader::Reader;
 use crate::storage_parameters;
 use crate::storage_parameters::Owner;
 use crate::words::{at, closing, is, is_word, listed};
-
-/// `UNIQUE (a) INCLUDE (b)` becomes `UNIQUE (a, this(b))`. Only this file knows.
-const INCLUDED: &str = "quire:included";
 
 pub(crate) const STORAGE_TYPES: &[&str] = &["plain", "external", "extended", "main"];
 pub(crate) const COMPRESSION_METHODS: &[&str] = &["pglz", "lz4"];
@@ -191,20 +188,6 @@ fn of_element(tokens: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>, SqlError> 
         }
     }
     Ok(kept)
-}
-
-/// The columns of a key, and what INCLUDE adds to them.
-pub fn key_and_included(columns: &[IndexColumn]) -> (Vec<&Expr>, Vec<&Expr>) {
-    let mut key: Vec<&Expr> = columns.iter().map(|column| &column.column.expr).collect();
-    let Some(Expr::Function(call)) = key.last().copied() else { return (key, vec![]) };
-    let is_mark = call.name.0.last().and_then(|part| part.as_ident()).is_some_and(|name| name.value == INCLUDED);
-    let (true, FunctionArguments::List(list)) = (is_mark, &call.args) else { return (key, vec![]) };
-    key.pop();
-    let included = list.args.iter().filter_map(|argument| match argument {
-        FunctionArg::Unnamed(FunctionArgExpr::Expr(column)) => Some(column),
-        _ => None,
-    });
-    (key, included.collect())
 }
 
 /// Reads the name of a tablespace: all is in `pg_default`.

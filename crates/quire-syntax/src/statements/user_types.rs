@@ -1,12 +1,13 @@
 //! CREATE and ALTER DOMAIN, and what the parser does not know of ALTER TYPE.
 
-use quire_error::SqlError;
+use quire_error::{SqlError, sqlstate};
+use quire_types::Collation;
 use sqlparser::ast::{ColumnDef, DataType, Expr, Ident, ObjectName, TableConstraint};
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::clauses;
-use crate::rewrite::collations;
+use crate::identifiers::split;
 use crate::statements::reader::Reader;
 use crate::words::{is_word, listed};
 
@@ -159,8 +160,21 @@ fn attribute_type(reader: &mut Reader<'_>) -> Result<DataType, SqlError> {
         let ty = parser.parse_data_type()?;
         Ok((ty, parser.parse_keyword(Keyword::COLLATE).then(|| parser.parse_object_name(false)).transpose()?))
     })?;
-    collation.iter().try_for_each(collations::check)?;
+    collation.iter().try_for_each(check_collation)?;
     clauses::check_type(&ty).map(|()| ty)
+}
+
+/// Checks the collation of a composite type's attribute or of a range. Their values are compared by bytes.
+pub fn check_collation(collation: &ObjectName) -> Result<(), SqlError> {
+    let (schema, name) = split(collation)?;
+    let refusal = match Collation::builtin(&name).filter(|_| schema.is_none_or(|schema| schema == "pg_catalog")) {
+        Some(known) if !known.is_linguistic() => return Ok(()),
+        Some(_) => SqlError::unsupported(format!("collation \"{name}\" in a composite or range type")),
+        None => {
+            SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("collation \"{name}\" for encoding \"UTF8\" does not exist in pg_catalog"))
+        }
+    };
+    Err(refusal.with_hint("Composite values and ranges are compared by their bytes, as COLLATE \"C\" says."))
 }
 
 #[cfg(test)]

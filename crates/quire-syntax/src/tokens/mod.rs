@@ -8,7 +8,7 @@ pub(crate) mod unicode_escapes;
 
 use std::vec::IntoIter;
 
-use quire_error::{SqlError, sqlstate};
+use quire_error::SqlError;
 use quire_values::bit_digits;
 use sqlparser::tokenizer::{Span, Token, TokenWithSpan, Tokenizer, TokenizerError, Whitespace};
 
@@ -210,6 +210,6 @@ pub(crate) fn check(sql: &str, expected: &str) {
 mod tests {
     #[test]
     fn strings_on_one_line_are_not_joined() {
-        assert_eq!(super::tokens("SELECT 'a' 'b'").unwrap_err().code, sqlstate::SYNTAX_ERROR);
+        assert_eq!(super::tokens("SELECT 'a' 'b'").unwrap_err().code, quire_error::sqlstate::SYNTAX_ERROR);
     }
 }

@@ -7,7 +7,7 @@
 use quire_binder::Clause;
 use quire_error::sqlstate;
 use quire_syntax::identifiers::{fold, not_a, relation_exists, split};
-use quire_syntax::rewrite::indexes::{ONLY, collation_and_class};
+use quire_syntax::marks::{self, collation_and_class};
 use quire_syntax::statements::exclusions::Exclusion;
 use quire_syntax::statements::{DropIndexes, IndexAction};
 use quire_syntax::storage_parameters;
@@ -74,9 +74,9 @@ pub(crate) async fn create_index(
     }
     let mut alteration = Alteration::new(table.clone(), &resolver, &cx.cell);
     let form = asked_form(&create, &alteration.builder)?;
-    let (name, is_only) = match create.name.as_ref().map(split).transpose()? {
-        Some((Some(marker), name)) if marker == ONLY => (Some(name), true),
-        _ => (create.name.as_ref().map(bare).transpose()?, false),
+    let (name, is_only) = match marks::only_index_name(&create) {
+        Some(name) => (Some(name), true),
+        None => (create.name.as_ref().map(bare).transpose()?, false),
     };
     if let Some(name) = &name
         && catalog.name_taken(table.schema, name)

@@ -7,8 +7,7 @@ use std::sync::Arc;
 
 use quire_binder::{Columns, Privilege};
 use quire_syntax::identifiers::{fold, split};
-use quire_syntax::rewrite::indexes::ONLY;
-use quire_syntax::rewrite::like;
+use quire_syntax::marks;
 use quire_syntax::statements::alter_table::{FurtherAction, PlaceChange};
 use quire_syntax::statements::triggers::TriggerStatement;
 use quire_syntax::statements::{IndexAction, PgStatement};
@@ -215,7 +214,7 @@ impl Collector<'_> {
 
     fn add_column(&mut self, column: &ColumnDef) {
         // LIKE is spelled as a column with a foreign key, but only reads its source's definition.
-        if let Some((source, _)) = like::source_of(column) {
+        if let Some((source, _)) = marks::like_source(column) {
             return self.named(source, Rights::SELECT, AccessShare, Below::Nothing);
         }
         for option in &column.options {
@@ -260,7 +259,7 @@ impl Collector<'_> {
     }
 
     fn create_index(&mut self, create: &CreateIndex) {
-        let is_only = create.name.as_ref().is_some_and(|name| matches!(split(name), Ok((Some(marker), _)) if marker == ONLY));
+        let is_only = marks::only_index_name(create).is_some();
         let below = if is_only { Below::Nothing } else { Below::Partitions };
         // Under PostgreSQL's SHARE two statements would each make the table's next version.
         self.owned(&create.table_name, if create.concurrently { ShareUpdateExclusive } else { ShareRowExclusive }, below);

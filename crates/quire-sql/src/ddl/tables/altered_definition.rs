@@ -8,7 +8,7 @@ use quire_binder::tree::CastContext;
 use quire_binder::{Binder, Environment, Options, Type};
 use quire_error::sqlstate;
 use quire_syntax::identifiers::{fold, relation_exists};
-use quire_syntax::rewrite::collations::collation_and_using;
+use quire_syntax::marks::collation_and_using;
 use quire_types::{ColumnDef, ColumnId, ConstraintDef, ConstraintKind, Generated, SqlType, TableDef};
 use sqlparser::ast::{self, DataType, Expr, Ident};
 

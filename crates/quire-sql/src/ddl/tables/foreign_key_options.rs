@@ -2,7 +2,7 @@
 
 use quire_error::sqlstate;
 use quire_syntax::identifiers::fold;
-use quire_syntax::rewrite::foreign_keys::referenced_and_set;
+use quire_syntax::marks::referenced_and_set;
 use quire_types::{ColumnId, ConstraintKind, TableDef};
 use sqlparser::ast::{ForeignKeyConstraint, Ident};
 

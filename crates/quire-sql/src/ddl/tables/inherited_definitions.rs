@@ -1,7 +1,7 @@
 //! What a new table has from those above it: PARTITION OF and INHERITS.
 
 use quire_error::sqlstate;
-use quire_syntax::rewrite::indexes::UNTYPED;
+use quire_syntax::marks;
 use quire_types::{ColumnDef, ColumnId, ConstraintDef, ConstraintKind, Generated, IndexForm, TableDef};
 use sqlparser::ast::{self, ColumnOption, CreateTable};
 
@@ -45,7 +45,7 @@ impl TableBuilder<'_> {
             return Ok(None);
         }
         let (id, inherited) = (own.id, own.clone());
-        if column.data_type != UNTYPED {
+        if !marks::is_untyped(column) {
             let mut said = inherited.clone();
             ColumnType::named(&column.data_type, self.resolver)?.give_to(&mut said);
             check_same_type(&said, &inherited)?;

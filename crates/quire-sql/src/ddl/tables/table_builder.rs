@@ -6,10 +6,8 @@ use std::sync::Arc;
 use quire_binder::{Clause, Type};
 use quire_error::sqlstate;
 use quire_syntax::identifiers::{fold, relation_exists, split};
-use quire_syntax::rewrite::foreign_keys::referenced_and_set;
-use quire_syntax::rewrite::{identity, like};
+use quire_syntax::marks::{self, key_and_included, referenced_and_set};
 use quire_syntax::statements::sequence_options::{SequenceOptions, serial_type};
-use quire_syntax::statements::storage_clauses::key_and_included;
 use quire_types::{
     CatalogChange, ColumnDef, ColumnId, CommentTarget, ConstraintDef, ConstraintKind, Deferrable, Generated, IndexForm, ReferentialAction,
     SchemaId, SequenceDef, SqlType, TableDef, TableId,
@@ -57,7 +55,7 @@ pub(crate) fn create_table(
     let mut builder = TableBuilder::new(schema, name, resolver, cell);
     builder.below(create)?;
     for column in &create.columns {
-        match like::source_of(column) {
+        match marks::like_source(column) {
             Some((source, included)) => builder.like(source, &included)?,
             None => drop(builder.column(column)?),
         }
@@ -244,7 +242,7 @@ impl<'a> TableBuilder<'a> {
                 ColumnOption::Generated { generated_as, sequence_options, generation_expr: None, .. } => {
                     let options = SequenceOptions::of_ast(sequence_options.as_deref().unwrap_or_default())?;
                     self.identity(id, matches!(generated_as, GeneratedAs::Always), options)?;
-                    if let Some(name) = option.name.as_ref().and_then(identity::sequence_name) {
+                    if let Some(name) = option.name.as_ref().and_then(marks::sequence_name) {
                         if self.is_relation(name) || self.sequences.iter().rev().skip(1).any(|other| other.name == name) {
                             return Err(relation_exists(name));
                         }

@@ -6,8 +6,7 @@ use quire_binder::Type;
 use quire_binder::tree::{Expr, ExprKind, Step};
 use quire_error::sqlstate;
 use quire_syntax::identifiers::fold;
-use quire_syntax::rewrite::collations;
-use quire_syntax::statements::user_types::AttributeAction;
+use quire_syntax::statements::user_types::{AttributeAction, check_collation};
 use quire_types::{AttributeDef, Catalog, CatalogChange, Rights, RightsTarget, SqlType, TypeChange, TypeDef, TypeId, TypeKind};
 use sqlparser::ast::{DataType, Ident, UserDefinedTypeCompositeAttributeDef};
 
@@ -34,7 +33,7 @@ pub(crate) fn declared(given: &[UserDefinedTypeCompositeAttributeDef], resolver:
         if attributes.iter().any(|known| known.name == name) {
             return Err(SqlError::new(sqlstate::DUPLICATE_COLUMN, format!("column \"{name}\" specified more than once")));
         }
-        one.collation.iter().try_for_each(collations::check)?;
+        one.collation.iter().try_for_each(check_collation)?;
         attributes.push(attribute(name, &one.data_type, resolver)?);
     }
     Ok(attributes)

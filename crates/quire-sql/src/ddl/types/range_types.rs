@@ -6,7 +6,7 @@ use quire_binder::{Type, builtins};
 use quire_error::sqlstate;
 use quire_functions::functions::{MULTIRANGE_CONSTRUCTORS, RANGE_CONSTRUCTORS};
 use quire_syntax::identifiers::{fold, split};
-use quire_syntax::rewrite::collations;
+use quire_syntax::statements::user_types::check_collation;
 use quire_types::{
     ArgumentDef, ArgumentMode, CatalogChange, FunctionBody, FunctionChange, FunctionDef, FunctionId, FunctionType, FunctionVolatility,
     IndexMethod, RangeDef, SqlType, TypeChange, TypeDef, TypeId, TypeKind,
@@ -108,7 +108,7 @@ fn element(said: &Said<'_>, resolver: &Resolver<'_>) -> Result<SqlType, SqlError
         }
     }
     if let Some(collation) = said.collation {
-        collations::check(collation)?;
+        check_collation(collation)?;
         if !ty.is_read_as_text() && ty != SqlType::Citext {
             return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, "range collation specified but subtype does not support collation"));
         }

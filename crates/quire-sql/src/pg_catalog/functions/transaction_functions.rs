@@ -12,10 +12,10 @@ use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs, ScalarUDFImpl,
 use datafusion::prelude::SessionContext;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use quire_binder::tree::CURRENT_OF;
 use quire_client::StorageClient;
 use quire_error::sqlstate;
 use quire_scan::OWN_BATCH_ROWS;
-use quire_syntax::marks::CURRENT_OF;
 use quire_types::{RowId, TableId, TxnId};
 
 use crate::SqlError;

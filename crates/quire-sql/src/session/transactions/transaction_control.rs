@@ -6,8 +6,8 @@
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_error::sqlstate;
+use quire_syntax::marks;
 use quire_syntax::parse::Parsed;
-use quire_syntax::rewrite::is_deferrable;
 use quire_types::Isolation;
 use sqlparser::ast::{DiscardObject, Statement, TransactionAccessMode, TransactionIsolationLevel, TransactionMode};
 
@@ -225,9 +225,7 @@ fn apply_modes(transaction: &mut Transaction, modes: &[TransactionMode], in_save
     let too_late = |message: &str| Err(SqlError::new(sqlstate::ACTIVE_SQL_TRANSACTION, message));
     for mode in modes {
         match mode {
-            TransactionMode::IsolationLevel(TransactionIsolationLevel::Snapshot) => {
-                transaction.deferrable = is_deferrable(modes);
-            }
+            _ if let Some(deferrable) = marks::deferrable(mode, modes) => transaction.deferrable = deferrable,
             TransactionMode::IsolationLevel(level) => {
                 let is_uncommitted = *level == TransactionIsolationLevel::ReadUncommitted;
                 let level = match level {

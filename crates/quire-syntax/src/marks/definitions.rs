@@ -1,0 +1,117 @@
+//! Reads the marks in definitions of tables, indexes and functions, and in transaction modes.
+
+use quire_error::SqlError;
+use sqlparser::ast::{
+    ColumnDef, ColumnOption, CreateIndex, Expr, ForeignKeyConstraint, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, IndexColumn,
+    ObjectName, Query, SetExpr, TableFactor, TransactionIsolationLevel, TransactionMode, Value,
+};
+
+use super::{COLLATED, COLLATED_IN, INCLUDED, INDEX_ON_ONLY, LIKE, NO_DATA, RETURNED, RETYPED, SEQUENCE_NAME, SET_COLUMNS, UNTYPED};
+use crate::identifiers::{fold, split};
+
+/// COLLATE and USING of a change of type, from the USING that the parser has read.
+pub fn collation_and_using(using: Option<Expr>) -> (Option<ObjectName>, Option<Expr>) {
+    let (first, written) = match &using {
+        Some(Expr::Nested(only)) => (Some(only.as_ref()), None),
+        Some(Expr::Tuple(items)) => (items.first(), items.get(1)),
+        _ => (None, None),
+    };
+    match first {
+        Some(Expr::Collate { expr, collation }) if matches!(expr.as_ref(), Expr::Identifier(mark) if mark.value == RETYPED) => {
+            (Some(collation.clone()), written.cloned())
+        }
+        _ => (None, using),
+    }
+}
+
+/// The query that WITH NO DATA was said of.
+pub fn whole_query(query: Query) -> Box<Query> {
+    if let SetExpr::Select(select) = query.body.as_ref()
+        && let [from] = select.from.as_slice()
+        && let TableFactor::Derived { subquery, alias: Some(alias), .. } = &from.relation
+        && alias.name.value == NO_DATA
+    {
+        return subquery.clone();
+    }
+    Box::new(query)
+}
+
+/// The referenced columns of a foreign key, and the columns that its ON DELETE sets.
+pub fn referenced_and_set(key: &ForeignKeyConstraint) -> (&[Ident], &[Ident]) {
+    let mut lists = key.referred_columns.splitn(2, |name| name.value == SET_COLUMNS);
+    (lists.next().unwrap_or_default(), lists.next().unwrap_or_default())
+}
+
+/// The name that SEQUENCE NAME gave, from the name of an identity column's constraint.
+pub fn sequence_name(constraint: &Ident) -> Option<&str> {
+    constraint.value.strip_prefix(SEQUENCE_NAME)
+}
+
+/// What is written behind a key: a collation, and a class of operators.
+pub fn collation_and_class(written: Option<&ObjectName>) -> Result<(Option<ObjectName>, Option<String>), SqlError> {
+    let Some(written) = written else { return Ok((None, None)) };
+    let names: Vec<String> = written.0.iter().filter_map(|part| part.as_ident()).map(fold).collect();
+    match names.as_slice() {
+        [marker, _, class @ ..] if marker == COLLATED => Ok((Some(ObjectName(written.0[1..2].to_vec())), class.last().cloned())),
+        [marker, _, _, class @ ..] if marker == COLLATED_IN => Ok((Some(ObjectName(written.0[1..3].to_vec())), class.last().cloned())),
+        _ => Ok((None, Some(split(written)?.1))),
+    }
+}
+
+/// The source, and what is included of it, when a column stands for LIKE.
+pub fn like_source(column: &ColumnDef) -> Option<(&ObjectName, Vec<&str>)> {
+    if column.name.value != LIKE {
+        return None;
+    }
+    let mut source = None;
+    let mut included = vec![];
+    for option in &column.options {
+        match &option.option {
+            ColumnOption::ForeignKey(key) => source = Some(&key.foreign_table),
+            ColumnOption::Default(Expr::Value(value)) => {
+                if let Value::SingleQuotedString(list) = &value.value {
+                    included = list.split_whitespace().collect();
+                }
+            }
+            _ => {}
+        }
+    }
+    Some((source?, included))
+}
+
+/// The columns of a key, and what INCLUDE adds to them.
+pub fn key_and_included(columns: &[IndexColumn]) -> (Vec<&Expr>, Vec<&Expr>) {
+    let mut key: Vec<&Expr> = columns.iter().map(|column| &column.column.expr).collect();
+    let Some(Expr::Function(call)) = key.last().copied() else { return (key, vec![]) };
+    let is_mark = call.name.0.last().and_then(|part| part.as_ident()).is_some_and(|name| name.value == INCLUDED);
+    let (true, FunctionArguments::List(list)) = (is_mark, &call.args) else { return (key, vec![]) };
+    key.pop();
+    let included = list.args.iter().filter_map(|argument| match argument {
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(column)) => Some(column),
+        _ => None,
+    });
+    (key, included.collect())
+}
+
+/// Returns the folded name of the index if CREATE INDEX was written with ON ONLY.
+pub fn only_index_name(create: &CreateIndex) -> Option<String> {
+    let (schema, name) = split(create.name.as_ref()?).ok()?;
+    (schema? == INDEX_ON_ONLY).then_some(name)
+}
+
+/// Whether a column of PARTITION OF or CREATE TABLE AS was listed without a type.
+pub fn is_untyped(column: &ColumnDef) -> bool {
+    column.data_type == UNTYPED
+}
+
+/// Whether the only output column of a stored function body has the name that stands for `RETURN value`.
+pub fn is_return_value(column: &str) -> bool {
+    column == RETURNED
+}
+
+/// Returns whether a transaction is to be deferrable, if `mode` was written as DEFERRABLE or NOT DEFERRABLE. `modes` is the whole list
+/// that contains `mode`.
+pub fn deferrable(mode: &TransactionMode, modes: &[TransactionMode]) -> Option<bool> {
+    let mark = TransactionMode::IsolationLevel(TransactionIsolationLevel::Snapshot);
+    (*mode == mark).then(|| modes.iter().filter(|other| **other == mark).count() == 1)
+}

@@ -1,0 +1,123 @@
+//! The marks: spellings that carry, through sqlparser's tree, the meaning of syntax that sqlparser lacks.
+//!
+//! This file lists every mark with the function that writes it into the tokens and the function that reads it from the tree. Other crates
+//! call the readers and never see a spelling. Stored definitions contain some marks, so a spelling never changes.
+//!
+//! Two marks have no constant, because they borrow syntax that PostgreSQL does not allow in their place:
+//!
+//! - `ONLY t` is `t WITH ORDINALITY`. Written by `rewrite::only::rewrite` and [`print_only`], read by [`is_only`].
+//! - DEFERRABLE is `ISOLATION LEVEL SNAPSHOT`, and NOT DEFERRABLE is that level twice. Written by `rewrite::deferrable`, read by
+//!   [`deferrable`].
+
+mod changes;
+mod definitions;
+mod queries;
+
+pub use changes::*;
+pub use definitions::*;
+pub use queries::*;
+use sqlparser::ast::DataType;
+
+// Marks in queries and expressions.
+
+/// The argument name that stands for VARIADIC: `f(VARIADIC a)` is `f(mark => a)`. Written by `rewrite::expressions` and [`print_variadic`],
+/// read by [`is_variadic`].
+pub(crate) const VARIADIC: &str = "quire:variadic";
+/// The field name that stands for the star: `(row).*` is `(row).mark`. Written by `rewrite::expressions`, read by [`is_all_fields`].
+pub(crate) const ALL_FIELDS: &str = "quire:all";
+/// The function name that stands for WITH TIES: `FETCH FIRST (n) ROWS WITH TIES` is `LIMIT mark(n)`. Written by `rewrite::expressions` and
+/// [`print_limit_with_ties`], read by [`limit_count`].
+pub(crate) const WITH_TIES: &str = "quire_term";
+/// The qualifier that weakens a row lock: `FOR NO KEY UPDATE OF t` is `FOR UPDATE OF mark.t`, and `FOR KEY SHARE` is `FOR SHARE OF mark`.
+/// Written by `rewrite::locking::rewrite` and [`print_key_lock`], read by [`row_lock`].
+pub(crate) const KEY_LOCK: &str = "quire:key";
+/// The column name that stands for DISTINCT: `GROUP BY DISTINCT a` is `GROUP BY mark, a`. Written by `rewrite::queries::set_quantifier`,
+/// read by [`grouping_keys`].
+pub(crate) const DISTINCT_SETS: &str = "quire:distinct";
+/// The column name before the alias of a USING list: `USING (a) AS j` is `USING (a, mark, j)`. Written by `rewrite::queries::using_alias`,
+/// read by [`using_columns`].
+pub(crate) const USING_ALIAS: &str = "quire:alias";
+/// The function name that stands for ROWS FROM: `ROWS FROM (f(), g())` is `mark(f(), g())`. Written by `rewrite::queries::rows_from`, read
+/// by [`is_rows_from`].
+pub(crate) const ROWS_FROM: &str = "quire:rows from";
+/// The function name that carries a column definition list within ROWS FROM: `f() AS (a int)` is `mark(f(), a => NULL::int)`. Written by
+/// `rewrite::queries::definition_list`, read by [`rows_from_function`].
+pub(crate) const DEFINITION_LIST: &str = "quire:columns";
+/// The name of the extra WITH query that stands for `SEARCH DEPTH FIRST BY a SET o`: `mark (a, o) AS (VALUES (NULL))`. Written by
+/// `rewrite::queries::search`, read by [`traversal`].
+pub(crate) const DEPTH_FIRST: &str = "quire:depth first";
+/// The name of the extra WITH query that stands for `SEARCH BREADTH FIRST BY a SET o`: `mark (a, o) AS (VALUES (NULL))`. Written by
+/// `rewrite::queries::search`, read by [`traversal`].
+pub(crate) const BREADTH_FIRST: &str = "quire:breadth first";
+/// The name of the extra WITH query that stands for `CYCLE a SET c TO 1 DEFAULT 0 USING p`: `mark (a, c, p) AS (VALUES (1, 0))`. Written by
+/// `rewrite::queries::cycle`, read by [`traversal`].
+pub(crate) const CYCLE: &str = "quire:cycle";
+
+// Marks in INSERT, UPDATE, DELETE and MERGE.
+
+/// The function name that stands for an assignment to an element: `SET a[1][2] = v` is `SET a = mark(1, 2, v)`. Written by
+/// `rewrite::subscripts::respell`, read by [`assigned_subscripts`].
+pub(crate) const PART: &str = "quire_part";
+/// The function name that stands for an assignment to a slice: `SET a[1:][:2] = v` is `SET a = mark('l--u', 1, 2, v)`. The string has a
+/// letter for each given bound. Written by `rewrite::subscripts::respell`, read by [`assigned_subscripts`].
+pub(crate) const SLICE: &str = "quire_slice";
+/// The name prefix that carries subscripts in a column list: `a[1]` is `a."<mark>quire_part(1"`, the call of [`PART`] or [`SLICE`] up to
+/// its value. Written by `rewrite::subscripts::inserted`, read by [`inserted_subscripts`].
+pub(crate) const INSERTED_PART: &str = "quire:part:";
+/// The text that stands for OVERRIDING SYSTEM VALUE: `PARTITION ('mark')` after a column list, or else the table's alias. Written by
+/// `rewrite::overriding::rewrite`, read by [`overriding`].
+pub(crate) const OVERRIDING_SYSTEM: &str = "quire:overriding_system";
+/// The text that stands for OVERRIDING USER VALUE: `PARTITION ('mark')` after a column list, or else the table's alias. Written by
+/// `rewrite::overriding::rewrite`, read by [`overriding`].
+pub(crate) const OVERRIDING_USER: &str = "quire:overriding_user";
+/// The prefix of a column name that carries the text of an expression in the target of ON CONFLICT. Written by
+/// `rewrite::conflict_target::rewrite`, read by [`conflict_element`].
+pub(crate) const CONFLICT_KEY: &str = "quire:key ";
+/// The prefix of a column name that carries the text of the WHERE in the target of ON CONFLICT. Written by
+/// `rewrite::conflict_target::rewrite`, read by [`conflict_element`].
+pub(crate) const CONFLICT_WHERE: &str = "quire:where ";
+/// The column name that stands for MERGE's DO NOTHING, in an UPDATE or INSERT action. Written by `rewrite::merge_actions::rewrite`, read by
+/// [`is_do_nothing`].
+pub(crate) const DO_NOTHING: &str = "quire:nothing";
+/// The column name that stands for DEFAULT VALUES in MERGE's INSERT action. Written by `rewrite::merge_actions::rewrite`, read by
+/// [`is_default_values`].
+pub(crate) const DEFAULT_VALUES: &str = "quire:default values";
+/// The function name that stands for CURRENT OF: `WHERE CURRENT OF c` is `WHERE mark('c')`. Written by `rewrite::current_of::rewrite`, read
+/// by [`current_of`].
+pub(crate) const CURRENT_OF: &str = "quire_current_of";
+
+// Marks in definitions.
+
+/// The column name that carries the collation of ALTER COLUMN: `TYPE t COLLATE c USING e` is `TYPE t USING (mark COLLATE c, e)`. Written by
+/// `rewrite::collations::respell_retyped`, read by [`collation_and_using`].
+pub(crate) const RETYPED: &str = "quire:retyped";
+/// The alias that stands for WITH NO DATA: `AS query WITH NO DATA` is `AS SELECT * FROM (query) AS mark LIMIT 0`. Written by
+/// `rewrite::create_table_as::with_data`, read by [`whole_query`].
+pub(crate) const NO_DATA: &str = "quire:source";
+/// The column name before the columns that a foreign key sets: `REFERENCES t (a) ON DELETE SET NULL (b)` is `REFERENCES t (a, mark, b) ON
+/// DELETE SET NULL`. Written by `rewrite::foreign_keys::move_list`, read by [`referenced_and_set`].
+pub(crate) const SET_COLUMNS: &str = "quire:set";
+/// The prefix of a constraint name that carries SEQUENCE NAME: `GENERATED … AS IDENTITY (SEQUENCE NAME s)` is `CONSTRAINT "<mark>s"
+/// GENERATED … AS IDENTITY ()`. Written by `rewrite::identity::mark_sequence_names`, read by [`sequence_name`].
+pub(crate) const SEQUENCE_NAME: &str = "quire:sequence ";
+/// The qualifier that carries the collation of an index key as an operator class: `(a COLLATE c ops)` is `(a mark.c.ops)`. Written by
+/// `rewrite::indexes::collations`, read by [`collation_and_class`].
+pub(crate) const COLLATED: &str = "quire:collated";
+/// The qualifier that carries a schema-qualified collation of an index key: `(a COLLATE s.c ops)` is `(a mark.s.c.ops)`. Written by
+/// `rewrite::indexes::collations`, read by [`collation_and_class`].
+pub(crate) const COLLATED_IN: &str = "quire:collated in";
+/// The schema name that stands for ONLY in CREATE INDEX: `INDEX i ON ONLY t` is `INDEX mark.i ON t`. Written by
+/// `rewrite::indexes::create_index`, read by [`only_index_name`].
+pub(crate) const INDEX_ON_ONLY: &str = "quire:only";
+/// The type given to a column that PARTITION OF or CREATE TABLE AS lists without a type. PostgreSQL has no such type. Written by
+/// `rewrite::indexes::inherited_columns` and `rewrite::create_table_as::rewrite`, read by [`is_untyped`].
+pub(crate) const UNTYPED: DataType = DataType::TinyBlob;
+/// The column name that stands for LIKE in CREATE TABLE: `LIKE t INCLUDING INDEXES` is `mark INT DEFAULT 'INDEXES' REFERENCES t`. Written
+/// by `rewrite::like::rewrite`, read by [`like_source`].
+pub(crate) const LIKE: &str = "quire:like";
+/// The function name that stands for INCLUDE: `UNIQUE (a) INCLUDE (b)` is `UNIQUE (a, mark(b))`. Written by
+/// `statements::storage_clauses::of_element`, read by [`key_and_included`].
+pub(crate) const INCLUDED: &str = "quire:included";
+/// The column name that stands for a function body's RETURN: `RETURN x` is stored as `SELECT x AS mark`. Written by `create` in
+/// `statements::routine_parser`, read by [`is_return_value`].
+pub(crate) const RETURNED: &str = "quire:return";
