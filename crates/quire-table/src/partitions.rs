@@ -9,13 +9,13 @@ use arrow::datatypes::{DataType, Date32Type, Int16Type, Int32Type, Int64Type, Ti
 use arrow::row::{OwnedRow, Row, RowConverter, Rows, SortField};
 use parking_lot::Mutex;
 use quire_error::SqlError;
-use quire_functions::functions::canonical_array;
 use quire_types::{
     Catalog, Collation, ColumnDef, ColumnId, Datum, IndexKey, KeyPart, PartitionBound, PartitionKey, PartitionStrategy, RangeEnd, SqlType,
     TableDef, TableId,
 };
 use quire_values::collation::Collator;
 use quire_values::hash_bytes;
+use quire_values::keys::canonical_array;
 
 /// What PostgreSQL's hash of a partition's key begins with.
 const HASH_SEED: u64 = 0x7A5B_2236_7996_DCFD;

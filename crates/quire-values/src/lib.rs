@@ -108,6 +108,7 @@ pub mod collation;
 pub mod encodings;
 pub mod geometry;
 pub mod json;
+pub mod keys;
 pub mod regexp;
 pub mod terms;
 pub mod text_search;

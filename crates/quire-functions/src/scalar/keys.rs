@@ -10,11 +10,12 @@ use quire_error::{SqlError, sqlstate};
 use quire_types::{Catalog, KeyKind, KeyRule, SqlType};
 use quire_values::exact::{self, Short};
 use quire_values::interval::comparison_key;
+use quire_values::keys::{compared_keys, has_blanks};
 
 use super::RowValue;
 use super::rows::type_of;
+use crate::functions::as_compared;
 use crate::functions::comparison::enums::none_of;
-use crate::functions::{as_compared, compared_keys, has_blanks};
 
 impl RowValue {
     /// Whether values of a type can be compared without [`RowValue::key`]. The order of `RowValue` itself compares numbers and intervals

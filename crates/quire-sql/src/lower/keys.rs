@@ -6,10 +6,9 @@
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::Expr;
 use quire_binder::Result;
-use quire_functions::functions::{
-    CANONICAL, FIELD_UNIFORM_SCALE, KEY, has_blanks, has_twin_items, has_twins, is_spelled_once, key_type, operator_call,
-};
+use quire_functions::functions::{CANONICAL, FIELD_UNIFORM_SCALE, KEY, operator_call};
 use quire_types::{KeyKind, KeyRule, SqlType};
+use quire_values::keys::{has_blanks, has_twin_items, has_twins, is_spelled_once, key_type};
 
 use crate::lower::Lowering;
 use crate::lower::numeric::{has_own_scale, without_scale};

@@ -10,10 +10,11 @@ use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, cast};
 use quire_binder::{Result, SqlError, Type};
-use quire_functions::functions::{BPCHAR, Typed, registered};
+use quire_functions::functions::{Typed, registered};
 use quire_optimizer::USER_FUNCTION;
 use quire_table::execution::errors::datafusion_error;
 use quire_types::{FIELD_CATALOG_TYPE, FIELD_COLUMN_ID, SqlType};
+use quire_values::keys::BPCHAR;
 use quire_walk::Walk;
 
 use crate::lower::Lowering;

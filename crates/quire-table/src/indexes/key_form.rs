@@ -14,9 +14,9 @@ use arrow::row::{RowConverter, SortField};
 use datafusion::physical_expr::PhysicalExpr;
 use parking_lot::Mutex;
 use quire_error::SqlError;
-use quire_functions::functions::one_spelling;
 use quire_types::{Collation, ColumnId, IndexForm, SqlType, TableDef, TableId};
 use quire_values::TimeContext;
+use quire_values::keys::one_spelling;
 
 use crate::execution::errors::datafusion_error;
 use crate::indexes::index_settings::IndexSettings;

@@ -8,9 +8,9 @@ use arrow::compute::{cast, filter_record_batch};
 use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::physical_expr::PhysicalExpr;
 use quire_error::SqlError;
-use quire_functions::functions::{canonical_array, compared_keys, has_equal_keys};
 use quire_segment::{Footer, KeyOrder, Keys, PlainRun, RunBuilder, RunId, has_direct_keys, stored_as, unpack};
 use quire_types::{ColumnDef, ColumnId, IndexForm, IndexKey, IndexMethod, KeyPart, SqlType, TableDef};
+use quire_values::keys::{canonical_array, compared_keys, has_equal_keys};
 use quire_values::terms::Scheme;
 
 use crate::execution::errors::datafusion_error;

@@ -12,9 +12,10 @@ use arrow::datatypes::{DataType, Schema};
 use arrow::record_batch::RecordBatch;
 use arrow::row::{RowConverter, Rows, SortField};
 use quire_error::{SqlError, sqlstate};
-use quire_functions::functions::{canonical_array, collation_keys, compared_keys, has_equal_keys, key_type};
+use quire_functions::functions::collation_keys;
 use quire_types::{Collation, ColumnId, KeyAssert, SqlType, TableDef};
 use quire_values::TimeContext;
+use quire_values::keys::{canonical_array, compared_keys, has_equal_keys, key_type};
 
 use crate::indexes::key_form::KeyForm;
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use arrow::array::{ArrayRef, LargeBinaryArray, NullBufferBuilder};
 use arrow::buffer::{Buffer, OffsetBuffer};
+use arrow::datatypes::DataType;
 
 use super::{Decimal, Exact, Short, Sum, ValueError, canonical};
 
@@ -71,4 +72,9 @@ impl Column {
     pub fn finish(mut self) -> ArrayRef {
         Arc::new(LargeBinaryArray::new(OffsetBuffer::new(self.offsets.into()), Buffer::from_vec(self.bytes), self.nulls.finish()))
     }
+}
+
+/// Whether a type is that of these numerics.
+pub fn is_exact(ty: &DataType) -> bool {
+    *ty == DataType::LargeBinary
 }

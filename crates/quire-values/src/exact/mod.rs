@@ -22,7 +22,7 @@ pub use short::Short;
 pub(crate) mod words;
 
 mod column;
-pub use column::Column;
+pub use column::{Column, is_exact};
 mod sum;
 pub use sum::Sum;
 

@@ -16,13 +16,14 @@ use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
 use quire_values::Arrays;
 use quire_values::interval::scale;
+use quire_values::keys::has_twins;
 
 use super::selection::{Keys, Order, Ranked};
 use crate::functions::arrays::items::{arrays_of, item_of, values_as};
 use crate::functions::base::column_builders::{float8s, intervals};
 use crate::functions::base::native::{Call, plain, sql_error};
 use crate::functions::base::overloads::{Function, Gives, Kind, form};
-use crate::functions::comparison::canonical::{as_compared, has_twins};
+use crate::functions::comparison::canonical::as_compared;
 use crate::functions::datetime::calendar::out_of_range;
 use crate::functions::datetime::intervals::INTERVAL;
 

@@ -10,12 +10,12 @@ use datafusion::common::Result;
 use datafusion::logical_expr::ReturnFieldArgs;
 use quire_error::{SqlError, sqlstate};
 use quire_types::{SqlType, is_range};
+use quire_values::exact::is_exact;
 use quire_values::{Arrays, ITEMS_MAX, Shape, TimeContext, too_many_items};
 
 use crate::functions::base::native::{Call, is_decimal, is_text, no_function_of, plain, sql_error};
 use crate::functions::casts::kindred::kindred;
 use crate::functions::numbers::arithmetic::common;
-use crate::functions::numbers::exact::is_exact;
 
 pub(crate) fn item_of(ty: &DataType) -> Option<&DataType> {
     match ty {

@@ -11,6 +11,7 @@ use datafusion::error::DataFusionError;
 use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
 use quire_types::{SqlType, is_range};
+use quire_values::keys::{canonical_array, citext_keys};
 use quire_values::{Arrays, Dimension, Shape};
 
 use super::items::{
@@ -20,8 +21,6 @@ use super::pairs::{Order, Pairs};
 use crate::functions::base::column_builders::{bools, int4s};
 use crate::functions::base::native::{Call, is_text, no_function_of, shown_type, sql_error};
 use crate::functions::base::overloads::{Function, Gives, Kind, form};
-use crate::functions::comparison::canonical::canonical_array;
-use crate::functions::comparison::citext::citext_keys;
 use crate::functions::comparison::constant_sets::{with_constant, with_one_array};
 use crate::functions::text::regexp;
 

@@ -8,6 +8,7 @@ use datafusion::common::{Result, plan_err};
 use datafusion::logical_expr::ScalarUDF;
 use quire_error::sqlstate;
 use quire_types::{FIELD_CATALOG_TYPE, SqlType, is_range};
+use quire_values::keys::{BPCHAR, has_blanks};
 use quire_values::{ValueError, map_elements};
 
 use crate::functions::base::native::{Call, sql_error};
@@ -21,9 +22,6 @@ pub const WITH_MODIFIER: &str = "quire_with_modifier";
 pub const BYTES_AS_CHARACTERS: &str = "quire_bytes_as_characters";
 /// Casts between `"char"` and `integer`.
 pub const CHAR_CODE: &str = "quire_char_code";
-/// The catalog type of a field of `bpchar` without a length, or of its arrays.
-pub const BPCHAR: &str = "bpchar";
-
 /// The result of a function that is only called through [`Typed`](crate::functions::Typed).
 pub(crate) const PINNED: Gives = Gives::By(|_| plan_err!("this function is internal"));
 
@@ -39,11 +37,6 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
         Function::udf(BYTES_AS_CHARACTERS, vec![form(&[Kind::Bytea], Gives::Is(Kind::Text), characters)]),
         Function::udf(CHAR_CODE, vec![form(&[Kind::Text], PINNED, codes_of_chars), form(&[Kind::Int4], PINNED, chars_of_codes)]),
     ]
-}
-
-/// Whether a field holds trailing blanks that comparisons ignore.
-pub fn has_blanks(field: &Field) -> bool {
-    field.metadata().get(FIELD_CATALOG_TYPE).is_some_and(|ty| ty == BPCHAR)
 }
 
 /// The field of an array's elements; `None` for a field of another type.

@@ -1,95 +1,22 @@
 //! `quire_canonical(x)`: x with one NaN and one zero, for whatever tells values apart by their bits.
-//!
-//! To Postgres NaN equals NaN and is greater than all else, and -0 equals 0. Arrow orders floats by their bits: -NaN, -Infinity, …, -0, 0, …, NaN;
-//! and the processor's own NaN, which `'Infinity' - 'Infinity'` gives, is negative. What comes in (text, parameters, COPY, casts, what is
-//! assigned to a column) has the positive NaN already, but may be -0, which prints as such. What is computed may be both.
-//!
-//! Numerics with all their digits are equal with different digits shown (1.5 and 1.50), which their bytes end in. Of those it is the one with the
-//! fewest. So it is with ranges and arrays of them.
 
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, ArrowPrimitiveType, AsArray, LargeBinaryArray, ListArray, PrimitiveArray, StructArray};
-use arrow::datatypes::{DataType, Field, Float32Type, Float64Type};
+use arrow::array::{Array, ArrayRef, AsArray, ListArray};
+use arrow::datatypes::{DataType, Field};
 use datafusion::common::Result;
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::{ColumnarValue, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility};
-use quire_types::{SqlType, is_range, range_bytes, range_column};
-use quire_values::{exact, ranges};
+use quire_types::{is_range, range_bytes};
+use quire_values::keys::canonical_array;
 
 use crate::functions::datetime::intervals::lengths;
-use crate::functions::numbers::exact::is_exact;
 
 /// The function's name.
 pub const CANONICAL: &str = "quire_canonical";
 
 pub(crate) fn udf() -> ScalarUDF {
     ScalarUDF::from(Canonical { signature: Signature::any(1, Volatility::Immutable) })
-}
-
-/// Whether values of a type may be equal and have different bits.
-pub fn has_twins(ty: &DataType) -> bool {
-    matches!(ty, DataType::Float16 | DataType::Float32 | DataType::Float64) || shows_digits(ty)
-}
-
-/// Whether a part of a row is of such a type.
-fn has_twin_parts(ty: &DataType) -> bool {
-    matches!(ty, DataType::Struct(parts) if !is_range(ty) && parts.iter().any(|part| has_twins(part.data_type())))
-}
-
-/// Whether the items of an array are.
-pub fn has_twin_items(ty: &DataType) -> bool {
-    matches!(ty, DataType::List(item) if has_twins(item.data_type()))
-}
-
-/// Whether equal values of a type may be shown with different digits.
-fn shows_digits(ty: &DataType) -> bool {
-    is_exact(ty) || range_of_numbers(ty).is_some() || matches!(ty, DataType::List(item) if is_exact(item.data_type()))
-}
-
-fn range_of_numbers(ty: &DataType) -> Option<SqlType> {
-    SqlType::of_arrow(ty).filter(|ty| ty.range_over().is_some_and(ranges::of_numbers))
-}
-
-/// Floats with one NaN and one zero, numerics with the fewest digits; any other array as it is.
-pub fn canonical_array(array: &ArrayRef) -> ArrayRef {
-    match array.data_type() {
-        DataType::Float64 => {
-            let one = |v: f64| if v.is_nan() { f64::NAN } else { v + 0.0 };
-            with_one::<Float64Type>(array, one, |v| one(v).to_bits() != v.to_bits())
-        }
-        DataType::Float32 => {
-            let one = |v: f32| if v.is_nan() { f32::NAN } else { v + 0.0 };
-            with_one::<Float32Type>(array, one, |v| one(v).to_bits() != v.to_bits())
-        }
-        DataType::LargeBinary => {
-            let values = array.as_binary::<i64>();
-            let mut column = exact::Column::with_capacity(values.len());
-            for value in values {
-                match value {
-                    Some(value) => column.push_canonical(value),
-                    None => column.push_null(),
-                }
-            }
-            column.finish()
-        }
-        ty if has_twin_items(ty) => {
-            let (item, offsets, items, nulls) = array.as_list::<i32>().clone().into_parts();
-            Arc::new(ListArray::new(item, offsets, canonical_array(&items), nulls))
-        }
-        ty if has_twin_parts(ty) => {
-            let (fields, parts, nulls) = array.as_struct().clone().into_parts();
-            Arc::new(StructArray::new(fields, parts.iter().map(canonical_array).collect(), nulls))
-        }
-        ty => match range_of_numbers(ty).zip(range_bytes(array)) {
-            Some((ty, bytes)) => {
-                let one = |value| Some(ranges::canonical(ty.range_over()?, value?));
-                let one = bytes.iter().map(one).collect::<LargeBinaryArray>();
-                range_column(ty, one)
-            }
-            None => array.clone(),
-        },
-    }
 }
 
 /// Values as Arrow has to compare them: intervals by their lengths, ranges by their bytes, and so the items of arrays.
@@ -106,20 +33,6 @@ pub fn as_compared(array: &ArrayRef) -> Result<ArrayRef> {
             is_range(ty).then(|| range_bytes(&array)).flatten().map_or(array.clone(), |bytes| Arc::new(bytes))
         }
     })
-}
-
-/// The array with `one` in the place of each value, unless none `differs` from it.
-fn with_one<T: ArrowPrimitiveType>(
-    array: &ArrayRef,
-    one: impl Fn(T::Native) -> T::Native,
-    differs: impl Fn(T::Native) -> bool,
-) -> ArrayRef {
-    let values = array.as_primitive::<T>();
-    if !values.values().iter().any(|v| differs(*v)) {
-        return array.clone();
-    }
-    let out: PrimitiveArray<T> = values.unary(one);
-    Arc::new(out)
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
@@ -152,25 +65,5 @@ impl ScalarUDFImpl for Canonical {
                 Ok(ColumnarValue::Scalar(datafusion::common::ScalarValue::try_from_array(&array, 0)?))
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::sync::Arc;
-
-    use arrow::array::{ArrayRef, AsArray, Float64Array};
-    use arrow::datatypes::Float64Type;
-
-    use super::canonical_array;
-
-    #[test]
-    fn equal_floats_have_the_same_bits() {
-        let bits = |values: Vec<f64>| {
-            let array: ArrayRef = Arc::new(Float64Array::from(values));
-            canonical_array(&array).as_primitive::<Float64Type>().values().iter().map(|v| v.to_bits()).collect::<Vec<_>>()
-        };
-        let other_nan = f64::from_bits(f64::NAN.to_bits() | 1);
-        assert_eq!(bits(vec![-f64::NAN, other_nan, -0.0, -1.5]), bits(vec![f64::NAN, f64::NAN, 0.0, -1.5]));
     }
 }

@@ -1,21 +1,11 @@
 //! `citext` keeps its spelling and compares by its lower case: its keys, and the functions that look for one text in another.
 
-use std::sync::Arc;
-
-use arrow::array::{Array, ArrayRef, StringViewArray, StringViewBuilder};
 use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
-use quire_values::{lower_letter, upper_letter, without_case};
+use quire_values::{lower_letter, upper_letter};
 use regex::{NoExpand, Regex};
 
 use crate::functions::base::overloads::{Function, Gives, Kind, each3, form};
-
-/// The keys by which a column's values compare.
-pub(crate) fn citext_keys(column: &StringViewArray) -> ArrayRef {
-    let mut keys = StringViewBuilder::with_capacity(column.len());
-    column.iter().for_each(|value| keys.append_option(value.map(without_case)));
-    Arc::new(keys.finish())
-}
 
 /// `replace` and `split_part` without regard to case.
 pub(crate) fn udfs() -> Vec<ScalarUDF> {

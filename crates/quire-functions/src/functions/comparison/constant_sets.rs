@@ -18,8 +18,8 @@ use datafusion::logical_expr::{
 use datafusion::physical_expr::expressions::{Column, InListExpr};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use quire_values::TimeContext;
+use quire_values::keys::{canonical_array, has_twins};
 
-use super::canonical::{canonical_array, has_twins};
 use crate::functions::arrays::items::{arrays_of, meet, values_as};
 use crate::functions::base::session::home_of;
 

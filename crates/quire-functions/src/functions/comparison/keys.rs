@@ -11,14 +11,14 @@ use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
 use quire_types::{Collation, KeyKind, KeyRule, SqlType, is_range};
 use quire_values::collation::Collator;
+use quire_values::keys::{compared_keys, has_blanks};
 use quire_values::{Arrays, TimeContext, map_elements};
 
 use super::canonical::as_compared;
-use super::compared_keys::compared_keys;
 use super::enums::places_of;
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::{Function, Kind, form};
-use crate::functions::casts::representations::{PINNED, element_field, has_blanks, without_blanks};
+use crate::functions::casts::representations::{PINNED, element_field, without_blanks};
 
 /// A value's key.
 pub const KEY: &str = "quire_key";

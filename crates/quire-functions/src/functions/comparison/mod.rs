@@ -6,7 +6,6 @@ mod bounds;
 pub(crate) mod canonical;
 pub(crate) mod citext;
 pub(crate) mod coalesce;
-pub(crate) mod compared_keys;
 pub(crate) mod constant_sets;
 pub(crate) mod enums;
 pub(crate) mod keys;
@@ -14,9 +13,8 @@ mod row_sets;
 pub(crate) mod term_conditions;
 
 pub use bounds::{CEILING_BOUND, DAYS_OFF, EXACT_BOUND, FLOOR_BOUND};
-pub use canonical::{CANONICAL, as_compared, canonical_array, has_twin_items, has_twins};
+pub use canonical::{CANONICAL, as_compared};
 pub use coalesce::coalesce_as_case;
-pub use compared_keys::{compared_keys, has_equal_keys, is_spelled_once, key_type, one_spelling};
 pub use constant_sets::with_in_lists;
 
 pub use keys::{ELEMENT_KEYS, KEY, collation_keys, equal_by};

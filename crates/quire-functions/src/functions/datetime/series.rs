@@ -21,13 +21,12 @@ use quire_kit::cancel;
 use quire_types::SqlType;
 use quire_values::TimeContext;
 use quire_values::datetime::Offsets;
-use quire_values::exact::{Cut, Exact as Number};
+use quire_values::exact::{Cut, Exact as Number, is_exact};
 
 use super::calendar::{add_interval, add_interval_in, out_of_range};
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::{Form, Function, Gives, Kind, form};
 use crate::functions::casts::cast::cast_scalar;
-use crate::functions::numbers::exact::is_exact;
 
 use Kind::{Exact, Int4, Int8, Interval, Timestamp, Timestamptz};
 

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, BinaryViewBuilder, ListBuilder, StringViewArray, StringViewBuilder};
+use arrow::array::{Array, ArrayRef, ListBuilder, StringViewBuilder};
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
-use quire_values::hstore::{Pair, as_json, ordered, pairs, sort_key, write};
+use quire_values::hstore::{Pair, as_json, ordered, pairs, write};
 use quire_values::{Arrays, Dimension, Shape, json};
 
 use super::building::texts_of;
@@ -21,18 +21,6 @@ use Kind::{Bool, Hstore, Json, Jsonb, Text};
 fn fetch() -> ScalarUDF {
     let value = |call: &Call| call.texts(each2(call.text(0), call.text(1), |value, key| Ok(found(value, key).flatten())));
     Function::udf("fetchval", vec![form(&[Hstore, Text], Gives::Is(Text), value)])
-}
-
-/// The keys by which a column's values compare.
-pub(crate) fn hstore_keys(column: &StringViewArray) -> ArrayRef {
-    let mut keys = BinaryViewBuilder::with_capacity(column.len());
-    let mut key = vec![];
-    for value in column {
-        key.clear();
-        value.iter().for_each(|value| sort_key(value, &mut key));
-        keys.append_option(value.map(|_| &key));
-    }
-    Arc::new(keys.finish())
 }
 
 /// Operators are planned as the functions that do the same.

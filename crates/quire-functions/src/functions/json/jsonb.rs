@@ -1,8 +1,6 @@
 //! Functions of `jsonb` values as wholes: how they compare, what contains what, and values made of others.
 
-use std::sync::Arc;
-
-use arrow::array::{Array, ArrayRef, AsArray, BinaryViewBuilder};
+use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::datatypes::DataType;
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
@@ -27,23 +25,6 @@ pub(crate) fn key_function() -> ScalarUDF {
         JSONB_KEY,
         vec![form(&[Jsonb], bytes, |call| Ok(jsonb_keys(call.text(0)))), form(&[Text], bytes, |call| Ok(jsonb_keys(call.text(0))))],
     )
-}
-
-/// The keys by which a column's values compare.
-pub(crate) fn jsonb_keys(column: &arrow::array::StringViewArray) -> ArrayRef {
-    let mut keys = BinaryViewBuilder::with_capacity(column.len());
-    let mut key = vec![];
-    for value in column {
-        match value {
-            Some(value) => {
-                key.clear();
-                json::sort_key(value, &mut key);
-                keys.append_value(&key);
-            }
-            None => keys.append_null(),
-        }
-    }
-    Arc::new(keys.finish())
 }
 
 /// What operators are planned as.

@@ -2,7 +2,7 @@
 
 use arrow::array::{Array, ArrayRef, AsArray, LargeBinaryArray};
 use arrow::buffer::NullBuffer;
-use arrow::datatypes::{DataType, Decimal128Type};
+use arrow::datatypes::Decimal128Type;
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 use quire_error::SqlError;
@@ -26,11 +26,6 @@ pub(crate) fn operators() -> Vec<ScalarUDF> {
         // An average cannot fail as a quotient can: the sum of no values is NULL.
         operator("quire_average", |call| call.short_pairs(Short::divide, Number::divide)),
     ]
-}
-
-/// Whether a type is that of these numerics.
-pub fn is_exact(ty: &DataType) -> bool {
-    *ty == DataType::LargeBinary
 }
 
 /// What equal values have in common, however many digits they show. It sorts as the numbers do.

@@ -14,10 +14,9 @@ use datafusion::logical_expr::{
     Accumulator, AggregateUDF, AggregateUDFImpl, Expr, GroupsAccumulator, Operator, ReversedUDAF, SetMonotonicity, Signature,
     StatisticsArgs, TypeSignature,
 };
-use quire_values::exact::{self, Column};
+use quire_values::exact::{self, Column, is_exact};
 
 use super::checked_sums::{self, may_overflow};
-use super::exact::is_exact;
 use super::money::{self, MONEY};
 use crate::functions::base::fold::{Fold, Rows, grouped, lists, single};
 use crate::functions::base::native::sql_error;

@@ -8,9 +8,9 @@ use datafusion::common::Result;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
-use quire_values::exact::{Cut, Exact as Number};
+use quire_values::exact::{Cut, Exact as Number, is_exact};
 
-use super::exact::{self, is_exact};
+use super::exact;
 use crate::functions::addresses::macaddr;
 use crate::functions::addresses::network;
 use crate::functions::arrays::search;

@@ -15,7 +15,7 @@ pub(crate) mod unary_signs;
 
 pub use checked_sums::sum_overflow;
 pub use decimals::{HALF_DIGITS, HALVES, QUOTIENT_SCALE, WITH_SCALE, narrowest};
-pub use exact::{equal_to, exact_array, exact_key, is_exact};
+pub use exact::{equal_to, exact_array, exact_key};
 pub use exact_sum::sum;
 
 /// The scalar functions of this folder.

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::sync::Arc;
 
-use arrow::array::{Array as _, ArrayRef, AsArray, BinaryViewBuilder, Float32Array, StringViewArray};
+use arrow::array::{Array as _, ArrayRef, AsArray, Float32Array};
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Int32Type};
 use datafusion::common::Result;
@@ -26,31 +26,6 @@ type Answer<T> = std::result::Result<T, SqlError>;
 
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
     [makers(), operators(), of_vectors(), of_queries()].into_iter().flatten().collect()
-}
-
-/// The keys by which a column's vectors compare.
-pub(crate) fn tsvector_keys(column: &StringViewArray) -> ArrayRef {
-    keys(column, |vector, key| Vector::read(vector).unwrap_or_default().sort_key(key))
-}
-
-/// Those of queries: fewer words and operators come first.
-pub(crate) fn tsquery_keys(column: &StringViewArray) -> ArrayRef {
-    keys(column, |query, key| {
-        let nodes = Query::read(query).unwrap_or_default().0.map_or(0, |node| node.count());
-        key.extend_from_slice(&(nodes as u32).to_be_bytes());
-        key.extend_from_slice(query.as_bytes());
-    })
-}
-
-fn keys(column: &StringViewArray, write: impl Fn(&str, &mut Vec<u8>)) -> ArrayRef {
-    let mut keys = BinaryViewBuilder::with_capacity(column.len());
-    let mut key = vec![];
-    for value in column {
-        key.clear();
-        value.iter().for_each(|value| write(value, &mut key));
-        keys.append_option(value.map(|_| &key));
-    }
-    Arc::new(keys.finish())
 }
 
 /// Something read from a text, once for rows that have the same.

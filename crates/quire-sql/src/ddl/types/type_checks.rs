@@ -1,8 +1,8 @@
 //! Checks that a type can be used for a column or in a key.
 
 use quire_error::sqlstate;
-use quire_functions::functions::is_spelled_once;
 use quire_types::{AttributeDef, Catalog, SqlType, TableDef, TypeId};
+use quire_values::keys::is_spelled_once;
 
 use crate::SqlError;
 use crate::ddl::indexes::index_forms::type_of;

@@ -3,10 +3,10 @@
 use arrow::array::{Array, ArrayRef, BooleanArray, make_comparator, new_null_array};
 use arrow::compute::{SortOptions, cast, concat, nullif};
 use arrow::datatypes::Field;
-use quire_functions::functions::canonical_array;
 use quire_table::indexes::unique_key::arrow_error;
 use quire_types::{ColumnDef, SqlType};
 use quire_values::TimeContext;
+use quire_values::keys::canonical_array;
 
 use crate::SqlError;
 

@@ -5,8 +5,9 @@
 use arrow::datatypes::DataType;
 use quire_binder::tree::CastContext;
 use quire_binder::{Result, Type};
-use quire_functions::functions::{ASSIGN, CAST, CHAR_CODE, WITH_MODIFIER, has_blanks};
+use quire_functions::functions::{ASSIGN, CAST, CHAR_CODE, WITH_MODIFIER};
 use quire_types::{SqlType, is_catalog_vector};
+use quire_values::keys::has_blanks;
 
 use crate::lower::Lowering;
 use crate::lower::numeric::{Digits, narrowed, without_scale};

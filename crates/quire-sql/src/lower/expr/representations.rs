@@ -5,8 +5,9 @@ use std::sync::Arc;
 use arrow::datatypes::{DataType, Field, FieldRef, Fields};
 use quire_binder::{Result, SqlError, Type};
 use quire_error::sqlstate;
-use quire_functions::functions::{REPRESENT, element_field, has_blanks};
+use quire_functions::functions::{REPRESENT, element_field};
 use quire_types::SqlType;
+use quire_values::keys::has_blanks;
 
 use super::casts::scalar_of;
 use crate::lower::Lowering;

@@ -20,8 +20,8 @@ use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::joins::utils::JoinFilter;
 use datafusion::physical_plan::projection::ProjectionExec;
-use quire_functions::functions::canonical_array;
 use quire_values::Arrays;
+use quire_values::keys::canonical_array;
 use quire_walk::Walk;
 
 use crate::execution::guarded_operators::condition;

@@ -2,18 +2,15 @@
 
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, AsArray, ListArray, StringViewArray};
+use arrow::array::{Array, ArrayRef, AsArray, BinaryViewBuilder, ListArray, StringViewArray, StringViewBuilder};
 use arrow::datatypes::{DataType, IntervalMonthDayNanoType};
 use quire_types::SqlType;
-use quire_values::Arrays;
-use quire_values::interval::justified;
-use quire_values::json::with_fewest_digits;
 
 use super::canonical::{canonical_array, has_twins};
-use super::citext::citext_keys;
-use crate::functions::json::hstore::hstore_keys;
-use crate::functions::json::jsonb::jsonb_keys;
-use crate::functions::text::text_search::{tsquery_keys, tsvector_keys};
+use crate::interval::justified;
+use crate::json::{self, with_fewest_digits};
+use crate::text_search::{Query, Vector};
+use crate::{Arrays, hstore, without_case};
 
 /// Those of a column. Keys of intervals and arrays tell which values are equal, not their order; so do those of [some](is_spelled_once) composite types.
 pub fn compared_keys(column: &ArrayRef, ty: SqlType) -> ArrayRef {
@@ -26,11 +23,11 @@ pub fn compared_keys(column: &ArrayRef, ty: SqlType) -> ArrayRef {
     let column = column.as_string_view();
     match ty {
         SqlType::Citext => citext_keys(column),
-        SqlType::Hstore => hstore_keys(column),
-        SqlType::Tsvector => tsvector_keys(column),
+        SqlType::Hstore => binary_keys(column, hstore::sort_key),
+        SqlType::Tsvector => binary_keys(column, |vector, key| Vector::read(vector).unwrap_or_default().sort_key(key)),
         SqlType::Tsquery => tsquery_keys(column),
         SqlType::Composite(_) => respelled(column, without_last_nulls),
-        _ => jsonb_keys(column),
+        _ => binary_keys(column, json::sort_key),
     }
 }
 
@@ -81,4 +78,31 @@ fn respelled(column: &StringViewArray, spelling: fn(&str) -> String) -> ArrayRef
 /// A row that was stored before attributes were added to its type has fewer parts than an equal one of today.
 fn without_last_nulls(row: &str) -> String {
     format!("{})", row.strip_suffix(')').unwrap_or(row).trim_end_matches(','))
+}
+
+/// The keys by which a column's values compare.
+pub fn citext_keys(column: &StringViewArray) -> ArrayRef {
+    let mut keys = StringViewBuilder::with_capacity(column.len());
+    column.iter().for_each(|value| keys.append_option(value.map(without_case)));
+    Arc::new(keys.finish())
+}
+
+/// Those of queries: fewer words and operators come first.
+fn tsquery_keys(column: &StringViewArray) -> ArrayRef {
+    binary_keys(column, |query, key| {
+        let nodes = Query::read(query).unwrap_or_default().0.map_or(0, |node| node.count());
+        key.extend_from_slice(&(nodes as u32).to_be_bytes());
+        key.extend_from_slice(query.as_bytes());
+    })
+}
+
+fn binary_keys(column: &StringViewArray, write: impl Fn(&str, &mut Vec<u8>)) -> ArrayRef {
+    let mut keys = BinaryViewBuilder::with_capacity(column.len());
+    let mut key = vec![];
+    for value in column {
+        key.clear();
+        value.iter().for_each(|value| write(value, &mut key));
+        keys.append_option(value.map(|_| &key));
+    }
+    Arc::new(keys.finish())
 }
