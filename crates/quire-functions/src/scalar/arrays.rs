@@ -7,7 +7,7 @@ use quire_types::{KeyKind, TypeId};
 use quire_values::{Dimension, ITEMS_MAX};
 
 use super::RowValue;
-use super::form::{ScalarForm, binary, lenient, strict, unary};
+use super::form::{FormCall, MakeForm, ScalarForm, binary, lenient, strict, unary};
 use super::strings::RESULT_BYTES_MAX;
 
 /// Elements are compared pair by pair up to this many pairs. The kernel has a hash table.
@@ -67,18 +67,22 @@ pub(super) fn operator(name: &str, operands: &[SqlType], result: SqlType) -> Opt
     }
 }
 
-pub(super) fn function(name: &str, arguments: &[SqlType], result: SqlType) -> Option<ScalarForm> {
-    match (name, arguments) {
-        ("array_append" | "array_prepend" | "array_cat", _) => operator("||", arguments, result),
-        ("cardinality", [Array(_)]) => unary(|array| Some(RowValue::Int(array.shape().items() as i64))),
-        ("array_length", [Array(_), Int4]) => of_dimension(|dimension| dimension.length),
-        ("array_lower", [Array(_), Int4]) => of_dimension(|dimension| dimension.first),
-        ("array_upper", [Array(_), Int4]) => of_dimension(Dimension::last),
-        _ => None,
-    }
+/// The functions that have scalar forms.
+pub(super) const FUNCTIONS: &[(&str, MakeForm)] = &[
+    ("array_append array_prepend array_cat", |call| operator("||", call.arguments, call.result)),
+    ("cardinality", cardinality),
+    ("array_length", |call| of_dimension(call, |dimension| dimension.length)),
+    ("array_lower", |call| of_dimension(call, |dimension| dimension.first)),
+    ("array_upper", |call| of_dimension(call, Dimension::last)),
+];
+
+fn cardinality(call: &FormCall<'_>) -> Option<ScalarForm> {
+    let [Array(_)] = call.arguments else { return None };
+    unary(|array| Some(RowValue::Int(array.shape().items() as i64)))
 }
 
-fn of_dimension(measure: fn(Dimension) -> i32) -> Option<ScalarForm> {
+fn of_dimension(call: &FormCall<'_>, measure: fn(Dimension) -> i32) -> Option<ScalarForm> {
+    let [Array(_), Int4] = call.arguments else { return None };
     binary(move |array, number| {
         let found = usize::try_from(number.as_int()? - 1).ok().and_then(|place| array.shape().dimensions().get(place).copied());
         Some(found.map_or(RowValue::Null, |dimension| RowValue::Int(measure(dimension).into())))

@@ -5,7 +5,7 @@ use quire_types::SqlType::{self, Date, Float8, Int4, Interval, Text, Time, Times
 use quire_values::datetime::Offsets;
 use quire_values::seconds::{rounded_moment, rounded_time};
 
-use super::form::{Comparison, Home, ScalarForm, binary, lenient, unary};
+use super::form::{Comparison, FormCall, Home, MakeForm, ScalarForm, binary, lenient, unary};
 use super::{RowValue, casts};
 use crate::functions::base::session::now;
 use crate::functions::datetime::calendar::{DAY, Unit, add_interval, add_interval_in, at_zone};
@@ -90,23 +90,30 @@ pub(super) fn operator(name: &str, operands: &[SqlType], home: Home<'_>) -> Opti
     }
 }
 
-pub(super) fn function(name: &str, arguments: &[SqlType], home: Home<'_>) -> Option<ScalarForm> {
-    match (name, arguments) {
-        ("clock_timestamp", []) => lenient(|_| Some(RowValue::Int(now()))),
-        ("timezone", &[Text, from @ (Timestamp | Timestamptz)]) => {
-            let to = if from == Timestamp { Timestamptz } else { Timestamp };
-            binary(move |zone, at| converted(at, from, to, &at_zone(zone.as_str()?)))
-        }
-        ("date_trunc", &[Text, ty @ (Timestamp | Timestamptz)]) => {
-            let home = home();
-            binary(move |unit, at| truncated(unit.as_str()?, micros(at, ty)?, (ty == Timestamptz).then(|| home.zone())).map(RowValue::Int))
-        }
-        ("extract", &[Text, ty @ (Date | Timestamp | Timestamptz)]) => {
-            let home = home();
-            binary(move |unit, at| extracted(Unit::parse(unit.as_str()?)?, at, ty, home.zone()))
-        }
-        _ => None,
-    }
+/// The functions that have scalar forms.
+pub(super) const FUNCTIONS: &[(&str, MakeForm)] = &[
+    ("clock_timestamp", |_| lenient(|_| Some(RowValue::Int(now())))),
+    ("timezone", timezone),
+    ("date_trunc", date_trunc),
+    ("extract", extract),
+];
+
+fn timezone(call: &FormCall<'_>) -> Option<ScalarForm> {
+    let &[Text, from @ (Timestamp | Timestamptz)] = call.arguments else { return None };
+    let to = if from == Timestamp { Timestamptz } else { Timestamp };
+    binary(move |zone, at| converted(at, from, to, &at_zone(zone.as_str()?)))
+}
+
+fn date_trunc(call: &FormCall<'_>) -> Option<ScalarForm> {
+    let &[Text, ty @ (Timestamp | Timestamptz)] = call.arguments else { return None };
+    let home = (call.home)();
+    binary(move |unit, at| truncated(unit.as_str()?, micros(at, ty)?, (ty == Timestamptz).then(|| home.zone())).map(RowValue::Int))
+}
+
+fn extract(call: &FormCall<'_>) -> Option<ScalarForm> {
+    let &[Text, ty @ (Date | Timestamp | Timestamptz)] = call.arguments else { return None };
+    let home = (call.home)();
+    binary(move |unit, at| extracted(Unit::parse(unit.as_str()?)?, at, ty, home.zone()))
 }
 
 fn truncated(unit: &str, micros: i64, zone: Option<&str>) -> Option<i64> {

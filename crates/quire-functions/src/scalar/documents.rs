@@ -9,7 +9,7 @@ use quire_values::json::{self, Kind, canonical, kind, members, nth, plain, quote
 use quire_values::{Style, TimeContext, trimmed};
 
 use super::RowValue;
-use super::form::{ScalarForm, binary, unary};
+use super::form::{MakeForm, ScalarForm, binary, unary};
 use super::strings::RESULT_BYTES_MAX;
 use crate::functions::base::result_limits::requested;
 use crate::functions::json::building::iso_moment;
@@ -36,15 +36,13 @@ pub(super) fn operator(name: &str, operands: &[SqlType]) -> Option<ScalarForm> {
     }
 }
 
-pub(super) fn function(name: &str, arguments: &[SqlType]) -> Option<ScalarForm> {
-    match (name, arguments) {
-        ("json_typeof" | "jsonb_typeof", [_]) => unary(|document| Some(RowValue::text(kind(trimmed(document.as_str()?)).name()))),
-        ("json_array_length" | "jsonb_array_length", [_]) => {
-            unary(|array| Some(RowValue::Int(json::items(of_kind(array, Kind::Array)?).count() as i64)))
-        }
-        _ => None,
-    }
-}
+/// The functions that have scalar forms.
+pub(super) const FUNCTIONS: &[(&str, MakeForm)] = &[
+    ("json_typeof jsonb_typeof", |_| unary(|document| Some(RowValue::text(kind(trimmed(document.as_str()?)).name())))),
+    ("json_array_length jsonb_array_length", |_| {
+        unary(|array| Some(RowValue::Int(json::items(of_kind(array, Kind::Array)?).count() as i64)))
+    }),
+];
 
 fn of_kind(document: &RowValue, wanted: Kind) -> Option<&str> {
     Some(trimmed(document.as_str()?)).filter(|text| text.len() <= RESULT_BYTES_MAX && kind(text) == wanted)

@@ -1,4 +1,4 @@
-//! Finds the scalar form of an operator, a function or a cast by its name and types.
+//! The scalar forms of operators, functions and casts.
 
 use std::cmp::Ordering;
 
@@ -9,6 +9,24 @@ use super::{RowValue, arrays, casts, datetime, documents, numbers, strings};
 
 /// Makes the session's time zone, style and types. Most callers never need them.
 pub type Home<'a> = &'a dyn Fn() -> TimeContext<'static>;
+
+/// The call for which a scalar form is made.
+pub struct FormCall<'a> {
+    /// The types of the arguments.
+    pub arguments: &'a [SqlType],
+    /// The type of the result.
+    pub result: SqlType,
+    /// Makes the settings that the form keeps.
+    pub home: Home<'a>,
+}
+
+/// Makes the scalar form of one function; `None` if the function has no form for the call's types.
+pub type MakeForm = fn(&FormCall<'_>) -> Option<ScalarForm>;
+
+/// The built-in functions that have scalar forms. Each item has names, separated by blanks.
+pub fn function_forms() -> impl Iterator<Item = (&'static str, MakeForm)> {
+    [numbers::FUNCTIONS, arrays::FUNCTIONS, strings::FUNCTIONS, datetime::FUNCTIONS, documents::FUNCTIONS].into_iter().flatten().copied()
+}
 
 /// Computes one row of a kernel. It keeps the settings with which it was made, but never a time.
 pub struct ScalarForm(Box<dyn Fn(&[&RowValue]) -> Option<RowValue> + Send + Sync>);
@@ -21,15 +39,6 @@ impl ScalarForm {
             .or_else(|| strings::operator(name, operands, result, home))
             .or_else(|| datetime::operator(name, operands, home))
             .or_else(|| documents::operator(name, operands))
-    }
-
-    /// The form of a built-in function.
-    pub fn of_function(name: &str, arguments: &[SqlType], result: SqlType, home: Home<'_>) -> Option<ScalarForm> {
-        numbers::function(name, arguments, result)
-            .or_else(|| arrays::function(name, arguments, result))
-            .or_else(|| strings::function(name, arguments, home))
-            .or_else(|| datetime::function(name, arguments, home))
-            .or_else(|| documents::function(name, arguments))
     }
 
     /// The form of a cast in any context. `second_digits` is the precision of a time or a timestamp.

@@ -15,7 +15,7 @@ mod output;
 mod rows;
 
 mod form;
-pub use form::{Comparison, Home, ScalarForm};
+pub use form::{Comparison, FormCall, Home, MakeForm, ScalarForm, function_forms};
 
 mod arrays;
 mod casts;

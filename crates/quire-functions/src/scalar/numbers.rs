@@ -4,7 +4,7 @@ use quire_types::SqlType::{self, Exact, Float4, Float8, Int2, Int4, Int8, Numeri
 use quire_values::exact::{Cut, Short};
 
 use super::RowValue;
-use super::form::{ScalarForm, binary, lenient, strict, unary};
+use super::form::{FormCall, MakeForm, ScalarForm, binary, lenient, strict, unary};
 
 /// A number, if it is in the range of an integer type.
 #[inline]
@@ -81,50 +81,48 @@ fn of_numerics(name: &str) -> Option<ScalarForm> {
     binary(move |a, b| RowValue::of_short(step(a.as_short()?, b.as_short()?)?))
 }
 
-pub(super) fn function(name: &str, arguments: &[SqlType], ty: SqlType) -> Option<ScalarForm> {
-    match (name, arguments) {
-        ("random", []) => lenient(|_| {
-            const BITS: u32 = f64::MANTISSA_DIGITS;
-            Some(RowValue::Float((quire_kit::random::u64() >> (u64::BITS - BITS)) as f64 / (1u64 << BITS) as f64))
-        }),
-        ("mod", _) => operator("%", arguments, ty),
-        ("power" | "pow", _) => operator("^", arguments, ty),
-        ("abs", [Int2 | Int4 | Int8]) => unary(move |x| integer(x.as_int()?.checked_abs()?, ty)),
-        ("abs", [Numeric { .. } | Exact(_)]) => unary(|x| {
+/// The functions that have scalar forms.
+pub(super) const FUNCTIONS: &[(&str, MakeForm)] = &[
+    ("random", |_| lenient(|_| Some(random()))),
+    ("mod", |call| operator("%", call.arguments, call.result)),
+    ("power pow", |call| operator("^", call.arguments, call.result)),
+    ("abs", absolute),
+    ("floor", |call| rounding(call, f64::floor, Cut::Floor)),
+    ("ceil ceiling", |call| rounding(call, f64::ceil, Cut::Ceil)),
+    ("trunc", |call| rounding(call, f64::trunc, Cut::Truncate)),
+    ("round", |call| rounding(call, f64::round_ties_even, Cut::Round)),
+    ("sqrt", |call| of_float(call, f64::sqrt, true)),
+    ("ln", |call| of_float(call, f64::ln, true)),
+    ("exp", |call| of_float(call, f64::exp, false)),
+    ("sin", |call| of_float(call, f64::sin, true)),
+    ("cos", |call| of_float(call, f64::cos, true)),
+];
+
+fn random() -> RowValue {
+    const BITS: u32 = f64::MANTISSA_DIGITS;
+    RowValue::Float((quire_kit::random::u64() >> (u64::BITS - BITS)) as f64 / (1u64 << BITS) as f64)
+}
+
+fn absolute(call: &FormCall<'_>) -> Option<ScalarForm> {
+    let ty = call.result;
+    match call.arguments {
+        [Int2 | Int4 | Int8] => unary(move |x| integer(x.as_int()?.checked_abs()?, ty)),
+        [Numeric { .. } | Exact(_)] => unary(|x| {
             let number = x.as_short()?;
             RowValue::of_short(Short { unscaled: number.unscaled.checked_abs()?, ..number })
         }),
-        (_, [Float8]) => of_float(name),
-        (_, [Numeric { .. } | Exact(_)] | [Numeric { .. } | Exact(_), Int4]) => rounding(name),
-        _ => None,
+        _ => of_float(call, f64::abs, true),
     }
 }
 
-fn of_float(name: &str) -> Option<ScalarForm> {
-    let step: fn(f64) -> f64 = match name {
-        "abs" => f64::abs,
-        "floor" => f64::floor,
-        "ceil" | "ceiling" => f64::ceil,
-        "trunc" => f64::trunc,
-        "round" => f64::round_ties_even,
-        "sqrt" => f64::sqrt,
-        "ln" => f64::ln,
-        "exp" => f64::exp,
-        "sin" => f64::sin,
-        "cos" => f64::cos,
-        _ => return None,
-    };
-    let may_be_zero = name != "exp";
+/// The form of a function of one `double precision`. Unless `may_be_zero`, a result of zero is an underflow.
+fn of_float(call: &FormCall<'_>, step: fn(f64) -> f64, may_be_zero: bool) -> Option<ScalarForm> {
+    let [Float8] = call.arguments else { return None };
     unary(move |x| float(step(x.as_float()?), Float8, may_be_zero))
 }
 
-fn rounding(name: &str) -> Option<ScalarForm> {
-    let cut = match name {
-        "floor" => Cut::Floor,
-        "ceil" | "ceiling" => Cut::Ceil,
-        "trunc" => Cut::Truncate,
-        "round" => Cut::Round,
-        _ => return None,
-    };
+/// The form of a function that rounds a float by `step` and a numeric by `cut`.
+fn rounding(call: &FormCall<'_>, step: fn(f64) -> f64, cut: Cut) -> Option<ScalarForm> {
+    let ([Numeric { .. } | Exact(_)] | [Numeric { .. } | Exact(_), Int4]) = call.arguments else { return of_float(call, step, true) };
     strict(move |values| RowValue::of_short(values[0].as_short()?.cut(values.get(1).map_or(Some(0), |scale| scale.as_int())?, cut)?))
 }

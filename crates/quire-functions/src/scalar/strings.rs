@@ -11,7 +11,7 @@ use quire_values::{upper_letter, without_case};
 
 use super::RowValue;
 use super::casts::{cast, is_printed, printed};
-use super::form::{Home, ScalarForm, binary, lenient, strict, unary};
+use super::form::{FormCall, Home, MakeForm, ScalarForm, binary, lenient, strict, unary};
 use crate::functions::base::result_limits::{Room, joined};
 use crate::functions::binary::uuids;
 use crate::functions::datetime::to_char;
@@ -77,74 +77,101 @@ fn is_like_in_any_case(text: &str, pattern: &str) -> Option<bool> {
     (text.len().max(pattern.len()) <= RESULT_BYTES_MAX).then(|| is_like(&without_case(text), &without_case(pattern)))?
 }
 
-pub(super) fn function(name: &str, arguments: &[SqlType], home: Home<'_>) -> Option<ScalarForm> {
-    match (name, arguments) {
-        ("concat" | "concat_ws" | "format", [_, ..]) => of_outputs(name, arguments, home),
-        ("gen_random_uuid" | "uuid_generate_v4", []) => {
-            lenient(|_| text(uuids::random().hyphenated().encode_lower(&mut uuid::Uuid::encode_buffer())))
-        }
-        ("chr", [Int4]) => unary(|code| text(char::from_u32(code.as_int()? as u32).filter(|c| *c != '\0')?.encode_utf8(&mut [0; 4]))),
-        ("to_char", &[ty, Text]) => {
-            let home = home();
-            binary(move |value, pattern| text(&to_char::of_value(value, ty, short(pattern)?, home.zone())?))
-        }
-        ("quire_collation_key", [Text | Varchar(_), Text, SqlType::Bool]) => strict(|values| {
-            let key = Collator::new(values[1].as_str()?, values[2].is_true()).ok()?.key(short(values[0])?);
-            Some(RowValue::Other(Arc::new(BinaryViewArray::from_iter_values([key])), 0))
-        }),
-        (_, [Text]) => of_text(name),
-        (_, [Text, Text, ..]) => of_texts(name, &arguments[2..]),
-        (_, [Text, Int4, ..]) => of_text_and_count(name),
-        _ => None,
-    }
+/// The functions that have scalar forms.
+pub(super) const FUNCTIONS: &[(&str, MakeForm)] = &[
+    ("length char_length character_length", |call| of_text(call, |own| length(count(own)))),
+    ("octet_length", |call| of_text(call, |own| length(own.len()))),
+    ("ascii", |call| of_text(call, |own| length(own.chars().next().map_or(0, |first| first as usize)))),
+    ("lower", |call| of_text(call, |own| text(&without_case(own)))),
+    ("upper", |call| {
+        of_text(call, |own| text(&if own.is_ascii() { own.to_ascii_uppercase() } else { own.chars().map(upper_letter).collect() }))
+    }),
+    ("btrim", |call| of_text(call, |own| text(own.trim_matches(' ')))),
+    ("ltrim", |call| of_text(call, |own| text(own.trim_start_matches(' ')))),
+    ("rtrim", |call| of_text(call, |own| text(own.trim_end_matches(' ')))),
+    ("reverse", |call| of_text(call, |own| text(&own.chars().rev().collect::<String>()))),
+    ("md5", |call| of_text(call, |own| text(&hex::encode(Md5::digest(own.as_bytes()))))),
+    ("quote_ident", |call| of_text(call, |own| text(&quire_error::quoted(own)))),
+    ("quote_literal", |call| of_text(call, |own| text(&quoted_literal(own)))),
+    ("strpos position", |call| of_texts(call, &[], |own, sought, _| length(own.find(sought).map_or(0, |at| count(&own[..at]) + 1)))),
+    ("starts_with", |call| of_texts(call, &[], |own, start, _| Some(RowValue::Bool(own.starts_with(start))))),
+    ("replace", |call| of_texts(call, &[Text], replace)),
+    ("split_part", |call| of_texts(call, &[Int4], split_part)),
+    ("substr substring", |call| {
+        of_text_and_count(call, |own, start, count| text(cut(own, part(start, count.and_then(RowValue::as_int).map(|n| n as i32)).ok()?)))
+    }),
+    ("left", |call| of_text_and_count(call, |own, kept, _| text(cut(own, (0, kept.try_into().ok()?))))),
+    ("right", |call| {
+        of_text_and_count(call, |own, kept, _| text(cut(own, (count(own).saturating_sub(kept.try_into().ok()?), usize::MAX))))
+    }),
+    ("repeat", |call| {
+        of_text_and_count(call, |own, times, _| {
+            text(&own.repeat(usize::try_from(times).ok().filter(|times| times * own.len() <= RESULT_BYTES_MAX)?))
+        })
+    }),
+    ("lpad", |call| of_text_and_count(call, |own, length, fill| padding(own, length, fill).and_then(|(kept, pad)| text(&(pad + kept))))),
+    ("rpad", |call| {
+        of_text_and_count(call, |own, length, fill| padding(own, length, fill).and_then(|(kept, pad)| text(&(kept.to_string() + &pad))))
+    }),
+    ("concat", |call| of_outputs(call, |texts| Some(texts.iter().flatten().copied().collect()))),
+    ("concat_ws", |call| of_outputs(call, |texts| Some(texts[1..].iter().flatten().copied().collect::<Vec<_>>().join(texts[0]?)))),
+    ("format", |call| {
+        of_outputs(call, |texts| formatted(texts[0].filter(|template| !has_width(template))?, &texts[1..], &Room::uncounted()).ok())
+    }),
+    ("gen_random_uuid uuid_generate_v4", |_| {
+        lenient(|_| text(uuids::random().hyphenated().encode_lower(&mut uuid::Uuid::encode_buffer())))
+    }),
+    ("chr", chr),
+    ("to_char", to_char),
+    ("quire_collation_key", collation_key),
+];
+
+fn chr(call: &FormCall<'_>) -> Option<ScalarForm> {
+    let [Int4] = call.arguments else { return None };
+    unary(|code| text(char::from_u32(code.as_int()? as u32).filter(|c| *c != '\0')?.encode_utf8(&mut [0; 4])))
 }
 
-fn of_text(name: &str) -> Option<ScalarForm> {
-    let step: fn(&str) -> Option<RowValue> = match name {
-        "length" | "char_length" | "character_length" => |own| length(count(own)),
-        "octet_length" => |own| length(own.len()),
-        "ascii" => |own| length(own.chars().next().map_or(0, |first| first as usize)),
-        "lower" => |own| text(&without_case(own)),
-        "upper" => |own| text(&if own.is_ascii() { own.to_ascii_uppercase() } else { own.chars().map(upper_letter).collect() }),
-        "btrim" => |own| text(own.trim_matches(' ')),
-        "ltrim" => |own| text(own.trim_start_matches(' ')),
-        "rtrim" => |own| text(own.trim_end_matches(' ')),
-        "reverse" => |own| text(&own.chars().rev().collect::<String>()),
-        "md5" => |own| text(&hex::encode(Md5::digest(own.as_bytes()))),
-        "quote_ident" => |own| text(&quire_error::quoted(own)),
-        "quote_literal" => |own| text(&quoted_literal(own)),
-        _ => return None,
-    };
+fn to_char(call: &FormCall<'_>) -> Option<ScalarForm> {
+    let &[ty, Text] = call.arguments else { return None };
+    let home = (call.home)();
+    binary(move |value, pattern| text(&to_char::of_value(value, ty, short(pattern)?, home.zone())?))
+}
+
+fn collation_key(call: &FormCall<'_>) -> Option<ScalarForm> {
+    let [Text | Varchar(_), Text, SqlType::Bool] = call.arguments else { return None };
+    strict(|values| {
+        let key = Collator::new(values[1].as_str()?, values[2].is_true()).ok()?.key(short(values[0])?);
+        Some(RowValue::Other(Arc::new(BinaryViewArray::from_iter_values([key])), 0))
+    })
+}
+
+fn replace(own: &str, old: &str, rest: &[&RowValue]) -> Option<RowValue> {
+    let new = rest[0].as_str().filter(|new| !old.is_empty() && new.len() * own.len() <= RESULT_BYTES_MAX)?;
+    text(&own.replace(old, new))
+}
+
+fn split_part(own: &str, separator: &str, rest: &[&RowValue]) -> Option<RowValue> {
+    let before = usize::try_from(rest[0].as_int()? - 1).ok().filter(|_| !separator.is_empty())?;
+    text(own.split(separator).nth(before).unwrap_or_default())
+}
+
+/// The form of a function of one text.
+fn of_text(call: &FormCall<'_>, step: fn(&str) -> Option<RowValue>) -> Option<ScalarForm> {
+    let [Text] = call.arguments else { return None };
     unary(move |value| step(short(value)?))
 }
 
-fn of_texts(name: &str, others: &[SqlType]) -> Option<ScalarForm> {
-    let step: fn(&str, &str, &[&RowValue]) -> Option<RowValue> = match (name, others) {
-        ("strpos" | "position", []) => |own, sought, _| length(own.find(sought).map_or(0, |at| count(&own[..at]) + 1)),
-        ("starts_with", []) => |own, start, _| Some(RowValue::Bool(own.starts_with(start))),
-        ("replace", [Text]) => |own, old, rest| {
-            let new = rest[0].as_str().filter(|new| !old.is_empty() && new.len() * own.len() <= RESULT_BYTES_MAX)?;
-            text(&own.replace(old, new))
-        },
-        ("split_part", [Int4]) => |own, separator, rest| {
-            let before = usize::try_from(rest[0].as_int()? - 1).ok().filter(|_| !separator.is_empty())?;
-            text(own.split(separator).nth(before).unwrap_or_default())
-        },
-        _ => return None,
-    };
+/// The form of a function of two texts, followed by arguments of the types `others`.
+fn of_texts(call: &FormCall<'_>, others: &[SqlType], step: fn(&str, &str, &[&RowValue]) -> Option<RowValue>) -> Option<ScalarForm> {
+    if !matches!(call.arguments, [Text, Text, rest @ ..] if rest == others) {
+        return None;
+    }
     strict(move |values| step(short(values[0])?, short(values[1])?, &values[2..]))
 }
 
-fn of_text_and_count(name: &str) -> Option<ScalarForm> {
-    let step: fn(&str, i32, Option<&RowValue>) -> Option<RowValue> = match name {
-        "substr" | "substring" => |own, start, count| text(cut(own, part(start, count.and_then(RowValue::as_int).map(|n| n as i32)).ok()?)),
-        "left" => |own, kept, _| text(cut(own, (0, kept.try_into().ok()?))),
-        "right" => |own, kept, _| text(cut(own, (count(own).saturating_sub(kept.try_into().ok()?), usize::MAX))),
-        "repeat" => |own, times, _| text(&own.repeat(usize::try_from(times).ok().filter(|times| times * own.len() <= RESULT_BYTES_MAX)?)),
-        "lpad" => |own, length, fill| padding(own, length, fill).and_then(|(kept, padding)| text(&(padding + kept))),
-        "rpad" => |own, length, fill| padding(own, length, fill).and_then(|(kept, padding)| text(&(kept.to_string() + &padding))),
-        _ => return None,
-    };
+/// The form of a function of a text, an integer and an optional third argument.
+fn of_text_and_count(call: &FormCall<'_>, step: fn(&str, i32, Option<&RowValue>) -> Option<RowValue>) -> Option<ScalarForm> {
+    let [Text, Int4, ..] = call.arguments else { return None };
     strict(move |values| step(short(values[0])?, values[1].as_int()? as i32, values.get(2).copied()))
 }
 
@@ -156,16 +183,11 @@ fn padding<'t>(text: &'t str, length: i32, fill: Option<&RowValue>) -> Option<(&
 }
 
 /// The functions that take the output of values of any type.
-fn of_outputs(name: &str, types: &[SqlType], home: Home<'_>) -> Option<ScalarForm> {
-    if !types.iter().all(|ty| is_printed(*ty)) {
+fn of_outputs(call: &FormCall<'_>, step: fn(&[Option<&str>]) -> Option<String>) -> Option<ScalarForm> {
+    if call.arguments.is_empty() || !call.arguments.iter().all(|ty| is_printed(*ty)) {
         return None;
     }
-    let step: fn(&[Option<&str>]) -> Option<String> = match name {
-        "concat" => |texts| Some(texts.iter().flatten().copied().collect()),
-        "concat_ws" => |texts| Some(texts[1..].iter().flatten().copied().collect::<Vec<_>>().join(texts[0]?)),
-        _ => |texts| formatted(texts[0].filter(|template| !has_width(template))?, &texts[1..], &Room::uncounted()).ok(),
-    };
-    let (types, home) = (types.to_vec(), home());
+    let (types, home) = (call.arguments.to_vec(), (call.home)());
     lenient(move |values| {
         if values.iter().any(|value| value.heap_bytes() * values.len() > RESULT_BYTES_MAX) {
             return None;

@@ -2,7 +2,7 @@
 //!
 //! 1. A field's name is unique in its plan: a relation is `name#n`, and a computed field is `label#n`.
 //! 2. Every cast is explicit. DataFusion's analyzer does not run.
-//! 3. One table maps a signature to its kernel: `kernels`.
+//! 3. One record gives a signature its kernel: `kernels`.
 //! 4. One rule gives a type's equality and sort key: `keys`.
 //! 5. A `numeric` is a Decimal128 only where that gives PostgreSQL's value and scale: `numeric`.
 

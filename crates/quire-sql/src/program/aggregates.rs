@@ -9,6 +9,7 @@ use quire_types::{KeyKind, SqlType};
 use smallvec::SmallVec;
 
 use crate::base::row_value::RowValue;
+use crate::lower::kernels::{Builtin, RowForm};
 use crate::lower::row_kernels::AggregateKernel;
 use crate::planner::parameters::is_anonymous;
 use crate::program::expr::compiler::{Compiler, not_compiled};
@@ -221,33 +222,36 @@ impl Fold {
 impl Compiler<'_> {
     /// How an aggregate is computed, and from which values.
     fn fold(&mut self, aggregate: &Aggregate) -> Result<(Fold, Vec<Node>)> {
-        let (name, ty) = (aggregate.call.function.name(), aggregate.ty);
-        let better = if matches!(name, "max" | "quire_max_by" | "bool_or") { Ordering::Greater } else { Ordering::Less };
+        let (form, ty) = (Builtin::row_form(&aggregate.call.function), aggregate.ty);
         let is_array = |ty: Type| ty.element(&self.catalog).is_some();
-        Ok(match (name, aggregate.call.args.as_slice()) {
-            ("count", []) => (Fold::Count, vec![]),
-            ("count", [value]) => (Fold::Count, vec![self.node(value)?]),
-            ("sum" | "avg", [value]) if ty.is_number() => self.sum(value, ty, name == "avg")?,
-            ("min" | "max" | "bool_and" | "bool_or" | "every", [value]) => {
+        Ok(match (form, aggregate.call.args.as_slice()) {
+            (Some(RowForm::Count), []) => (Fold::Count, vec![]),
+            (Some(RowForm::Count), [value]) => (Fold::Count, vec![self.node(value)?]),
+            (Some(RowForm::Sum | RowForm::Average), [value]) if ty.is_number() => {
+                self.sum(value, ty, matches!(form, Some(RowForm::Average)))?
+            }
+            (Some(RowForm::Extreme(better) | RowForm::BooleanExtreme(better)), [value]) => {
                 (Fold::Extreme(better, ValueKey::of(ty, KeyKind::Order, &self.catalog)), vec![self.node_as(value, ty)?])
             }
-            ("quire_min_by" | "quire_max_by", [value, ..]) => {
+            (Some(RowForm::CollatedExtreme(better)), [value, ..]) => {
                 // The key computes the value a second time.
                 let key = aggregate.collated_key().filter(|_| !value.is_volatile()).ok_or_else(|| not_compiled("this aggregate"))?;
                 (Fold::Extreme(better, None), vec![self.node(value)?, self.key(&key, KeyKind::Order)?])
             }
-            ("array_agg", [value])
+            (Some(RowForm::ArrayAgg), [value])
                 if !is_array(value.ty)
                     && let Some(element) = ty.element(&self.catalog) =>
             {
                 (Fold::Array, vec![self.node_as(value, element)?])
             }
-            ("string_agg", [value, separator]) if ty == Type::TEXT => (Fold::Joined, vec![self.node(value)?, self.node(separator)?]),
-            ("json_agg", [value]) => {
+            (Some(RowForm::StringAgg), [value, separator]) if ty == Type::TEXT => {
+                (Fold::Joined, vec![self.node(value)?, self.node(separator)?])
+            }
+            (Some(RowForm::JsonAgg), [value]) => {
                 let has_lines = is_array(value.ty) || value.ty.is_row(&self.catalog);
                 (Fold::Json(if has_lines { ", \n " } else { ", " }), vec![self.json(value, SqlType::Json)?])
             }
-            ("jsonb_agg", [value]) => (Fold::Json(", "), vec![self.json(value, SqlType::Jsonb)?]),
+            (Some(RowForm::JsonbAgg), [value]) => (Fold::Json(", "), vec![self.json(value, SqlType::Jsonb)?]),
             (_, args) if args.is_empty() || args.iter().any(|arg| is_anonymous(arg.ty)) => return Err(not_compiled("this aggregate")),
             (_, args) => {
                 let types = args.iter().map(|arg| self.held(arg.ty)).collect::<Result<_>>()?;

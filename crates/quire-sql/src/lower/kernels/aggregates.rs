@@ -16,8 +16,9 @@ use quire_types::{KeyKind, SqlType};
 use quire_walk::Walk;
 
 use super::missing::described;
+use super::record::Builtin;
 use super::registry::{coerced, unregistered};
-use super::table::{Kernel, kernel_of};
+use super::table::Kernel;
 use crate::lower::value::is_constant;
 use crate::lower::{Lowering, Value};
 
@@ -83,7 +84,7 @@ impl Lowering<'_> {
         let aggregation = match aggregate.call.function {
             Function::User(_) => return self.user_aggregate(aggregate, emit),
             Function::Foreign(..) => Aggregation::Registered,
-            Function::Builtin(signature) => match kernel_of(signature) {
+            Function::Builtin(signature) => match Builtin::of(signature).kernel {
                 Kernel::Aggregate(aggregation) => aggregation,
                 _ => return Err(SqlError::unsupported(described(signature, &self.catalog))),
             },

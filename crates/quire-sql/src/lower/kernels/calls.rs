@@ -3,14 +3,16 @@
 use std::sync::Arc;
 
 use arrow::datatypes::DataType;
-use quire_binder::builtins::{Operator, Signature};
+use quire_binder::builtins::Operator;
 use quire_binder::tree::{self, Call, CastContext, ExprKind, Function, Position};
 use quire_binder::{Binder, Clause, Environment, Options, Result, SqlError, Type, VariableConflict, Variables};
 use quire_functions::functions::VARIADIC;
+use quire_types::function_properties::Property;
 
 use super::missing::{described, is_refused_late, missing_operator};
+use super::record::Builtin;
 use super::sets::list_field;
-use super::table::{Kernel, kernel_of};
+use super::table::Kernel;
 use crate::lower::environment::SessionEnvironment;
 use crate::lower::value::pinned;
 use crate::lower::{Lowering, Value};
@@ -28,29 +30,31 @@ impl Lowering<'_> {
             args.insert(0, Value::text(signature.name));
             return self.named(VARIADIC, false, args, ty);
         }
-        self.builtin(signature, args, &call.columns, ty)
+        self.builtin(Builtin::of(signature), args, &call.columns, ty)
     }
 
     /// An operator that [`crate::lower::expr`] does not compute itself.
     pub(crate) fn operator_kernel(&mut self, operator: &Operator, args: Vec<Value>, ty: Type) -> Result<Value> {
-        match kernel_of(operator.function) {
+        let record = Builtin::of(operator.function);
+        match record.kernel {
             Kernel::Missing | Kernel::Operation(_) => Err(missing_operator(operator, &self.catalog)),
-            _ => self.builtin(operator.function, args, &[], ty),
+            _ => self.builtin(record, args, &[], ty),
         }
     }
 
     /// A call of `pg_sleep` or its kind that holds no thread while it waits. DataFusion runs such a call only in a plain select list.
     pub(crate) fn awaited_sleep(&mut self, expr: &tree::Expr) -> Result<Option<Value>> {
         let ExprKind::Call(call) = &expr.kind else { return Ok(None) };
-        if !matches!(call.function, Function::Builtin(signature) if matches!(kernel_of(signature), Kernel::Named("pg_sleep"))) {
+        if !matches!(call.function, Function::Builtin(signature) if signature.properties.has(Property::Sleeps)) {
             return Ok(None);
         }
         let args = self.exprs(&call.args)?;
         self.kernel("quire_sleep", args, expr.ty).map(Some)
     }
 
-    fn builtin(&mut self, signature: &'static Signature, mut args: Vec<Value>, columns: &[(String, Type)], ty: Type) -> Result<Value> {
-        match kernel_of(signature) {
+    fn builtin(&mut self, record: &Builtin, mut args: Vec<Value>, columns: &[(String, Type)], ty: Type) -> Result<Value> {
+        let signature = record.signature;
+        match record.kernel {
             Kernel::Same | Kernel::Session => self.named(signature.name, signature.returns_set, args, ty),
             Kernel::Named(name) => self.named(name, signature.returns_set, args, ty),
             Kernel::Swapped(name) => self.kernel(name, args.into_iter().rev().collect(), ty),

@@ -8,7 +8,8 @@ use quire_binder::tree::{Call, ExprKind, Function, Query};
 use quire_binder::{Result, SqlError, Type};
 use quire_types::Catalog;
 
-use super::table::{Kernel, kernel_of, spelled};
+use super::record::Builtin;
+use super::table::{Kernel, spelled};
 
 const INTRODUCTION: &str = "# Missing functions
 
@@ -40,7 +41,7 @@ const SUBJECTS: [(&str, &str); 8] = [
 ];
 
 fn is_missing(signature: &'static Signature) -> bool {
-    matches!(kernel_of(signature), Kernel::Missing)
+    matches!(Builtin::of(signature).kernel, Kernel::Missing)
 }
 
 /// Tools name the server's functions in queries of catalogs that are empty here.

@@ -1,10 +1,12 @@
-//! Calls of functions, of most operators, of aggregates and of window functions. [`table`] says which kernel computes a signature.
+//! Calls of functions, of most operators, of aggregates and of window functions. [`Builtin`] is the record of a signature.
 
 mod aggregates;
 mod calls;
 mod foreign;
 mod missing;
+mod record;
 mod registry;
+mod row_forms;
 mod sets;
 mod special;
 mod table;
@@ -16,3 +18,5 @@ pub(crate) use aggregates::IN_ORDER;
 pub(crate) use foreign::foreign_signature;
 pub use missing::missing_functions;
 pub(crate) use missing::refuse_missing;
+pub(crate) use record::Builtin;
+pub(crate) use row_forms::RowForm;

@@ -13,8 +13,9 @@ use quire_functions::functions::series_table;
 use quire_table::execution::errors::datafusion_error;
 use quire_types::SqlType;
 
+use super::record::Builtin;
 use super::registry::element_type;
-use super::table::{Kernel, kernel_of};
+use super::table::Kernel;
 use crate::lower::value::pinned;
 use crate::lower::{Lowering, Value};
 
@@ -36,7 +37,7 @@ impl Lowering<'_> {
     /// The row of a set, from an element of the list that [`Lowering::call`] has yielded.
     pub(crate) fn set_row(&mut self, call: &Call, element: Expr, list: &Value) -> Result<Value> {
         match call.function {
-            Function::Builtin(signature) if matches!(kernel_of(signature), Kernel::JsonRecords) => {
+            Function::Builtin(signature) if matches!(Builtin::of(signature).kernel, Kernel::JsonRecords) => {
                 let object = self.value(element, Type::JSON)?;
                 let base = if call.args.len() > 1 { Some(self.expr(&call.args[0])?) } else { None };
                 self.json_record(signature, base, object, &call.columns, list.ty)

@@ -3,7 +3,7 @@
 //! A signature needs no row if quire-functions has a function of its name, if it is a cast, or if [`crate::lower::expr`] computes its operator.
 
 use std::collections::HashMap;
-use std::sync::{LazyLock, OnceLock};
+use std::sync::LazyLock;
 
 use quire_binder::builtins::{self, FunctionKind, Operator, Signature};
 use quire_binder::{Result, Type};
@@ -329,14 +329,7 @@ fn entries() -> impl Iterator<Item = (&'static str, Kernel)> {
 }
 
 /// The kernel that the table gives a signature, or else its default kernel.
-pub(super) fn kernel_of(signature: &'static Signature) -> Kernel {
-    static FOUND: LazyLock<HashMap<&Signature, OnceLock<Kernel>>> =
-        LazyLock::new(|| builtins::functions().iter().map(|signature| (signature, OnceLock::new())).collect());
-    *FOUND[signature].get_or_init(|| find_kernel(signature))
-}
-
-/// The kernel that the table gives a signature, or else its default kernel.
-fn find_kernel(signature: &'static Signature) -> Kernel {
+pub(super) fn find_kernel(signature: &'static Signature) -> Kernel {
     static BY_ENTRY: LazyLock<HashMap<&str, Kernel>> = LazyLock::new(|| entries().collect());
     let name = signature.name;
     if let Some(kernel) = BY_ENTRY.get(spelled(signature).as_str()).or_else(|| BY_ENTRY.get(name)) {

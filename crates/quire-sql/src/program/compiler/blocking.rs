@@ -7,6 +7,7 @@ use quire_binder::tree::{Aggregate, Expr, Function, Grouping, Id, LockWait, Sort
 use quire_types::KeyKind;
 
 use super::Compiler;
+use crate::lower::kernels::{Builtin, RowForm};
 use crate::program::aggregates::RowAggregate;
 use crate::program::code::{Demand, Instruction, Label, LockCode, Slot, WindowCode, WindowFunction};
 use crate::program::conditions::{has_effects, is_effect};
@@ -171,11 +172,11 @@ impl Compiler<'_> {
     }
 
     fn window_function(&mut self, window: &Window, call: &Aggregate, layout: &mut Layout) -> Option<WindowFunction> {
-        let Function::Builtin(signature) = &call.call.function else { return None };
-        match signature.name {
-            "row_number" => Some(WindowFunction::RowNumber),
-            "rank" => Some(WindowFunction::Rank),
-            "dense_rank" => Some(WindowFunction::DenseRank),
+        let function @ Function::Builtin(_) = &call.call.function else { return None };
+        match Builtin::row_form(function) {
+            Some(RowForm::RowNumber) => Some(WindowFunction::RowNumber),
+            Some(RowForm::Rank) => Some(WindowFunction::Rank),
+            Some(RowForm::DenseRank) => Some(WindowFunction::DenseRank),
             _ => {
                 let aggregate = RowAggregate::compile(self.cell, call, layout).ok()?;
                 self.program.is_cheap &= aggregate.is_cheap();

@@ -3,13 +3,14 @@
 use quire_binder::builtins::Operator;
 use quire_binder::tree::{Call, CastContext, Constant, Expr, ExprKind, Function, Volatility};
 use quire_binder::{Result, Type};
-use quire_functions::scalar::{JsonTemplate, ScalarForm};
+use quire_functions::scalar::{FormCall, JsonTemplate, MakeForm, ScalarForm};
 use quire_table::execution::errors::datafusion_error;
 use quire_types::function_properties::Property;
 use quire_types::{SqlType, TypeId};
 use smallvec::SmallVec;
 
 use crate::base::row_value::RowValue;
+use crate::lower::kernels::{Builtin, RowForm};
 use crate::lower::row_kernels::input;
 use crate::lower::user_functions::UserCall;
 use crate::names::functions::value_type;
@@ -17,7 +18,6 @@ use crate::program::expr::compiler::{Compiler, not_compiled};
 use crate::program::expr::kernel::Extent;
 use crate::program::expr::node::{Node, Operation, Traits};
 use crate::program::expr::session_values;
-use crate::transaction::locks::advisory_calls::LockFunction;
 
 impl Compiler<'_> {
     pub(super) fn operator(&mut self, operator: &'static Operator, operands: &[Expr], expr: &Expr) -> Result<Node> {
@@ -36,7 +36,12 @@ impl Compiler<'_> {
     pub(super) fn call(&mut self, call: &Call, expr: &Expr) -> Result<Node> {
         match &call.function {
             function if function.returns_set() => Err(not_compiled("a function that returns a set")),
-            Function::Builtin(signature) if !call.form.is_variadic => self.builtin(signature.name, call, expr),
+            function
+                if !call.form.is_variadic
+                    && let Some(form) = Builtin::row_form(function) =>
+            {
+                self.builtin(form, call, expr)
+            }
             Function::User(_) if let Some(user) = UserCall::of(call, expr.ty, &self.catalog) => {
                 let (gives, held) = (user.gives.clone(), self.held(expr.ty)?);
                 let (node, catalog) = (self.user_call(user, &call.args)?, self.catalog.clone());
@@ -65,41 +70,41 @@ impl Compiler<'_> {
         Ok(Node::apply(Operation::Call(call), arguments, Traits::AWAITS | Traits::VARIES | Traits::COSTLY))
     }
 
-    fn builtin(&mut self, name: &str, call: &Call, expr: &Expr) -> Result<Node> {
+    fn builtin(&mut self, form: RowForm, call: &Call, expr: &Expr) -> Result<Node> {
         let document = if expr.ty == Type::JSONB { SqlType::Jsonb } else { SqlType::Json };
-        match (name, call.args.as_slice()) {
-            ("now" | "current_timestamp" | "transaction_timestamp" | "localtimestamp" | "localtime" | "current_date", []) => {
+        match (form, call.args.as_slice()) {
+            (RowForm::TransactionTime, []) => {
                 let now = Node::direct(vec![], |_, cell| Ok(RowValue::Int(cell.moments.transaction())));
                 self.converted(now, Type::TIMESTAMPTZ, expr.ty.plain(), CastContext::Explicit)
             }
-            ("statement_timestamp", []) => Ok(Node::direct(vec![], |_, cell| Ok(RowValue::Int(cell.moments.statement())))),
-            (_, []) if let Some(node) = session_values::without_arguments(name) => Ok(node),
-            ("current_setting", [setting]) => Ok(session_values::current_setting(self.node(setting)?, false)),
-            ("current_setting", [setting, flag]) if let Some(Constant::Boolean(may_be_missing)) = flag.as_constant() => {
+            (RowForm::SessionValue(value), []) => Ok(Node::direct(vec![], move |_, cell| value(cell))),
+            (RowForm::CurrentSetting, [setting]) => Ok(session_values::current_setting(self.node(setting)?, false)),
+            (RowForm::CurrentSetting, [setting, flag]) if let Some(Constant::Boolean(may_be_missing)) = flag.as_constant() => {
                 Ok(session_values::current_setting(self.node(setting)?, *may_be_missing))
             }
-            ("set_config", [_, _, _]) => Ok(session_values::set_config(self.nodes(&call.args)?)),
-            ("pg_typeof", [value]) if matches!(value.kind, ExprKind::Column(_) | ExprKind::Parameter(_)) => {
+            (RowForm::SetConfig, [_, _, _]) => Ok(session_values::set_config(self.nodes(&call.args)?)),
+            (RowForm::TypeOf, [value]) if matches!(value.kind, ExprKind::Column(_) | ExprKind::Parameter(_)) => {
                 Ok(Node::constant(RowValue::Int(value.ty.oid.into())))
             }
-            ("nextval", [sequence]) if sequence.ty == Type::REGCLASS => {
+            (RowForm::NextValue, [sequence]) if sequence.ty == Type::REGCLASS => {
                 Ok(Node::apply(Operation::NextValue, vec![self.node(sequence)?], Traits::AWAITS | Traits::VARIES))
             }
-            (_, keys) if let Some(function) = LockFunction::named(name) => {
+            (RowForm::AdvisoryLock(function), keys) => {
                 Ok(Node::apply(Operation::AdvisoryLock(function), self.nodes(keys)?, Traits::AWAITS | Traits::VARIES | Traits::COSTLY))
             }
-            ("to_json" | "to_jsonb" | "row_to_json", [value]) => self.json(value, document),
-            ("json_build_array" | "jsonb_build_array", values) => self.document(values.iter().collect(), None, document),
-            ("json_build_object" | "jsonb_build_object", args) if let Some(keys) = constant_keys(args) => {
+            (RowForm::ToJson, [value]) => self.json(value, document),
+            (RowForm::JsonArray, values) => self.document(values.iter().collect(), None, document),
+            (RowForm::JsonObject, args) if let Some(keys) = constant_keys(args) => {
                 self.document(args.iter().skip(1).step_by(2).collect(), Some((keys, false)), document)
             }
-            _ => self.scalar_function(name, call, expr),
+            (RowForm::Scalar(make), _) => self.scalar_function(make, call, expr),
+            _ => self.kernel(expr, Extent::Node),
         }
     }
 
-    fn scalar_function(&mut self, name: &str, call: &Call, expr: &Expr) -> Result<Node> {
+    fn scalar_function(&mut self, make: MakeForm, call: &Call, expr: &Expr) -> Result<Node> {
         let types = self.plain_types(&call.args, expr.ty);
-        let Some(form) = types.and_then(|(types, result)| ScalarForm::of_function(name, &types, result, &|| self.home())) else {
+        let Some(form) = types.and_then(|(types, result)| make(&FormCall { arguments: &types, result, home: &|| self.home() })) else {
             return self.kernel(expr, Extent::Node);
         };
         let traits =

@@ -10,6 +10,7 @@ use quire_types::{Catalog, SqlType};
 
 use crate::SqlError;
 use crate::base::row_value::RowValue;
+use crate::lower::kernels::{Builtin, RowForm};
 use crate::lower::user_functions::UserCall;
 use crate::program::expr::compiler::{Compiler, not_compiled};
 use crate::program::expr::kernel::{Extent, Kernel};
@@ -96,14 +97,14 @@ impl RowFunction {
 
 impl Compiler<'_> {
     fn builtin_set(&mut self, call: &Call, expr: &Expr) -> Result<(Source, Vec<Node>)> {
-        match (call.function.name(), call.args.as_slice()) {
-            ("generate_series", bounds) if expr.ty.is_integer() => Ok((Source::Integers, self.nodes(bounds)?)),
-            ("generate_series", [_, _, _]) if matches!(expr.ty, Type::TIMESTAMP | Type::TIMESTAMPTZ) => {
+        match (Builtin::row_form(&call.function), call.args.as_slice()) {
+            (Some(RowForm::Series), bounds) if expr.ty.is_integer() => Ok((Source::Integers, self.nodes(bounds)?)),
+            (Some(RowForm::Series), [_, _, _]) if matches!(expr.ty, Type::TIMESTAMP | Type::TIMESTAMPTZ) => {
                 Ok((Source::Timestamps(Box::new(self.stepping(expr.ty)?)), self.nodes(&call.args)?))
             }
             // A plan makes these one batch at a time, however long they are.
-            ("generate_series" | "range", _) => Err(not_compiled("a series")),
-            ("unnest", [array])
+            (Some(RowForm::Series | RowForm::PlannedSeries), _) => Err(not_compiled("a series")),
+            (Some(RowForm::Unnest), [array])
                 if array.ty.element(&self.catalog).is_some_and(|element| element == expr.ty || !element.is(Type::BPCHAR)) =>
             {
                 Ok((Source::Elements, vec![self.node(array)?]))

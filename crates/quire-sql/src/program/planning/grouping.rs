@@ -1,10 +1,11 @@
 //! Groups and aggregates. `min` and `max` read the ends of an index where that is cheaper.
 
 use quire_binder::Type;
-use quire_binder::tree::{Expr, ExprKind, Function, Grouping, SortKey, Test};
+use quire_binder::tree::{Expr, ExprKind, Grouping, SortKey, Test};
 
 use super::from_list::FromList;
 use super::{Goal, HELD_ROW_COST, Planner};
+use crate::lower::kernels::{Builtin, RowForm};
 use crate::program::conditions::{bare, is_anonymous};
 use crate::program::plan::{Operator, Plan};
 
@@ -49,17 +50,17 @@ impl Planner<'_> {
         }
         let mut ends = vec![];
         for (_, aggregate) in &grouping.aggregates {
-            let (Function::Builtin(function), [value, ..], None) = (&aggregate.call.function, &aggregate.call.args[..], &aggregate.filter)
-            else {
-                return None;
+            let ([value, ..], None) = (&aggregate.call.args[..], &aggregate.filter) else { return None };
+            let (value, descending) = match Builtin::row_form(&aggregate.call.function)? {
+                RowForm::Extreme(better) => (value.clone(), better.is_gt()),
+                RowForm::CollatedExtreme(better) => (aggregate.collated_key()?, better.is_gt()),
+                _ => return None,
             };
-            let value = &if matches!(function.name, "min" | "max") { value.clone() } else { aggregate.collated_key()? };
             if value.has_subquery() || value.is_volatile() || !aggregate.order.is_empty() {
                 return None;
             }
-            let descending = matches!(function.name, "max" | "quire_max_by");
-            let order = [SortKey { key: bare(value, self.catalog).clone(), descending, nulls_first: descending }];
-            let is_known = Expr::new(ExprKind::Is(Box::new(value.clone()), Test::NotNull), Type::BOOL);
+            let order = [SortKey { key: bare(&value, self.catalog).clone(), descending, nulls_first: descending }];
+            let is_known = Expr::new(ExprKind::Is(Box::new(value), Test::NotNull), Type::BOOL);
             let plan = self.join(list, vec![is_known], Goal { order: &order, rows: 1.0 }).filter(|plan| plan.estimate.sorted > 0)?;
             ends.push(self.first_row(plan));
         }

@@ -10,6 +10,7 @@ use quire_binder::tree::{
 
 use super::windows::with_windows;
 use super::{Goal, HELD_ROW_COST, Planner};
+use crate::lower::kernels::{Builtin, RowForm};
 use crate::program::conditions::{bare, conjuncts, has_effects, integer_of, is_anonymous};
 use crate::program::plan::{LockTarget, Operator, Plan};
 
@@ -122,9 +123,9 @@ impl Planner<'_> {
     fn expected_rows(&self, function: &Expr) -> f64 {
         let ExprKind::Call(call) = &function.kind else { return 1.0 };
         let number = |place: usize| integer_of(call.args.get(place)?, self.catalog).map(|number| number as f64);
-        match (call.function.name(), number(0), number(1)) {
+        match (Builtin::row_form(&call.function), number(0), number(1)) {
             _ if !call.function.returns_set() => 1.0,
-            ("generate_series", Some(first), Some(last)) => (last - first).abs() / number(2).unwrap_or(1.0).abs().max(1.0) + 1.0,
+            (Some(RowForm::Series), Some(first), Some(last)) => (last - first).abs() / number(2).unwrap_or(1.0).abs().max(1.0) + 1.0,
             _ => UNKNOWN_ROWS,
         }
     }

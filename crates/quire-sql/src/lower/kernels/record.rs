@@ -1,0 +1,152 @@
+//! The record of a built-in function, which the signature that the binder chose leads to.
+
+use std::collections::HashMap;
+use std::sync::{LazyLock, OnceLock};
+
+use quire_binder::builtins::{self, Signature};
+use quire_binder::tree::Function;
+
+use super::row_forms::{RowForm, row_form_named};
+use super::table::{Kernel, find_kernel};
+
+/// One overload of a built-in function, with the ways to compute it.
+pub(crate) struct Builtin {
+    /// The types of the overload, and the function's properties.
+    pub(super) signature: &'static Signature,
+    /// How a plan computes the overload.
+    pub(super) kernel: Kernel,
+    row_form: Option<RowForm>,
+}
+
+impl Builtin {
+    /// The record of a signature. It is assembled when a statement first uses the signature.
+    pub(super) fn of(signature: &'static Signature) -> &'static Builtin {
+        static RECORDS: LazyLock<HashMap<&Signature, OnceLock<Builtin>>> =
+            LazyLock::new(|| builtins::functions().iter().map(|signature| (signature, OnceLock::new())).collect());
+        RECORDS[signature].get_or_init(|| Builtin { signature, kernel: find_kernel(signature), row_form: row_form_named(signature.name) })
+    }
+
+    /// How a row program computes a function without its kernel. Only built-in functions can have such a form.
+    pub(crate) fn row_form(function: &Function) -> Option<RowForm> {
+        if let Function::Builtin(signature) = function { Builtin::of(signature).row_form } else { None }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::HashSet;
+    use std::sync::Arc;
+
+    use arrow::datatypes::FieldRef;
+    use datafusion::execution::SessionState;
+    use datafusion::logical_expr::ReturnFieldArgs;
+    use datafusion::logical_expr::type_coercion::functions::fields_with_udf;
+    use datafusion::prelude::SessionContext;
+    use quire_binder::Type;
+    use quire_binder::builtins::FunctionKind;
+    use quire_functions::functions::Functions;
+    use quire_types::Catalog;
+    use quire_types::function_properties::{Property, listed_functions};
+
+    use super::*;
+    use crate::lower::kernels::aggregates::Aggregation;
+    use crate::lower::kernels::row_forms::listed_forms;
+
+    /// Kernels that each session registers, and that rows of the table name other than by [`Kernel::Session`].
+    const SESSION_KERNELS: &str = "current_user pg_sleep quire_ordinals quire_option_name quire_option_value quire_acl_grantor \
+        quire_acl_grantee quire_acl_privilege_type quire_acl_is_grantable quire_partition_ancestors quire_partition_tables \
+        quire_partition_parents quire_partition_leaves quire_partition_levels";
+
+    fn is_session_kernel(name: &str) -> bool {
+        SESSION_KERNELS.split(' ').any(|known| known == name)
+    }
+
+    /// The functions that exist without a session.
+    fn registry() -> SessionState {
+        let context = SessionContext::new();
+        Functions::default().register(&context);
+        context.state()
+    }
+
+    /// The fields of a signature's arguments; `None` if one is polymorphic or has no representation.
+    fn argument_fields(signature: &Signature) -> Option<Vec<FieldRef>> {
+        let catalog = Catalog::default();
+        let field = |ty: &Type| {
+            builtins::type_info(ty.oid).filter(|info| info.kind != b'p')?;
+            Some(Arc::new(ty.sql_type(&catalog)?.computed_field("")))
+        };
+        signature.arguments.iter().map(field).collect()
+    }
+
+    #[test]
+    fn the_record_of_every_signature_is_complete() {
+        let state = registry();
+        for signature in builtins::functions() {
+            let Builtin { kernel, row_form, .. } = Builtin::of(signature);
+            let (name, kind) = (signature.name, signature.kind);
+            let scalar_kernels = match *kernel {
+                Kernel::Same => vec![name],
+                Kernel::Named(kernel) | Kernel::Swapped(kernel) | Kernel::OfTexts(kernel) | Kernel::Searching(kernel) => vec![kernel],
+                Kernel::Columns(kernels) => kernels.to_vec(),
+                Kernel::Aggregate(Aggregation::Gathered { each, all }) => each.map(|(kernel, _)| kernel).into_iter().chain(all).collect(),
+                _ => vec![],
+            };
+            for kernel in scalar_kernels {
+                assert!(state.scalar_functions().contains_key(kernel) || is_session_kernel(kernel), "{name} lacks the kernel {kernel}");
+            }
+            let fits_kind = match kernel {
+                Kernel::Missing => true,
+                Kernel::Window => state.window_functions().contains_key(name),
+                Kernel::Aggregate(Aggregation::Registered) => state.aggregate_functions().contains_key(name),
+                Kernel::Aggregate(_) => !matches!(kind, FunctionKind::Scalar | FunctionKind::Window),
+                _ => kind == FunctionKind::Scalar,
+            };
+            assert!(fits_kind, "{name}");
+            let takes_lock = matches!(row_form, Some(RowForm::AdvisoryLock(_)));
+            assert_eq!(takes_lock, signature.properties.has(Property::TakesAdvisoryLock), "{name}");
+        }
+    }
+
+    #[test]
+    fn a_kernel_accepts_the_types_of_its_signature() {
+        let (state, mut checked) = (registry(), 0);
+        for signature in builtins::functions() {
+            let Some(mut fields) = argument_fields(signature) else { continue };
+            let kernel = match Builtin::of(signature).kernel {
+                Kernel::Same => signature.name,
+                Kernel::Named(kernel) if !is_session_kernel(kernel) => kernel,
+                Kernel::Swapped(kernel) => {
+                    fields.reverse();
+                    kernel
+                }
+                _ => continue,
+            };
+            let function = &state.scalar_functions()[kernel];
+            let result = fields_with_udf(&fields, function.as_ref()).and_then(|fields| {
+                function.return_field_from_args(ReturnFieldArgs { arg_fields: &fields, scalar_arguments: &vec![None; fields.len()] })
+            });
+            assert!(result.is_ok(), "{signature:?}: {result:?}");
+            checked += 1;
+        }
+        assert!(checked > 500, "only {checked} signatures were checked");
+    }
+
+    #[test]
+    fn a_function_with_a_row_form_has_only_one_and_also_a_kernel() {
+        let mut seen = HashSet::new();
+        for (name, _) in listed_forms() {
+            assert!(seen.insert(name), "{name} has two row forms");
+            let has_kernel = |signature: &'static Signature| !matches!(Builtin::of(signature).kernel, Kernel::Missing);
+            assert!(builtins::functions_named(name).iter().any(has_kernel), "{name}");
+        }
+    }
+
+    #[test]
+    fn properties_belong_to_functions_or_kernels() {
+        let state = registry();
+        // Lowering makes a kernel for each domain, so no registry has that one.
+        for (name, _) in listed_functions().filter(|(name, _)| *name != "quire_domain") {
+            assert!(!builtins::functions_named(name).is_empty() || state.scalar_functions().contains_key(name), "{name}");
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! The built-in functions that row programs compute without an Arrow kernel.
+//!
+//! A row form covers the usual calls of its function. For a call that it does not cover, the program runs the function's kernel.
+
+use std::cmp::Ordering::{self, Greater, Less};
+use std::sync::atomic;
+
+use RowForm::*;
+use quire_binder::Result;
+use quire_functions::scalar::{MakeForm, function_forms};
+use quire_types::SqlType;
+use quire_values::TimeContext;
+
+use crate::base::row_value::RowValue;
+use crate::transaction::locks::advisory_calls::LockFunction;
+use crate::transaction::scope::ScopeCell;
+use crate::transaction::session_calls::transaction_number;
+
+/// How a row program computes a function over single values.
+#[derive(Clone, Copy)]
+pub(crate) enum RowForm {
+    /// A scalar form of quire-functions, which is made for the types of a call.
+    Scalar(MakeForm),
+    /// A function without arguments that reads the session.
+    SessionValue(fn(&ScopeCell) -> Result<RowValue>),
+    /// The start of the transaction, cast to the function's type.
+    TransactionTime,
+    CurrentSetting,
+    SetConfig,
+    TypeOf,
+    NextValue,
+    AdvisoryLock(LockFunction),
+    ToJson,
+    JsonArray,
+    JsonObject,
+
+    /// `generate_series`
+    Series,
+    /// A series that only a plan can compute, because it may be too long for a list.
+    PlannedSeries,
+    Unnest,
+
+    Count,
+    Sum,
+    Average,
+    /// `min` or `max`. A value replaces the best one so far if it compares to that one in this way.
+    Extreme(Ordering),
+    /// `bool_and` or `bool_or`, as the least or the greatest boolean.
+    BooleanExtreme(Ordering),
+    /// `min` or `max` by a collation.
+    CollatedExtreme(Ordering),
+    ArrayAgg,
+    StringAgg,
+    JsonAgg,
+    JsonbAgg,
+
+    RowNumber,
+    Rank,
+    DenseRank,
+}
+
+/// The forms that need the session or the program's compiler. Each row has the names of functions, separated by blanks.
+const ROW_FORMS: &[(&str, RowForm)] = &[
+    ("now current_timestamp transaction_timestamp localtimestamp localtime current_date", TransactionTime),
+    ("statement_timestamp", SessionValue(|cell| Ok(RowValue::Int(cell.moments.statement())))),
+    ("current_user", SessionValue(|cell| Ok(RowValue::text(&cell.catalog().access.name_of(cell.identity()?.current))))),
+    ("session_user", SessionValue(|cell| Ok(RowValue::text(&cell.catalog().access.name_of(cell.identity()?.session))))),
+    ("current_database", SessionValue(|cell| Ok(RowValue::text(&cell.catalog().database_name(cell.database()))))),
+    ("inet_client_addr", SessionValue(client_address)),
+    ("pg_backend_pid", SessionValue(|cell| Ok(RowValue::Int(cell.backend_pid().into())))),
+    ("pg_trigger_depth", SessionValue(|cell| Ok(RowValue::Int(cell.trigger_depth.load(atomic::Ordering::Relaxed).into())))),
+    ("txid_current", SessionValue(|cell| Ok(RowValue::Int(transaction_number(cell))))),
+    ("current_setting", CurrentSetting),
+    ("set_config", SetConfig),
+    ("pg_typeof", TypeOf),
+    ("nextval", NextValue),
+    ("to_json to_jsonb row_to_json", ToJson),
+    ("json_build_array jsonb_build_array", JsonArray),
+    ("json_build_object jsonb_build_object", JsonObject),
+    // Sets
+    ("generate_series", Series),
+    ("range", PlannedSeries),
+    ("unnest", Unnest),
+    // Aggregates
+    ("count", Count),
+    ("sum", Sum),
+    ("avg", Average),
+    ("min", Extreme(Less)),
+    ("max", Extreme(Greater)),
+    ("bool_and every", BooleanExtreme(Less)),
+    ("bool_or", BooleanExtreme(Greater)),
+    ("quire_min_by", CollatedExtreme(Less)),
+    ("quire_max_by", CollatedExtreme(Greater)),
+    ("array_agg", ArrayAgg),
+    ("string_agg", StringAgg),
+    ("json_agg", JsonAgg),
+    ("jsonb_agg", JsonbAgg),
+    // Window functions
+    ("row_number", RowNumber),
+    ("rank", Rank),
+    ("dense_rank", DenseRank),
+];
+
+/// The row form of the function with a name, if it has one.
+pub(super) fn row_form_named(name: &str) -> Option<RowForm> {
+    listed_forms().find(|(listed, _)| *listed == name).map(|(_, form)| form).or_else(|| LockFunction::named(name).map(AdvisoryLock))
+}
+
+/// Each function in the table above or in those of quire-functions, with its form.
+pub(super) fn listed_forms() -> impl Iterator<Item = (&'static str, RowForm)> {
+    let rows = ROW_FORMS.iter().copied().chain(function_forms().map(|(names, make)| (names, Scalar(make))));
+    rows.flat_map(|(names, form)| names.split(' ').map(move |name| (name, form)))
+}
+
+fn client_address(cell: &ScopeCell) -> Result<RowValue> {
+    let Some(client) = cell.own_session().and_then(|session| session.client) else { return Ok(RowValue::Null) };
+    RowValue::parse(&client.ip().to_canonical().to_string(), SqlType::Inet, &|| TimeContext::new("UTC", 0))
+}
