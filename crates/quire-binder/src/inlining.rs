@@ -6,7 +6,7 @@ use quire_types::{FunctionBody, FunctionDef, FunctionKind, FunctionType, Functio
 use sqlparser::ast;
 
 use crate::tree::walk::{Node, NodeMut};
-use crate::tree::{Body, Call, CastContext, Expr, ExprKind, Function, Position, Select, Statement, Volatility};
+use crate::tree::{Call, CastContext, Expr, ExprKind, Function, Position, Statement, Volatility};
 use crate::{Binder, Environment, Findings, Options, Result, Type, VariableConflict, Variables, stored};
 
 /// The arguments of a SQL function as its body names them. A column hides an argument of the same name.
@@ -43,38 +43,6 @@ impl Variables for FunctionArguments<'_> {
 
     fn conflict(&self) -> VariableConflict {
         VariableConflict::UseColumn
-    }
-}
-
-impl Statement {
-    /// The expression of a `SELECT expression` that has no other clause, no subquery and no call that returns a set.
-    pub fn simple_expression(&self) -> Option<&Expr> {
-        let Statement::Query(query) = self else { return None };
-        let Body::Select(select) = &query.body else { return None };
-        let Select { from, filter: None, grouping: None, having: None, windows, targets, distinct: None } = &**select else { return None };
-        let ([target], [_]) = (&targets[..], &query.columns[..]) else { return None };
-        let is_alone = from.is_empty() && windows.is_empty() && query.with.is_empty() && query.limit.is_none() && query.offset.is_none();
-        (is_alone && !target.has_subquery() && target.set_call().is_none()).then_some(target)
-    }
-}
-
-impl Expr {
-    /// Whether the expression calls a function that a user has defined.
-    pub fn calls_user_function(&self) -> bool {
-        self.any(&mut |expr| matches!(&expr.kind, ExprKind::Call(call) if matches!(call.function, Function::User(_))))
-    }
-
-    /// A function's body with the arguments of a call in the places of its parameters.
-    pub(crate) fn with_arguments(mut self, args: &[Expr]) -> Expr {
-        self.walk_mut(&mut |node| {
-            let NodeMut::Expr(expr) = node else { return true };
-            expr.at = Position::default();
-            let ExprKind::Parameter(place) = expr.kind else { return true };
-            let argument = args[place].clone();
-            expr.kind = if argument.ty == expr.ty { argument.kind } else { ExprKind::Cast(Box::new(argument), CastContext::Implicit) };
-            false
-        });
-        self
     }
 }
 

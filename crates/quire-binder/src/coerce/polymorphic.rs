@@ -2,23 +2,8 @@
 
 use quire_error::sqlstate;
 
+use crate::types::polymorphism::{COMPATIBLE, SIMPLE, Shape};
 use crate::{Binder, Result, SqlError, Type};
-
-/// How a polymorphic type is made of its family's element type.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Shape {
-    Element,
-    NonArray,
-    Enum,
-    Array,
-    Range,
-    Multirange,
-}
-
-/// The family of `anyelement`, whose arguments must agree exactly.
-const SIMPLE: usize = 0;
-/// The family of `anycompatible`, whose arguments are converted to a common type.
-const COMPATIBLE: usize = 1;
 
 /// What the arguments of a call say about each of the two families.
 #[derive(Default)]
@@ -30,29 +15,6 @@ struct Family {
     /// The array that was given for `anyarray`, which may be a vector of the system catalogs.
     array: Option<Type>,
     range: Option<[Type; 3]>,
-}
-
-impl Type {
-    pub fn is_polymorphic(self) -> bool {
-        self.family_and_shape().is_some()
-    }
-
-    fn family_and_shape(self) -> Option<(usize, Shape)> {
-        Some(match self {
-            Type::ANYELEMENT => (SIMPLE, Shape::Element),
-            Type::ANYNONARRAY => (SIMPLE, Shape::NonArray),
-            Type::ANYENUM => (SIMPLE, Shape::Enum),
-            Type::ANYARRAY => (SIMPLE, Shape::Array),
-            Type::ANYRANGE => (SIMPLE, Shape::Range),
-            Type::ANYMULTIRANGE => (SIMPLE, Shape::Multirange),
-            Type::ANYCOMPATIBLE => (COMPATIBLE, Shape::Element),
-            Type::ANYCOMPATIBLENONARRAY => (COMPATIBLE, Shape::NonArray),
-            Type::ANYCOMPATIBLEARRAY => (COMPATIBLE, Shape::Array),
-            Type::ANYCOMPATIBLERANGE => (COMPATIBLE, Shape::Range),
-            Type::ANYCOMPATIBLEMULTIRANGE => (COMPATIBLE, Shape::Multirange),
-            _ => return None,
-        })
-    }
 }
 
 impl Binder<'_> {

@@ -5,10 +5,9 @@ use quire_syntax::identifiers::{fold, without_parentheses};
 use quire_syntax::marks;
 use sqlparser::ast::{self, AccessExpr};
 
-use super::definition;
 use crate::expr::{is_default, start};
 use crate::names::position;
-use crate::tree::{Assignments, Column, DEFAULT, Expr, ExprKind, Position, Relation, Step, SubqueryKind};
+use crate::tree::{Assignments, Column, DEFAULT, Expr, ExprKind, Position, Relation, Step, SubqueryKind, definition};
 use crate::{Binder, Clause, Result, SqlError, Type};
 
 /// A column, or a part of one, that gets a value.

@@ -11,16 +11,13 @@ mod merge;
 mod rights;
 pub mod updatable;
 
-use std::sync::Arc;
-
 use quire_error::sqlstate;
 use quire_syntax::marks;
-use quire_types::TableDef;
 use sqlparser::ast;
 
 pub use self::arbiter::BoundIndex;
 use crate::tree::walk::Node;
-use crate::tree::{Action, CURRENT_OF, Change, Expr, HiddenColumn, Id, Position, Relation, Returning, Source};
+use crate::tree::{Action, CURRENT_OF, Change, Expr, HiddenColumn, Position, Relation, Returning, Source};
 use crate::{Binder, Clause, Result, SqlError, Type};
 
 impl Binder<'_> {
@@ -118,27 +115,6 @@ impl Binder<'_> {
             return Err(SqlError::syntax("RETURNING must have at least one column"));
         }
         Ok(Some(Returning { columns, values }))
-    }
-}
-
-impl Change {
-    /// A change without further clauses. The caller sets `next_id`.
-    pub fn new(target: Relation, action: Action) -> Change {
-        let (with, views, from, checks) = Default::default();
-        Change { with, target, views, from, filter: None, action, checks, returning: None, next_id: Id(0) }
-    }
-
-    /// The target's definition. A view counts as a table with just its columns.
-    pub fn table(&self) -> Arc<TableDef> {
-        definition(&self.target)
-    }
-}
-
-fn definition(target: &Relation) -> Arc<TableDef> {
-    match &target.source {
-        Source::Table(table) => table.def.0.clone(),
-        Source::View(view, _) => Arc::new(updatable::as_table(view)),
-        _ => unreachable!("a target is a table or a view"),
     }
 }
 

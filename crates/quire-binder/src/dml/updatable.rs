@@ -3,16 +3,18 @@
 //! The view's columns are replaced by their expressions over that relation, view after view, down to a table or to a view with an
 //! INSTEAD OF trigger.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 
 use quire_error::sqlstate;
-use quire_types::{Catalog, ColumnDef, ColumnId, PolicyCommand, Rights, RoleId, TableDef, TableId, TriggerTiming, ViewCheck, ViewDef};
+use quire_types::{Catalog, ColumnId, PolicyCommand, Rights, RoleId, TableDef, TableId, TriggerTiming, ViewCheck, ViewDef};
 
 use super::assignments::assigned_twice;
-use super::{definition, hidden_column_in};
+use super::hidden_column_in;
 use crate::names::role_within;
 use crate::tree::walk::{Node, replacing};
-use crate::tree::{Action, Body, Change, CheckKind, Expr, ExprKind, FromItem, HiddenColumn, Id, Query, Relation, RowCheck, Select, Source};
+use crate::tree::{
+    Action, Body, Change, CheckKind, Expr, FromItem, HiddenColumn, Id, Query, Relation, RowCheck, Select, Source, definition,
+};
 use crate::{Binder, Result, SqlError};
 
 const NOT_ONE: &str = "Views that do not select from a single table or view are not automatically updatable.";
@@ -74,25 +76,6 @@ pub fn has_instead(view: TableId, command: PolicyCommand, catalog: &Catalog) -> 
 /// Whether a table holds the rows of a materialized view.
 pub(super) fn is_materialized(table: &TableDef, catalog: &Catalog) -> bool {
     catalog.views.values().any(|view| view.rows_in() == Some(table.id))
-}
-
-/// A view as a table with just its columns.
-pub fn as_table(view: &ViewDef) -> TableDef {
-    let columns: Vec<_> = view.columns.iter().zip(1..).map(|((name, ty), number)| ColumnDef::new(ColumnId(number), name, *ty)).collect();
-    TableDef {
-        id: view.id,
-        schema: view.schema,
-        name: view.name.clone(),
-        version: 1,
-        next_column_id: ColumnId(columns.len() as u32 + 1),
-        earlier: Default::default(),
-        columns,
-        constraints: vec![],
-        clustering: vec![],
-        row_security: Default::default(),
-        inheritance: Default::default(),
-        arrow: Default::default(),
-    }
 }
 
 impl Binder<'_> {
@@ -181,24 +164,6 @@ impl Binder<'_> {
             table.lock = None;
         }
         Ok(select)
-    }
-}
-
-impl Relation {
-    /// What the relation's columns and its whole row are, by id, if the columns have these values.
-    pub fn replaced_by(&self, values: Vec<Expr>) -> HashMap<Id, Expr> {
-        let fields = self.columns.iter().zip(&values).map(|(column, value)| (column.name.clone(), value.clone())).collect();
-        let whole = (HiddenColumn::WholeRow.id(self.id), Expr::new(ExprKind::Row(fields), self.row_type));
-        self.columns.iter().map(|column| column.id).zip(values).chain([whole]).collect()
-    }
-}
-
-impl Expr {
-    /// The expression with these values in the place of columns.
-    pub fn with_columns(&self, values: &HashMap<Id, Expr>) -> Expr {
-        let mut new = self.clone();
-        new.walk_mut(&mut replacing(|expr| values.get(&expr.as_column()?).cloned()));
-        new
     }
 }
 

@@ -3,8 +3,7 @@
 use quire_error::sqlstate;
 use sqlparser::ast;
 
-use crate::tree::walk::Node;
-use crate::tree::{Expr, ExprKind, Position};
+use crate::tree::{Expr, Position};
 use crate::{Binder, Clause, Result};
 
 impl Clause {
@@ -67,21 +66,6 @@ impl Clause {
             }
             false => Ok(()),
         }
-    }
-}
-
-impl Expr {
-    /// The first call outside of subqueries that returns a set.
-    pub fn set_call(&self) -> Option<Expr> {
-        let mut found = None;
-        self.walk(&mut |node| match node {
-            Node::Expr(expr) if found.is_none() => {
-                found = matches!(&expr.kind, ExprKind::Call(call) if call.function.returns_set()).then(|| expr.clone());
-                true
-            }
-            _ => false,
-        });
-        found
     }
 }
 

@@ -11,7 +11,6 @@ mod parts;
 mod positions;
 mod rows;
 mod subqueries;
-mod volatility;
 
 use std::fmt::Display;
 

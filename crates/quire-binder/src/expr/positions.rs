@@ -7,13 +7,6 @@ use sqlparser::ast::{self, Expr as E};
 
 use crate::tree::Position;
 
-impl Position {
-    /// The position so many characters to the left, within the line.
-    pub(super) fn back(self, characters: usize) -> Position {
-        Position { column: self.column.saturating_sub(characters as u32).max(1), ..self }
-    }
-}
-
 /// The position of an expression's first token.
 pub(crate) fn start(mut written: &ast::Expr) -> Position {
     let of_name = |name: &ast::ObjectName| name.0.first().and_then(|part| part.as_ident()).map(|word| word.span.into());

@@ -3,30 +3,13 @@
 use quire_error::sqlstate;
 
 use super::recursion::reads;
-use crate::builtins::FunctionKind;
 use crate::scope::{Item, ValueKind};
 use crate::tree::walk::NodeMut;
-use crate::tree::{Aggregate, Expr, ExprKind, Function, Grouping, HiddenColumn, Id, Position, Select, Step, SubqueryKind};
-use crate::{Binder, Clause, Result, SqlError, Type};
+use crate::tree::{Aggregate, Expr, ExprKind, Grouping, HiddenColumn, Id, Position, Select, Step, SubqueryKind};
+use crate::{Binder, Result, SqlError, Type};
 
 /// `grouping` returns one bit for each argument in an `integer`.
 const GROUPING_ARGUMENTS_MAX: usize = 31;
-
-impl Aggregate {
-    fn has_direct_arguments(&self) -> bool {
-        matches!(self.call.function, Function::Builtin(signature) if matches!(signature.kind, FunctionKind::OrderedSet | FunctionKind::Hypothetical))
-    }
-
-    pub(super) fn inputs(&self) -> impl Iterator<Item = &Expr> {
-        self.call.args.iter().chain(self.order.iter().map(|order| &order.key)).chain(&self.filter)
-    }
-
-    /// The id of an earlier call that computes the same. Volatile calls stay apart, unless ORDER BY repeats one.
-    pub(super) fn find_among(&self, earlier: &[(Id, Aggregate)], clause: Clause) -> Option<Id> {
-        let (id, _) = earlier.iter().find(|(_, other)| self.is_same(other))?;
-        (clause == Clause::OrderBy || !self.inputs().any(Expr::is_volatile)).then_some(*id)
-    }
-}
 
 impl Binder<'_> {
     /// Hands an aggregate to the query that computes it, and returns a reference to its result.

@@ -9,17 +9,6 @@ use crate::scope::ValueKind;
 use crate::tree::{Aggregate, CastContext, Expr, Frame, FrameBound, FrameUnits, Position, SortKey, Window};
 use crate::{Binder, Clause, Result, SqlError, Type, builtins};
 
-impl Window {
-    fn has_same_rows(&self, other: &Window) -> bool {
-        let is_same_key = |(own, other): (&SortKey<Expr>, &SortKey<Expr>)| {
-            (own.descending, own.nulls_first) == (other.descending, other.nulls_first) && own.key.is_same(&other.key)
-        };
-        (self.partition.len(), self.order.len(), &self.frame) == (other.partition.len(), other.order.len(), &other.frame)
-            && self.partition.iter().zip(&other.partition).all(|(own, other)| own.is_same(other))
-            && self.order.iter().zip(&other.order).all(is_same_key)
-    }
-}
-
 impl Binder<'_> {
     pub(super) fn window_clause(&mut self, definitions: &[ast::NamedWindowDefinition]) -> Result<()> {
         for ast::NamedWindowDefinition(ident, definition) in definitions {

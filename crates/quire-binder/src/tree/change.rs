@@ -4,10 +4,12 @@
 //! refer to the relation whose rows change. Other binders leave the statement as it was written.
 
 pub use quire_syntax::marks::Overriding;
-use quire_types::{TableId, ViewDef};
+use std::sync::Arc;
+
+use quire_types::{ColumnDef, ColumnId, TableDef, TableId, ViewDef};
 
 use super::walk::{Visit, VisitMut, each};
-use super::{Column, Cte, Defined, Expr, FromItem, Id, Query, Relation};
+use super::{Column, Cte, Defined, Expr, FromItem, Id, Query, Relation, Source};
 
 /// The column that stands for the word DEFAULT in VALUES and SET, unless the binder expands definitions.
 pub const DEFAULT: Id = Id(0);
@@ -254,3 +256,44 @@ macro_rules! define_change_walk {
 
 define_change_walk!(Visit, walk);
 define_change_walk!(VisitMut, walk_mut, mut);
+
+/// A view as a table with just its columns.
+pub fn as_table(view: &ViewDef) -> TableDef {
+    let columns: Vec<_> = view.columns.iter().zip(1..).map(|((name, ty), number)| ColumnDef::new(ColumnId(number), name, *ty)).collect();
+    TableDef {
+        id: view.id,
+        schema: view.schema,
+        name: view.name.clone(),
+        version: 1,
+        next_column_id: ColumnId(columns.len() as u32 + 1),
+        earlier: Default::default(),
+        columns,
+        constraints: vec![],
+        clustering: vec![],
+        row_security: Default::default(),
+        inheritance: Default::default(),
+        arrow: Default::default(),
+    }
+}
+
+impl Change {
+    /// A change without further clauses. The caller sets `next_id`.
+    pub fn new(target: Relation, action: Action) -> Change {
+        let (with, views, from, checks) = Default::default();
+        Change { with, target, views, from, filter: None, action, checks, returning: None, next_id: Id(0) }
+    }
+
+    /// The target's definition. A view counts as a table with just its columns.
+    pub fn table(&self) -> Arc<TableDef> {
+        definition(&self.target)
+    }
+}
+
+/// The definition of the target of a change. A view counts as a table with just its columns.
+pub(crate) fn definition(target: &Relation) -> Arc<TableDef> {
+    match &target.source {
+        Source::Table(table) => table.def.0.clone(),
+        Source::View(view, _) => Arc::new(as_table(view)),
+        _ => unreachable!("a target is a table or a view"),
+    }
+}

@@ -5,7 +5,11 @@
 mod change;
 mod equality;
 mod expr;
+pub(crate) mod implication;
+mod properties;
 mod query;
+mod substitution;
+mod volatility;
 pub mod walk;
 
 use std::hash::{Hash, Hasher};
@@ -117,5 +121,12 @@ impl<T> Eq for Defined<T> {}
 impl<T> Hash for Defined<T> {
     fn hash<H: Hasher>(&self, state: &mut H) {
         Arc::as_ptr(&self.0).hash(state);
+    }
+}
+
+impl Position {
+    /// The position so many characters to the left, within the line.
+    pub(crate) fn back(self, characters: usize) -> Position {
+        Position { column: self.column.saturating_sub(characters as u32).max(1), ..self }
     }
 }

@@ -1,9 +1,11 @@
 //! Types as PostgreSQL has them, and how Quire holds their values.
 
+mod collations;
 mod comparable;
 mod lookup;
 mod modifiers;
 mod names;
+pub(crate) mod polymorphism;
 
 use std::sync::{Arc, LazyLock};
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quire_binder::stored::Site;
 use quire_binder::tree::HiddenColumn;
-use quire_binder::updatable::as_table;
+use quire_binder::tree::as_table;
 use quire_error::sqlstate;
 use quire_syntax::expressions::parse_sql_expression;
 use quire_syntax::identifiers::{fold, not_a, split};

@@ -124,7 +124,7 @@ pub(super) fn view(seen: &Seen<'_>, view: &ViewDef, pretty: bool, wrap: Option<i
 
 /// The columns of a view. The catalog stores neither their domains nor their digits of a second, which the query tells.
 pub(super) fn view_columns(seen: &Seen<'_>, view: &ViewDef) -> Vec<ColumnDef> {
-    let mut columns = quire_binder::updatable::as_table(view).columns;
+    let mut columns = quire_binder::tree::as_table(view).columns;
     columns
         .iter_mut()
         .zip(view_collations(seen.cell, seen.catalog, view).unwrap_or_default())

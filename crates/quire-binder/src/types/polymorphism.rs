@@ -1,0 +1,43 @@
+//! The polymorphic pseudo-types, such as `anyelement`, and their families.
+
+use crate::Type;
+
+/// How a polymorphic type is made of its family's element type.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Shape {
+    Element,
+    NonArray,
+    Enum,
+    Array,
+    Range,
+    Multirange,
+}
+
+/// The family of `anyelement`, whose arguments must agree exactly.
+pub(crate) const SIMPLE: usize = 0;
+
+/// The family of `anycompatible`, whose arguments are converted to a common type.
+pub(crate) const COMPATIBLE: usize = 1;
+
+impl Type {
+    pub fn is_polymorphic(self) -> bool {
+        self.family_and_shape().is_some()
+    }
+
+    pub(crate) fn family_and_shape(self) -> Option<(usize, Shape)> {
+        Some(match self {
+            Type::ANYELEMENT => (SIMPLE, Shape::Element),
+            Type::ANYNONARRAY => (SIMPLE, Shape::NonArray),
+            Type::ANYENUM => (SIMPLE, Shape::Enum),
+            Type::ANYARRAY => (SIMPLE, Shape::Array),
+            Type::ANYRANGE => (SIMPLE, Shape::Range),
+            Type::ANYMULTIRANGE => (SIMPLE, Shape::Multirange),
+            Type::ANYCOMPATIBLE => (COMPATIBLE, Shape::Element),
+            Type::ANYCOMPATIBLENONARRAY => (COMPATIBLE, Shape::NonArray),
+            Type::ANYCOMPATIBLEARRAY => (COMPATIBLE, Shape::Array),
+            Type::ANYCOMPATIBLERANGE => (COMPATIBLE, Shape::Range),
+            Type::ANYCOMPATIBLEMULTIRANGE => (COMPATIBLE, Shape::Multirange),
+            _ => return None,
+        })
+    }
+}
