@@ -4,10 +4,9 @@ use std::any::Any;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-
 use quire_error::sqlstate;
-use quire_functions::scalar::RowValue;
 use quire_types::{Collation, SqlType, TypeId};
+use quire_values::RowValue;
 
 use crate::error::{Error, Sqlstate};
 use crate::parser::Sql;

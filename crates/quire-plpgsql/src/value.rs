@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use quire_functions::scalar::RowValue;
 use quire_types::{Collation, SqlType, TypeId};
+use quire_values::RowValue;
 
 use crate::host::Columns;
 

@@ -15,9 +15,9 @@ use arrow::record_batch::RecordBatch;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_error::SqlError;
-use quire_functions::scalar::RowValue;
 use quire_scan::{MemoryRows, OWN_BATCH_ROWS, ScanCounters};
 use quire_types::RowId;
+use quire_values::RowValue;
 use quire_values::terms::Wanted;
 
 use crate::access::{AccessPath, OpenTable};

@@ -1,6 +1,6 @@
 //! Values of enums, which are kept as their labels.
 
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_types::{SqlType, TypeId};
 
 use crate::{TimeContext, ValueError};
@@ -24,4 +24,9 @@ impl TimeContext<'_> {
             format!("invalid input value for enum {}: \"{text}\"", SqlType::Enum(id).name()),
         ))
     }
+}
+
+/// What is no value of the type: a constant in quotes beside enums, as in a UNION.
+pub fn none_of(value: &str) -> SqlError {
+    SqlError::new(sqlstate::INVALID_TEXT_REPRESENTATION, format!("invalid input value for enum: \"{value}\""))
 }

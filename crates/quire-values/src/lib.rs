@@ -26,6 +26,7 @@ pub mod datetime;
 pub use datetime::{DAY_MICROS, TimeContext, is_posix_zone, is_relative, write_timestamp_in};
 
 mod enums;
+pub use enums::none_of;
 
 mod object_names;
 pub use object_names::ObjectNames;
@@ -104,6 +105,10 @@ pub(crate) use cast::can_cast;
 pub use cast::cast_to;
 pub use cast::text_of;
 
+mod row_value;
+pub use row_value::{Home, RowValue, Text};
+
+pub mod characters;
 pub mod collation;
 pub mod encodings;
 pub mod geometry;

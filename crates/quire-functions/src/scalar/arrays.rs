@@ -1,12 +1,9 @@
 //! Scalar forms for arrays.
 
-use std::sync::Arc;
-
 use quire_types::SqlType::{self, Array, Int4};
 use quire_types::{KeyKind, TypeId};
-use quire_values::{Dimension, ITEMS_MAX};
+use quire_values::{Dimension, RowValue};
 
-use super::RowValue;
 use super::form::{FormCall, MakeForm, ScalarForm, binary, lenient, strict, unary};
 use super::strings::RESULT_BYTES_MAX;
 
@@ -27,24 +24,6 @@ impl ScalarForm {
             };
             Some(found.unwrap_or_default())
         })
-    }
-}
-
-impl RowValue {
-    /// Replaces the element with a subscript, or appends one, without copying the others. Returns the old element; `None`, with no
-    /// change of the value, unless the array is a plain list before and after.
-    pub fn set_element(&mut self, subscript: Option<i64>, value: &RowValue, element: SqlType) -> Option<RowValue> {
-        let length = Some(self.shape()).filter(|shape| shape.is_plain())?.items();
-        let place = subscript.map_or(Some(length), |subscript| usize::try_from(subscript.checked_sub(1)?).ok())?;
-        if place > length || place >= ITEMS_MAX {
-            return None;
-        }
-        let mut shared = std::mem::take(self).elements(element);
-        let elements = Arc::make_mut(&mut shared);
-        elements.resize(length.max(place + 1), RowValue::Null);
-        let old = std::mem::replace(&mut elements[place], value.clone());
-        *self = RowValue::List(shared);
-        Some(old)
     }
 }
 
@@ -91,7 +70,7 @@ fn of_dimension(call: &FormCall<'_>, measure: fn(Dimension) -> i32) -> Option<Sc
 
 /// Each operand is an array or an element.
 fn concatenation(operands: [SqlType; 2], element: SqlType) -> Option<ScalarForm> {
-    let fits = |ty: &SqlType| ScalarForm::keeps_values(ty.element().unwrap_or(*ty), element);
+    let fits = |ty: &SqlType| RowValue::is_unchanged_by_cast(ty.element().unwrap_or(*ty), element);
     if element == SqlType::Composite(TypeId::RECORD) || !operands.iter().all(fits) {
         return None;
     }

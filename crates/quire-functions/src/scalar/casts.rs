@@ -3,25 +3,14 @@
 use quire_types::SqlType::{self, Bool, Char, Enum, Exact, Float4, Float8, Int2, Int4, Int8, Json, Jsonb, Numeric, Text, Uuid, Varchar};
 use quire_types::TypeId;
 use quire_values::exact::{Cut, nearest_float};
-use quire_values::{Style, json};
+use quire_values::{Home, RowValue, Style, characters, json};
 
-use super::form::{Home, ScalarForm, unary};
-use super::numbers::{float, integer};
+use super::datetime;
+use super::form::{ScalarForm, unary};
+use super::numbers::float;
 use super::strings::RESULT_BYTES_MAX;
-use super::{RowValue, datetime};
-use crate::functions::text::characters;
 
 impl ScalarForm {
-    /// Whether a cast leaves every value as it is.
-    pub fn keeps_values(from: SqlType, to: SqlType) -> bool {
-        match (from, to) {
-            (Int2, Int4) | (Int2 | Int4, Int8) | (Float4, Float8) | (Numeric { .. } | Exact(_), Exact(None)) | (Jsonb, Json) => true,
-            (_, Text | Varchar(None)) => from.is_read_as_text() || matches!(from, Uuid | Json | Jsonb | Enum(_) | SqlType::Citext),
-            (SqlType::Array(from), SqlType::Array(to)) if matches!((from.ty(), to.ty()), (Text | Varchar(_), Text | Varchar(None))) => true,
-            _ => from == to,
-        }
-    }
-
     /// The cast from `char(length)` to `bpchar`, which keeps its blanks.
     pub fn padding(length: u32) -> Option<ScalarForm> {
         unary(move |value| printed(value, Char(length), "UTC", Style::default()))
@@ -35,10 +24,10 @@ impl ScalarForm {
 
 pub(super) fn cast(from: SqlType, to: SqlType, home: Home<'_>) -> Option<ScalarForm> {
     match (from, to) {
-        _ if ScalarForm::keeps_values(from, to) => unary(|value| Some(value.clone())),
+        _ if RowValue::is_unchanged_by_cast(from, to) => unary(|value| Some(value.clone())),
         (_, Text | Varchar(_) | Char(_)) => to_text(from, to, home),
         (Text | Varchar(_) | Char(_), _) => from_text(to, home),
-        (Int2 | Int4 | Int8, Int2 | Int4) => unary(move |value| integer(value.as_int()?, to)),
+        (Int2 | Int4 | Int8, Int2 | Int4) => unary(move |value| RowValue::checked_int(value.as_int()?, to)),
         (Int2 | Int4 | Int8, Float8) => unary(|value| Some(RowValue::Float(value.as_int()? as f64))),
         (Int2 | Int4 | Int8, Float4) => unary(|value| Some(RowValue::Float((value.as_int()? as f32).into()))),
         (Int2 | Int4 | Int8, Exact(None)) => unary(|value| Some(RowValue::Decimal(value.as_int()?.into(), 0))),
@@ -46,12 +35,12 @@ pub(super) fn cast(from: SqlType, to: SqlType, home: Home<'_>) -> Option<ScalarF
             unary(move |value| RowValue::of_short(value.as_short()?.within(precision.into(), scale.into())?))
         }
         (Numeric { .. } | Exact(_), Int2 | Int4 | Int8) => {
-            unary(move |value| integer(value.as_short()?.cut(0, Cut::Round)?.unscaled.try_into().ok()?, to))
+            unary(move |value| RowValue::checked_int(value.as_short()?.cut(0, Cut::Round)?.unscaled.try_into().ok()?, to))
         }
         (Numeric { .. } | Exact(_), Float8) => unary(|value| nearest_float(value.as_short()?).map(RowValue::Float)),
         (Float4 | Float8, Int2 | Int4 | Int8) => unary(move |value| {
             let rounded = Some(value.as_float()?.round_ties_even()).filter(|rounded| rounded.abs() < i64::MAX as f64)?;
-            integer(rounded as i64, to)
+            RowValue::checked_int(rounded as i64, to)
         }),
         (Float8, Float4) => unary(|value| value.as_float().and_then(|number| float(number, Float4, number == 0.0))),
         (Bool, Int4) => unary(|value| Some(RowValue::Int(value.is_true().into()))),
@@ -65,7 +54,7 @@ pub(super) fn cast(from: SqlType, to: SqlType, home: Home<'_>) -> Option<ScalarF
 pub(super) fn is_printed(ty: SqlType) -> bool {
     matches!(ty, Bool | Int2 | Int4 | Int8 | Float4 | Float8 | Numeric { .. } | Exact(_))
         || matches!(ty, SqlType::Date | SqlType::Time | SqlType::Timestamp | SqlType::Timestamptz)
-        || ScalarForm::keeps_values(ty, Text)
+        || RowValue::is_unchanged_by_cast(ty, Text)
 }
 
 pub(super) fn printed(value: &RowValue, ty: SqlType, zone: &str, style: Style) -> Option<RowValue> {
@@ -77,7 +66,7 @@ pub(super) fn printed(value: &RowValue, ty: SqlType, zone: &str, style: Style) -
 
 fn to_text(from: SqlType, to: SqlType, home: Home<'_>) -> Option<ScalarForm> {
     match from {
-        _ if ScalarForm::keeps_values(from, Text) => unary(move |value| fitted(value.clone(), to)),
+        _ if RowValue::is_unchanged_by_cast(from, Text) => unary(move |value| fitted(value.clone(), to)),
         Bool => unary(move |value| fitted(RowValue::text(if value.is_true() { "true" } else { "false" }), to)),
         Int2 | Int4 | Int8 => unary(move |value| fitted(RowValue::text(itoa::Buffer::new().format(value.as_int()?)), to)),
         _ if is_printed(from) => {

@@ -4,9 +4,10 @@ use arrow::datatypes::IntervalMonthDayNano;
 use quire_types::SqlType::{self, Date, Float8, Int4, Interval, Text, Time, Timestamp, Timestamptz};
 use quire_values::datetime::Offsets;
 use quire_values::seconds::{rounded_moment, rounded_time};
+use quire_values::{Home, RowValue};
 
-use super::form::{Comparison, FormCall, Home, MakeForm, ScalarForm, binary, lenient, unary};
-use super::{RowValue, casts};
+use super::casts;
+use super::form::{Comparison, FormCall, MakeForm, ScalarForm, binary, lenient, unary};
 use crate::functions::base::session::now;
 use crate::functions::datetime::calendar::{DAY, Unit, add_interval, add_interval_in, at_zone};
 use crate::functions::datetime::date_arithmetic::moved;

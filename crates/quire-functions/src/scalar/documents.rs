@@ -6,9 +6,8 @@ use arrow::array::Array;
 use datafusion::common::Result;
 use quire_types::SqlType::{self, Int4, Json, Jsonb, Text};
 use quire_values::json::{self, Kind, canonical, kind, members, nth, plain, quoted};
-use quire_values::{Style, TimeContext, trimmed};
+use quire_values::{RowValue, Style, TimeContext, trimmed};
 
-use super::RowValue;
 use super::form::{MakeForm, ScalarForm, binary, unary};
 use super::strings::RESULT_BYTES_MAX;
 use crate::functions::base::result_limits::requested;

@@ -3,12 +3,9 @@
 use std::cmp::Ordering;
 
 use quire_types::SqlType;
-use quire_values::TimeContext;
+use quire_values::{Home, RowValue};
 
-use super::{RowValue, arrays, casts, datetime, documents, numbers, strings};
-
-/// Makes the session's time zone, style and types. Most callers never need them.
-pub type Home<'a> = &'a dyn Fn() -> TimeContext<'static>;
+use super::{arrays, casts, datetime, documents, numbers, strings};
 
 /// The call for which a scalar form is made.
 pub struct FormCall<'a> {

@@ -1,21 +1,10 @@
-//! Single values, and the scalar forms of the kernels that small statements use most.
+//! The scalar forms of the kernels that small statements use most.
 //!
 //! An Arrow kernel takes a microsecond or two before its first row. A scalar form computes one row by the kernel's own inner functions,
 //! and leaves all that is unusual to the kernel, errors included.
 
-mod value;
-pub use value::RowValue;
-
-mod text;
-pub use text::Text;
-
-mod columns;
-mod keys;
-mod output;
-mod rows;
-
 mod form;
-pub use form::{Comparison, FormCall, Home, MakeForm, ScalarForm, function_forms};
+pub use form::{Comparison, FormCall, MakeForm, ScalarForm, function_forms};
 
 mod arrays;
 mod casts;

@@ -1,21 +1,10 @@
 //! Scalar forms for integers, floats and numerics.
 
 use quire_types::SqlType::{self, Exact, Float4, Float8, Int2, Int4, Int8, Numeric};
+use quire_values::RowValue;
 use quire_values::exact::{Cut, Short};
 
-use super::RowValue;
 use super::form::{FormCall, MakeForm, ScalarForm, binary, lenient, strict, unary};
-
-/// A number, if it is in the range of an integer type.
-#[inline]
-pub(super) fn integer(number: i64, ty: SqlType) -> Option<RowValue> {
-    let fits = match ty {
-        Int2 => i16::try_from(number).is_ok(),
-        Int4 => i32::try_from(number).is_ok(),
-        _ => true,
-    };
-    fits.then_some(RowValue::Int(number))
-}
 
 /// A number as a float of a type, unless it may have overflowed or underflowed.
 #[inline]
@@ -30,7 +19,7 @@ pub(super) fn operator(name: &str, operands: &[SqlType], ty: SqlType) -> Option<
         (_, [Int2 | Int4 | Int8, Int2 | Int4 | Int8]) => of_integers(name, ty),
         (_, [Float4 | Float8, Float4 | Float8]) => of_floats(name, ty),
         (_, [Numeric { .. } | Exact(_), Numeric { .. } | Exact(_)]) => of_numerics(name),
-        ("-", [Int2 | Int4 | Int8]) => unary(move |x| integer(x.as_int()?.checked_neg()?, ty)),
+        ("-", [Int2 | Int4 | Int8]) => unary(move |x| RowValue::checked_int(x.as_int()?.checked_neg()?, ty)),
         ("-", [Float4 | Float8]) => unary(move |x| float(-x.as_float()?, ty, true)),
         ("-", [Numeric { .. } | Exact(_)]) => unary(|x| RowValue::of_short(Short::whole(0).subtract(x.as_short()?)?)),
         _ => None,
@@ -51,7 +40,7 @@ fn of_integers(name: &str, ty: SqlType) -> Option<ScalarForm> {
         ">>" => |a, b| (0..31).contains(&b).then(|| a >> b),
         _ => return None,
     };
-    binary(move |a, b| integer(step(a.as_int()?, b.as_int()?)?, ty))
+    binary(move |a, b| RowValue::checked_int(step(a.as_int()?, b.as_int()?)?, ty))
 }
 
 fn of_floats(name: &str, ty: SqlType) -> Option<ScalarForm> {
@@ -106,7 +95,7 @@ fn random() -> RowValue {
 fn absolute(call: &FormCall<'_>) -> Option<ScalarForm> {
     let ty = call.result;
     match call.arguments {
-        [Int2 | Int4 | Int8] => unary(move |x| integer(x.as_int()?.checked_abs()?, ty)),
+        [Int2 | Int4 | Int8] => unary(move |x| RowValue::checked_int(x.as_int()?.checked_abs()?, ty)),
         [Numeric { .. } | Exact(_)] => unary(|x| {
             let number = x.as_short()?;
             RowValue::of_short(Short { unscaled: number.unscaled.checked_abs()?, ..number })

@@ -6,17 +6,16 @@ use arrow::array::BinaryViewArray;
 use md5::{Digest, Md5};
 use quire_error::SqlError;
 use quire_types::SqlType::{self, Int4, Text, Varchar};
+use quire_values::characters::{count, prefix_bytes};
 use quire_values::collation::Collator;
-use quire_values::{upper_letter, without_case};
+use quire_values::{Home, RowValue, upper_letter, without_case};
 
-use super::RowValue;
 use super::casts::{cast, is_printed, printed};
-use super::form::{FormCall, Home, MakeForm, ScalarForm, binary, lenient, strict, unary};
+use super::form::{FormCall, MakeForm, ScalarForm, binary, lenient, strict, unary};
 use crate::functions::base::result_limits::{Room, joined};
 use crate::functions::binary::uuids;
 use crate::functions::datetime::to_char;
 use crate::functions::text::basic::{cut, formatted, part, quoted_literal};
-use crate::functions::text::characters::{count, prefix_bytes};
 use crate::functions::text::patterns::matches_like;
 
 /// A longer result is left to the kernel, which counts its memory.

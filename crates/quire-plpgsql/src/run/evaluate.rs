@@ -3,8 +3,8 @@
 use std::sync::atomic::Ordering;
 
 use quire_error::sqlstate;
-use quire_functions::scalar::RowValue;
 use quire_types::SqlType;
+use quire_values::RowValue;
 
 use super::Frame;
 use crate::error::Error;

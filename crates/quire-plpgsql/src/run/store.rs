@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use quire_error::sqlstate;
-use quire_functions::scalar::{RowValue, ScalarForm};
 use quire_types::{SqlType, TypeId};
+use quire_values::RowValue;
 
 use super::evaluate::shown_in;
 use super::{Flow, Frame};
@@ -43,7 +43,7 @@ fn fits(value: &Value, to: SqlType) -> bool {
     value.ty == to
         || value.is_null()
         || to == SqlType::Int4 && value.as_integer().is_some_and(|number| i32::try_from(number).is_ok())
-        || ScalarForm::keeps_values(value.ty, to)
+        || RowValue::is_unchanged_by_cast(value.ty, to)
 }
 
 impl<'f> Frame<'f, '_> {

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use arrow::array::ArrayRef;
 use quire_error::SqlError;
-use quire_functions::scalar::RowValue;
 use quire_segment::MARK_ROWS;
 use quire_types::{ColumnId, PageId, SqlType};
+use quire_values::RowValue;
 use smallvec::SmallVec;
 
 use crate::indexes::key_range::{Probe, write_value};

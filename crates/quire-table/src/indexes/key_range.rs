@@ -4,9 +4,9 @@ use std::ops::Bound;
 
 use arrow::array::ArrayRef;
 use quire_error::SqlError;
-use quire_functions::scalar::RowValue;
 use quire_segment::{KEY_BYTES_MAX, key_successor};
 use quire_types::SqlType;
+use quire_values::RowValue;
 use smallvec::SmallVec;
 
 use crate::indexes::run_form::{FAILED_KEY, RunPart};

@@ -9,10 +9,10 @@ use datafusion::common::DataFusionError;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_error::SqlError;
-use quire_functions::scalar::RowValue;
 use quire_scan::{IndexSearch, ScanError, Sought};
 use quire_segment::unpack;
 use quire_types::{ColumnDef, ROW_ID_COLUMN, SqlType, concatenated};
+use quire_values::RowValue;
 use quire_values::terms::Wanted;
 
 use crate::access::TableAccess;

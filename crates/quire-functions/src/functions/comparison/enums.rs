@@ -10,7 +10,7 @@ use datafusion::common::Result;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 use quire_error::{SqlError, sqlstate};
 use quire_types::{SqlType, TypeId};
-use quire_values::TimeContext;
+use quire_values::{TimeContext, none_of};
 
 use crate::functions::base::column_builders::int4s;
 use crate::functions::base::native::{Call, sql_error};
@@ -34,11 +34,6 @@ pub(crate) fn places_of(values: &ArrayRef, id: TypeId, home: &TimeContext<'_>) -
     let values = cast(values, &DataType::Utf8View)?;
     let place = |value: &str| places.get(value).copied().ok_or_else(|| none_of(value));
     int4s(values.as_string_view().iter().map(|value| value.map(place).transpose()))
-}
-
-/// What is no value of the type: a constant in quotes beside enums, as in a UNION.
-pub(crate) fn none_of(value: &str) -> SqlError {
-    SqlError::new(sqlstate::INVALID_TEXT_REPRESENTATION, format!("invalid input value for enum: \"{value}\""))
 }
 
 /// The enum that a call is about: of the first argument that is one.

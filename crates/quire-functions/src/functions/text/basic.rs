@@ -8,8 +8,8 @@ use memchr::memmem::Finder;
 use quire_error::{SqlError, quoted, sqlstate};
 use quire_types::SqlType;
 use quire_values::TimeContext;
+use quire_values::characters::{self, prefix_bytes};
 
-use super::characters::{self, prefix_bytes};
 use super::regexp::{substring_by_pattern, substring_by_similar};
 use super::strings::occurrences;
 use super::text_search;

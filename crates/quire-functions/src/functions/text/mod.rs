@@ -3,7 +3,6 @@
 use datafusion::logical_expr::ScalarUDF;
 
 pub(crate) mod basic;
-pub(crate) mod characters;
 mod collations;
 mod dictionaries;
 mod nested_collations;

@@ -10,9 +10,9 @@ use datafusion::common::Result;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 use parking_lot::Mutex;
 use quire_error::{SqlError, sqlstate};
+use quire_values::characters::{self, prefix_bytes};
 use quire_values::regexp::{Expression, Found, Options, compile};
 
-use super::characters::{self, prefix_bytes};
 use super::patterns::similar_pattern;
 use crate::functions::base::column_builders::{Row, bools, int4s, wanted};
 use crate::functions::base::native::{Call, plain, sql_error};

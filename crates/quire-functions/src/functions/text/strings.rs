@@ -8,9 +8,9 @@ use datafusion::logical_expr::ScalarUDF;
 use foldhash::HashMap;
 use memchr::memmem::Finder;
 use quire_error::{SqlError, sqlstate};
+use quire_values::characters::{self, is_ascii, prefix_bytes};
 use quire_values::{lower_letter, upper_letter};
 
-use super::characters::{self, is_ascii, prefix_bytes};
 use crate::functions::base::column_builders::Row;
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::{Function, Gives, Kind, costly, each1, each2, each3, form};

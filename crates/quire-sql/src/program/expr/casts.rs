@@ -4,6 +4,7 @@ use quire_binder::tree::{CastContext, Expr, ExprKind};
 use quire_binder::{Result, Type};
 use quire_functions::scalar::ScalarForm;
 use quire_types::SqlType;
+use quire_values::RowValue;
 
 use crate::lower::domain_checks::DomainChecks;
 use crate::lower::row_kernels::{input, with_state};
@@ -60,7 +61,7 @@ impl Compiler<'_> {
     fn keeps_values(&self, from: Type, to: Type) -> bool {
         from == to
             || to == Type::BPCHAR && matches!(from.plain(), Type::TEXT | Type::VARCHAR)
-            || to.modifier < 0 && self.plain(from).zip(self.plain(to)).is_some_and(|(from, to)| ScalarForm::keeps_values(from, to))
+            || to.modifier < 0 && self.plain(from).zip(self.plain(to)).is_some_and(|(from, to)| RowValue::is_unchanged_by_cast(from, to))
     }
 
     fn cast_form(&self, from: Type, to: Type) -> Option<ScalarForm> {

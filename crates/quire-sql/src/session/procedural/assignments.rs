@@ -3,7 +3,6 @@
 use quire_binder::tree::{CastContext, Expr};
 use quire_binder::{Binder, Type};
 use quire_error::sqlstate;
-use quire_functions::scalar::ScalarForm;
 use quire_plpgsql::{Datum, Part, Query, Value};
 use quire_types::SqlType;
 use quire_values::TimeContext;
@@ -36,7 +35,7 @@ impl SessionHost<'_> {
                 let home = TimeContext::unknown().with_types_of(self.session.statement.cell.catalog());
                 Ok(RowValue::text(&shown(value, &home)?.unwrap_or_default()))
             }
-            Datum::Single(single) if ScalarForm::keeps_values(value.ty, ty) => Ok(single.clone()),
+            Datum::Single(single) if RowValue::is_unchanged_by_cast(value.ty, ty) => Ok(single.clone()),
             _ => Ok(self.assigned(value.clone(), ty, None)?.datum.as_single().cloned().unwrap_or_default()),
         }
     }

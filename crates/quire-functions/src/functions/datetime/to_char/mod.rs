@@ -4,12 +4,12 @@ use arrow::datatypes::DECIMAL128_MAX_PRECISION;
 use datafusion::logical_expr::{ScalarUDF, Volatility};
 use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
+use quire_values::RowValue;
 use quire_values::datetime::is_day;
 
 use super::calendar::{to_local, to_utc};
 use crate::functions::base::column_builders::{Row, dates, timestamptzs};
 use crate::functions::base::overloads::{Function, Gives, Kind, each2, form};
-use crate::scalar::RowValue;
 
 mod pattern;
 

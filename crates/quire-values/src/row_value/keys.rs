@@ -7,15 +7,14 @@ use std::sync::Arc;
 use arrow::array::{Array, AsArray, BinaryViewArray, make_comparator};
 use arrow::compute::SortOptions;
 use quire_error::{SqlError, sqlstate};
-use quire_types::{Catalog, KeyKind, KeyRule, SqlType};
-use quire_values::exact::{self, Short};
-use quire_values::interval::comparison_key;
-use quire_values::keys::{compared_keys, has_blanks};
+use quire_types::{Catalog, KeyKind, KeyRule, SqlType, range_bytes};
 
 use super::RowValue;
 use super::rows::type_of;
-use crate::functions::as_compared;
-use crate::functions::comparison::enums::none_of;
+use crate::exact::{self, Short};
+use crate::interval::comparison_key;
+use crate::keys::{canonical_array, compared_keys, has_blanks};
+use crate::none_of;
 
 impl RowValue {
     /// Whether values of a type can be compared without [`RowValue::key`]. The order of `RowValue` itself compares numbers and intervals
@@ -41,8 +40,8 @@ impl RowValue {
                 RowValue::Int(place.ok_or_else(|| none_of(label))? as i64)
             }
             KeyRule::Bounds => {
-                let bytes = as_compared(&self.to_array(ty)?).map_err(|error| SqlError::internal(error.to_string()))?;
-                RowValue::Other(Arc::new(BinaryViewArray::from(bytes.as_binary::<i64>())), 0)
+                let bytes = range_bytes(&canonical_array(&self.to_array(ty)?)).ok_or_else(|| SqlError::internal("a range has no bytes"))?;
+                RowValue::Other(Arc::new(BinaryViewArray::from(&bytes)), 0)
             }
             KeyRule::Derived => RowValue::from_array(&compared_keys(&self.to_array(ty)?, ty), 0, SqlType::Bytea),
             KeyRule::Incomparable => {

@@ -29,7 +29,7 @@ impl Text {
 
     /// `text` is the array's value in that row.
     #[inline]
-    pub(super) fn within(array: &ArrayRef, row: usize, text: &str) -> Text {
+    pub fn within(array: &ArrayRef, row: usize, text: &str) -> Text {
         Text::inline(text.as_bytes(), &[]).unwrap_or_else(|| Text(Storage::Shared(array.clone(), row as u32)))
     }
 
@@ -42,7 +42,7 @@ impl Text {
         Some(Text(Storage::Inline(length as u8, bytes)))
     }
 
-    pub(super) fn followed_by(&self, other: &Text) -> Text {
+    pub fn followed_by(&self, other: &Text) -> Text {
         Text::inline(self.as_bytes(), other.as_bytes()).unwrap_or_else(|| Text::new(&[self.as_str(), other.as_str()].concat()))
     }
 

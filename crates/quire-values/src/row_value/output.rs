@@ -2,13 +2,15 @@
 
 use quire_error::SqlError;
 use quire_types::SqlType;
-use quire_values::binary::{days_bytes, micros_bytes, write_numeric};
-use quire_values::datetime::{write_date, write_time, write_timestamp};
-use quire_values::numeric::{parse_decimal, parse_int, write_decimal};
-use quire_values::{Style, parse_text};
 
-use super::{Home, RowValue};
-use crate::functions::text::characters;
+use super::RowValue;
+use crate::binary::{days_bytes, micros_bytes, write_numeric};
+use crate::datetime::{write_date, write_time, write_timestamp};
+use crate::numeric::{parse_decimal, parse_int, write_decimal};
+use crate::{Style, TimeContext, characters, parse_text};
+
+/// Makes the session's time zone, style and types. Most callers never need them.
+pub type Home<'a> = &'a dyn Fn() -> TimeContext<'static>;
 
 /// A numeral of at most so many characters fits into 128 bits.
 const NUMERAL_BYTES_MAX: u8 = 36;
@@ -25,7 +27,7 @@ impl RowValue {
     /// Reads the usual forms of the types that need no setting.
     pub fn parse_plain(text: &str, ty: SqlType) -> Option<RowValue> {
         match ty {
-            SqlType::Int2 | SqlType::Int4 | SqlType::Int8 => super::numbers::integer(parse_int(text.as_bytes()).ok()??, ty),
+            SqlType::Int2 | SqlType::Int4 | SqlType::Int8 => RowValue::checked_int(parse_int(text.as_bytes()).ok()??, ty),
             SqlType::Text | SqlType::Varchar(None) => (!text.contains('\0')).then(|| RowValue::text(text)),
             SqlType::Bool => matches!(text, "t" | "true" | "f" | "false").then(|| RowValue::Bool(text.starts_with('t'))),
             SqlType::Numeric { precision, scale } => Some(RowValue::Decimal(parse_decimal(text.as_bytes(), precision, scale).ok()?, scale)),

@@ -16,10 +16,10 @@ use arrow::datatypes::{
 use arrow::error::ArrowError;
 use quire_error::SqlError;
 use quire_types::{SqlType, TypeId, compact, concatenated};
-use quire_values::exact::Short;
-use quire_values::{Arrays, Shape};
 
 use super::{RowValue, Text};
+use crate::exact::Short;
+use crate::{Arrays, ITEMS_MAX, Shape};
 
 /// The texts of an array share buffers of at most this size, which is Arrow's own limit.
 const BUFFER_BYTES_MAX: usize = 2 << 20;
@@ -75,7 +75,7 @@ impl RowValue {
         }
     }
 
-    pub(super) fn stored_elements(&self) -> Option<(Shape, ArrayRef)> {
+    pub fn stored_elements(&self) -> Option<(Shape, ArrayRef)> {
         let RowValue::Other(array, row) = self else { return None };
         Some(Shape::split(&array.as_list_opt::<i32>()?.value(*row)))
     }
@@ -107,6 +107,22 @@ impl RowValue {
             _ => self.as_short()?.write(out),
         }
         Some(())
+    }
+
+    /// Replaces the element with a subscript, or appends one, without copying the others. Returns the old element; `None`, with no
+    /// change of the value, unless the array is a plain list before and after.
+    pub fn set_element(&mut self, subscript: Option<i64>, value: &RowValue, element: SqlType) -> Option<RowValue> {
+        let length = Some(self.shape()).filter(|shape| shape.is_plain())?.items();
+        let place = subscript.map_or(Some(length), |subscript| usize::try_from(subscript.checked_sub(1)?).ok())?;
+        if place > length || place >= ITEMS_MAX {
+            return None;
+        }
+        let mut shared = std::mem::take(self).elements(element);
+        let elements = Arc::make_mut(&mut shared);
+        elements.resize(length.max(place + 1), RowValue::Null);
+        let old = std::mem::replace(&mut elements[place], value.clone());
+        *self = RowValue::List(shared);
+        Some(old)
     }
 }
 

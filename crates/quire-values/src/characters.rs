@@ -4,7 +4,7 @@
 const LOW_BITS: u64 = u64::from_ne_bytes([1; 8]);
 
 #[inline]
-pub(crate) fn is_ascii(bytes: &[u8]) -> bool {
+pub fn is_ascii(bytes: &[u8]) -> bool {
     let bits = match bytes.len() {
         0..8 => bytes.iter().fold(0, |bits, byte| bits | u64::from(*byte)),
         8..32 => union_of_words::<8>(bytes),
@@ -26,7 +26,7 @@ fn union_of_words<const N: usize>(bytes: &[u8]) -> u64 {
 
 /// The number of characters.
 #[inline]
-pub(crate) fn count(text: &str) -> usize {
+pub fn count(text: &str) -> usize {
     if is_ascii(text.as_bytes()) { text.len() } else { text.len() - continuation_bytes(text.as_bytes()) }
 }
 
@@ -47,7 +47,7 @@ fn continuation_bytes(bytes: &[u8]) -> usize {
 
 /// The length in bytes of the first `characters` characters, or of the text if it has fewer.
 #[inline]
-pub(crate) fn prefix_bytes(text: &str, characters: usize) -> usize {
+pub fn prefix_bytes(text: &str, characters: usize) -> usize {
     if characters >= text.len() {
         return text.len();
     }

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, IntervalMonthDayNanoArray};
 use arrow::datatypes::{DataType, IntervalMonthDayNano, IntervalMonthDayNanoType};
-use quire_types::bytes_of;
-use quire_values::exact::{Cut, Short};
+use quire_types::{SqlType, bytes_of};
 
 use super::Text;
+use crate::exact::{Cut, Short};
 
 /// One value, as tables store it. It does not know its SQL type, and it is cheap to clone.
 ///
@@ -44,6 +44,28 @@ impl RowValue {
     #[inline]
     pub fn list(elements: Vec<RowValue>) -> RowValue {
         RowValue::List(Arc::new(elements))
+    }
+
+    /// A number, if it is in the range of an integer type.
+    #[inline]
+    pub fn checked_int(number: i64, ty: SqlType) -> Option<RowValue> {
+        let fits = match ty {
+            SqlType::Int2 => i16::try_from(number).is_ok(),
+            SqlType::Int4 => i32::try_from(number).is_ok(),
+            _ => true,
+        };
+        fits.then_some(RowValue::Int(number))
+    }
+
+    /// Whether a cast leaves every value as it is.
+    pub fn is_unchanged_by_cast(from: SqlType, to: SqlType) -> bool {
+        use SqlType::{Enum, Exact, Float4, Float8, Int2, Int4, Int8, Json, Jsonb, Numeric, Text, Uuid, Varchar};
+        match (from, to) {
+            (Int2, Int4) | (Int2 | Int4, Int8) | (Float4, Float8) | (Numeric { .. } | Exact(_), Exact(None)) | (Jsonb, Json) => true,
+            (_, Text | Varchar(None)) => from.is_read_as_text() || matches!(from, Uuid | Json | Jsonb | Enum(_) | SqlType::Citext),
+            (SqlType::Array(from), SqlType::Array(to)) if matches!((from.ty(), to.ty()), (Text | Varchar(_), Text | Varchar(None))) => true,
+            _ => from == to,
+        }
     }
 
     /// Whether the value is NULL.
@@ -131,7 +153,7 @@ impl RowValue {
     }
 
     #[inline]
-    pub(super) fn as_short(&self) -> Option<Short> {
+    pub fn as_short(&self) -> Option<Short> {
         match self {
             RowValue::Decimal(unscaled, scale) => Some(Short { unscaled: *unscaled, scale: *scale as usize }),
             RowValue::Int(number) => Some(Short::whole(*number)),
@@ -141,16 +163,16 @@ impl RowValue {
     }
 
     #[inline]
-    pub(super) fn of_short(number: Short) -> Option<RowValue> {
+    pub fn of_short(number: Short) -> Option<RowValue> {
         Some(RowValue::Decimal(number.unscaled, i8::try_from(number.scale).ok()?))
     }
 
-    pub(crate) fn as_interval(&self) -> Option<IntervalMonthDayNano> {
+    pub fn as_interval(&self) -> Option<IntervalMonthDayNano> {
         let RowValue::Other(array, row) = self else { return None };
         Some(array.as_primitive_opt::<IntervalMonthDayNanoType>()?.value(*row))
     }
 
-    pub(super) fn of_interval(span: IntervalMonthDayNano) -> RowValue {
+    pub fn of_interval(span: IntervalMonthDayNano) -> RowValue {
         RowValue::Other(Arc::new(IntervalMonthDayNanoArray::new(vec![span].into(), None)), 0)
     }
 }

@@ -7,11 +7,11 @@ use arrow::buffer::OffsetBuffer;
 use arrow::datatypes::{DataType, Field};
 use quire_error::SqlError;
 use quire_types::{Catalog, ColumnDef, ColumnId, SqlType, TypeId, is_range};
-use quire_values::records::{parts_of_kept, write_part};
-use quire_values::{Style, TimeContext};
 
 use super::RowValue;
 use super::columns::{column, internal, nulls};
+use crate::records::{parts_of_kept, write_part};
+use crate::{Style, TimeContext};
 
 const RECORD: SqlType = SqlType::Composite(TypeId::RECORD);
 
@@ -31,7 +31,7 @@ impl RowValue {
             return Ok(RowValue::from_array(array, row, ty));
         }
         let (from, to) = (ty.field("", true).with_data_type(array.data_type().clone()), ColumnDef::new(ColumnId(0), "value", ty));
-        Ok(RowValue::from_array(&quire_values::coerce(array.slice(row, 1), &from, &to, "", &home(catalog))?, 0, ty))
+        Ok(RowValue::from_array(&crate::coerce(array.slice(row, 1), &from, &to, "", &home(catalog))?, 0, ty))
     }
 
     /// The fields of a row, without the dropped ones. NULL has none.
@@ -57,7 +57,7 @@ impl RowValue {
             let Some(field) = field.filter(|field| !field.is_null()) else { continue };
             part.clear();
             if !field.write_text(attribute.ty, "UTC", Style::default(), &mut part) {
-                quire_values::write_text(&field.to_array(attribute.ty)?, 0, attribute.ty, &mut part);
+                crate::write_text(&field.to_array(attribute.ty)?, 0, attribute.ty, &mut part);
             }
             write_part(&part, &mut out);
         }

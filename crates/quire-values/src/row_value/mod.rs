@@ -1,0 +1,17 @@
+//! Single values of any type, for row programs and PL/pgSQL, which compute without Arrow arrays.
+
+mod value;
+pub use value::RowValue;
+
+mod text;
+pub use text::Text;
+
+mod columns;
+mod keys;
+mod rows;
+
+mod output;
+pub use output::Home;
+
+#[cfg(test)]
+mod tests;
