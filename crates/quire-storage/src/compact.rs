@@ -298,15 +298,6 @@ impl Compactor {
     }
 }
 
-impl Job {
-    fn kind(&self) -> &'static str {
-        match self {
-            Job::Rewrite(_) => "rewrite",
-            Job::Merge(_) => "merge",
-        }
-    }
-}
-
 fn key(segment: &SegmentMeta) -> String {
     SegmentMeta::object_key(segment.table, segment.id, segment.term)
 }

@@ -161,5 +161,14 @@ fn kind(datum: &Datum) -> u8 {
     }
 }
 
+impl Job {
+    pub(super) fn kind(&self) -> &'static str {
+        match self {
+            Job::Rewrite(_) => "rewrite",
+            Job::Merge(_) => "merge",
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests;
