@@ -39,6 +39,8 @@ mod extensions;
 
 mod geometry;
 mod sets;
+mod term_conditions;
+pub use term_conditions::Indexed;
 mod variadic;
 pub use variadic::VARIADIC;
 
@@ -65,7 +67,7 @@ impl Default for Functions {
             aggregate: aggregates::variance::udafs()
                 .into_iter()
                 .chain(aggregates::regression::udafs())
-                .chain(binary::bits::aggregates())
+                .chain(aggregates::bits::aggregates())
                 .chain([
                     every,
                     aggregates::array_agg::array_agg(),

@@ -13,9 +13,8 @@ use datafusion::logical_expr::{
 };
 use quire_error::{SqlError, sqlstate};
 
-use crate::functions::arrays::items::arrays_of;
+use crate::functions::base::array_arguments::{arrays_of, item_field};
 use crate::functions::base::native::sql_error;
-use crate::functions::json::building::item_field;
 
 /// Its first argument is the name of the function to call, its last one the array.
 pub const VARIADIC: &str = "quire_variadic";

@@ -3,6 +3,7 @@
 use datafusion::logical_expr::ScalarUDF;
 
 pub(crate) mod array_agg;
+pub(crate) mod bits;
 mod distinct_count;
 pub(crate) mod distinct_rows;
 pub(crate) mod extremes_by_key;

@@ -19,7 +19,8 @@ use quire_values::interval::scale;
 use quire_values::keys::has_twins;
 
 use super::selection::{Keys, Order, Ranked};
-use crate::functions::arrays::items::{arrays_of, item_of, values_as};
+use crate::functions::arrays::items::values_as;
+use crate::functions::base::array_arguments::{arrays_of, item_of};
 use crate::functions::base::column_builders::{float8s, intervals};
 use crate::functions::base::native::{Call, plain, sql_error};
 use crate::functions::base::overloads::{Function, Gives, Kind, form};

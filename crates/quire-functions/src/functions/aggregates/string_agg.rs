@@ -11,8 +11,7 @@ use datafusion::logical_expr::utils::AggregateOrderSensitivity;
 use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, EmitTo, GroupsAccumulator, ReversedUDAF, Signature};
 use datafusion::physical_expr::expressions::Literal;
 use quire_error::SqlError;
-use quire_types::SqlType;
-use quire_values::{TimeContext, VALUE_BYTES_MAX, parse_text};
+use quire_values::VALUE_BYTES_MAX;
 
 use super::array_agg::in_asked_order;
 use super::gathered_in_order::{self, InOrder, OneGroup, is_ordered};
@@ -129,25 +128,6 @@ impl Accumulator for BoundedText {
         self.inner.merge_batch(states)?;
         self.check()
     }
-}
-
-pub(crate) fn is_bytes(ty: &DataType) -> bool {
-    matches!(ty, DataType::BinaryView | DataType::Binary)
-}
-
-/// A delimiter in quotes, beside bytes.
-pub(crate) fn as_bytes(text: &str) -> Result<Vec<u8>, SqlError> {
-    Ok(parse_text(SqlType::Bytea, text, &TimeContext::unknown())?.as_binary_view().value(0).to_vec())
-}
-
-/// Adds bytes to those that are there, with a delimiter between them.
-pub(crate) fn append(joined: &mut Option<Vec<u8>>, between: &[u8], bytes: &[u8]) -> Result<(), SqlError> {
-    let between = if joined.is_some() { between } else { &[] };
-    let joined = joined.get_or_insert_default();
-    requested(Some(joined.len() + between.len() + bytes.len()))?;
-    joined.extend_from_slice(between);
-    joined.extend_from_slice(bytes);
-    Ok(())
 }
 
 struct BoundedTexts {

@@ -13,20 +13,10 @@ use quire_types::{SqlType, is_range};
 use quire_values::exact::is_exact;
 use quire_values::{Arrays, ITEMS_MAX, Shape, TimeContext, too_many_items};
 
+use crate::functions::base::array_arguments::{arrays_of, item_of, list_of};
 use crate::functions::base::native::{Call, is_decimal, is_text, no_function_of, plain, sql_error};
 use crate::functions::casts::kindred::kindred;
 use crate::functions::numbers::arithmetic::common;
-
-pub(crate) fn item_of(ty: &DataType) -> Option<&DataType> {
-    match ty {
-        DataType::List(item) | DataType::LargeList(item) | DataType::FixedSizeList(item, _) => Some(item.data_type()),
-        _ => None,
-    }
-}
-
-pub(crate) fn list_of(item: DataType) -> DataType {
-    DataType::List(Arc::new(Field::new("item", item, true)))
-}
 
 /// The type that an array's items and another value meet at: the items' own when the value has none yet.
 pub(crate) fn meet(item: &DataType, other: &DataType) -> Option<DataType> {
@@ -139,12 +129,6 @@ pub(crate) fn list_as(call: &Call, i: usize, item: &DataType) -> Result<Arrays> 
     let field = Arc::new(Field::new("item", item.clone(), true));
     let lists = ListArray::try_new(field, lists.offsets().clone(), values, lists.nulls().cloned())?;
     Ok(arrays.with_lists(lists))
-}
-
-/// Arrays taken apart, whatever kind of list they are, or NULL by itself.
-pub(crate) fn arrays_of(array: &ArrayRef) -> Result<Arrays> {
-    let item = item_of(array.data_type()).cloned().unwrap_or(DataType::Null);
-    Ok(Arrays::of(arrow::compute::cast(array, &list_of(item))?.as_list::<i32>()))
 }
 
 /// The arrays in the first argument and the value in another, in the type that they meet at.

@@ -11,7 +11,8 @@ use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 use quire_error::{SqlError, sqlstate};
 use quire_values::{Arrays, Dimension, Shape, too_many_dimensions};
 
-use super::items::{Made, arrays_of, gathered, item_bytes, list_as, list_of, listed, requested_items, result_item, same, values_as};
+use super::items::{Made, gathered, item_bytes, list_as, listed, requested_items, result_item, same, values_as};
+use crate::functions::base::array_arguments::{arrays_of, list_of};
 use crate::functions::base::native::{Call, is_text, plain, sql_error};
 use crate::functions::base::overloads::{Function, Gives, Kind, form, variadic};
 use crate::functions::casts::representations::PINNED;

@@ -9,7 +9,7 @@ use datafusion::logical_expr::ScalarUDF;
 use quire_types::is_catalog_vector;
 use quire_values::{Dimension, Shape};
 
-use super::items::arrays_of;
+use crate::functions::base::array_arguments::arrays_of;
 use crate::functions::base::column_builders::int4s;
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::{Function, Gives, Kind, form};

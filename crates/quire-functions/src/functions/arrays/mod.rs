@@ -2,6 +2,7 @@
 
 use datafusion::logical_expr::ScalarUDF;
 
+mod constant_sets;
 pub(crate) mod items;
 pub(crate) mod joining;
 pub(crate) mod making;
@@ -13,6 +14,7 @@ pub(crate) mod printing;
 pub(crate) mod search;
 pub(crate) mod subscripts;
 
+pub use constant_sets::with_in_lists;
 pub use making::{ARRAY, ELEMENTS, STACKED};
 
 /// The scalar functions of this folder.

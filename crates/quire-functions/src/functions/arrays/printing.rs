@@ -5,14 +5,14 @@ use arrow::compute::{cast, nullif};
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::Result;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF, Volatility};
+use quire_error::SqlError;
 use quire_types::SqlType;
+use quire_values::{TimeContext, parse_text};
 
-use super::items::arrays_of;
-use crate::functions::aggregates::string_agg::{append, as_bytes, is_bytes};
+use crate::functions::base::array_arguments::{arrays_of, item_field, list_of_texts};
 use crate::functions::base::native::{Call, no_function_of, plain};
 use crate::functions::base::overloads::{Function, Gives, Kind, each2, form};
-use crate::functions::base::result_limits::joined;
-use crate::functions::json::building::{item_field, list_of_texts};
+use crate::functions::base::result_limits::{joined, requested};
 use crate::functions::text::basic::outputs;
 
 use Kind::Text;
@@ -112,4 +112,23 @@ fn join_bytes(call: &Call) -> Result<ArrayRef> {
         }
         Ok(joined)
     }))
+}
+
+/// Adds bytes to those that are there, with a delimiter between them.
+fn append(joined: &mut Option<Vec<u8>>, between: &[u8], bytes: &[u8]) -> std::result::Result<(), SqlError> {
+    let between = if joined.is_some() { between } else { &[] };
+    let joined = joined.get_or_insert_default();
+    requested(Some(joined.len() + between.len() + bytes.len()))?;
+    joined.extend_from_slice(between);
+    joined.extend_from_slice(bytes);
+    Ok(())
+}
+
+/// A delimiter in quotes, beside bytes.
+fn as_bytes(text: &str) -> std::result::Result<Vec<u8>, SqlError> {
+    Ok(parse_text(SqlType::Bytea, text, &TimeContext::unknown())?.as_binary_view().value(0).to_vec())
+}
+
+fn is_bytes(ty: &DataType) -> bool {
+    matches!(ty, DataType::BinaryView | DataType::Binary)
 }

@@ -14,14 +14,16 @@ use quire_types::{SqlType, is_range};
 use quire_values::keys::{canonical_array, citext_keys};
 use quire_values::{Arrays, Dimension, Shape};
 
+use super::constant_sets::{with_constant, with_one_array};
 use super::items::{
-    Made, gathered, item_of, list_and_value, list_as, list_then_item, list_then_items, lists_alike, meet, result_item, values_as, whole,
+    Made, gathered, list_and_value, list_as, list_then_item, list_then_items, lists_alike, meet, result_item, values_as, whole,
 };
 use super::pairs::{Order, Pairs};
+use crate::functions::base::array_arguments::item_of;
 use crate::functions::base::column_builders::{bools, int4s};
 use crate::functions::base::native::{Call, is_text, no_function_of, shown_type, sql_error};
 use crate::functions::base::overloads::{Function, Gives, Kind, form};
-use crate::functions::comparison::constant_sets::{with_constant, with_one_array};
+use crate::functions::numbers::math::bucket_forms;
 use crate::functions::text::regexp;
 
 use Kind::{Any, Int4, Searched};
@@ -33,6 +35,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
         Function::udf("array_positions", vec![form(&[Searched, Any], Gives::List(Int4), positions)]),
         Function::udf("array_remove", vec![form(&[Searched, Any], Gives::By(list_then_item), remove)]),
         Function::udf("array_replace", vec![form(&[Searched, Any, Any], Gives::By(list_then_items), replace)]),
+        Function::udf("width_bucket", [form(&[Any, Searched], int4, reached)].into_iter().chain(bucket_forms()).collect()),
     ]
 }
 
@@ -97,7 +100,7 @@ fn positions(call: &Call) -> Result<ArrayRef> {
 }
 
 /// `width_bucket(value, thresholds)`: how many of the thresholds, which are in order, the value has reached.
-pub(crate) fn reached(call: &Call) -> Result<ArrayRef> {
+fn reached(call: &Call) -> Result<ArrayRef> {
     let item = item_of(call.arrays[1].data_type()).cloned().unwrap_or(DataType::Null);
     let refused = || no_function_of("width_bucket", call.fields);
     let ty = meet(&item, call.fields[0].data_type()).ok_or_else(refused)?;

@@ -12,7 +12,7 @@ use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 use quire_values::{Arrays, Dimension, Shape};
 
-use super::items::arrays_of;
+use crate::functions::base::array_arguments::arrays_of;
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::{Function, Kind, variadic};
 use crate::functions::casts::representations::PINNED;

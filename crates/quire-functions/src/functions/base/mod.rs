@@ -1,5 +1,6 @@
 //! What all functions are built on: how they are called, their overloads, their results and their session.
 
+pub(crate) mod array_arguments;
 pub(crate) mod call_name;
 pub(crate) mod column_builders;
 pub(crate) mod distinct_texts;

@@ -21,7 +21,7 @@ macro_rules! in_configuration {
             }
 
             fn set(&mut self, key: &str, _: &str) -> datafusion::common::Result<()> {
-                Err($crate::functions::sql_error(quire_error::SqlError::internal(format!("{key} is not set by name"))))
+                Err($crate::functions::base::native::sql_error(quire_error::SqlError::internal(format!("{key} is not set by name"))))
             }
 
             fn entries(&self) -> Vec<datafusion::config::ConfigEntry> {

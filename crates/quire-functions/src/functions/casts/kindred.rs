@@ -5,7 +5,7 @@ use arrow::datatypes::DataType;
 use quire_types::SqlType;
 use quire_values::exact::is_exact;
 
-use crate::functions::arrays::items::item_of;
+use crate::functions::base::array_arguments::item_of;
 
 /// The type at which values meet, if they are of several such types. NULL and literals in quotes have no say.
 pub(crate) fn kindred(types: &[DataType]) -> Option<SqlType> {

@@ -6,20 +6,16 @@ mod bounds;
 pub(crate) mod canonical;
 pub(crate) mod citext;
 pub(crate) mod coalesce;
-pub(crate) mod constant_sets;
 pub(crate) mod enums;
 pub(crate) mod keys;
 mod row_sets;
-pub(crate) mod term_conditions;
 
 pub use bounds::{CEILING_BOUND, DAYS_OFF, EXACT_BOUND, FLOOR_BOUND};
 pub use canonical::{CANONICAL, as_compared};
 pub use coalesce::coalesce_as_case;
-pub use constant_sets::with_in_lists;
 
 pub use keys::{ELEMENT_KEYS, KEY, collation_keys, equal_by};
 pub use row_sets::{SET_COLUMNS_MAX, among_rows};
-pub use term_conditions::Indexed;
 
 /// The scalar functions of this folder.
 pub(super) fn udfs() -> Vec<ScalarUDF> {

@@ -9,7 +9,7 @@ use quire_types::SqlType;
 use quire_values::Arrays;
 use quire_values::ltree::{Condition, LABELS_MAX, Pattern, labels};
 
-use crate::functions::arrays::items::arrays_of;
+use crate::functions::base::array_arguments::arrays_of;
 use crate::functions::base::column_builders::{Row, bools, int4s};
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::Kind::{Any, Bool, Int4};

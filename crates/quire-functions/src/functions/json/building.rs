@@ -9,7 +9,8 @@ use quire_types::{SqlType, is_range};
 use quire_values::json::{canonical, items, kind, members, plain, quoted};
 use quire_values::{Style, TimeContext, trimmed};
 
-use crate::functions::arrays::items::{arrays_of, whole as whole_array};
+use crate::functions::arrays::items::whole as whole_array;
+use crate::functions::base::array_arguments::{arrays_of, item_field, list_of_texts};
 use crate::functions::base::column_builders::Row;
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::{Function, Gives, Kind, each1, each2, form, variadic};
@@ -137,13 +138,6 @@ fn object_of_lists(call: &Call) -> Result<ArrayRef> {
     )
 }
 
-/// The rows of an array of texts.
-pub(crate) fn list_of_texts(array: &ArrayRef) -> Result<Vec<Option<Vec<Option<String>>>>> {
-    let lists = arrow::compute::cast(array, &SqlType::Text.array().arrow())?;
-    let lists = arrays_of(&lists)?.lists;
-    Ok(lists.iter().map(|l| l.map(|l| l.as_string_view().iter().map(|v| v.map(str::to_string)).collect())).collect())
-}
-
 /// With each item of the outermost dimension on a line of its own, where that is asked for.
 fn array_in_lines(call: &Call) -> Result<ArrayRef> {
     let DataType::List(item) = call.arrays[0].data_type() else { return whole(call) };
@@ -175,11 +169,6 @@ fn row_in_lines(call: &Call) -> Result<ArrayRef> {
 /// A column's values as json; SQL's NULL stays NULL.
 fn column(call: &Call, i: usize) -> Result<Vec<Option<String>>> {
     as_json(&call.arrays[i], &call.fields[i], call.home)
-}
-
-/// What the items are is noted of the array.
-pub(crate) fn item_field(array: &Field, item: &Field) -> Field {
-    SqlType::of_field(array).and_then(SqlType::element).map_or_else(|| item.clone(), |ty| ty.field("item", true))
 }
 
 /// Arrays, with that between the items of the outermost dimension.

@@ -11,7 +11,7 @@ use quire_values::hstore::{Pair, as_json, ordered, pairs, write};
 use quire_values::{Arrays, Dimension, Shape, json};
 
 use super::building::texts_of;
-use super::json_parts::each_path;
+use crate::functions::base::array_arguments::each_path;
 use crate::functions::base::column_builders::{Row, bools, wanted};
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::{Form, Function, Gives, Kind, each1, each2, form};

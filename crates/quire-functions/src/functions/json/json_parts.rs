@@ -4,15 +4,14 @@
 
 use std::borrow::Cow;
 
-use arrow::array::{Array, ArrayRef, AsArray, ListArray, StringViewArray};
-use arrow::datatypes::{DataType, Field};
+use arrow::array::{Array, ArrayRef};
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
 use quire_values::json::{self, Key, at_path, items, kind, member, members, nth};
 
-use crate::functions::arrays::items::arrays_of;
+use crate::functions::base::array_arguments::Paths;
 use crate::functions::base::column_builders::{Row, int4s};
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::{Function, Gives, Kind, each1, each2, form};
@@ -162,52 +161,6 @@ fn by_arguments(call: &Call) -> Result<ArrayRef> {
     }))
 }
 
-/// A column of paths: arrays of text, or such in quotes. One that comes row after row is read once.
-pub(crate) struct Paths {
-    texts: Option<StringViewArray>,
-    lists: Option<ListArray>,
-    /// The last path, and the row that it is of.
-    path: Vec<Option<String>>,
-    row: Option<usize>,
-}
-
-impl Paths {
-    pub(crate) fn of(column: &ArrayRef) -> Result<Paths> {
-        let (mut texts, mut lists) = (None, None);
-        if column.data_type().is_nested() {
-            let list = DataType::List(Field::new("item", DataType::Utf8View, true).into());
-            lists = Some(arrays_of(&arrow::compute::cast(column, &list)?)?.lists);
-        } else {
-            texts = Some(arrow::compute::cast(column, &DataType::Utf8View)?.as_string_view().clone());
-        }
-        Ok(Paths { texts, lists, path: vec![], row: None })
-    }
-
-    pub(crate) fn at(&mut self, row: usize) -> std::result::Result<Option<&[Option<String>]>, SqlError> {
-        if let Some(texts) = &self.texts {
-            if texts.is_null(row) {
-                return Ok(None);
-            }
-            if self.row.is_none_or(|last| texts.value(last) != texts.value(row)) {
-                self.path = quire_values::array_items(texts.value(row))?;
-                self.row = Some(row);
-            }
-        } else if let Some(lists) = &self.lists {
-            if lists.is_null(row) {
-                return Ok(None);
-            }
-            let steps = lists.value(row);
-            let steps = steps.as_string_view();
-            let is_last = self.row.is_some() && steps.iter().eq(self.path.iter().map(Option::as_deref));
-            if !is_last {
-                self.path = steps.iter().map(|step| step.map(str::to_string)).collect();
-                self.row = Some(row);
-            }
-        }
-        Ok(Some(&self.path))
-    }
-}
-
 fn refused<T>(message: impl Into<String>) -> std::result::Result<T, SqlError> {
     Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message))
 }
@@ -268,19 +221,5 @@ fn member_values(call: &Call, as_text: bool) -> Result<ArrayRef> {
     let name = called(call);
     call.text_lists(each1(call.text(0), |value| {
         Ok(Some(member_rows(name, value)?.map(|(_, value)| leave(Some(value), as_text).map(Cow::into_owned)).collect()))
-    }))
-}
-
-/// Row by row over values and paths.
-pub(crate) fn each_path<'c, R>(
-    call: &'c Call,
-    path: usize,
-    f: impl Fn(usize, &'c str, &[Option<String>]) -> Row<R>,
-) -> Result<impl Iterator<Item = Row<R>>> {
-    let (documents, mut paths) = (call.text(0), Paths::of(&call.arrays[path])?);
-    let has_null = move |row: usize| call.arrays.iter().any(|array| array.is_null(row));
-    Ok((0..call.rows).map(move |row| match paths.at(row)? {
-        Some(path) if !has_null(row) => f(row, documents.value(row), path),
-        _ => Ok(None),
     }))
 }

@@ -7,7 +7,7 @@ use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
 use quire_values::json::{self, Change, Key, contains, items, kind, member};
 
-use super::json_parts::{Paths, each_path};
+use crate::functions::base::array_arguments::{Paths, each_path};
 use crate::functions::base::column_builders::{Row, bools};
 use crate::functions::base::native::{Call, plain};
 use crate::functions::base::overloads::{Function, Gives, Kind, each1, each2, form, variadic};

@@ -13,18 +13,17 @@ use quire_values::exact::{Cut, Exact as Number, is_exact};
 use super::exact;
 use crate::functions::addresses::macaddr;
 use crate::functions::addresses::network;
-use crate::functions::arrays::search;
 use crate::functions::base::column_builders::{Row, float4s, float8s, int2s, int4s, int8s, numerics};
 use crate::functions::base::native::{Call, plain};
 use crate::functions::base::overloads::{
-    Function, Gives, Kind, argument_scale, constant_int, each1, each2, form, numeric_field, result_scale, variadic,
+    Form, Function, Gives, Kind, argument_scale, constant_int, each1, each2, form, numeric_field, result_scale, variadic,
 };
 use crate::functions::binary::bits;
 
 use Kind::{Exact, Float4, Float8, Int2, Int4, Int8, Numeric};
 
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
-    [signs(), rounding(), roots(), divisions(), digits(), buckets(), counts()].into_iter().flatten().collect()
+    [signs(), rounding(), roots(), divisions(), digits(), counts()].into_iter().flatten().collect()
 }
 
 macro_rules! bits {
@@ -345,66 +344,63 @@ fn digits() -> Vec<ScalarUDF> {
     ]
 }
 
-fn buckets() -> Vec<ScalarUDF> {
-    vec![Function::udf(
-        "width_bucket",
-        vec![
-            form(&[Kind::Any, Kind::Searched], Gives::Is(Int4), search::reached),
-            form(&[Float8, Float8, Float8, Int4], Gives::Is(Int4), |call| {
-                bucket_rows(call, |row, count| {
-                    let [value, low, high] = [0, 1, 2].map(|i| call.float8(i).value(row));
-                    if value.is_nan() || low.is_nan() || high.is_nan() {
-                        return Err(SqlError::new(
-                            sqlstate::INVALID_ARGUMENT_FOR_WIDTH_BUCKET_FUNCTION,
-                            "operand, lower bound, and upper bound cannot be NaN",
-                        ));
-                    }
-                    if low.is_infinite() || high.is_infinite() {
-                        return Err(SqlError::new(
-                            sqlstate::INVALID_ARGUMENT_FOR_WIDTH_BUCKET_FUNCTION,
-                            "lower and upper bounds must be finite",
-                        ));
-                    }
-                    let sides = if low < high { (value < low, value >= high) } else { (value > low, value <= high) };
-                    place(low == high, sides, count, || (f64::from(count) * ((value - low) / (high - low))) as i64)
+/// The overloads of `width_bucket` for buckets of equal width. `arrays` registers the function.
+pub(crate) fn bucket_forms() -> Vec<Form> {
+    vec![
+        form(&[Float8, Float8, Float8, Int4], Gives::Is(Int4), |call| {
+            bucket_rows(call, |row, count| {
+                let [value, low, high] = [0, 1, 2].map(|i| call.float8(i).value(row));
+                if value.is_nan() || low.is_nan() || high.is_nan() {
+                    return Err(SqlError::new(
+                        sqlstate::INVALID_ARGUMENT_FOR_WIDTH_BUCKET_FUNCTION,
+                        "operand, lower bound, and upper bound cannot be NaN",
+                    ));
+                }
+                if low.is_infinite() || high.is_infinite() {
+                    return Err(SqlError::new(
+                        sqlstate::INVALID_ARGUMENT_FOR_WIDTH_BUCKET_FUNCTION,
+                        "lower and upper bounds must be finite",
+                    ));
+                }
+                let sides = if low < high { (value < low, value >= high) } else { (value > low, value <= high) };
+                place(low == high, sides, count, || (f64::from(count) * ((value - low) / (high - low))) as i64)
+            })
+        }),
+        form(&[Numeric, Numeric, Numeric, Int4], Gives::Is(Int4), |call| {
+            let scales = [0, 1, 2].map(|i| call.numeric(i).scale());
+            let scale = i64::from(scales[0].max(scales[1]).max(scales[2]));
+            bucket_rows(call, |row, count| {
+                let at = |i: usize| rescaled(call.numeric(i).value(row), scales[i], scale, truncated).ok_or_else(overflow);
+                let (value, low, high) = (at(0)?, at(1)?, at(2)?);
+                let sides = if low < high { (value < low, value >= high) } else { (value > low, value <= high) };
+                place(low == high, sides, count, || {
+                    let product = i256::from_i128(value - low).wrapping_mul(i256::from_i128(count.into()));
+                    product.checked_div(i256::from_i128(high - low)).and_then(i256::to_i128).unwrap_or_default() as i64
                 })
-            }),
-            form(&[Numeric, Numeric, Numeric, Int4], Gives::Is(Int4), |call| {
-                let scales = [0, 1, 2].map(|i| call.numeric(i).scale());
-                let scale = i64::from(scales[0].max(scales[1]).max(scales[2]));
-                bucket_rows(call, |row, count| {
-                    let at = |i: usize| rescaled(call.numeric(i).value(row), scales[i], scale, truncated).ok_or_else(overflow);
-                    let (value, low, high) = (at(0)?, at(1)?, at(2)?);
-                    let sides = if low < high { (value < low, value >= high) } else { (value > low, value <= high) };
-                    place(low == high, sides, count, || {
-                        let product = i256::from_i128(value - low).wrapping_mul(i256::from_i128(count.into()));
-                        product.checked_div(i256::from_i128(high - low)).and_then(i256::to_i128).unwrap_or_default() as i64
-                    })
-                })
-            }),
-            form(&[Exact, Exact, Exact, Int4], Gives::Is(Int4), |call| {
-                let values = [0, 1, 2].map(|i| call.exact(i).collect::<Vec<_>>());
-                bucket_rows(call, |row, count| {
-                    let [Some(value), Some(low), Some(high)] = [0, 1, 2].map(|i: usize| values[i][row].as_ref()) else { return Ok(0) };
-                    if [value, low, high].contains(&&Number::NaN) {
-                        return Err(SqlError::new(
-                            sqlstate::INVALID_ARGUMENT_FOR_WIDTH_BUCKET_FUNCTION,
-                            "operand, lower bound, and upper bound cannot be NaN",
-                        ));
-                    }
-                    if ![low, high].iter().all(|bound| matches!(bound, Number::Finite(_))) {
-                        return Err(SqlError::new(
-                            sqlstate::INVALID_ARGUMENT_FOR_WIDTH_BUCKET_FUNCTION,
-                            "lower and upper bounds must be finite",
-                        ));
-                    }
-                    let (is_rising, of_low, of_high) = (low.compare(high).is_lt(), value.compare(low), value.compare(high));
-                    let sides = if is_rising { (of_low.is_lt(), of_high.is_ge()) } else { (of_low.is_gt(), of_high.is_le()) };
-                    place(low.compare(high).is_eq(), sides, count, || value.part_of(low, high, count))
-                })
-            }),
-        ],
-    )]
+            })
+        }),
+        form(&[Exact, Exact, Exact, Int4], Gives::Is(Int4), |call| {
+            let values = [0, 1, 2].map(|i| call.exact(i).collect::<Vec<_>>());
+            bucket_rows(call, |row, count| {
+                let [Some(value), Some(low), Some(high)] = [0, 1, 2].map(|i: usize| values[i][row].as_ref()) else { return Ok(0) };
+                if [value, low, high].contains(&&Number::NaN) {
+                    return Err(SqlError::new(
+                        sqlstate::INVALID_ARGUMENT_FOR_WIDTH_BUCKET_FUNCTION,
+                        "operand, lower bound, and upper bound cannot be NaN",
+                    ));
+                }
+                if ![low, high].iter().all(|bound| matches!(bound, Number::Finite(_))) {
+                    return Err(SqlError::new(
+                        sqlstate::INVALID_ARGUMENT_FOR_WIDTH_BUCKET_FUNCTION,
+                        "lower and upper bounds must be finite",
+                    ));
+                }
+                let (is_rising, of_low, of_high) = (low.compare(high).is_lt(), value.compare(low), value.compare(high));
+                let sides = if is_rising { (of_low.is_lt(), of_high.is_ge()) } else { (of_low.is_gt(), of_high.is_le()) };
+                place(low.compare(high).is_eq(), sides, count, || value.part_of(low, high, count))
+            })
+        }),
+    ]
 }
 
 fn bucket_rows(call: &Call, of: impl Fn(usize, i32) -> std::result::Result<i32, SqlError>) -> Result<ArrayRef> {

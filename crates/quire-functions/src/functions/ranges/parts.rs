@@ -15,7 +15,7 @@ use super::{Spans, collected, given, over_of, range};
 use crate::functions::base::column_builders::bools;
 use crate::functions::base::native::{Call, no_function_of, sql_error};
 use crate::functions::base::overloads::{Function, Gives, Kind, each1, form};
-use crate::functions::strings;
+use crate::functions::text::strings;
 
 use Kind::{Bool, Multirange, Range, Text};
 

@@ -11,11 +11,11 @@ use quire_types::concatenated;
 use quire_values::collation::{Collator, parsed};
 
 use super::nested_collations::{self, extreme};
+use crate::functions::base::array_arguments::Paths;
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::Kind::{self, Bool, Bytea, Text};
 use crate::functions::base::overloads::{Function, Gives, costly, form, variadic};
 use crate::functions::casts::representations::PINNED;
-use crate::functions::json::json_parts::Paths;
 
 pub(super) fn udfs() -> [ScalarUDF; 7] {
     let lower = |call: &Call| recased(call, |text, language| CaseMapper::new().lowercase_to_string(text, language).into_owned());

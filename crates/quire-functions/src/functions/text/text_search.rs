@@ -15,10 +15,10 @@ use quire_values::text_search::{
     Config, DISTANCE_MAX, Lexeme, Node, Options, Query, Vector, WORTH, headline, joined, rank, rank_by_covers, weight,
 };
 
+use crate::functions::base::array_arguments::{Paths, each_path};
 use crate::functions::base::column_builders::{Row, bools, int4s, wanted};
 use crate::functions::base::native::{Call, plain, sql_error};
 use crate::functions::base::overloads::{Form, Function, Gives, Kind, costly, each1, each2, each3, form};
-use crate::functions::json::json_parts::{Paths, each_path};
 
 use Kind::{Any, Array, Int4, Json, Jsonb, Text, Tsquery, Tsvector};
 

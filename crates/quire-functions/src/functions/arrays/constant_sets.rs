@@ -20,7 +20,8 @@ use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use quire_values::TimeContext;
 use quire_values::keys::{canonical_array, has_twins};
 
-use crate::functions::arrays::items::{arrays_of, meet, values_as};
+use super::items::{meet, values_as};
+use crate::functions::base::array_arguments::arrays_of;
 use crate::functions::base::session::home_of;
 
 /// The function's names, by which estimates know it: its second argument says how many items there are.
@@ -54,7 +55,7 @@ pub(crate) fn with_constant(args: &[Expr], info: &SimplifyContext, any: bool) ->
         return Ok(None);
     };
     let function = if any { "quire_any" } else { "quire_all" };
-    let function = crate::functions::arrays::search::operators().into_iter().find(|udf| udf.name() == function);
+    let function = super::search::operators().into_iter().find(|udf| udf.name() == function);
     let list = Expr::Literal(ScalarValue::List(Arc::new(one_list(telling))), None);
     Ok(function.map(|function| function.call(vec![args[0].clone(), value.clone(), list])))
 }
@@ -237,7 +238,8 @@ mod tests {
     #[test]
     fn arrays_are_sets() {
         let text = |text: &str| {
-            crate::functions::cast_scalar(&text.into(), quire_types::SqlType::Int4.array(), &TimeContext::unknown()).expect("an array")
+            crate::functions::casts::cast::cast_scalar(&text.into(), quire_types::SqlType::Int4.array(), &TimeContext::unknown())
+                .expect("an array")
         };
         let wide: ArrayRef = Arc::new(Int64Array::from(vec![5, 1 << 40]));
         assert_eq!(found("=", true, text("{1,2}")), [Some(true), Some(false), None]);

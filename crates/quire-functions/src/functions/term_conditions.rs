@@ -15,9 +15,8 @@ use quire_values::json::{Path, terms};
 use quire_values::terms::{Scheme, Wanted};
 use quire_values::text_search::{Query, Vector};
 
-use crate::functions::arrays::items::arrays_of;
+use crate::functions::base::array_arguments::{Paths, arrays_of};
 use crate::functions::base::native::sql_error;
-use crate::functions::json::json_parts::Paths;
 use crate::functions::json::jsonb::CONTAINS;
 use crate::functions::text::trigram_terms;
 
