@@ -7,6 +7,7 @@ use arrow::array::{Array, ArrayRef};
 use arrow::record_batch::RecordBatch;
 use futures::stream::{BoxStream, StreamExt};
 use quire_binder::tree::Column;
+use quire_copy::CopyPart;
 use quire_error::sqlstate;
 use quire_types::{Catalog, ColumnDef, ColumnId, SqlType, TypeId};
 use quire_values::{Style, TimeContext, ValueError, coerce, named};
@@ -16,7 +17,6 @@ use crate::base::cancel::Lifetime;
 use crate::base::row_value::RowValue;
 use crate::base::value_rows::ValueRows;
 use crate::base::wire_type::WireType;
-use crate::dml::copy_format::CopyPart;
 
 /// What is said of a prepared statement that would now give other columns.
 pub const CHANGED_RESULT: &str = "cached plan must not change result type";

@@ -6,6 +6,7 @@ use arrow::array::AsArray;
 use arrow::compute::filter_record_batch;
 use arrow::record_batch::RecordBatch;
 use datafusion::physical_expr::PhysicalExpr;
+use quire_copy::{CopyDecoder, CopyError};
 use quire_table::execution::errors::datafusion_error;
 use quire_types::TableDef;
 
@@ -14,7 +15,6 @@ use crate::dml::batches::functions_beside_writer::complete_beside_writer;
 use crate::dml::batches::insert::insert_batches;
 use crate::dml::batches::row_sink::{RowSink, finish_rows};
 use crate::dml::column_defaults::complete_in;
-use crate::dml::copy_format::{CopyDecoder, CopyError};
 use crate::node::progress::{Done, Progress, Work};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;

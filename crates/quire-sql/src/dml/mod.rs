@@ -4,7 +4,6 @@ pub(crate) mod batches;
 pub(crate) mod call_statement;
 pub(crate) mod column_defaults;
 pub(crate) mod constraints;
-pub(crate) mod copy_format;
 pub(crate) mod copy_in;
 pub(crate) mod copy_statement;
 pub(crate) mod generated_columns;

@@ -19,7 +19,7 @@ use quire_types::{ColumnDef, SqlType, list_items};
 use quire_values::{Arrays, DAY_MICROS, TimeContext, ValueError, coerce};
 
 /// Months, days and milliseconds.
-pub(super) const INTERVAL_BYTES: i32 = 12;
+pub(crate) const INTERVAL_BYTES: i32 = 12;
 const UUID_BYTES: i32 = 16;
 /// PostgreSQL's first and last date, in days since 1970.
 const DAYS: (i64, i64) = (-2_440_588, 2_145_042_905);
@@ -33,7 +33,7 @@ fn strict(values: &dyn Array, to: &DataType) -> Result<ArrayRef, ValueError> {
 }
 
 /// Converts as an assignment does. What is nested, and no list for an array, is taken as JSON.
-pub(super) fn assigned(values: &ArrayRef, to: &ColumnDef, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
+pub(crate) fn assigned(values: &ArrayRef, to: &ColumnDef, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     if let Some(coded) = values.as_dictionary_opt::<Int32Type>() {
         // An entry that the column refuses is an error only if a row has it, which the way through all rows finds out.
         if (1..values.len()).contains(&coded.values().len())

@@ -1,21 +1,20 @@
 //! The text formats, tab-separated and CSV, to columns.
 
 use bytes::{Buf, BytesMut};
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_types::ColumnDef;
 use quire_values::ValueError;
 
-use crate::SqlError;
-use crate::dml::copy_format::block::Block;
-use crate::dml::copy_format::causes::{Clues, TITLE_LINES_MAX, is_utf16, names};
-use crate::dml::copy_format::decode::{Decoded, LINE_BYTES_MAX};
-use crate::dml::copy_format::lines::LineReader;
-use crate::dml::copy_format::options::{CopyError, CopyOptions, Dialect, Header, positions};
-use crate::dml::copy_format::source::{Source, UNMARKED_UTF16};
-use crate::dml::copy_format::split::{Field, fields};
+use crate::block::Block;
+use crate::causes::{Clues, TITLE_LINES_MAX, is_utf16, names};
+use crate::decode::{Decoded, LINE_BYTES_MAX};
+use crate::lines::LineReader;
+use crate::options::{CopyError, CopyOptions, Dialect, Header, positions};
+use crate::source::{Source, UNMARKED_UTF16};
+use crate::split::{Field, fields};
 
 /// Takes lines apart as they come.
-pub(super) struct TextDecoder {
+pub(crate) struct TextDecoder {
     source: Source,
     lines: Lines,
 }
@@ -41,7 +40,7 @@ struct Lines {
 }
 
 impl TextDecoder {
-    pub(super) fn new(options: &CopyOptions, columns: &[ColumnDef]) -> Result<TextDecoder, SqlError> {
+    pub(crate) fn new(options: &CopyOptions, columns: &[ColumnDef]) -> Result<TextDecoder, SqlError> {
         let dialect = Dialect::new(options)?;
         let has_blocks = !columns.is_empty() && options.force_not_null.is_empty() && options.force_null.is_empty();
         let lines = Lines {
@@ -62,7 +61,7 @@ impl TextDecoder {
     }
 
     /// Takes a piece of the data. Nothing follows what is complete.
-    pub(super) fn push(&mut self, data: &[u8], is_complete: bool, rows: &mut Decoded) -> Result<(), CopyError> {
+    pub(crate) fn push(&mut self, data: &[u8], is_complete: bool, rows: &mut Decoded) -> Result<(), CopyError> {
         if self.lines.ended {
             return Ok(());
         }
@@ -257,7 +256,7 @@ impl Lines {
 }
 
 /// 22021 for the first bytes that are no UTF-8, with as many as the first of them promises.
-pub(super) fn invalid_utf8(bytes: &[u8]) -> ValueError {
+pub(crate) fn invalid_utf8(bytes: &[u8]) -> ValueError {
     let bad = std::str::from_utf8(bytes).map_or_else(|error| &bytes[error.valid_up_to()..], |_| &[]);
     let promised = match bad.first() {
         Some(0xc0..=0xdf) => 2,

@@ -12,17 +12,15 @@ use parquet::basic::{Compression, LogicalType, Repetition};
 use parquet::errors::ParquetError;
 use parquet::file::properties::WriterProperties;
 use parquet::schema::types::{SchemaDescriptor, Type, TypePtr};
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_table::indexes::unique_key::arrow_error;
 use quire_types::{ROW_GROUP_ROWS, SqlType, list_items};
 use quire_values::{Arrays, write_binary, write_text};
 
-use crate::SqlError;
-
 /// A row group is in memory until it is whole.
 const ROW_GROUP_BYTES: usize = 64 << 20;
 
-pub(super) struct ParquetEncoder {
+pub(crate) struct ParquetEncoder {
     writer: ArrowWriter<Vec<u8>>,
     schema: SchemaRef,
     types: Vec<SqlType>,
@@ -33,7 +31,7 @@ fn parquet_error(error: ParquetError) -> SqlError {
 }
 
 impl ParquetEncoder {
-    pub(super) fn new(names: &[String], types: &[SqlType]) -> Result<ParquetEncoder, SqlError> {
+    pub(crate) fn new(names: &[String], types: &[SqlType]) -> Result<ParquetEncoder, SqlError> {
         if names.is_empty() {
             return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "a Parquet file needs a column"));
         }
@@ -54,7 +52,7 @@ impl ParquetEncoder {
     }
 
     /// Takes rows, and returns the bytes that are ready.
-    pub(super) fn encode(&mut self, rows: &RecordBatch) -> Result<Vec<u8>, SqlError> {
+    pub(crate) fn encode(&mut self, rows: &RecordBatch) -> Result<Vec<u8>, SqlError> {
         let columns = rows.columns().iter().zip(&self.types).map(|(values, ty)| in_file(values, *ty)).collect::<Result<_, _>>()?;
         self.writer.write(&RecordBatch::try_new(self.schema.clone(), columns).map_err(arrow_error)?).map_err(parquet_error)?;
         if self.writer.memory_size() > ROW_GROUP_BYTES {
@@ -64,7 +62,7 @@ impl ParquetEncoder {
     }
 
     /// The rest of the file.
-    pub(super) fn finish(self) -> Result<Vec<u8>, SqlError> {
+    pub(crate) fn finish(self) -> Result<Vec<u8>, SqlError> {
         self.writer.into_inner().map_err(parquet_error)
     }
 }

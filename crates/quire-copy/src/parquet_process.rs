@@ -17,14 +17,14 @@ use quire_values::ValueError;
 /// The first argument with which the program must call [`crate::read_parquet`]. The others are names of columns.
 pub const READ_PARQUET: &str = "--read-parquet-for-copy";
 
-pub(super) struct ParquetProcess {
+pub(crate) struct ParquetProcess {
     batches: StreamReader<ChildStdout>,
     child: KilledOnDrop,
 }
 
 struct KilledOnDrop(Child);
 
-pub(super) fn invalid(reason: impl std::fmt::Display) -> ValueError {
+pub(crate) fn invalid(reason: impl std::fmt::Display) -> ValueError {
     ValueError::new(sqlstate::BAD_COPY_FILE_FORMAT, format!("invalid Parquet file: {reason}"))
 }
 
@@ -34,7 +34,7 @@ fn process_error(error: std::io::Error) -> ValueError {
 
 impl ParquetProcess {
     /// Reads the columns of these names, in any case; all columns if none is named.
-    pub(super) fn start(file: &File, columns: &[ColumnDef]) -> Result<ParquetProcess, ValueError> {
+    pub(crate) fn start(file: &File, columns: &[ColumnDef]) -> Result<ParquetProcess, ValueError> {
         // An upgrade may have replaced the program's file.
         let program = if cfg!(target_os = "linux") { "/proc/self/exe".into() } else { std::env::current_exe().map_err(process_error)? };
         let mut command = Command::new(program);
@@ -45,11 +45,11 @@ impl ParquetProcess {
         Ok(ParquetProcess { batches, child })
     }
 
-    pub(super) fn schema(&self) -> SchemaRef {
+    pub(crate) fn schema(&self) -> SchemaRef {
         self.batches.schema()
     }
 
-    pub(super) fn next(&mut self) -> Result<Option<RecordBatch>, ValueError> {
+    pub(crate) fn next(&mut self) -> Result<Option<RecordBatch>, ValueError> {
         match self.batches.next() {
             Some(batch) => batch.map(Some).map_err(|error| self.child.cause(error)),
             // The batches also end when the child fails.

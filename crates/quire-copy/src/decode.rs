@@ -5,26 +5,25 @@ use std::sync::Arc;
 use arrow::array::ArrayRef;
 use arrow::datatypes::{Schema, SchemaRef};
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_types::ColumnDef;
 use quire_values::{ColumnBuilder, TimeContext, ValueError, with_digits};
 
-use crate::SqlError;
-use crate::dml::copy_format::decode_binary::BinaryDecoder;
-use crate::dml::copy_format::decode_json::JsonDecoder;
-use crate::dml::copy_format::decode_parquet::ParquetDecoder;
-use crate::dml::copy_format::decode_text::TextDecoder;
-use crate::dml::copy_format::options::{CopyError, CopyFormat, CopyOptions};
+use crate::decode_binary::BinaryDecoder;
+use crate::decode_json::JsonDecoder;
+use crate::decode_parquet::ParquetDecoder;
+use crate::decode_text::TextDecoder;
+use crate::options::{CopyError, CopyFormat, CopyOptions};
 
 /// A line or tuple longer than this is taken for a mistake (a quote that is never closed).
-pub(super) const LINE_BYTES_MAX: usize = 256 << 20;
+pub(crate) const LINE_BYTES_MAX: usize = 256 << 20;
 /// A builder for fewer rows would keep long texts in many small blocks.
 const RESERVED_ROWS_MIN: usize = 1024;
 /// Characters of a bad value in an error's context, as in Postgres.
 const SHOWN_CHARACTERS: usize = 100;
 
 /// Decodes a COPY's data as it comes, however it is cut.
-pub(crate) struct CopyDecoder {
+pub struct CopyDecoder {
     rows: Decoded,
     format: Format,
 }
@@ -37,27 +36,22 @@ enum Format {
 }
 
 /// Rows decoded so far, and where the data is.
-pub(super) struct Decoded {
-    pub(super) table: String,
-    pub(super) columns: Vec<ColumnDef>,
+pub(crate) struct Decoded {
+    pub(crate) table: String,
+    pub(crate) columns: Vec<ColumnDef>,
     /// Where and when its dates and times are.
-    pub(super) home: TimeContext<'static>,
-    pub(super) schema: SchemaRef,
-    pub(super) builders: Vec<ColumnBuilder>,
+    pub(crate) home: TimeContext<'static>,
+    pub(crate) schema: SchemaRef,
+    pub(crate) builders: Vec<ColumnBuilder>,
     /// Whole rows in the builders.
-    pub(super) count: usize,
+    pub(crate) count: usize,
     /// The line (or binary tuple) under way, for messages.
-    pub(super) line: u64,
+    pub(crate) line: u64,
 }
 
 impl CopyDecoder {
     /// Of that data, which is read at `home`.
-    pub(crate) fn new(
-        options: CopyOptions,
-        table: String,
-        columns: Vec<ColumnDef>,
-        home: TimeContext<'static>,
-    ) -> Result<CopyDecoder, SqlError> {
+    pub fn new(options: CopyOptions, table: String, columns: Vec<ColumnDef>, home: TimeContext<'static>) -> Result<CopyDecoder, SqlError> {
         let text = TextDecoder::new(&options, &columns)?;
         let format = match options.format {
             CopyFormat::Binary => Format::Binary(BinaryDecoder::default()),
@@ -71,18 +65,18 @@ impl CopyDecoder {
     }
 
     /// Rows decoded and not taken.
-    pub(crate) fn buffered_rows(&self) -> usize {
+    pub fn buffered_rows(&self) -> usize {
         self.rows.count
     }
 
     /// About how many bytes they are.
-    pub(crate) fn buffered_bytes(&self) -> usize {
+    pub fn buffered_bytes(&self) -> usize {
         let builders = &self.rows.builders;
         builders.iter().map(ColumnBuilder::long_bytes).sum::<usize>() + self.rows.count * builders.len() * 8
     }
 
     /// Takes the rows decoded so far.
-    pub(crate) fn take(&mut self) -> RecordBatch {
+    pub fn take(&mut self) -> RecordBatch {
         let finished = self.rows.builders.iter_mut().map(ColumnBuilder::finish).zip(&self.rows.columns);
         let columns: Vec<ArrayRef> = finished
             .map(|(values, column)| match column.digits {
@@ -95,7 +89,7 @@ impl CopyDecoder {
     }
 
     /// Like [`CopyDecoder::take`], where more data follows. The builders get room for a few more rows than these, so that they need not grow.
-    pub(crate) fn take_and_reserve(&mut self) -> RecordBatch {
+    pub fn take_and_reserve(&mut self) -> RecordBatch {
         let taken = self.take();
         let rows = RESERVED_ROWS_MIN.max(taken.num_rows() + taken.num_rows() / 8);
         self.rows.builders = self.rows.columns.iter().map(|column| ColumnBuilder::for_rows(column.ty, rows)).collect();
@@ -103,7 +97,7 @@ impl CopyDecoder {
     }
 
     /// Takes a piece of the data.
-    pub(crate) fn push(&mut self, data: &[u8]) -> Result<(), CopyError> {
+    pub fn push(&mut self, data: &[u8]) -> Result<(), CopyError> {
         match &mut self.format {
             Format::Text(decoder) => decoder.push(data, false, &mut self.rows),
             Format::Binary(decoder) => decoder.push(data, &mut self.rows),
@@ -113,7 +107,7 @@ impl CopyDecoder {
     }
 
     /// The data has ended: what is left is the last line, or is missing something.
-    pub(crate) fn finish(&mut self) -> Result<(), CopyError> {
+    pub fn finish(&mut self) -> Result<(), CopyError> {
         match &mut self.format {
             Format::Text(decoder) => decoder.push(&[], true, &mut self.rows),
             Format::Binary(decoder) => decoder.finish(&mut self.rows),
@@ -123,13 +117,13 @@ impl CopyDecoder {
     }
 
     /// After the end of the data, the next rows of a format that can only be read as a whole.
-    pub(crate) fn next_of_file(&mut self) -> Result<Option<RecordBatch>, CopyError> {
+    pub fn next_of_file(&mut self) -> Result<Option<RecordBatch>, CopyError> {
         if let Format::Parquet(decoder) = &mut self.format { decoder.next(&mut self.rows) } else { Ok(None) }
     }
 }
 
 /// 22P04 for a name in the data that no column has.
-pub(super) fn unknown_column(name: &str) -> ValueError {
+pub(crate) fn unknown_column(name: &str) -> ValueError {
     let mut error =
         ValueError::new(sqlstate::BAD_COPY_FILE_FORMAT, format!("the data has a column \"{}\", which COPY does not expect", shorten(name)));
     error.hint = Some("List the columns to copy after the table's name: COPY then skips the others.".into());
@@ -137,16 +131,16 @@ pub(super) fn unknown_column(name: &str) -> ValueError {
 }
 
 impl Decoded {
-    pub(super) fn in_file(&self, error: ValueError) -> CopyError {
+    pub(crate) fn in_file(&self, error: ValueError) -> CopyError {
         CopyError { error, context: format!("COPY {}", self.table) }
     }
 
-    pub(super) fn at_line(&self, error: ValueError, line: Option<&[u8]>) -> CopyError {
+    pub(crate) fn at_line(&self, error: ValueError, line: Option<&[u8]>) -> CopyError {
         let shown = line.map(|l| format!(": \"{}\"", shorten(&String::from_utf8_lossy(l)))).unwrap_or_default();
         CopyError { error, context: format!("COPY {}, line {}{shown}", self.table, self.line.max(1)) }
     }
 
-    pub(super) fn at_column(&self, error: ValueError, column: usize, value: Option<&str>) -> CopyError {
+    pub(crate) fn at_column(&self, error: ValueError, column: usize, value: Option<&str>) -> CopyError {
         let shown = value.map(|v| format!(": \"{}\"", shorten(v))).unwrap_or_default();
         let name = &self.columns[column].name;
         CopyError { error, context: format!("COPY {}, line {}, column {name}{shown}", self.table, self.line) }

@@ -6,11 +6,11 @@ use quire_values::encodings::{Decoder, Encoding};
 
 /// Bytes of the longest mark, which is that of Parquet.
 const MARK_BYTES_MAX: usize = 5;
-pub(super) const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
-pub(super) const UNMARKED_UTF16: &str = "The data seems to be UTF-16 without a byte order mark: save it as UTF-8.";
+pub(crate) const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
+pub(crate) const UNMARKED_UTF16: &str = "The data seems to be UTF-16 without a byte order mark: save it as UTF-8.";
 
 /// Brings text that comes in pieces to UTF-8.
-pub(super) struct Source {
+pub(crate) struct Source {
     declared: Option<Encoding>,
     /// The beginning, until there is enough of it to see a mark.
     beginning: Option<Vec<u8>>,
@@ -23,12 +23,12 @@ pub(super) struct Source {
 }
 
 impl Source {
-    pub(super) fn new(declared: Option<Encoding>) -> Source {
+    pub(crate) fn new(declared: Option<Encoding>) -> Source {
         Source { declared, beginning: Some(vec![]), decoder: None, is_utf16: false, has_lines: false, text: vec![] }
     }
 
     /// The text of the next piece, as far as its characters are whole. Nothing follows what is complete.
-    pub(super) fn read<'a>(&'a mut self, data: &'a [u8], is_complete: bool) -> Result<&'a [u8], ValueError> {
+    pub(crate) fn read<'a>(&'a mut self, data: &'a [u8], is_complete: bool) -> Result<&'a [u8], ValueError> {
         if let Some(mut beginning) = self.beginning.take() {
             beginning.extend_from_slice(data);
             if beginning.len() < MARK_BYTES_MAX && !is_complete {

@@ -6,20 +6,19 @@ use std::io::Write;
 use arrow::array::{Array, ArrayRef, RecordBatch, RecordBatchOptions, UInt32Array};
 use arrow::compute::take;
 use arrow::error::ArrowError;
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_types::{ColumnDef, bytes_of, compact};
 use quire_values::ValueError;
 
-use crate::SqlError;
-use crate::dml::copy_format::decode::{Decoded, unknown_column};
-use crate::dml::copy_format::options::{CopyError, CopyOptions};
-use crate::dml::copy_format::parquet_process::{ParquetProcess, invalid};
-use crate::dml::copy_format::parquet_values::assigned;
+use crate::decode::{Decoded, unknown_column};
+use crate::options::{CopyError, CopyOptions};
+use crate::parquet_process::{ParquetProcess, invalid};
+use crate::parquet_values::assigned;
 
 /// What one COPY may take of the node's temporary directory.
 const FILE_BYTES_MAX: u64 = 32 << 30;
 
-pub(super) struct ParquetDecoder {
+pub(crate) struct ParquetDecoder {
     file: File,
     bytes: u64,
     skips_others: bool,
@@ -33,7 +32,7 @@ fn spool_error(error: std::io::Error) -> ValueError {
 }
 
 impl ParquetDecoder {
-    pub(super) fn new(options: &CopyOptions) -> Result<ParquetDecoder, SqlError> {
+    pub(crate) fn new(options: &CopyOptions) -> Result<ParquetDecoder, SqlError> {
         Ok(ParquetDecoder {
             file: tempfile::tempfile().map_err(spool_error)?,
             bytes: 0,
@@ -42,7 +41,7 @@ impl ParquetDecoder {
         })
     }
 
-    pub(super) fn push(&mut self, data: &[u8]) -> Result<(), ValueError> {
+    pub(crate) fn push(&mut self, data: &[u8]) -> Result<(), ValueError> {
         if b"PAR1".iter().skip(self.bytes as usize).zip(data).any(|(wanted, given)| wanted != given) {
             return Err(invalid("it does not begin with PAR1, so it is of another format, compressed as a whole, or encrypted"));
         }
@@ -57,7 +56,7 @@ impl ParquetDecoder {
     }
 
     /// Reads the footer, and finds the columns.
-    pub(super) fn open(&mut self, columns: &[ColumnDef]) -> Result<(), ValueError> {
+    pub(crate) fn open(&mut self, columns: &[ColumnDef]) -> Result<(), ValueError> {
         let process = ParquetProcess::start(&self.file, if self.skips_others { columns } else { &[] })?;
         let schema = process.schema();
         let names: Vec<&String> = schema.fields().iter().map(|field| field.name()).collect();
@@ -69,7 +68,7 @@ impl ParquetDecoder {
         Ok(())
     }
 
-    pub(super) fn next(&mut self, rows: &mut Decoded) -> Result<Option<RecordBatch>, CopyError> {
+    pub(crate) fn next(&mut self, rows: &mut Decoded) -> Result<Option<RecordBatch>, CopyError> {
         let Some((reader, places)) = &mut self.reader else { return Ok(None) };
         let Some(batch) = reader.next().map_err(|error| rows.in_file(error))? else { return Ok(None) };
         let columns = places.iter().enumerate().map(|(at, place)| column(batch.column(*place), at, rows)).collect::<Result<_, _>>()?;

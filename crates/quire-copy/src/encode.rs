@@ -3,7 +3,7 @@
 use arrow::array::{Array, ArrayRef};
 use arrow::datatypes::{DataType, Field, Schema};
 use arrow::record_batch::RecordBatch;
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_functions::functions::as_json;
 use quire_kit::cancel;
 use quire_table::execution::errors::datafusion_error;
@@ -12,11 +12,10 @@ use quire_types::{ColumnDef, ColumnId, SqlType};
 use quire_values::encodings::Encoding;
 use quire_values::{Output, Printer, Style, TimeContext};
 
-use crate::SqlError;
-use crate::dml::copy_format::decode_binary::SIGNATURE;
-use crate::dml::copy_format::encode_parquet::ParquetEncoder;
-use crate::dml::copy_format::options::{CopyFormat, CopyOptions, Dialect, Header, positions};
-use crate::dml::copy_format::source::UTF8_MARK;
+use crate::decode_binary::SIGNATURE;
+use crate::encode_parquet::ParquetEncoder;
+use crate::options::{CopyFormat, CopyOptions, Dialect, Header, positions};
+use crate::source::UTF8_MARK;
 
 /// The type of a CopyData message.
 const COPY_DATA: u8 = b'd';
@@ -28,13 +27,13 @@ pub struct CopyPart {
     /// Whole CopyData messages, a row each, as clients expect them.
     pub messages: Vec<u8>,
     /// The size of their bodies.
-    pub(crate) data_bytes: usize,
+    pub data_bytes: usize,
     /// The rows that the encoder has consumed.
-    pub(crate) rows: usize,
+    pub rows: usize,
 }
 
 /// Encodes batches of one schema.
-pub(crate) struct CopyEncoder {
+pub struct CopyEncoder {
     format: CopyFormat,
     dialect: Dialect,
     numerals_are_plain: bool,
@@ -52,7 +51,7 @@ pub(crate) struct CopyEncoder {
 }
 
 impl CopyEncoder {
-    pub(crate) fn new(options: CopyOptions, schema: &Schema, style: Style, home: TimeContext<'static>) -> Result<CopyEncoder, SqlError> {
+    pub fn new(options: CopyOptions, schema: &Schema, style: Style, home: TimeContext<'static>) -> Result<CopyEncoder, SqlError> {
         let names: Vec<String> = schema.fields().iter().map(|f| f.name().clone()).collect();
         let types: Vec<SqlType> = schema.fields().iter().map(|f| SqlType::of_field(f).unwrap_or(SqlType::Text)).collect();
         let columns: Vec<ColumnDef> = names.iter().zip(&types).map(|(name, ty)| ColumnDef::new(ColumnId(0), name, *ty)).collect();
@@ -79,7 +78,7 @@ impl CopyEncoder {
     }
 
     /// The line of the columns' names, if it is asked for.
-    pub(crate) fn header(&mut self) -> Result<CopyPart, SqlError> {
+    pub fn header(&mut self) -> Result<CopyPart, SqlError> {
         let mut out = Output::default();
         if self.header {
             let body = out.begin_message(COPY_DATA);
@@ -95,7 +94,7 @@ impl CopyEncoder {
     }
 
     /// The first rows of a batch, as many as fill a part.
-    pub(crate) fn encode(&mut self, batch: &RecordBatch) -> Result<CopyPart, SqlError> {
+    pub fn encode(&mut self, batch: &RecordBatch) -> Result<CopyPart, SqlError> {
         cancel::check()?;
         let rows = batch.num_rows();
         if let Some(parquet) = &mut self.parquet {
@@ -184,7 +183,7 @@ impl CopyEncoder {
     }
 
     /// What comes last.
-    pub(crate) fn finish(&mut self) -> Result<CopyPart, SqlError> {
+    pub fn finish(&mut self) -> Result<CopyPart, SqlError> {
         if let Some(parquet) = self.parquet.take() {
             return pieces(&parquet.finish()?, 0);
         }
@@ -290,4 +289,4 @@ fn part(out: Output, message_count: usize, rows: usize) -> CopyPart {
 }
 
 #[cfg(test)]
-pub(super) mod tests;
+pub(crate) mod tests;

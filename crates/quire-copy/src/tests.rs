@@ -3,12 +3,12 @@
 use arrow::array::Array;
 use arrow::record_batch::RecordBatch;
 use proptest::prelude::*;
+use quire_error::SqlError;
 use quire_types::{ColumnDef, ColumnId, SqlType};
 use quire_values::{Style, TimeContext};
 
-use crate::SqlError;
-use crate::dml::copy_format::encode::tests::bodies;
-use crate::dml::copy_format::{CopyDecoder, CopyEncoder, CopyFormat, CopyOptions, Header};
+use crate::encode::tests::bodies;
+use crate::{CopyDecoder, CopyEncoder, CopyFormat, CopyOptions, Header};
 
 fn columns(types: &[SqlType]) -> Vec<ColumnDef> {
     let column = |(i, ty): (usize, &SqlType)| ColumnDef::new(ColumnId(i as u32 + 1), format!("c{i}"), *ty);

@@ -1,15 +1,13 @@
 //! What a COPY statement says of its format, and errors in what it reads.
 
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_types::ColumnDef;
 use quire_values::ValueError;
 use quire_values::encodings::Encoding;
 
-use crate::SqlError;
-
 /// How rows are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum CopyFormat {
+pub enum CopyFormat {
     /// Tab-separated, backslash escapes.
     Text,
     /// Comma-separated, quotes.
@@ -24,14 +22,14 @@ pub(crate) enum CopyFormat {
 
 impl CopyFormat {
     /// Whether clients must leave the data's bytes alone.
-    pub(crate) fn is_binary(self) -> bool {
+    pub fn is_binary(self) -> bool {
         matches!(self, CopyFormat::Binary | CopyFormat::Parquet)
     }
 }
 
 /// What becomes of a first line with names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Header {
+pub enum Header {
     /// There is none.
     Absent,
     /// Written, or skipped.
@@ -42,23 +40,23 @@ pub(crate) enum Header {
 
 /// What a COPY statement said; `None` where it said nothing.
 #[derive(Clone, Debug)]
-pub(crate) struct CopyOptions {
-    pub(crate) format: CopyFormat,
-    pub(crate) delimiter: Option<char>,
-    pub(crate) null: Option<String>,
-    pub(crate) header: Header,
-    pub(crate) quote: Option<char>,
-    pub(crate) escape: Option<char>,
-    pub(crate) force_quote: Vec<String>,
-    pub(crate) force_not_null: Vec<String>,
-    pub(crate) force_null: Vec<String>,
-    pub(crate) encoding: Option<String>,
+pub struct CopyOptions {
+    pub format: CopyFormat,
+    pub delimiter: Option<char>,
+    pub null: Option<String>,
+    pub header: Header,
+    pub quote: Option<char>,
+    pub escape: Option<char>,
+    pub force_quote: Vec<String>,
+    pub force_not_null: Vec<String>,
+    pub force_null: Vec<String>,
+    pub encoding: Option<String>,
     /// The statement lists columns, so a format with names may have others.
-    pub(crate) skips_other_columns: bool,
+    pub skips_other_columns: bool,
 }
 
 impl CopyOptions {
-    pub(crate) fn new(format: CopyFormat) -> CopyOptions {
+    pub fn new(format: CopyFormat) -> CopyOptions {
         CopyOptions {
             format,
             delimiter: None,
@@ -75,7 +73,7 @@ impl CopyOptions {
     }
 
     /// What ENCODING names.
-    pub(super) fn encoding(&self) -> Result<Option<Encoding>, SqlError> {
+    pub fn encoding(&self) -> Result<Option<Encoding>, SqlError> {
         let invalid = || SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "argument to option \"encoding\" must be a valid encoding name");
         self.encoding.as_deref().map(|name| Encoding::named(name).ok_or_else(invalid)).transpose()
     }
@@ -92,7 +90,7 @@ pub(crate) struct Dialect {
 }
 
 impl Dialect {
-    pub(super) fn new(options: &CopyOptions) -> Result<Dialect, SqlError> {
+    pub(crate) fn new(options: &CopyOptions) -> Result<Dialect, SqlError> {
         let csv = options.format == CopyFormat::Csv;
         let byte = |given: Option<char>, default: u8, what: &str| match given {
             None => Ok(default),
@@ -140,10 +138,10 @@ impl Dialect {
 
 /// A line that cannot be read, with where it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct CopyError {
-    pub(crate) error: ValueError,
+pub struct CopyError {
+    pub error: ValueError,
     /// `COPY t, line 3, column b: "x"`
-    pub(crate) context: String,
+    pub context: String,
 }
 
 impl From<CopyError> for SqlError {
@@ -153,7 +151,7 @@ impl From<CopyError> for SqlError {
 }
 
 /// Positions of named columns among those copied; 42703 for one that is not there.
-pub(super) fn positions(names: &[String], columns: &[ColumnDef]) -> Result<Vec<bool>, SqlError> {
+pub(crate) fn positions(names: &[String], columns: &[ColumnDef]) -> Result<Vec<bool>, SqlError> {
     for name in names.iter().filter(|n| *n != "*") {
         if !columns.iter().any(|c| c.name == *name) {
             return Err(SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist")));

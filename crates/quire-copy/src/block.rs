@@ -5,7 +5,7 @@
 
 use quire_values::FieldRange;
 
-use crate::dml::copy_format::options::Dialect;
+use crate::options::Dialect;
 
 /// The fields of a block and their text stay in the processor's cache while one column after the other is parsed.
 const FIELDS_MAX: usize = 4096;
@@ -14,7 +14,7 @@ const BYTES_MAX: usize = 256 << 10;
 /// The bytes that are searched at once: one for each bit of a word.
 const WINDOW: usize = 64;
 
-pub(super) struct Block {
+pub(crate) struct Block {
     columns: usize,
     rows_max: usize,
     /// Column after column, each with room for `rows_max`.
@@ -25,26 +25,26 @@ pub(super) struct Block {
 
 impl Block {
     /// There is at least one column.
-    pub(super) fn new(columns: usize) -> Block {
+    pub(crate) fn new(columns: usize) -> Block {
         // With a power of two, the fields of a row would compete for one set of the cache.
         Block { columns, rows_max: (FIELDS_MAX / columns) | 7, fields: vec![], starts: vec![0] }
     }
 
-    pub(super) fn rows(&self) -> usize {
+    pub(crate) fn rows(&self) -> usize {
         self.starts.len() - 1
     }
 
     /// The bytes before a line.
-    pub(super) fn start(&self, row: usize) -> usize {
+    pub(crate) fn start(&self, row: usize) -> usize {
         self.starts[row]
     }
 
-    pub(super) fn column(&self, column: usize) -> &[FieldRange] {
+    pub(crate) fn column(&self, column: usize) -> &[FieldRange] {
         &self.fields[column * self.rows_max..][..self.rows()]
     }
 
     /// Takes the regular lines at the front of `data`. They end with `line_end`, and have no zero byte.
-    pub(super) fn split(&mut self, data: &[u8], dialect: &Dialect, line_end: &[u8]) {
+    pub(crate) fn split(&mut self, data: &[u8], dialect: &Dialect, line_end: &[u8]) {
         let data = &data[..data.len().min(BYTES_MAX)];
         self.fields.resize(self.columns * self.rows_max, FieldRange::NULL);
         self.starts.truncate(1);

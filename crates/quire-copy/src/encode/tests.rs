@@ -7,8 +7,8 @@ use arrow::record_batch::RecordBatch;
 use quire_values::{Style, TimeContext, write_text};
 
 use super::{COPY_DATA, CopyEncoder};
-use crate::dml::copy_format::CopyPart;
-use crate::dml::copy_format::options::{CopyFormat, CopyOptions};
+use crate::CopyPart;
+use crate::options::{CopyFormat, CopyOptions};
 
 /// The bodies of a part's messages.
 pub(crate) fn bodies(part: &CopyPart) -> Vec<&[u8]> {

@@ -4,18 +4,18 @@ use bytes::{Buf, BytesMut};
 use quire_error::sqlstate;
 use quire_values::ValueError;
 
-use crate::dml::copy_format::decode::{Decoded, LINE_BYTES_MAX};
-use crate::dml::copy_format::options::CopyError;
+use crate::decode::{Decoded, LINE_BYTES_MAX};
+use crate::options::CopyError;
 
 /// Begins every binary COPY.
-pub(super) const SIGNATURE: &[u8] = b"PGCOPY\n\xff\r\n\0";
+pub(crate) const SIGNATURE: &[u8] = b"PGCOPY\n\xff\r\n\0";
 /// Of the flags after it, those that a reader must know; none that is in use means anything here.
 const CRITICAL_FLAGS: u32 = 0xffff_0000;
 const WITH_OIDS: u32 = 1 << 16;
 
 /// Takes tuples apart as they come.
 #[derive(Default)]
-pub(super) struct BinaryDecoder {
+pub(crate) struct BinaryDecoder {
     input: BytesMut,
     header_read: bool,
     /// The end was marked in the data.
@@ -37,7 +37,7 @@ fn bad(message: impl Into<String>) -> ValueError {
 }
 
 impl BinaryDecoder {
-    pub(super) fn push(&mut self, data: &[u8], rows: &mut Decoded) -> Result<(), CopyError> {
+    pub(crate) fn push(&mut self, data: &[u8], rows: &mut Decoded) -> Result<(), CopyError> {
         self.input.extend_from_slice(data);
         if !self.header_read {
             let Some(length) = header(&self.input).map_err(|error| rows.at_line(error, None))? else { return Ok(()) };
@@ -68,7 +68,7 @@ impl BinaryDecoder {
     }
 
     /// The mark of the end may be missing, and nothing else.
-    pub(super) fn finish(&self, rows: &mut Decoded) -> Result<(), CopyError> {
+    pub(crate) fn finish(&self, rows: &mut Decoded) -> Result<(), CopyError> {
         if !self.header_read {
             let missing = match self.input.len().checked_sub(SIGNATURE.len()) {
                 None => "COPY file signature not recognized",

@@ -19,7 +19,7 @@ use parquet::file::reader::ChunkReader;
 use parquet::schema::types::{ColumnDescPtr, SchemaDescriptor, Type, TypePtr};
 use quire_types::compact;
 
-use crate::dml::copy_format::parquet_values::INTERVAL_BYTES;
+use crate::parquet_values::INTERVAL_BYTES;
 
 /// Groups within each other. The node recurses through as many.
 const LEVELS_MAX: usize = 48;

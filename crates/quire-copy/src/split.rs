@@ -2,7 +2,7 @@
 
 use memchr::{memchr, memchr2};
 
-use crate::dml::copy_format::options::Dialect;
+use crate::options::Dialect;
 
 /// One field of a line.
 #[derive(Clone, Debug, PartialEq, Eq)]

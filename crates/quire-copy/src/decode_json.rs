@@ -2,19 +2,18 @@
 
 use std::collections::HashMap;
 
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_functions::functions::input_text;
 use quire_types::json::{Kind, kind, members, plain};
 use quire_types::{ColumnDef, SqlType};
 use quire_values::{ValueError, normalize_text};
 
-use crate::SqlError;
-use crate::dml::copy_format::decode::{Decoded, LINE_BYTES_MAX, unknown_column};
-use crate::dml::copy_format::decode_text::invalid_utf8;
-use crate::dml::copy_format::options::{CopyError, CopyOptions};
-use crate::dml::copy_format::source::Source;
+use crate::decode::{Decoded, LINE_BYTES_MAX, unknown_column};
+use crate::decode_text::invalid_utf8;
+use crate::options::{CopyError, CopyOptions};
+use crate::source::Source;
 
-pub(super) struct JsonDecoder {
+pub(crate) struct JsonDecoder {
     source: Source,
     /// The beginning of a line whose end has not come.
     line: Vec<u8>,
@@ -27,7 +26,7 @@ struct Keys {
 }
 
 impl JsonDecoder {
-    pub(super) fn new(options: &CopyOptions, columns: &[ColumnDef]) -> Result<JsonDecoder, SqlError> {
+    pub(crate) fn new(options: &CopyOptions, columns: &[ColumnDef]) -> Result<JsonDecoder, SqlError> {
         let positions = columns.iter().map(|column| column.name.clone()).zip(0..).collect();
         Ok(JsonDecoder {
             source: Source::new(options.encoding()?),
@@ -37,7 +36,7 @@ impl JsonDecoder {
     }
 
     /// Takes a piece of the data. Nothing follows what is complete.
-    pub(super) fn push(&mut self, data: &[u8], is_complete: bool, rows: &mut Decoded) -> Result<(), CopyError> {
+    pub(crate) fn push(&mut self, data: &[u8], is_complete: bool, rows: &mut Decoded) -> Result<(), CopyError> {
         let text = self.source.read(data, is_complete).map_err(|error| rows.in_file(error))?;
         for piece in text.split_inclusive(|byte| *byte == b'\n').chain(is_complete.then_some(&b"\n"[..])) {
             self.line.extend_from_slice(piece);

@@ -4,49 +4,49 @@ use quire_error::sqlstate;
 use quire_types::ColumnDef;
 use quire_values::ValueError;
 
-use crate::dml::copy_format::options::Dialect;
-use crate::dml::copy_format::split::{Field, fields};
+use crate::options::Dialect;
+use crate::split::{Field, fields};
 
 /// Lines at the beginning, and as many further on, among which the names of the columns are looked for where they do not belong.
-pub(super) const TITLE_LINES_MAX: u64 = 20;
+pub(crate) const TITLE_LINES_MAX: u64 = 20;
 /// So much data is looked at for it.
 const AHEAD_BYTES_MAX: usize = 64 << 10;
 /// What tables are separated by, with how DELIMITER names it.
 const SEPARATORS: [(u8, &str); 4] = [(b',', "','"), (b';', "';'"), (b'\t', "E'\\t'"), (b'|', "'|'")];
 
 /// What is known when a line fails.
-pub(super) struct Clues<'a> {
-    pub(super) columns: &'a [ColumnDef],
-    pub(super) dialect: &'a Dialect,
+pub(crate) struct Clues<'a> {
+    pub(crate) columns: &'a [ColumnDef],
+    pub(crate) dialect: &'a Dialect,
     /// What the line said that HEADER skipped.
-    pub(super) names: Option<&'a [String]>,
+    pub(crate) names: Option<&'a [String]>,
     /// The number of the line that failed.
-    pub(super) line: u64,
+    pub(crate) line: u64,
 }
 
 /// The values of a line, as they would name columns.
-pub(super) fn names(line: &[u8], fields: &[Field], scratch: &[u8]) -> Vec<String> {
+pub(crate) fn names(line: &[u8], fields: &[Field], scratch: &[u8]) -> Vec<String> {
     fields.iter().map(|field| String::from_utf8_lossy(field.bytes(line, scratch).unwrap_or_default()).trim().to_string()).collect()
 }
 
 /// Whether every other byte of it, or nearly, is zero.
-pub(super) fn is_utf16(line: &[u8]) -> bool {
+pub(crate) fn is_utf16(line: &[u8]) -> bool {
     line.iter().filter(|byte| **byte == 0).count() * 3 > line.len()
 }
 
 impl Clues<'_> {
     /// Whether these are the columns' names, in their order.
-    pub(super) fn are_columns(&self, names: &[String]) -> bool {
+    pub(crate) fn are_columns(&self, names: &[String]) -> bool {
         names.len() == self.columns.len() && names.iter().zip(self.columns).all(|(name, column)| name.eq_ignore_ascii_case(&column.name))
     }
 
     /// Whether this much data, from the line that failed on, tells what there is to be told.
-    pub(super) fn are_enough(data: &[u8]) -> bool {
+    pub(crate) fn are_enough(data: &[u8]) -> bool {
         data.len() >= AHEAD_BYTES_MAX || data.iter().filter(|byte| matches!(byte, b'\n' | b'\r')).count() as u64 > 2 * TITLE_LINES_MAX
     }
 
     /// What may have caused an error in the line at the front of `data`.
-    pub(super) fn hint(&self, error: &ValueError, line: &[u8], data: &[u8]) -> Option<String> {
+    pub(crate) fn hint(&self, error: &ValueError, line: &[u8], data: &[u8]) -> Option<String> {
         if error.code == sqlstate::CHARACTER_NOT_IN_REPERTOIRE {
             // An escape may have made it, too.
             let is_other = std::str::from_utf8(line).is_err();

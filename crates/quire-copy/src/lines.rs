@@ -4,7 +4,7 @@ use memchr::{memchr, memchr_iter, memchr2, memchr3};
 use quire_error::sqlstate;
 use quire_values::ValueError;
 
-use crate::dml::copy_format::options::Dialect;
+use crate::options::Dialect;
 
 /// What ends a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,17 +16,17 @@ enum End {
 
 /// A line, at the front of the data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Line {
+pub(crate) struct Line {
     /// Its bytes, without its end.
-    pub(super) length: usize,
+    pub(crate) length: usize,
     /// Those with it.
-    pub(super) next: usize,
+    pub(crate) next: usize,
     /// `\.` ended it, and the data with it.
-    pub(super) is_last: bool,
+    pub(crate) is_last: bool,
 }
 
 /// Finds lines in data that comes in pieces.
-pub(super) struct LineReader {
+pub(crate) struct LineReader {
     csv: bool,
     quote: u8,
     escape: u8,
@@ -39,17 +39,17 @@ pub(super) struct LineReader {
 }
 
 impl LineReader {
-    pub(super) fn new(dialect: &Dialect) -> LineReader {
+    pub(crate) fn new(dialect: &Dialect) -> LineReader {
         LineReader { csv: dialect.csv, quote: dialect.quote, escape: dialect.escape, end: None, number: 0, begun: None }
     }
 
     /// The number of the last line begun, from 1.
-    pub(super) fn number(&self) -> u64 {
+    pub(crate) fn number(&self) -> u64 {
         self.number.max(1)
     }
 
     /// The bytes that end each line; `None` before the first has ended, and in the middle of a line.
-    pub(super) fn line_end(&self) -> Option<&'static [u8]> {
+    pub(crate) fn line_end(&self) -> Option<&'static [u8]> {
         Some(match self.end.filter(|_| self.begun.is_none())? {
             End::Newline => b"\n".as_slice(),
             End::Return => b"\r".as_slice(),
@@ -58,12 +58,12 @@ impl LineReader {
     }
 
     /// Counts lines that were read as a block.
-    pub(super) fn skip(&mut self, lines: usize) {
+    pub(crate) fn skip(&mut self, lines: usize) {
         self.number += lines as u64;
     }
 
     /// The line that begins at `data[0]`; `None` when more data is needed, of which `data` is then the beginning. Nothing follows what is complete.
-    pub(super) fn next(&mut self, data: &[u8], is_complete: bool) -> Result<Option<Line>, ValueError> {
+    pub(crate) fn next(&mut self, data: &[u8], is_complete: bool) -> Result<Option<Line>, ValueError> {
         let (mut at, mut quoted) = self.begun.take().unwrap_or_else(|| {
             self.number += 1;
             (0, false)
@@ -199,7 +199,7 @@ impl LineReader {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::LineReader;
-    use crate::dml::copy_format::options::{CopyFormat, CopyOptions, Dialect};
+    use crate::options::{CopyFormat, CopyOptions, Dialect};
 
     /// The lines of data that comes in pieces of `cut` bytes, with their numbers; or what is wrong with it.
     fn lines(options: &CopyOptions, data: &str, cut: usize) -> String {

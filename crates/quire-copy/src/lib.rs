@@ -1,0 +1,30 @@
+//! The formats of COPY: text, CSV, binary, JSON Lines and Parquet.
+//!
+//! [`CopyDecoder`] turns a client's bytes into Arrow columns, and [`CopyEncoder`] turns batches into CopyData messages. This crate reads and
+//! writes no table.
+#![forbid(unsafe_code)]
+
+mod block;
+mod causes;
+mod decode;
+mod decode_binary;
+mod decode_json;
+mod decode_parquet;
+mod decode_text;
+mod encode;
+mod encode_parquet;
+mod lines;
+mod options;
+mod parquet_process;
+mod parquet_reader;
+mod parquet_values;
+mod source;
+mod split;
+#[cfg(test)]
+mod tests;
+
+pub use decode::CopyDecoder;
+pub use encode::{CopyEncoder, CopyPart};
+pub use options::{CopyError, CopyFormat, CopyOptions, Header};
+pub use parquet_process::READ_PARQUET;
+pub use parquet_reader::read_parquet;
