@@ -18,12 +18,12 @@ use crate::error::ObjectError;
 use crate::objects::{ObjectInfo, PutOutcome};
 use crate::open_object::OpenObject;
 
-/// Where files are written before they get their names. Keys cannot begin with a dot.
+/// The subdirectory where files are written before they get their names. Keys cannot begin with a dot.
 const NEW: &str = ".new";
-/// A file there of this age belongs to a process that died.
+/// The age at which an unfinished file is assumed to belong to a dead process.
 const NEW_AGE_MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// The store's directory.
+/// An object store in a local directory.
 #[derive(Clone, Debug)]
 pub(crate) struct Local {
     root: Arc<Path>,
@@ -45,12 +45,12 @@ impl Local {
         Ok(Local::at(root))
     }
 
-    /// Opens a directory without a look at it. It is made when something is put.
+    /// Opens a directory store without accessing it. The directory is created by the first put.
     pub(crate) fn open_unseen(path: &str) -> Result<Local, ObjectError> {
         Ok(Local::at(root(path)?))
     }
 
-    /// Opens a directory that is there already, and makes nothing in it before something is put.
+    /// Opens a directory store that must already exist, and creates nothing in it before the first put.
     pub(crate) fn open_existing(path: &str) -> Result<Local, ObjectError> {
         let root = root(path)?;
         if root.is_dir() { Ok(Local::at(root)) } else { Err(bad(path, "there is no such directory".to_string())) }
@@ -68,7 +68,7 @@ impl Local {
             let outcome = match written {
                 Ok(()) => PutOutcome::Written,
                 Err(e) if e.kind() == io::ErrorKind::AlreadyExists => {
-                    // its writer may not have come to this point yet
+                    // The other writer may not have synced the file yet.
                     File::open(path)?.sync_all()?;
                     PutOutcome::Existed
                 }

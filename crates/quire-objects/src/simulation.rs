@@ -1,5 +1,5 @@
-//! A bucket in the world of a simulation (see `quire_kit::simulation`): in memory, sometimes slow, and sometimes it fails before or after it has
-//! done what it was asked.
+//! A simulated bucket (see `quire_kit::simulation`): in memory, sometimes slow, and sometimes failing before or after it performs a
+//! request.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,42 +21,42 @@ use quire_kit::{clock, random};
 
 use crate::Objects;
 
-/// An answer takes up to so long.
+/// The usual maximum latency of a request to the simulated bucket.
 const USUAL: Duration = Duration::from_millis(30);
-/// One in so many takes up to a hundred times as long.
+/// One in this many simulated requests takes up to a hundred times as long.
 const SLOW: u64 = 100;
-/// Of a store in trouble, one request in so many fails.
+/// One in this many requests fails while the simulated bucket is in trouble.
 const FAILS: u64 = 3;
 
-/// Clones share what is in it.
+/// A simulated in-memory object store with latency and faults. Clones share the content.
 #[derive(Clone, Debug, Default)]
 pub struct Bucket(Arc<Shared>);
 
 #[derive(Debug, Default)]
 struct Shared {
     store: InMemory,
-    /// By the simulation's clock.
+    /// The time at which each object was written, by the simulation's clock.
     written: Mutex<BTreeMap<Path, Duration>>,
     is_in_trouble: AtomicBool,
 }
 
 impl Bucket {
-    /// Without objects.
+    /// Creates an empty simulated bucket.
     pub fn new() -> Bucket {
         Bucket::default()
     }
 
-    /// As one process sees it.
+    /// Returns one process's handle to the simulated bucket.
     pub fn objects(&self) -> Objects {
         Objects::over(Arc::new(self.clone()))
     }
 
-    /// From now on many requests fail, or none.
+    /// Turns the injection of request failures on or off.
     pub fn trouble(&self, is_in_trouble: bool) {
         self.0.is_in_trouble.store(is_in_trouble, Ordering::Relaxed);
     }
 
-    /// Takes its time, and may fail.
+    /// Simulates a request's latency and, while in trouble, a random failure.
     async fn pass(&self) -> Result<()> {
         let usual = USUAL.as_micros() as u64;
         let takes = random::below(if random::below(SLOW) == 0 { 100 * usual } else { usual });
@@ -67,7 +67,7 @@ impl Bucket {
         }
     }
 
-    /// With the time of the simulation.
+    /// Replaces an object's modification time with its simulated write time.
     fn dated(&self, mut meta: ObjectMeta) -> ObjectMeta {
         meta.last_modified = Default::default();
         meta.last_modified += self.0.written.lock().get(&meta.location).copied().unwrap_or_default();

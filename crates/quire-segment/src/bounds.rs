@@ -8,7 +8,7 @@ use arrow::datatypes::{
 };
 use quire_types::{Datum, SqlType};
 
-/// Text bounds are cut to this many bytes: enough to tell pages apart, small enough for every page to carry two.
+/// The maximum length of a text bound: enough to tell pages apart, and small enough for every page to carry two.
 const TEXT_BYTES_MAX: usize = 32;
 
 /// A lower and an upper bound.
@@ -55,18 +55,18 @@ pub fn bounds(array: &ArrayRef, ty: SqlType) -> Bounds {
     }
 }
 
-/// What equal numerics have in common: the last two bytes of one say how many digits it shows.
+/// Returns an encoded numeric without its last two bytes, the display scale, so that equal numbers have equal bytes.
 pub(crate) fn number_key(value: &[u8]) -> &[u8] {
     &value[..value.len().saturating_sub(2)]
 }
 
-/// Bytes that come before all that stand for a number at least as great.
+/// Returns a truncated lower bound for an encoded numeric, which sorts before every number at least as great.
 fn at_least(value: &[u8]) -> Datum {
     let key = number_key(value);
     Datum::Bytes(key[..key.len().min(TEXT_BYTES_MAX)].to_vec())
 }
 
-/// Bytes that come after all that stand for a number at most as great.
+/// Returns a truncated upper bound for an encoded numeric, which sorts after every number at most as great.
 fn at_most(value: &[u8]) -> Option<Datum> {
     let key = number_key(value);
     if key.len() <= TEXT_BYTES_MAX {
@@ -79,7 +79,7 @@ fn at_most(value: &[u8]) -> Option<Datum> {
     Some(Datum::Bytes(cut))
 }
 
-/// NaN sorts above everything in Postgres and is no bound: a page with one keeps none. -0 and 0 are equal there.
+/// Computes the bounds of floats. A page with a NaN, which sorts above everything in PostgreSQL, gets none. -0 and 0 count as equal.
 fn float_bounds(values: impl Iterator<Item = f64>) -> Bounds {
     let mut bounds: Option<(f64, f64)> = None;
     for value in values {
@@ -93,7 +93,7 @@ fn float_bounds(values: impl Iterator<Item = f64>) -> Bounds {
     (bounds.map(|(low, _)| Datum::Float(unsigned(low, -0.0))), bounds.map(|(_, high)| Datum::Float(unsigned(high, 0.0))))
 }
 
-/// A view has the first four bytes of its text, padded with zeros. They rule out most texts without a look at the rest.
+/// Computes the truncated bounds of a text array. The four-byte prefix in each view rules out most texts without reading the rest.
 fn text_bounds(texts: &StringViewArray) -> Bounds {
     let mut heads =
         texts.views().iter().map(|view| ((*view >> 32) as u32).swap_bytes()).enumerate().filter(|(row, _)| texts.is_valid(*row));
@@ -115,7 +115,8 @@ fn prefix(text: &str) -> &str {
     &text[..text.floor_char_boundary(TEXT_BYTES_MAX)]
 }
 
-/// The text itself when it is short, else its prefix with the last character raised; `None` when none can be raised.
+/// Returns an upper bound for a text: the text itself if short, otherwise its prefix with the last character incremented. `None` if no
+/// character can be incremented.
 fn rounded_up(text: &str) -> Option<String> {
     let cut = prefix(text);
     if cut.len() == text.len() {

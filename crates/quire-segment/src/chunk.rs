@@ -21,9 +21,9 @@ use crate::dictionary::Dictionary;
 use crate::strips::{STRIP_BYTES, StripSize};
 use crate::{SegmentError, hybrid, plain};
 
-/// A small strip is decompressed for a single value. That pays only if compression saves one part in so many.
+/// Compressing a small strip must save one part in this many, since the strip is decompressed for a single value.
 const SAVED_ONE_IN: usize = 8;
-/// After a strip for which it does not, so many are stored without a try.
+/// The number of strips stored uncompressed, without trying, after a strip that compressed poorly.
 const UNTRIED_STRIPS: usize = 15;
 
 /// A column chunk whose offsets count from its own first byte.
@@ -41,7 +41,7 @@ pub(crate) struct ChunkWriter {
     /// A Parquet page before compression.
     body: Vec<u8>,
     chunk: Vec<u8>,
-    /// How many more strips are stored without a try.
+    /// The number of further strips to store without trying compression.
     untried: usize,
 }
 
@@ -97,7 +97,7 @@ impl ChunkWriter {
         Ok(Chunk { bytes: Bytes::copy_from_slice(&self.chunk), closed })
     }
 
-    /// Encodes as many of the rows as make a strip. Returns the first row that is left.
+    /// Plain-encodes as many of the rows as fill a strip. Returns the first row that is left.
     fn write_plain(&mut self, page: &ArrayRef, rows: Range<usize>) -> Result<usize, SegmentError> {
         let (physical, least) = (self.column.physical_type(), rows.end.min(rows.start + self.size.rows_min));
         let end = plain::write(page, physical, rows.start..least, STRIP_BYTES, &mut self.values)?;
@@ -115,7 +115,7 @@ impl ChunkWriter {
         self.append(Page::DictionaryPage { buf, num_values: entries.len() as u32, encoding: Encoding::PLAIN, is_sorted: false })
     }
 
-    /// A data page has the length of its definition levels, these levels, and `self.values`.
+    /// Writes a data page: the length of its definition levels, the levels, and `self.values`.
     fn write_data_page(&mut self, page: &ArrayRef, rows: Range<usize>, encoding: Encoding) -> Result<PageWriteSpec, SegmentError> {
         let (count, mut levels) = (rows.len(), vec![]);
         match page.nulls() {
@@ -164,7 +164,8 @@ fn literal_block(bytes: &[u8]) -> Vec<u8> {
     block
 }
 
-/// The manifest's bounds, for other readers of the file. The bounds of texts may be cut, so they are not marked as exact.
+/// Converts the manifest's bounds to Parquet statistics, for other readers of the file. Text bounds may be truncated, so they are not
+/// marked as exact.
 fn statistics(physical: PhysicalType, (min, max): &Bounds, nulls: u64) -> Statistics {
     let nulls = Some(nulls);
     if physical == PhysicalType::BYTE_ARRAY {

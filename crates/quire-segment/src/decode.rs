@@ -33,7 +33,7 @@ use crate::{SegmentError, interval, lists};
 #[derive(Clone, Debug)]
 pub struct Footer {
     pub(crate) reader: ArrowReaderMetadata,
-    /// For columns whose texts all are in a dictionary.
+    /// The reader metadata that decodes text columns as dictionary arrays, for pages that are fully dictionary-encoded.
     dictionaries: ArrowReaderMetadata,
     sorted_by: Vec<ColumnId>,
     members: Vec<Member>,
@@ -79,24 +79,24 @@ impl Footer {
         leaves.all(|leaf| leaf.has_id() && leaf.id() > 0)
     }
 
-    /// The columns that the rows of each row group ascend by, NULLs last, the first one first. None where the file does not say: segments
-    /// were written before files did.
+    /// Returns the columns by which each row group is sorted, ascending with NULLs last. Empty if the file does not say, as in older
+    /// segments.
     pub fn sorted_by(&self) -> &[ColumnId] {
         &self.sorted_by
     }
 
-    /// What the segment has of its documents in columns of their own.
+    /// Returns the descriptions of the segment's shredded JSON columns.
     pub fn members(&self) -> &[Member] {
         &self.members
     }
 
-    /// How to ask for the segment's [`crate::Directory`], if it has strips.
+    /// Returns the read request for the segment's [`crate::Directory`] of strips, if it has one.
     pub fn directory(&self, segment: &SegmentMeta) -> Option<PageRead> {
         self.directory.map(|place| place.as_page(segment, DIRECTORY, ColumnId(0)))
     }
 }
 
-/// What the file says under a key.
+/// Returns the value of a key in the Parquet file's key-value metadata.
 fn said<'a>(metadata: &'a ParquetMetaData, key: &str) -> Option<&'a str> {
     let pair = metadata.file_metadata().key_value_metadata().into_iter().flatten().find(|pair| pair.key == key);
     pair.and_then(|pair| pair.value.as_deref())
@@ -111,7 +111,7 @@ fn members(metadata: &ParquetMetaData, segment: &SegmentMeta) -> Result<Vec<Memb
     Ok(members)
 }
 
-/// Files of later formats are refused: they may mean something else by the same columns.
+/// Rejects a segment of a later format, whose columns may mean something else.
 fn check_format(metadata: &ParquetMetaData, segment: &SegmentMeta) -> Result<(), SegmentError> {
     let Some(format) = said(metadata, FORMAT_KEY) else { return Ok(()) };
     match format.parse::<u32>() {
@@ -130,7 +130,7 @@ fn sorted_by(metadata: &ParquetMetaData, segment: &SegmentMeta) -> Vec<ColumnId>
     ascending.map_while(|column| Some(segment.columns.get(usize::try_from(column.column_idx).ok()?)?.column)).collect()
 }
 
-/// Text and bytes are decoded as views; nothing else differs from the file.
+/// Maps a Parquet field to its in-memory Arrow field, in which text and bytes are views.
 fn in_memory(field: &Field) -> Field {
     let data_type = match field.data_type() {
         DataType::Utf8 | DataType::LargeUtf8 => DataType::Utf8View,
@@ -142,7 +142,7 @@ fn in_memory(field: &Field) -> Field {
     Field::new(field.name(), data_type, field.is_nullable()).with_metadata(field.metadata().clone())
 }
 
-/// Texts as numbers of the entries of the file's dictionary.
+/// Maps a Parquet text field to a dictionary-encoded Arrow field, and other fields to their in-memory type.
 fn by_number(field: &Field) -> Field {
     match field.data_type() {
         DataType::Utf8 => {
@@ -153,8 +153,7 @@ fn by_number(field: &Field) -> Field {
     }
 }
 
-/// Decodes one page to one array of the type's Arrow type. The bytes' checksum has been verified; whatever is wrong with them still
-/// gives an error, never a panic.
+/// Decodes one checksum-verified page to an array of the SQL type's Arrow type. Malformed bytes give an error, never a panic.
 pub fn decode(
     footer: &Footer,
     segment: &SegmentMeta,
@@ -166,8 +165,8 @@ pub fn decode(
     Chunk::of(footer, segment, row_group, column, bytes)?.decode(ty)
 }
 
-/// Decodes one page as it is kept in memory, in as few bits as its values need; [`crate::unpack`] gives what [`decode`] does. Numerics and texts
-/// that repeat never have their full width on the way: to write that takes longer than to decode.
+/// Decodes one page directly to its packed in-memory form, which [`crate::unpack`] expands. Numerics and repetitive texts are never
+/// materialized at full width, which would take longer than decoding.
 pub fn decode_packed(
     footer: &Footer,
     segment: &SegmentMeta,
@@ -179,7 +178,7 @@ pub fn decode_packed(
     Chunk::of(footer, segment, row_group, column, bytes)?.decode_packed(ty)
 }
 
-/// A page: in the file, a column chunk.
+/// One page of a segment, which is a Parquet column chunk, ready to decode.
 struct Chunk<'a> {
     footer: &'a Footer,
     metadata: &'a ColumnChunkMetaData,
@@ -216,7 +215,7 @@ impl Chunk<'_> {
     fn decode_packed(&self, ty: SqlType) -> Result<ArrayRef, SegmentError> {
         let in_file = self.footer.reader.schema().field(self.ordinal).data_type();
         match (ty, self.metadata.column_type()) {
-            // else the column had another type when the segment was written
+            // Otherwise the column had another type when the segment was written.
             (SqlType::Numeric { scale, .. }, physical) if matches!(in_file, DataType::Decimal128(_, as_written) if *as_written == scale) => {
                 match physical {
                     PhysicalType::INT32 => guarded("page", || self.numbers::<Int32Type>()),
@@ -234,7 +233,7 @@ impl Chunk<'_> {
         }
     }
 
-    /// True if the file has each value by its number in a dictionary, and so few entries that the page is kept like that.
+    /// Whether the page is fully dictionary-encoded, with few enough entries to stay that way in memory.
     fn repeats(&self) -> Result<bool, SegmentError> {
         let only = |mask: &EncodingMask| mask.is_only(Encoding::RLE_DICTIONARY) || mask.is_only(Encoding::PLAIN_DICTIONARY);
         if self.metadata.dictionary_page_offset().is_none() || !self.metadata.page_encoding_stats_mask().is_some_and(only) {
@@ -265,7 +264,7 @@ impl Chunk<'_> {
         })
     }
 
-    /// Numerics that the file has as whole numbers.
+    /// Decodes numerics that the file stores as integers into the narrowest integer array.
     fn numbers<T: ParquetType>(&self) -> Result<ArrayRef, SegmentError>
     where
         T::T: Copy + Default + Into<i64>,
@@ -304,7 +303,7 @@ impl Chunk<'_> {
     }
 }
 
-/// What the file has, as the column's type has it in memory.
+/// Converts an array as read from the file to the SQL type's in-memory representation.
 pub(crate) fn in_type(array: &ArrayRef, ty: SqlType) -> Result<ArrayRef, SegmentError> {
     match ty {
         SqlType::Interval => interval::from_bytes(array),
@@ -317,7 +316,7 @@ pub(crate) fn in_type(array: &ArrayRef, ty: SqlType) -> Result<ArrayRef, Segment
     }
 }
 
-/// Views of short values are inline: the decompressed pages behind them need not be kept.
+/// Compacts a view array whose buffers are mostly unused, as when short values are inline and the decompressed pages are not needed.
 fn without_waste(array: ArrayRef) -> ArrayRef {
     match array.data_type() {
         DataType::Utf8View => {
@@ -334,7 +333,7 @@ fn without_waste(array: ArrayRef) -> ArrayRef {
     }
 }
 
-/// The decoder indexes into its input in places; a panic there is an error here.
+/// Runs Parquet decoding and turns a panic into an error, since the decoder indexes into its input unchecked.
 pub(crate) fn guarded<T>(what: &str, work: impl FnOnce() -> Result<T, SegmentError>) -> Result<T, SegmentError> {
     catch_unwind(AssertUnwindSafe(work))
         .unwrap_or_else(|_| Err(SegmentError::Inconsistent(format!("the decoder gave up on a malformed {what}"))))

@@ -11,7 +11,8 @@ use foldhash::fast::RandomState;
 use crate::SegmentError;
 use crate::plain::Values;
 
-/// Codes have 16 bits. A full segment gets no dictionaries long before a page has this many entries.
+/// The maximum number of entries in a page's dictionary, since codes have 16 bits. A full segment stops using dictionaries long before
+/// that.
 const ENTRIES_MAX: usize = 1 << 16;
 /// A view holds a text of up to this many bytes itself, padded with zeros.
 const INLINE_BYTES_MAX: u32 = 12;
@@ -19,12 +20,12 @@ const INLINE_BYTES_MAX: u32 = 12;
 pub(crate) struct Dictionary {
     /// The distinct values, in the order of their first rows.
     pub(crate) entries: ArrayRef,
-    /// One for each row that is not NULL.
+    /// The dictionary code of each non-null row.
     pub(crate) codes: Vec<u16>,
 }
 
 impl Dictionary {
-    /// Returns `None` for a page with more than `entries_max` distinct values.
+    /// Builds a page's dictionary; `None` if the page has more than `entries_max` distinct values.
     pub(crate) fn of(page: &ArrayRef, entries_max: usize) -> Result<Option<Dictionary>, SegmentError> {
         let mut interner = Interner { first_rows: vec![], entries_max: entries_max.min(ENTRIES_MAX) };
         let codes = match Values::of(page)? {
@@ -44,14 +45,14 @@ impl Dictionary {
         Ok(Some(Dictionary { entries: take(page, &UInt32Array::from(interner.first_rows), None)?, codes }))
     }
 
-    /// The bits of a code.
+    /// Returns the number of bits in a dictionary code.
     pub(crate) fn width(&self) -> usize {
         self.entries.len().max(2).next_power_of_two().ilog2() as usize
     }
 }
 
 struct Interner {
-    /// By code.
+    /// The first row with each dictionary code's value, indexed by code.
     first_rows: Vec<u32>,
     entries_max: usize,
 }

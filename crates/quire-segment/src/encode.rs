@@ -27,17 +27,18 @@ use crate::sort::sorted_by;
 use crate::strips::{DirectoryWriter, StripSize};
 use crate::{SegmentError, interval, lists};
 
-/// Says in the file of which format it is.
+/// The Parquet metadata key that holds the segment's format version.
 pub(crate) const FORMAT_KEY: &str = "quire.format";
-/// The newest format, which is also that of files that do not say.
+/// The newest segment format version, which is also assumed for files without one.
 pub(crate) const FORMAT: u32 = 1;
-/// A load leaves out the runs that would end beyond this, so that its file can be uploaded. They are added in the background.
+/// The file size beyond which a bulk load omits index runs, so that the file can be uploaded. Compaction adds those runs later.
 const LOADED_BYTES_MAX: usize = UPLOAD_BYTES_MAX as usize - (16 << 20);
 
-/// How to encode.
+/// The options for encoding a segment.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct EncodeOptions {
-    /// The rows' last column is [`ROW_ID_FIELD`] (Int64, the bits of the row id): rows that got their ids before they were sorted.
+    /// Whether the rows' last column is [`ROW_ID_FIELD`] (Int64, the bits of the row id), for rows that got their ids before they were
+    /// sorted.
     pub row_ids: bool,
 }
 
@@ -46,18 +47,19 @@ pub struct EncodeOptions {
 pub struct EncodedSegment<File = Bytes> {
     /// The Parquet file.
     pub bytes: File,
-    /// Its manifest entry; the term (and the row id base) are filled in by those who know them.
+    /// The segment's manifest entry. The term and the row id base are filled in later.
     pub meta: SegmentMeta,
 }
 
-/// Encodes rows, which have the table's schema and are sorted by its clustering key. The file says by how much of the key they really are.
+/// Encodes rows as a Parquet segment. The rows must have the table's schema and should be sorted by its clustering key; the file records by
+/// which prefix of the key they are.
 pub fn encode(table: &TableDef, rows: &RecordBatch, id: SegmentId, options: EncodeOptions) -> Result<EncodedSegment, SegmentError> {
     let encoder = Encoder::new(table, rows.clone(), options)?;
     encoder.encode_columns()?;
     encoder.finish(table, id)
 }
 
-/// Does what [`encode`] does, in steps, so that several threads can share the columns.
+/// Encodes a segment in steps, so that several threads can share the columns.
 pub struct Encoder {
     rows: RecordBatch,
     options: EncodeOptions,
@@ -69,13 +71,13 @@ pub struct Encoder {
     /// The positions of the columns that the rows are sorted by.
     sorted_by: Vec<usize>,
     strip_size: StripSize,
-    /// The runs that no thread has taken.
+    /// The index runs that no thread has started to build.
     waiting_runs: Mutex<Vec<PlainRun>>,
     runs: Mutex<Vec<EncodedRun>>,
 }
 
 impl Encoder {
-    /// Takes rows as [`encode`] does.
+    /// Creates an encoder for rows that have the table's schema and are sorted by its clustering key.
     pub fn new(table: &TableDef, rows: RecordBatch, options: EncodeOptions) -> Result<Encoder, SegmentError> {
         let columns = file_columns(table, options);
         if columns.len() != rows.num_columns() {
@@ -93,7 +95,7 @@ impl Encoder {
         Ok(Encoder { rows, options, columns, group_rows, waiting, encoded, sorted_by, strip_size, waiting_runs, runs: Mutex::default() })
     }
 
-    /// Has the file hold these runs too, beside those over the table's bare columns.
+    /// Adds prebuilt index runs to the file, beside the plain runs that the encoder builds.
     pub fn with_runs(mut self, runs: Vec<EncodedRun>) -> Encoder {
         self.strip_size = StripSize::of(self.rows.num_rows(), self.waiting_runs.get_mut().len() + runs.len());
         Encoder { runs: Mutex::new(runs), ..self }
@@ -114,14 +116,14 @@ impl Encoder {
         Ok(())
     }
 
-    /// Makes the file, once all calls of [`Encoder::encode_columns`] have returned.
+    /// Assembles the segment file. All calls of [`Encoder::encode_columns`] must have returned.
     pub fn finish(&self, table: &TableDef, id: SegmentId) -> Result<EncodedSegment, SegmentError> {
         let EncodedSegment { bytes: parts, meta } = self.finish_in_parts(table, id)?;
         let bytes = if let [whole] = parts.as_slice() { whole.clone() } else { parts.concat().into() };
         Ok(EncodedSegment { bytes, meta })
     }
 
-    /// Likewise, as consecutive parts: the runs, which may be half of the file, are not copied.
+    /// Assembles the segment file as consecutive parts, which avoids copying the index runs that may be half of the file.
     pub fn finish_in_parts(&self, table: &TableDef, id: SegmentId) -> Result<EncodedSegment<Vec<Bytes>>, SegmentError> {
         let encoded: Option<Vec<EncodedColumn>> = self.encoded.lock().iter_mut().map(Option::take).collect();
         write_file(self, encoded.ok_or_else(|| SegmentError::Inconsistent("a column is not encoded".into()))?, table, id)
@@ -141,7 +143,7 @@ fn write_file(
     let mut runs = std::mem::take(&mut *encoder.runs.lock());
     // Threads end in any order. Computed runs stay in the order in which they were given.
     runs.sort_by_key(|run| Some(run.id).filter(|id| !id.is_computed()));
-    // Between the table's columns and the row ids.
+    // Shredded columns go between the table's columns and the row ids.
     let mut members = MemberColumns::of(table, rows);
     let at = table.columns.len();
     let described = members.members.iter().zip(&members.names);
@@ -204,7 +206,7 @@ fn write_file(
     Ok(EncodedSegment { bytes: parts, meta })
 }
 
-/// A guess at the file's size, with room for what follows the row groups.
+/// Estimates the segment file's size, with room for what follows the row groups.
 fn file_bytes(encoded: &[EncodedColumn], rows: &RecordBatch) -> usize {
     let of_column = |(column, array): (&EncodedColumn, &ArrayRef)| {
         let written: Option<usize> = column.pages.as_slice().iter().map(|page| page.chunk.as_ref().map(|chunk| chunk.bytes.len())).sum();
@@ -213,7 +215,7 @@ fn file_bytes(encoded: &[EncodedColumn], rows: &RecordBatch) -> usize {
     encoded.iter().zip(rows.columns()).map(of_column).sum()
 }
 
-/// The library encodes the columns that have no chunk yet.
+/// Writes one row group. The Parquet library encodes the columns that have no pre-encoded chunk.
 fn write_row_group(
     writer: &mut SerializedFileWriter<&mut Vec<u8>>,
     factory: &ArrowRowGroupWriterFactory,
@@ -240,7 +242,7 @@ fn write_row_group(
     Ok(())
 }
 
-/// The directory of strips follows the last row group.
+/// Writes the directory of strips after the last row group.
 fn write_directory(
     writer: &mut SerializedFileWriter<&mut Vec<u8>>,
     directory: DirectoryWriter,
@@ -255,7 +257,8 @@ fn write_directory(
     Ok(())
 }
 
-/// Names in the footer the runs that fit, and gives their bytes. They belong before the footer, whose own place no offset names.
+/// Records in the footer the index runs that fit the file, and returns their bytes. The caller inserts them before the footer, which no
+/// offset points to.
 fn place_runs(
     writer: &mut SerializedFileWriter<&mut Vec<u8>>,
     runs: Vec<EncodedRun>,
@@ -295,7 +298,7 @@ impl FileColumn {
     }
 }
 
-/// The type in a file of values that are no arrays.
+/// Returns the Arrow type in which a non-array SQL type is written to Parquet.
 fn file_type(ty: SqlType) -> DataType {
     match ty {
         SqlType::Interval => DataType::FixedSizeBinary(interval::BYTES),
@@ -310,7 +313,7 @@ fn file_columns(table: &TableDef, options: EncodeOptions) -> Vec<FileColumn> {
     columns.chain(hidden).collect()
 }
 
-/// The values as the file's `field` has them.
+/// Converts an array to the representation of the Parquet file's `field`.
 fn to_file(array: &ArrayRef, field: &Field) -> Result<ArrayRef, SegmentError> {
     match (array.data_type(), field.data_type()) {
         (DataType::Interval(_), _) => interval::to_bytes(array),
@@ -319,7 +322,7 @@ fn to_file(array: &ArrayRef, field: &Field) -> Result<ArrayRef, SegmentError> {
     }
 }
 
-/// Ascending, NULLs last, as rows are sorted here; `None` for rows in no order.
+/// Returns the Parquet sort order for these columns: ascending with NULLs last. `None` if the rows are unsorted.
 fn sorting_columns(positions: &[usize]) -> Option<Vec<SortingColumn>> {
     let column = |position: usize| SortingColumn { column_idx: position as i32, descending: false, nulls_first: false };
     (!positions.is_empty()).then(|| positions.iter().copied().map(column).collect())
@@ -346,13 +349,13 @@ fn properties(columns: &[FileColumn], repeats: &[bool], sorting: Option<Vec<Sort
     builder.build()
 }
 
-/// Rows of a row group: a full one's, unless the widest column would then make too large a page.
+/// Returns the number of rows per row group: the full size, unless the widest column's page would be too large.
 fn row_group_rows(rows: usize, widest_bytes: usize) -> usize {
     let per_row = widest_bytes.div_ceil(rows.max(1)).max(1);
     (PAGE_BYTES_MAX / per_row).clamp(1, ROW_GROUP_ROWS)
 }
 
-/// Bytes of the values themselves, whatever buffers hold them.
+/// Returns the size of an array's values, regardless of the buffers that hold them.
 fn logical_bytes(array: &ArrayRef) -> usize {
     match array.data_type() {
         DataType::List(_) => logical_bytes(&list_items(array.as_list())) + 4 * array.len(),

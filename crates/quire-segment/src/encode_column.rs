@@ -15,20 +15,20 @@ use crate::plain::Values;
 use crate::sketch::{distinct_estimate, sketch, sketch_of_parts};
 use crate::strips::StripSize;
 
-/// A dictionary pays below this share of distinct values: it makes pages smaller and lets predicates look at few values.
+/// The share of distinct values below which a column gets a dictionary, which makes pages smaller and lets predicates test few values.
 const DICTIONARY_SHARE_MAX: f64 = 0.05;
 
 pub(crate) struct EncodedColumn {
     pub(crate) sketch: Bytes,
-    /// Whether dictionaries pay.
+    /// Whether the column's values repeat enough for dictionary encoding.
     pub(crate) repeats: bool,
-    /// One for each row group.
+    /// The column's encoded pages, one per row group.
     pub(crate) pages: std::vec::IntoIter<EncodedPage>,
 }
 
 pub(crate) struct EncodedPage {
     pub(crate) bounds: Bounds,
-    /// `None` for a page that the Parquet library has yet to write.
+    /// The encoded column chunk; `None` if the Parquet library has yet to write the page.
     pub(crate) chunk: Option<Chunk>,
 }
 
@@ -63,7 +63,7 @@ pub(crate) fn encode_column(
     Ok(EncodedColumn { sketch, repeats, pages: encoded.into_iter() })
 }
 
-/// Whether a column has so few distinct values that a dictionary pays: of arrays their items.
+/// Whether a column, or an array column's items, has few enough distinct values for dictionary encoding.
 fn repeats(array: &ArrayRef, sketch_of_column: &Bytes) -> bool {
     let (sketch, values) = match array.as_list_opt::<i32>().map(list_items) {
         Some(items) => (sketch(&items), items.len()),

@@ -4,21 +4,20 @@ use arrow::error::ArrowError;
 use parquet::errors::ParquetError;
 use quire_types::SegmentId;
 
-/// Why rows do not encode or a page does not decode.
+/// The reason that rows could not be encoded or a page could not be decoded.
 #[derive(Debug, thiserror::Error)]
 pub enum SegmentError {
-    /// The Parquet library refused.
+    /// An error from the Parquet library.
     #[error(transparent)]
     Parquet(#[from] ParquetError),
-    /// An Arrow kernel refused.
+    /// An error from an Arrow kernel.
     #[error(transparent)]
     Arrow(#[from] ArrowError),
-    /// A later version of Quire wrote it.
+    /// The segment was written by a later version of Quire.
     #[error("segment {segment} has format {format}, which only a later version of Quire reads: upgrade this node")]
     Newer {
-        /// The segment.
         segment: SegmentId,
-        /// Its format.
+        /// The segment's format version.
         format: String,
     },
     /// Bytes, footer and manifest do not fit together.

@@ -8,12 +8,13 @@ use quire_types::{ColumnId, ROW_ID_COLUMN};
 
 use crate::members::FIRST_MEMBER;
 
-/// The elements of an array column have this plus the column's id. A table reaches such a column id only after a million ADD COLUMNs.
+/// The base of the field ids for array elements, to which the column's id is added. A table reaches such a column id only after a million
+/// ADD COLUMNs.
 const FIRST_ELEMENT: u32 = 1 << 20;
-/// The hidden column of row ids: above the elements, below the members of documents.
+/// The field id of the hidden row id column: above the array elements, below the shredded columns.
 const ROW_ID: u32 = FIRST_MEMBER - 1;
 
-/// No field of a segment has a higher id.
+/// An upper bound of all field ids in a segment.
 pub const LAST: u32 = FIRST_MEMBER + FIRST_ELEMENT;
 
 pub(crate) fn of_column(column: ColumnId) -> u32 {
@@ -25,7 +26,7 @@ pub fn of_element(column: ColumnId) -> u32 {
     FIRST_ELEMENT + column.0
 }
 
-/// The field with its id.
+/// Returns the field with its Parquet field id set.
 pub fn with_field_id(field: Field, id: u32) -> Field {
     field.with_metadata([(PARQUET_FIELD_ID_META_KEY.to_string(), id.to_string())].into())
 }

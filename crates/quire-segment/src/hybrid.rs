@@ -4,9 +4,10 @@ use std::ops::Range;
 
 /// Parquet packs values in groups of this many.
 const GROUP: usize = 8;
-/// The groups that a header of one byte can count.
+/// The maximum number of bit-packed groups that a one-byte header can count.
 const GROUPS_MAX: usize = 63;
-/// A run costs its header, its value and another header for the packed values behind it, so it must replace this many bits.
+/// The minimum number of bits that a run must replace, since it costs a header, its value and another header for the packed values after
+/// it.
 const RUN_BITS_MIN: usize = 32;
 
 /// Appends values of `width` bits, from 1 to 16.
@@ -38,7 +39,7 @@ pub(crate) fn write_run(value: u16, count: usize, width: usize, out: &mut Vec<u8
     out.extend_from_slice(&value.to_le_bytes()[..width.div_ceil(8)]);
 }
 
-/// Zeros fill the last group, so only the end of a page may leave one incomplete.
+/// Appends bit-packed values. The last group is padded with zeros, so only the end of a page may leave a group incomplete.
 fn write_packed(values: &[u16], width: usize, out: &mut Vec<u8>) {
     for part in values.chunks(GROUP * GROUPS_MAX) {
         out.push(((part.len().div_ceil(GROUP) as u8) << 1) | 1);
@@ -70,7 +71,7 @@ pub(crate) struct Reader<'a> {
     bytes: &'a [u8],
     is_packed: bool,
     rest: &'a [u8],
-    /// With a width of one bit: the ones before the current run.
+    /// The number of ones before the current run, if the bit width is 1.
     ones: usize,
 }
 
@@ -79,7 +80,7 @@ impl<'a> Reader<'a> {
         Reader { width: width.min(32).into(), run: 0..0, bytes: &[], is_packed: false, rest: bytes, ones: 0 }
     }
 
-    /// `None` if the bytes end before the position.
+    /// Returns the value at a position, which must not precede the last one read. `None` if the data ends first.
     pub(crate) fn value(&mut self, at: usize) -> Option<usize> {
         while at >= self.run.end {
             self.next_run()?;
@@ -89,7 +90,7 @@ impl<'a> Reader<'a> {
         Some(((bits >> (bit % 8)) & ((1 << self.width) - 1)) as usize)
     }
 
-    /// With a width of one bit: the ones before the position that was last read.
+    /// Returns the number of ones before `at`, the position last read. The bit width must be 1.
     pub(crate) fn ones_before(&self, at: usize) -> usize {
         let count = at - self.run.start;
         if !self.is_packed {

@@ -1,13 +1,12 @@
-//! Rows to Parquet segments and pages back to columns. Pure.
+//! Encodes rows as Parquet segments and decodes pages back to columns. No IO.
 //!
-//! A segment is an ordinary Parquet file that any tool reads: one column chunk is one Quire page, so a page's bytes are a range of the
-//! file and decode with the file's footer, which the manifest carries. What the manifest says of a page — bounds, NULLs,
-//! checksum — and of a column — a distinct-count sketch — is worked out here, while the rows are at hand.
+//! A segment is an ordinary Parquet file that any tool can read. One column chunk is one Quire page, so a page is a byte range of the file
+//! and decodes with the file's footer, which the manifest carries. The manifest's statistics (bounds, NULL counts, checksums and
+//! distinct-count sketches) are computed here, while the rows are at hand.
 //!
-//! How data goes through it: [`sort_by_clustering`], then [`encode`] gives the file and its [`quire_types::SegmentMeta`]; later
-//! [`Footer::parse`] once a segment and [`decode`] or [`decode_packed`] once a page; for a few rows, [`Run`], [`Directory`] and [`Pick`].
-//! Rows that are in no segment yet have a format of their own, by
-//! [`encode_rows`] and [`RowDecoder`].
+//! Data flow: [`sort_by_clustering`], then [`encode`] returns the file and its [`quire_types::SegmentMeta`]. Readers call [`Footer::parse`]
+//! once per segment and [`decode`] or [`decode_packed`] once per page; lookups of a few rows use [`Run`], [`Directory`] and [`Pick`]. Delta
+//! rows have their own format: see [`encode_rows`] and [`RowDecoder`].
 #![forbid(unsafe_code)]
 
 mod error;

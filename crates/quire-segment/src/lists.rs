@@ -1,4 +1,4 @@
-//! Arrays of SQL, which Arrow has as lists: in a Parquet file they are lists, too, with one leaf as every other column.
+//! SQL arrays, which are lists in Arrow and in Parquet, with one leaf column like every other column.
 
 use std::sync::Arc;
 
@@ -7,10 +7,10 @@ use arrow::datatypes::Field;
 
 use crate::SegmentError;
 
-/// What Parquet calls the leaf of a list, below the column's own name.
+/// The Parquet path of a list's leaf, below the column's own name.
 pub(crate) const LEAF: [&str; 2] = ["list", "element"];
 
-/// The lists with other items in the places of their own. The items get the name and the metadata of `field`.
+/// Returns the list array with its items transformed by `change`. The items get the name and metadata of `field`.
 pub(crate) fn with_items(
     lists: &ArrayRef,
     field: &Field,

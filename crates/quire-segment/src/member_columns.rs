@@ -1,4 +1,4 @@
-//! The columns that a segment has for members of its documents, while it is written.
+//! Builds a segment's shredded JSON columns while the segment is written.
 
 use arrow::array::{AsArray, RecordBatch};
 use parquet::file::metadata::KeyValue;
@@ -7,14 +7,14 @@ use quire_types::{ColumnId, SqlType, TableDef};
 use crate::members::{FIRST_MEMBER, MEMBERS_KEY, Member, written};
 use crate::shred::{Shredder, Taken};
 
-/// Of all columns of documents.
+/// The shredded columns of all of a segment's `jsonb` columns.
 pub(crate) struct MemberColumns {
-    /// With the position of the column.
+    /// The shredder of each `jsonb` column, with that column's position.
     shredders: Vec<(usize, Shredder)>,
     pub(crate) members: Vec<Member>,
-    /// Their columns' names.
+    /// The names of the shredded columns.
     pub(crate) names: Vec<String>,
-    /// For each, whether it is worth a dictionary.
+    /// For each shredded column, whether it gets a dictionary.
     pub(crate) repeats: Vec<bool>,
 }
 
@@ -43,7 +43,7 @@ impl MemberColumns {
         all
     }
 
-    /// Those of the next row group.
+    /// Extracts the shredded columns' values for the next row group.
     pub(crate) fn take(&mut self, rows: &RecordBatch) -> Vec<Taken> {
         let documents = |at: &usize| rows.column(*at).as_string_view();
         let taken: Vec<Taken> = self.shredders.iter().flat_map(|(at, shredder)| shredder.take(documents(at))).collect();
@@ -53,13 +53,13 @@ impl MemberColumns {
         taken
     }
 
-    /// What the file says of them.
+    /// Returns the file metadata entry that describes the shredded columns, if there are any.
     pub(crate) fn metadata(&self) -> Option<KeyValue> {
         (!self.members.is_empty()).then(|| KeyValue::new(MEMBERS_KEY.to_string(), written(&self.members)))
     }
 }
 
-/// In SQL, what is in the column. Others who read the file see this name.
+/// Names a shredded column after the SQL expression that yields its values. Other readers of the file see this name.
 fn name(column: &str, path: &[String]) -> String {
     let quoted = |key: &String| match key.chars().all(|c| c.is_alphanumeric() || c == '_') {
         true => key.clone(),

@@ -1,36 +1,36 @@
-//! What a file says of the members of documents that it has in columns of their own.
+//! The file metadata that describes a segment's shredded JSON columns.
 
 use quire_types::json::{self, Kind, Told, items, kind, plain, quoted};
 use quire_types::{ColumnId, SqlType};
 
 use crate::SegmentError;
 
-/// Says in the file which columns hold members of documents.
+/// The Parquet metadata key that describes the shredded JSON columns.
 pub(crate) const MEMBERS_KEY: &str = "quire.members";
-/// The first such column of a segment. Ids of a table's columns are given out from 1 on: none comes near this.
+/// The column id of a segment's first shredded column. A table's own column ids start at 1 and never come near this.
 pub(crate) const FIRST_MEMBER: u32 = 1 << 30;
 
-/// A column of a segment with what its documents have under some keys.
+/// A shredded column: a segment's extra column with the values that its JSON documents have at one path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Its pages are known by this, in this segment.
+    /// The shredded column's id, which is valid only within this segment.
     pub column: ColumnId,
-    /// The column with the documents.
+    /// The table column that holds the JSON documents.
     pub of: ColumnId,
-    /// The keys, the outermost first.
+    /// The keys of the JSON path, the outermost first.
     pub path: Vec<String>,
-    /// Of which kind all values are: strings, numbers or truths.
+    /// The JSON type of all values in the shredded column: string, number or boolean.
     pub kind: Kind,
-    /// The column's type: `text` also of numbers of which some have more digits after the point than others. Their bounds are then numbers as text.
+    /// The shredded column's SQL type. Numbers with differing scales are stored as `text`, and their bounds are then numbers as text.
     pub ty: SqlType,
-    /// Of each row group.
+    /// For each row group, which JSON operators the shredded column can answer.
     pub told: Vec<Told>,
 }
 
 const KINDS: [Kind; 3] = [Kind::String, Kind::Number, Kind::Bool];
 const TOLD: [(char, Told); 4] = [('-', Told::Nothing), ('t', Told::Texts), ('v', Told::Values), ('k', Told::Keys)];
 
-/// As the file has it: an array of objects in JSON.
+/// Serializes the descriptions of shredded columns as a JSON array, for the file's metadata.
 pub(crate) fn written(members: &[Member]) -> String {
     let member = |member: &Member| {
         let path: Vec<String> = member.path.iter().map(|key| quoted(key)).collect();
@@ -42,7 +42,7 @@ pub(crate) fn written(members: &[Member]) -> String {
     format!("[{}]", members.iter().map(member).collect::<Vec<_>>().join(", "))
 }
 
-/// The inverse of [`written`].
+/// Parses the descriptions of shredded columns from the file's metadata.
 pub(crate) fn read(text: &str) -> Result<Vec<Member>, SegmentError> {
     let member = |text: &str| {
         let field = |name: &str| json::members(text).find(|(key, _)| plain(key) == name).map(|(_, value)| value);

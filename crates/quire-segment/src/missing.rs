@@ -1,4 +1,4 @@
-//! Columns that were added after rows were stored: what those rows hold there.
+//! The values of columns that were added after rows were stored.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use quire_types::{ColumnDef, Datum, FIELD_COLUMN_ID, SqlType, range_bytes, range
 
 use crate::{RowDecoder, SegmentError, encode_rows};
 
-/// The column's values in rows that were stored without it: its `missing`, so many times.
+/// Returns `rows` copies of a column's value for rows that were stored before the column was added.
 pub fn missing_values(column: &ColumnDef, rows: usize) -> Result<ArrayRef, SegmentError> {
     let data_type = column.ty.arrow();
     let Some(datum) = &column.missing else { return Ok(new_null_array(&data_type, rows)) };
@@ -54,7 +54,7 @@ pub fn missing_values(column: &ColumnDef, rows: usize) -> Result<ArrayRef, Segme
     Ok(take(&one, &UInt32Array::from(vec![0; rows]), None)?)
 }
 
-/// The first value of an array as a column's `missing`; `None` for NULL and for types that cannot be kept so (interval).
+/// Converts an array's first value to a column's `missing` value; `None` for NULL and for unsupported types (interval).
 pub fn missing_datum(values: &ArrayRef) -> Option<Datum> {
     if values.is_empty() || values.is_null(0) {
         return None;
@@ -80,7 +80,7 @@ pub fn missing_datum(values: &ArrayRef) -> Option<Datum> {
     })
 }
 
-/// An array, which no datum is, as the only column of a row.
+/// Encodes an array value, which no `Datum` can hold, as a row with a single column.
 fn row_of(values: &ArrayRef) -> Option<Vec<u8>> {
     let field = SqlType::of_arrow(values.data_type())?.field("", true);
     let mut metadata = field.metadata().clone();

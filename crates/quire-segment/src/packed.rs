@@ -1,11 +1,10 @@
-//! Pages in memory, in fewer bits than their type has.
+//! Packed pages: decoded pages held in memory in fewer bits than their type has.
 //!
-//! A numeric has 128 bits in Arrow and a text 128 bits beside its bytes; of TPC-H's lineitem that is most of the memory, and of the time that
-//! it takes to read it. So a decoded page keeps numerics in the narrowest whole number that holds all of them, and texts that repeat as
-//! numbers of the entries of a dictionary. A scan unpacks a slice at a time, in the cache of a core; a predicate on one column with a
-//! dictionary is asked of each entry once.
+//! In Arrow a numeric takes 128 bits, and a text 128 bits beside its bytes. For TPC-H's lineitem that is most of the memory and of the read
+//! time. So a decoded page holds numerics in the narrowest integer type that fits them all, and repetitive texts as dictionary codes. A
+//! scan unpacks one slice at a time, within a core's cache, and evaluates a predicate on a dictionary column once per entry.
 //!
-//! Only these two types are packed: for others an array has its column's Arrow type, and unpacking gives it back.
+//! Only these two types are packed. Other arrays keep their column's Arrow type, and unpacking returns them unchanged.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -17,16 +16,16 @@ use arrow::compute::{cast, take};
 use arrow::datatypes::DataType;
 use arrow::error::ArrowError;
 
-/// A page with fewer rows is not worth a dictionary.
+/// The minimum number of rows in a page for dictionary packing to pay off.
 const DICTIONARY_ROWS_MIN: usize = 1024;
-/// Rows for each entry, at least; with fewer a dictionary saves little.
+/// The minimum number of rows per dictionary entry. With fewer, a dictionary saves little.
 const ROWS_PER_ENTRY: usize = 8;
-/// Most entries of a dictionary.
+/// The maximum number of entries in a packed page's dictionary.
 const ENTRIES_MAX: usize = 1 << 16;
-/// Rows that are narrowed at a time: they stay in the nearest cache of a core.
+/// The number of values narrowed at a time, so that they stay in a core's L1 cache.
 pub(crate) const PART_ROWS: usize = 4096;
 
-/// The same values in fewer bits, if that can be; to be unpacked with [`unpack`].
+/// Packs an array into narrower integers or a dictionary, if possible. [`unpack`] reverses this.
 pub fn pack(array: ArrayRef) -> ArrayRef {
     let packed = match array.data_type() {
         DataType::Decimal128(..) => narrowed(array.as_primitive()),
@@ -36,7 +35,7 @@ pub fn pack(array: ArrayRef) -> ArrayRef {
     packed.unwrap_or(array)
 }
 
-/// The values of (a part of) a packed page as the column's type has them.
+/// Converts a packed page, or a slice of one, back to the column's Arrow type.
 pub fn unpack(array: &ArrayRef, data_type: &DataType) -> Result<ArrayRef, ArrowError> {
     Ok(match (array.data_type(), data_type) {
         (stored, wanted) if stored == wanted => array.clone(),
@@ -48,7 +47,7 @@ pub fn unpack(array: &ArrayRef, data_type: &DataType) -> Result<ArrayRef, ArrowE
             let dictionary = array.as_any_dictionary();
             take(dictionary.values(), dictionary.keys(), None)?
         }
-        // A page from before the column had another type, say: whoever uses it sees what it is.
+        // For example a page from before the column changed its type. The caller sees the array's real type.
         _ => array.clone(),
     })
 }
@@ -62,7 +61,7 @@ fn narrowed(values: &PrimitiveArray<Decimal128Type>) -> Option<ArrayRef> {
     Some(narrow.finish(values.nulls().cloned()))
 }
 
-/// Whole numbers in the narrowest type that holds all of them.
+/// A builder that stores integers in the narrowest type that fits them all.
 pub(crate) struct NarrowNumbers {
     rows: usize,
     numbers: Numbers,
@@ -76,7 +75,7 @@ enum Numbers {
 }
 
 impl NarrowNumbers {
-    /// None yet, and room for `rows` of them.
+    /// Creates an empty builder with capacity for `rows` integers.
     pub(crate) fn new(rows: usize) -> NarrowNumbers {
         NarrowNumbers { rows, numbers: Numbers::Int8(Vec::with_capacity(rows)) }
     }
@@ -90,9 +89,9 @@ impl NarrowNumbers {
         }
     }
 
-    /// Takes a few thousand at a time: all of them are looked at before any is cut.
+    /// Appends values, first widening the storage to fit all of them. Meant for a few thousand values at a time.
     pub(crate) fn extend<T: Copy + Into<i64>>(&mut self, values: &[T]) {
-        // What is left of a negative number when its sign is taken away needs as many bits as it.
+        // A negative number needs as many bits as its complement.
         let used = values.iter().fold(0, |bits: u64, value| bits | sign_less((*value).into()));
         self.widen(65 - used.leading_zeros());
         match &mut self.numbers {
@@ -103,7 +102,7 @@ impl NarrowNumbers {
         }
     }
 
-    /// To a type of so many bits at least.
+    /// Widens the stored integers to a type of at least `bits` bits.
     fn widen(&mut self, bits: u32) {
         let rows = self.rows;
         self.numbers = match (&self.numbers, bits) {
@@ -146,7 +145,7 @@ where
     Arc::new(PrimitiveArray::<Decimal128Type>::new(wide.into(), values.nulls().cloned()).with_data_type(data_type.clone()))
 }
 
-/// `None` when values do not repeat enough.
+/// Dictionary-encodes a string array; `None` if the values do not repeat enough.
 fn with_dictionary(values: &StringViewArray) -> Option<ArrayRef> {
     let rows = values.len();
     if rows < DICTIONARY_ROWS_MIN || values.null_count() == rows {
@@ -187,14 +186,14 @@ fn with_dictionary(values: &StringViewArray) -> Option<ArrayRef> {
     by_number(PrimitiveArray::new(keys.into(), values.nulls().cloned()), Arc::new(entries.as_string_view().gc()))
 }
 
-/// Texts as the file has them, by the numbers of its dictionary's entries.
+/// Converts a dictionary array read from Parquet to the packed in-memory form.
 pub(crate) fn of_dictionary(texts: &DictionaryArray<UInt16Type>) -> Result<ArrayRef, ArrowError> {
     let entries = cast(texts.values(), &DataType::Utf8View)?;
     let wrong = || ArrowError::InvalidArgumentError("a number beyond the entries of its dictionary".into());
     by_number(texts.keys().clone(), entries).ok_or_else(wrong)
 }
 
-/// True if so many rows have values of so few kinds that a dictionary saves memory.
+/// Whether `rows` rows with `entries` distinct values repeat enough for a dictionary to save memory.
 pub(crate) fn repeat_enough(entries: usize, rows: usize) -> bool {
     rows >= DICTIONARY_ROWS_MIN && (1..=entries_max(rows)).contains(&entries)
 }

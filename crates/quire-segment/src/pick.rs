@@ -1,4 +1,4 @@
-//! Single values out of a segment, for rows that an index has found: which bytes they need, and the values in those bytes.
+//! Reads single values from a segment for rows that an index has found: plans which bytes they need, and decodes the values.
 
 use std::ops::Range;
 
@@ -14,23 +14,23 @@ use crate::strip_decode::{OneStrip, decode_one};
 use crate::strip_values::{Entries, Layout};
 use crate::{Directory, Footer, SegmentError, decode_packed, unpack};
 
-/// Some rows of one strip, or of one page that has no strips.
+/// A read of some rows from one strip, or from one page that has no strips.
 pub struct Pick {
-    /// The strip or the page.
+    /// The read request for the strip or page.
     pub read: PageRead,
-    /// The dictionary that the strip needs.
+    /// The read request for the dictionary that the strip needs, if any.
     pub dictionary: Option<PageRead>,
     row_group: usize,
     ordinal: usize,
-    /// The rows of the segment that `read` has.
+    /// The range of the segment's rows that the strip or page covers.
     span: Range<u32>,
     is_strip: bool,
-    /// Counted from the first of those.
+    /// The wanted rows, relative to the start of `span`.
     rows: Vec<u32>,
 }
 
 impl Pick {
-    /// What it takes to have a column's values at ascending positions.
+    /// Plans the strip or page reads that fetch a column's values at ascending row positions.
     pub fn plan(
         segment: &SegmentMeta,
         directory: Option<&Directory>,
@@ -67,12 +67,12 @@ impl Pick {
         })
     }
 
-    /// How many rows have to be decoded for it.
+    /// Returns the number of rows in the strip or page that must be decoded.
     pub fn decoded_rows(&self) -> usize {
         self.span.len()
     }
 
-    /// Opens the bytes of [`Pick::dictionary`], whose checksum has been verified.
+    /// Decodes a strip's dictionary from the checksum-verified bytes of [`Pick::dictionary`].
     pub fn open_dictionary(&self, footer: &Footer, bytes: Bytes) -> Result<StripDictionary, SegmentError> {
         let Some(layout) = Layout::of(footer, self.ordinal) else {
             // A copy: the bytes may be a small part of a large read.
@@ -91,34 +91,34 @@ impl Pick {
 /// The dictionary that the strips of one page share.
 pub struct StripDictionary {
     entries: Option<Entries>,
-    /// Instead, for a column that only the Parquet library decodes.
+    /// The undecoded dictionary page, for a column that only the Parquet library can decode.
     stored: Option<Bytes>,
 }
 
 impl StripDictionary {
-    /// What it takes in memory.
+    /// Returns the dictionary's size in memory.
     pub fn bytes(&self) -> usize {
         self.entries.as_ref().map_or(0, Entries::bytes) + self.stored.as_ref().map_or(0, Bytes::len)
     }
 }
 
-/// Gathers the values of the picks of one column.
+/// Accumulates the values picked from one column of a segment.
 pub struct PickedColumn<'a> {
     footer: &'a Footer,
     segment: &'a SegmentMeta,
     ty: SqlType,
     arrays: Vec<ArrayRef>,
-    /// The values that follow `arrays`, as they are stored; and the column's layout and ordinal.
+    /// Raw values picked since the last entry of `arrays`, with the column's layout and ordinal.
     found: Option<(BinaryBuilder, Layout, usize)>,
 }
 
 impl<'a> PickedColumn<'a> {
-    /// A column without values.
+    /// Creates an empty accumulator for a column's picked values.
     pub fn new(footer: &'a Footer, segment: &'a SegmentMeta, ty: SqlType) -> PickedColumn<'a> {
         PickedColumn { footer, segment, ty, arrays: vec![], found: None }
     }
 
-    /// Appends a pick's values, given the bytes of [`Pick::read`], whose checksum has been verified. False if `reserve` refuses their size.
+    /// Appends a pick's values, given the checksum-verified bytes of [`Pick::read`]. Returns false if `reserve` rejects their size.
     pub fn append(
         &mut self,
         pick: &Pick,
@@ -143,7 +143,7 @@ impl<'a> PickedColumn<'a> {
             return Ok(true);
         }
         let values = self.decoded(pick, bytes, dictionary.and_then(|dictionary| dictionary.stored.clone()))?;
-        // Views keep all that was decoded with them, and may repeat a long value.
+        // Views retain all buffers decoded with them, and may repeat a long value.
         if !reserve(bytes_of(&values).max(values.get_buffer_memory_size() / 4)) {
             return Ok(false);
         }
@@ -152,13 +152,13 @@ impl<'a> PickedColumn<'a> {
         Ok(true)
     }
 
-    /// All values, in one array or in several.
+    /// Returns all picked values, as one or more arrays.
     pub fn finish(mut self) -> Result<Vec<ArrayRef>, SegmentError> {
         self.convert_found()?;
         Ok(self.arrays)
     }
 
-    /// Decodes all of the strip or the page.
+    /// Decodes the whole strip or page, and takes the picked rows from it.
     fn decoded(&self, pick: &Pick, bytes: Bytes, dictionary: Option<Bytes>) -> Result<ArrayRef, SegmentError> {
         let PickedColumn { footer, segment, ty, .. } = *self;
         let all = if pick.is_strip {

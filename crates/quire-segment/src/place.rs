@@ -1,11 +1,11 @@
-//! Bytes of a file that are no page, and are read like one: strips, their directory, the blocks of runs.
+//! Byte ranges of a segment that are not pages but are read like pages: strips, their directory and the blocks of index runs.
 
 use std::fmt;
 
 use bytes::{Buf, BufMut};
 use quire_types::{ColumnId, PageId, PageRead, SegmentMeta, page_checksum};
 
-// Storage nodes and caches take them for pages of row groups that no segment has.
+// Storage nodes and caches treat them as pages with row group numbers that no segment has.
 pub(crate) const FIRST_STRIP: u32 = 2 << 30;
 pub(crate) const FIRST_LEAF: u32 = 3 << 30;
 pub(crate) const ROOT: u32 = u32::MAX - 1;
@@ -16,7 +16,7 @@ pub fn is_run_block(page: PageId) -> bool {
     (FIRST_LEAF..=ROOT).contains(&page.row_group)
 }
 
-/// Where they are, and their checksum.
+/// The offset, length and checksum of a byte range in a segment file.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Place {
     pub(crate) offset: u64,
@@ -25,14 +25,14 @@ pub(crate) struct Place {
 }
 
 impl Place {
-    /// As many as [`Place::write`] writes.
+    /// The size of a serialized byte range location.
     pub(crate) const BYTES: usize = 20;
 
     pub(crate) fn of(offset: u64, bytes: &[u8]) -> Place {
         Place { offset, length: bytes.len() as u32, checksum: page_checksum(bytes) }
     }
 
-    /// From what it is displayed as.
+    /// Parses a byte range's location from its `Display` form.
     pub(crate) fn parse(text: &str) -> Option<Place> {
         let [offset, length, checksum] = text.split(' ').collect::<Vec<_>>()[..] else { return None };
         Some(Place { offset: offset.parse().ok()?, length: length.parse().ok()?, checksum: checksum.parse().ok()? })
@@ -44,12 +44,12 @@ impl Place {
         out.put_u64_le(self.checksum);
     }
 
-    /// Of at least [`Place::BYTES`].
+    /// Deserializes a byte range's location from at least [`Place::BYTES`] bytes.
     pub(crate) fn read(mut bytes: &[u8]) -> Place {
         Place { length: bytes.get_u32_le(), offset: bytes.get_u64_le(), checksum: bytes.get_u64_le() }
     }
 
-    /// How to ask for them.
+    /// Returns the page read request for this byte range.
     #[inline]
     pub(crate) fn as_page(self, segment: &SegmentMeta, row_group: u32, column: ColumnId) -> PageRead {
         let Place { offset, length, checksum } = self;

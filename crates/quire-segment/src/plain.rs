@@ -16,13 +16,13 @@ pub(crate) enum Values<'a> {
     Int16(&'a [i16]),
     Int32(&'a [i32]),
     Int64(&'a [i64]),
-    /// Each fits 64 bits.
+    /// Unscaled decimals that each fit into 64 bits.
     Decimal(&'a [i128]),
     Text(&'a StringViewArray),
 }
 
 impl<'a> Values<'a> {
-    /// Fails for a column of another type.
+    /// Borrows an array's integer or text values. Fails for an array of another type.
     pub(crate) fn of(array: &'a ArrayRef) -> Result<Values<'a>, SegmentError> {
         let wrong = || SegmentError::Inconsistent(format!("values of {} are neither integers nor texts", array.data_type()));
         Values::try_of(array.as_ref()).ok_or_else(wrong)

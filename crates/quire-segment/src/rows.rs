@@ -22,14 +22,14 @@ use crate::SegmentError;
 
 mod fixed_layout;
 
-/// The first byte.
+/// The format version of encoded delta rows, stored in their first byte.
 const FORMAT: u8 = 1;
 const ALIGNMENT: usize = 8;
-/// Schemas remembered; a table has one, and one more for each time its columns changed while rows were in the delta.
+/// The capacity of a row decoder's schema cache. A table has one schema, and one more for each column change while rows were in the delta.
 const SCHEMAS_MAX: usize = 1024;
-/// Schemas that a thread remembers for writing: more tables than an application's usual transactions write.
+/// The capacity of a thread's schema cache for encoding rows: more tables than an application's usual transactions write.
 const WRITTEN_MAX: usize = 32;
-/// Messages that are joined into one batch: at most 64 MiB, far within the offsets of views.
+/// The maximum number of messages decoded into one batch: at most 64 MiB, well within the offsets of views.
 const JOINED_MAX: usize = 1024;
 
 thread_local! {
@@ -37,7 +37,7 @@ thread_local! {
     static WRITTEN: RefCell<VecDeque<(Shape, Vec<u8>)>> = const { RefCell::new(VecDeque::new()) };
 }
 
-/// A schema, and how few rows of it are laid out.
+/// A schema of delta rows, with its fixed message layout for small batches if it has one.
 #[derive(Debug)]
 struct Shape {
     schema: SchemaRef,
@@ -50,8 +50,8 @@ impl Shape {
     }
 }
 
-/// Encodes rows of a table, in its schema (`TableDef::arrow_schema`). An error for fields without a column id, or of a type that no column has.
-/// Of buffers that the rows share with others, only their own bytes are written.
+/// Encodes a table's rows, which must have the schema from `TableDef::arrow_schema`. Fails for a field without a column id or with an
+/// unsupported type. Writes only the rows' own bytes of shared buffers.
 pub fn encode_rows(rows: &RecordBatch) -> Result<Bytes, SegmentError> {
     WRITTEN.with_borrow_mut(|written| {
         let known = written.iter().position(|(shape, _)| Arc::ptr_eq(&shape.schema, rows.schema_ref()));
@@ -68,7 +68,7 @@ pub fn encode_rows(rows: &RecordBatch) -> Result<Bytes, SegmentError> {
 }
 
 fn encode_few(header: &[u8], layout: &Layout, rows: &RecordBatch) -> Option<Bytes> {
-    /// A guess, which saves most rows a second allocation.
+    /// The estimated size of one encoded value, which saves most rows a second allocation.
     const VALUE_BYTES: usize = 48;
     if !(1..=fixed_layout::ROWS_MAX).contains(&rows.num_rows()) {
         return None;
@@ -90,7 +90,7 @@ fn encode_any(header: &[u8], rows: &RecordBatch) -> Result<Bytes, SegmentError> 
     Ok(out.into())
 }
 
-/// What comes before the message, with room for the rest.
+/// Allocates the output buffer for encoded rows, and writes the header and message length.
 fn begin(header: &[u8], message_bytes: usize, body_bytes: usize) -> Vec<u8> {
     let mut out = Vec::with_capacity(header.len() + 4 + 2 * ALIGNMENT + message_bytes + body_bytes);
     out.put_slice(header);
@@ -116,15 +116,15 @@ fn encode_header(schema: &Schema) -> Result<Vec<u8>, SegmentError> {
     Ok(out)
 }
 
-/// Decodes rows; remembers schemas, which are the same for most.
+/// Decodes delta rows, caching their schemas, which most batches share.
 #[derive(Debug, Default)]
 pub struct RowDecoder {
     schemas: Mutex<HashMap<Bytes, Arc<Shape>, foldhash::fast::RandomState>>,
 }
 
 impl RowDecoder {
-    /// The inverse of [`encode_rows`]: fields carry column ids and SQL types, and no names. Many rows share the bytes where these are
-    /// aligned. No length in the bytes is believed.
+    /// Decodes rows from [`encode_rows`]. The fields have column ids and SQL types but no names. Large batches share the input bytes if
+    /// aligned. Every length is validated.
     pub fn decode(&self, bytes: &Bytes) -> Result<RecordBatch, SegmentError> {
         let parts = Parts::of(bytes)?;
         let shape = self.shape(parts.header)?;
@@ -203,13 +203,13 @@ impl Shape {
         let batch = message.header_as_record_batch().ok_or_else(|| inconsistent("no rows"))?;
         let body = Buffer::from(bytes.slice_ref(parts.body));
         let read = || reader::read_record_batch(&body, batch, self.schema.clone(), &HashMap::new(), None, &message.version());
-        // It panics on some malformed messages.
+        // Arrow's reader panics on some malformed messages.
         let rows = catch_unwind(AssertUnwindSafe(read)).map_err(|_| inconsistent("the decoder panicked"))?;
         Ok(rows?)
     }
 }
 
-/// Where the columns end, and the length of the message behind them.
+/// Returns the length of the column header of encoded rows, and the length of the IPC message after it.
 fn header(bytes: &Bytes) -> Result<(usize, usize), SegmentError> {
     let short = || inconsistent("it ends too early");
     let mut rest = bytes.as_ref();
@@ -226,7 +226,7 @@ fn header(bytes: &Bytes) -> Result<(usize, usize), SegmentError> {
     Ok((header, rest.try_get_u32_le().map_err(|_| short())? as usize))
 }
 
-/// The schema that a header, which was walked through before, tells of.
+/// Builds the schema from a column header whose lengths have already been validated.
 fn schema_of(mut header: Bytes) -> Result<Schema, SegmentError> {
     header.advance(1);
     let columns = header.get_u16_le();

@@ -1,4 +1,4 @@
-//! The rows that a [`Selection`] leaves of a row group.
+//! Evaluates a pushed-down [`Selection`] on a row group.
 
 use std::sync::Arc;
 
@@ -17,7 +17,8 @@ pub fn is_selectable(data_type: &DataType) -> bool {
     matches!(data_type, Boolean | Int16 | Int32 | Int64 | Date32 | Time64(_) | Timestamp(..) | Decimal128(..) | Utf8View)
 }
 
-/// The positions, ascending, among so many `rows`. `column` decodes a page; it is not asked once no row is left.
+/// Returns the ascending positions that a selection matches among `rows` rows. `column` decodes a page, and is not called once no row is
+/// left.
 pub fn selected_rows(
     selection: &Selection,
     rows: usize,

@@ -1,7 +1,7 @@
-//! Finds the keys that recur in documents, and takes what is under them into columns.
+//! JSON shredding: finds the keys that recur in documents, and extracts their values into columns.
 //!
-//! Which keys recur, and of which kind their values are, some documents tell. Where another of a row group has a value of another kind, that row group
-//! has none of the key's, and whoever wants them reads the documents.
+//! A sample of documents decides which keys recur and what type their values have. If a document has a value of another type, its row group
+//! stores no values for that key, and readers use the documents.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -12,43 +12,43 @@ use quire_types::{Datum, SqlType};
 
 use crate::bounds::bounds;
 
-/// Fewer documents are read as fast as columns beside them.
+/// The minimum number of documents for shredding. Fewer documents are read as fast as extra columns.
 const ROWS_MIN: usize = 1024;
-/// Documents that tell which keys recur, and how long they may be together: they are read in some milliseconds.
+/// The maximum number of documents sampled to find recurring keys. With the following byte limit, the sample takes some milliseconds.
 const SAMPLE_ROWS: usize = 1024;
 const SAMPLE_BYTES: usize = 4 << 20;
-/// A key recurs if it is in one document of so many.
+/// A JSON key counts as recurring if it is in one of this many documents.
 const ROWS_PER_VALUE: usize = 20;
-/// Columns for the members of one column of documents: each costs a few hundred bytes a row group in the manifest.
+/// The maximum number of shredded columns per document column. Each costs a few hundred bytes per row group in the manifest.
 const COLUMNS_MAX: usize = 32;
-/// Keys of one object that are looked at. One with more is a table of its own, whose keys differ from document to document.
+/// The maximum number of keys examined in one JSON object. A larger object is a map whose keys differ between documents.
 const KEYS_MAX: usize = 256;
-/// Keys that lead to a value.
+/// The maximum depth of a shredded JSON path.
 const DEPTH_MAX: usize = 4;
-/// On average, texts are no longer. What is compared mostly is not; a UUID has 36 bytes.
+/// The maximum average length of the strings in a shredded column. Strings that queries compare are mostly shorter; a UUID has 36 bytes.
 const TEXT_BYTES_MAX: usize = 40;
-/// Texts that repeat so often get a dictionary.
+/// The average number of repeats from which a shredded text column gets a dictionary.
 const ROWS_PER_ENTRY: usize = 2;
-/// Digits of a number that is kept as a whole one of 64 bits.
+/// The maximum digits of a JSON number that is stored as a 64-bit integer.
 const DIGITS_MAX: u8 = 18;
 
-/// What is taken from under some keys.
+/// A JSON path that is extracted into its own column, with the type of its values.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Wanted {
     pub(crate) path: Vec<String>,
     pub(crate) kind: Kind,
     pub(crate) ty: SqlType,
-    /// Whether few values are many rows'.
+    /// Whether the path's values repeat enough for a dictionary.
     pub(crate) repeats: bool,
 }
 
-/// The recurring keys of some documents.
+/// Extracts the values of recurring JSON paths from documents.
 pub(crate) struct Shredder {
     pub(crate) wanted: Vec<Wanted>,
     keys: Keys,
 }
 
-/// The values of a row group under some keys.
+/// The values extracted for one JSON path from one row group, with their bounds.
 pub(crate) struct Taken {
     pub(crate) values: ArrayRef,
     pub(crate) bounds: (Option<Datum>, Option<Datum>),
@@ -56,7 +56,7 @@ pub(crate) struct Taken {
 }
 
 impl Shredder {
-    /// Of documents in the form in which a `jsonb` is kept.
+    /// Samples `jsonb` documents in their stored form, and chooses the paths to shred.
     pub(crate) fn of(documents: &StringViewArray) -> Shredder {
         let (rows, bytes) = (documents.len(), documents.views().iter().map(|view| (*view as u32) as usize).sum::<usize>());
         let mut wanted = vec![];
@@ -87,12 +87,12 @@ impl Shredder {
         Shredder { wanted, keys }
     }
 
-    /// The same but for some.
+    /// Returns the shredder without the paths that `unwanted` matches.
     pub(crate) fn without(self, unwanted: impl Fn(&Wanted) -> bool) -> Shredder {
         Shredder::taking(self.wanted.into_iter().filter(|wanted| !unwanted(wanted)).collect())
     }
 
-    /// What a row group's documents have under the keys.
+    /// Extracts the values of each shredded path from a row group's documents.
     pub(crate) fn take(&self, documents: &StringViewArray) -> Vec<Taken> {
         let are_objects = documents.null_count() == 0 && documents.iter().flatten().all(|document| kind(document) == Kind::Object);
         let told = if are_objects { Told::Keys } else { Told::Values };
@@ -105,22 +105,22 @@ impl Shredder {
     }
 }
 
-/// A number that follows no pattern, as rows may.
+/// Hashes a sample index to a pseudo-random offset, so that sampling does not align with a pattern in the rows.
 fn spread(at: usize) -> usize {
     ((at as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) as usize
 }
 
-/// What some documents have under one key.
+/// Statistics of the values that sampled documents have at one JSON path.
 #[derive(Default)]
 struct Seen<'a> {
     members: BTreeMap<&'a str, Seen<'a>>,
     kind: Option<Kind>,
-    /// Whether there are values of several kinds, or arrays.
+    /// Whether the path has values of several JSON types, or arrays.
     is_mixed: bool,
     count: usize,
     bytes: usize,
     texts: HashSet<&'a str>,
-    /// Digits after the point of numbers: the fewest and the most.
+    /// The minimum and maximum number of decimal places among the path's numbers.
     scales: Option<(usize, usize)>,
 }
 
@@ -151,7 +151,7 @@ impl<'a> Seen<'a> {
         }
     }
 
-    /// Adds the paths to values that at least so many documents have, with how many.
+    /// Appends the shreddable paths that at least `least` documents have, each with its count.
     fn recurring(&self, least: usize, path: &mut Vec<String>, wanted: &mut Vec<(usize, Wanted)>) {
         for (key, seen) in self.members.iter().filter(|(_, seen)| seen.count >= least) {
             path.push(plain(key).into_owned());
@@ -164,7 +164,7 @@ impl<'a> Seen<'a> {
         }
     }
 
-    /// The kind and type of a column with these values, if they should have one.
+    /// Returns the JSON type and SQL type of a column for these values; `None` if they should not be shredded.
     fn column(&self) -> Option<(Kind, SqlType)> {
         let kind = self.kind.filter(|_| !self.is_mixed)?;
         let ty = match (kind, self.scales) {
@@ -180,8 +180,8 @@ impl<'a> Seen<'a> {
     }
 }
 
-/// Whether a key in quotes means a member and nothing else: a path may take one that is a number for a place in an array. Keys with escapes are not
-/// worth the trouble.
+/// Whether a quoted JSON key is safe to shred. A path could take a numeric key for an array index, and keys with escapes are not worth
+/// handling.
 fn is_plain(key: &str) -> bool {
     let first = key.as_bytes().get(1);
     !key.contains('\\') && first.is_some_and(|first| !matches!(first, b'"' | b'+' | b'-' | b'0'..=b'9') && !first.is_ascii_whitespace())
@@ -191,7 +191,7 @@ fn scale_of(number: &str) -> usize {
     number.split_once('.').map_or(0, |(_, fraction)| fraction.len())
 }
 
-/// A number without its point, if it has no more than so many digits and another has not the same text.
+/// Parses a JSON number as an unscaled integer. `None` if it has too many digits, or would not print back as the same text.
 fn whole(number: &str) -> Option<i64> {
     let mut value = 0i64;
     let digits = number.strip_prefix('-').unwrap_or(number);
@@ -205,7 +205,7 @@ fn whole(number: &str) -> Option<i64> {
     (!is_negative || value != 0).then_some(if is_negative { -value } else { value })
 }
 
-/// The keys of an object that lead to what is wanted, in quotes and in the order in which a `jsonb` has them.
+/// A trie of the quoted keys that lead to shredded paths, in `jsonb` key order.
 #[derive(Default)]
 struct Keys(Vec<(String, Found)>);
 
@@ -240,7 +240,7 @@ impl Keys {
         }
     }
 
-    /// Gives what is wanted of a document. What comes after the last key is not looked at.
+    /// Calls `give` with the index and value of each shredded path in a document. Stops after the last wanted key.
     fn find<'a>(&self, document: &'a str, give: &mut impl FnMut(usize, &'a str)) {
         let mut wanted = self.0.iter().peekable();
         for (key, value) in members(document) {
@@ -266,7 +266,7 @@ impl Keys {
     }
 }
 
-/// The values of a row group under some keys, as they are found.
+/// A builder for one shredded path's values in a row group.
 struct Column {
     kind: Kind,
     ty: SqlType,
@@ -301,7 +301,7 @@ impl Column {
         }
     }
 
-    /// False if it is no such value as the column has.
+    /// Appends the value for a row. Returns false if the value does not fit the column's type.
     fn take(&mut self, row: usize, value: &str) -> bool {
         self.fill(row);
         match &mut self.values {
@@ -322,7 +322,7 @@ impl Column {
         true
     }
 
-    /// Up to a row there are no more values.
+    /// Pads the column with NULLs up to `row`.
     fn fill(&mut self, row: usize) {
         match &mut self.values {
             Values::Texts(texts) | Values::Figures(texts, _) => (texts.len()..row).for_each(|_| texts.append_null()),
@@ -347,11 +347,11 @@ impl Column {
     }
 }
 
-/// The smallest and the largest of some numbers in text.
+/// The minimum and maximum of some numbers stored as text.
 #[derive(Default)]
 struct Range {
     ends: Option<[(i128, String); 2]>,
-    /// Whether some number has more digits than fit in what they are compared by.
+    /// Whether some number has too many digits to compare, so that there are no bounds.
     is_open: bool,
 }
 
@@ -377,7 +377,7 @@ impl Range {
     }
 }
 
-/// What compares as the number does: it has so many digits after the point.
+/// Converts a decimal number to a fixed-scale integer for comparison; `None` if it has too many digits.
 fn comparable(number: &str) -> Option<i128> {
     let digits = usize::from(DIGITS_MAX);
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));

@@ -13,13 +13,13 @@ use quire_types::range_bytes;
 
 use crate::bounds::number_key;
 
-/// 2^11 registers: 2.3 % standard error in about 1 KB.
+/// The base-2 logarithm of a sketch's register count. 2^11 registers give 2.3 % standard error in about 1 KB.
 const LG_REGISTERS: u8 = 11;
-/// Values that are remembered: 32 KiB, what the first cache of a core holds.
+/// The base-2 logarithm of the size of the recent values cache, which takes 32 KiB and fits a core's L1 cache.
 const LG_LATELY: u32 = 11;
 
-/// Values that came lately. A sketch says the same however often a value is added, and adding takes ten times as long as looking here;
-/// most columns of most tables repeat a few thousand values.
+/// A cache of recently seen values, to skip duplicate sketch updates. An update costs ten times a lookup here, and most columns repeat a
+/// few thousand values.
 struct Lately {
     values: Vec<Option<u64>>,
 }
@@ -29,7 +29,7 @@ impl Lately {
         Lately { values: vec![None; 1 << LG_LATELY] }
     }
 
-    /// Whether a value, by itself or by its hash, is not one of them. It is from now on, and another is not.
+    /// Whether a value or its hash is absent from the cache. Inserts it, evicting another value.
     fn is_new(&mut self, value: u64) -> bool {
         // Fibonacci hashing: Knuth, The Art of Computer Programming, volume 3, section 6.4.
         let place = value.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (64 - LG_LATELY);
@@ -37,12 +37,12 @@ impl Lately {
     }
 }
 
-/// A sketch of a column's values; empty for types that nobody joins or groups by.
+/// Builds a HyperLogLog sketch of a column's values; empty for types that are rarely joined or grouped by.
 pub fn sketch(array: &ArrayRef) -> Bytes {
     sketch_of_parts(&[array])
 }
 
-/// Likewise of a column that is given in parts.
+/// Builds a HyperLogLog sketch of a column that is given in several arrays.
 pub(crate) fn sketch_of_parts(parts: &[&ArrayRef]) -> Bytes {
     let Ok(mut sketch) = HllSketch::new(LG_REGISTERS, HllType::Hll4) else { return Bytes::new() };
     for &array in parts {
@@ -96,7 +96,7 @@ fn add<T: ArrowPrimitiveType>(sketch: &mut HllSketch, array: &ArrayRef, key: imp
     }
 }
 
-/// About how many distinct values there are in columns with these sketches; `None` when there is none to go by, or one cannot be read.
+/// Estimates the number of distinct values from the union of sketches; `None` if there is no sketch, or one is empty or unreadable.
 pub fn distinct_estimate<'a>(sketches: impl Iterator<Item = &'a [u8]>) -> Option<f64> {
     let mut union = HllUnion::new(LG_REGISTERS).ok()?;
     let mut any = false;

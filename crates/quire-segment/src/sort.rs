@@ -22,7 +22,7 @@ pub fn sort_by_clustering(table: &TableDef, rows: RecordBatch) -> Result<(Record
     }
     let keys: Vec<SortColumn> = columns.into_iter().map(|values| SortColumn { values, options: Some(ASCENDING) }).collect();
     let order = match keys.as_slice() {
-        // Arrow sorts a single column in a way of its own, which does not know the items of all lists.
+        // Arrow's single-column sort does not support every list item type.
         [key] if key.values.data_type().is_nested() => {
             let comparator = LexicographicalComparator::try_new(&keys)?;
             let mut order: Vec<u32> = (0..rows.num_rows() as u32).collect();
@@ -34,7 +34,7 @@ pub fn sort_by_clustering(table: &TableDef, rows: RecordBatch) -> Result<(Record
     Ok((take_record_batch(&rows, &order)?, false))
 }
 
-/// Positions of the first columns of the clustering key, of which the rows ascend by each within equals of those before it, NULLs last.
+/// Returns the positions of the longest prefix of the clustering key by which the rows are sorted, ascending with NULLs last.
 pub(crate) fn sorted_by(table: &TableDef, rows: &RecordBatch) -> Result<Vec<usize>, SegmentError> {
     let mut positions = clustering(table);
     let columns: Vec<_> = positions.iter().map(|&i| rows.column(i).clone()).collect();
@@ -47,8 +47,8 @@ fn clustering(table: &TableDef) -> Vec<usize> {
     table.clustering.iter().filter_map(|id| table.columns.iter().position(|c| c.id == *id)).collect()
 }
 
-/// By how many of the first columns the rows are sorted. Compares neighbours column by column with vectorized kernels; a column with
-/// NULLs is taken for one that is not sorted.
+/// Returns the number of leading columns by which the rows are sorted. Compares neighbours with vectorized kernels; a column with NULLs
+/// counts as unsorted.
 fn sorted_prefix(columns: &[ArrayRef]) -> Result<usize, SegmentError> {
     let rows = columns.first().map_or(0, |column| column.len());
     if rows < 2 {

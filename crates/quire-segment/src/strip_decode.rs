@@ -1,4 +1,4 @@
-//! Decodes a strip, as if it were all that its column has.
+//! Decodes a single strip as if it were a whole column chunk.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use quire_types::{SegmentMeta, SqlType};
 use crate::decode::{guarded, in_type};
 use crate::{Footer, SegmentError, Strip};
 
-/// The rows of a strip of that row group, as [`crate::decode`] gives them. The bytes' checksum has been verified.
+/// Decodes a checksum-verified strip of a row group to the same array type as [`crate::decode`].
 pub fn decode_strip(
     footer: &Footer,
     segment: &SegmentMeta,
@@ -33,7 +33,7 @@ pub(crate) fn decode_one(footer: &Footer, strip: &OneStrip<'_>, ordinal: usize, 
     let array = guarded("strip", || {
         let mask = ProjectionMask::leaves(reader.parquet_schema(), [ordinal]);
         let levels = parquet_to_arrow_field_levels(reader.parquet_schema(), mask, Some(reader.schema().fields()))?;
-        // One more, to see that there is none.
+        // Ask for one more row, to detect a strip that is too long.
         let batch = ParquetRecordBatchReader::try_new_with_row_groups(&levels, strip, strip.rows + 1, None)?.next().ok_or_else(wrong)??;
         Ok(batch.column(0).clone())
     })?;

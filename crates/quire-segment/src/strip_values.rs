@@ -17,12 +17,12 @@ pub(crate) enum Layout {
     Numbers {
         width: usize,
     },
-    /// Each value has its length before it.
+    /// Variable-length values, each prefixed with its length.
     Counted,
 }
 
 impl Layout {
-    /// `None` for a column that only the Parquet library decodes.
+    /// Returns the plain layout of a segment's column; `None` if only the Parquet library can decode the column.
     pub(crate) fn of(footer: &Footer, ordinal: usize) -> Option<Layout> {
         let (column, data_type) = (&footer.reader.parquet_schema().columns()[ordinal], footer.reader.schema().field(ordinal).data_type());
         match column.physical_type() {
@@ -51,7 +51,7 @@ impl Layout {
         })
     }
 
-    /// The array of values that were found.
+    /// Builds an Arrow array of `data_type` from raw plain-encoded values.
     pub(crate) fn array(self, values: &BinaryArray, data_type: &DataType) -> Result<ArrayRef, SegmentError> {
         Ok(match self {
             Layout::Bits => Arc::new(values.iter().map(|value| Some(value? == [1])).collect::<BooleanArray>()),
@@ -75,12 +75,12 @@ impl Layout {
 pub(crate) struct Entries {
     layout: Layout,
     page: Bytes,
-    /// Where each counted entry begins.
+    /// The offset of each entry, if the entries have variable length.
     starts: Vec<u32>,
 }
 
 impl Entries {
-    /// `None` if the page is malformed.
+    /// Indexes the entries of a dictionary page; `None` if the page is malformed.
     pub(crate) fn new(layout: Layout, page: Bytes) -> Option<Entries> {
         let (mut starts, mut rest) = (vec![], page.as_ref());
         while matches!(layout, Layout::Counted) && !rest.is_empty() {
@@ -94,7 +94,7 @@ impl Entries {
         self.page.len() + size_of::<u32>() * self.starts.capacity()
     }
 
-    /// As [`Layout::find`], in a data page of codes.
+    /// Returns the bytes of the values in ascending rows of a dictionary-encoded data page. `None` if the page is malformed.
     pub(crate) fn find(&self, mut page: &[u8], rows: &[u32]) -> Option<Vec<Option<&[u8]>>> {
         let levels = counted_bytes(&mut page)?;
         let (width, codes) = page.split_first()?;
@@ -107,7 +107,8 @@ impl Entries {
     }
 }
 
-/// A page stores nothing for a NULL, so `value` gets the position of a row among those that are not NULL.
+/// Looks up ascending rows through a page's definition levels. NULLs are not stored, so `value` gets a row's position among the non-null
+/// rows.
 fn present<'a>(levels: &[u8], rows: &[u32], mut value: impl FnMut(usize) -> Option<&'a [u8]>) -> Option<Vec<Option<&'a [u8]>>> {
     let (mut levels, mut values) = (hybrid::Reader::new(levels, 1), Vec::with_capacity(rows.len()));
     for row in rows {
@@ -117,7 +118,7 @@ fn present<'a>(levels: &[u8], rows: &[u32], mut value: impl FnMut(usize) -> Opti
     Some(values)
 }
 
-/// Takes a length, and so many bytes.
+/// Consumes and returns one length-prefixed byte string.
 #[inline]
 fn counted_bytes<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
     let length = bytes.try_get_u32_le().ok()?;

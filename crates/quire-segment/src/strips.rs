@@ -15,43 +15,47 @@ use quire_types::{ColumnId, PageRead, SegmentMeta, SqlType, TableDef, compact};
 use crate::place::{FIRST_STRIP, Place};
 use crate::{RowDecoder, SegmentError, encode_rows};
 
-/// Says in the footer where the directory is.
+/// The Parquet metadata key that locates the directory of strips.
 pub(crate) const STRIPS_KEY: &str = "quire.strips";
-/// A data page ends when it has so many bytes before compression.
+/// The uncompressed size at which a data page is closed.
 pub(crate) const STRIP_BYTES: usize = 64 << 10;
-/// A page of at most so many bytes in the file has no strips: it is read and decoded in about the time that it takes to ask for one.
+/// The stored size up to which a page has no strips. Such a page is read and decoded in about the time of one request.
 pub const WHOLE_BYTES_MAX: u32 = 256 << 10;
-/// The directory has the key of one row in so many, beginning with the first of each row group: a mark.
+/// The distance in rows between marks: sampled sort keys in the strip directory, starting at the first row of each row group.
 pub const MARK_ROWS: usize = 1024;
 const COUNT_BYTES: usize = 8;
 const ENTRY_BYTES: usize = 12 + Place::BYTES;
 
-/// Bits in the ordinal of an entry for the dictionary of a page, and of those for the strips that need it. Released versions find neither.
+/// The flag in a directory entry's ordinal that marks a page's dictionary; the next flag marks the strips that need it. Released versions
+/// find neither kind of entry.
 const DICTIONARY: u32 = 1 << 30;
 const CODED: u32 = 1 << 31;
-/// The pages of a smaller segment are soon in memory, however scattered the rows are that an index finds.
+/// The minimum number of rows for a segment to get small strips. A smaller segment's pages are soon cached, however scattered the lookups
+/// are.
 const SMALL_STRIPS_ROWS_MIN: usize = 32_768;
 
-/// Where the data pages of a segment end.
+/// The size limits of a segment's data pages.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct StripSize {
     pub(crate) bytes: usize,
-    /// This bounds the directory. A strip of long values ends sooner, at [`STRIP_BYTES`].
+    /// The minimum number of rows in a strip, which bounds the directory's size. A strip of long values ends sooner, at [`STRIP_BYTES`].
     pub(crate) rows_min: usize,
     pub(crate) rows_max: usize,
 }
 
 impl StripSize {
-    /// Large strips compress well.
+    /// The strip size for segments without indexes. Large strips compress well.
     pub(crate) const LARGE: StripSize = StripSize { bytes: STRIP_BYTES, rows_min: 16_384, rows_max: 16_384 };
-    /// Each row that a run finds needs a strip of its own. One of these is read and decompressed in a few microseconds.
+    /// The strip size for indexed segments, where each row found needs its own strip. Such a strip is read and decompressed in a few
+    /// microseconds.
     const SMALL: StripSize = StripSize { bytes: 4 << 10, rows_min: 256, rows_max: 2048 };
 
     pub(crate) fn of(rows: usize, runs: usize) -> StripSize {
         if runs > 0 && rows >= SMALL_STRIPS_ROWS_MIN { StripSize::SMALL } else { StripSize::LARGE }
     }
 
-    /// A small strip of numbers gets no dictionary that is larger than itself. Texts keep theirs, which scans work on.
+    /// Returns the dictionary size limit for a type. A small strip of numbers gets no dictionary larger than itself; texts keep theirs,
+    /// which scans use.
     pub(crate) fn dictionary_entries_max(self, ty: SqlType) -> usize {
         if self == StripSize::SMALL && ty.arrow() != DataType::Utf8View { self.bytes / size_of::<i32>() } else { usize::MAX }
     }
@@ -81,10 +85,10 @@ impl Entry {
     }
 }
 
-/// Gathers the directory while a file is written.
+/// Builds the directory of strips while a segment is written.
 pub(crate) struct DirectoryWriter {
     size: StripSize,
-    /// Offsets are those within the page, and checksums are not known yet.
+    /// The strips so far, with offsets relative to their page and no checksums yet.
     entries: Vec<Entry>,
 }
 
@@ -93,7 +97,8 @@ impl DirectoryWriter {
         DirectoryWriter { size, entries: vec![] }
     }
 
-    /// Takes the offset index out of a page that is about to be written. Large strips are listed only for large pages without a dictionary.
+    /// Moves the offset index of a page about to be written into the directory. Large strips are listed only for large pages without a
+    /// dictionary.
     pub(crate) fn add(&mut self, row_group: usize, ordinal: usize, page: &mut ColumnCloseResult) {
         let Some(index) = page.offset_index.take() else { return };
         let is_coded = page.metadata.dictionary_page_offset().is_some();
@@ -116,7 +121,8 @@ impl DirectoryWriter {
         }
     }
 
-    /// The directory, to be written behind the row groups that are in `file`, and what the footer says of it. `sorted_by`: positions of columns.
+    /// Encodes the strip directory that follows the row groups in `file`, and its footer entry. `sorted_by` has the positions of the sort
+    /// columns.
     pub(crate) fn finish(
         mut self,
         file: &[u8],
@@ -146,7 +152,7 @@ impl DirectoryWriter {
     }
 }
 
-/// Types whose equal values have the same bytes, and so stand together in sorted rows.
+/// Whether a sort column of this type can have marks: its equal values have equal bytes, and so are adjacent in sorted rows.
 pub(crate) fn is_marked(data_type: &DataType) -> bool {
     use DataType::{BinaryView, Boolean, Date32, Decimal128, Int16, Int32, Int64, Timestamp, Utf8View};
     matches!(data_type, Boolean | Int16 | Int32 | Int64 | Decimal128(..) | Date32 | Timestamp(..) | Utf8View | BinaryView)
@@ -163,12 +169,12 @@ fn marks(row_groups: &[RowGroupMetaData], table: &TableDef, rows: &RecordBatch, 
     Ok(compact(&RecordBatch::try_new(table.arrow_schema().project(columns)?.into(), marks.columns().to_vec())?)?)
 }
 
-/// Some rows of a page.
+/// A range of a page's rows that can be read alone: a Parquet data page.
 #[derive(Clone, Debug)]
 pub struct Strip {
-    /// Which of the row group.
+    /// The strip's rows within the row group.
     pub rows: Range<usize>,
-    /// How to ask for its bytes, which are among the page's.
+    /// The read request for the strip's bytes, which lie within the page.
     pub read: PageRead,
 }
 
@@ -179,7 +185,7 @@ pub struct Directory {
 }
 
 impl Directory {
-    /// Of the bytes that [`crate::Footer::directory`] names.
+    /// Opens a strip directory from the bytes that [`crate::Footer::directory`] locates.
     pub fn new(mut bytes: Bytes) -> Result<Directory, SegmentError> {
         let length = bytes.try_get_u64_le().ok().and_then(|count| usize::try_from(count).ok()?.checked_mul(ENTRY_BYTES));
         match length.filter(|length| *length <= bytes.len()) {
@@ -219,7 +225,7 @@ impl Directory {
         (after_first.saturating_sub(1)..).map_while(strip).collect()
     }
 
-    /// The marks of all row groups, in the first of the columns that the segment is sorted by.
+    /// Decodes the marks of all row groups: sampled values of the leading columns that the segment is sorted by.
     pub fn marks(&self, decoder: &RowDecoder) -> Result<Option<RecordBatch>, SegmentError> {
         (!self.marks.is_empty()).then(|| decoder.decode(&self.marks)).transpose()
     }

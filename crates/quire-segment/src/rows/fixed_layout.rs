@@ -1,7 +1,8 @@
-//! The few rows of a small commit as an IPC message in which each number has a fixed place.
+//! Encodes the few rows of a small commit as an Arrow IPC message in which every number has a fixed offset.
 //!
-//! Arrow's writer and reader take several microseconds for one row, in flatbuffers and array descriptions. For columns without children, the
-//! message here is a template with numbers filled in. Any IPC reader reads it; ours recognizes the template, and reads many messages into one batch.
+//! Arrow's writer and reader spend several microseconds per row on flatbuffers and array descriptions. For non-nested columns, the message
+//! here is a template with numbers filled in. Any IPC reader can read it; ours recognizes the template, and reads many messages into one
+//! batch.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -17,29 +18,30 @@ use bytes::BufMut;
 
 use super::ALIGNMENT;
 
-/// More rows, or a larger body, are read by Arrow, which shares the bytes instead of copying them.
+/// The maximum number of rows in a fixed-layout message. More rows, or a larger body, go through Arrow, which shares the bytes instead of
+/// copying them.
 pub(super) const ROWS_MAX: usize = 256;
 pub(super) const BODY_BYTES_MAX: usize = 64 << 10;
-/// Where the message has the length of its body, the number of rows, and the first column's node.
+/// The offset of the body length in a fixed-layout message. The offsets of the row count and the first column's node follow.
 const BODY_LENGTH_AT: usize = 24;
 const ROWS_AT: usize = 56;
 const NODES_AT: usize = 80;
-/// The parts before the nodes that do not depend on the rows.
+/// The byte ranges of the message before the nodes that do not depend on the rows.
 const CONSTANT: [Range<usize>; 3] = [0..BODY_LENGTH_AT, BODY_LENGTH_AT + 8..ROWS_AT, ROWS_AT + 8..NODES_AT];
-/// A node has a column's rows and NULLs, a buffer its offset and length.
+/// The size of an IPC field node (row and NULL counts) or buffer entry (offset and length).
 const PAIR_BYTES: usize = 16;
-/// A view holds a value of so many bytes by itself.
+/// The maximum length of a value that an Arrow view stores inline.
 const INLINE_BYTES_MAX: u32 = 12;
 
-/// The message for one schema.
+/// The fixed-layout IPC message template for one schema.
 #[derive(Debug)]
 pub(super) struct Layout {
     template: Vec<u8>,
-    /// For each column, where the message has its first buffer.
+    /// The offset of each column's first buffer entry in the message.
     buffers_at: Vec<usize>,
 }
 
-/// A message in that layout, and its body.
+/// A fixed-layout IPC message with its body.
 pub(super) struct Message<'a> {
     numbers: &'a [u8],
     body: &'a [u8],
@@ -47,7 +49,7 @@ pub(super) struct Message<'a> {
 }
 
 impl Layout {
-    /// `None` for a schema with a nested type, or without columns.
+    /// Builds the message template for a schema; `None` if the schema has a nested type or no columns.
     pub(super) fn of(schema: &Schema) -> Option<Layout> {
         let columns = Some(schema.fields().len()).filter(|columns| *columns > 0)?;
         let first_buffer_at = NODES_AT + columns * PAIR_BYTES + 8;
@@ -83,14 +85,14 @@ impl Layout {
         Some(())
     }
 
-    /// `None` for a message that another writer has laid out.
+    /// Matches an IPC message against the template; `None` if another writer laid the message out.
     pub(super) fn recognize<'a>(&self, numbers: &'a [u8], body: &'a [u8]) -> Option<Message<'a>> {
         let fits = numbers.len() == self.template.len() && CONSTANT.into_iter().all(|part| numbers[part.clone()] == self.template[part]);
         let rows = number(numbers, ROWS_AT).filter(|rows| fits && *rows <= ROWS_MAX && body.len() <= BODY_BYTES_MAX)?;
         Some(Message { numbers, body, rows })
     }
 
-    /// One column of all the messages. `None` when they are damaged.
+    /// Reads one column from all the messages into one array; `None` if a message is damaged.
     pub(super) fn read(&self, place: usize, ty: &DataType, messages: &[Message<'_>]) -> Option<ArrayRef> {
         let column = Column { messages, at: *self.buffers_at.get(place)?, rows: messages.iter().map(|message| message.rows).sum() };
         let nulls = column.nulls(NODES_AT + place * PAIR_BYTES + 8)?.finish();
@@ -148,7 +150,7 @@ struct Writer<'a> {
     out: &'a mut Vec<u8>,
     message_at: usize,
     body_at: usize,
-    /// Of the buffer that is being written.
+    /// The offset at which the buffer being written starts.
     start: usize,
     next_buffer_at: usize,
 }
@@ -190,7 +192,7 @@ impl Writer<'_> {
         written.map(|()| self.end_buffer())
     }
 
-    /// The views, and one buffer with only the values that they name.
+    /// Writes a view column's views, and one data buffer with only the values that they reference.
     fn views<T: ByteViewType>(&mut self, column: &GenericByteViewArray<T>) -> Option<()> {
         let views = || column.views().iter().enumerate().map(|(row, view)| ByteView::from(if column.is_valid(row) { *view } else { 0 }));
         let mut offset = 0u32;
@@ -216,10 +218,10 @@ impl Writer<'_> {
     }
 }
 
-/// A column in several messages. It believes no number in them.
+/// A reader of one column across several IPC messages, which bounds-checks every number in them.
 struct Column<'a> {
     messages: &'a [Message<'a>],
-    /// Where a message has the column's first buffer.
+    /// The offset of the column's first buffer entry in each message.
     at: usize,
     rows: usize,
 }

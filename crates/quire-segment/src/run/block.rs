@@ -10,25 +10,25 @@ use super::key::{KEY_BYTES_MAX, cut, shared_bytes};
 use super::{malformed, postings};
 use crate::SegmentError;
 
-/// A flag: the values are [`Boundary`]s. Otherwise the block is a leaf.
+/// The flag of a root block, whose values are [`Boundary`]s. Other blocks are leaves.
 pub(super) const ROOT: u8 = 1;
-/// A flag: the values of the run's leaves are lists of positions. Otherwise each is one position.
+/// The flag of a run of terms, whose leaf values are lists of positions instead of single positions.
 pub(super) const TERMS: u8 = 2;
-/// The flags, the length of the prefix, and the number of entries.
+/// The size of a block's header: the flags, the prefix length and the number of entries.
 const HEADER_BYTES: usize = 7;
 pub(super) const POSITION_BYTES: usize = 3;
 const _: () = assert!(quire_types::SEGMENT_ROWS <= 1 << (8 * POSITION_BYTES), "each position in a segment has room");
-/// In place of the width of a list's items: a table says where each ends, in two or in four bytes.
+/// The width marker of a list with variable-length items and a table of two-byte end offsets. The next marker means four-byte offsets.
 const SHORT_ENDS: u16 = u16::MAX;
 const LONG_ENDS: u16 = u16::MAX - 1;
 
-/// A value of a root: where a leaf ends. The first one stands before all leaves.
+/// A root block's value, which describes where a leaf ends. The first boundary precedes all leaves.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Boundary {
-    /// The positions in all leaves up to here.
+    /// The total number of row positions in all leaves up to this boundary.
     pub(super) positions: u32,
     pub(super) offset: u32,
-    /// Of the leaf that ends here.
+    /// The checksum of the leaf that ends at this boundary.
     pub(super) checksum: u64,
 }
 
@@ -44,7 +44,7 @@ impl Boundary {
     }
 }
 
-/// Where a block has its keys or its values.
+/// The location of a block's list of keys or values.
 #[derive(Clone, Copy, Debug)]
 struct List {
     width: u16,
@@ -53,7 +53,7 @@ struct List {
 }
 
 impl List {
-    /// The list at an offset, and the offset behind it.
+    /// Parses the list at an offset, and returns it with the offset after it.
     #[inline]
     fn read(block: &[u8], offset: usize, count: usize) -> Option<(List, usize)> {
         let width = block.get(offset..)?.try_get_u16_le().ok()?;
@@ -126,7 +126,7 @@ pub(super) fn write<V: AsRef<[u8]>>(flags: u8, keys: &[&[u8]], values: &[V], out
     List::write(values.iter().map(AsRef::as_ref), out);
 }
 
-/// A root or a leaf.
+/// A root or leaf block of an index run: sorted keys with their values.
 #[derive(Clone, Debug)]
 pub struct Block {
     bytes: Buffer,
@@ -176,19 +176,19 @@ impl Block {
         }
     }
 
-    /// How many entries it has.
+    /// Returns the number of entries in the block.
     #[inline]
     pub fn len(&self) -> usize {
         self.count as usize
     }
 
-    /// Whether it has none.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// The entries from `low` up to `high`, without that. A key that was cut is among them if the whole key may be.
+    /// Returns the entries with keys from `low` inclusive to `high` exclusive. A truncated key is included if the whole key may be in
+    /// range.
     #[inline]
     pub fn range(&self, low: &[u8], high: &[u8]) -> Range<usize> {
         let start = self.first_from(0, cut(low));
@@ -211,7 +211,7 @@ impl Block {
         start
     }
 
-    /// An entry's key, in two pieces.
+    /// Returns an entry's key as the block's shared prefix and the entry's suffix.
     #[inline]
     pub fn key(&self, at: usize) -> (&[u8], &[u8]) {
         (self.prefix(), self.keys.item(&self.bytes, at))

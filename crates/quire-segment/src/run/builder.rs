@@ -11,7 +11,7 @@ use super::sort::sort_by_bytes;
 use super::writer::{LEAF_ENTRIES_MAX, RunWriter, prefetch};
 use crate::SegmentError;
 
-/// A run in the making.
+/// A builder of an index run from unsorted keys or terms.
 pub struct RunBuilder(Entries);
 
 enum Entries {
@@ -20,12 +20,12 @@ enum Entries {
 }
 
 impl RunBuilder {
-    /// For a run with at most one key for each row.
+    /// Creates a builder for a run with at most one key per row.
     pub fn of_keys() -> RunBuilder {
         RunBuilder(Entries::Keys(Keys::default()))
     }
 
-    /// For a run with any number of terms for each row.
+    /// Creates a builder for a run with any number of terms per row.
     pub fn of_terms() -> RunBuilder {
         RunBuilder(Entries::Terms(Postings::default()))
     }
@@ -38,7 +38,7 @@ impl RunBuilder {
         }
     }
 
-    /// Adds the keys that columns make. `positions` has one for each of their rows.
+    /// Adds a key for each row of the columns. `positions` has each row's position.
     pub fn push_rows(&mut self, columns: &[(ArrayRef, KeyOrder)], positions: &[u32]) -> Result<(), SegmentError> {
         match &mut self.0 {
             Entries::Keys(keys) => keys.push_rows(columns, positions, KEY_BYTES_MAX),
@@ -46,7 +46,8 @@ impl RunBuilder {
         }
     }
 
-    /// Adds the entries of another segment's run. `moved` says where each row of that segment is in this one, if it is.
+    /// Adds the entries of another segment's run. `moved` maps each row of that segment to its new position, or to `None` if it was
+    /// dropped.
     pub fn push_moved(&mut self, run: &EncodedRun, moved: &[Option<u32>]) -> Result<(), SegmentError> {
         let (mut key, mut old, mut new) = (vec![], vec![], vec![]);
         for leaf in all_leaves(&run.bytes)? {

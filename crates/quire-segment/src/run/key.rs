@@ -10,18 +10,18 @@ use super::malformed;
 use crate::SegmentError;
 use crate::plain::Values;
 
-/// A run has only so many bytes of a longer key, which keeps its root small.
+/// The length at which an index run truncates its keys, which keeps its root small.
 pub const KEY_BYTES_MAX: usize = 1024;
 
 // Each part begins with one of these.
 const NULL_FIRST: u8 = 0;
 const PRESENT: u8 = 1;
 const NULL_LAST: u8 = 2;
-/// Ends a string or an array.
+/// The byte that terminates a string or an array in an index key.
 const END: u8 = 0;
-/// In a string, this byte and [`END`] are written as this byte and one more than their value.
+/// The escape byte in a key's string. This byte and [`END`] are written as the escape followed by their value plus one.
 const ESCAPE: u8 = 1;
-/// A numeric of any length ends in the number of digits that it shows, which equal numbers need not share.
+/// The size of the display scale at the end of an encoded numeric, which equal numbers need not share.
 const SCALE_BYTES: usize = 2;
 const DAY_MICROSECONDS: i128 = 86_400_000_000;
 
@@ -30,7 +30,7 @@ pub fn has_direct_keys(ty: SqlType) -> bool {
     !ty.has_keys() && !matches!(ty, SqlType::Composite(_) | SqlType::Array(_) | SqlType::Range(_) | SqlType::Multirange(_))
 }
 
-/// Makes of a prefix the first bytes that are above all keys with that prefix.
+/// Turns a key prefix into the smallest byte string above all keys with that prefix.
 #[inline]
 pub fn key_successor(prefix: &mut Vec<u8>) {
     while prefix.pop_if(|last| *last == u8::MAX).is_some() {}
@@ -40,12 +40,10 @@ pub fn key_successor(prefix: &mut Vec<u8>) {
     }
 }
 
-/// The order of one part of a key. Its methods append a part to a key, or take one from the front.
+/// The sort order of one part of an index key. Its methods append a part to a key, or read one from the front.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct KeyOrder {
-    /// DESC
     pub descending: bool,
-    /// NULLS FIRST
     pub nulls_first: bool,
 }
 
@@ -55,19 +53,19 @@ impl KeyOrder {
         KeyOrder { descending: key.descending, nulls_first: key.nulls_first }
     }
 
-    /// Appends NULL.
+    /// Appends a NULL key part.
     #[inline]
     pub fn null(self, out: &mut Vec<u8>) {
         out.push(if self.nulls_first { NULL_FIRST } else { NULL_LAST });
     }
 
-    /// Appends what all other values begin with.
+    /// Appends the marker byte that every non-null key part begins with.
     #[inline]
     pub fn not_null(self, out: &mut Vec<u8>) {
         out.push(PRESENT);
     }
 
-    /// Appends a boolean, an integer of any width, a date or a time.
+    /// Appends a boolean, integer, date or time as a key part.
     #[inline]
     pub fn int(self, value: i64, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.int_key(value));
@@ -80,28 +78,28 @@ impl KeyOrder {
         key
     }
 
-    /// Appends a float. There is one zero, and one NaN above all else.
+    /// Appends a float as a key part. Both zeros are equal, and all NaNs are equal and sort highest.
     #[inline]
     pub fn float(self, value: f64, out: &mut Vec<u8>) {
         let bits = if value.is_nan() { i64::MAX } else { (value + 0.0).to_bits().cast_signed() };
         self.int(if bits < 0 { bits ^ i64::MAX } else { bits }, out);
     }
 
-    /// Appends a numeric in units of its column's last digit.
+    /// Appends an unscaled decimal as a key part.
     #[inline]
     pub fn decimal(self, value: i128, out: &mut Vec<u8>) {
         out.push(PRESENT);
         out.extend_from_slice(&(value ^ if self.descending { i128::MAX } else { i128::MIN }).to_be_bytes());
     }
 
-    /// Appends a text or a string of bytes.
+    /// Appends a text or byte string as a key part.
     #[inline]
     pub fn bytes(self, value: &[u8], out: &mut Vec<u8>) {
         self.bytes_prefix(value, out);
         out.push(END ^ self.mask());
     }
 
-    /// Appends what all strings with this prefix begin with.
+    /// Appends the unterminated key bytes that all strings with this prefix begin with.
     #[inline]
     pub fn bytes_prefix(self, prefix: &[u8], out: &mut Vec<u8>) {
         out.push(PRESENT);
@@ -116,12 +114,12 @@ impl KeyOrder {
         }
     }
 
-    /// Appends a value of an array that is not packed. The bytes of SQL's arrays tell which are equal, but not their order.
+    /// Appends one value of an unpacked Arrow array as a key part. The keys of SQL arrays preserve equality but not order.
     pub fn value(self, array: &dyn Array, row: usize, out: &mut Vec<u8>) -> Result<(), SegmentError> {
         Part::of(array, self).write(row, out)
     }
 
-    /// Takes what [`KeyOrder::int`] has written; `None` for NULL.
+    /// Consumes a key part that [`KeyOrder::int`] wrote; `None` for NULL.
     #[inline]
     pub fn read_int(self, key: &mut &[u8]) -> Result<Option<i64>, SegmentError> {
         if key.try_get_u8().map_err(|_| malformed("key"))? != PRESENT {
@@ -150,7 +148,7 @@ struct Part<'a> {
     array: &'a dyn Array,
     order: KeyOrder,
     nulls: Option<&'a NullBuffer>,
-    /// The common types are told apart once for all rows.
+    /// The typed values of a common type, downcast once for all rows.
     values: Option<Values<'a>>,
 }
 
@@ -208,16 +206,16 @@ impl<'a> Part<'a> {
     }
 }
 
-/// Keys in the order in which they came, each with the position of its row.
+/// A list of index keys in insertion order, each with the position of its row.
 #[derive(Debug, Default)]
 pub struct Keys {
     bytes: Vec<u8>,
-    /// Where a key begins, its length, and its position. They lie together because a run reads them in no order.
+    /// Each key's offset, length and row position. They are stored together because a run reads them in random order.
     entries: Vec<(usize, u32, u32)>,
 }
 
 impl Keys {
-    /// The one key that the first row of columns makes.
+    /// Builds a single key from the first row of the columns.
     pub fn of_first_row<'a>(columns: impl ExactSizeIterator<Item = (&'a ArrayRef, KeyOrder)>) -> Result<Keys, SegmentError> {
         let mut bytes = Vec::with_capacity(32 * columns.len());
         for (column, order) in columns {
@@ -226,13 +224,12 @@ impl Keys {
         Ok(Keys { entries: vec![(0, bytes.len() as u32, 0)], bytes })
     }
 
-    /// How many there are.
+    /// Returns the number of keys.
     #[inline]
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether there is none.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
@@ -258,7 +255,7 @@ impl Keys {
         self.bytes.extend_from_slice(key);
     }
 
-    /// Adds the first `bytes_max` bytes of the keys that columns make. `positions` has one for each of their rows.
+    /// Appends a key for each row of the columns, truncated to `bytes_max`. `positions` has each row's position.
     pub fn push_rows(&mut self, columns: &[(ArrayRef, KeyOrder)], positions: &[u32], bytes_max: usize) -> Result<(), SegmentError> {
         let parts: Vec<Part<'_>> = columns.iter().map(|(array, order)| Part::of(array.as_ref(), *order)).collect();
         self.entries.reserve(positions.len());
@@ -280,7 +277,7 @@ impl Keys {
     }
 }
 
-/// What a run has of a key.
+/// Truncates a key to the length that an index run stores.
 #[inline]
 pub(super) fn cut(key: &[u8]) -> &[u8] {
     &key[..key.len().min(KEY_BYTES_MAX)]

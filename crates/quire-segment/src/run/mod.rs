@@ -27,7 +27,8 @@ mod writer;
 mod plain;
 pub use plain::{PlainRun, stored_as};
 
-/// A smaller segment has no runs in its file: a reader sorts its keys in about the time that it takes to ask for a root and a leaf.
+/// The minimum number of rows for a segment to store index runs. For fewer, a reader sorts the keys in about the time of requesting a root
+/// and a leaf.
 pub const RUN_ROWS_MIN: u64 = 4096;
 
 fn malformed(what: &str) -> crate::SegmentError {

@@ -1,4 +1,4 @@
-//! The run of one column of integers or short texts. Its values are sorted where they lie, and become keys one leaf at a time.
+//! Builds the index run of a single column of integers or short texts. Sorts the values in place, and encodes keys one leaf at a time.
 
 use arrow::array::{Array, StringViewArray};
 use arrow::buffer::Buffer;
@@ -8,12 +8,12 @@ use super::sort::{number_bits, sort_by_bytes, sorted};
 use super::writer::{LEAF_ENTRIES_MAX, RunWriter, prefetch};
 use crate::plain::Values;
 
-/// The key of a text of this length is not cut, even if each of its bytes is escaped.
+/// The maximum length of a text whose key is never truncated, even if every byte is escaped.
 const TEXT_BYTES_MAX: u32 = KEY_BYTES_MAX as u32 / 2 - 1;
-/// About what an entry takes beside the bytes of its text.
+/// The approximate size of a run entry, excluding the bytes of its text.
 const ENTRY_BYTES: usize = 8;
 
-/// The entries that [`super::RunBuilder`] would make of a column; `None` if it has other values.
+/// Encodes the run that [`super::RunBuilder`] would build for one column; `None` if the column's values are not supported here.
 pub(super) fn encode(column: &dyn Array, order: KeyOrder) -> Option<Buffer> {
     let (values, all) = (Values::try_of(column)?, 0..column.len() as u64);
     let validity = column.nulls();
@@ -48,7 +48,8 @@ fn write_nulls(writer: &mut RunWriter, rows: &[u64], order: KeyOrder) {
     }
 }
 
-/// Each row gets its distance from the first value above its position. The lowest bits of a distance that has no room there only break ties.
+/// Sorts integers and writes them as run entries. Each sort item packs a value's distance from the minimum above its row position; low bits
+/// that do not fit only break ties.
 fn write_integers<T: Copy + Into<i64>>(writer: &mut RunWriter, values: &[T], rows: impl Iterator<Item = u64> + Clone, order: KeyOrder) {
     let (bits, flip) = (number_bits(values.len()), -i64::from(order.descending));
     let row = |item: u64| (item & ((1 << bits) - 1)) as usize;

@@ -1,4 +1,4 @@
-//! Runs over the bare columns of all rows. They take no SQL, so whoever encodes a segment writes them.
+//! Plain runs: index runs over bare columns of all rows. They need no SQL evaluation, so the segment encoder builds them.
 
 use arrow::array::ArrayRef;
 use arrow::datatypes::DataType;
@@ -8,17 +8,17 @@ use super::{EncodedRun, KeyOrder, RUN_ROWS_MIN, RunBuilder, RunId, has_direct_ke
 use crate::SegmentError;
 use crate::strips::is_marked;
 
-/// The definition of such a run.
+/// The definition of an index run over bare columns, which needs no SQL evaluation.
 #[derive(Clone, Debug)]
 pub struct PlainRun {
-    /// Its fingerprint.
+    /// The fingerprint of the run's key definition.
     pub id: RunId,
-    /// The parts of its keys.
+    /// The run's key columns with their sort orders.
     pub columns: Vec<(ColumnDef, KeyOrder)>,
 }
 
 impl PlainRun {
-    /// The run of an index, unless that is computed. Texts are in the order of their bytes, whatever their collation.
+    /// Returns the plain run of an index; `None` if the index needs a computed run. Texts are in byte order regardless of collation.
     pub fn of(table: &TableDef, index: &IndexForm) -> Option<PlainRun> {
         if !index.method.is_ordered() || index.predicate.is_some() {
             return None;
@@ -63,7 +63,8 @@ impl PlainRun {
         self.columns.len() <= sorted_by.len() && self.columns.iter().zip(sorted_by).all(agrees)
     }
 
-    /// Makes the run of a segment that has these columns with these values. Other columns were added to the table later.
+    /// Builds the run for a segment with these columns and values. A key column that the segment lacks was added later, and gets its
+    /// missing value.
     pub fn encode(&self, columns: &[ColumnId], values: &[ArrayRef]) -> Result<EncodedRun, SegmentError> {
         let rows = values.first().map_or(0, |values| values.len());
         let part = |(column, order): &(ColumnDef, KeyOrder)| match columns.iter().position(|id| *id == column.id) {
@@ -82,7 +83,8 @@ impl PlainRun {
     }
 }
 
-/// A type in a fingerprint. It leaves out what does not change a key: widths, lengths, and the ids of users' types, which branches renumber.
+/// Returns a type's name for a run's fingerprint. Omits what does not affect keys: widths, lengths, and the ids of user-defined types,
+/// which branches renumber.
 pub fn stored_as(ty: SqlType) -> String {
     match (ty, ty.arrow()) {
         (SqlType::Array(element), _) => format!("{}[]", stored_as(element.ty())),

@@ -11,12 +11,14 @@ use super::key::{Keys, cut};
 use super::reader::all_leaves;
 use super::writer::{RunWriter, is_full_leaf};
 
-/// Positions in one entry. A term with more has several entries, so that its list is spread over leaves of the usual size.
+/// The maximum number of row positions in one entry of a posting list. A term with more has several entries, so that leaves keep their
+/// usual size.
 const ENTRY_POSITIONS_MAX: usize = 256;
-/// Terms in the hash table, at about 100 bytes each. Then they become a run, and all such runs are merged in the end.
+/// The maximum number of terms in the builder's hash table, at about 100 bytes each. A full table becomes a run, and all such runs are
+/// merged at the end.
 const OPEN_TERMS_MAX: usize = 200_000;
 
-/// The positions in a list.
+/// Decodes the row positions of a delta-encoded posting list.
 #[inline]
 pub(super) fn read(list: &[u8]) -> impl Iterator<Item = u32> {
     let (mut bytes, mut position) = (list.iter(), 0_u32);
@@ -45,7 +47,7 @@ impl List {
         list
     }
 
-    /// A position below the last one takes five bytes.
+    /// Appends a row position to the posting list. A position below the previous one takes five bytes.
     #[inline]
     fn push(&mut self, position: u32) {
         let mut gap = position.wrapping_sub(std::mem::replace(&mut self.last, position));
@@ -60,7 +62,7 @@ impl List {
     }
 }
 
-/// Gathers which rows have which terms.
+/// Accumulates the posting lists of terms for an index run.
 #[derive(Default)]
 pub(super) struct Postings {
     open: HashMap<Box<[u8]>, List, RandomState>,
@@ -113,7 +115,7 @@ fn merged(runs: &[Buffer]) -> Buffer {
     writer.finish()
 }
 
-/// Writes ascending terms.
+/// Writes terms in ascending order, with their posting lists, into an index run.
 struct TermWriter {
     run: RunWriter,
     leaf: OpenLeaf,
@@ -132,7 +134,7 @@ impl TermWriter {
         TermWriter { run: RunWriter::new(TERMS, 0), leaf: OpenLeaf::default() }
     }
 
-    /// Takes all positions of a term, in any order.
+    /// Writes a term with all its row positions, which may be unsorted, and clears `positions`.
     fn term(&mut self, term: &[u8], positions: &mut Vec<u32>) {
         positions.sort_unstable();
         positions.dedup();

@@ -12,9 +12,9 @@ use super::malformed;
 use crate::place::{FIRST_LEAF, Place, ROOT};
 use crate::{Footer, SegmentError};
 
-/// Says in the footer which runs there are, and where.
+/// The Parquet metadata key that lists a segment's index runs and their locations.
 pub(crate) const RUNS_KEY: &str = "quire.runs";
-/// A run ends in the length of its root.
+/// The size of an index run's trailer, which holds the length of its root.
 const TRAILER_BYTES: usize = 4;
 
 /// A fingerprint of what a run's keys mean. An index whose meaning changes looks for another run, so a stale one is never used.
@@ -28,28 +28,28 @@ impl RunId {
         RunId(page_checksum(meaning.as_bytes()) & !RunId::COMPUTED)
     }
 
-    /// The id of a run that only a compute node can make.
+    /// Returns the id of a computed run, which only a compute node can build.
     pub fn computed(meaning: &str) -> RunId {
         RunId(page_checksum(meaning.as_bytes()) | RunId::COMPUTED)
     }
 
-    /// Whether it is such a run's.
+    /// Whether this is the id of a computed run, which only a compute node can build.
     pub fn is_computed(self) -> bool {
         self.0 & RunId::COMPUTED != 0
     }
 }
 
-/// All bytes of a run.
+/// An index run with all of its bytes.
 #[derive(Clone, Debug)]
 pub struct EncodedRun {
-    /// What its keys mean.
+    /// The fingerprint of the run's key definition.
     pub id: RunId,
-    /// Its leaves, its root, and the length of that.
+    /// The run's leaves, followed by its root and the root's length.
     pub bytes: Buffer,
 }
 
 impl EncodedRun {
-    /// Takes bytes from elsewhere, if all their blocks are intact and fit a segment of so many rows.
+    /// Validates an index run from an untrusted source: all blocks must be intact and fit a segment of `rows` rows.
     pub fn checked(id: RunId, bytes: Bytes, rows: u64) -> Result<EncodedRun, SegmentError> {
         let bytes = Buffer::from(bytes);
         Block::check(&slice(&bytes, root_range(&bytes)?)?, rows)?;
@@ -68,7 +68,7 @@ impl EncodedRun {
         Ok(EncodedRun { id, bytes })
     }
 
-    /// What the footer says of it if it is written at `start`.
+    /// Returns the run's footer entry, given that the run is written at offset `start`.
     pub(crate) fn place(&self, start: u64) -> Result<RunPlace, SegmentError> {
         let root = root_range(&self.bytes)?;
         Ok(RunPlace { id: self.id, start, root: Place::of(start + root.start as u64, &self.bytes[root]) })
@@ -91,7 +91,7 @@ fn slice(run: &Buffer, range: Range<usize>) -> Result<Buffer, SegmentError> {
     Ok(run.slice_with_length(range.start, length))
 }
 
-/// A run in the footer.
+/// The footer entry that locates an index run in a segment file.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RunPlace {
     id: RunId,
@@ -100,7 +100,7 @@ pub(crate) struct RunPlace {
 }
 
 impl RunPlace {
-    /// From what the footer says.
+    /// Parses the footer's list of index runs.
     pub(crate) fn parse_all(text: &str) -> Result<Vec<RunPlace>, SegmentError> {
         let parse = |run: &str| {
             let (id, rest) = run.split_once(' ')?;
@@ -118,17 +118,17 @@ impl fmt::Display for RunPlace {
 }
 
 impl Footer {
-    /// The runs that the segment has.
+    /// Returns the ids of the segment's index runs.
     pub fn run_ids(&self) -> impl Iterator<Item = RunId> {
         self.runs.iter().map(|run| run.id)
     }
 
-    /// The same, with their bytes.
+    /// Returns the id and size in bytes of each of the segment's index runs.
     pub fn run_sizes(&self) -> impl Iterator<Item = (RunId, u64)> {
         self.runs.iter().map(|run| (run.id, run.root.offset.saturating_sub(run.start) + u64::from(run.root.length) + TRAILER_BYTES as u64))
     }
 
-    /// One of them.
+    /// Looks up one of the segment's index runs by id.
     #[inline]
     pub fn run(&self, segment: &SegmentMeta, id: RunId) -> Option<StoredRun> {
         let (number, run) = (0..).zip(&self.runs).find(|(_, run)| run.id == id)?;
@@ -136,7 +136,7 @@ impl Footer {
     }
 }
 
-/// A run in a segment's file.
+/// The location of an index run in a segment's file.
 #[derive(Clone, Copy, Debug)]
 pub struct StoredRun {
     id: RunId,
@@ -145,19 +145,19 @@ pub struct StoredRun {
 }
 
 impl StoredRun {
-    /// How to ask for its root.
+    /// Returns the read request for the run's root block.
     #[inline]
     pub fn root(&self) -> PageRead {
         self.root
     }
 
-    /// Opens it by the bytes of its root, which have passed [`Block::check`].
+    /// Opens the run from the bytes of its root, which must have passed [`Block::check`].
     #[inline]
     pub fn open(&self, root: Buffer) -> Result<Run, SegmentError> {
         Run::new(root, Leaves::Stored(*self))
     }
 
-    /// Cuts it out of the whole file of a segment with so many rows, and checks it.
+    /// Extracts and validates the run from the whole file of a segment with `rows` rows.
     pub fn cut_from(&self, file: &Bytes, rows: u64) -> Result<EncodedRun, SegmentError> {
         let end = (self.root.offset as usize).saturating_add(self.root.length as usize + TRAILER_BYTES);
         let bytes = file.get(self.start as usize..end).ok_or_else(|| malformed("place"))?;
@@ -168,7 +168,7 @@ impl StoredRun {
     }
 }
 
-/// A run whose root is at hand. The root has the run's first key, and then the last key of each leaf.
+/// An index run whose root block is loaded. The root has the run's first key, and then the last key of each leaf.
 #[derive(Clone, Debug)]
 pub struct Run {
     root: Block,
@@ -181,12 +181,12 @@ enum Leaves {
     InMemory(Buffer),
 }
 
-/// Where a leaf is.
+/// A leaf of an index run: either loaded, or a request to read it.
 #[derive(Clone, Debug)]
 pub enum Leaf {
-    /// In the segment's file.
+    /// A leaf in the segment's file, with the request to read it.
     Stored(PageRead),
-    /// Here.
+    /// A leaf that is already in memory.
     InMemory(Block),
 }
 
@@ -202,31 +202,31 @@ impl Run {
         if root.flags & block::ROOT == 0 { Err(malformed("root")) } else { Ok(Run { root, leaves }) }
     }
 
-    /// Whether its keys are terms, of which a row has any number.
+    /// Whether the run's keys are terms, of which a row may have any number.
     pub fn has_terms(&self) -> bool {
         self.root.flags & block::TERMS != 0
     }
 
-    /// How many leaves it has.
+    /// Returns the number of leaves in the run.
     #[inline]
     pub fn leaf_count(&self) -> usize {
         self.root.len().saturating_sub(1)
     }
 
-    /// The leaves that may have keys from `low` up to `high`, without that.
+    /// Returns the leaves that may have keys from `low` inclusive to `high` exclusive.
     #[inline]
     pub fn leaves(&self, low: &[u8], high: &[u8]) -> Range<usize> {
         let boundaries = self.root.range(low, high);
         boundaries.start.saturating_sub(1)..boundaries.end.min(self.leaf_count())
     }
 
-    /// How many positions these leaves have.
+    /// Returns the number of row positions in a range of leaves.
     #[inline]
     pub fn entries(&self, leaves: Range<usize>) -> usize {
         if leaves.is_empty() { 0 } else { (self.root.boundary(leaves.end).positions - self.root.boundary(leaves.start).positions) as usize }
     }
 
-    /// The leaf with the entry that so many entries come before; [`Run::leaf_count`] if there is none.
+    /// Returns the leaf that holds the entry with this 0-based rank; [`Run::leaf_count`] if there is none.
     pub fn leaf_of(&self, rank: usize) -> usize {
         let (mut start, mut end) = (0, self.leaf_count());
         while start < end {
@@ -236,7 +236,7 @@ impl Run {
         start
     }
 
-    /// A leaf, or how to ask for it.
+    /// Returns a leaf by number if it is in memory, or else the request to read it.
     #[inline]
     pub fn leaf(&self, number: usize) -> Result<Leaf, SegmentError> {
         let range = self.leaf_range(number);

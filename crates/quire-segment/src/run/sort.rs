@@ -1,16 +1,16 @@
-//! Sorts keys as integers: a digest of some of a key's bytes stands above the key's number.
+//! Sorts keys as integers, each with a digest of some key bytes in the high bits and the key's number in the low bits.
 
 use std::ops::RangeInclusive;
 
 use super::key::shared_bytes;
 
-/// The bytes of each key that one pass looks at: enough for two integers.
+/// The number of bytes of each key that one sort pass examines: enough for two integers.
 const WINDOW_BYTES: usize = 18;
-/// Fewer keys are compared with each other, which is quicker than to make the tables for their digests.
+/// The minimum number of keys for a digest sort. For fewer keys, comparing is faster than building the digest tables.
 const DIGEST_KEYS_MIN: usize = 256;
-/// So many buckets have their ends in the processor's cache.
+/// The maximum number of bits in one radix sort pass, so that the buckets' ends stay in the CPU cache.
 const RADIX_BITS_MAX: u32 = 10;
-/// Fewer integers are sorted sooner by comparing them.
+/// The minimum number of integers for a radix sort. For fewer, a comparison sort is faster.
 const RADIX_ITEMS_MIN: usize = 64;
 
 /// The bits that numbers below `count` need.
@@ -18,7 +18,7 @@ pub(super) fn number_bits(count: usize) -> u32 {
     count.max(2).next_power_of_two().ilog2()
 }
 
-/// Sorts ascending numbers by the bytes of their keys. Equal keys keep their order.
+/// Stably sorts ascending key numbers by the bytes of their keys.
 pub(super) fn sort_by_bytes<'a>(numbers: &mut [u64], key: impl Fn(usize) -> &'a [u8]) {
     let bits = number_bits(numbers.last().map_or(0, |last| *last as usize + 1));
     sort_from(&key, numbers, 0, bits, &mut vec![]);
@@ -49,9 +49,10 @@ fn sort_from<'a>(key: &impl Fn(usize) -> &'a [u8], items: &mut [u64], depth: usi
     }
 }
 
-/// Numbers that sort as the first bytes of some keys do. Each byte is a digit, whose base is how many values the keys have in its place.
+/// An order-preserving mapping from the first bytes of some keys to integers. Each byte is a digit whose base is the number of distinct
+/// values at that position.
 struct Digests {
-    /// What each value adds in each place. The end of a key adds nothing.
+    /// The amount that each byte value adds to the digest at each position. The end of a key adds nothing.
     weights: Vec<[u64; 256]>,
     /// Whether keys with the same digest are equal.
     are_whole: bool,
@@ -87,7 +88,7 @@ impl Digests {
     }
 }
 
-/// Spreads the integers evenly between the least and the greatest, and sorts each bucket likewise.
+/// Sorts integers by distributing them into equal-width buckets between the minimum and maximum, and sorting each bucket recursively.
 fn radix_sort(items: &mut [u64], scratch: &mut Vec<u64>) {
     if items.len() < RADIX_ITEMS_MIN {
         return items.sort_unstable();
@@ -102,7 +103,7 @@ fn radix_sort(items: &mut [u64], scratch: &mut Vec<u64>) {
     sort_buckets(items, &ends, scratch);
 }
 
-/// Sorts so many integers within bounds. They are computed twice, which costs less than memory for a copy.
+/// Collects and sorts `count` integers within known bounds. The iterator runs twice, which costs less than a copy.
 pub(super) fn sorted(items: impl Iterator<Item = u64> + Clone, count: usize, bounds: RangeInclusive<u64>) -> Vec<u64> {
     let mut sorted = vec![0; count];
     let ends = spread(items, bounds, &mut sorted);
@@ -110,7 +111,7 @@ pub(super) fn sorted(items: impl Iterator<Item = u64> + Clone, count: usize, bou
     sorted
 }
 
-/// Puts at least one integer into buckets of equal width, and says where each bucket ends.
+/// Distributes one or more integers into buckets of equal width, and returns where each bucket ends.
 fn spread(items: impl Iterator<Item = u64> + Clone, bounds: RangeInclusive<u64>, out: &mut [u64]) -> Vec<u32> {
     let (least, greatest) = bounds.into_inner();
     // The last pass has a bucket for each integer, or two.
@@ -143,7 +144,7 @@ fn sort_buckets(items: &mut [u64], ends: &[u32], scratch: &mut Vec<u64>) {
     }
 }
 
-/// For integers that are all near their places.
+/// Sorts integers that are all near their final positions.
 fn insertion_sort(items: &mut [u64]) {
     for mut at in 1..items.len() {
         let item = items[at];

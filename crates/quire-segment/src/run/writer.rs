@@ -7,10 +7,10 @@ use quire_types::page_checksum;
 use super::block::{self, Boundary, POSITION_BYTES};
 use super::key::Keys;
 
-/// A leaf ends at the first of these. A million integers then have a root of 20 KB.
+/// The maximum number of entries in a leaf of an index run. A million integers then have a root of 20 KB.
 pub(super) const LEAF_ENTRIES_MAX: usize = 1024;
 const LEAF_BYTES: usize = 16 << 10;
-/// But it has so many entries, however long they are: the root has a key for each leaf.
+/// The minimum number of entries in a leaf, however long they are, since the root has a key for each leaf.
 const LEAF_ENTRIES_MIN: usize = 64;
 
 #[inline]
@@ -47,7 +47,7 @@ impl RunWriter {
         }
     }
 
-    /// Appends a leaf whose values have so many positions, unless it has no key.
+    /// Appends a leaf whose values hold `positions` row positions in total. Does nothing if there are no keys.
     pub(super) fn leaf<V: AsRef<[u8]>>(&mut self, keys: &[&[u8]], values: &[V], positions: usize) {
         let Some((first, last)) = keys.first().zip(keys.last()) else { return };
         if self.boundaries.is_empty() {
