@@ -7,11 +7,13 @@ use crate::array_shape::Shape;
 use crate::{Style, write_styled};
 
 /// What Postgres takes for white space, in every type's text: that of ASCII and no other.
+#[inline]
 pub fn is_blank(c: char) -> bool {
     matches!(c, ' ' | '\t'..='\r')
 }
 
 /// Text without blanks around it.
+#[inline]
 pub fn trimmed(text: &str) -> &str {
     text.trim_matches(is_blank)
 }

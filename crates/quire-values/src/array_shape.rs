@@ -43,6 +43,7 @@ pub struct Dimension {
 
 impl Dimension {
     /// The upper bound.
+    #[inline]
     pub fn last(self) -> i32 {
         self.first + (self.length - 1)
     }
@@ -85,17 +86,20 @@ impl Shape {
     }
 
     /// The dimensions, the outermost first.
+    #[inline]
     pub fn dimensions(&self) -> &[Dimension] {
         &self.dimensions[..self.count]
     }
 
     /// Elements in all dimensions.
+    #[inline]
     pub fn items(&self) -> usize {
         let lengths = self.dimensions().iter().map(|dimension| dimension.length as usize);
         if self.count == 0 { 0 } else { lengths.product() }
     }
 
     /// Whether it is that of a list, which needs no word.
+    #[inline]
     pub fn is_plain(&self) -> bool {
         self.count == 0 || self.count == 1 && self.dimensions[0].first == 1
     }
@@ -274,6 +278,7 @@ impl Arrays {
     }
 
     /// Whether all are of one dimension that begins with 1.
+    #[inline]
     pub fn are_plain(&self) -> bool {
         self.shapes.is_none()
     }

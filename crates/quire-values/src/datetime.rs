@@ -83,6 +83,7 @@ impl<'a> TimeContext<'a> {
     }
 
     /// Where the types are; `None` where the session is not known.
+    #[inline]
     pub fn catalog(&self) -> Option<&Catalog> {
         self.catalog.as_deref()
     }
@@ -107,11 +108,13 @@ impl<'a> TimeContext<'a> {
     }
 
     /// The name of the time zone.
+    #[inline]
     pub fn zone(&self) -> &str {
         &self.zone
     }
 
     /// How the session writes values.
+    #[inline]
     pub fn style(&self) -> Style {
         self.style
     }
@@ -318,6 +321,7 @@ pub(crate) fn parse_time(text: &str, home: &TimeContext<'_>) -> Result<i64, Valu
 }
 
 /// Whether there is a day so many after 1970-01-01.
+#[inline]
 pub fn is_day(days: i64) -> bool {
     (FIRST_DAY..DAYS_END).contains(&days)
 }

@@ -23,11 +23,13 @@ pub(crate) fn depends_on_style(text: &str) -> bool {
 }
 
 /// Microseconds with months of 30 days and days of 24 hours: what comparisons go by.
+#[inline]
 pub fn comparison_key(value: IntervalMonthDayNano) -> i128 {
     (i128::from(value.months) * DAYS_PER_MONTH + i128::from(value.days)) * DAY + i128::from(value.nanoseconds / 1000)
 }
 
 /// Of the intervals that are equal to one, that with the most months, and then the most days.
+#[inline]
 pub fn justified(value: IntervalMonthDayNano) -> IntervalMonthDayNano {
     let whole = |micros: i128, unit: i128| (micros / unit).clamp(i32::MIN.into(), i32::MAX.into());
     let (micros, month) = (comparison_key(value), DAYS_PER_MONTH * DAY);

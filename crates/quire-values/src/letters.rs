@@ -4,10 +4,12 @@ use quire_kit::cancel::with_checkpoints;
 use unicode_normalization::UnicodeNormalization;
 use unicode_normalization::char::is_combining_mark;
 
+#[inline]
 pub fn lower_letter(letter: char) -> char {
     letter.to_lowercase().next().unwrap_or(letter)
 }
 
+#[inline]
 pub fn upper_letter(letter: char) -> char {
     let mut upper = letter.to_uppercase();
     if upper.len() == 1 { upper.next().unwrap_or(letter) } else { letter }

@@ -9,12 +9,14 @@ use crate::ValueError;
 use crate::binary::exactly;
 
 /// One byte that is 0 below zero and else 1, and the number.
+#[inline]
 pub fn to_bytes(cents: i64) -> [u8; MONEY_BYTES as usize] {
     let mut out = [u8::from(cents >= 0); MONEY_BYTES as usize];
     out[1..].copy_from_slice(&cents.to_be_bytes());
     out
 }
 
+#[inline]
 pub fn of_bytes(bytes: &[u8]) -> i64 {
     bytes.last_chunk::<8>().map_or(0, |cents| i64::from_be_bytes(*cents))
 }

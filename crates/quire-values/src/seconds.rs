@@ -19,6 +19,7 @@ fn is_infinite(micros: i64) -> bool {
 }
 
 /// Microseconds since midnight with so many digits of a second.
+#[inline]
 pub fn rounded_time(micros: i64, digits: i32) -> i64 {
     if is_infinite(micros) {
         return micros;
@@ -29,6 +30,7 @@ pub fn rounded_time(micros: i64, digits: i32) -> i64 {
 }
 
 /// Microseconds since 1970, half away from the beginning of 2000.
+#[inline]
 pub fn rounded_moment(micros: i64, digits: i32) -> i64 {
     match micros < FROM && !is_infinite(micros) {
         true => FROM - rounded_time(FROM.saturating_sub(micros), digits),

@@ -8,6 +8,7 @@ use crate::binary::exactly;
 type Kept = [u8; TID_BYTES as usize];
 
 /// A value as it is kept.
+#[inline]
 pub fn tid_of_place(block: u32, row: u16) -> Kept {
     let mut out = [0; TID_BYTES as usize];
     out[..4].copy_from_slice(&block.to_be_bytes());
@@ -16,6 +17,7 @@ pub fn tid_of_place(block: u32, row: u16) -> Kept {
 }
 
 /// The block, and the number within it.
+#[inline]
 pub fn tid_place(kept: &[u8]) -> (u32, u16) {
     let block = kept.first_chunk().map_or(0, |block| u32::from_be_bytes(*block));
     let row = kept.get(4..).and_then(|rest| rest.first_chunk()).map_or(0, |row| u16::from_be_bytes(*row));

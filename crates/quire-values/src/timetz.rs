@@ -26,6 +26,7 @@ pub struct ZonedTime {
 }
 
 impl ZonedTime {
+    #[inline]
     pub fn to_bytes(self) -> [u8; TIMETZ_BYTES as usize] {
         let mut out = [0; TIMETZ_BYTES as usize];
         out[..8].copy_from_slice(&(self.utc() ^ SIGN).to_be_bytes());
@@ -33,6 +34,7 @@ impl ZonedTime {
         out
     }
 
+    #[inline]
     pub fn of_bytes(bytes: &[u8]) -> ZonedTime {
         let (utc, west) = bytes.split_first_chunk::<8>().unwrap_or((&[0; 8], &[]));
         let utc = i64::from_be_bytes(*utc) ^ SIGN;
@@ -41,6 +43,7 @@ impl ZonedTime {
     }
 
     /// Microseconds since midnight in UTC; before it or after a day for some.
+    #[inline]
     pub fn utc(self) -> i64 {
         self.time + i64::from(self.west) * MICROS
     }

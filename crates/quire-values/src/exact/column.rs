@@ -30,16 +30,19 @@ impl Column {
         self.nulls.append(is_valid);
     }
 
+    #[inline]
     pub fn push_null(&mut self) {
         self.end_row(false);
     }
 
+    #[inline]
     pub fn push_short(&mut self, value: Short) {
         value.write(&mut self.bytes);
         self.end_row(true);
     }
 
     /// Appends the numeric with these bytes, in its [canonical] form.
+    #[inline]
     pub fn push_canonical(&mut self, value: &[u8]) {
         canonical(value, &mut self.bytes);
         self.end_row(true);
@@ -75,6 +78,7 @@ impl Column {
 }
 
 /// Whether a type is that of these numerics.
+#[inline]
 pub fn is_exact(ty: &DataType) -> bool {
     *ty == DataType::LargeBinary
 }

@@ -32,6 +32,7 @@ impl Short {
         Some(Short { unscaled: self.lengthened(scale)?.checked_add(other.lengthened(scale)?)?, scale })
     }
 
+    #[inline]
     pub fn subtract(self, other: Short) -> Option<Short> {
         self.add(Short { unscaled: other.unscaled.checked_neg()?, ..other })
     }
@@ -50,6 +51,7 @@ impl Short {
     }
 
     /// The scale that PostgreSQL gives a quotient.
+    #[inline]
     pub fn quotient_scale(self, divisor: Short) -> usize {
         quotient_scale(self.leading(), divisor.leading(), self.scale.max(divisor.scale))
     }
@@ -91,6 +93,7 @@ impl Short {
     }
 
     /// The value as a column of this precision and scale keeps it.
+    #[inline]
     pub fn within(self, precision: usize, scale: i64) -> Option<Short> {
         self.cut(scale, Cut::Round).filter(|rounded| digit_count(rounded.unscaled.unsigned_abs()) <= precision)
     }

@@ -167,6 +167,7 @@ impl RowValue {
         Some(RowValue::Decimal(number.unscaled, i8::try_from(number.scale).ok()?))
     }
 
+    #[inline]
     pub fn as_interval(&self) -> Option<IntervalMonthDayNano> {
         let RowValue::Other(array, row) = self else { return None };
         Some(array.as_primitive_opt::<IntervalMonthDayNanoType>()?.value(*row))
