@@ -18,7 +18,7 @@ const FLOORS: &[(&str, u8, &[&str])] = &[
     ("quire-segment", 1, &[]),
     ("quire-objects", 1, &["quire-kit"]),
     ("quire-cache", 1, &["quire-kit"]),
-    ("quire-plpgsql", 3, &["quire-error", "quire-functions"]),
+    ("quire-plpgsql", 3, &["quire-error", "quire-values"]),
     ("quire-bench", 1, &["quire-kit"]),
     ("quire-import", 1, &["quire-kit"]),
     ("quire-iceberg", 2, &["quire-segment"]),
@@ -28,7 +28,8 @@ const FLOORS: &[(&str, u8, &[&str])] = &[
     ("quire-optimizer", 2, &["quire-test-sql", "quire-walk"]),
     ("quire-error", 1, &["quire-kit"]),
     ("quire-binder", 2, &["quire-error", "quire-kit"]),
-    ("quire-functions", 2, &["quire-error", "quire-kit"]),
+    ("quire-values", 2, &["quire-error", "quire-kit"]),
+    ("quire-functions", 3, &["quire-error", "quire-kit", "quire-values"]),
     ("quire-walk", 1, &[]),
     ("quire-test-sql", 1, &[]),
     ("quire-client", 2, &["quire-kit", "quire-link", "quire-proto"]),
@@ -50,7 +51,16 @@ const FLOORS: &[(&str, u8, &[&str])] = &[
     (
         "quire-distributed",
         3,
-        &["quire-error", "quire-kit", "quire-walk", "quire-client", "quire-functions", "quire-optimizer", "quire-operators"],
+        &[
+            "quire-error",
+            "quire-kit",
+            "quire-walk",
+            "quire-client",
+            "quire-values",
+            "quire-functions",
+            "quire-optimizer",
+            "quire-operators",
+        ],
     ),
     (
         "quire-sql",
@@ -61,6 +71,7 @@ const FLOORS: &[(&str, u8, &[&str])] = &[
             "quire-distributed",
             "quire-kit",
             "quire-link",
+            "quire-values",
             "quire-functions",
             "quire-walk",
             "quire-plpgsql",
@@ -188,6 +199,31 @@ const FOLDERS: &[(&str, &[&str])] = &[
         ],
     ),
 ];
+
+/// The modules in quire-functions' `functions`, from the lowest up. Each may use only those before it.
+const KERNEL_MODULES: &[&str] = &[
+    "base",
+    "addresses",
+    "binary",
+    "geometry",
+    "numbers",
+    "casts",
+    "datetime",
+    "comparison",
+    "text",
+    "arrays",
+    "json",
+    "rows",
+    "ranges",
+    "extensions",
+    "aggregates",
+    "sets",
+    "term_conditions",
+    "variadic",
+];
+
+/// Crates that compile without DataFusion, their tests too.
+const WITHOUT_DATAFUSION: &[&str] = &["quire-values", "quire-syntax", "quire-plpgsql"];
 
 /// Files of a crate that may use each other in one circle: whoever reads one of them needs the others.
 const CIRCLE_MAX: usize = 10;
@@ -323,6 +359,33 @@ fn a_folder_of_quire_sql_uses_only_those_below_it() -> Result<()> {
     none(&breaches)
 }
 
+/// A name that `functions` re-exports would hide which module is used, so only `variadic`, which looks up other kernels, may use one.
+#[test]
+fn a_module_of_kernels_uses_only_those_below_it() -> Result<()> {
+    let floor = |module: &str| KERNEL_MODULES.iter().position(|known| *known == module);
+    let mut breaches = Vec::new();
+    let mut uses = 0;
+    for (path, text) in &files()? {
+        let Some(module) = path.strip_prefix("crates/quire-functions/src/").and_then(|path| path.strip_suffix(".rs")) else { continue };
+        let own: Vec<&str> = module.strip_suffix("/mod").unwrap_or(module).split('/').collect();
+        let ["functions", user, ..] = own[..] else { continue };
+        let own_floor = floor(user).with_context(|| format!("{path} is in no module that tests/tidy.rs knows"))?;
+        let product = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or(text);
+        for named in named_modules(product, &own) {
+            let is_below = match &named[..] {
+                [top, used, ..] if top == "functions" => floor(used).map_or(user == "variadic", |used| used <= own_floor),
+                _ => false,
+            };
+            uses += 1;
+            if !is_below {
+                breaches.push(format!("{path}: {user} uses {}", named.join("::")));
+            }
+        }
+    }
+    ensure!(uses > 0, "the kernels have moved");
+    none(&breaches)
+}
+
 /// The modules that a text names below `crate`, `super` or `self`, each as far as it is written: `use crate::a::{b::c, d}` names a::b::c and a::d.
 fn named_modules(text: &str, own: &[&str]) -> Vec<Vec<String>> {
     let mut named = vec![];
@@ -372,6 +435,7 @@ fn named_below<'a>(mut text: &'a str, mut base: Vec<String>, named: &mut Vec<Vec
 #[test]
 fn few_files_need_each_other() -> Result<()> {
     check_circles("crates/quire-sql/src/")?;
+    check_circles("crates/quire-values/src/")?;
     check_circles("crates/quire-functions/src/")
 }
 
@@ -433,20 +497,38 @@ fn only_the_binder_resolves_names_and_types() -> Result<()> {
     none(&breaches)
 }
 
+/// A package of the workspace, the packages of the workspace that it uses directly or through others, and the libraries that these name.
+fn reached_from(packages: &BTreeMap<String, Package>, name: &str) -> BTreeSet<String> {
+    let mut reached = BTreeSet::from([name.to_string()]);
+    let mut open = vec![name.to_string()];
+    while let Some(next) = open.pop() {
+        for used in packages.get(&next).into_iter().flat_map(|p| &p.uses) {
+            if reached.insert(used.clone()) {
+                open.push(used.clone());
+            }
+        }
+    }
+    reached
+}
+
+#[test]
+fn values_and_syntax_compile_without_datafusion() -> Result<()> {
+    let packages = packages()?;
+    let mut breaches = Vec::new();
+    for name in WITHOUT_DATAFUSION {
+        ensure!(packages.contains_key(*name), "{name} is gone");
+        let reached = reached_from(&packages, name);
+        breaches.extend(reached.iter().filter(|used| used.starts_with("datafusion")).map(|used| format!("{name} reaches {used}")));
+    }
+    none(&breaches)
+}
+
 #[test]
 fn only_the_wire_joins_the_halves() -> Result<()> {
     let packages = packages()?;
     let mut breaches = Vec::new();
     for (name, never) in NEVER_REACHES {
-        let mut reached = BTreeSet::from([name.to_string()]);
-        let mut open = vec![name.to_string()];
-        while let Some(next) = open.pop() {
-            for used in packages.get(&next).into_iter().flat_map(|p| &p.uses).filter(|u| packages.contains_key(*u)) {
-                if reached.insert(used.clone()) {
-                    open.push(used.clone());
-                }
-            }
-        }
+        let reached = reached_from(&packages, name);
         breaches.extend(never.iter().filter(|n| reached.contains(**n)).map(|n| format!("{name} reaches {n}")));
     }
     none(&breaches)
