@@ -1,13 +1,19 @@
 #!/usr/bin/env bash
-# package.sh QUIRE DIR: puts quire-VERSION-linux-MACHINE.tar.gz and quire_VERSION_ARCHITECTURE.deb into DIR.
+# package.sh [--quick] QUIRE DIR: puts a tarball, a .deb and a wheel of the program QUIRE into DIR. --quick compresses them little or not at all.
 #
-# Both have the program, man pages, completions for shells, systemd units, and the licences of what the program is linked with. The sources of the
-# crates must be where cargo keeps them, as they are after a build. Needs no root; the .deb needs Debian's dpkg-deb.
+# All have the program and the licences of what it is linked with. The tarball and the .deb also have man pages, completions for shells and systemd
+# units. The sources of the crates must be where cargo keeps them, as they are after a build. Needs no root; the .deb needs Debian's dpkg-deb.
+# auditwheel is installed beside the user's other caches.
 set -euo pipefail
 
+gzip_level=6 zip_level=6 deb_compression=(-Zxz -z2)
+if [ "${1:-}" = --quick ]; then
+    gzip_level=1 zip_level=0 deb_compression=(-Znone)
+    shift
+fi
+quire=$(realpath "${1:?usage: package.sh [--quick] QUIRE DIR}")
+out=$(realpath --canonicalize-missing "${2:?usage: package.sh [--quick] QUIRE DIR}")
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-quire=${1:?usage: package.sh QUIRE DIR}
-out=${2:?usage: package.sh QUIRE DIR}
 umask 022
 # Settings of the person who builds.
 unset "${!QUIRE_@}"
@@ -15,7 +21,7 @@ unset "${!QUIRE_@}"
 export SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || date +%s)}
 
 mkdir -p "$out"
-rm -f "$out"/quire[-_]*.{tar.gz,deb}
+rm -f "$out"/quire[-_]*.{tar.gz,deb,whl}
 work=$(mktemp -d "$out/work.XXXXXX")
 trap 'rm -rf "$work"' EXIT
 
@@ -23,7 +29,7 @@ version=$("$quire" --version | cut -d' ' -f2)
 name=quire-$version-linux-$(uname -m)
 tree=$work/$name
 
-# --- what both have ---
+# --- what all have ---
 
 mkdir -p "$tree"/{man,completions}
 install --strip "$quire" "$tree/quire"
@@ -39,7 +45,9 @@ cargo metadata --locked --format-version 1 --filter-platform "$target" | scripts
 rust_licences=$(rustc --print sysroot)/share/doc/rust/COPYRIGHT-library.html
 [ ! -e "$rust_licences" ] || cp "$rust_licences" "$tree/LICENSES-OF-RUST.html"
 
-tar --sort=name --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --group=0 --numeric-owner -C "$work" -c "$name" | gzip -n >"$out/$name.tar.gz"
+# In the background: compression uses one processor.
+tar --sort=name --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --group=0 --numeric-owner -C "$work" -c "$name" | gzip -n "-$gzip_level" >"$out/$name.tar.gz" &
+tarball=$!
 
 # --- the .deb ---
 
@@ -86,9 +94,42 @@ if command -v dpkg-deb >/dev/null; then
     sed -e "s/@VERSION@/$version/" -e "s/@ARCHITECTURE@/$architecture/" -e "s/@SIZE@/$size/" -e "s/@LIBRARIES@/$libraries/" \
         deploy/package/control >"$root/DEBIAN/control"
     install -m 755 deploy/package/{postinst,prerm,postrm} "$root/DEBIAN"
-    dpkg-deb --root-owner-group -Zxz -z2 --build "$root" "$out/quire_${version}_$architecture.deb" >/dev/null
+    dpkg-deb --root-owner-group "${deb_compression[@]}" --build "$root" "$out/quire_${version}_$architecture.deb" >/dev/null
 else
     echo "no .deb: there is no dpkg-deb" >&2
 fi
 
+# --- the wheel ---
+
+wheel_tools=(auditwheel==6.8.2 patchelf==0.19.3.0)
+venv=${XDG_CACHE_HOME:-$HOME/.cache}/quire/wheel-venv
+if [ "$(cat "$venv/installed" 2>/dev/null)" != "${wheel_tools[*]}" ]; then
+    rm -rf "$venv"
+    python3 -m venv "$venv"
+    "$venv/bin/pip" install --quiet --disable-pip-version-check "${wheel_tools[@]}"
+    echo "${wheel_tools[*]}" >"$venv/installed"
+fi
+
+# The wheel has no Python code. Installers copy the files of .data/scripts into the environment's bin directory.
+tag=py3-none-linux_$(uname -m)
+info=$work/wheel/quire-$version.dist-info
+mkdir -p "$info/licenses" "$work/wheel/quire-$version.data/scripts"
+cp "$tree/quire" "$work/wheel/quire-$version.data/scripts"
+cp "$tree"/LICENSE* "$info/licenses"
+sed "s/@VERSION@/$version/" deploy/package/METADATA | cat - "$tree/README.md" >"$info/METADATA"
+printf 'Wheel-Version: 1.0\nGenerator: package.sh\nRoot-Is-Purelib: false\nTag: %s\n' "$tag" >"$info/WHEEL"
+(cd "$work/wheel" && touch "$info/RECORD" && find . -type f -printf '%P,,\n' | sort >"$info/RECORD")
+(cd "$work/wheel" && python3 -c '
+import sys, zipfile
+
+with zipfile.ZipFile(sys.argv[1], "w") as wheel:
+    for line in sys.stdin:
+        wheel.write(line.split(",")[0])' "$work/quire-$version-$tag.whl" <"$info/RECORD")
+# auditwheel adds the hashes, and replaces the tag with the oldest manylinux platform that has every library and symbol version the program needs.
+if ! PATH=$venv/bin:$PATH auditwheel repair --zip-compression-level "$zip_level" --wheel-dir "$out" "$work"/*.whl 2>"$work/auditwheel.log"; then
+    cat "$work/auditwheel.log" >&2
+    exit 1
+fi
+
+wait "$tarball"
 du -h "$out"/quire[-_]*
