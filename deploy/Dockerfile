@@ -6,7 +6,7 @@
 FROM debian:bookworm-slim AS build
 RUN apt-get update \
     && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends \
-        build-essential ca-certificates clang curl git libclang-dev \
+        build-essential ca-certificates clang curl git libclang-dev python3 \
     && rm -rf /var/lib/apt/lists/*
 RUN curl --proto '=https' --tlsv1.2 -sSf https://sh.rustup.rs \
     | sh -s -- -y -q --profile minimal --default-toolchain stable --component rustfmt,clippy
@@ -16,8 +16,9 @@ COPY . .
 # The caches outlive the layer: DataFusion and RocksDB are not compiled again for every change of ours.
 RUN --mount=type=cache,target=/root/.cargo/registry \
     --mount=type=cache,target=/target,sharing=locked \
-    CARGO_TARGET_DIR=/target RUSTC_WORKSPACE_WRAPPER=/quire/scripts/compile-ours.sh \
-    cargo build --release --workspace --locked --bin quire \
+    export CARGO_TARGET_DIR=/target RUSTC_WORKSPACE_WRAPPER=/quire/scripts/compile-ours.sh ROCKSDB_LIB_DIR=/target/rocksdb ROCKSDB_STATIC=1 \
+    && scripts/rocksdb.sh "$ROCKSDB_LIB_DIR" \
+    && cargo build --release --workspace --locked --bin quire \
     && install -D --strip /target/release/quire /out/quire
 
 FROM debian:bookworm-slim
