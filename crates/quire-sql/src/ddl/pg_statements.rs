@@ -25,7 +25,7 @@ use crate::ddl::triggers::change_trigger;
 use crate::ddl::types::domains::{alter_domain, create_domain};
 use crate::ddl::types::user_types::alter_type_further;
 use crate::ddl::views::alter_view;
-use crate::dml::constraints::deferred_constraints::set_constraints;
+use crate::dml::constraints::set_constraints::set_constraints;
 use crate::dml::copy_statement::copy_from;
 use crate::dml::response::Response;
 use crate::names::required_rights;

@@ -6,12 +6,13 @@ use arrow::array::{Array, ArrayRef, Int64Array, new_null_array};
 use arrow::compute::concat_batches;
 use arrow::datatypes::Field;
 use arrow::record_batch::RecordBatch;
+use quire_kit::cancel;
 use quire_table::indexes::unique_key::arrow_error;
 use quire_types::function_properties::{Property, listed_functions};
 use quire_types::{ColumnDef, Generated, TableDef};
 
 use crate::SqlError;
-use crate::dml::batches::insert::complete;
+use crate::dml::generated_columns::stored_columns;
 use crate::dml::own_queries::{batch_of, columns_of, compose, evaluate, hold_rows, numbered, numbered_rows, select, stage};
 use crate::lower::definitions::{bind_default, compile_default};
 use crate::names::sequence_defaults::default_sequence;
@@ -83,4 +84,44 @@ pub(super) fn read_drawn_numbers(table: &TableDef, given: &[usize]) -> bool {
     });
     let may_read = |sql: &String| READERS.iter().any(|name| sql.to_ascii_lowercase().contains(name));
     table.columns.iter().enumerate().any(|(at, column)| column.default.as_ref().is_some_and(may_read) && !given.contains(&at))
+}
+
+/// A query's batch as rows of the table: coerced, and the columns that it does not give filled with their defaults.
+pub(crate) async fn complete(
+    cx: &StatementContext,
+    table: &TableDef,
+    targets: &[usize],
+    batch: &RecordBatch,
+) -> Result<RecordBatch, SqlError> {
+    if batch.num_rows() < 2 || !read_drawn_numbers(table, targets) {
+        return complete_by_columns(cx, table, targets, batch).await;
+    }
+    let mut rows = vec![];
+    for row in 0..batch.num_rows() {
+        cancel::check()?;
+        rows.push(complete_by_columns(cx, table, targets, &batch.slice(row, 1)).await?);
+    }
+    concat_batches(rows[0].schema_ref(), &rows).map_err(arrow_error)
+}
+
+async fn complete_by_columns(
+    cx: &StatementContext,
+    table: &TableDef,
+    targets: &[usize],
+    batch: &RecordBatch,
+) -> Result<RecordBatch, SqlError> {
+    let rows = batch.num_rows();
+    let home = cx.statement_home();
+    let mut columns: Vec<ArrayRef> = Vec::with_capacity(table.columns.len());
+    for (position, column) in table.columns.iter().enumerate() {
+        columns.push(match targets.iter().position(|t| *t == position) {
+            Some(source) => {
+                let schema = batch.schema();
+                quire_values::coerce(batch.column(source).clone(), schema.field(source), column, &table.name, &home)?
+            }
+            None => default_values(cx, table, column, rows).await?,
+        });
+    }
+    let rows = RecordBatch::try_new(table.arrow_schema_nullable(), columns).map_err(|e| SqlError::internal(e.to_string()))?;
+    stored_columns(cx, table)?.fill(rows)
 }

@@ -12,7 +12,7 @@ use quire_types::TableDef;
 
 use crate::SqlError;
 use crate::dml::batches::functions_beside_writer::complete_beside_writer;
-use crate::dml::batches::insert::insert_batches;
+use crate::dml::batches::insert_batches::insert_batches;
 use crate::dml::batches::row_sink::{RowSink, finish_rows};
 use crate::dml::column_defaults::complete_in;
 use crate::node::progress::{Done, Progress, Work};

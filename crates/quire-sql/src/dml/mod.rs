@@ -2,6 +2,8 @@
 
 pub(crate) mod batches;
 pub(crate) mod call_statement;
+mod change_errors;
+mod change_kinds;
 pub(crate) mod column_defaults;
 pub(crate) mod constraints;
 pub(crate) mod copy_in;

@@ -10,12 +10,12 @@ use quire_binder::tree::walk::Node;
 use quire_binder::tree::{Action, Body, Change, Column, Cte, Expr, Id, Query, Select, Source, Statement};
 
 use crate::SqlError;
-use crate::dml::batches::changed_partitions::{change_parts, has_parts, merge_parts};
+use crate::dml::batches::changed_partitions::{change_parts, merge_parts};
 use crate::dml::batches::found_rows::Found;
 use crate::dml::batches::varying_queries::{count_nodes, run_cte, run_varying_subqueries, varies};
 use crate::dml::own_queries::{redirecting, stage};
-use crate::dml::response::Response;
-use crate::dml::returning::{Written, change_result, returned_rows};
+use crate::dml::response::{Response, change_result};
+use crate::dml::returning::{Written, returned_rows};
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
 
@@ -23,6 +23,7 @@ use crate::dml::batches::change_queries::change_query;
 use crate::dml::batches::insert::run_insert;
 use crate::dml::batches::merge::merge;
 use crate::dml::batches::update_delete::change_rows;
+use crate::dml::change_kinds::has_parts;
 use crate::dml::statement_end::{begin_parts, end_parts};
 use crate::transaction::state::Transaction;
 

@@ -1,7 +1,16 @@
 //! The result of executing a statement.
 
+use std::sync::Arc;
+
+use arrow::datatypes::Schema;
+use arrow::record_batch::RecordBatch;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use quire_table::execution::guarded_operators::are_small;
+
 use crate::base::cancel::Lifetime;
-use crate::base::result::{CopyOut, Rows, ValueResult};
+use crate::base::result::{CopyOut, Rows, ValueResult, output_columns};
+use crate::dml::returning::Written;
+use crate::planner::statement_context::StatementContext;
 
 /// What executing a statement gives.
 pub enum Response {
@@ -36,4 +45,15 @@ impl Response {
             other => other,
         }
     }
+}
+
+/// What the client is told of a change.
+pub(crate) fn change_result(cx: &StatementContext, Written { what, count, returned, .. }: Written) -> Response {
+    let Some((columns, rows)) = returned else {
+        return Response::Count(what, count);
+    };
+    let is_small = are_small(rows.iter());
+    let schema = rows.first().map_or_else(|| Arc::new(Schema::empty()), RecordBatch::schema);
+    let stream = Box::pin(RecordBatchStreamAdapter::new(schema, futures::stream::iter(rows.into_iter().map(Ok))));
+    Response::Rows(cx.rows(output_columns(&columns, &cx.cell.catalog()), stream, what, true).at_hand(is_small))
 }

@@ -2,24 +2,19 @@
 
 use std::sync::Arc;
 
-use arrow::datatypes::Schema;
 use arrow::record_batch::RecordBatch;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Column as BatchColumn;
-use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use quire_binder::tree::{Action, Change, Column, Expr, HiddenColumn, Returning, SortKey};
-use quire_table::execution::guarded_operators::are_small;
 use quire_types::SqlType;
 
 use crate::SqlError;
-use crate::base::result::output_columns;
 use crate::dml::batches::change_queries::joined_columns;
 use crate::dml::batches::partition_rows::spread_over_partitions;
 use crate::dml::own_queries::{
     batch_of, columns_of, compile, compose_after, evaluate, hold_rows, needs_plan, numbered, numbered_rows, select, spelled_out, stage,
     unnamed_column, with_integers,
 };
-use crate::dml::response::Response;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
@@ -46,17 +41,6 @@ impl Written {
 /// Rows of the target, followed by the last columns of the batch in which they were found.
 pub(super) fn with_joined(rows: &RecordBatch, found: &RecordBatch, joined: usize) -> Result<RecordBatch, SqlError> {
     batch_of(columns_of(rows).chain(columns_of(found).skip(found.num_columns() - joined)).collect(), rows.num_rows())
-}
-
-/// What the client is told of a change.
-pub(crate) fn change_result(cx: &StatementContext, Written { what, count, returned, .. }: Written) -> Response {
-    let Some((columns, rows)) = returned else {
-        return Response::Count(what, count);
-    };
-    let is_small = are_small(rows.iter());
-    let schema = rows.first().map_or_else(|| Arc::new(Schema::empty()), RecordBatch::schema);
-    let stream = Box::pin(RecordBatchStreamAdapter::new(schema, futures::stream::iter(rows.into_iter().map(Ok))));
-    Response::Rows(cx.rows(output_columns(&columns, &cx.cell.catalog()), stream, what, true).at_hand(is_small))
 }
 
 /// Computes RETURNING's values, in the order of the written rows. Gives no batch if there is no row.

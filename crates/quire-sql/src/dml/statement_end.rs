@@ -12,9 +12,10 @@ use parking_lot::Mutex;
 use quire_types::{TableDef, TableId};
 
 use crate::SqlError;
-use crate::dml::constraints::deferred_constraints::check_distinct;
-use crate::dml::constraints::foreign_keys::enforce_foreign_keys;
+use crate::dml::batches::table_writer::{Finished, TableWriter};
 use crate::dml::constraints::key_effects::KeyEffects;
+use crate::dml::constraints::referential_actions::enforce_foreign_keys;
+use crate::dml::constraints::unique_keys::check_distinct;
 use crate::dml::triggers::firing::{Triggers, fire_after};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::row_events::Operation;
@@ -135,4 +136,23 @@ pub(crate) async fn end_triggers(
     let Some(queue) = end_queue(cx) else { return Box::pin(fire_after(cx, triggers, operations, transaction)).await };
     queue.lock().triggers.push((triggers, operations.to_vec()));
     Ok(())
+}
+
+/// Gives the transaction what a writer wrote, and does what foreign keys ask for.
+pub(crate) async fn finish_write(
+    cx: &mut StatementContext,
+    table: &Arc<TableDef>,
+    writer: TableWriter,
+    what: &str,
+    transaction: &mut Transaction,
+) -> Result<u64, SqlError> {
+    let removed = writer.removed();
+    let Finished { write, rows, effects, waiting } = writer.finish().await?;
+    cx.engine.source.usage.written(table.id, rows, removed);
+    *transaction.write(what, table.id, table.version)? = write;
+    for (key, keys) in waiting {
+        transaction.deferred.added(table.id, &key, keys);
+    }
+    end_foreign_keys(cx, table, effects, what, transaction).await?;
+    Ok(rows)
 }

@@ -9,7 +9,7 @@ use quire_table::indexes::unique_key::{UniqueKey, arrow_error};
 use quire_types::LockMode;
 
 use crate::SqlError;
-use crate::dml::batches::table_change::ChangedRows;
+use crate::dml::batches::changed_rows::ChangedRows;
 use crate::dml::batches::table_writer::{WriteTarget, same};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::locks::key_locks::key_names;

@@ -6,8 +6,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use arrow::array::UInt32Array;
-use arrow::compute::concat_batches;
 use arrow::record_batch::RecordBatch;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::datasource::DefaultTableSource;
@@ -24,14 +22,16 @@ use quire_walk::PlanWalk;
 use crate::SqlError;
 use crate::dml::batches::change_queries::{change_query, holders_query};
 use crate::dml::batches::change_start::{Begun, Intent, WriteMode, begin_change};
+use crate::dml::batches::changed_rows::row_ids;
 use crate::dml::batches::found_rows::{Found, program_rows};
-use crate::dml::batches::insert::insert_rows;
-use crate::dml::batches::merge::{merge, merge_operations};
-use crate::dml::batches::on_conflict::{conflict_operations, insert_on_conflict};
-use crate::dml::batches::partition_rows::{Spread, as_rows_of, spread_over_partitions};
-use crate::dml::batches::update_delete::{assignments, change_rows, row_ids};
-use crate::dml::batches::upserted_rows::{Upserted, by_numbers};
+use crate::dml::batches::insert_batches::{all_spread, in_write_order, insert_in_parts, shown};
+use crate::dml::batches::merge::merge;
+use crate::dml::batches::on_conflict::insert_on_conflict;
+use crate::dml::batches::partition_rows::{Spread, as_rows_of};
+use crate::dml::batches::update_delete::change_rows;
+use crate::dml::batches::upserted_rows::Upserted;
 use crate::dml::batches::varying_queries::{count_nodes, varies};
+use crate::dml::change_kinds::{assignments, conflict_operations, merge_operations};
 use crate::dml::own_queries::spelled_out;
 use crate::dml::returning::{Written, with_joined};
 use crate::dml::statement_end::{begin_parts, end_parts, end_triggers};
@@ -40,60 +40,6 @@ use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::row_events::Operation;
 use crate::transaction::state::Transaction;
-
-/// Rows that were written to a partition, as the table above has them, and which of the given ones they are.
-type WrittenPart = (RecordBatch, UInt32Array);
-
-/// An INSERT or a COPY into a partitioned table; gives the rows as they were written, in their order.
-pub(crate) async fn insert_partitioned(
-    cx: &mut StatementContext,
-    table: &Arc<TableDef>,
-    batches: Vec<RecordBatch>,
-    what: &'static str,
-    checked: Option<&Change>,
-    transaction: &mut Transaction,
-) -> Result<Vec<RecordBatch>, SqlError> {
-    let spread = all_spread(cx, table, batches, transaction)?;
-    let parts: Vec<_> = spread.iter().map(|spread| spread.table.clone()).collect();
-    let intent = Intent { parts: &parts, ..Intent::to_insert(what, table) };
-    let Begun { triggers, mode } = begin_change(cx, &intent, None, transaction).await?;
-    let statement = begin_parts(cx);
-    let written = insert_spread(cx, table, spread, (what, &mode), checked, transaction).await?;
-    end_triggers(cx, triggers, intent.operations, transaction).await?;
-    end_parts(cx, statement, transaction).await?;
-    Ok(written)
-}
-
-/// Inserts rows of a partitioned table for a statement that has begun: those that a MERGE adds, and those that move.
-pub(crate) async fn insert_in_parts(
-    cx: &mut StatementContext,
-    table: &Arc<TableDef>,
-    batches: Vec<RecordBatch>,
-    statement: (&'static str, &WriteMode),
-    checked: Option<&Change>,
-    transaction: &mut Transaction,
-) -> Result<Vec<RecordBatch>, SqlError> {
-    let spread = all_spread(cx, table, batches, transaction)?;
-    insert_spread(cx, table, spread, statement, checked, transaction).await
-}
-
-async fn insert_spread(
-    cx: &mut StatementContext,
-    table: &Arc<TableDef>,
-    spread: Vec<Spread>,
-    (what, mode): (&'static str, &WriteMode),
-    checked: Option<&Change>,
-    transaction: &mut Transaction,
-) -> Result<Vec<RecordBatch>, SqlError> {
-    let mut written = vec![];
-    for Spread { table: part, rows, places } in in_write_order(spread, mode) {
-        let intent = Intent::to_insert(what, &part);
-        let begun = begin_change(cx, &intent, Some(mode.clone()), transaction).await?;
-        let rows = Box::pin(insert_rows(cx, &intent, begun, vec![rows], checked, transaction)).await?;
-        written.push((shown(&rows, &part, table)?, places));
-    }
-    in_their_order(table, written)
-}
 
 /// An INSERT with ON CONFLICT into a partitioned table: a row can only meet others of its partition.
 pub(super) async fn insert_on_conflict_in_parts(
@@ -123,16 +69,6 @@ pub(super) async fn insert_on_conflict_in_parts(
     end_triggers(cx, triggers, operations, transaction).await?;
     end_parts(cx, statement, transaction).await?;
     Ok(written)
-}
-
-fn all_spread(
-    cx: &StatementContext,
-    table: &Arc<TableDef>,
-    batches: Vec<RecordBatch>,
-    transaction: &Transaction,
-) -> Result<Vec<Spread>, SqlError> {
-    let rows = concat_batches(&table.arrow_schema_nullable(), &batches).map_err(internal)?;
-    spread_over_partitions(cx, table, &rows, transaction.catalog())
 }
 
 /// An UPDATE or a DELETE.
@@ -231,29 +167,6 @@ async fn tables_found(cx: &mut StatementContext, change: &Change, transaction: &
     Ok(found)
 }
 
-/// The rows of partitions in the order in which they are written. Row by row that is the order in which they were given, so each run of
-/// consecutive rows is a part of its own.
-fn in_write_order(spread: Vec<Spread>, mode: &WriteMode) -> Vec<Spread> {
-    if !mode.is_row_by_row() {
-        return spread;
-    }
-    let mut runs = vec![];
-    for Spread { table, rows, places } in spread {
-        let mut first = 0;
-        for run in places.values().chunk_by(|one, next| one + 1 == *next) {
-            runs.push(Spread { table: table.clone(), rows: rows.slice(first, run.len()), places: places.slice(first, run.len()) });
-            first += run.len();
-        }
-    }
-    runs.sort_by_key(|run| run.places.value(0));
-    runs
-}
-
-/// Whether a change looks for rows in partitions or children of its target.
-pub(crate) fn has_parts(change: &Change) -> bool {
-    matches!(&change.target.source, Source::Table(table) if !table.only && !table.def.stands_alone())
-}
-
 /// The same change of a partition or a child alone. The part's columns take the ids of the target's columns of the same names.
 fn of_part(whole: &Change, part: &Arc<TableDef>, catalog: &Catalog) -> Result<Arc<Change>, SqlError> {
     let (table, mut change, mut next_id) = (whole.table(), whole.clone(), whole.next_id);
@@ -293,23 +206,4 @@ fn of_part(whole: &Change, part: &Arc<TableDef>, catalog: &Catalog) -> Result<Ar
         conflict.arbiter = Some(own.ok_or_else(|| SqlError::new(sqlstate::INVALID_COLUMN_REFERENCE, message))?);
     }
     Ok(Arc::new(change))
-}
-
-fn shown(rows: &[RecordBatch], part: &TableDef, table: &TableDef) -> Result<RecordBatch, SqlError> {
-    let schema = part.arrow_schema_nullable();
-    as_rows_of(&concat_batches(&schema, rows).map_err(internal)?, part, table)
-}
-
-/// All that was written, as one table has it: in the order in which it was given, where no row was left out.
-fn in_their_order(table: &TableDef, parts: Vec<WrittenPart>) -> Result<Vec<RecordBatch>, SqlError> {
-    let is_whole = parts.iter().all(|(rows, places)| rows.num_rows() == places.len());
-    let rows: Vec<RecordBatch> = parts.iter().map(|(rows, _)| rows.clone()).collect();
-    if !is_whole {
-        return Ok(rows);
-    }
-    by_numbers(table, rows, parts.iter().flat_map(|(_, places)| places.values().iter().copied().map(u64::from)))
-}
-
-fn internal(error: arrow::error::ArrowError) -> SqlError {
-    SqlError::internal(error.to_string())
 }

@@ -12,7 +12,7 @@ use quire_types::TableDef;
 
 use crate::SqlError;
 use crate::dml::batches::change_queries::joined_columns;
-use crate::dml::batches::update_delete::{changed_columns, table_rows};
+use crate::dml::batches::changed_rows::{changed_columns, table_rows};
 use crate::dml::constraints::row_checks::enforce_checks;
 use crate::dml::returning::{Written, with_joined};
 use crate::dml::statement_end::end_triggers;

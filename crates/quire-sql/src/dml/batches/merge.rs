@@ -8,20 +8,19 @@ use arrow::datatypes::Int64Type;
 use arrow::record_batch::RecordBatch;
 use futures::StreamExt;
 use quire_binder::tree::{Action, Change, CheckKind, MergeAction, MergeClause};
-use quire_error::sqlstate;
 use quire_table::execution::errors::datafusion_error;
 use quire_types::TableDef;
 
 use crate::SqlError;
 use crate::dml::batches::change_queries::merged_values;
 use crate::dml::batches::change_start::{Intent, WriteMode, begin_change};
-use crate::dml::batches::changed_partitions::insert_in_parts;
+use crate::dml::batches::changed_rows::{ChangedColumns, ChangedRows, changed_columns, row_ids, table_rows};
 use crate::dml::batches::found_rows::{Found, find_rows};
 use crate::dml::batches::functions_beside_writer::complete_beside_writer;
-use crate::dml::batches::table_change::{
-    ChangedRows, TableChange, before_change, before_insert, end_change, table_change, write_changed, write_new,
-};
-use crate::dml::batches::update_delete::{ChangedColumns, changed_columns, row_ids, table_rows};
+use crate::dml::batches::insert_batches::insert_in_parts;
+use crate::dml::batches::table_change::{TableChange, before_change, before_insert, end_change, table_change, write_changed, write_new};
+use crate::dml::change_errors::merged_twice;
+use crate::dml::change_kinds::merge_operations;
 use crate::dml::constraints::row_checks::enforce_checks;
 use crate::dml::returning::Written;
 use crate::dml::triggers::firing::chosen;
@@ -36,23 +35,6 @@ enum Step {
     Delete,
     /// The positions of the columns that get values.
     Insert(Vec<usize>),
-}
-
-/// What the clauses do, in the order in which statement triggers fire, and the positions of the columns that any clause sets.
-pub(crate) fn merge_operations(clauses: &[MergeClause]) -> (Vec<Operation>, Vec<usize>) {
-    let (mut done, mut set) = (vec![], vec![]);
-    for clause in clauses {
-        match &clause.action {
-            MergeAction::Insert(_) => done.push(Operation::Insert),
-            MergeAction::Update(assignments) => {
-                done.push(Operation::Update);
-                set.extend_from_slice(&assignments.columns);
-            }
-            MergeAction::Delete => done.push(Operation::Delete),
-            MergeAction::Nothing => {}
-        }
-    }
-    ([Operation::Insert, Operation::Update, Operation::Delete].into_iter().filter(|operation| done.contains(operation)).collect(), set)
 }
 
 /// Runs a MERGE. `whole` is the statement's mode if this is one of its parts.
@@ -175,9 +157,4 @@ struct Merging {
     change: TableChange,
     /// New rows of a partitioned table, which go to their partitions at the end.
     for_partitions: Vec<RecordBatch>,
-}
-
-pub(crate) fn merged_twice() -> SqlError {
-    SqlError::new(sqlstate::CARDINALITY_VIOLATION, "MERGE command cannot affect row a second time")
-        .with_hint("Ensure that not more than one source row matches any one target row.")
 }

@@ -18,9 +18,9 @@ use quire_types::{LockMode, LockName, RowId};
 
 use crate::SqlError;
 use crate::dml::batches::change_locks::{lock_found, lock_or_find_changed};
+use crate::dml::batches::changed_rows::{row_ids, table_rows};
 use crate::dml::batches::found_rows::{Batches, Found, find_rows};
 use crate::dml::batches::table_writer::WriteTarget;
-use crate::dml::batches::update_delete::{row_ids, table_rows};
 use crate::dml::own_queries::{binary, compose};
 use crate::dml::triggers::firing::chosen;
 use crate::planner::statement_context::StatementContext;

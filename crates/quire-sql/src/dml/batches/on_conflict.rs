@@ -21,17 +21,17 @@ use roaring::RoaringTreemap;
 use crate::SqlError;
 use crate::dml::batches::change_locks::lock_found;
 use crate::dml::batches::change_start::{Intent, WriteMode, begin_change};
+use crate::dml::batches::changed_rows;
+use crate::dml::batches::changed_rows::{ChangedColumns, ChangedRows, changed_columns, chosen_numbers, row_ids};
 use crate::dml::batches::conflicting_rows::{Met, meet};
-use crate::dml::batches::table_change::{
-    ChangedRows, TableChange, before_change, before_insert, chosen_numbers, end_change, table_change, write_changed, write_new,
-};
-use crate::dml::batches::update_delete::{self, ChangedColumns, assignments, changed_columns, row_ids};
+use crate::dml::batches::table_change::{TableChange, before_change, before_insert, end_change, table_change, write_changed, write_new};
 use crate::dml::batches::upsert_locks::{UpsertLocks, lock_arbiters};
 use crate::dml::batches::upserted_rows::Upserted;
+use crate::dml::change_kinds::conflict_operations;
 use crate::dml::constraints::exclusions::{excluded_rows, lock_excluded};
-use crate::dml::constraints::foreign_keys::present;
 use crate::dml::constraints::index_keys::unique_keys;
 use crate::dml::constraints::row_checks::enforce_checks;
+use crate::dml::constraints::unique_keys::present;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::locks::row_locks::concurrent;
 use crate::transaction::pending_write::slices;
@@ -73,14 +73,6 @@ impl LateDuplicates {
 struct ConflictUpdate {
     key: Arc<UniqueKey>,
     columns: ChangedColumns,
-}
-
-/// What the clause does to rows, in the order in which statement triggers fire, and the positions of the columns that it sets.
-pub(crate) fn conflict_operations(change: &Change) -> (&'static [Operation], &[usize]) {
-    match assignments(change) {
-        None => (&[Operation::Insert], &[]),
-        Some(set) => (&[Operation::Insert, Operation::Update], &set.columns),
-    }
 }
 
 /// Inserts rows, or does what the clause says about those that conflict. `whole` is the statement's mode if the target is a partition
@@ -285,7 +277,7 @@ async fn update_met(
     if statement.checks.iter().any(|check| check.kind == CheckKind::Conflicting) {
         for batch in Box::pin(meet(cx, statement, rows, key, Met::Rows)).await? {
             let found = batch.columns()[2..2 + table.columns.len()].to_vec();
-            enforce_checks(cx, statement, CheckKind::Conflicting, &update_delete::table_rows(&table.arrow_schema_nullable(), found)?)
+            enforce_checks(cx, statement, CheckKind::Conflicting, &changed_rows::table_rows(&table.arrow_schema_nullable(), found)?)
                 .await?;
         }
     }
@@ -307,7 +299,7 @@ async fn update_met(
     let mode = if change.target().keys.iter().any(is_set) { LockMode::Delete } else { LockMode::Update };
     for batch in found {
         // As in PostgreSQL, also the rows that WHERE refuses are locked.
-        let before = update_delete::table_rows(&table.arrow_schema_nullable(), batch.columns()[2..2 + table.columns.len()].to_vec())?;
+        let before = changed_rows::table_rows(&table.arrow_schema_nullable(), batch.columns()[2..2 + table.columns.len()].to_vec())?;
         lock_found(cx, change.target(), (&row_ids(&batch, 1), &before), mode, transaction).await?;
         for (number, id) in row_ids(&batch, 0).into_iter().zip(row_ids(&batch, 1)) {
             if change.mode().is_row_by_row() && transaction.own().has_deleted(table.id, id) {
@@ -409,7 +401,7 @@ fn change_met(
     // As an UPDATE's query gives it: row id, columns, values.
     let keep: Vec<usize> = (1..2 + width).chain(3 + width..found.num_columns()).collect();
     let found = found.project(&keep).map_err(|e| SqlError::internal(e.to_string()))?;
-    let before = update_delete::table_rows(&table.arrow_schema_nullable(), found.columns()[1..=width].to_vec())?;
+    let before = changed_rows::table_rows(&table.arrow_schema_nullable(), found.columns()[1..=width].to_vec())?;
     Ok(Some((new, ChangedRows { ids, before, after: Some(columns.replaced(&found)?) })))
 }
 

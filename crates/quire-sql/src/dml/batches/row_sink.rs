@@ -7,9 +7,10 @@ use quire_types::TableDef;
 
 use crate::SqlError;
 use crate::dml::batches::functions_beside_writer::check_beside_writer;
-use crate::dml::batches::insert::{finish_write, writer};
 use crate::dml::batches::partition_rows::spread_over_partitions;
 use crate::dml::batches::table_writer::TableWriter;
+use crate::dml::batches::writer_setup::writer;
+use crate::dml::statement_end::finish_write;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use arrow::array::BooleanArray;
 use arrow::compute::{and, not};
 use arrow::record_batch::RecordBatch;
-use quire_error::sqlstate;
 use quire_kit::cancel;
 use quire_table::indexes::unique_key::arrow_error;
 use quire_types::{ConstraintDef, Deferrable, LockMode, TableDef};
@@ -17,13 +16,15 @@ use roaring::RoaringTreemap;
 use crate::SqlError;
 use crate::dml::batches::change_locks::{lock_found, lock_leaving_keys};
 use crate::dml::batches::change_start::{Begun, Intent, RowByRow, WriteMode};
-use crate::dml::batches::changed_partitions::insert_in_parts;
+use crate::dml::batches::changed_rows::{ChangedRows, chosen_numbers};
 use crate::dml::batches::functions_beside_writer::check_beside_writer;
-use crate::dml::batches::insert::{finish_write, writer};
+use crate::dml::batches::insert_batches::insert_in_parts;
 use crate::dml::batches::partition_rows::as_rows_of;
 use crate::dml::batches::table_writer::{TableWriter, WriteTarget};
+use crate::dml::batches::writer_setup::writer;
+use crate::dml::change_errors::{in_use, modified_by_trigger};
 use crate::dml::generated_columns::stored_positions;
-use crate::dml::statement_end::{UncheckedKeys, end_foreign_keys, end_triggers, end_unique_keys};
+use crate::dml::statement_end::{UncheckedKeys, end_foreign_keys, end_triggers, end_unique_keys, finish_write};
 use crate::dml::triggers::firing::{Triggers, before_rows, chosen};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::row_events::Operation;
@@ -42,31 +43,6 @@ pub(crate) struct TableChange {
     unchecked_keys: UncheckedKeys,
     /// The statement locks rows as it finds them. Otherwise they are locked before their triggers fire.
     pub(crate) locks_as_found: bool,
-}
-
-/// Rows that a statement is about to delete or replace.
-pub(crate) struct ChangedRows {
-    /// The ids by which the statement's query found the rows.
-    pub(crate) ids: Vec<u64>,
-    pub(crate) before: RecordBatch,
-    /// `None` for a deletion.
-    pub(crate) after: Option<RecordBatch>,
-}
-
-impl ChangedRows {
-    fn operation(&self) -> Operation {
-        if self.after.is_some() { Operation::Update } else { Operation::Delete }
-    }
-
-    fn chosen(&self, wanted: &BooleanArray) -> Result<ChangedRows, SqlError> {
-        let after = self.after.as_ref().map(|rows| chosen(rows, wanted)).transpose()?;
-        Ok(ChangedRows { ids: chosen_numbers(&self.ids, wanted), before: chosen(&self.before, wanted)?, after })
-    }
-}
-
-/// The numbers that belong to the wanted rows.
-pub(crate) fn chosen_numbers(numbers: &[u64], wanted: &BooleanArray) -> Vec<u64> {
-    numbers.iter().zip(wanted).filter(|(_, wanted)| *wanted == Some(true)).map(|(number, _)| *number).collect()
 }
 
 impl TableChange {
@@ -382,19 +358,4 @@ pub(crate) async fn end_change(
 fn replace_true(mask: &BooleanArray, values: &BooleanArray, other: bool) -> BooleanArray {
     let mut values = values.iter();
     mask.iter().map(|chosen| if chosen == Some(true) { values.next().flatten() } else { Some(other) }).collect()
-}
-
-pub(crate) fn modified_by_trigger(verb: &str) -> SqlError {
-    SqlError::new(
-        sqlstate::TRIGGERED_DATA_CHANGE_VIOLATION,
-        format!("tuple to be {verb} was already modified by an operation triggered by the current command"),
-    )
-    .with_hint("Consider using an AFTER trigger instead of a BEFORE trigger to propagate changes to other rows.")
-}
-
-pub(crate) fn in_use(command: &str, table: &TableDef) -> SqlError {
-    SqlError::new(
-        sqlstate::OBJECT_IN_USE,
-        format!("cannot {command} \"{}\" because it is being used by active queries in this session", table.name),
-    )
 }

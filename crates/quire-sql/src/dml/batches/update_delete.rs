@@ -2,25 +2,23 @@
 
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, AsArray, BooleanArray};
-use arrow::datatypes::{Int64Type, SchemaRef};
+use arrow::array::BooleanArray;
 use arrow::record_batch::RecordBatch;
 use futures::StreamExt;
-use quire_binder::tree::{Action, Assignments, Change, CheckKind, Source};
+use quire_binder::tree::{Change, CheckKind, Source};
 use quire_table::execution::errors::datafusion_error;
-use quire_types::{LockMode, TableDef};
-use quire_values::TimeContext;
+use quire_types::LockMode;
 
 use crate::SqlError;
 use crate::dml::batches::change_queries::joined_columns;
 use crate::dml::batches::change_start::{Intent, WriteMode, begin_change};
+use crate::dml::batches::changed_rows::{ChangedRows, changed_columns, row_ids, table_rows};
 use crate::dml::batches::changed_views::change_instead;
 use crate::dml::batches::found_rows::{Batches, Found, find_rows};
 use crate::dml::batches::newer_versions::{NewerVersions, find_newer_versions, lock_batch};
-use crate::dml::batches::table_change::{ChangedRows, TableChange, before_change, end_change, table_change, write_changed};
-use crate::dml::batches::table_writer::same;
+use crate::dml::batches::table_change::{TableChange, before_change, end_change, table_change, write_changed};
+use crate::dml::change_kinds::assignments;
 use crate::dml::constraints::row_checks::enforce_checks;
-use crate::dml::generated_columns::{StoredColumns, stored_columns};
 use crate::dml::returning::{Written, with_joined};
 use crate::dml::triggers::firing::chosen;
 use crate::planner::statement_context::StatementContext;
@@ -106,78 +104,8 @@ async fn change_found(
     Ok(Written { rows: shown, ..Written::rows(what, count) })
 }
 
-/// How an UPDATE that sets these columns makes a row's new version.
-pub(crate) fn changed_columns(cx: &StatementContext, table: &Arc<TableDef>, set: &[usize]) -> Result<ChangedColumns, SqlError> {
-    let schema = table.arrow_schema_nullable();
-    Ok(ChangedColumns { table: table.clone(), schema, set: set.to_vec(), stored: stored_columns(cx, table)?, home: cx.statement_home() })
-}
-
-/// The SET of an UPDATE or of ON CONFLICT.
-pub(super) fn assignments(change: &Change) -> Option<&Assignments> {
-    match &change.action {
-        Action::Update(set) => Some(set),
-        Action::Insert(_, Some(conflict)) => conflict.update.as_ref().map(|update| &update.set),
-        _ => None,
-    }
-}
-
 /// The found rows that the statement has not changed yet. A join may find a row several times: as in Postgres, one of the matches counts.
 fn taken(found: &RecordBatch, operation: Operation, change: &mut TableChange, transaction: &Transaction) -> Result<RecordBatch, SqlError> {
     let first = row_ids(found, 0).into_iter().map(|id| change.take(id, operation, transaction).map(Some));
     chosen(found, &first.collect::<Result<BooleanArray, _>>()?)
-}
-
-/// A column of row ids, or of other numbers that are not negative.
-pub(crate) fn row_ids(found: &RecordBatch, column: usize) -> Vec<u64> {
-    found.column(column).as_primitive::<Int64Type>().values().iter().map(|id| *id as u64).collect()
-}
-
-/// New versions of rows.
-pub(crate) struct ChangedColumns {
-    table: Arc<TableDef>,
-    schema: SchemaRef,
-    /// Positions of the columns that are set.
-    set: Vec<usize>,
-    /// Columns that are computed from the others.
-    stored: StoredColumns,
-    home: TimeContext<'static>,
-}
-
-impl ChangedColumns {
-    /// Positions of the columns that are set.
-    pub(crate) fn set(&self) -> &[usize] {
-        &self.set
-    }
-
-    /// Whether the new values leave every unique key of the found rows as it is.
-    fn keeps_keys(&self, found: &RecordBatch) -> Result<bool, SqlError> {
-        let table = &self.table;
-        let is_unique = |position: usize| table.unique_keys().any(|(.., columns)| columns.contains(&table.columns[position].id));
-        for (i, position) in self.set.iter().enumerate().filter(|(_, position)| is_unique(**position)) {
-            let (old, new) = (found.column(1 + position), found.column(1 + table.columns.len() + i));
-            // A value that does not cast is told so when it is assigned.
-            if !arrow::compute::cast(new, old.data_type()).is_ok_and(|new| same(old, &new)) {
-                return Ok(false);
-            }
-        }
-        Ok(true)
-    }
-
-    /// The table's rows with new values in the columns that are set. `found` is what [`crate::dml::batches::change_queries::change_query`] gave.
-    pub(crate) fn replaced(&self, found: &RecordBatch) -> Result<RecordBatch, SqlError> {
-        let table = &self.table;
-        let mut columns: Vec<ArrayRef> = found.columns()[1..=table.columns.len()].to_vec();
-        let schema = found.schema();
-        for (i, &position) in self.set.iter().enumerate() {
-            let at = 1 + table.columns.len() + i;
-            let (value, column) = (found.column(at).clone(), &table.columns[position]);
-            columns[position] = quire_values::coerce(value, schema.field(at), column, &table.name, &self.home)?;
-        }
-        self.stored.fill(table_rows(&self.schema, columns)?)
-    }
-}
-
-/// Rows of a table, under its nullable schema.
-pub(crate) fn table_rows(schema: &SchemaRef, columns: Vec<ArrayRef>) -> Result<RecordBatch, SqlError> {
-    RecordBatch::try_new(schema.clone(), columns).map_err(|e| SqlError::internal(e.to_string()))
 }

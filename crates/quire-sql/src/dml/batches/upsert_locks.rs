@@ -11,7 +11,7 @@ use quire_types::{LockMode, LockName, TableDef};
 use roaring::RoaringTreemap;
 
 use crate::SqlError;
-use crate::dml::constraints::foreign_keys::present;
+use crate::dml::constraints::unique_keys::present;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::locks::key_locks::{KeyValues, key_names};
 use crate::transaction::locks::row_locks::row_key;

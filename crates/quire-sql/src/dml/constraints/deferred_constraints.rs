@@ -12,22 +12,18 @@ use arrow::compute::{concat_batches, filter_record_batch};
 use arrow::record_batch::RecordBatch;
 use quire_client::{IfLocked, WantedLock};
 use quire_error::sqlstate;
-use quire_syntax::identifiers::split;
 use quire_table::indexes::unique_key::arrow_error;
-use quire_types::{Catalog, ConstraintKind, Deferrable, LockMode, TableDef};
-use sqlparser::ast::ObjectName;
+use quire_types::{ConstraintKind, LockMode, TableDef};
 
 use crate::SqlError;
-use crate::base::builtin::TEMP_SCHEMA;
 use crate::dml::constraints::exclusions::exclude_waiting;
 use crate::dml::constraints::foreign_keys::{kept_keys, parent_key, pointing_row, points_nowhere, referenced_table, refuse_referenced};
-use crate::dml::constraints::index_keys::unique_keys;
 use crate::dml::constraints::key_effects::distinct;
-use crate::dml::response::Response;
+use crate::dml::constraints::unique_keys::check_distinct;
 use crate::dml::triggers::firing::fire_deferred;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::deferred_checks::{Key, Waiting};
-use crate::transaction::locks::key_locks::{KEY_LOCKS_MAX, KeyValues, key_names};
+use crate::transaction::locks::key_locks::{KEY_LOCKS_MAX, key_names};
 use crate::transaction::state::Transaction;
 
 /// To check more keys takes longer than a round trip for their locks.
@@ -137,92 +133,4 @@ pub(crate) async fn check_settled(cx: &mut StatementContext, table: &Arc<TableDe
         }
     }
     Ok(())
-}
-
-/// No two rows have one of the keys that new rows have; 23505.
-pub(crate) async fn check_distinct(
-    cx: &mut StatementContext,
-    table: &Arc<TableDef>,
-    name: &str,
-    keys: &[RecordBatch],
-    transaction: &mut Transaction,
-) -> Result<(), SqlError> {
-    let Some(key) = unique_keys(cx, table)?.into_iter().find(|key| key.name == name) else { return Ok(()) };
-    let Some(first) = keys.first() else { return Ok(()) };
-    let keys = key.distinct(&concat_batches(&first.schema(), keys).map_err(arrow_error)?)?;
-    let source = cx.engine.source.as_ref();
-    let wanted = KeyValues { key: &key, values: keys.clone(), modes: &[LockMode::Insert] };
-    transaction.scope().lock_values(table, &[wanted], KEY_LOCKS_MAX, source).await?;
-    let rows = transaction.key_rows(table, source).await?;
-    let counts = key.counted(&keys, &rows, source, 2).await?;
-    if let Some(row) = counts.iter().position(|count| *count > 1) {
-        if let Some(reads) = transaction.scope().reads_of(table.id) {
-            // The transaction may go on from a savepoint, and knows now that a row has the key.
-            reads.note_whole();
-        }
-        return Err(key.violation(table, key.describe(table, &keys, row, &cx.statement_home())));
-    }
-    if table.schema == TEMP_SCHEMA {
-        return Ok(());
-    }
-    transaction.write("INSERT", table.id, table.version)?.claim_keys(&key, &keys, rows.lsn)
-}
-
-/// SET CONSTRAINTS … DEFERRED, or IMMEDIATE, which makes up for the checks.
-pub(crate) async fn set_constraints(
-    cx: &mut StatementContext,
-    names: Option<&[ObjectName]>,
-    deferred: bool,
-    transaction: &mut Transaction,
-) -> Result<Response, SqlError> {
-    let keys = match names {
-        None => None,
-        Some(names) => {
-            let path = cx.search_path();
-            let mut keys = vec![];
-            for name in names {
-                keys.extend(constraints_named(transaction.catalog(), &path, name)?);
-            }
-            Some(keys)
-        }
-    };
-    transaction.deferred.set(keys.as_deref(), deferred);
-    if !deferred {
-        Box::pin(check_deferred(cx, keys.as_deref(), transaction)).await?;
-    }
-    Ok(Response::Complete("SET CONSTRAINTS".into()))
-}
-
-/// The constraints of that name in the first schema that has some.
-fn constraints_named(catalog: &Catalog, path: &[String], name: &ObjectName) -> Result<Vec<Key>, SqlError> {
-    let (schema, name) = split(name)?;
-    let schemas = match schema {
-        Some(schema) => vec![schema],
-        None => catalog.schemas.get(&TEMP_SCHEMA).map(|temp| temp.name.clone()).into_iter().chain(path.iter().cloned()).collect(),
-    };
-    let not_deferrable = || SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("constraint \"{name}\" is not deferrable"));
-    for schema in schemas.iter().filter_map(|schema| catalog.schema_by_name(schema)) {
-        let mut found = vec![];
-        for table in catalog.tables.values().filter(|table| table.schema == schema.id) {
-            let Some(constraint) = table.constraints.iter().find(|c| c.is_constraint() && c.name == name) else { continue };
-            if constraint.deferrable == Deferrable::Not {
-                return Err(not_deferrable());
-            }
-            found.push((table.id, name.clone()));
-        }
-        for trigger in catalog.triggers.values().filter(|trigger| trigger.name == name) {
-            let Some((deferrable, _)) = trigger.constraint else { continue };
-            if catalog.tables.get(&trigger.table).is_none_or(|table| table.schema != schema.id) {
-                continue;
-            }
-            if deferrable == Deferrable::Not {
-                return Err(not_deferrable());
-            }
-            found.push((trigger.table, name.clone()));
-        }
-        if !found.is_empty() {
-            return Ok(found);
-        }
-    }
-    Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("constraint \"{name}\" does not exist")))
 }

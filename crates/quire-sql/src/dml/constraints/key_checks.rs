@@ -13,7 +13,7 @@ use quire_types::{LockMode, LockName, Outcome, RowId};
 use crate::SqlError;
 use crate::base::errors::outcome_error;
 use crate::dml::batches::change_locks::LEAVING_LOCKS_MAX;
-use crate::dml::constraints::deferred_constraints::check_distinct;
+use crate::dml::constraints::unique_keys::check_distinct;
 use crate::dml::rows::prepared_table::PreparedTable;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::locks::key_locks::KEY_LOCKS_MAX;

@@ -10,4 +10,7 @@ pub(crate) mod key_checks;
 pub(crate) mod key_effects;
 pub(crate) mod rechecks;
 pub(crate) mod referencing_rows;
+pub(super) mod referential_actions;
 pub(crate) mod row_checks;
+pub(crate) mod set_constraints;
+pub(super) mod unique_keys;

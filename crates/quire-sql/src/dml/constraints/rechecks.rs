@@ -12,10 +12,11 @@ use quire_types::{LockMode, LockName, Lsn, RowId, TableDef};
 
 use crate::SqlError;
 use crate::base::errors::client_error;
+use crate::dml::batches::changed_rows::table_rows;
 use crate::dml::batches::newer_versions::is_newer;
-use crate::dml::batches::update_delete::table_rows;
-use crate::dml::constraints::deferred_constraints::{check_distinct, check_waiting};
+use crate::dml::constraints::deferred_constraints::check_waiting;
 use crate::dml::constraints::index_keys::unique_keys;
+use crate::dml::constraints::unique_keys::check_distinct;
 use crate::dml::own_queries::{compose, id_and_columns, own_rows, select};
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;

@@ -13,14 +13,11 @@ use quire_types::{Catalog, Collation, ColumnId, ConstraintKind, ReferentialActio
 
 use crate::SqlError;
 use crate::base::row_value::RowValue;
-use crate::dml::batches::found_rows::Found;
-use crate::dml::batches::update_delete::{change_rows, row_ids};
+use crate::dml::batches::changed_rows::row_ids;
 use crate::dml::own_queries::{
     batch_of, binary, columns_of, compose, equality_key, exists, from_item, new_columns, numbered, numbered_rows, own_rows, redirecting,
     select, stage, stored_rows,
 };
-use crate::dml::rows::row_change::RowChange;
-use crate::dml::rows::row_run::Ran;
 use crate::dml::table_cache::prepared_for;
 use crate::planner::statement_context::StatementContext;
 use crate::program::prepared_query::{Inputs, PreparedQuery, STAGED};
@@ -31,7 +28,7 @@ use crate::transaction::state::Transaction;
 const LISTED_MAX: usize = 1000;
 
 /// For so many keys a query or an action is prepared once.
-const PREPARED_KEYS_MAX: usize = 64;
+pub(super) const PREPARED_KEYS_MAX: usize = 64;
 
 /// What a foreign key does when referenced keys go.
 #[derive(Debug)]
@@ -102,32 +99,6 @@ pub(super) async fn first_referenced(cx: &mut StatementContext, mut keys: Staged
     }
     let query = compose(cx, |binder| keys.referenced(binder))?;
     Ok(Box::pin(cx.first_row(query)).await?.map(|found| row_ids(&found, 0)[0] as usize))
-}
-
-/// Runs a foreign key's action for the rows that reference the staged keys.
-pub(super) async fn run_action(
-    cx: &mut StatementContext,
-    mut keys: StagedKeys,
-    action: &KeyAction,
-    transaction: &mut Transaction,
-) -> Result<(), SqlError> {
-    let (mut found, _pin) = (Found::Nothing, transaction.pin_ids(Some(keys.child.id)));
-    if let Some(listed) = keys.listed.take_if(|listed| listed.num_rows() <= PREPARED_KEYS_MAX) {
-        let prepared = prepared_for(cx, &keys.child, &format!("{} {action:?}", keys.shape()), || {
-            let mut change = compose(cx, |binder| keys.action(binder, action))?;
-            change.walk_mut(&mut redirecting(&Source::Ephemeral(keys.rows.number), &Source::Ephemeral(STAGED)));
-            Ok(RowChange::new(cx, &change))
-        })?;
-        if let Some(change) = prepared.as_ref() {
-            match Box::pin(change.run(cx, transaction, Inputs { parameters: &[], rows_max: None, staged: &[&keys.batches] })).await? {
-                Ran::Done(..) => return Ok(()),
-                Ran::Left(left) => found = left,
-            }
-        }
-        keys.listed = Some(listed);
-    }
-    let change = Arc::new(compose(cx, |binder| keys.action(binder, action))?);
-    Box::pin(change_rows(cx, change, found, None, transaction)).await.map(drop)
 }
 
 impl StagedKeys {

@@ -10,10 +10,8 @@ use quire_binder::tree::{Action, Change, Column, Expr, ExprKind, HiddenColumn, I
 use quire_types::Deferrable;
 
 use crate::dml::batches::change_queries::{change_query, joined_columns, merged_values};
-use crate::dml::batches::changed_partitions::has_parts;
 use crate::dml::batches::found_rows::stored_types;
-use crate::dml::batches::merge::merge_operations;
-use crate::dml::batches::on_conflict::conflict_operations;
+use crate::dml::change_kinds::{has_parts, operations_of};
 use crate::dml::own_queries::{spelled_out, unnamed_column};
 use crate::dml::row_expressions::{Computed, compile_over};
 use crate::dml::rows::prepared_table::{PreparedTable, prepared_table};
@@ -252,19 +250,6 @@ fn returned(cx: &StatementContext, change: &Change, values: &[Expr]) -> Option<(
     let (joined, xmax) = (joined_columns(change), [unnamed_column(HiddenColumn::Xmax.id(change.target.id), Type::INT8)]);
     let columns = [change.target.columns.as_slice(), &joined, &xmax].concat();
     Some((values.iter().map(|value| over_target(cx, change, value, &columns)).collect::<Option<_>>()?, joined.len()))
-}
-
-/// What a change does to rows, and the positions of the columns that it sets.
-pub(super) fn operations_of(change: &Change) -> (Vec<Operation>, Vec<usize>) {
-    match &change.action {
-        Action::Insert(..) => {
-            let (operations, set) = conflict_operations(change);
-            (operations.to_vec(), set.to_vec())
-        }
-        Action::Update(set) => (vec![Operation::Update], set.columns.clone()),
-        Action::Delete => (vec![Operation::Delete], vec![]),
-        Action::Merge(clauses) => merge_operations(clauses),
-    }
 }
 
 fn steps_of(change: &Change) -> Vec<(Step, Range<usize>)> {

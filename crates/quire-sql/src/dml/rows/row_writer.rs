@@ -11,14 +11,14 @@ use smallvec::SmallVec;
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::row_value::RowValue;
-use crate::dml::batches::table_change::in_use;
 use crate::dml::batches::table_writer::check_places;
-use crate::dml::batches::update_delete::table_rows;
 use crate::dml::constraints::key_checks::KeyChecks;
 use crate::dml::rows::prepared_table::{PreparedTable, Reference, differs};
 use crate::dml::triggers::firing::{Triggers, before_each};
 use crate::planner::statement_context::StatementContext;
 
+use crate::dml::batches::changed_rows::table_rows;
+use crate::dml::change_errors::in_use;
 use crate::dml::statement_end::{end_foreign_keys, end_triggers};
 use crate::transaction::pending_write::PILED_BYTES_MAX;
 use crate::transaction::pinned_ids::IdPin;

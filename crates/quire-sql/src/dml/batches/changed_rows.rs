@@ -1,0 +1,102 @@
+//! Batches of rows that a statement updates or deletes: their ids, their old values and their new values.
+
+use std::sync::Arc;
+
+use arrow::array::{ArrayRef, AsArray, BooleanArray};
+use arrow::datatypes::{Int64Type, SchemaRef};
+use arrow::record_batch::RecordBatch;
+use quire_types::TableDef;
+use quire_values::TimeContext;
+
+use crate::SqlError;
+use crate::dml::batches::table_writer::same;
+use crate::dml::generated_columns::{StoredColumns, stored_columns};
+use crate::dml::triggers::firing::chosen;
+use crate::planner::statement_context::StatementContext;
+use crate::transaction::row_events::Operation;
+
+/// Rows that a statement is about to delete or replace.
+pub(crate) struct ChangedRows {
+    /// The ids by which the statement's query found the rows.
+    pub(crate) ids: Vec<u64>,
+    pub(crate) before: RecordBatch,
+    /// `None` for a deletion.
+    pub(crate) after: Option<RecordBatch>,
+}
+
+impl ChangedRows {
+    fn operation(&self) -> Operation {
+        if self.after.is_some() { Operation::Update } else { Operation::Delete }
+    }
+
+    fn chosen(&self, wanted: &BooleanArray) -> Result<ChangedRows, SqlError> {
+        let after = self.after.as_ref().map(|rows| chosen(rows, wanted)).transpose()?;
+        Ok(ChangedRows { ids: chosen_numbers(&self.ids, wanted), before: chosen(&self.before, wanted)?, after })
+    }
+}
+
+/// The numbers that belong to the wanted rows.
+pub(crate) fn chosen_numbers(numbers: &[u64], wanted: &BooleanArray) -> Vec<u64> {
+    numbers.iter().zip(wanted).filter(|(_, wanted)| *wanted == Some(true)).map(|(number, _)| *number).collect()
+}
+
+/// How an UPDATE that sets these columns makes a row's new version.
+pub(crate) fn changed_columns(cx: &StatementContext, table: &Arc<TableDef>, set: &[usize]) -> Result<ChangedColumns, SqlError> {
+    let schema = table.arrow_schema_nullable();
+    Ok(ChangedColumns { table: table.clone(), schema, set: set.to_vec(), stored: stored_columns(cx, table)?, home: cx.statement_home() })
+}
+
+/// A column of row ids, or of other numbers that are not negative.
+pub(crate) fn row_ids(found: &RecordBatch, column: usize) -> Vec<u64> {
+    found.column(column).as_primitive::<Int64Type>().values().iter().map(|id| *id as u64).collect()
+}
+
+/// New versions of rows.
+pub(crate) struct ChangedColumns {
+    table: Arc<TableDef>,
+    schema: SchemaRef,
+    /// Positions of the columns that are set.
+    set: Vec<usize>,
+    /// Columns that are computed from the others.
+    stored: StoredColumns,
+    home: TimeContext<'static>,
+}
+
+impl ChangedColumns {
+    /// Positions of the columns that are set.
+    pub(crate) fn set(&self) -> &[usize] {
+        &self.set
+    }
+
+    /// Whether the new values leave every unique key of the found rows as it is.
+    fn keeps_keys(&self, found: &RecordBatch) -> Result<bool, SqlError> {
+        let table = &self.table;
+        let is_unique = |position: usize| table.unique_keys().any(|(.., columns)| columns.contains(&table.columns[position].id));
+        for (i, position) in self.set.iter().enumerate().filter(|(_, position)| is_unique(**position)) {
+            let (old, new) = (found.column(1 + position), found.column(1 + table.columns.len() + i));
+            // A value that does not cast is told so when it is assigned.
+            if !arrow::compute::cast(new, old.data_type()).is_ok_and(|new| same(old, &new)) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// The table's rows with new values in the columns that are set. `found` is what [`crate::dml::batches::change_queries::change_query`] gave.
+    pub(crate) fn replaced(&self, found: &RecordBatch) -> Result<RecordBatch, SqlError> {
+        let table = &self.table;
+        let mut columns: Vec<ArrayRef> = found.columns()[1..=table.columns.len()].to_vec();
+        let schema = found.schema();
+        for (i, &position) in self.set.iter().enumerate() {
+            let at = 1 + table.columns.len() + i;
+            let (value, column) = (found.column(at).clone(), &table.columns[position]);
+            columns[position] = quire_values::coerce(value, schema.field(at), column, &table.name, &self.home)?;
+        }
+        self.stored.fill(table_rows(&self.schema, columns)?)
+    }
+}
+
+/// Rows of a table, under its nullable schema.
+pub(crate) fn table_rows(schema: &SchemaRef, columns: Vec<ArrayRef>) -> Result<RecordBatch, SqlError> {
+    RecordBatch::try_new(schema.clone(), columns).map_err(|e| SqlError::internal(e.to_string()))
+}

@@ -1,0 +1,168 @@
+//! Inserts complete rows into a table, into the partitions of a table, or through the INSTEAD OF triggers of a view.
+
+use std::sync::Arc;
+
+use arrow::array::UInt32Array;
+use arrow::compute::concat_batches;
+use arrow::record_batch::RecordBatch;
+use quire_binder::tree::{Change, CheckKind};
+use quire_types::TableDef;
+
+use crate::SqlError;
+use crate::dml::batches::change_start::{Begun, Intent, WriteMode, begin_change};
+use crate::dml::batches::changed_views::insert_instead;
+use crate::dml::batches::partition_rows::{Spread, as_rows_of, spread_over_partitions};
+use crate::dml::batches::table_change::{before_insert, end_change, table_change, write_new};
+use crate::dml::batches::upserted_rows::by_numbers;
+use crate::dml::constraints::row_checks::enforce_checks;
+use crate::dml::statement_end::{begin_parts, end_parts, end_triggers};
+use crate::planner::statement_context::StatementContext;
+use crate::transaction::pending_write::slices;
+use crate::transaction::state::Transaction;
+
+/// Writes rows; gives them as triggers have left them. They have to pass the policies of `checked` in that form.
+pub(crate) async fn insert_batches(
+    cx: &mut StatementContext,
+    table: &Arc<TableDef>,
+    batches: Vec<RecordBatch>,
+    what: &'static str,
+    checked: Option<&Change>,
+    transaction: &mut Transaction,
+) -> Result<Vec<RecordBatch>, SqlError> {
+    if transaction.catalog().views.contains_key(&table.id) {
+        return Box::pin(insert_instead(cx, table, batches, transaction)).await;
+    }
+    if table.is_partitioned() {
+        return Box::pin(insert_partitioned(cx, table, batches, what, checked, transaction)).await;
+    }
+    let intent = Intent::to_insert(what, table);
+    let begun = begin_change(cx, &intent, None, transaction).await?;
+    insert_rows(cx, &intent, begun, batches, checked, transaction).await
+}
+
+/// Writes rows to a table that holds them itself; gives them as triggers have left them.
+pub(crate) async fn insert_rows(
+    cx: &mut StatementContext,
+    intent: &Intent<'_>,
+    begun: Begun,
+    batches: Vec<RecordBatch>,
+    checked: Option<&Change>,
+    transaction: &mut Transaction,
+) -> Result<Vec<RecordBatch>, SqlError> {
+    let mut change = table_change(cx, intent, begun, transaction).await?;
+    let mut written = vec![];
+    for batch in batches {
+        for rows in slices(batch, change.rows_at_once()) {
+            let (rows, _) = before_insert(cx, &change, rows, transaction).await?;
+            if let Some(statement) = checked {
+                let of_target = as_rows_of(&rows, intent.table, &statement.table())?;
+                enforce_checks(cx, statement, CheckKind::Inserted, &of_target).await?;
+            }
+            write_new(cx, &mut change, &rows, transaction).await?;
+            written.push(rows);
+        }
+    }
+    end_change(cx, change, intent.operations, transaction).await?;
+    Ok(written)
+}
+
+/// Rows that were written to a partition, as the table above has them, and which of the given ones they are.
+type WrittenPart = (RecordBatch, UInt32Array);
+
+/// An INSERT or a COPY into a partitioned table; gives the rows as they were written, in their order.
+pub(crate) async fn insert_partitioned(
+    cx: &mut StatementContext,
+    table: &Arc<TableDef>,
+    batches: Vec<RecordBatch>,
+    what: &'static str,
+    checked: Option<&Change>,
+    transaction: &mut Transaction,
+) -> Result<Vec<RecordBatch>, SqlError> {
+    let spread = all_spread(cx, table, batches, transaction)?;
+    let parts: Vec<_> = spread.iter().map(|spread| spread.table.clone()).collect();
+    let intent = Intent { parts: &parts, ..Intent::to_insert(what, table) };
+    let Begun { triggers, mode } = begin_change(cx, &intent, None, transaction).await?;
+    let statement = begin_parts(cx);
+    let written = insert_spread(cx, table, spread, (what, &mode), checked, transaction).await?;
+    end_triggers(cx, triggers, intent.operations, transaction).await?;
+    end_parts(cx, statement, transaction).await?;
+    Ok(written)
+}
+
+/// Inserts rows of a partitioned table for a statement that has begun: those that a MERGE adds, and those that move.
+pub(crate) async fn insert_in_parts(
+    cx: &mut StatementContext,
+    table: &Arc<TableDef>,
+    batches: Vec<RecordBatch>,
+    statement: (&'static str, &WriteMode),
+    checked: Option<&Change>,
+    transaction: &mut Transaction,
+) -> Result<Vec<RecordBatch>, SqlError> {
+    let spread = all_spread(cx, table, batches, transaction)?;
+    insert_spread(cx, table, spread, statement, checked, transaction).await
+}
+
+async fn insert_spread(
+    cx: &mut StatementContext,
+    table: &Arc<TableDef>,
+    spread: Vec<Spread>,
+    (what, mode): (&'static str, &WriteMode),
+    checked: Option<&Change>,
+    transaction: &mut Transaction,
+) -> Result<Vec<RecordBatch>, SqlError> {
+    let mut written = vec![];
+    for Spread { table: part, rows, places } in in_write_order(spread, mode) {
+        let intent = Intent::to_insert(what, &part);
+        let begun = begin_change(cx, &intent, Some(mode.clone()), transaction).await?;
+        let rows = Box::pin(insert_rows(cx, &intent, begun, vec![rows], checked, transaction)).await?;
+        written.push((shown(&rows, &part, table)?, places));
+    }
+    in_their_order(table, written)
+}
+
+pub(super) fn all_spread(
+    cx: &StatementContext,
+    table: &Arc<TableDef>,
+    batches: Vec<RecordBatch>,
+    transaction: &Transaction,
+) -> Result<Vec<Spread>, SqlError> {
+    let rows = concat_batches(&table.arrow_schema_nullable(), &batches).map_err(internal)?;
+    spread_over_partitions(cx, table, &rows, transaction.catalog())
+}
+
+/// The rows of partitions in the order in which they are written. Row by row that is the order in which they were given, so each run of
+/// consecutive rows is a part of its own.
+pub(super) fn in_write_order(spread: Vec<Spread>, mode: &WriteMode) -> Vec<Spread> {
+    if !mode.is_row_by_row() {
+        return spread;
+    }
+    let mut runs = vec![];
+    for Spread { table, rows, places } in spread {
+        let mut first = 0;
+        for run in places.values().chunk_by(|one, next| one + 1 == *next) {
+            runs.push(Spread { table: table.clone(), rows: rows.slice(first, run.len()), places: places.slice(first, run.len()) });
+            first += run.len();
+        }
+    }
+    runs.sort_by_key(|run| run.places.value(0));
+    runs
+}
+
+pub(super) fn shown(rows: &[RecordBatch], part: &TableDef, table: &TableDef) -> Result<RecordBatch, SqlError> {
+    let schema = part.arrow_schema_nullable();
+    as_rows_of(&concat_batches(&schema, rows).map_err(internal)?, part, table)
+}
+
+/// All that was written, as one table has it: in the order in which it was given, where no row was left out.
+fn in_their_order(table: &TableDef, parts: Vec<WrittenPart>) -> Result<Vec<RecordBatch>, SqlError> {
+    let is_whole = parts.iter().all(|(rows, places)| rows.num_rows() == places.len());
+    let rows: Vec<RecordBatch> = parts.iter().map(|(rows, _)| rows.clone()).collect();
+    if !is_whole {
+        return Ok(rows);
+    }
+    by_numbers(table, rows, parts.iter().flat_map(|(_, places)| places.values().iter().copied().map(u64::from)))
+}
+
+fn internal(error: arrow::error::ArrowError) -> SqlError {
+    SqlError::internal(error.to_string())
+}

@@ -1,0 +1,78 @@
+//! Opens a `TableWriter` with the table's keys and compiled constraints.
+
+use std::sync::Arc;
+
+use quire_binder::{Clause, Type};
+use quire_table::execution::errors::scan_error;
+use quire_table::permits::Purpose;
+use quire_types::{ConstraintKind, LockMode, TableDef};
+
+use crate::SqlError;
+use crate::dml::batches::partition_rows::places;
+use crate::dml::batches::table_writer::{Check, Checks, TableWriter, WriteTarget};
+use crate::dml::constraints::index_keys::unique_keys;
+use crate::dml::constraints::key_effects::KeyEffects;
+use crate::dml::triggers::firing::replicates;
+use crate::lower::definitions::bind_over;
+use crate::lower::domain_checks::DomainChecks;
+use crate::planner::statement_context::StatementContext;
+use crate::transaction::pending_write::PendingWrite;
+use crate::transaction::state::Transaction;
+
+/// A writer that begins with what the transaction has already written to the table.
+pub(crate) async fn writer(
+    cx: &StatementContext,
+    table: &Arc<TableDef>,
+    what: &str,
+    transaction: &mut Transaction,
+) -> Result<TableWriter, SqlError> {
+    let permit = cx.cell.permits.table(table, Purpose::Write, transaction.catalog())?;
+    let scope = transaction.scope();
+    if scope.is_shared(table.id) {
+        transaction.check_writable(what)?;
+        scope.lock_table(table.id, LockMode::RowExclusive).await?;
+    }
+    let committed = cx.engine.source.rows(transaction.view(), permit).await.map_err(scan_error)?;
+    let target = WriteTarget {
+        table: table.clone(),
+        checks: compile_checks(cx, table)?,
+        keys: Arc::new(unique_keys(cx, table)?),
+        forms: cx.run_forms(table)?,
+        committed,
+        scope: scope.without_own_rows(),
+        client: cx.engine.client.clone(),
+        source: cx.engine.source.clone(),
+        held_rows: cx.engine.held_rows.clone(),
+        reads: cx.cell.get().reads_of(table.id),
+        home: cx.statement_home(),
+    };
+    let write: PendingWrite = transaction.write(what, table.id, table.version)?.clone();
+    let mut effects = KeyEffects::of(table, cx.engine.references.to(table.id, transaction.catalog()), &cx.cell)?;
+    if !effects.is_empty() && replicates(cx) {
+        effects = KeyEffects { excluding: effects.excluding, ..KeyEffects::default() };
+    }
+    let writer = TableWriter::new(Arc::new(target), write).with_effects(effects);
+    Ok(writer.leaving(|constraint| transaction.deferred.is_deferred(table.id, constraint)))
+}
+
+/// The table's CHECK constraints, its columns' domains and its partition bounds, ready to evaluate.
+pub(crate) fn compile_checks(cx: &StatementContext, table: &TableDef) -> Result<Checks, SqlError> {
+    let places = if table.is_partition() { places(cx, table, &cx.cell.catalog())? } else { vec![] };
+    let (state, mut domains, mut constraints) = (cx.context.state_ref(), vec![], vec![]);
+    for (position, column) in table.columns.iter().enumerate() {
+        if column.domain.or(column.ty.element().unwrap_or(column.ty).of_user()).is_some() {
+            let checks = DomainChecks::of(&state.read(), &cx.cell, Type::of_column(column, &cx.cell.catalog()))?;
+            domains.extend((!checks.is_empty()).then_some((position, checks)));
+        }
+    }
+    let mut are_volatile = domains.iter().any(|(_, checks): &(usize, DomainChecks)| checks.are_volatile());
+    for constraint in &table.constraints {
+        if let ConstraintKind::Check(sql) = &constraint.kind {
+            let bound = bind_over(&cx.cell, table, &[(sql, Clause::Check)])?;
+            are_volatile |= bound.exprs[0].calls_user_function() && bound.exprs[0].is_volatile();
+            let expr = bound.compile(&state.read(), &cx.cell)?.remove(0);
+            constraints.push(Check { name: constraint.name.clone(), expr });
+        }
+    }
+    Ok(Checks { constraints, domains, places, are_volatile })
+}

@@ -1,0 +1,57 @@
+//! What a bound INSERT, UPDATE, DELETE or MERGE does: its operations, and the columns that it sets.
+
+use quire_binder::tree::{Action, Assignments, Change, MergeAction, MergeClause, Source};
+
+use crate::transaction::row_events::Operation;
+
+/// The SET of an UPDATE or of ON CONFLICT.
+pub(crate) fn assignments(change: &Change) -> Option<&Assignments> {
+    match &change.action {
+        Action::Update(set) => Some(set),
+        Action::Insert(_, Some(conflict)) => conflict.update.as_ref().map(|update| &update.set),
+        _ => None,
+    }
+}
+
+/// What the clause does to rows, in the order in which statement triggers fire, and the positions of the columns that it sets.
+pub(crate) fn conflict_operations(change: &Change) -> (&'static [Operation], &[usize]) {
+    match assignments(change) {
+        None => (&[Operation::Insert], &[]),
+        Some(set) => (&[Operation::Insert, Operation::Update], &set.columns),
+    }
+}
+
+/// What the clauses do, in the order in which statement triggers fire, and the positions of the columns that any clause sets.
+pub(crate) fn merge_operations(clauses: &[MergeClause]) -> (Vec<Operation>, Vec<usize>) {
+    let (mut done, mut set) = (vec![], vec![]);
+    for clause in clauses {
+        match &clause.action {
+            MergeAction::Insert(_) => done.push(Operation::Insert),
+            MergeAction::Update(assignments) => {
+                done.push(Operation::Update);
+                set.extend_from_slice(&assignments.columns);
+            }
+            MergeAction::Delete => done.push(Operation::Delete),
+            MergeAction::Nothing => {}
+        }
+    }
+    ([Operation::Insert, Operation::Update, Operation::Delete].into_iter().filter(|operation| done.contains(operation)).collect(), set)
+}
+
+/// What a change does to rows, and the positions of the columns that it sets.
+pub(crate) fn operations_of(change: &Change) -> (Vec<Operation>, Vec<usize>) {
+    match &change.action {
+        Action::Insert(..) => {
+            let (operations, set) = conflict_operations(change);
+            (operations.to_vec(), set.to_vec())
+        }
+        Action::Update(set) => (vec![Operation::Update], set.columns.clone()),
+        Action::Delete => (vec![Operation::Delete], vec![]),
+        Action::Merge(clauses) => merge_operations(clauses),
+    }
+}
+
+/// Whether a change looks for rows in partitions or children of its target.
+pub(crate) fn has_parts(change: &Change) -> bool {
+    matches!(&change.target.source, Source::Table(table) if !table.only && !table.def.stands_alone())
+}

@@ -1,0 +1,229 @@
+//! Enforces foreign keys after a statement has written its rows, and runs CASCADE, SET NULL and SET DEFAULT for the referenced keys that
+//! are gone. An action is a statement of its own, so it may lead back here. `foreign_keys` has the checks and the locks.
+
+use std::sync::Arc;
+
+use arrow::array::BooleanArray;
+use arrow::compute::filter_record_batch;
+use futures::future::BoxFuture;
+use quire_binder::tree::Source;
+use quire_table::indexes::unique_key::arrow_error;
+use quire_types::{ColumnId, ConstraintKind, LockMode, ReferentialAction, RightsTarget, TableDef};
+
+use crate::SqlError;
+use crate::dml::batches::changed_rows::row_ids;
+use crate::dml::batches::found_rows::Found;
+use crate::dml::batches::update_delete::change_rows;
+use crate::dml::constraints::exclusions::exclude;
+use crate::dml::constraints::foreign_keys::{newest_scope, parent_key, point, refuse_referenced};
+use crate::dml::constraints::key_effects::{Gone, Incoming, KeyEffects, gone_keys};
+use crate::dml::constraints::referencing_rows::{KeyAction, PREPARED_KEYS_MAX, StagedKeys, stage_keys};
+use crate::dml::constraints::unique_keys::present;
+use crate::dml::own_queries::{compose, redirecting};
+use crate::dml::rows::row_change::RowChange;
+use crate::dml::rows::row_run::Ran;
+use crate::dml::table_cache::prepared_for;
+use crate::dml::triggers::firing::{FIRE_DEFERRED, triggers};
+use crate::dml::triggers::trigger_access::{TableAccess, table_access};
+use crate::planner::statement_context::StatementContext;
+use crate::program::prepared_query::{Inputs, STAGED};
+use crate::transaction::access::identity::ActingAs;
+use crate::transaction::deferred_checks::Waiting;
+use crate::transaction::row_events::Operation;
+use crate::transaction::state::Transaction;
+
+/// Does what exclusion constraints and foreign keys ask for after a statement has written to the table. The transaction has its rows already.
+///
+/// An action is a change of its own that may lead here again. The boxed future ends the compiler's proof that all of that is `Send`.
+pub(crate) fn enforce_foreign_keys<'a>(
+    cx: &'a mut StatementContext,
+    table: &'a Arc<TableDef>,
+    effects: KeyEffects,
+    what: &'a str,
+    transaction: &'a mut Transaction,
+) -> BoxFuture<'a, Result<(), SqlError>> {
+    Box::pin(enforce(cx, table, effects, what, transaction))
+}
+
+async fn enforce(
+    cx: &mut StatementContext,
+    table: &Arc<TableDef>,
+    effects: KeyEffects,
+    what: &str,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let KeyEffects { outgoing, incoming, excluding, rows_may_move: _ } = effects;
+    for excluding in excluding {
+        exclude(cx, table, excluding, what, transaction).await?;
+    }
+    for incoming in incoming {
+        for updated in [false, true] {
+            let Some(gone) = gone_keys(&incoming, updated)? else { continue };
+            take_away(cx, table, &incoming, &gone, what, transaction).await?;
+        }
+    }
+    for outgoing in outgoing.into_iter().filter(|o| !o.pointed.is_empty()) {
+        point(cx, table, outgoing, what, transaction).await?;
+    }
+    Ok(())
+}
+
+/// Keys that foreign keys may point at are gone: what points there goes along, is changed, or stands in the way.
+async fn take_away(
+    cx: &mut StatementContext,
+    table: &Arc<TableDef>,
+    incoming: &Incoming,
+    gone: &Gone,
+    what: &str,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let (key, wanted) = parent_key(table, &incoming.columns, &gone.keys, &cx.statement_home())?;
+    let pointing = cx.engine.references.to(table.id, transaction.catalog());
+    let scope = transaction.scope();
+    for child in pointing.iter().flat_map(|(child, _)| scope.catalog.descendants(child)) {
+        scope.lock_table(child.id, LockMode::RowShare).await?;
+    }
+    // Whatever looks for referencing rows from here on has this view or a newer one.
+    let checked_at = scope.newest_view([table.id])?.lsn;
+    drop(scope);
+    transaction.write(what, table.id, table.version)?.claim_keys(&key, &wanted, checked_at)?;
+    let mut is_deferred = false;
+    let pointing: Vec<_> = pointing
+        .into_iter()
+        .filter_map(|(child, constraint)| match &constraint.kind {
+            ConstraintKind::ForeignKey { columns, referenced, on_delete, on_update, .. } if *referenced == incoming.columns => {
+                let action = if gone.updated { *on_update } else { *on_delete };
+                // Only what NO ACTION asks for can wait.
+                if action == ReferentialAction::NoAction && transaction.deferred.is_deferred(child.id, &constraint) {
+                    transaction.deferred.gone(child.id, &constraint.name, gone.keys.clone());
+                    is_deferred = true;
+                    return None;
+                }
+                transaction.note_checked(child.id, &constraint.name, Waiting { gone: vec![gone.keys.clone()], ..Waiting::default() });
+                let set = constraint.columns_set_on_delete().filter(|_| !gone.updated).unwrap_or_else(|| columns.clone());
+                Some((child, constraint.name.clone(), columns.clone(), KeyAction { kind: action, set }))
+            }
+            _ => None,
+        })
+        .collect();
+    if is_deferred {
+        cx.cell.check_unrestricted(FIRE_DEFERRED)?;
+    }
+    for (child, name, _, action) in &pointing {
+        if action.kind == ReferentialAction::Restrict {
+            refuse_referenced(cx, (table, &incoming.columns), &gone.keys, (child, name), transaction).await?;
+        }
+    }
+    for (child, _, columns, action) in &pointing {
+        if matches!(action.kind, ReferentialAction::NoAction | ReferentialAction::Restrict) {
+            continue;
+        }
+        if follows_each_key(cx, child, action, gone, transaction)? {
+            Box::pin(follow_each_key(cx, child, columns, action, gone, transaction)).await?;
+        } else {
+            Box::pin(follow(cx, child, columns, action, gone, transaction)).await?;
+        }
+    }
+    // A default may be one of the keys that have gone.
+    let may_remain = |action: &KeyAction| matches!(action.kind, ReferentialAction::NoAction | ReferentialAction::SetDefault);
+    if pointing.iter().any(|(.., action)| may_remain(action)) {
+        // Another row may have the key by now.
+        let there = present(cx, table, &key, &wanted, transaction).await?;
+        let missing: BooleanArray = there.iter().map(|there| Some(!there)).collect();
+        let missing = filter_record_batch(&gone.keys, &missing).map_err(arrow_error)?;
+        if missing.num_rows() > 0 {
+            for (child, name, _, action) in &pointing {
+                if may_remain(action) {
+                    refuse_referenced(cx, (table, &incoming.columns), &missing, (child, name), transaction).await?;
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Whether an action takes one statement for each key, as in PostgreSQL. That matters to BEFORE triggers of the child that use
+/// tables: they get the rows in the order of their parents, and may change those of a later parent.
+/// Keys that change places have to be
+/// followed at once, or a row would follow twice.
+fn follows_each_key(
+    cx: &StatementContext,
+    child: &Arc<TableDef>,
+    action: &KeyAction,
+    gone: &Gone,
+    transaction: &Transaction,
+) -> Result<bool, SqlError> {
+    let set: Vec<usize> = action.set.iter().filter_map(|id| child.columns.iter().position(|c| c.id == *id)).collect();
+    let Some(triggers) = triggers(cx, child, &set, transaction)?.filter(|_| gone.keys.num_rows() > 1) else { return Ok(false) };
+    let operation = if action.kind == ReferentialAction::Cascade && !gone.updated { Operation::Delete } else { Operation::Update };
+    Ok(table_access(&triggers.before_row(&[operation]), transaction.catalog()) >= TableAccess::Reads && !gone.has_reused_key()?)
+}
+
+/// Runs an action once for each key that rows point at, and then once for all other keys: a trigger may have added rows for those.
+async fn follow_each_key(
+    cx: &mut StatementContext,
+    child: &Arc<TableDef>,
+    columns: &[ColumnId],
+    action: &KeyAction,
+    gone: &Gone,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    cx.cell.set(newest_scope(child, transaction)?);
+    let count = gone.keys.num_rows();
+    let staged = stage_keys(cx, child, columns, &gone.keys, None)?;
+    let query = compose(cx, |binder| staged.referenced(binder))?;
+    let mut is_unused = vec![true; count];
+    for found in cx.all_rows(query).await? {
+        row_ids(&found, 0).into_iter().for_each(|row| is_unused[row as usize] = false);
+    }
+    for row in (0..count).filter(|row| !is_unused[*row]) {
+        Box::pin(follow(cx, child, columns, action, &gone.row(row), transaction)).await?;
+    }
+    if is_unused.contains(&true) {
+        Box::pin(follow(cx, child, columns, action, &gone.chosen(&is_unused.into())?, transaction)).await?;
+    }
+    Ok(())
+}
+
+/// CASCADE, SET NULL, SET DEFAULT: a statement of its own on the child, which runs as the child's owner.
+async fn follow(
+    cx: &mut StatementContext,
+    child: &Arc<TableDef>,
+    columns: &[ColumnId],
+    action: &KeyAction,
+    gone: &Gone,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    cx.cell.set(newest_scope(child, transaction)?);
+    cx.cell.permits.add_owned(child.id);
+    let staged = stage_keys(cx, child, columns, &gone.keys, gone.after.as_ref())?;
+    let owner = transaction.catalog().owner_of(RightsTarget::Relation(child.id));
+    let _as_owner = (owner != cx.cell.identity()?.current).then(|| ActingAs::owner_in_action(&cx.cell, owner));
+    Box::pin(run_action(cx, staged, action, transaction)).await
+}
+
+/// Runs a foreign key's action for the rows that reference the staged keys.
+pub(super) async fn run_action(
+    cx: &mut StatementContext,
+    mut keys: StagedKeys,
+    action: &KeyAction,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let (mut found, _pin) = (Found::Nothing, transaction.pin_ids(Some(keys.child.id)));
+    if let Some(listed) = keys.listed.take_if(|listed| listed.num_rows() <= PREPARED_KEYS_MAX) {
+        let prepared = prepared_for(cx, &keys.child, &format!("{} {action:?}", keys.shape()), || {
+            let mut change = compose(cx, |binder| keys.action(binder, action))?;
+            change.walk_mut(&mut redirecting(&Source::Ephemeral(keys.rows.number), &Source::Ephemeral(STAGED)));
+            Ok(RowChange::new(cx, &change))
+        })?;
+        if let Some(change) = prepared.as_ref() {
+            match Box::pin(change.run(cx, transaction, Inputs { parameters: &[], rows_max: None, staged: &[&keys.batches] })).await? {
+                Ran::Done(..) => return Ok(()),
+                Ran::Left(left) => found = left,
+            }
+        }
+        keys.listed = Some(listed);
+    }
+    let change = Arc::new(compose(cx, |binder| keys.action(binder, action))?);
+    Box::pin(change_rows(cx, change, found, None, transaction)).await.map(drop)
+}

@@ -1,0 +1,56 @@
+//! Checks the unique keys of rows that the transaction has already written.
+
+use std::sync::Arc;
+
+use arrow::compute::concat_batches;
+use arrow::record_batch::RecordBatch;
+use quire_table::indexes::unique_key::{UniqueKey, arrow_error};
+use quire_types::{LockMode, TableDef};
+
+use crate::SqlError;
+use crate::base::builtin::TEMP_SCHEMA;
+use crate::dml::constraints::index_keys::unique_keys;
+use crate::planner::statement_context::StatementContext;
+use crate::transaction::locks::key_locks::{KEY_LOCKS_MAX, KeyValues};
+use crate::transaction::state::Transaction;
+
+/// No two rows have one of the keys that new rows have; 23505.
+pub(crate) async fn check_distinct(
+    cx: &mut StatementContext,
+    table: &Arc<TableDef>,
+    name: &str,
+    keys: &[RecordBatch],
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let Some(key) = unique_keys(cx, table)?.into_iter().find(|key| key.name == name) else { return Ok(()) };
+    let Some(first) = keys.first() else { return Ok(()) };
+    let keys = key.distinct(&concat_batches(&first.schema(), keys).map_err(arrow_error)?)?;
+    let source = cx.engine.source.as_ref();
+    let wanted = KeyValues { key: &key, values: keys.clone(), modes: &[LockMode::Insert] };
+    transaction.scope().lock_values(table, &[wanted], KEY_LOCKS_MAX, source).await?;
+    let rows = transaction.key_rows(table, source).await?;
+    let counts = key.counted(&keys, &rows, source, 2).await?;
+    if let Some(row) = counts.iter().position(|count| *count > 1) {
+        if let Some(reads) = transaction.scope().reads_of(table.id) {
+            // The transaction may go on from a savepoint, and knows now that a row has the key.
+            reads.note_whole();
+        }
+        return Err(key.violation(table, key.describe(table, &keys, row, &cx.statement_home())));
+    }
+    if table.schema == TEMP_SCHEMA {
+        return Ok(());
+    }
+    transaction.write("INSERT", table.id, table.version)?.claim_keys(&key, &keys, rows.lsn)
+}
+
+/// Which of the keys the newest rows of the table have, the transaction's own included.
+pub(crate) async fn present(
+    cx: &StatementContext,
+    parent: &Arc<TableDef>,
+    key: &UniqueKey,
+    wanted: &RecordBatch,
+    transaction: &Transaction,
+) -> Result<Vec<bool>, SqlError> {
+    let source = cx.engine.source.as_ref();
+    key.present(wanted, &transaction.key_rows(parent, source).await?, source).await
+}
