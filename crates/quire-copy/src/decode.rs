@@ -40,7 +40,7 @@ pub(crate) struct Decoded {
     pub(crate) table: String,
     pub(crate) columns: Vec<ColumnDef>,
     /// Where and when its dates and times are.
-    pub(crate) home: TimeContext<'static>,
+    pub(crate) time_context: TimeContext<'static>,
     pub(crate) schema: SchemaRef,
     pub(crate) builders: Vec<ColumnBuilder>,
     /// Whole rows in the builders.
@@ -50,8 +50,13 @@ pub(crate) struct Decoded {
 }
 
 impl CopyDecoder {
-    /// Of that data, which is read at `home`.
-    pub fn new(options: CopyOptions, table: String, columns: Vec<ColumnDef>, home: TimeContext<'static>) -> Result<CopyDecoder, SqlError> {
+    /// Of that data, which is read at `time_context`.
+    pub fn new(
+        options: CopyOptions,
+        table: String,
+        columns: Vec<ColumnDef>,
+        time_context: TimeContext<'static>,
+    ) -> Result<CopyDecoder, SqlError> {
         let text = TextDecoder::new(&options, &columns)?;
         let format = match options.format {
             CopyFormat::Binary => Format::Binary(BinaryDecoder::default()),
@@ -61,7 +66,7 @@ impl CopyDecoder {
         };
         let schema = Schema::new(columns.iter().map(|c| c.ty.field(&c.name, true)).collect::<Vec<_>>());
         let builders = columns.iter().map(|c| ColumnBuilder::new(c.ty)).collect();
-        Ok(CopyDecoder { rows: Decoded { table, columns, home, schema: Arc::new(schema), builders, count: 0, line: 0 }, format })
+        Ok(CopyDecoder { rows: Decoded { table, columns, time_context, schema: Arc::new(schema), builders, count: 0, line: 0 }, format })
     }
 
     /// Rows decoded and not taken.

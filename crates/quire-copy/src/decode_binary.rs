@@ -143,7 +143,7 @@ fn take_tuple(mut fields: &[u8], rows: &mut Decoded) -> Result<(), CopyError> {
         }
         let (value, rest) = fields.split_at(length as usize);
         fields = rest;
-        if let Err(error) = rows.builders[i].append_binary(value, &rows.home) {
+        if let Err(error) = rows.builders[i].append_binary(value, &rows.time_context) {
             return Err(rows.at_column(error, i, None));
         }
     }

@@ -63,8 +63,8 @@ impl Keys {
         let text = std::str::from_utf8(line).map_err(|_| rows.at_line(invalid_utf8(line), None))?;
         let values = self.values(text).map_err(|error| rows.at_line(error, Some(line)))?;
         for (at, value) in values.into_iter().enumerate() {
-            let appended = input_text(value, rows.columns[at].ty, &rows.home).and_then(|text| match text {
-                Some(text) => rows.builders[at].append_text(&text, &rows.home),
+            let appended = input_text(value, rows.columns[at].ty, &rows.time_context).and_then(|text| match text {
+                Some(text) => rows.builders[at].append_text(&text, &rows.time_context),
                 None => {
                     rows.builders[at].append_null();
                     Ok(())

@@ -114,10 +114,13 @@ fn position(names: &[&String], wanted: &str) -> Result<usize, ValueError> {
 
 /// Values in their column's type. An error names the first row that has none of that type.
 fn column(values: &ArrayRef, at: usize, rows: &mut Decoded) -> Result<ArrayRef, CopyError> {
-    assigned(values, &rows.columns[at], &rows.home).map_err(|error| {
+    assigned(values, &rows.columns[at], &rows.time_context).map_err(|error| {
         // A slice of a list would bring the items of all rows.
         let failure = |row: usize| {
-            Some((row, assigned(&take(values, &UInt32Array::from(vec![row as u32]), None).ok()?, &rows.columns[at], &rows.home).err()?))
+            Some((
+                row,
+                assigned(&take(values, &UInt32Array::from(vec![row as u32]), None).ok()?, &rows.columns[at], &rows.time_context).err()?,
+            ))
         };
         let (row, error) = (0..values.len()).find_map(failure).unwrap_or((0, error));
         rows.line += row as u64 + 1;

@@ -144,7 +144,7 @@ impl Lines {
         for column in 0..rows.columns.len() {
             // After an error, the later columns look only for an error in an earlier line.
             let fields = &block.column(column)[..good];
-            if let Err((row, error)) = rows.builders[column].append_fields(text, fields, &rows.home) {
+            if let Err((row, error)) = rows.builders[column].append_fields(text, fields, &rows.time_context) {
                 good = row;
                 rows.line = self.reader.number() + row as u64 + 1;
                 self.failure = Some(rows.at_column(error, column, fields[row].of(text)));
@@ -246,7 +246,7 @@ impl Lines {
                 let (bad, shown) = if std::str::from_utf8(line).is_ok() { (bytes, Some(line)) } else { (data, None) };
                 return Err(rows.at_line(invalid_utf8(bad), shown));
             };
-            if let Err(error) = rows.builders[i].append_text(text, &rows.home) {
+            if let Err(error) = rows.builders[i].append_text(text, &rows.time_context) {
                 return Err(rows.at_column(error, i, Some(text)));
             }
         }

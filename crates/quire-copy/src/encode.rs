@@ -41,7 +41,7 @@ pub struct CopyEncoder {
     names: Vec<String>,
     types: Vec<SqlType>,
     force_quote: Vec<bool>,
-    home: TimeContext<'static>,
+    time_context: TimeContext<'static>,
     parquet: Option<Box<ParquetEncoder>>,
     style: Style,
     /// What the client wants, unless it is UTF-8.
@@ -51,7 +51,7 @@ pub struct CopyEncoder {
 }
 
 impl CopyEncoder {
-    pub fn new(options: CopyOptions, schema: &Schema, style: Style, home: TimeContext<'static>) -> Result<CopyEncoder, SqlError> {
+    pub fn new(options: CopyOptions, schema: &Schema, style: Style, time_context: TimeContext<'static>) -> Result<CopyEncoder, SqlError> {
         let names: Vec<String> = schema.fields().iter().map(|f| f.name().clone()).collect();
         let types: Vec<SqlType> = schema.fields().iter().map(|f| SqlType::of_field(f).unwrap_or(SqlType::Text)).collect();
         let columns: Vec<ColumnDef> = names.iter().zip(&types).map(|(name, ty)| ColumnDef::new(ColumnId(0), name, *ty)).collect();
@@ -62,7 +62,7 @@ impl CopyEncoder {
         let parquet = (options.format == CopyFormat::Parquet).then(|| ParquetEncoder::new(&names, &types).map(Box::new)).transpose()?;
         let dialect = Dialect::new(&options)?;
         Ok(CopyEncoder {
-            home,
+            time_context,
             parquet,
             format: options.format,
             numerals_are_plain: numerals_are_plain(&dialect),
@@ -167,7 +167,7 @@ impl CopyEncoder {
             // Rows come as their parts, and objects as their names.
             let is_converted = matches!(ty.element().unwrap_or(*ty), SqlType::Composite(_) | SqlType::Reg(_));
             let field = if is_converted { Field::new("", DataType::Null, true) } else { ty.field("", true) };
-            as_json(values, &field.with_data_type(values.data_type().clone()), &self.home).map_err(datafusion_error)
+            as_json(values, &field.with_data_type(values.data_type().clone()), &self.time_context).map_err(datafusion_error)
         };
         let columns = batch.columns().iter().zip(&self.types).map(column).collect::<Result<Vec<_>, _>>()?;
         let (keys, mut out) = (self.names.iter().map(|name| quoted(name)).collect::<Vec<_>>(), Output::default());

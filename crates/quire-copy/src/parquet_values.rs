@@ -33,31 +33,31 @@ fn strict(values: &dyn Array, to: &DataType) -> Result<ArrayRef, ValueError> {
 }
 
 /// Converts as an assignment does. What is nested, and no list for an array, is taken as JSON.
-pub(crate) fn assigned(values: &ArrayRef, to: &ColumnDef, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
+pub(crate) fn assigned(values: &ArrayRef, to: &ColumnDef, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     if let Some(coded) = values.as_dictionary_opt::<Int32Type>() {
         // An entry that the column refuses is an error only if a row has it, which the way through all rows finds out.
         if (1..values.len()).contains(&coded.values().len())
             && to.ty.arrow() == DataType::Utf8View
-            && let Ok(entries) = assigned(coded.values(), to, home)
+            && let Ok(entries) = assigned(coded.values(), to, time_context)
         {
             return take(&entries, coded.keys(), None).map_err(unfit);
         }
-        return assigned(&take(coded.values(), coded.keys(), None).map_err(unfit)?, to, home);
+        return assigned(&take(coded.values(), coded.keys(), None).map_err(unfit)?, to, time_context);
     }
     if let Some((lists, element)) = values.as_list_opt::<i32>().zip(to.ty.element())
         && !matches!(lists.value_type(), DataType::List(_))
     {
-        let items = assigned(&list_items(lists), &ColumnDef { ty: element, ..to.clone() }, home)?;
+        let items = assigned(&list_items(lists), &ColumnDef { ty: element, ..to.clone() }, time_context)?;
         let field = Arc::new(Field::new_list_field(element.arrow(), true));
         let lists = ListArray::try_new(field, OffsetBuffer::from_lengths(lists.offsets().lengths()), items, lists.nulls().cloned());
         return Ok(Arc::new(Arrays::new(lists.map_err(unfit)?, None).kept()));
     }
-    let values = if values.data_type().is_nested() { by_json(values, to.ty, home)? } else { values.clone() };
+    let values = if values.data_type().is_nested() { by_json(values, to.ty, time_context)? } else { values.clone() };
     let values = scalars(&values, to.ty)?;
     if values.as_string_view_opt().is_some_and(|texts| fit_as_they_are(texts, to.ty)) {
         return Ok(values);
     }
-    coerce(values.clone(), &Field::new("", values.data_type().clone(), true), to, "", home)
+    coerce(values.clone(), &Field::new("", values.data_type().clone(), true), to, "", time_context)
 }
 
 /// Whether a type with a length has nothing to cut off these texts, which have no zero byte.
@@ -152,13 +152,13 @@ fn in_range(values: ArrayRef, ty: SqlType) -> Result<ArrayRef, ValueError> {
 }
 
 /// What a type's input function takes for nested values.
-fn by_json(values: &ArrayRef, to: SqlType, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
+fn by_json(values: &ArrayRef, to: SqlType, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     let field = Arc::new(Field::new("", values.data_type().clone(), true));
     let options = EncoderOptions::default().with_explicit_nulls(true).with_encoder_factory(Arc::new(AsInSql));
     let mut encoder = make_encoder(&field, values, &options).map_err(unfit)?;
     let mut texts = StringViewBuilder::with_capacity(values.len());
     for row in 0..values.len() {
-        texts.append_option(input_text(&encoded(&mut encoder, row), to, home)?);
+        texts.append_option(input_text(&encoded(&mut encoder, row), to, time_context)?);
     }
     Ok(Arc::new(texts.finish()))
 }

@@ -71,9 +71,9 @@ fn text_is_read_as_in_postgres() {
 
 #[test]
 fn dates_and_times_are_read_where_the_session_is() {
-    let home = TimeContext::new("Asia/Tokyo", 1_719_810_367_000_000);
+    let time_context = TimeContext::new("Asia/Tokyo", 1_719_810_367_000_000);
     let types = [SqlType::Timestamptz, SqlType::Date];
-    let mut decoder = CopyDecoder::new(CopyOptions::new(CopyFormat::Text), "t".into(), columns(&types), home).unwrap();
+    let mut decoder = CopyDecoder::new(CopyOptions::new(CopyFormat::Text), "t".into(), columns(&types), time_context).unwrap();
     decoder.push(b"now\ttoday\n2024-01-01 12:00\ttomorrow\n").map_err(SqlError::from).unwrap();
     assert_eq!(show(Ok(decoder.take())), "2024-07-01 05:06:07+00,2024-07-01;2024-01-01 03:00:00+00,2024-07-02");
 }

@@ -2,7 +2,7 @@
 
 use datafusion::common::DataFusionError;
 use quire_error::{SqlError, sqlstate};
-use quire_values::lasting;
+use quire_values::intern_sqlstate;
 use serde::{Deserialize, Serialize};
 
 const MARK: &str = "quire:";
@@ -40,7 +40,7 @@ impl Failure {
     pub(crate) fn into_sql(self, name: impl Fn(u64) -> String) -> SqlError {
         match self {
             Failure::Sql { code, message, detail, hint, context } => {
-                let mut error = SqlError::new(lasting(&code), message);
+                let mut error = SqlError::new(intern_sqlstate(&code), message);
                 (error.detail, error.hint, error.context) = (detail, hint, context);
                 error
             }

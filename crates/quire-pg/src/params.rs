@@ -35,16 +35,16 @@ pub(crate) fn decode(
         ));
     }
     let format = |i: usize| codes.get(if codes.len() == 1 { 0 } else { i }).copied().unwrap_or(0);
-    let (mut out, home) = (Vec::with_capacity(given.len()), LazyCell::new(|| session.home()));
+    let (mut out, time_context) = (Vec::with_capacity(given.len()), LazyCell::new(|| session.time_context()));
     for (i, (value, ty)) in given.iter().zip(types).enumerate() {
         let decoded = match (value, format(i)) {
             (None, _) => Ok(RowValue::Null),
             (Some(bytes), 0) => decoded(bytes, encoding).and_then(|given| match ty.read_plain_text(&given) {
                 Some(value) => Ok(value),
-                None => text(*ty, &given, &home).map(|array| ty.value_of(&array)),
+                None => text(*ty, &given, &time_context).map(|array| ty.value_of(&array)),
             }),
             (Some(bytes), 1) if let Some(value) = ty.read_plain_binary(bytes).filter(|_| encoding.is_none()) => Ok(value),
-            (Some(bytes), 1) => binary(*ty, bytes, encoding, &home)
+            (Some(bytes), 1) => binary(*ty, bytes, encoding, &time_context)
                 .map(|array| ty.value_of(&array))
                 .map_err(|e| if e.code == sqlstate::INVALID_BINARY_REPRESENTATION && e.message == INCORRECT { incorrect(i) } else { e }),
             (Some(_), other) => Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("unsupported format code: {other}"))),
@@ -54,35 +54,35 @@ pub(crate) fn decode(
     Ok(out)
 }
 
-fn text(ty: WireType, text: &str, home: &TimeContext<'_>) -> Result<ArrayRef, SqlError> {
+fn text(ty: WireType, text: &str, time_context: &TimeContext<'_>) -> Result<ArrayRef, SqlError> {
     if text.contains('\0') {
         return Err(SqlError::new(sqlstate::CHARACTER_NOT_IN_REPERTOIRE, "invalid byte sequence for encoding \"UTF8\": 0x00"));
     }
     let stored = ty.stored();
     match stored.element().unwrap_or(stored) {
         // The statement looks the names up, on its own snapshot.
-        SqlType::Reg(_) => Ok(quire_values::parse_text(SqlType::Text, text, home)?),
+        SqlType::Reg(_) => Ok(quire_values::parse_text(SqlType::Text, text, time_context)?),
         item if ty.is_vector() => {
             let items: Vec<Item> =
-                text.split_whitespace().map(|t| Some(quire_values::parse_text(item, t, home).map_err(SqlError::from))).collect();
+                text.split_whitespace().map(|t| Some(quire_values::parse_text(item, t, time_context).map_err(SqlError::from))).collect();
             list(item, Shape::list(items.len()), items)
         }
-        _ => Ok(quire_values::parse_text(stored, text, home)?),
+        _ => Ok(quire_values::parse_text(stored, text, time_context)?),
     }
 }
 
-fn binary(ty: WireType, bytes: &[u8], encoding: Option<&Encoding>, home: &TimeContext<'_>) -> Result<ArrayRef, SqlError> {
-    let Some(item) = ty.stored().element() else { return scalar(ty.stored(), bytes, encoding, home) };
+fn binary(ty: WireType, bytes: &[u8], encoding: Option<&Encoding>, time_context: &TimeContext<'_>) -> Result<ArrayRef, SqlError> {
+    let Some(item) = ty.stored().element() else { return scalar(ty.stored(), bytes, encoding, time_context) };
     let (shape, items) = quire_values::binary_items(bytes, ty.element_oid)?;
     let shape = if ty.is_vector() { Shape::list(items.len()) } else { shape };
-    list(item, shape, items.into_iter().map(|bytes| Some(scalar(item, bytes?, encoding, home))).collect())
+    list(item, shape, items.into_iter().map(|bytes| Some(scalar(item, bytes?, encoding, time_context))).collect())
 }
 
 /// Text is text in the binary format, too.
-fn scalar(ty: SqlType, bytes: &[u8], encoding: Option<&Encoding>, home: &TimeContext<'_>) -> Result<ArrayRef, SqlError> {
+fn scalar(ty: SqlType, bytes: &[u8], encoding: Option<&Encoding>, time_context: &TimeContext<'_>) -> Result<ArrayRef, SqlError> {
     match encoding {
-        Some(_) if is_text(ty) => Ok(quire_values::parse_binary(ty, decoded(bytes, encoding)?.as_bytes(), home)?),
-        _ => Ok(quire_values::parse_binary(ty, bytes, home)?),
+        Some(_) if is_text(ty) => Ok(quire_values::parse_binary(ty, decoded(bytes, encoding)?.as_bytes(), time_context)?),
+        _ => Ok(quire_values::parse_binary(ty, bytes, time_context)?),
     }
 }
 

@@ -39,11 +39,11 @@ impl ArraysBuilder {
         self.end(Shape::default(), false);
     }
 
-    pub(crate) fn append_text(&mut self, text: &str, home: &TimeContext<'_>) -> Result<(), ValueError> {
+    pub(crate) fn append_text(&mut self, text: &str, time_context: &TimeContext<'_>) -> Result<(), ValueError> {
         let (shape, items) = read_array(text, self.delimiter)?;
         for item in &items {
             match item {
-                Some(item) => self.items.append_text(item, home)?,
+                Some(item) => self.items.append_text(item, time_context)?,
                 None => self.items.append_null(),
             }
         }
@@ -51,11 +51,11 @@ impl ArraysBuilder {
         Ok(())
     }
 
-    pub(crate) fn append_binary(&mut self, bytes: &[u8], home: &TimeContext<'_>) -> Result<(), ValueError> {
+    pub(crate) fn append_binary(&mut self, bytes: &[u8], time_context: &TimeContext<'_>) -> Result<(), ValueError> {
         let (shape, items) = binary_items(bytes, self.oid)?;
         for item in &items {
             match item {
-                Some(item) => self.items.append_binary(item, home)?,
+                Some(item) => self.items.append_binary(item, time_context)?,
                 None => self.items.append_null(),
             }
         }

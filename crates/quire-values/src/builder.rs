@@ -146,14 +146,14 @@ impl ColumnBuilder {
     }
 
     /// Appends what a type's input function makes of text.
-    pub fn append_text(&mut self, text: &str, home: &TimeContext<'_>) -> Result<(), ValueError> {
+    pub fn append_text(&mut self, text: &str, time_context: &TimeContext<'_>) -> Result<(), ValueError> {
         let ty = self.ty;
         match &mut self.inner {
             Inner::Bool(b) => b.append_value(parse_bool(text)?),
             Inner::Int2(b) => b.append_value(int(ty, text)?.try_into().map_err(|_| ValueError::out_of_range(ty, text))?),
             Inner::Int4(b) => b.append_value(int(ty, text)?.try_into().map_err(|_| ValueError::out_of_range(ty, text))?),
             Inner::Int8(b) if ty == SqlType::Oid => b.append_value(oid(text)?),
-            Inner::Int8(b) if let SqlType::Reg(of) = ty => b.append_value(home.object_oid(of, text)?),
+            Inner::Int8(b) if let SqlType::Reg(of) = ty => b.append_value(time_context.object_oid(of, text)?),
             Inner::Int8(b) => b.append_value(int(ty, text)?),
             Inner::Float4(b) => b.append_value(parse_float(text, ty, f32::NAN)?),
             Inner::Float8(b) => b.append_value(parse_float(text, ty, f64::NAN)?),
@@ -163,10 +163,10 @@ impl ColumnBuilder {
             }
             Inner::Text(b) => {
                 if let SqlType::Enum(id) = ty {
-                    home.check_label(id, text)?;
+                    time_context.check_label(id, text)?;
                 }
                 let kept = match ty {
-                    SqlType::Composite(id) => records::kept_of_text(id, text, home)?.into(),
+                    SqlType::Composite(id) => records::kept_of_text(id, text, time_context)?.into(),
                     _ => stored_text(ty, text)?,
                 };
                 self.long_bytes += kept.len();
@@ -177,21 +177,21 @@ impl ColumnBuilder {
                 self.long_bytes += bytes.len();
                 b.append_value(bytes);
             }
-            Inner::Date(b) => b.append_value(parse_date(text, home)?),
-            Inner::Time(b) => b.append_value(parse_time(text, home)?),
-            Inner::Timestamp(b) => b.append_value(parse_timestamp(text, ty, home)?),
-            Inner::Interval(b) => b.append_value(parse_interval(text, None, home)?),
-            Inner::Fixed(_) if ty == SqlType::Timetz => self.append_fixed(&timetz::read(text, home)?.to_bytes()),
+            Inner::Date(b) => b.append_value(parse_date(text, time_context)?),
+            Inner::Time(b) => b.append_value(parse_time(text, time_context)?),
+            Inner::Timestamp(b) => b.append_value(parse_timestamp(text, ty, time_context)?),
+            Inner::Interval(b) => b.append_value(parse_interval(text, None, time_context)?),
+            Inner::Fixed(_) if ty == SqlType::Timetz => self.append_fixed(&timetz::read(text, time_context)?.to_bytes()),
             Inner::Fixed(_) if ty == SqlType::Money => self.append_fixed(&money::to_bytes(money::read(text)?)),
             Inner::Fixed(_) if ty == SqlType::Tid => self.append_fixed(&tid::read(text)?),
             Inner::Fixed(_) => self.append_fixed(&network::stored_text(ty, text)?),
             Inner::Array(b) => {
-                b.append_text(text, home)?;
+                b.append_text(text, time_context)?;
                 self.long_bytes = b.bytes();
             }
             Inner::Exact(_) => self.append_exact(text.as_bytes())?,
             Inner::Ranges(over, _) => {
-                let spans = ranges::parse(ty, *over, text, home)?;
+                let spans = ranges::parse(ty, *over, text, time_context)?;
                 self.append_spans(&spans);
             }
         }
@@ -199,7 +199,7 @@ impl ColumnBuilder {
     }
 
     /// Appends what a type's receive function makes of bytes.
-    pub fn append_binary(&mut self, bytes: &[u8], home: &TimeContext<'_>) -> Result<(), ValueError> {
+    pub fn append_binary(&mut self, bytes: &[u8], time_context: &TimeContext<'_>) -> Result<(), ValueError> {
         let ty = self.ty;
         macro_rules! fixed {
             ($t:ty) => {
@@ -233,7 +233,7 @@ impl ColumnBuilder {
                 b.append_value(kept);
             }
             Inner::Text(b) => {
-                let kept = text_of_binary(ty, bytes, home)?;
+                let kept = text_of_binary(ty, bytes, time_context)?;
                 self.long_bytes += kept.len();
                 b.append_value(kept);
             }
@@ -250,7 +250,7 @@ impl ColumnBuilder {
             Inner::Fixed(_) if ty == SqlType::Tid => self.append_fixed(&tid::read_binary(bytes)?),
             Inner::Fixed(_) => self.append_fixed(&network::stored_binary(ty, bytes)?),
             Inner::Array(b) => {
-                b.append_binary(bytes, home)?;
+                b.append_binary(bytes, time_context)?;
                 self.long_bytes = b.bytes();
             }
             Inner::Exact(_) => self.append_exact(numeric_text(bytes)?.as_bytes())?,
@@ -320,16 +320,16 @@ impl ColumnBuilder {
 }
 
 /// One value from text, as a one-row array.
-pub fn parse_text(ty: SqlType, text: &str, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
+pub fn parse_text(ty: SqlType, text: &str, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     let mut builder = ColumnBuilder::for_rows(ty, 1);
-    builder.append_text(text, home)?;
+    builder.append_text(text, time_context)?;
     Ok(builder.finish())
 }
 
 /// One value from its binary form, as a one-row array.
-pub fn parse_binary(ty: SqlType, bytes: &[u8], home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
+pub fn parse_binary(ty: SqlType, bytes: &[u8], time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     let mut builder = ColumnBuilder::for_rows(ty, 1);
-    builder.append_binary(bytes, home)?;
+    builder.append_binary(bytes, time_context)?;
     Ok(builder.finish())
 }
 
@@ -375,14 +375,14 @@ fn stored_text(ty: SqlType, text: &str) -> Result<Cow<'_, str>, ValueError> {
 }
 
 /// What is kept of a value that has a text in its binary form, or a row.
-fn text_of_binary<'a>(ty: SqlType, bytes: &'a [u8], home: &TimeContext<'_>) -> Result<Cow<'a, str>, ValueError> {
+fn text_of_binary<'a>(ty: SqlType, bytes: &'a [u8], time_context: &TimeContext<'_>) -> Result<Cow<'a, str>, ValueError> {
     if let SqlType::Composite(id) = ty {
-        return records::kept_of_binary(id, bytes, home).map(Into::into);
+        return records::kept_of_binary(id, bytes, time_context).map(Into::into);
     }
     let bytes = versioned(ty, bytes)?;
     let text = std::str::from_utf8(bytes).map_err(|e| invalid_utf8(bytes, e.valid_up_to()))?;
     if let SqlType::Enum(id) = ty {
-        home.check_label(id, text)?;
+        time_context.check_label(id, text)?;
     }
     stored_text(ty, text)
 }

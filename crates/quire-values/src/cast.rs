@@ -127,9 +127,9 @@ fn becomes_money(ty: SqlType) -> bool {
     matches!(ty, SqlType::Int4 | SqlType::Int8 | SqlType::Numeric { .. } | SqlType::Exact(_))
 }
 
-/// Casts an array; `home` is the session's, for dates and times.
-pub fn cast_to(array: &ArrayRef, from: &Field, to: SqlType, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
-    let zone = home.zone();
+/// Casts an array; `time_context` is the session's, for dates and times.
+pub fn cast_to(array: &ArrayRef, from: &Field, to: SqlType, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
+    let zone = time_context.zone();
     let wanted = to.arrow();
     let mismatch = || {
         let given = SqlType::of_rows(from).or_else(|| SqlType::of_field(from)).map_or_else(|| from.data_type().to_string(), SqlType::name);
@@ -139,7 +139,7 @@ pub fn cast_to(array: &ArrayRef, from: &Field, to: SqlType, home: &TimeContext<'
         return Ok(new_null_array(&wanted, array.len()));
     }
     if let Some(ty) = SqlType::of_rows(from) {
-        return if can_cast(ty, to) { from_rows(array, from, to, home) } else { Err(mismatch()) };
+        return if can_cast(ty, to) { from_rows(array, from, to, time_context) } else { Err(mismatch()) };
     }
     let ty = SqlType::of_field(from).ok_or_else(mismatch)?;
     if !can_cast(ty, to) {
@@ -150,22 +150,22 @@ pub fn cast_to(array: &ArrayRef, from: &Field, to: SqlType, home: &TimeContext<'
     match (family(ty), family(to)) {
         (Family::Text, _) => {
             let text = cast(array, &DataType::Utf8View).map_err(|_| mismatch())?;
-            from_text(&text, to, home)
+            from_text(&text, to, time_context)
         }
-        (_, Family::Text) => limit_text(text_of(array, ty, home)?, to),
-        (Family::Json, _) => from_json(array, ty, to, home),
+        (_, Family::Text) => limit_text(text_of(array, ty, time_context)?, to),
+        (Family::Json, _) => from_json(array, ty, to, time_context),
         (Family::Hstore, Family::Json) => hstore_as_json(array, to),
         (Family::Figure(a), Family::Figure(b)) if a != b => {
             let texts = array.as_string_view().iter().map(|value| value.map(|value| geometry::converted(value, a, b)).transpose());
             Ok(Arc::new(texts.collect::<Result<StringViewArray, ValueError>>()?))
         }
-        (Family::Array, _) => cast_items(array, ty, to, home),
+        (Family::Array, _) => cast_items(array, ty, to, time_context),
         (Family::Bits, Family::Bits) => bits::from_texts(array, to),
         _ if *array.data_type() == wanted && !matches!(to, SqlType::Exact(Some(_)) | SqlType::Oid | SqlType::Reg(_)) => Ok(array.clone()),
-        (Family::Money, _) => from_text(&money::plain_texts(array), to, home),
-        (_, Family::Money) => from_text(&text_of(array, ty, home)?, to, home),
+        (Family::Money, _) => from_text(&money::plain_texts(array), to, time_context),
+        (_, Family::Money) => from_text(&text_of(array, ty, time_context)?, to, time_context),
         (Family::Timetz, _) => Ok(timetz::to_times(array)),
-        (_, Family::Timetz) => timetz::from_others(array, home),
+        (_, Family::Timetz) => timetz::from_others(array, time_context),
         (Family::Bits, _) => bits::to_integers(array, to),
         (_, Family::Bits) => Ok(bits::from_integers(array, to)),
         (Family::Network, _) => Ok(network::between(array, to)),
@@ -218,30 +218,30 @@ pub fn cast_to(array: &ArrayRef, from: &Field, to: SqlType, home: &TimeContext<'
 }
 
 /// Rows that were made of their parts, and arrays of such.
-fn from_rows(array: &ArrayRef, from: &Field, to: SqlType, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
+fn from_rows(array: &ArrayRef, from: &Field, to: SqlType, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     match (to, array.data_type()) {
         (SqlType::Composite(TypeId::RECORD), _) => Ok(array.clone()),
-        (SqlType::Composite(id), _) => composed(array, from, id, Way::Cast, home),
+        (SqlType::Composite(id), _) => composed(array, from, id, Way::Cast, time_context),
         (SqlType::Array(item), DataType::List(field)) => {
             let arrays = Arrays::of(array.as_list());
             let lists = &arrays.lists;
-            let items = from_rows(lists.values(), field, item.ty(), home)?;
+            let items = from_rows(lists.values(), field, item.ty(), time_context)?;
             let field = Arc::new(Field::new("item", items.data_type().clone(), true));
             let made = ListArray::try_new(field, lists.offsets().clone(), items, lists.nulls().cloned());
             let made = made.map_err(|error| ValueError::new(sqlstate::CANNOT_COERCE, error.to_string()))?;
             Ok(Arc::new(arrays.with_lists(made).kept()))
         }
-        _ => limit_text(nested_text(array, from, home)?, to),
+        _ => limit_text(nested_text(array, from, time_context)?, to),
     }
 }
 
 /// Between json and jsonb, and from a jsonb that is a number or truth.
-fn from_json(array: &ArrayRef, from: SqlType, to: SqlType, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
+fn from_json(array: &ArrayRef, from: SqlType, to: SqlType, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     if from == to || to == SqlType::Json {
         return Ok(array.clone());
     }
     if to == SqlType::Jsonb {
-        return from_text(array, to, home);
+        return from_text(array, to, time_context);
     }
     let wanted = if to == SqlType::Bool { json::Kind::Bool } else { json::Kind::Number };
     let mut text = StringViewBuilder::with_capacity(array.len());
@@ -261,10 +261,10 @@ fn from_json(array: &ArrayRef, from: SqlType, to: SqlType, home: &TimeContext<'_
     let text: ArrayRef = Arc::new(text.finish());
     match to {
         SqlType::Int2 | SqlType::Int4 | SqlType::Int8 => {
-            let exact = from_text(&text, SqlType::NUMERIC, home)?;
+            let exact = from_text(&text, SqlType::NUMERIC, time_context)?;
             number(&exact, to, &|| ValueError::number_out_of_range(to))
         }
-        _ => from_text(&text, to, home),
+        _ => from_text(&text, to, time_context),
     }
 }
 
@@ -313,26 +313,26 @@ fn shift<'z>(array: &ArrayRef, to: SqlType, zone: &'z str, by: fn(&mut Offsets<'
 }
 
 /// Arrays, each item by the cast of its own type.
-fn cast_items(array: &ArrayRef, from: SqlType, to: SqlType, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
+fn cast_items(array: &ArrayRef, from: SqlType, to: SqlType, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     let (SqlType::Array(item), SqlType::Array(wanted)) = (from, to) else { return Ok(array.clone()) };
-    with_items(array, from, |items| cast_to(items, &item.ty().field("", true), wanted.ty(), home))
+    with_items(array, from, |items| cast_to(items, &item.ty().field("", true), wanted.ty(), time_context))
 }
 
-fn from_text(text: &ArrayRef, to: SqlType, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
+fn from_text(text: &ArrayRef, to: SqlType, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     match to {
         SqlType::Text | SqlType::Varchar(None) | SqlType::Citext => return Ok(text.clone()),
         SqlType::Varchar(_) | SqlType::Char(_) => return limit_text(text.clone(), to),
         SqlType::Bit(_) | SqlType::Varbit(_) => return bits::from_texts(text, to),
         SqlType::Array(item) if matches!(item.ty(), SqlType::Varchar(Some(_)) | SqlType::Char(_)) || item.ty().is_bits() => {
             let texts = SqlType::Text.array();
-            return cast_items(&from_text(text, texts, home)?, texts, to, home);
+            return cast_items(&from_text(text, texts, time_context)?, texts, to, time_context);
         }
         _ => {}
     }
     let mut builder = ColumnBuilder::for_rows(to, text.len());
     for value in text.as_string_view() {
         match value {
-            Some(value) => builder.append_text(value, home)?,
+            Some(value) => builder.append_text(value, time_context)?,
             None => builder.append_null(),
         }
     }
@@ -340,16 +340,17 @@ fn from_text(text: &ArrayRef, to: SqlType, home: &TimeContext<'_>) -> Result<Arr
 }
 
 /// The values' text forms, as a cast to text gives them: `true`, where the output function says `t`.
-pub fn text_of(array: &ArrayRef, ty: SqlType, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
+pub fn text_of(array: &ArrayRef, ty: SqlType, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     if let SqlType::Array(_) | SqlType::Composite(_) = ty {
-        return nested_text(array, &ty.field("", true), home);
+        return nested_text(array, &ty.field("", true), time_context);
     }
-    let array = in_zone(&cast(array, &ty.arrow()).map_err(|e| ValueError::new(sqlstate::CANNOT_COERCE, e.to_string()))?, home.zone());
+    let array =
+        in_zone(&cast(array, &ty.arrow()).map_err(|e| ValueError::new(sqlstate::CANNOT_COERCE, e.to_string()))?, time_context.zone());
     if ty.arrow() == DataType::Utf8View {
         return Ok(array);
     }
     if let SqlType::Reg(of) = ty {
-        return Ok(home.object_names(of, &array));
+        return Ok(time_context.object_names(of, &array));
     }
     let mut text = StringViewBuilder::with_capacity(array.len());
     let mut value = Vec::new();
@@ -362,7 +363,7 @@ pub fn text_of(array: &ArrayRef, ty: SqlType, home: &TimeContext<'_>) -> Result<
         // Each byte may have four characters.
         if ty == SqlType::Bytea && array.as_binary_view().value(row).len() > VALUE_BYTES_MAX / 4 {
             let bytes = array.as_binary_view().value(row);
-            let shown = match home.style().bytes {
+            let shown = match time_context.style().bytes {
                 BytesForm::Hex => 2 + 2 * bytes.len(),
                 BytesForm::Escape => bytes.iter().map(|b| if (b' '..=b'~').contains(b) { 1 + usize::from(*b == b'\\') } else { 4 }).sum(),
             };
@@ -375,9 +376,9 @@ pub fn text_of(array: &ArrayRef, ty: SqlType, home: &TimeContext<'_>) -> Result<
             SqlType::Bool => value.extend_from_slice(if array.as_boolean().value(row) { b"true" } else { b"false" }),
             SqlType::Timestamptz => {
                 let micros = array.as_primitive::<TimestampMicrosecondType>().value(row);
-                write_timestamp(micros, Some(home.zone()), home.style(), &mut value);
+                write_timestamp(micros, Some(time_context.zone()), time_context.style(), &mut value);
             }
-            _ => write_styled(&array, row, ty, home.style(), &mut value),
+            _ => write_styled(&array, row, ty, time_context.style(), &mut value),
         }
         text.append_value(String::from_utf8_lossy(&value));
     }

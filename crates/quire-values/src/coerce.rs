@@ -15,16 +15,16 @@ use crate::{
     ColumnBuilder, TimeContext, ValueError, Way, can_cast, cast_to, composed, exact, nested_text, text_of, with_digits, with_one_nan,
 };
 
-/// Brings an array to a column's type as Postgres' assignment casts do; text is read by the type's input function, at `home`.
-pub fn coerce(array: ArrayRef, from: &Field, to: &ColumnDef, table: &str, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
-    let values = in_type(array, from, to, table, home)?;
+/// Brings an array to a column's type as Postgres' assignment casts do; text is read by the type's input function, at `time_context`.
+pub fn coerce(array: ArrayRef, from: &Field, to: &ColumnDef, table: &str, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
+    let values = in_type(array, from, to, table, time_context)?;
     Ok(match to.digits {
         Some(digits) => with_digits(values, to.ty, digits),
         None => values,
     })
 }
 
-fn in_type(array: ArrayRef, from: &Field, to: &ColumnDef, table: &str, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
+fn in_type(array: ArrayRef, from: &Field, to: &ColumnDef, table: &str, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     let wanted = to.ty.arrow();
     if *array.data_type() == DataType::Null {
         return Ok(new_null_array(&wanted, array.len()));
@@ -35,7 +35,7 @@ fn in_type(array: ArrayRef, from: &Field, to: &ColumnDef, table: &str, home: &Ti
     }
     let is_text = matches!(array.data_type(), DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View | DataType::Dictionary(_, _));
     if SqlType::of_rows(from).is_some() {
-        return of_rows(&array, from, to, table, home);
+        return of_rows(&array, from, to, table, time_context);
     }
     if is_text {
         // An enum becomes no other, and nothing else but text; likewise a composite's value.
@@ -45,7 +45,7 @@ fn in_type(array: ArrayRef, from: &Field, to: &ColumnDef, table: &str, home: &Ti
         if let Some(given @ (SqlType::Enum(_) | SqlType::Composite(_))) = SqlType::of_field(from)
             && given != to.ty
         {
-            return if is_text(to.ty) { to_text(array, from, to, table, home) } else { Err(mismatch(from, to, table)) };
+            return if is_text(to.ty) { to_text(array, from, to, table, time_context) } else { Err(mismatch(from, to, table)) };
         }
         // A field's note is no proof of a length, a label or a form: a UNION has that of one of its queries.
         let is_checked = SqlType::of_field(from) == Some(to.ty) && matches!(to.ty, SqlType::Composite(_) | SqlType::Void);
@@ -53,10 +53,10 @@ fn in_type(array: ArrayRef, from: &Field, to: &ColumnDef, table: &str, home: &Ti
         {
             return cast(&array, &wanted).map_err(|_| mismatch(from, to, table));
         }
-        return from_text(&array, to, from, table, home);
+        return from_text(&array, to, from, table, time_context);
     }
     if let SqlType::Array(item) = to.ty {
-        return items(&array, from, to, item.ty(), table, home);
+        return items(&array, from, to, item.ty(), table, time_context);
     }
     if matches!(to.ty, SqlType::Oid | SqlType::Reg(_)) {
         return to_oid(&array, &|| mismatch(from, to, table));
@@ -81,32 +81,34 @@ fn in_type(array: ArrayRef, from: &Field, to: &ColumnDef, table: &str, home: &Ti
             strict(&array, &wanted).map(with_one_nan).map_err(|_| ValueError::number_out_of_range(to.ty))
         }
         // By its decimal digits: 1.005 is less than that in binary.
-        SqlType::Numeric { .. } if matches!(array.data_type(), DataType::Float32 | DataType::Float64) => cast_to(&array, from, to.ty, home),
+        SqlType::Numeric { .. } if matches!(array.data_type(), DataType::Float32 | DataType::Float64) => {
+            cast_to(&array, from, to.ty, time_context)
+        }
         SqlType::Numeric { precision, scale } if is_number(array.data_type()) => {
             strict(&array, &wanted).map_err(|_| ValueError::numeric_overflow(precision, scale))
         }
-        SqlType::Name | SqlType::QuotedChar => to_text(array, from, to, table, home),
-        SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Citext => to_text(array, from, to, table, home),
+        SqlType::Name | SqlType::QuotedChar => to_text(array, from, to, table, time_context),
+        SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Citext => to_text(array, from, to, table, time_context),
         SqlType::Date | SqlType::Time | SqlType::Timestamp | SqlType::Timestamptz if array.data_type().is_temporal() => {
             match SqlType::of_field(from).filter(|given| given.arrow() == *array.data_type() && can_cast(*given, to.ty)) {
                 // The session's zone is between the clock on the wall and a moment.
-                Some(_) => cast_to(&array, from, to.ty, home),
+                Some(_) => cast_to(&array, from, to.ty, time_context),
                 None => strict(&array, &wanted).map_err(|_| ValueError::number_out_of_range(to.ty)),
             }
         }
-        SqlType::Money if SqlType::of_field(from).is_some_and(|given| can_cast(given, to.ty)) => cast_to(&array, from, to.ty, home),
+        SqlType::Money if SqlType::of_field(from).is_some_and(|given| can_cast(given, to.ty)) => cast_to(&array, from, to.ty, time_context),
         SqlType::Numeric { .. } | SqlType::Exact(_) if SqlType::of_field(from) == Some(SqlType::Money) => {
-            cast_to(&array, from, to.ty, home)
+            cast_to(&array, from, to.ty, time_context)
         }
         SqlType::Timetz if matches!(SqlType::of_field(from), Some(SqlType::Time | SqlType::Timestamptz)) => {
-            cast_to(&array, from, to.ty, home)
+            cast_to(&array, from, to.ty, time_context)
         }
-        SqlType::Time if SqlType::of_field(from) == Some(SqlType::Timetz) => cast_to(&array, from, to.ty, home),
+        SqlType::Time if SqlType::of_field(from) == Some(SqlType::Timetz) => cast_to(&array, from, to.ty, time_context),
         SqlType::Macaddr | SqlType::Macaddr8 if matches!(SqlType::of_field(from), Some(SqlType::Macaddr | SqlType::Macaddr8)) => {
-            cast_to(&array, from, to.ty, home)
+            cast_to(&array, from, to.ty, time_context)
         }
         SqlType::Inet | SqlType::Cidr if matches!(SqlType::of_field(from), Some(SqlType::Inet | SqlType::Cidr)) => {
-            cast_to(&array, from, to.ty, home)
+            cast_to(&array, from, to.ty, time_context)
         }
         SqlType::Interval => strict(&array, &wanted).map_err(|_| mismatch(from, to, table)),
         SqlType::Bytea if matches!(array.data_type(), DataType::Binary | DataType::BinaryView | DataType::FixedSizeBinary(_)) => {
@@ -117,16 +119,18 @@ fn in_type(array: ArrayRef, from: &Field, to: &ColumnDef, table: &str, home: &Ti
 }
 
 /// Rows that were made of their parts, and arrays of such.
-fn of_rows(array: &ArrayRef, from: &Field, to: &ColumnDef, table: &str, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
+fn of_rows(array: &ArrayRef, from: &Field, to: &ColumnDef, table: &str, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     match (to.ty, array.data_type()) {
         (SqlType::Composite(id), DataType::Struct(_)) => match SqlType::of_rows(from) {
-            Some(given) if can_cast(given, to.ty) => composed(array, from, id, Way::Assignment, home),
+            Some(given) if can_cast(given, to.ty) => composed(array, from, id, Way::Assignment, time_context),
             _ => Err(mismatch(from, to, table)),
         },
         (SqlType::Array(_), DataType::List(item)) if can_cast(SqlType::of_rows(item).unwrap_or(SqlType::Text), item_of(to.ty)) => {
-            cast_to(array, from, to.ty, home)
+            cast_to(array, from, to.ty, time_context)
         }
-        (SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_), _) => from_text(&nested_text(array, from, home)?, to, from, table, home),
+        (SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_), _) => {
+            from_text(&nested_text(array, from, time_context)?, to, from, table, time_context)
+        }
         _ => Err(mismatch(from, to, table)),
     }
 }
@@ -142,7 +146,7 @@ fn items(
     to: &ColumnDef,
     item: SqlType,
     table: &str,
-    home: &TimeContext<'_>,
+    time_context: &TimeContext<'_>,
 ) -> Result<ArrayRef, ValueError> {
     let Some(SqlType::Array(given)) = SqlType::of_field(from) else {
         return Err(mismatch(from, to, table));
@@ -154,7 +158,7 @@ fn items(
     }
     let column = ColumnDef::new(to.id, &to.name, item);
     with_items(array, SqlType::Array(given), |items| {
-        let coerced = coerce(items.clone(), &given.ty().field("", true), &column, table, home);
+        let coerced = coerce(items.clone(), &given.ty().field("", true), &column, table, time_context);
         coerced.map_err(|error| if error.code == sqlstate::DATATYPE_MISMATCH { mismatch(from, to, table) } else { error })
     })
 }
@@ -182,12 +186,12 @@ fn mismatch(from: &Field, to: &ColumnDef, _table: &str) -> ValueError {
     error
 }
 
-fn from_text(array: &ArrayRef, to: &ColumnDef, from: &Field, table: &str, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
+fn from_text(array: &ArrayRef, to: &ColumnDef, from: &Field, table: &str, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     let text = cast(array, &DataType::Utf8View).map_err(|_| mismatch(from, to, table))?;
     let mut builder = ColumnBuilder::for_rows(to.ty, array.len());
     for value in text.as_string_view() {
         match value {
-            Some(value) => builder.append_text(value, home)?,
+            Some(value) => builder.append_text(value, time_context)?,
             None => builder.append_null(),
         }
     }
@@ -221,7 +225,7 @@ pub(crate) fn to_int(array: ArrayRef, ty: SqlType, mismatch: &dyn Fn() -> ValueE
 }
 
 /// Anything can be assigned to text.
-fn to_text(array: ArrayRef, from: &Field, to: &ColumnDef, table: &str, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
+fn to_text(array: ArrayRef, from: &Field, to: &ColumnDef, table: &str, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     let ty = SqlType::of_field(from).ok_or_else(|| mismatch(from, to, table))?;
-    from_text(&text_of(&array, ty, home)?, to, from, table, home)
+    from_text(&text_of(&array, ty, time_context)?, to, from, table, time_context)
 }

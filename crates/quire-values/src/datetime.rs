@@ -151,8 +151,8 @@ pub fn is_relative(text: &str) -> bool {
     }
     let asked = AtomicU64::new(0);
     let [one, other, third] = [DateOrder::Mdy, DateOrder::Dmy, DateOrder::Ymd].map(|order| {
-        let home = TimeContext::unknown().styled(Style { order, ..Style::default() }).counting(&asked);
-        read::read_moment(text, &home).ok()
+        let time_context = TimeContext::unknown().styled(Style { order, ..Style::default() }).counting(&asked);
+        read::read_moment(text, &time_context).ok()
     });
     asked.load(Ordering::Relaxed) > 0 || one != other || other != third || super::interval::depends_on_style(text)
 }
@@ -266,12 +266,12 @@ fn iso_moment(text: &str) -> Option<(i64, i64)> {
 }
 
 /// Days since 1970-01-01.
-pub(crate) fn parse_date(text: &str, home: &TimeContext<'_>) -> Result<i32, ValueError> {
+pub(crate) fn parse_date(text: &str, time_context: &TimeContext<'_>) -> Result<i32, ValueError> {
     if let Some((days, _)) = iso_moment(text) {
         return Ok(days as i32);
     }
     let out_of_range = || ValueError::new(sqlstate::DATETIME_FIELD_OVERFLOW, format!("date out of range: \"{text}\""));
-    match read::read_moment(text, home).map_err(|wrong| wrong.of(SqlType::Date, text))? {
+    match read::read_moment(text, time_context).map_err(|wrong| wrong.of(SqlType::Date, text))? {
         Said::Epoch => Ok(0),
         Said::Infinity => Ok(DATE_INFINITY),
         Said::MinusInfinity => Ok(DATE_MINUS_INFINITY),
@@ -283,10 +283,10 @@ pub(crate) fn parse_date(text: &str, home: &TimeContext<'_>) -> Result<i32, Valu
 }
 
 /// Microseconds since 1970-01-01; UTC for timestamptz (text without a zone is of the home's), local otherwise (a zone is ignored).
-pub(crate) fn parse_timestamp(text: &str, ty: SqlType, home: &TimeContext<'_>) -> Result<i64, ValueError> {
+pub(crate) fn parse_timestamp(text: &str, ty: SqlType, time_context: &TimeContext<'_>) -> Result<i64, ValueError> {
     let said = match iso_moment(text) {
         Some((days, time)) => Said::Moment(Moment { days: Some(days), time, east: None }),
-        None => read::read_moment(text, home).map_err(|wrong| wrong.of(ty, text))?,
+        None => read::read_moment(text, time_context).map_err(|wrong| wrong.of(ty, text))?,
     };
     let (days, time, east) = match said {
         Said::Epoch => return Ok(0),
@@ -305,18 +305,19 @@ pub(crate) fn parse_timestamp(text: &str, ty: SqlType, home: &TimeContext<'_>) -
     let east = match east {
         Some(east) => east,
         None => {
-            let unknown = || ValueError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("time zone \"{}\" not recognized", home.zone()));
-            Zone::parse(home.zone()).ok_or_else(unknown)?.offset_of_local(local)
+            let unknown =
+                || ValueError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("time zone \"{}\" not recognized", time_context.zone()));
+            Zone::parse(time_context.zone()).ok_or_else(unknown)?.offset_of_local(local)
         }
     };
     local.checked_sub(east * MICROS).filter(|at| *at >= FIRST_DAY * DAY_MICROS).ok_or_else(out_of_range)
 }
 
 /// Microseconds since midnight.
-pub(crate) fn parse_time(text: &str, home: &TimeContext<'_>) -> Result<i64, ValueError> {
+pub(crate) fn parse_time(text: &str, time_context: &TimeContext<'_>) -> Result<i64, ValueError> {
     match iso_time(text.as_bytes()).filter(|_| !text.is_empty()) {
         Some(time) => Ok(time),
-        None => read::read_time(text, home).map_err(|wrong| wrong.of(SqlType::Time, text)),
+        None => read::read_time(text, time_context).map_err(|wrong| wrong.of(SqlType::Time, text)),
     }
 }
 
@@ -327,14 +328,14 @@ pub fn is_day(days: i64) -> bool {
 }
 
 /// Microseconds since midnight, and seconds east of UTC: without a zone those of the home's, on the day that is named or today.
-pub(crate) fn parse_zoned_time(text: &str, home: &TimeContext<'_>) -> Result<(i64, i64), ValueError> {
-    let (time, local, east) = read::read_zoned_time(text, home).map_err(|wrong| wrong.of(SqlType::Timetz, text))?;
+pub(crate) fn parse_zoned_time(text: &str, time_context: &TimeContext<'_>) -> Result<(i64, i64), ValueError> {
+    let (time, local, east) = read::read_zoned_time(text, time_context).map_err(|wrong| wrong.of(SqlType::Timetz, text))?;
     if let Some(east) = east {
         return Ok((time, east));
     }
-    let unknown = || ValueError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("time zone \"{}\" not recognized", home.zone()));
-    let local = local.unwrap_or_else(|| home.today().saturating_mul(DAY_MICROS).saturating_add(time));
-    Ok((time, Zone::parse(home.zone()).ok_or_else(unknown)?.offset_of_local(local)))
+    let unknown = || ValueError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("time zone \"{}\" not recognized", time_context.zone()));
+    let local = local.unwrap_or_else(|| time_context.today().saturating_mul(DAY_MICROS).saturating_add(time));
+    Ok((time, Zone::parse(time_context.zone()).ok_or_else(unknown)?.offset_of_local(local)))
 }
 
 #[inline]

@@ -106,7 +106,7 @@ pub use cast::cast_to;
 pub use cast::text_of;
 
 mod row_value;
-pub use row_value::{Home, RowValue, Text};
+pub use row_value::{LazyTimeContext, RowValue, Text};
 
 pub mod characters;
 pub mod collation;
@@ -119,7 +119,7 @@ pub mod terms;
 pub mod text_search;
 
 mod sqlstates;
-pub use sqlstates::lasting;
+pub use sqlstates::intern_sqlstate;
 
 /// Checks the options of a text search dictionary.
 pub fn check_dictionary(def: &quire_types::text_search::DictionaryDef) -> Result<(), quire_error::SqlError> {

@@ -15,8 +15,8 @@ use crate::records::{parts, structs, write_part};
 use crate::{Arrays, Style, TimeContext, ValueError, in_zone, write_styled};
 
 /// Arrays and rows as text.
-pub fn nested_text(array: &ArrayRef, field: &Field, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
-    let array = named(array, field, home)?;
+pub fn nested_text(array: &ArrayRef, field: &Field, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
+    let array = named(array, field, time_context)?;
     let field = with_type(field, &array);
     let mut out = StringViewBuilder::with_capacity(array.len());
     let mut text = vec![];
@@ -26,20 +26,20 @@ pub fn nested_text(array: &ArrayRef, field: &Field, home: &TimeContext<'_>) -> R
             continue;
         }
         text.clear();
-        write_shown(&array, row, &field, home.style(), &mut text);
+        write_shown(&array, row, &field, time_context.style(), &mut text);
         out.append_value(String::from_utf8_lossy(&text));
     }
     Ok(Arc::new(out.finish()))
 }
 
 /// A value (not NULL) of a column as the session prints it, for the detail of an error or the text of a definition.
-pub fn shown_text(array: &ArrayRef, row: usize, ty: SqlType, home: &TimeContext<'_>) -> String {
+pub fn shown_text(array: &ArrayRef, row: usize, ty: SqlType, time_context: &TimeContext<'_>) -> String {
     let (value, field) = (array.slice(row, 1), ty.field("", true));
     let mut text = vec![];
-    match shown(&value, &field, home) {
-        Ok(value) => write_shown(&value, 0, &with_type(&field, &value), home.style(), &mut text),
+    match shown(&value, &field, time_context) {
+        Ok(value) => write_shown(&value, 0, &with_type(&field, &value), time_context.style(), &mut text),
         // Without a catalog the parts of a composite value are unknown, and the value is shown as it is stored.
-        Err(_) => write_styled(&value, 0, ty, home.style(), &mut text),
+        Err(_) => write_styled(&value, 0, ty, time_context.style(), &mut text),
     }
     String::from_utf8_lossy(&text).into_owned()
 }
@@ -50,17 +50,17 @@ fn with_type(field: &Field, array: &ArrayRef) -> Field {
 }
 
 /// Values of any type as a result has them: rows are structs, those of composite types, too, and moments are in the session's zone.
-pub fn shown(array: &ArrayRef, field: &Field, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
-    as_shown(array, field, home, false)
+pub fn shown(array: &ArrayRef, field: &Field, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
+    as_shown(array, field, time_context, false)
 }
 
 /// Likewise for one who wants text: values of `regclass` and its kind are their names.
-pub fn named(array: &ArrayRef, field: &Field, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
-    as_shown(array, field, home, true)
+pub fn named(array: &ArrayRef, field: &Field, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
+    as_shown(array, field, time_context, true)
 }
 
-fn as_shown(array: &ArrayRef, field: &Field, home: &TimeContext<'_>, has_names: bool) -> Result<ArrayRef, ValueError> {
-    let shown = |array: &ArrayRef, field: &Field, home| as_shown(array, field, home, has_names);
+fn as_shown(array: &ArrayRef, field: &Field, time_context: &TimeContext<'_>, has_names: bool) -> Result<ArrayRef, ValueError> {
+    let shown = |array: &ArrayRef, field: &Field, time_context| as_shown(array, field, time_context, has_names);
     let failed = |error: arrow::error::ArrowError| ValueError::new(sqlstate::CANNOT_COERCE, error.to_string());
     match array.data_type() {
         DataType::List(item) => {
@@ -71,18 +71,18 @@ fn as_shown(array: &ArrayRef, field: &Field, home: &TimeContext<'_>, has_names: 
             let item = noted.as_ref().unwrap_or(item);
             // A slice keeps all that is behind it.
             let (first, last) = (lists.value_offsets()[0] as usize, lists.value_offsets()[lists.len()] as usize);
-            let items = shown(&lists.values().slice(first, last - first), item, home)?;
+            let items = shown(&lists.values().slice(first, last - first), item, time_context)?;
             let offsets = OffsetBuffer::from_lengths((0..lists.len()).map(|row| lists.value_length(row) as usize));
             let item = Arc::new(with_type(item, &items));
             let lists = ListArray::try_new(item, offsets, items, lists.nulls().cloned()).map_err(failed)?;
             Ok(Arc::new(arrays.with_lists(lists).kept()))
         }
         DataType::LargeList(item) | DataType::FixedSizeList(item, _) | DataType::ListView(item) => {
-            shown(&cast(array, &DataType::List(item.clone())).map_err(failed)?, field, home)
+            shown(&cast(array, &DataType::List(item.clone())).map_err(failed)?, field, time_context)
         }
         DataType::Struct(fields) if !is_range(array.data_type()) => {
             let rows = array.as_struct();
-            let columns = rows.columns().iter().zip(fields).map(|(column, field)| shown(column, field, home));
+            let columns = rows.columns().iter().zip(fields).map(|(column, field)| shown(column, field, time_context));
             let columns = columns.collect::<Result<Vec<_>, _>>()?;
             let fields = fields.iter().zip(&columns).map(|(field, column)| with_type(field, column)).collect();
             structs(fields, columns, rows.nulls().cloned(), rows.len())
@@ -90,20 +90,20 @@ fn as_shown(array: &ArrayRef, field: &Field, home: &TimeContext<'_>, has_names: 
         _ => match SqlType::of_field(field) {
             // A record whose fields are not known beforehand is held as the text that it shows.
             Some(SqlType::Composite(TypeId::RECORD)) => Ok(array.clone()),
-            Some(SqlType::Composite(id)) => shown(&parts(array, id, home)?, field, home),
-            Some(SqlType::Reg(of)) if has_names => Ok(home.object_names(of, array)),
-            ty => Ok(at_home(cast(array, &ty.unwrap_or(SqlType::Text).arrow()).map_err(failed)?, home)),
+            Some(SqlType::Composite(id)) => shown(&parts(array, id, time_context)?, field, time_context),
+            Some(SqlType::Reg(of)) if has_names => Ok(time_context.object_names(of, array)),
+            ty => Ok(in_session_zone(cast(array, &ty.unwrap_or(SqlType::Text).arrow()).map_err(failed)?, time_context)),
         },
     }
 }
 
 /// Timestamps with time zone as they are shown in the session's.
-fn at_home(array: ArrayRef, home: &TimeContext<'_>) -> ArrayRef {
+fn in_session_zone(array: ArrayRef, time_context: &TimeContext<'_>) -> ArrayRef {
     match array.data_type() {
         DataType::Timestamp(TimeUnit::Microsecond, Some(_)) => {
-            Arc::new(array.as_primitive::<TimestampMicrosecondType>().clone().with_timezone(home.zone()))
+            Arc::new(array.as_primitive::<TimestampMicrosecondType>().clone().with_timezone(time_context.zone()))
         }
-        _ => in_zone(&array, home.zone()),
+        _ => in_zone(&array, time_context.zone()),
     }
 }
 

@@ -136,23 +136,23 @@ fn kept_row(columns: &[Option<Column>], row: usize) -> String {
 }
 
 /// What is kept of a value that was given as text.
-pub(crate) fn kept_of_text(id: TypeId, text: &str, home: &TimeContext<'_>) -> Result<String, ValueError> {
-    if home.is_at_rest() {
+pub(crate) fn kept_of_text(id: TypeId, text: &str, time_context: &TimeContext<'_>) -> Result<String, ValueError> {
+    if time_context.is_at_rest() {
         return Ok(text.to_string());
     }
-    let attributes = home.attributes(id)?;
+    let attributes = time_context.attributes(id)?;
     let given = parts_of_literal(text, present(&attributes).count())?;
     let mut columns = vec![None; attributes.len()];
     for ((place, attribute), part) in present(&attributes).zip(given) {
-        let value = part.map(|part| parse_text(attribute.ty, &part, home)).transpose()?;
+        let value = part.map(|part| parse_text(attribute.ty, &part, time_context)).transpose()?;
         columns[place] = value.map(|value| (value, attribute.ty));
     }
     Ok(kept_row(&columns, 0))
 }
 
 /// What is kept of a value in its binary form: the number of its parts, and of each the type, the length and the value.
-pub(crate) fn kept_of_binary(id: TypeId, bytes: &[u8], home: &TimeContext<'_>) -> Result<String, ValueError> {
-    let attributes = home.attributes(id)?;
+pub(crate) fn kept_of_binary(id: TypeId, bytes: &[u8], time_context: &TimeContext<'_>) -> Result<String, ValueError> {
+    let attributes = time_context.attributes(id)?;
     let mut rest = bytes;
     let mut next = |length: usize| {
         let (taken, after): (&[u8], &[u8]) = rest.split_at_checked(length).ok_or_else(binary::cut_off)?;
@@ -167,7 +167,7 @@ pub(crate) fn kept_of_binary(id: TypeId, bytes: &[u8], home: &TimeContext<'_>) -
     for (at, (place, attribute)) in present(&attributes).enumerate() {
         check_oid(u32::from_be_bytes(binary::exactly(next(4)?)?), attribute, at + 1)?;
         if let Ok(length) = usize::try_from(i32::from_be_bytes(binary::exactly(next(4)?)?)) {
-            columns[place] = Some((parse_binary(attribute.ty, next(length)?, home)?, attribute.ty));
+            columns[place] = Some((parse_binary(attribute.ty, next(length)?, time_context)?, attribute.ty));
         }
     }
     if rest.is_empty() {
@@ -199,8 +199,8 @@ pub(crate) fn structs(fields: Vec<Field>, columns: Vec<ArrayRef>, nulls: Option<
 }
 
 /// The values of a composite type, as structs of what the type has now.
-pub fn parts(values: &ArrayRef, id: TypeId, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
-    let attributes = home.attributes(id)?;
+pub fn parts(values: &ArrayRef, id: TypeId, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
+    let attributes = time_context.attributes(id)?;
     let texts = texts_of(values)?;
     let (mut fields, mut columns) = (vec![], vec![]);
     for (place, attribute) in present(&attributes) {
@@ -215,7 +215,7 @@ pub fn parts(values: &ArrayRef, id: TypeId, home: &TimeContext<'_>) -> Result<Ar
         });
         columns.push((place, ColumnBuilder::for_rows(attribute.ty, values.len())));
     }
-    let rest = home.clone().at_rest();
+    let rest = time_context.clone().at_rest();
     for text in texts.as_string_view() {
         let parts = text.map(parts_of_kept).transpose()?.unwrap_or_default();
         for (place, column) in &mut columns {
@@ -240,11 +240,11 @@ fn attribute_named<'a>(attributes: &'a [AttributeDef], name: &str, id: TypeId) -
 }
 
 /// One part of the values of a composite type.
-pub fn part(values: &ArrayRef, id: TypeId, name: &str, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
-    let attributes = home.attributes(id)?;
+pub fn part(values: &ArrayRef, id: TypeId, name: &str, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
+    let attributes = time_context.attributes(id)?;
     let (place, attribute) = attribute_named(&attributes, name, id)?;
     let mut column = ColumnBuilder::for_rows(attribute.ty, values.len());
-    let rest = home.clone().at_rest();
+    let rest = time_context.clone().at_rest();
     for text in texts_of(values)?.as_string_view() {
         let parts = text.map(parts_of_kept).transpose()?.unwrap_or_default();
         match parts.get(place) {
@@ -265,8 +265,8 @@ pub enum Way {
 }
 
 /// Structs as values of a composite type: by their order, whatever their fields are called.
-pub fn composed(rows: &ArrayRef, from: &Field, id: TypeId, way: Way, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
-    let attributes = home.attributes(id)?;
+pub fn composed(rows: &ArrayRef, from: &Field, id: TypeId, way: Way, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
+    let attributes = time_context.attributes(id)?;
     let rows = rows.as_struct();
     let refused = |detail: String| {
         let given = SqlType::of_rows(from).map_or_else(|| from.data_type().to_string(), SqlType::name);
@@ -290,8 +290,8 @@ pub fn composed(rows: &ArrayRef, from: &Field, id: TypeId, way: Way, home: &Time
             return Err(refused(format!("Cannot cast type {given} to {} in column {}.", ty.name(), at + 1)));
         }
         let column = match way {
-            Way::Cast => cast_to(column, field, ty, home)?,
-            Way::Assignment => coerce(column.clone(), field, &ColumnDef::new(ColumnId(0), &attribute.name, ty), "", home)?,
+            Way::Cast => cast_to(column, field, ty, time_context)?,
+            Way::Assignment => coerce(column.clone(), field, &ColumnDef::new(ColumnId(0), &attribute.name, ty), "", time_context)?,
         };
         columns[place] = Some((column, ty));
     }
@@ -303,8 +303,14 @@ pub fn composed(rows: &ArrayRef, from: &Field, id: TypeId, way: Way, home: &Time
 }
 
 /// Replaces one attribute by values of its type. A NULL counts as a row of NULLs.
-pub fn with_part(values: &ArrayRef, id: TypeId, name: &str, new: &ArrayRef, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
-    let attributes = home.attributes(id)?;
+pub fn with_part(
+    values: &ArrayRef,
+    id: TypeId,
+    name: &str,
+    new: &ArrayRef,
+    time_context: &TimeContext<'_>,
+) -> Result<ArrayRef, ValueError> {
+    let attributes = time_context.attributes(id)?;
 
     let (place, attribute) = attribute_named(&attributes, name, id)?;
 
@@ -328,15 +334,15 @@ fn kept_part(values: &ArrayRef, row: usize, ty: SqlType) -> String {
 pub fn filled(
     id: TypeId,
     base: Option<&str>,
-    home: &TimeContext<'_>,
+    time_context: &TimeContext<'_>,
     given: impl Fn(&AttributeDef) -> Result<Option<Option<String>>, ValueError>,
 ) -> Result<String, ValueError> {
-    let attributes = home.attributes(id)?;
+    let attributes = time_context.attributes(id)?;
     let mut parts = base.map(parts_of_kept).transpose()?.unwrap_or_default();
     parts.resize(attributes.len(), None);
     for (place, attribute) in present(&attributes) {
         if let Some(text) = given(attribute)? {
-            let value = text.map(|text| parse_text(attribute.ty, &text, home)).transpose()?;
+            let value = text.map(|text| parse_text(attribute.ty, &text, time_context)).transpose()?;
             parts[place] = value.map(|value| kept_part(&value, 0, attribute.ty));
         }
     }

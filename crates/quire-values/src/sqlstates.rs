@@ -9,7 +9,7 @@ use quire_error::sqlstate;
 const OWN_CODES_MAX: usize = 10_000;
 
 /// A code that lasts: errors have those that are in the program.
-pub fn lasting(code: &str) -> &'static str {
+pub fn intern_sqlstate(code: &str) -> &'static str {
     static KNOWN: Mutex<Option<HashSet<&'static str>>> = Mutex::new(None);
     let mut known = KNOWN.lock();
     let known = known.get_or_insert_default();

@@ -173,10 +173,10 @@ fn values_read_and_print_as_in_postgres() {
 }
 
 #[test]
-fn dates_and_times_are_read_at_home() {
+fn dates_and_times_are_read_in_the_sessions_zone() {
     // 2024-07-01 05:06:07 UTC, when it is still the day before in Los Angeles.
-    let home = TimeContext::new("America/Los_Angeles", 1_719_810_367_000_000);
-    let read = |ty: SqlType, text: &str| match super::parse_text(ty, text, &home) {
+    let time_context = TimeContext::new("America/Los_Angeles", 1_719_810_367_000_000);
+    let read = |ty: SqlType, text: &str| match super::parse_text(ty, text, &time_context) {
         Ok(array) => shown(&array, ty),
         Err(e) => format!("ERROR {} {}", e.code, e.message),
     };

@@ -71,8 +71,8 @@ impl ZonedTime {
     }
 }
 
-pub(crate) fn read(text: &str, home: &TimeContext<'_>) -> Result<ZonedTime, ValueError> {
-    let (time, east) = parse_zoned_time(text, home)?;
+pub(crate) fn read(text: &str, time_context: &TimeContext<'_>) -> Result<ZonedTime, ValueError> {
+    let (time, east) = parse_zoned_time(text, time_context)?;
     Ok(ZonedTime { time, west: -(east as i32) })
 }
 
@@ -107,11 +107,11 @@ pub fn zoned_times(times: impl Iterator<Item = Option<ZonedTime>>) -> ArrayRef {
 }
 
 /// Times of day in the session's zone today, or moments there.
-pub(crate) fn from_others(array: &ArrayRef, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
-    let unknown = || ValueError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("time zone \"{}\" not recognized", home.zone()));
-    let zone = Zone::parse(home.zone()).ok_or_else(unknown)?;
+pub(crate) fn from_others(array: &ArrayRef, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
+    let unknown = || ValueError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("time zone \"{}\" not recognized", time_context.zone()));
+    let zone = Zone::parse(time_context.zone()).ok_or_else(unknown)?;
     if let Some(times) = array.as_primitive_opt::<Time64MicrosecondType>() {
-        let today = home.today().saturating_mul(DAY_MICROS);
+        let today = time_context.today().saturating_mul(DAY_MICROS);
         let zoned = |time: i64| ZonedTime { time, west: -(zone.offset_of_local(today.saturating_add(time)) as i32) };
         return Ok(zoned_times(times.iter().map(|time| time.map(zoned))));
     }
@@ -136,8 +136,8 @@ mod tests {
 
     #[test]
     fn times_sort_by_what_is_earlier() {
-        let home = TimeContext::new("UTC", 0);
-        let bytes = |text: &str| read(text, &home).expect(text).to_bytes();
+        let time_context = TimeContext::new("UTC", 0);
+        let bytes = |text: &str| read(text, &time_context).expect(text).to_bytes();
         let sorted = ["00:30+15", "12:00+01", "11:00+00", "11:30+00", "12:00-01", "24:00-15:59:59"];
         for pair in sorted.windows(2) {
             assert!(bytes(pair[0]) < bytes(pair[1]), "{pair:?}");
@@ -148,7 +148,7 @@ mod tests {
             time.write(&mut shown);
             write_binary(&time.to_bytes(), &mut binary);
             assert_eq!(read_binary(&binary), Ok(time));
-            assert_eq!(read(&String::from_utf8_lossy(&shown), &home), Ok(time));
+            assert_eq!(read(&String::from_utf8_lossy(&shown), &time_context), Ok(time));
         }
     }
 }

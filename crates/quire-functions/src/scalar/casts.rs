@@ -3,7 +3,7 @@
 use quire_types::SqlType::{self, Bool, Char, Enum, Exact, Float4, Float8, Int2, Int4, Int8, Json, Jsonb, Numeric, Text, Uuid, Varchar};
 use quire_types::TypeId;
 use quire_values::exact::{Cut, nearest_float};
-use quire_values::{Home, RowValue, Style, characters, json};
+use quire_values::{LazyTimeContext, RowValue, Style, characters, json};
 
 use super::datetime;
 use super::form::{ScalarForm, unary};
@@ -22,11 +22,11 @@ impl ScalarForm {
     }
 }
 
-pub(super) fn cast(from: SqlType, to: SqlType, home: Home<'_>) -> Option<ScalarForm> {
+pub(super) fn cast(from: SqlType, to: SqlType, time_context: LazyTimeContext<'_>) -> Option<ScalarForm> {
     match (from, to) {
         _ if RowValue::is_unchanged_by_cast(from, to) => unary(|value| Some(value.clone())),
-        (_, Text | Varchar(_) | Char(_)) => to_text(from, to, home),
-        (Text | Varchar(_) | Char(_), _) => from_text(to, home),
+        (_, Text | Varchar(_) | Char(_)) => to_text(from, to, time_context),
+        (Text | Varchar(_) | Char(_), _) => from_text(to, time_context),
         (Int2 | Int4 | Int8, Int2 | Int4) => unary(move |value| RowValue::checked_int(value.as_int()?, to)),
         (Int2 | Int4 | Int8, Float8) => unary(|value| Some(RowValue::Float(value.as_int()? as f64))),
         (Int2 | Int4 | Int8, Float4) => unary(|value| Some(RowValue::Float((value.as_int()? as f32).into()))),
@@ -45,8 +45,8 @@ pub(super) fn cast(from: SqlType, to: SqlType, home: Home<'_>) -> Option<ScalarF
         (Float8, Float4) => unary(|value| value.as_float().and_then(|number| float(number, Float4, number == 0.0))),
         (Bool, Int4) => unary(|value| Some(RowValue::Int(value.is_true().into()))),
         (Int4, Bool) => unary(|value| Some(RowValue::Bool(value.as_int()? != 0))),
-        (Json, Jsonb) => from_text(to, home),
-        _ => datetime::cast(from, to, home),
+        (Json, Jsonb) => from_text(to, time_context),
+        _ => datetime::cast(from, to, time_context),
     }
 }
 
@@ -64,14 +64,14 @@ pub(super) fn printed(value: &RowValue, ty: SqlType, zone: &str, style: Style) -
     value.write_text(ty, zone, style, &mut out).then(|| RowValue::text(&String::from_utf8_lossy(&out)))
 }
 
-fn to_text(from: SqlType, to: SqlType, home: Home<'_>) -> Option<ScalarForm> {
+fn to_text(from: SqlType, to: SqlType, time_context: LazyTimeContext<'_>) -> Option<ScalarForm> {
     match from {
         _ if RowValue::is_unchanged_by_cast(from, Text) => unary(move |value| fitted(value.clone(), to)),
         Bool => unary(move |value| fitted(RowValue::text(if value.is_true() { "true" } else { "false" }), to)),
         Int2 | Int4 | Int8 => unary(move |value| fitted(RowValue::text(itoa::Buffer::new().format(value.as_int()?)), to)),
         _ if is_printed(from) => {
-            let home = home();
-            unary(move |value| fitted(printed(value, from, home.zone(), home.style())?, to))
+            let time_context = time_context();
+            unary(move |value| fitted(printed(value, from, time_context.zone(), time_context.style())?, to))
         }
         _ => None,
     }
@@ -86,12 +86,12 @@ fn fitted(text: RowValue, to: SqlType) -> Option<RowValue> {
     (text.as_bytes()?.len() <= length || characters::count(text.as_str()?) <= length).then_some(text)
 }
 
-fn from_text(to: SqlType, home: Home<'_>) -> Option<ScalarForm> {
+fn from_text(to: SqlType, time_context: LazyTimeContext<'_>) -> Option<ScalarForm> {
     match to {
         Bool | Int2 | Int4 | Int8 | Numeric { .. } | Exact(None) => unary(move |value| RowValue::parse_plain(value.as_str()?, to)),
         Jsonb => unary(|value| Some(RowValue::text(&json::canonical(value.as_str().filter(|text| text.len() <= RESULT_BYTES_MAX)?).ok()?))),
         Uuid => unary(|value| is_stored_uuid(value.as_bytes()?).then(|| value.clone())),
-        Enum(id) => to_enum(id, home),
+        Enum(id) => to_enum(id, time_context),
         _ => None,
     }
 }
@@ -100,7 +100,7 @@ fn is_stored_uuid(text: &[u8]) -> bool {
     text.len() == uuid::fmt::Hyphenated::LENGTH && !text.iter().any(u8::is_ascii_uppercase) && uuid::Uuid::try_parse_ascii(text).is_ok()
 }
 
-fn to_enum(id: TypeId, home: Home<'_>) -> Option<ScalarForm> {
-    let home = home();
-    unary(move |value| home.labels(id).ok()?.iter().any(|label| Some(label.as_bytes()) == value.as_bytes()).then(|| value.clone()))
+fn to_enum(id: TypeId, time_context: LazyTimeContext<'_>) -> Option<ScalarForm> {
+    let time_context = time_context();
+    unary(move |value| time_context.labels(id).ok()?.iter().any(|label| Some(label.as_bytes()) == value.as_bytes()).then(|| value.clone()))
 }

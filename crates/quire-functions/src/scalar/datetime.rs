@@ -4,7 +4,7 @@ use arrow::datatypes::IntervalMonthDayNano;
 use quire_types::SqlType::{self, Date, Float8, Int4, Interval, Text, Time, Timestamp, Timestamptz};
 use quire_values::datetime::Offsets;
 use quire_values::seconds::{rounded_moment, rounded_time};
-use quire_values::{Home, RowValue};
+use quire_values::{LazyTimeContext, RowValue};
 
 use super::casts;
 use super::form::{Comparison, FormCall, MakeForm, ScalarForm, binary, lenient, unary};
@@ -43,9 +43,9 @@ fn converted(value: &RowValue, from: SqlType, to: SqlType, zone: &str) -> Option
 }
 
 /// A cast between two different types.
-pub(super) fn cast(from: SqlType, to: SqlType, home: Home<'_>) -> Option<ScalarForm> {
-    let home = matches!((from, to), (Date | Timestamp | Timestamptz, Date | Time | Timestamp | Timestamptz)).then(home)?;
-    unary(move |value| converted(value, from, to, home.zone()))
+pub(super) fn cast(from: SqlType, to: SqlType, time_context: LazyTimeContext<'_>) -> Option<ScalarForm> {
+    let time_context = matches!((from, to), (Date | Timestamp | Timestamptz, Date | Time | Timestamp | Timestamptz)).then(time_context)?;
+    unary(move |value| converted(value, from, to, time_context.zone()))
 }
 
 /// A cast, followed by the precision of its type.
@@ -58,15 +58,15 @@ pub(super) fn rounded(cast: ScalarForm, ty: SqlType, digits: u8) -> Option<Scala
     unary(move |value| Some(RowValue::Int(round(cast.apply(&[value])?.as_int()?, digits.into()))))
 }
 
-pub(super) fn operator(name: &str, operands: &[SqlType], home: Home<'_>) -> Option<ScalarForm> {
+pub(super) fn operator(name: &str, operands: &[SqlType], time_context: LazyTimeContext<'_>) -> Option<ScalarForm> {
     let is_back = name == "-";
     let span = move |value: &RowValue| -> Option<IntervalMonthDayNano> {
         if is_back { value.as_interval()?.checked_neg() } else { value.as_interval() }
     };
     match (name, operands) {
         ("+" | "-", [Timestamptz, Interval]) => {
-            let home = home();
-            binary(move |at, by| add_interval_in(at.as_int()?, span(by)?, &mut Offsets::of(home.zone())).ok().map(RowValue::Int))
+            let time_context = time_context();
+            binary(move |at, by| add_interval_in(at.as_int()?, span(by)?, &mut Offsets::of(time_context.zone())).ok().map(RowValue::Int))
         }
         ("+" | "-", &[ty @ (Date | Timestamp), Interval]) => {
             binary(move |at, by| ordinary(add_interval(micros(at, ty)?, span(by)?)?).map(RowValue::Int))
@@ -84,7 +84,7 @@ pub(super) fn operator(name: &str, operands: &[SqlType], home: Home<'_>) -> Opti
         ("*", [Float8, Interval]) => binary(|factor, span| times(span.as_interval()?, factor.as_float()?).map(RowValue::of_interval)),
         (_, &[left @ (Date | Timestamp | Timestamptz), right @ (Date | Timestamp | Timestamptz)]) => {
             let (comparison, common) = (Comparison::named(name)?, if operands.contains(&Timestamptz) { Timestamptz } else { Timestamp });
-            let (left, right) = (casts::cast(left, common, home)?, casts::cast(right, common, home)?);
+            let (left, right) = (casts::cast(left, common, time_context)?, casts::cast(right, common, time_context)?);
             binary(move |a, b| comparison.test(&left.apply(&[a])?, &right.apply(&[b])?).map(RowValue::Bool))
         }
         _ => None,
@@ -107,14 +107,14 @@ fn timezone(call: &FormCall<'_>) -> Option<ScalarForm> {
 
 fn date_trunc(call: &FormCall<'_>) -> Option<ScalarForm> {
     let &[Text, ty @ (Timestamp | Timestamptz)] = call.arguments else { return None };
-    let home = (call.home)();
-    binary(move |unit, at| truncated(unit.as_str()?, micros(at, ty)?, (ty == Timestamptz).then(|| home.zone())).map(RowValue::Int))
+    let time_context = (call.time_context)();
+    binary(move |unit, at| truncated(unit.as_str()?, micros(at, ty)?, (ty == Timestamptz).then(|| time_context.zone())).map(RowValue::Int))
 }
 
 fn extract(call: &FormCall<'_>) -> Option<ScalarForm> {
     let &[Text, ty @ (Date | Timestamp | Timestamptz)] = call.arguments else { return None };
-    let home = (call.home)();
-    binary(move |unit, at| extracted(Unit::parse(unit.as_str()?)?, at, ty, home.zone()))
+    let time_context = (call.time_context)();
+    binary(move |unit, at| extracted(Unit::parse(unit.as_str()?)?, at, ty, time_context.zone()))
 }
 
 fn truncated(unit: &str, micros: i64, zone: Option<&str>) -> Option<i64> {

@@ -61,19 +61,19 @@ pub struct JsonTemplate {
     brackets: [&'static str; 2],
     types: Vec<SqlType>,
     is_jsonb: bool,
-    home: TimeContext<'static>,
+    time_context: TimeContext<'static>,
 }
 
 impl JsonTemplate {
     /// `to_json` or `to_jsonb` of one value. `result` says which.
-    pub fn value(ty: SqlType, result: SqlType, home: TimeContext<'static>) -> JsonTemplate {
-        JsonTemplate { brackets: ["", ""], ..JsonTemplate::array(vec![ty], result, home) }
+    pub fn value(ty: SqlType, result: SqlType, time_context: TimeContext<'static>) -> JsonTemplate {
+        JsonTemplate { brackets: ["", ""], ..JsonTemplate::array(vec![ty], result, time_context) }
     }
 
     /// `json_build_array`
-    pub fn array(types: Vec<SqlType>, result: SqlType, home: TimeContext<'static>) -> JsonTemplate {
+    pub fn array(types: Vec<SqlType>, result: SqlType, time_context: TimeContext<'static>) -> JsonTemplate {
         let parts = (0..types.len()).map(|place| (if place == 0 { "" } else { ", " }.to_string(), place)).collect();
-        JsonTemplate { parts, brackets: ["[", "]"], types, is_jsonb: result == Jsonb, home }
+        JsonTemplate { parts, brackets: ["[", "]"], types, is_jsonb: result == Jsonb, time_context }
     }
 
     /// Makes an array the object with these keys: that of a row, or that of `json_build_object`, which has more blanks.
@@ -112,14 +112,14 @@ impl JsonTemplate {
 
     /// Appends a value that needs no array, and says whether it did.
     fn write_plain(&self, value: &RowValue, ty: SqlType, out: &mut Vec<u8>) -> bool {
-        let print = |out: &mut Vec<u8>| value.write_text(ty, self.home.zone(), Style::default(), out);
+        let print = |out: &mut Vec<u8>| value.write_text(ty, self.time_context.zone(), Style::default(), out);
         match (value, ty) {
             (RowValue::Null, _) => out.extend_from_slice(b"null"),
             (RowValue::Bool(truth), _) => out.extend_from_slice(if *truth { b"true" } else { b"false" }),
             (RowValue::Decimal(..), _) | (_, SqlType::Int2 | Int4 | SqlType::Int8 | Jsonb) => return print(out),
             (_, Json) => return !self.is_jsonb && print(out),
             // A `jsonb` has no exponents.
-            (RowValue::Float(number), _) if (1e-3..1e5).contains(&number.abs()) && self.home.style().extra_float_digits > 0 => {
+            (RowValue::Float(number), _) if (1e-3..1e5).contains(&number.abs()) && self.time_context.style().extra_float_digits > 0 => {
                 return print(out);
             }
             (RowValue::Text(text), Text | SqlType::Varchar(_) | SqlType::Uuid | SqlType::Enum(_) | SqlType::Name) => {
@@ -139,7 +139,7 @@ impl JsonTemplate {
     fn by_kernel(&self, value: &RowValue, ty: SqlType) -> Result<String> {
         let array = value.to_array(ty).map_err(sql_error)?;
         let field = ty.field("", true).with_data_type(array.data_type().clone());
-        let text = as_json(&array, &field, &self.home)?.pop().flatten().unwrap_or_default();
+        let text = as_json(&array, &field, &self.time_context)?.pop().flatten().unwrap_or_default();
         if self.is_jsonb { canonical(&text).map_err(sql_error) } else { Ok(text) }
     }
 }

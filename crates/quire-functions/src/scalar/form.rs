@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 use quire_types::SqlType;
-use quire_values::{Home, RowValue};
+use quire_values::{LazyTimeContext, RowValue};
 
 use super::{arrays, casts, datetime, documents, numbers, strings};
 
@@ -14,7 +14,7 @@ pub struct FormCall<'a> {
     /// The type of the result.
     pub result: SqlType,
     /// Makes the settings that the form keeps.
-    pub home: Home<'a>,
+    pub time_context: LazyTimeContext<'a>,
 }
 
 /// Makes the scalar form of one function; `None` if the function has no form for the call's types.
@@ -30,19 +30,19 @@ pub struct ScalarForm(Box<dyn Fn(&[&RowValue]) -> Option<RowValue> + Send + Sync
 
 impl ScalarForm {
     /// The form of a built-in operator. Values of one type are compared by their keys instead.
-    pub fn of_operator(name: &str, operands: &[SqlType], result: SqlType, home: Home<'_>) -> Option<ScalarForm> {
+    pub fn of_operator(name: &str, operands: &[SqlType], result: SqlType, time_context: LazyTimeContext<'_>) -> Option<ScalarForm> {
         numbers::operator(name, operands, result)
             .or_else(|| arrays::operator(name, operands, result))
-            .or_else(|| strings::operator(name, operands, result, home))
-            .or_else(|| datetime::operator(name, operands, home))
+            .or_else(|| strings::operator(name, operands, result, time_context))
+            .or_else(|| datetime::operator(name, operands, time_context))
             .or_else(|| documents::operator(name, operands))
     }
 
     /// The form of a cast in any context. `second_digits` is the precision of a time or a timestamp.
-    pub fn of_cast(from: SqlType, to: SqlType, second_digits: Option<u8>, home: Home<'_>) -> Option<ScalarForm> {
+    pub fn of_cast(from: SqlType, to: SqlType, second_digits: Option<u8>, time_context: LazyTimeContext<'_>) -> Option<ScalarForm> {
         match second_digits {
-            None => casts::cast(from, to, home),
-            Some(digits) => datetime::rounded(casts::cast(from, to, home)?, to, digits),
+            None => casts::cast(from, to, time_context),
+            Some(digits) => datetime::rounded(casts::cast(from, to, time_context)?, to, digits),
         }
     }
 

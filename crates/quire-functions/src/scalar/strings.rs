@@ -8,7 +8,7 @@ use quire_error::SqlError;
 use quire_types::SqlType::{self, Int4, Text, Varchar};
 use quire_values::characters::{count, prefix_bytes};
 use quire_values::collation::Collator;
-use quire_values::{Home, RowValue, upper_letter, without_case};
+use quire_values::{LazyTimeContext, RowValue, upper_letter, without_case};
 
 use super::casts::{cast, is_printed, printed};
 use super::form::{FormCall, MakeForm, ScalarForm, binary, lenient, strict, unary};
@@ -41,11 +41,11 @@ fn short(value: &RowValue) -> Option<&str> {
     value.as_str().filter(|text| text.len() <= RESULT_BYTES_MAX)
 }
 
-pub(super) fn operator(name: &str, operands: &[SqlType], result: SqlType, home: Home<'_>) -> Option<ScalarForm> {
+pub(super) fn operator(name: &str, operands: &[SqlType], result: SqlType, time_context: LazyTimeContext<'_>) -> Option<ScalarForm> {
     match (name, operands) {
         ("||", [Text | Varchar(_), Text | Varchar(_)]) => binary(concatenated),
         ("||", [left, right]) if result == Text => {
-            let (left, right) = (cast(*left, Text, home)?, cast(*right, Text, home)?);
+            let (left, right) = (cast(*left, Text, time_context)?, cast(*right, Text, time_context)?);
             binary(move |a, b| concatenated(&left.apply(&[a])?, &right.apply(&[b])?))
         }
         ("~~" | "!~~" | "~~*" | "!~~*", [Text | Varchar(_), Text | Varchar(_)]) => {
@@ -132,8 +132,8 @@ fn chr(call: &FormCall<'_>) -> Option<ScalarForm> {
 
 fn to_char(call: &FormCall<'_>) -> Option<ScalarForm> {
     let &[ty, Text] = call.arguments else { return None };
-    let home = (call.home)();
-    binary(move |value, pattern| text(&to_char::of_value(value, ty, short(pattern)?, home.zone())?))
+    let time_context = (call.time_context)();
+    binary(move |value, pattern| text(&to_char::of_value(value, ty, short(pattern)?, time_context.zone())?))
 }
 
 fn collation_key(call: &FormCall<'_>) -> Option<ScalarForm> {
@@ -186,14 +186,14 @@ fn of_outputs(call: &FormCall<'_>, step: fn(&[Option<&str>]) -> Option<String>) 
     if call.arguments.is_empty() || !call.arguments.iter().all(|ty| is_printed(*ty)) {
         return None;
     }
-    let (types, home) = (call.arguments.to_vec(), (call.home)());
+    let (types, time_context) = (call.arguments.to_vec(), (call.time_context)());
     lenient(move |values| {
         if values.iter().any(|value| value.heap_bytes() * values.len() > RESULT_BYTES_MAX) {
             return None;
         }
         let mut outputs = Vec::with_capacity(values.len());
         for (value, ty) in values.iter().zip(&types) {
-            outputs.push(if value.is_null() { RowValue::Null } else { printed(value, *ty, home.zone(), home.style())? });
+            outputs.push(if value.is_null() { RowValue::Null } else { printed(value, *ty, time_context.zone(), time_context.style())? });
         }
         text(&step(&outputs.iter().map(RowValue::as_str).collect::<Vec<_>>())?)
     })

@@ -16,12 +16,12 @@ const LSN: &str = "lsn";
 pub(crate) const SNAPSHOT_LOCKS: DatabaseId = DatabaseId(u32::MAX);
 
 /// What the setting says, as it is kept: `lsn` and a number, or a time that is the same in every zone. Empty is now.
-pub(crate) fn normalized(text: &str, home: &TimeContext<'_>) -> Option<String> {
+pub(crate) fn normalized(text: &str, time_context: &TimeContext<'_>) -> Option<String> {
     let text = text.trim();
     if text.is_empty() {
         return Some(String::new());
     }
-    match read(text, home)? {
+    match read(text, time_context)? {
         PastPoint::Lsn(lsn) => Some(setting(lsn)),
         PastPoint::Time(at) => {
             let mut time = vec![];
@@ -37,9 +37,9 @@ pub(crate) fn point(kept: &str) -> Option<PastPoint> {
 }
 
 /// The point of a clause AS OF: a value of the setting, or a negative interval that counts from `now`, in microseconds since 1970.
-pub(crate) fn of_clause(text: &str, home: &TimeContext<'_>, now: i64) -> Result<PastPoint, SqlError> {
+pub(crate) fn of_clause(text: &str, time_context: &TimeContext<'_>, now: i64) -> Result<PastPoint, SqlError> {
     let ago = || {
-        let interval = parse_text(SqlType::Interval, text, home).ok()?.as_primitive_opt::<IntervalMonthDayNanoType>()?.value(0);
+        let interval = parse_text(SqlType::Interval, text, time_context).ok()?.as_primitive_opt::<IntervalMonthDayNanoType>()?.value(0);
         let days = i64::from(interval.months) * 30 + i64::from(interval.days);
         let micros = days.checked_mul(DAY_MICROS)?.checked_add(interval.nanoseconds / 1000).filter(|micros| *micros < 0)?;
         Some(PastPoint::Time(LogTime(u64::try_from(now + micros).ok()?)))
@@ -48,7 +48,7 @@ pub(crate) fn of_clause(text: &str, home: &TimeContext<'_>, now: i64) -> Result<
         SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("invalid value for AS OF: \"{text}\""))
             .with_hint("Give a timestamp, a negative interval such as '-5 min', or 'lsn 48213'.")
     };
-    read(text.trim(), home).or_else(ago).ok_or_else(invalid)
+    read(text.trim(), time_context).or_else(ago).ok_or_else(invalid)
 }
 
 /// What `pg_export_snapshot` calls the point.
@@ -72,11 +72,11 @@ pub(crate) fn setting(lsn: Lsn) -> String {
     format!("{LSN} {lsn}")
 }
 
-fn read(text: &str, home: &TimeContext<'_>) -> Option<PastPoint> {
+fn read(text: &str, time_context: &TimeContext<'_>) -> Option<PastPoint> {
     if let Some(number) = text.get(..LSN.len()).filter(|word| word.eq_ignore_ascii_case(LSN)).map(|_| text[LSN.len()..].trim()) {
         return number.parse().ok().map(|lsn| PastPoint::Lsn(Lsn(lsn)));
     }
-    let read = parse_text(SqlType::Timestamptz, text, home).ok()?;
+    let read = parse_text(SqlType::Timestamptz, text, time_context).ok()?;
     let at = read.as_primitive_opt::<TimestampMicrosecondType>()?.value(0);
     u64::try_from(at).ok().filter(|at| *at < i64::MAX as u64).map(|at| PastPoint::Time(LogTime(at)))
 }
@@ -87,7 +87,7 @@ mod tests {
 
     #[test]
     fn a_point_is_a_time_or_an_lsn() {
-        let home = TimeContext::new("Europe/Berlin", 0);
+        let time_context = TimeContext::new("Europe/Berlin", 0);
         for (said, kept) in [
             ("", Some("")),
             ("lsn 123", Some("lsn 123")),
@@ -100,12 +100,12 @@ mod tests {
             ("infinity", None),
             ("1969-12-31", None),
         ] {
-            let found = normalized(said, &home);
+            let found = normalized(said, &time_context);
             assert_eq!(found.as_deref(), kept, "{said}");
             // As it is kept it means the same wherever it is read.
             assert_eq!(
-                found.map(|kept| (normalized(&kept, &home), point(&kept))),
-                kept.map(|kept| (Some(kept.into()), read(said.trim(), &home)))
+                found.map(|kept| (normalized(&kept, &time_context), point(&kept))),
+                kept.map(|kept| (Some(kept.into()), read(said.trim(), &time_context)))
             );
         }
     }

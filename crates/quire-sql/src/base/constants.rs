@@ -35,17 +35,17 @@ fn is_plain_decimal(text: &str) -> bool {
 }
 
 /// Reads a literal by its type's input function.
-pub(crate) fn read(text: &str, ty: Type, catalog: &Arc<Catalog>, home: &TimeContext<'_>) -> Result<Constant, SqlError> {
+pub(crate) fn read(text: &str, ty: Type, catalog: &Arc<Catalog>, time_context: &TimeContext<'_>) -> Result<Constant, SqlError> {
     let held = ty.plain().sql_type(catalog);
     let held =
         held.ok_or_else(|| SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("cannot accept a value of type {}", ty.name(catalog))))?;
     let value = match ty.plain() {
         Type::INTERVAL if ty.modifier >= 0 => return read_interval(text, ty),
         Type::INT2VECTOR | Type::OIDVECTOR if !text.starts_with('{') => {
-            quire_values::parse_text(held, &format!("{{{}}}", text.split_whitespace().collect::<Vec<_>>().join(",")), home)?
+            quire_values::parse_text(held, &format!("{{{}}}", text.split_whitespace().collect::<Vec<_>>().join(",")), time_context)?
         }
         Type::REGOPER | Type::REGOPERATOR | Type::REGCOLLATION if text == "-" => return Ok(Constant::Integer(0)),
-        _ => quire_values::parse_text(held, text, home)?,
+        _ => quire_values::parse_text(held, text, time_context)?,
     };
     Ok(of_value(&value, held, catalog))
 }
@@ -94,21 +94,21 @@ pub(crate) fn of_value(value: &ArrayRef, held: SqlType, catalog: &Arc<Catalog>) 
     }
 }
 
-/// A constant as an array of one value. `home` has to know the users' types that the constant needs.
-pub(crate) fn to_value(constant: &Constant, held: SqlType, home: &TimeContext<'_>) -> Result<ArrayRef, SqlError> {
+/// A constant as an array of one value. `time_context` has to know the users' types that the constant needs.
+pub(crate) fn to_value(constant: &Constant, held: SqlType, time_context: &TimeContext<'_>) -> Result<ArrayRef, SqlError> {
     Ok(match constant {
         Constant::Null => arrow::array::new_null_array(&held.arrow(), 1),
-        Constant::Boolean(truth) => quire_values::parse_text(held, &truth.to_string(), home)?,
-        Constant::Integer(number) => quire_values::parse_text(held, &number.to_string(), home)?,
-        Constant::Text(text) => quire_values::parse_text(held, text, home)?,
+        Constant::Boolean(truth) => quire_values::parse_text(held, &truth.to_string(), time_context)?,
+        Constant::Integer(number) => quire_values::parse_text(held, &number.to_string(), time_context)?,
+        Constant::Text(text) => quire_values::parse_text(held, text, time_context)?,
     })
 }
 
 /// A constant's text as a session shows it.
-pub(crate) fn show(constant: &Constant, ty: Type, catalog: &Arc<Catalog>, home: &TimeContext<'_>) -> Result<String, SqlError> {
+pub(crate) fn show(constant: &Constant, ty: Type, catalog: &Arc<Catalog>, time_context: &TimeContext<'_>) -> Result<String, SqlError> {
     let held = ty.sql_type(catalog).unwrap_or(SqlType::Text);
     let value = to_value(constant, held, &TimeContext::unknown().with_types_of(catalog.clone()))?;
-    let texts = quire_values::nested_text(&value, &held.field("", true), home)?;
+    let texts = quire_values::nested_text(&value, &held.field("", true), time_context)?;
     let text = texts.as_string_view().iter().flatten().next().unwrap_or("NULL");
     Ok(if matches!(ty, Type::INT2VECTOR | Type::OIDVECTOR) { text.trim_matches(['{', '}']).replace(',', " ") } else { text.to_string() })
 }

@@ -69,7 +69,7 @@ impl OutputColumn {
     }
 
     /// Its values as a format wants them: those of `regclass` and its kind are names in text, and oids in binary.
-    fn in_format(&self, values: &ArrayRef, is_binary: bool, home: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
+    fn in_format(&self, values: &ArrayRef, is_binary: bool, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
         let (ty, is_named) = (self.ty.stored(), values.data_type().is_string());
         let field = |ty: SqlType| ty.field("", true).with_data_type(values.data_type().clone());
         if ty.element().unwrap_or(ty) == SqlType::Composite(TypeId::RECORD) && *values.data_type() == ty.arrow() {
@@ -82,8 +82,10 @@ impl OutputColumn {
             };
         }
         match (self.may_name_objects(), is_binary, is_named) {
-            (true, false, false) => named(values, &field(ty), home),
-            (true, true, true) => coerce(values.clone(), &field(SqlType::Text), &ColumnDef::new(ColumnId(0), &self.name, ty), "", home),
+            (true, false, false) => named(values, &field(ty), time_context),
+            (true, true, true) => {
+                coerce(values.clone(), &field(SqlType::Text), &ColumnDef::new(ColumnId(0), &self.name, ty), "", time_context)
+            }
             _ => Ok(values.clone()),
         }
     }
@@ -129,7 +131,7 @@ pub(crate) struct Run {
     /// From a BINARY cursor.
     pub(crate) is_binary: bool,
     /// Who knows the names of things, if a column may need them.
-    pub(crate) home: Option<Box<TimeContext<'static>>>,
+    pub(crate) time_context: Option<Box<TimeContext<'static>>>,
     /// Of the statement that gives them.
     pub(crate) lifetime: Option<Lifetime>,
 }
@@ -142,11 +144,11 @@ impl Rows {
 
     /// The same rows for one who writes each column in binary, or else in text.
     pub fn in_formats(mut self, are_binary: &[bool]) -> Rows {
-        let Some(home) = self.run.home.take() else { return self };
+        let Some(time_context) = self.run.time_context.take() else { return self };
         let (columns, are_binary) = (self.columns.clone(), are_binary.to_vec());
         let converted = move |batch: RecordBatch| {
             let arrays = batch.columns().iter().zip(columns.iter().zip(&are_binary));
-            let arrays = arrays.map(|(array, (column, is_binary))| Ok((&column.name, column.in_format(array, *is_binary, &home)?)));
+            let arrays = arrays.map(|(array, (column, is_binary))| Ok((&column.name, column.in_format(array, *is_binary, &time_context)?)));
             let arrays = arrays.collect::<Result<Vec<_>, SqlError>>()?;
             RecordBatch::try_from_iter(arrays).map_err(|error| SqlError::internal(error.to_string()))
         };

@@ -509,8 +509,8 @@ impl Settings {
         }
         if matches!(parameter.kind, Kind::Point) {
             let now = clock::wall().as_micros() as i64;
-            let home = TimeContext::new(self.in_force().planning.time_zone.to_string(), now).styled(self.style());
-            value = as_of::normalized(&value, &home).ok_or_else(|| parameter.invalid(&value))?;
+            let time_context = TimeContext::new(self.in_force().planning.time_zone.to_string(), now).styled(self.style());
+            value = as_of::normalized(&value, &time_context).ok_or_else(|| parameter.invalid(&value))?;
         }
         if parameter.name.starts_with("transaction_") && parameter.name != "transaction_timeout" {
             // It is the transaction's: outside a block, of one that ends at once.

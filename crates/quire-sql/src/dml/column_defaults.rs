@@ -29,7 +29,7 @@ pub(crate) async fn default_values(cx: &StatementContext, table: &TableDef, colu
     if let Some(sequence) = sequence {
         let values: ArrayRef = Arc::new(Int64Array::from(cx.cell.next_values(sequence, rows).await?));
         let field = Field::new(&column.name, values.data_type().clone(), true);
-        return Ok(quire_values::coerce(values, &field, column, &table.name, &cx.statement_home())?);
+        return Ok(quire_values::coerce(values, &field, column, &table.name, &cx.statement_time_context())?);
     }
     let default = match column.default {
         Some(_) => compile_default(&cx.context.state_ref().read(), &cx.cell, column)?,
@@ -37,7 +37,7 @@ pub(crate) async fn default_values(cx: &StatementContext, table: &TableDef, colu
     };
     let Some(default) = default else { return Ok(new_null_array(&column.ty.arrow(), rows)) };
     let (field, array) = evaluate(default.as_ref(), &batch_of(vec![], rows)?)?;
-    Ok(quire_values::coerce(array, &field, column, &table.name, &cx.statement_home())?)
+    Ok(quire_values::coerce(array, &field, column, &table.name, &cx.statement_time_context())?)
 }
 
 /// As [`complete`], with defaults that may write: their functions run in the transaction.
@@ -111,13 +111,13 @@ async fn complete_by_columns(
     batch: &RecordBatch,
 ) -> Result<RecordBatch, SqlError> {
     let rows = batch.num_rows();
-    let home = cx.statement_home();
+    let time_context = cx.statement_time_context();
     let mut columns: Vec<ArrayRef> = Vec::with_capacity(table.columns.len());
     for (position, column) in table.columns.iter().enumerate() {
         columns.push(match targets.iter().position(|t| *t == position) {
             Some(source) => {
                 let schema = batch.schema();
-                quire_values::coerce(batch.column(source).clone(), schema.field(source), column, &table.name, &home)?
+                quire_values::coerce(batch.column(source).clone(), schema.field(source), column, &table.name, &time_context)?
             }
             None => default_values(cx, table, column, rows).await?,
         });

@@ -78,7 +78,7 @@ pub(crate) async fn copy_from(
     let targets = copy_columns(&table, columns)?;
     let binary = options.format.is_binary();
     let defs = targets.iter().map(|&t| table.columns[t].clone()).collect();
-    let decoder = CopyDecoder::new(options, table.name.clone(), defs, cx.statement_home())?;
+    let decoder = CopyDecoder::new(options, table.name.clone(), defs, cx.statement_time_context())?;
     let wanted = copy.condition.as_ref().map(|condition| condition_on(cx, &table, condition)).transpose()?;
     let taken = match has_triggers(&table, transaction.catalog()) {
         true => TakenRows::Held(vec![]),
@@ -145,12 +145,12 @@ pub(crate) fn copied_out(
     rows: Rows,
     options: CopyOptions,
     progress: Arc<Progress>,
-    home: TimeContext<'static>,
+    time_context: TimeContext<'static>,
 ) -> Result<CopyOut, SqlError> {
     let fields: Vec<Field> = rows.columns.iter().map(|c| c.ty.stored().field(&c.name, true)).collect();
     let binary = options.format.is_binary();
     let rows = rows.in_formats(&vec![options.format == CopyFormat::Binary; fields.len()]);
-    let encoder = CopyEncoder::new(options, &Schema::new(fields), rows.style, home)?;
+    let encoder = CopyEncoder::new(options, &Schema::new(fields), rows.style, time_context)?;
     let count = Arc::new(AtomicU64::new(0));
     let counted = count.clone();
     // Header, then the rows of each batch in parts, then the trailer.

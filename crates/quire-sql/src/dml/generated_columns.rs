@@ -20,7 +20,7 @@ pub(crate) struct StoredColumns {
     /// Of the rows that the expressions are over.
     schema: SchemaRef,
     columns: Vec<(usize, ColumnDef, Arc<dyn PhysicalExpr>)>,
-    home: TimeContext<'static>,
+    time_context: TimeContext<'static>,
 }
 
 impl StoredColumns {
@@ -33,7 +33,7 @@ impl StoredColumns {
         for (position, column, expr) in &self.columns {
             let field = expr.return_field(&self.schema).map_err(datafusion_error)?;
             let array = expr.evaluate(&rows).and_then(|v| v.into_array(rows.num_rows())).map_err(datafusion_error)?;
-            columns[*position] = quire_values::coerce(array, &field, column, &self.table, &self.home)?;
+            columns[*position] = quire_values::coerce(array, &field, column, &self.table, &self.time_context)?;
         }
         RecordBatch::try_new(self.schema.clone(), columns).map_err(|e| SqlError::internal(e.to_string()))
     }
@@ -56,11 +56,21 @@ pub(crate) fn stored_positions(table: &TableDef) -> impl Iterator<Item = usize> 
 pub(crate) fn stored_columns(cx: &StatementContext, table: &TableDef) -> Result<StoredColumns, SqlError> {
     let mut columns = vec![];
     if stored_positions(table).next().is_none() {
-        return Ok(StoredColumns { table: String::new(), schema: Arc::new(Schema::empty()), columns, home: TimeContext::unknown() });
+        return Ok(StoredColumns {
+            table: String::new(),
+            schema: Arc::new(Schema::empty()),
+            columns,
+            time_context: TimeContext::unknown(),
+        });
     }
     for (position, column) in table.columns.iter().enumerate() {
         let Some(sql) = stored_expression(column) else { continue };
         columns.push((position, column.clone(), compile_generated(&cx.context.state_ref().read(), &cx.cell, table, column, sql)?));
     }
-    Ok(StoredColumns { table: table.name.clone(), schema: table.arrow_schema_nullable(), columns, home: cx.statement_home() })
+    Ok(StoredColumns {
+        table: table.name.clone(),
+        schema: table.arrow_schema_nullable(),
+        columns,
+        time_context: cx.statement_time_context(),
+    })
 }

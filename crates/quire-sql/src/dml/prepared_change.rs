@@ -237,10 +237,13 @@ async fn change_in_batches(
 
 /// What a change has returned, as at least one batch of these types.
 fn stored_batches(cx: &StatementContext, written: Written, types: &[SqlType]) -> Result<Vec<RecordBatch>, SqlError> {
-    let (home, mut batches) = (cx.statement_home(), vec![as_batch(&ValueRows::new(types.len()), types.iter().copied())?]);
+    let (time_context, mut batches) = (cx.statement_time_context(), vec![as_batch(&ValueRows::new(types.len()), types.iter().copied())?]);
     for rows in written.returned.into_iter().flat_map(|(_, rows)| rows) {
-        let columns =
-            rows.columns().iter().zip(types).map(|(values, ty)| Ok((Arc::new(ty.field("value", true)), as_stored(values, *ty, &home)?)));
+        let columns = rows
+            .columns()
+            .iter()
+            .zip(types)
+            .map(|(values, ty)| Ok((Arc::new(ty.field("value", true)), as_stored(values, *ty, &time_context)?)));
         batches.push(batch_of(columns.collect::<Result<_, SqlError>>()?, rows.num_rows())?);
     }
     Ok(batches)

@@ -14,7 +14,7 @@ use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs, ScalarUDF, Sca
 use datafusion::physical_expr::PhysicalExpr;
 use quire_binder::{Result, SqlError, Type};
 use quire_error::sqlstate;
-use quire_functions::functions::{home_of, sql_error};
+use quire_functions::functions::{sql_error, time_context_of};
 use quire_table::execution::errors::datafusion_error;
 use quire_table::indexes::unique_key::arrow_error;
 use quire_types::TypeId;
@@ -69,7 +69,7 @@ impl Rule {
             Rule::Elements(checks) => values.as_list::<i32>().iter().flatten().try_for_each(|list| checks.check(&Shape::split(&list).1)),
             Rule::Fields(id, checks, config) => {
                 let given = is_not_null(values).and_then(|are_given| filter(values, &are_given)).map_err(arrow_error)?;
-                let rows = quire_values::parts(&given, *id, &home_of(config))?;
+                let rows = quire_values::parts(&given, *id, &time_context_of(config))?;
                 checks.iter().zip(rows.as_struct().columns()).try_for_each(|(checks, column)| checks.check(column))
             }
             Rule::NotNull { .. } if values.logical_null_count() == 0 => Ok(()),

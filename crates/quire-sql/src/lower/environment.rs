@@ -36,7 +36,7 @@ pub(crate) struct SessionEnvironment<'a> {
     search_path: Arc<[String]>,
     is_strict: bool,
     literals: LiteralContext,
-    home: OnceCell<TimeContext<'static>>,
+    time_context: OnceCell<TimeContext<'static>>,
 
     has_transient_literal: Cell<bool>,
     has_timed_literal: Cell<bool>,
@@ -53,7 +53,7 @@ impl<'a> SessionEnvironment<'a> {
             search_path: planning.search_path.clone(),
             is_strict: planning.style.strict_sql,
             literals: LiteralContext { planning, now: cell.moments.transaction() },
-            home: OnceCell::new(),
+            time_context: OnceCell::new(),
 
             has_transient_literal: Cell::new(false),
             has_timed_literal: Cell::new(false),
@@ -81,10 +81,10 @@ impl<'a> SessionEnvironment<'a> {
         self.has_timed_literal.get()
     }
 
-    fn home(&self) -> &TimeContext<'static> {
+    fn time_context(&self) -> &TimeContext<'static> {
         let LiteralContext { planning, now } = &self.literals;
-        let home = || TimeContext::new(planning.time_zone.to_string(), *now).styled(planning.style);
-        self.home.get_or_init(|| self.cell.types.known_at(home()).with_types_of(self.catalog.clone()))
+        let time_context = || TimeContext::new(planning.time_zone.to_string(), *now).styled(planning.style);
+        self.time_context.get_or_init(|| self.cell.types.known_at(time_context()).with_types_of(self.catalog.clone()))
     }
 }
 
@@ -121,11 +121,11 @@ impl Environment for SessionEnvironment<'_> {
             self.has_timed_literal.set(self.has_timed_literal() || !matches!(held.element().unwrap_or(held), SqlType::Reg(_)));
             self.has_transient_literal.set(true);
         }
-        constants::read(text, ty, &self.catalog, self.home())
+        constants::read(text, ty, &self.catalog, self.time_context())
     }
 
     fn show_constant(&self, constant: &Constant, ty: Type) -> Result<String, SqlError> {
-        constants::show(constant, ty, &self.catalog, self.home())
+        constants::show(constant, ty, &self.catalog, self.time_context())
     }
 
     fn external_relation(&self, schema: Option<&str>, name: &str) -> Option<ExternalRelation> {

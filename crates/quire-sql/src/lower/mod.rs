@@ -24,7 +24,7 @@ use std::sync::Arc;
 use datafusion::execution::SessionState;
 pub(crate) use quire_binder::Result;
 use quire_error::sqlstate;
-use quire_functions::functions::home_of;
+use quire_functions::functions::time_context_of;
 use quire_types::Catalog;
 pub(crate) use value::Value;
 
@@ -37,7 +37,7 @@ pub(crate) struct Lowering<'a> {
     pub(crate) state: &'a SessionState,
     pub(crate) cell: &'a ScopeCell,
     pub(crate) catalog: Arc<Catalog>,
-    pub(crate) home: TimeContext<'a>,
+    pub(crate) time_context: TimeContext<'a>,
     context: query::Context,
     /// The nodes of bound expressions that have been lowered.
     bound_nodes: usize,
@@ -45,8 +45,8 @@ pub(crate) struct Lowering<'a> {
 
 impl<'a> Lowering<'a> {
     pub(crate) fn new(state: &'a SessionState, cell: &'a ScopeCell) -> Lowering<'a> {
-        let home = home_of(state.config_options());
-        Lowering { state, cell, catalog: cell.catalog(), home, context: query::Context::default(), bound_nodes: 0 }
+        let time_context = time_context_of(state.config_options());
+        Lowering { state, cell, catalog: cell.catalog(), time_context, context: query::Context::default(), bound_nodes: 0 }
     }
 }
 

@@ -13,7 +13,7 @@ use datafusion::logical_expr::{
 };
 use quire_binder::tree::{Aggregate, Call, Expr, ExprKind, Function};
 use quire_binder::{Type, builtins};
-use quire_functions::functions::{home_of, range_constructor, sql_error};
+use quire_functions::functions::{range_constructor, sql_error, time_context_of};
 use quire_optimizer::USER_FUNCTION;
 use quire_types::{Catalog, FunctionBody, FunctionDef, FunctionVolatility};
 
@@ -116,12 +116,13 @@ impl UserFunction {
     }
 
     fn evaluate(&self, args: ScalarFunctionArgs, rows: usize) -> DfResult<ArrayRef> {
-        let (home, function) = (home_of(&args.config_options), &self.function);
+        let (time_context, function) = (time_context_of(&args.config_options), &self.function);
         let given = args.args.iter().map(|value| value.to_array(rows)).collect::<DfResult<Vec<_>>>()?;
         if let Some(fold) = &self.fold {
-            return fold.run(&given[0], &self.result, &home, &self.calls).map_err(sql_error);
+            return fold.run(&given[0], &self.result, &time_context, &self.calls).map_err(sql_error);
         }
-        let arguments = given.iter().zip(function.given()).map(|(value, declared)| as_stored(value, value_type(declared.ty), &home));
+        let arguments =
+            given.iter().zip(function.given()).map(|(value, declared)| as_stored(value, value_type(declared.ty), &time_context));
         let arguments = arguments.collect::<Result<Vec<_>, _>>().map_err(sql_error)?;
         if let (FunctionBody::Text(body), "internal") = (&function.body, function.language.as_str())
             && let Some(constructor) = range_constructor(body)

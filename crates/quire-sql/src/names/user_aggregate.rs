@@ -55,16 +55,24 @@ impl Fold {
     }
 
     /// The aggregate's value for each list. All lists take their next items at once.
-    pub(crate) fn run(&self, lists: &ArrayRef, result: &FieldRef, home: &TimeContext<'_>, calls: &Calls) -> Result<ArrayRef, SqlError> {
+    pub(crate) fn run(
+        &self,
+        lists: &ArrayRef,
+        result: &FieldRef,
+        time_context: &TimeContext<'_>,
+        calls: &Calls,
+    ) -> Result<ArrayRef, SqlError> {
         let (rows, lists) = (lists.len(), lists.as_list::<i32>());
         let items = if self.gathers_rows { lists.values().as_struct().columns() } else { std::slice::from_ref(lists.values()) };
-        let items =
-            items.iter().zip(self.transition.given().skip(1)).map(|(items, declared)| as_stored(items, value_type(declared.ty), home));
+        let items = items
+            .iter()
+            .zip(self.transition.given().skip(1))
+            .map(|(items, declared)| as_stored(items, value_type(declared.ty), time_context));
         let items = items.collect::<Result<Vec<_>, _>>()?;
         let length = |row: usize| if lists.is_null(row) { 0 } else { lists.value_length(row) };
         let (gives, is_strict) = (Arc::new(self.state.field("state", true)), self.transition.is_strict);
         let mut state = match &self.initial {
-            Some(initial) => picked(&parse_text(self.state, initial, home)?, std::iter::repeat_n(0, rows))?,
+            Some(initial) => picked(&parse_text(self.state, initial, time_context)?, std::iter::repeat_n(0, rows))?,
             None => new_null_array(&self.state.arrow(), rows),
         };
         for at in 0..(0..rows).map(length).max().unwrap_or(0) {

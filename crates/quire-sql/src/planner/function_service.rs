@@ -138,8 +138,8 @@ impl StatementContext {
         let planned = query::plan(&self.context, &self.cell, query).await?;
         let (_, mut rows) = self.start(&planned, transaction).await?;
         let row = rows.next().await.ok_or_else(|| SqlError::internal("arguments have no row"))?.map_err(datafusion_error)?;
-        let home = self.statement_home();
-        row.columns().iter().zip(types).map(|(value, ty)| as_stored(value, ty, &home)).collect()
+        let time_context = self.statement_time_context();
+        row.columns().iter().zip(types).map(|(value, ty)| as_stored(value, ty, &time_context)).collect()
     }
 
     /// Before a plan starts that calls functions for the session to run: a part of it may run at once.

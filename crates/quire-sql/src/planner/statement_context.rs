@@ -153,11 +153,11 @@ impl StatementContext {
     }
 
     /// Where and when text of the statement under way is read.
-    pub(crate) fn statement_home(&self) -> TimeContext<'static> {
-        self.home_at(self.cell.moments.transaction())
+    pub(crate) fn statement_time_context(&self) -> TimeContext<'static> {
+        self.time_context_at(self.cell.moments.transaction())
     }
 
-    pub(crate) fn home_at(&self, now: i64) -> TimeContext<'static> {
+    pub(crate) fn time_context_at(&self, now: i64) -> TimeContext<'static> {
         let set = self.in_force();
         self.cell.types.known_at(TimeContext::new(set.planning.time_zone.to_string(), now).styled(set.planning.style))
     }
@@ -228,6 +228,9 @@ impl StatementContext {
 
     /// How rows with these columns come, unless somebody knows more.
     pub(crate) fn run_of(&self, columns: &[OutputColumn]) -> Run {
-        Run { home: columns.iter().any(OutputColumn::may_name_objects).then(|| Box::new(self.statement_home())), ..Run::default() }
+        Run {
+            time_context: columns.iter().any(OutputColumn::may_name_objects).then(|| Box::new(self.statement_time_context())),
+            ..Run::default()
+        }
     }
 }

@@ -104,7 +104,7 @@ pub(super) async fn collect(
 pub(super) fn stored_columns(context: &StatementContext, batch: &RecordBatch, types: &[SqlType]) -> Result<Vec<ArrayRef>, SqlError> {
     let stored = |(column, ty): (&ArrayRef, &SqlType)| {
         let stays = *column.data_type() == ty.arrow() || ty.element().unwrap_or(*ty) == SqlType::Composite(TypeId::RECORD);
-        if stays { Ok(column.clone()) } else { as_stored(column, *ty, &context.statement_home()) }
+        if stays { Ok(column.clone()) } else { as_stored(column, *ty, &context.statement_time_context()) }
     };
     batch.columns().iter().zip(types).map(stored).collect()
 }

@@ -286,7 +286,7 @@ impl Session {
             Response::Values(values) => self.statement.streamed(values)?,
             _ => return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "COPY query must have a RETURNING clause")),
         };
-        copied_out(rows, options, progress, self.statement.statement_home()).map(Response::CopyOut)
+        copied_out(rows, options, progress, self.statement.statement_time_context()).map(Response::CopyOut)
     }
 }
 

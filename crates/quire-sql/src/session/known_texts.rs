@@ -149,7 +149,9 @@ impl Session {
     /// `None` leaves a constant to the binder, whose errors have positions.
     fn read_constants(&self, template: &Template<'_>, types: &[WireType]) -> Option<Vec<RowValue>> {
         let read = |text: &str, ty: WireType| match ty.read_plain_text(text) {
-            None if !is_transient(text, ty.stored()) => parse_text(ty.stored(), text, &self.home()).ok().map(|array| ty.value_of(&array)),
+            None if !is_transient(text, ty.stored()) => {
+                parse_text(ty.stored(), text, &self.time_context()).ok().map(|array| ty.value_of(&array))
+            }
             plain => plain,
         };
         template.constants.iter().zip(types).map(|((text, _), ty)| read(text, *ty)).collect()

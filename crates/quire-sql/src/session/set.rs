@@ -46,8 +46,8 @@ impl Session {
     }
 
     /// Where and when text that the client sends is read: in its transaction, and outside of one now.
-    pub fn home(&self) -> TimeContext<'static> {
-        self.statement.home_at(self.now())
+    pub fn time_context(&self) -> TimeContext<'static> {
+        self.statement.time_context_at(self.now())
     }
 
     /// What `now` means between statements.

@@ -133,28 +133,28 @@ impl KeyForm {
     }
 
     /// `Key (lower(email))=(x) already exists.`
-    pub fn describe(&self, key: &ArrayRef, row: usize, home: &TimeContext<'_>) -> String {
+    pub fn describe(&self, key: &ArrayRef, row: usize, time_context: &TimeContext<'_>) -> String {
         // A collation's sort key does not tell its text.
         if self.run.parts.iter().any(|part| part.is_collated) {
             return format!("Key ({}) already exists.", self.names.get().map_or("", String::as_str));
         }
         let parts = self.parts(key, row).unwrap_or_default();
-        format!("{} already exists.", self.shown(&parts, home))
+        format!("{} already exists.", self.shown(&parts, time_context))
     }
 
     /// `Key (lower(email))=(x)`, of the parts' values in a row.
-    pub fn described(&self, parts: &[ArrayRef], home: &TimeContext<'_>) -> Result<String, SqlError> {
+    pub fn described(&self, parts: &[ArrayRef], time_context: &TimeContext<'_>) -> Result<String, SqlError> {
         let typed = parts.iter().zip(&self.shown_types).map(|(part, ty)| arrow::compute::cast(part, &ty.arrow()));
-        Ok(self.shown(&typed.collect::<Result<Vec<_>, _>>().map_err(arrow_error)?, home))
+        Ok(self.shown(&typed.collect::<Result<Vec<_>, _>>().map_err(arrow_error)?, time_context))
     }
 
-    fn shown(&self, parts: &[ArrayRef], home: &TimeContext<'_>) -> String {
+    fn shown(&self, parts: &[ArrayRef], time_context: &TimeContext<'_>) -> String {
         let names = self.names.get().map_or("", String::as_str);
         let shown = parts.iter().zip(&self.shown_types).map(|(part, ty)| {
             if part.is_null(0) {
                 return "null".to_string();
             }
-            quire_values::shown_text(part, 0, *ty, home)
+            quire_values::shown_text(part, 0, *ty, time_context)
         });
         format!("Key ({names})=({})", shown.collect::<Vec<_>>().join(", "))
     }

@@ -169,16 +169,16 @@ impl UniqueKey {
     }
 
     /// `Key (a, b)=(1, x) already exists.`
-    pub fn describe(&self, table: &TableDef, keys: &RecordBatch, row: usize, home: &TimeContext<'_>) -> String {
+    pub fn describe(&self, table: &TableDef, keys: &RecordBatch, row: usize, time_context: &TimeContext<'_>) -> String {
         if let Some(form) = &self.form {
-            return form.describe(keys.column(0), row, home);
+            return form.describe(keys.column(0), row, time_context);
         }
         let names: Vec<&str> = self.positions.iter().map(|&p| table.columns[p].name.as_str()).collect();
         let values: Vec<String> = self
             .positions
             .iter()
             .zip(keys.columns())
-            .map(|(&p, column)| quire_values::shown_text(column, row, table.columns[p].ty, home))
+            .map(|(&p, column)| quire_values::shown_text(column, row, table.columns[p].ty, time_context))
             .collect();
         format!("Key ({})=({}) already exists.", names.join(", "), values.join(", "))
     }

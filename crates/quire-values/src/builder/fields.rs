@@ -33,7 +33,7 @@ impl ColumnBuilder {
     /// Appends each field as [`ColumnBuilder::append_text`] would. The caller has made sure that `text` has no zero byte.
     ///
     /// An error comes with the position of its field.
-    pub fn append_fields(&mut self, text: &str, fields: &[FieldRange], home: &TimeContext<'_>) -> Result<(), (usize, ValueError)> {
+    pub fn append_fields(&mut self, text: &str, fields: &[FieldRange], time_context: &TimeContext<'_>) -> Result<(), (usize, ValueError)> {
         let plain = match (&mut self.inner, self.ty) {
             (Inner::Int2(b), _) => append_numbers(b, text, fields, |text| i16::try_from(plain_forms::integer(text)?).ok()),
             (Inner::Int4(b), _) => append_numbers(b, text, fields, |text| i32::try_from(plain_forms::integer(text)?).ok()),
@@ -47,7 +47,7 @@ impl ColumnBuilder {
         };
         for (at, field) in fields[plain..].iter().enumerate() {
             match field.of(text) {
-                Some(text) => self.append_text(text, home).map_err(|error| (plain + at, error))?,
+                Some(text) => self.append_text(text, time_context).map_err(|error| (plain + at, error))?,
                 None => self.append_null(),
             }
         }

@@ -30,8 +30,8 @@ pub(super) struct Moment {
 }
 
 /// Reads a date, a time on it, or both.
-pub(super) fn read_moment(text: &str, home: &TimeContext<'_>) -> Result<Said, Wrong> {
-    let mut reader = Reader::new(home, false);
+pub(super) fn read_moment(text: &str, time_context: &TimeContext<'_>) -> Result<Said, Wrong> {
+    let mut reader = Reader::new(time_context, false);
     reader.read(text)?;
     if let Some(special) = reader.special.take() {
         return Ok(special);
@@ -45,13 +45,13 @@ pub(super) fn read_moment(text: &str, home: &TimeContext<'_>) -> Result<Said, Wr
 }
 
 /// Reads a time of day, in microseconds since midnight. It may have a date and a zone, which say nothing.
-pub(super) fn read_time(text: &str, home: &TimeContext<'_>) -> Result<i64, Wrong> {
-    read_zoned_time(text, home).map(|(time, ..)| time)
+pub(super) fn read_time(text: &str, time_context: &TimeContext<'_>) -> Result<i64, Wrong> {
+    read_zoned_time(text, time_context).map(|(time, ..)| time)
 }
 
 /// Likewise, with what clocks show on the day that is named, and with the seconds east of UTC, where the text says these.
-pub(super) fn read_zoned_time(text: &str, home: &TimeContext<'_>) -> Result<(i64, Option<i64>, Option<i64>), Wrong> {
-    let mut reader = Reader::new(home, true);
+pub(super) fn read_zoned_time(text: &str, time_context: &TimeContext<'_>) -> Result<(i64, Option<i64>, Option<i64>), Wrong> {
+    let mut reader = Reader::new(time_context, true);
     reader.read(text)?;
     let fields = &reader.fields;
     let time = fields.time();
@@ -68,7 +68,7 @@ pub(super) fn read_zoned_time(text: &str, home: &TimeContext<'_>) -> Result<(i64
 }
 
 struct Reader<'a, 'b> {
-    home: &'b TimeContext<'a>,
+    time_context: &'b TimeContext<'a>,
     /// A time of day is wanted: numbers are times.
     time_only: bool,
     fields: Fields,
@@ -80,9 +80,9 @@ struct Reader<'a, 'b> {
 }
 
 impl<'a, 'b> Reader<'a, 'b> {
-    fn new(home: &'b TimeContext<'a>, time_only: bool) -> Reader<'a, 'b> {
-        let fields = Fields { order: home.style().order, ..Fields::default() };
-        Reader { home, time_only, fields, label: None, afternoon: None, zone: None, special: None }
+    fn new(time_context: &'b TimeContext<'a>, time_only: bool) -> Reader<'a, 'b> {
+        let fields = Fields { order: time_context.style().order, ..Fields::default() };
+        Reader { time_context, time_only, fields, label: None, afternoon: None, zone: None, special: None }
     }
 
     fn read(&mut self, text: &str) -> Result<(), Wrong> {
@@ -247,7 +247,7 @@ impl<'a, 'b> Reader<'a, 'b> {
                 ERA
             }
             Word::Now => {
-                let (now, local) = (self.home.now(), self.home.local_now());
+                let (now, local) = (self.time_context.now(), self.time_context.local_now());
                 self.time_of_day(local.rem_euclid(DAY_MICROS));
                 if self.time_only {
                     return Ok(TIME);
@@ -278,7 +278,7 @@ impl<'a, 'b> Reader<'a, 'b> {
             Word::Summer => SUMMER,
             _ if self.time_only => return Err(Wrong::Format),
             Word::Day(from_today) => {
-                self.day(self.home.today() + from_today);
+                self.day(self.time_context.today() + from_today);
                 DATE
             }
             Word::Epoch | Word::Infinity | Word::MinusInfinity => {

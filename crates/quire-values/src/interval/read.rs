@@ -122,8 +122,12 @@ fn add(part: &mut i32, count: i64, size: i32) -> Read<()> {
 }
 
 /// A text as an interval. `fields` are those that the type names, as in `INTERVAL '1:30' MINUTE TO SECOND`: they say what a bare number counts.
-pub(crate) fn parse_interval(text: &str, fields: Option<Fields>, home: &TimeContext<'_>) -> Result<IntervalMonthDayNano, ValueError> {
-    let by_standard = home.style().intervals == IntervalForm::SqlStandard;
+pub(crate) fn parse_interval(
+    text: &str,
+    fields: Option<Fields>,
+    time_context: &TimeContext<'_>,
+) -> Result<IntervalMonthDayNano, ValueError> {
+    let by_standard = time_context.style().intervals == IntervalForm::SqlStandard;
     let parts = match words(trimmed(text)).and_then(|words| counted(&words, fields, by_standard)) {
         Err(Refused::Syntax) => iso::parts(trimmed(text)),
         read => read,

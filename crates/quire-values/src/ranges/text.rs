@@ -92,13 +92,13 @@ fn write_point(over: RangeOver, point: Option<&Point>, style: Style, zone: &str,
 }
 
 /// The spans of a value in text.
-pub(crate) fn parse(ty: SqlType, over: RangeOver, text: &str, home: &TimeContext<'_>) -> Result<Vec<Span>, ValueError> {
+pub(crate) fn parse(ty: SqlType, over: RangeOver, text: &str, time_context: &TimeContext<'_>) -> Result<Vec<Span>, ValueError> {
     match ty {
         SqlType::Multirange(_) => {
-            let ranges = ranges_of(text)?.into_iter().map(|range| parse_range(over, range, home));
+            let ranges = ranges_of(text)?.into_iter().map(|range| parse_range(over, range, time_context));
             Ok(merged(ranges.collect::<Result<Vec<_>, _>>()?.into_iter().flatten().collect()))
         }
-        _ => Ok(parse_range(over, text, home)?.into_iter().collect()),
+        _ => Ok(parse_range(over, text, time_context)?.into_iter().collect()),
     }
 }
 
@@ -107,7 +107,7 @@ fn malformed(what: &str, text: &str, detail: &str) -> ValueError {
     ValueError { detail: Some(detail.to_string()), ..error }
 }
 
-fn parse_range(over: RangeOver, text: &str, home: &TimeContext<'_>) -> Result<Option<Span>, ValueError> {
+fn parse_range(over: RangeOver, text: &str, time_context: &TimeContext<'_>) -> Result<Option<Span>, ValueError> {
     let malformed = |detail: &str| malformed("range", text, detail);
     let trimmed = text.trim_start_matches(is_blank);
     if let Some((word, rest)) = trimmed.split_at_checked(5).filter(|(word, _)| word.eq_ignore_ascii_case("empty")) {
@@ -124,7 +124,7 @@ fn parse_range(over: RangeOver, text: &str, home: &TimeContext<'_>) -> Result<Op
         return Err(malformed("Junk after right parenthesis or bracket."));
     }
     let bound = |text: Option<String>, inclusive: bool| {
-        let point = text.map(|text| parse_point(over, &text, home)).transpose()?;
+        let point = text.map(|text| parse_point(over, &text, time_context)).transpose()?;
         Ok::<_, ValueError>(Bound::new(point, inclusive))
     };
     Span::new(over, bound(lower, trimmed.starts_with('['))?, bound(upper, rest.starts_with(']'))?)
@@ -151,11 +151,11 @@ fn bound_text(text: &str) -> Option<(Option<String>, &str)> {
     None
 }
 
-fn parse_point(over: RangeOver, text: &str, home: &TimeContext<'_>) -> Result<Point, ValueError> {
+fn parse_point(over: RangeOver, text: &str, time_context: &TimeContext<'_>) -> Result<Point, ValueError> {
     let element = over.element();
     Ok(match over {
         RangeOver::User { .. } => {
-            let value = parse_text(element, text, home)?;
+            let value = parse_text(element, text, time_context)?;
             Point::of(&value, 0, element).ok_or_else(|| ValueError::invalid(element, text))?
         }
         RangeOver::Int4 => {
@@ -163,8 +163,8 @@ fn parse_point(over: RangeOver, text: &str, home: &TimeContext<'_>) -> Result<Po
             Point::Whole(i32::try_from(value).map_err(|_| ValueError::out_of_range(element, text))?.into())
         }
         RangeOver::Int8 => Point::Whole(int(element, text)?),
-        RangeOver::Date => Point::Whole(parse_date(text, home)?.into()),
-        RangeOver::Timestamp | RangeOver::Timestamptz => Point::Whole(parse_timestamp(text, element, home)?),
+        RangeOver::Date => Point::Whole(parse_date(text, time_context)?.into()),
+        RangeOver::Timestamp | RangeOver::Timestamptz => Point::Whole(parse_timestamp(text, element, time_context)?),
         RangeOver::Numeric => {
             let mut number = vec![];
             exact::parse(text.as_bytes(), None)?.write(&mut number)?;

@@ -11,7 +11,7 @@ mod keys;
 mod rows;
 
 mod output;
-pub use output::Home;
+pub use output::LazyTimeContext;
 
 #[cfg(test)]
 mod tests;

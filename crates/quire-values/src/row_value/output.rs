@@ -10,17 +10,17 @@ use crate::numeric::{parse_decimal, parse_int, write_decimal};
 use crate::{Style, TimeContext, characters, parse_text};
 
 /// Makes the session's time zone, style and types. Most callers never need them.
-pub type Home<'a> = &'a dyn Fn() -> TimeContext<'static>;
+pub type LazyTimeContext<'a> = &'a dyn Fn() -> TimeContext<'static>;
 
 /// A numeral of at most so many characters fits into 128 bits.
 const NUMERAL_BYTES_MAX: u8 = 36;
 
 impl RowValue {
     /// Reads a text by the input function of a type.
-    pub fn parse(text: &str, ty: SqlType, home: Home<'_>) -> Result<RowValue, SqlError> {
+    pub fn parse(text: &str, ty: SqlType, time_context: LazyTimeContext<'_>) -> Result<RowValue, SqlError> {
         match RowValue::parse_plain(text, ty) {
             Some(value) => Ok(value),
-            None => Ok(RowValue::from_array(&parse_text(ty, text, &home())?, 0, ty)),
+            None => Ok(RowValue::from_array(&parse_text(ty, text, &time_context())?, 0, ty)),
         }
     }
 

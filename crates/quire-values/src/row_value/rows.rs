@@ -19,7 +19,7 @@ pub(super) fn type_of(field: &Field) -> SqlType {
     SqlType::of_rows(field).or_else(|| SqlType::of_field(field)).unwrap_or(SqlType::Text)
 }
 
-fn home(catalog: &Arc<Catalog>) -> TimeContext<'static> {
+fn time_context(catalog: &Arc<Catalog>) -> TimeContext<'static> {
     TimeContext::unknown().with_types_of(catalog.clone())
 }
 
@@ -31,7 +31,7 @@ impl RowValue {
             return Ok(RowValue::from_array(array, row, ty));
         }
         let (from, to) = (ty.field("", true).with_data_type(array.data_type().clone()), ColumnDef::new(ColumnId(0), "value", ty));
-        Ok(RowValue::from_array(&crate::coerce(array.slice(row, 1), &from, &to, "", &home(catalog))?, 0, ty))
+        Ok(RowValue::from_array(&crate::coerce(array.slice(row, 1), &from, &to, "", &time_context(catalog))?, 0, ty))
     }
 
     /// The fields of a row, without the dropped ones. NULL has none.
@@ -43,15 +43,15 @@ impl RowValue {
                 let columns = rows.columns().iter().zip(rows.fields());
                 columns.map(|(column, field)| RowValue::from_result(column, *row, type_of(field), catalog)).collect()
             }
-            (RowValue::Text(text), SqlType::Composite(id)) => stored_fields(text.as_str(), id, &home(catalog).at_rest()),
+            (RowValue::Text(text), SqlType::Composite(id)) => stored_fields(text.as_str(), id, &time_context(catalog).at_rest()),
             _ => Err(SqlError::internal("only rows have fields")),
         }
     }
 
     /// The stored form of a composite value. The fields have the types of the attributes.
     pub fn composite(fields: &[&RowValue], id: TypeId, catalog: &Arc<Catalog>) -> Result<RowValue, SqlError> {
-        let (home, mut fields, mut out, mut part) = (home(catalog), fields.iter(), vec![b'('], vec![]);
-        for (place, attribute) in home.attributes(id)?.iter().enumerate() {
+        let (time_context, mut fields, mut out, mut part) = (time_context(catalog), fields.iter(), vec![b'('], vec![]);
+        for (place, attribute) in time_context.attributes(id)?.iter().enumerate() {
             out.extend((place > 0).then_some(b','));
             let field = if attribute.is_dropped { None } else { fields.next() };
             let Some(field) = field.filter(|field| !field.is_null()) else { continue };
@@ -84,8 +84,8 @@ impl RowValue {
     }
 }
 
-fn stored_fields(text: &str, id: TypeId, home: &TimeContext<'static>) -> Result<Vec<RowValue>, SqlError> {
-    let attributes = home.attributes(id)?;
+fn stored_fields(text: &str, id: TypeId, time_context: &TimeContext<'static>) -> Result<Vec<RowValue>, SqlError> {
+    let attributes = time_context.attributes(id)?;
     let (mut parts, mut fields) = (parts_of_kept(text)?.into_iter(), Vec::with_capacity(attributes.len()));
     for attribute in attributes.iter() {
         match (parts.next().flatten(), attribute.ty) {
@@ -93,7 +93,7 @@ fn stored_fields(text: &str, id: TypeId, home: &TimeContext<'static>) -> Result<
             (None, _) => fields.push(RowValue::Null),
             (Some(part), SqlType::Char(_)) => fields.push(RowValue::text(part.trim_end_matches(' '))),
             (Some(part), ty) if ty.is_noted_text() => fields.push(RowValue::text(&part)),
-            (Some(part), ty) => fields.push(RowValue::parse(&part, ty, &|| home.clone())?),
+            (Some(part), ty) => fields.push(RowValue::parse(&part, ty, &|| time_context.clone())?),
         }
     }
     Ok(fields)

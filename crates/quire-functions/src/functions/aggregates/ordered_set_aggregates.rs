@@ -109,7 +109,8 @@ fn keys_of(call: &Call, values: &ArrayRef) -> Result<Keys> {
 fn each_fraction<T>(call: &Call, lists: &ListArray, answer: impl Fn(&mut Ranked, f64) -> T) -> Result<Vec<Option<T>>> {
     let keys = (call.arrays.len() > 2).then(|| keys_of(call, lists.values())).transpose()?;
     let several = several(call)?;
-    let fractions = values_as(several.as_ref().map_or(&call.arrays[1], |several| several.lists.values()), &DataType::Float64, call.home)?;
+    let fractions =
+        values_as(several.as_ref().map_or(&call.arrays[1], |several| several.lists.values()), &DataType::Float64, call.time_context)?;
     let fractions = fractions.as_primitive::<Float64Type>();
     let mut answers = vec![];
     for row in call.each_row() {
@@ -158,7 +159,7 @@ fn continuous(call: &Call) -> Result<ArrayRef> {
         };
         intervals(between.into_iter().map(|between| between.map(span).transpose()))?
     } else {
-        let floats = |values: &ArrayRef| values_as(values, &DataType::Float64, call.home);
+        let floats = |values: &ArrayRef| values_as(values, &DataType::Float64, call.time_context);
         // Any value that is no float is an error, also one that no fraction picks. Numbers of a fixed width all convert.
         let values = if lists.value_type().is_numeric() { lists.values().clone() } else { floats(lists.values())? };
         let places: Vec<u64> = between.iter().flatten().flat_map(|(low, high, _)| [*low as u64, *high as u64]).collect();

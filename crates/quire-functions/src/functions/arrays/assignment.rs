@@ -36,7 +36,7 @@ fn outside() -> SqlError {
 
 fn item(call: &Call) -> Result<ArrayRef> {
     let item = result_item(call);
-    let (arrays, given) = (list_as(call, 0, &item)?, values_as(&call.arrays[1], &item, call.home)?);
+    let (arrays, given) = (list_as(call, 0, &item)?, values_as(&call.arrays[1], &item, call.time_context)?);
     let row = |row: usize| -> Result<Made> {
         let numbers = (2..call.arrays.len()).map(|i| call.int4(i)).map(|numbers| numbers.is_valid(row).then(|| numbers.value(row)));
         let numbers: Option<Vec<i32>> = numbers.collect();

@@ -22,7 +22,7 @@ use quire_values::keys::{canonical_array, has_twins};
 
 use super::items::{meet, values_as};
 use crate::functions::base::array_arguments::arrays_of;
-use crate::functions::base::session::home_of;
+use crate::functions::base::session::time_context_of;
 
 /// The function's names, by which estimates know it: its second argument says how many items there are.
 const AMONG: &str = "quire_among";
@@ -41,11 +41,11 @@ pub(crate) fn with_constant(args: &[Expr], info: &SimplifyContext, any: bool) ->
         return Ok(None);
     }
     let (_, field) = value.to_field(info.schema().as_ref())?;
-    let home = home_of(info.config_options());
+    let time_context = time_context_of(info.config_options());
     let Some(items) = items_of(array) else { return Ok(None) };
     let Some(op) = op.try_as_str().flatten() else { return Ok(None) };
     if let Some(negated) = is_negated_set(op, any) {
-        let Some(among) = Among::of(&items, &field, negated, &home)? else { return Ok(None) };
+        let Some(among) = Among::of(&items, &field, negated, &time_context)? else { return Ok(None) };
         let count = ScalarValue::UInt64(Some(among.items.len() as u64));
 
         return Ok(Some(ScalarUDF::from(among).call(vec![value.clone(), Expr::Literal(count, None)])));
@@ -69,9 +69,9 @@ pub(crate) fn with_one_array(args: &ScalarFunctionArgs, any: bool) -> Result<Opt
     if array.is_null() || values.len() < SET_ROWS_MIN {
         return Ok(None);
     }
-    let (field, home) = (&args.arg_fields[1], home_of(&args.config_options));
+    let (field, time_context) = (&args.arg_fields[1], time_context_of(&args.config_options));
     let Some(items) = items_of(array) else { return Ok(None) };
-    let Some(among) = Among::of(&items, field, negated, &home)? else { return Ok(None) };
+    let Some(among) = Among::of(&items, field, negated, &time_context)? else { return Ok(None) };
     among.has(values).map(Some)
 }
 
@@ -82,14 +82,14 @@ fn is_negated_set(op: &str, any: bool) -> Option<bool> {
 
 /// Items in the type in which they are compared: that of the values, where these are whole numbers, which then need no cast. What such a type
 /// does not hold equals none of them.
-fn in_type(items: &ArrayRef, met: &DataType, compared: &DataType, home: &TimeContext<'_>) -> Option<ArrayRef> {
+fn in_type(items: &ArrayRef, met: &DataType, compared: &DataType, time_context: &TimeContext<'_>) -> Option<ArrayRef> {
     if items.data_type().is_integer() && compared.is_integer() {
         let narrow = cast_with_options(items, compared, &Default::default()).ok()?;
         let fits = or(&is_not_null(&narrow).ok()?, &arrow::compute::is_null(items).ok()?).ok()?;
         let narrow = filter(&narrow, &fits).ok()?;
         return (!narrow.is_empty()).then_some(narrow);
     }
-    values_as(items, met, home).ok().map(|items| canonical_array(&items))
+    values_as(items, met, time_context).ok().map(|items| canonical_array(&items))
 }
 
 /// The items that decide for all: the least or the greatest, or two that differ; and one NULL, if there is any.
@@ -128,10 +128,10 @@ struct Among {
 
 impl Among {
     /// For values of a field; `None` where a call is as good.
-    fn of(items: &ArrayRef, field: &Field, negated: bool, home: &TimeContext<'_>) -> Result<Option<Among>> {
+    fn of(items: &ArrayRef, field: &Field, negated: bool, time_context: &TimeContext<'_>) -> Result<Option<Among>> {
         // Of no items it is false even for NULL.
         let ty = meet(items.data_type(), field.data_type()).filter(|_| !items.is_empty());
-        let Some(items) = ty.and_then(|ty| in_type(items, &ty, field.data_type(), home)) else { return Ok(None) };
+        let Some(items) = ty.and_then(|ty| in_type(items, &ty, field.data_type(), time_context)) else { return Ok(None) };
         let schema = Arc::new(Schema::new(vec![Field::new("value", items.data_type().clone(), true)]));
         let set = InListExpr::try_new_from_array(Arc::new(Column::new("value", 0)), items.clone(), negated, &schema)?;
         Ok(Some(Among { items, negated, set, schema, signature: Signature::any(2, Volatility::Immutable) }))

@@ -102,14 +102,14 @@ pub(crate) fn same(args: &ReturnFieldArgs) -> Result<Field> {
 }
 
 /// Values in another type, by Postgres' casts; what has none by Arrow's.
-pub(crate) fn values_as(array: &ArrayRef, to: &DataType, home: &TimeContext<'_>) -> Result<ArrayRef> {
+pub(crate) fn values_as(array: &ArrayRef, to: &DataType, time_context: &TimeContext<'_>) -> Result<ArrayRef> {
     if array.data_type() == to {
         return Ok(array.clone());
     }
     match (SqlType::of_arrow(array.data_type()), SqlType::of_arrow(to)) {
         (Some(_), Some(ty)) => {
             let field = Field::new("item", array.data_type().clone(), true);
-            let cast = quire_values::cast_to(array, &field, ty, home).map_err(|e| sql_error(SqlError::from(e)))?;
+            let cast = quire_values::cast_to(array, &field, ty, time_context).map_err(|e| sql_error(SqlError::from(e)))?;
             Ok(if cast.data_type() == to { cast } else { arrow::compute::cast(&cast, to)? })
         }
         _ => Ok(arrow::compute::cast(array, to)?),
@@ -121,11 +121,11 @@ pub(crate) fn list_as(call: &Call, i: usize, item: &DataType) -> Result<Arrays> 
     let array = &call.arrays[i];
     if is_text(array.data_type()) && *array.data_type() != DataType::Null {
         let ty = SqlType::of_arrow(item).unwrap_or(SqlType::Text);
-        return Ok(Arrays::of(crate::functions::casts::cast::arrays_from_text(array, ty, call.home)?.as_list::<i32>()));
+        return Ok(Arrays::of(crate::functions::casts::cast::arrays_from_text(array, ty, call.time_context)?.as_list::<i32>()));
     }
     let arrays = arrays_of(array)?;
     let lists = &arrays.lists;
-    let values = values_as(lists.values(), item, call.home)?;
+    let values = values_as(lists.values(), item, call.time_context)?;
     let field = Arc::new(Field::new("item", item.clone(), true));
     let lists = ListArray::try_new(field, lists.offsets().clone(), values, lists.nulls().cloned())?;
     Ok(arrays.with_lists(lists))
@@ -135,7 +135,7 @@ pub(crate) fn list_as(call: &Call, i: usize, item: &DataType) -> Result<Arrays> 
 pub(crate) fn list_and_value(call: &Call, value: usize) -> Result<(Arrays, ArrayRef)> {
     let ty = item_for(call.fields[0].data_type(), call.fields[value].data_type());
     let ty = ty.ok_or_else(|| no_function_of("array function", call.fields))?;
-    Ok((list_as(call, 0, &ty)?, values_as(&call.arrays[value], &ty, call.home)?))
+    Ok((list_as(call, 0, &ty)?, values_as(&call.arrays[value], &ty, call.time_context)?))
 }
 
 /// Two arrays with items of one type.

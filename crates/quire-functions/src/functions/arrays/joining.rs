@@ -31,7 +31,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
 
 fn append(call: &Call) -> Result<ArrayRef> {
     let item = result_item(call);
-    let (arrays, value) = (list_as(call, 0, &item)?, values_as(&call.arrays[1], &item, call.home)?);
+    let (arrays, value) = (list_as(call, 0, &item)?, values_as(&call.arrays[1], &item, call.time_context)?);
     let rows = call.each_row().map(|row| {
         let row = row?;
         with_item(&arrays, row, |items| Ok(concat(&[items, &value.slice(row, 1)])?), value.slice(row, 1))
@@ -42,7 +42,7 @@ fn append(call: &Call) -> Result<ArrayRef> {
 
 fn prepend(call: &Call) -> Result<ArrayRef> {
     let item = result_item(call);
-    let (value, arrays) = (values_as(&call.arrays[0], &item, call.home)?, list_as(call, 1, &item)?);
+    let (value, arrays) = (values_as(&call.arrays[0], &item, call.time_context)?, list_as(call, 1, &item)?);
     let rows = call.each_row().map(|row| {
         let row = row?;
         with_item(&arrays, row, |items| Ok(concat(&[&value.slice(row, 1), items])?), value.slice(row, 1))

@@ -94,7 +94,7 @@ fn filled(args: &ReturnFieldArgs) -> Result<Field> {
 
 fn fill(call: &Call) -> Result<ArrayRef> {
     let item = result_item(call);
-    let value = values_as(&call.arrays[0], &item, call.home)?;
+    let value = values_as(&call.arrays[0], &item, call.time_context)?;
     let lengths = list_as(call, 1, &DataType::Int32)?;
     let firsts = (call.arrays.len() > 2).then(|| list_as(call, 2, &DataType::Int32)).transpose()?;
     let row = |row: usize| -> Result<Made> {

@@ -20,17 +20,17 @@ use crate::functions::comparison::keys::keys;
 pub(crate) struct Order<'a> {
     /// `None` if the values are keys already.
     element: Option<Field>,
-    home: &'a TimeContext<'a>,
+    time_context: &'a TimeContext<'a>,
 }
 
 impl<'a> Order<'a> {
     /// The order of the elements of the first argument, if that is an array.
     pub(crate) fn of(call: &'a Call<'a>) -> Order<'a> {
-        Order { element: element_field(&call.fields[0]), home: call.home }
+        Order { element: element_field(&call.fields[0]), time_context: call.time_context }
     }
 
     fn keys(&self, values: &ArrayRef) -> Result<ArrayRef> {
-        self.element.as_ref().map_or_else(|| as_compared(values), |element| keys(values, element, Some(self.home)))
+        self.element.as_ref().map_or_else(|| as_compared(values), |element| keys(values, element, Some(self.time_context)))
     }
 
     pub(crate) fn items<'l>(&self, lists: &'l ListArray) -> Result<Items<'l>> {

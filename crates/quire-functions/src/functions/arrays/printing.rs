@@ -44,7 +44,7 @@ fn to_string(call: &Call) -> Result<ArrayRef> {
     }
     let lists = arrays_of(&call.arrays[0])?.lists;
     let DataType::List(item) = lists.data_type() else { return Err(no_function_of("array_to_string", call.fields)) };
-    let items = outputs(lists.values(), &item_field(&call.fields[0], item), call.home)?;
+    let items = outputs(lists.values(), &item_field(&call.fields[0], item), call.time_context)?;
     let (separators, nulls) = (call.text(1), (call.arrays.len() > 2).then(|| call.text(2)));
     call.texts((0..call.rows).map(|row| {
         if lists.is_null(row) || separators.is_null(row) {

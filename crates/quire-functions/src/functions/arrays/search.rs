@@ -104,7 +104,7 @@ fn reached(call: &Call) -> Result<ArrayRef> {
     let item = item_of(call.arrays[1].data_type()).cloned().unwrap_or(DataType::Null);
     let refused = || no_function_of("width_bucket", call.fields);
     let ty = meet(&item, call.fields[0].data_type()).ok_or_else(refused)?;
-    let (arrays, values) = (list_as(call, 1, &ty)?, canonical_array(&values_as(&call.arrays[0], &ty, call.home)?));
+    let (arrays, values) = (list_as(call, 1, &ty)?, canonical_array(&values_as(&call.arrays[0], &ty, call.time_context)?));
     let mut out = vec![];
     for row in call.each_row() {
         let row = row?;
@@ -144,8 +144,8 @@ fn remove(call: &Call) -> Result<ArrayRef> {
 
 fn replace(call: &Call) -> Result<ArrayRef> {
     let item = result_item(call);
-    let (arrays, old) = (list_as(call, 0, &item)?, values_as(&call.arrays[1], &item, call.home)?);
-    let new = values_as(&call.arrays[2], &item, call.home)?;
+    let (arrays, old) = (list_as(call, 0, &item)?, values_as(&call.arrays[1], &item, call.time_context)?);
+    let new = values_as(&call.arrays[2], &item, call.time_context)?;
     let pairs = Pairs::of_call(call, &old, &arrays.lists)?;
     let row = |row: usize| -> Result<Made> {
         let Some((shape, values)) = whole(&arrays, row) else { return Ok(None) };
@@ -198,7 +198,7 @@ fn quantified(call: &Call, any: bool) -> Result<ArrayRef> {
     let item = item_of(call.arrays[2].data_type()).cloned().unwrap_or(DataType::Null);
     // What an array has is never an array, of however many dimensions it is.
     let ty = meet(&item, call.fields[1].data_type()).filter(|ty| !ty.is_nested() || is_range(ty)).ok_or_else(refused)?;
-    let (lists, value) = (list_as(call, 2, &ty)?.lists, values_as(&call.arrays[1], &ty, call.home)?);
+    let (lists, value) = (list_as(call, 2, &ty)?.lists, values_as(&call.arrays[1], &ty, call.time_context)?);
 
     let order = Order::of(call);
     let pairs = Pairs::new(order.values(&value)?, order.items(&lists)?)?;

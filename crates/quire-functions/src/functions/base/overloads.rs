@@ -26,7 +26,7 @@ use super::call_name::call_name;
 use super::column_builders::Row;
 use super::distinct_texts::once_for_each;
 use super::native::{Call, invoke, is_decimal, is_float, is_int, no_function_of, plain, sql_error};
-use super::session::home_of;
+use super::session::time_context_of;
 
 /// What a number in text is read as where a form takes a numeric.
 const READ_AS: SqlType = SqlType::Numeric { precision: 38, scale: 9 };
@@ -186,7 +186,7 @@ impl Kind {
     }
 
     /// The argument in this type.
-    fn convert(self, array: &ArrayRef, field: &Field, home: &TimeContext<'_>) -> Result<ArrayRef> {
+    fn convert(self, array: &ArrayRef, field: &Field, time_context: &TimeContext<'_>) -> Result<ArrayRef> {
         let to = match self {
             Kind::Any | Kind::Array | Kind::Searched | Kind::Range | Kind::Multirange => return Ok(array.clone()),
             Kind::Numeric => match array.data_type() {
@@ -200,7 +200,7 @@ impl Kind {
         if *array.data_type() == to.arrow() {
             return Ok(array.clone());
         }
-        quire_values::cast_to(array, field, to, home).map_err(|e| sql_error(SqlError::from(e)))
+        quire_values::cast_to(array, field, to, time_context).map_err(|e| sql_error(SqlError::from(e)))
     }
 }
 
@@ -374,7 +374,7 @@ impl ScalarUDFImpl for Function {
             invoke(args, self.signature.volatility, |mut call| {
                 for (i, array) in call.arrays.iter_mut().enumerate() {
                     let kind = form.kind(i).ok_or_else(|| DataFusionError::Internal("a form takes what it was chosen for".into()))?;
-                    *array = kind.convert(array, &call.fields[i], call.home)?;
+                    *array = kind.convert(array, &call.fields[i], call.time_context)?;
                 }
                 (form.run)(&call)
             })
@@ -385,13 +385,13 @@ impl ScalarUDFImpl for Function {
 
 /// Casts constants to the form's types once, before they are repeated for each row.
 fn with_constants_cast(form: &Form, mut args: ScalarFunctionArgs) -> Result<ScalarFunctionArgs> {
-    let home = home_of(&args.config_options);
+    let time_context = time_context_of(&args.config_options);
     for (i, (argument, field)) in args.args.iter_mut().zip(&args.arg_fields).enumerate() {
         let (ColumnarValue::Scalar(value), Some(ty)) = (&*argument, form.kind(i).and_then(Kind::sql)) else { continue };
         // A long document would be repeated as a view, and then pass for one that is parsed already.
         let is_quoted_document = matches!(value, ScalarValue::Utf8(Some(_))) && ty.is_document();
         if is_quoted_document || args.number_rows > 1 && value.data_type() != ty.arrow() {
-            let read = quire_values::cast_to(&value.to_array()?, field, ty, &home).map_err(|e| sql_error(SqlError::from(e)))?;
+            let read = quire_values::cast_to(&value.to_array()?, field, ty, &time_context).map_err(|e| sql_error(SqlError::from(e)))?;
             *argument = ColumnarValue::Scalar(ScalarValue::try_from_array(&read, 0)?);
         }
     }

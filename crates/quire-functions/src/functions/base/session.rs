@@ -60,16 +60,16 @@ impl Moments {
 in_configuration!(Moments, "quire_began");
 
 /// Where and when the session is, and how it reads and writes values, as its configuration tells.
-pub fn home_of(config: &ConfigOptions) -> TimeContext<'_> {
+pub fn time_context_of(config: &ConfigOptions) -> TimeContext<'_> {
     let zone = config.execution.time_zone.as_deref().unwrap_or("UTC");
-    let home = match config.extensions.get::<Moments>() {
+    let time_context = match config.extensions.get::<Moments>() {
         Some(moments) => TimeContext::new(zone, moments.transaction()).counting(&moments.asked),
         None => TimeContext::new(zone, now()),
     };
-    let home = home.styled(config.extensions.get::<InStyle>().map(|style| style.0).unwrap_or_default());
+    let time_context = time_context.styled(config.extensions.get::<InStyle>().map(|style| style.0).unwrap_or_default());
     match config.extensions.get::<InTypes>() {
-        Some(types) => types.known_at(home),
-        None => home,
+        Some(types) => types.known_at(time_context),
+        None => time_context,
     }
 }
 
@@ -92,8 +92,8 @@ impl InTypes {
     }
 
     /// A home that knows these types, and the names of things.
-    pub fn known_at<'a>(&self, home: TimeContext<'a>) -> TimeContext<'a> {
-        home.with_types_of(self.catalog()).with_names_of(self.objects.get().cloned())
+    pub fn known_at<'a>(&self, time_context: TimeContext<'a>) -> TimeContext<'a> {
+        time_context.with_types_of(self.catalog()).with_names_of(self.objects.get().cloned())
     }
 
     /// Says who knows the session's names of things, if nobody has said so.

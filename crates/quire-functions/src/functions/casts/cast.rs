@@ -11,7 +11,7 @@ use quire_values::TimeContext;
 
 use crate::functions::base::call_name::call_name;
 use crate::functions::base::native::{sql_error, until_cancelled};
-use crate::functions::base::session::home_of;
+use crate::functions::base::session::time_context_of;
 
 /// The explicit cast, which truncates a string that is too long.
 pub const CAST: &str = "quire_cast";
@@ -38,8 +38,8 @@ fn target_of(name: Option<&ScalarValue>) -> Result<SqlType> {
 }
 
 /// Casts a constant whose Arrow type implies its SQL type.
-pub fn cast_scalar(value: &ScalarValue, ty: SqlType, home: &TimeContext<'_>) -> Result<ScalarValue> {
-    let cast = quire_values::cast_to(&value.to_array()?, &Field::new("", value.data_type(), true), ty, home);
+pub fn cast_scalar(value: &ScalarValue, ty: SqlType, time_context: &TimeContext<'_>) -> Result<ScalarValue> {
+    let cast = quire_values::cast_to(&value.to_array()?, &Field::new("", value.data_type(), true), ty, time_context);
     ScalarValue::try_from_array(&cast.map_err(sql_error)?, 0)
 }
 
@@ -66,11 +66,11 @@ impl ScalarUDFImpl for Conversion {
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
         let [value, ColumnarValue::Scalar(name)] = args.args.as_slice() else { return internal_err!("a cast's type is a constant") };
-        let (from, to, home) = (&args.arg_fields[0], target_of(Some(name))?, home_of(&args.config_options));
+        let (from, to, time_context) = (&args.arg_fields[0], target_of(Some(name))?, time_context_of(&args.config_options));
         let convert = |array: ArrayRef| {
             until_cancelled(|| match self.name {
-                CAST => quire_values::cast_to(&array, from, to, &home).map_err(sql_error),
-                _ => quire_values::coerce(array, from, &ColumnDef::new(ColumnId(0), "", to), "", &home).map_err(sql_error),
+                CAST => quire_values::cast_to(&array, from, to, &time_context).map_err(sql_error),
+                _ => quire_values::coerce(array, from, &ColumnDef::new(ColumnId(0), "", to), "", &time_context).map_err(sql_error),
             })
         };
         Ok(match value {
@@ -81,11 +81,11 @@ impl ScalarUDFImpl for Conversion {
 }
 
 /// Arrays and rows as text.
-pub(crate) fn shown(array: &ArrayRef, from: &Field, home: &TimeContext<'_>) -> Result<ArrayRef> {
-    quire_values::nested_text(array, from, home).map_err(sql_error)
+pub(crate) fn shown(array: &ArrayRef, from: &Field, time_context: &TimeContext<'_>) -> Result<ArrayRef> {
+    quire_values::nested_text(array, from, time_context).map_err(sql_error)
 }
 
 /// Reads texts as arrays of a type.
-pub(crate) fn arrays_from_text(array: &ArrayRef, item: SqlType, home: &TimeContext<'_>) -> Result<ArrayRef> {
-    quire_values::cast_to(array, &Field::new("", array.data_type().clone(), true), item.array(), home).map_err(sql_error)
+pub(crate) fn arrays_from_text(array: &ArrayRef, item: SqlType, time_context: &TimeContext<'_>) -> Result<ArrayRef> {
+    quire_values::cast_to(array, &Field::new("", array.data_type().clone(), true), item.array(), time_context).map_err(sql_error)
 }

@@ -64,7 +64,7 @@ fn represent(array: &ArrayRef, from: &Field, to: &Field, call: &Call) -> Result<
     match (SqlType::of_field(from), to.data_type()) {
         (held, DataType::Struct(fields)) if !is_range(to.data_type()) => {
             let rows = match held {
-                Some(SqlType::Composite(id)) => quire_values::parts(array, id, call.home).map_err(sql_error)?,
+                Some(SqlType::Composite(id)) => quire_values::parts(array, id, call.time_context).map_err(sql_error)?,
                 _ => array.clone(),
             };
             let rows = rows.as_struct();
@@ -84,7 +84,7 @@ fn represent(array: &ArrayRef, from: &Field, to: &Field, call: &Call) -> Result<
         }
         _ if has_blanks(from) && !has_blanks(to) => Ok(without_blanks(array)),
         (held, _) if held == SqlType::of_field(to) => Ok(array.clone()),
-        _ => quire_values::cast_to(array, from, SqlType::of_field(to).unwrap_or(SqlType::Text), call.home).map_err(sql_error),
+        _ => quire_values::cast_to(array, from, SqlType::of_field(to).unwrap_or(SqlType::Text), call.time_context).map_err(sql_error),
     }
 }
 

@@ -89,7 +89,7 @@ impl ScalarUDFImpl for Coalesce {
 }
 
 fn keys_of(call: &Call, argument: usize) -> Result<ArrayRef> {
-    keys(&call.arrays[argument], &call.fields[argument], Some(call.home))
+    keys(&call.arrays[argument], &call.fields[argument], Some(call.time_context))
 }
 
 fn unless_equal(call: &Call) -> Result<ArrayRef> {

@@ -28,8 +28,8 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
 }
 
 /// Where values stand in their type.
-pub(crate) fn places_of(values: &ArrayRef, id: TypeId, home: &TimeContext<'_>) -> Result<ArrayRef> {
-    let labels = home.labels(id).map_err(|e| sql_error(SqlError::from(e)))?;
+pub(crate) fn places_of(values: &ArrayRef, id: TypeId, time_context: &TimeContext<'_>) -> Result<ArrayRef> {
+    let labels = time_context.labels(id).map_err(|e| sql_error(SqlError::from(e)))?;
     let places: HashMap<&str, i32> = labels.iter().map(String::as_str).zip(0..).collect();
     let values = cast(values, &DataType::Utf8View)?;
     let place = |value: &str| places.get(value).copied().ok_or_else(|| none_of(value));
@@ -58,7 +58,7 @@ fn array(args: &ReturnFieldArgs) -> Result<Field> {
 }
 
 fn labels<'a>(call: &'a Call<'_>) -> Result<&'a [String]> {
-    call.home.labels(enum_of(call.fields)?).map_err(|e| sql_error(SqlError::from(e)))
+    call.time_context.labels(enum_of(call.fields)?).map_err(|e| sql_error(SqlError::from(e)))
 }
 
 fn each_row(call: &Call, of: impl Fn(&[String]) -> Option<&String>) -> Result<ArrayRef> {

@@ -26,8 +26,8 @@ pub const KEY: &str = "quire_key";
 pub const ELEMENT_KEYS: &str = "quire_element_keys";
 
 pub(super) fn udfs() -> Vec<ScalarUDF> {
-    let of_value = |call: &Call| keys(&call.arrays[0], &call.fields[0], Some(call.home));
-    let of_elements = |call: &Call| element_keys(&call.arrays[0], &call.fields[0], Some(call.home));
+    let of_value = |call: &Call| keys(&call.arrays[0], &call.fields[0], Some(call.time_context));
+    let of_elements = |call: &Call| element_keys(&call.arrays[0], &call.fields[0], Some(call.time_context));
     vec![
         Function::udf(KEY, vec![form(&[Kind::Any], PINNED, of_value)]),
         Function::udf(ELEMENT_KEYS, vec![form(&[Kind::Array], PINNED, of_elements)]),
@@ -49,21 +49,21 @@ pub fn collation_keys(column: &ArrayRef, collation: &Collation) -> std::result::
 }
 
 /// Without a session, an enum and a stored composite value are their own keys.
-pub(crate) fn keys(array: &ArrayRef, field: &Field, home: Option<&TimeContext<'_>>) -> Result<ArrayRef> {
+pub(crate) fn keys(array: &ArrayRef, field: &Field, time_context: Option<&TimeContext<'_>>) -> Result<ArrayRef> {
     if array.as_list_opt::<i32>().is_some() {
-        let arrays = Arrays::of(element_keys(array, field, home)?.as_list());
+        let arrays = Arrays::of(element_keys(array, field, time_context)?.as_list());
         return as_bytes(&[Arc::new(arrays.lists.clone()), shapes(&arrays)], array);
     }
     if let Some(rows) = array.as_struct_opt().filter(|_| !is_range(array.data_type())) {
-        let columns = rows.columns().iter().zip(rows.fields()).map(|(column, field)| keys(column, field, home));
+        let columns = rows.columns().iter().zip(rows.fields()).map(|(column, field)| keys(column, field, time_context));
         return as_bytes(&columns.collect::<Result<Vec<_>>>()?, array);
     }
     if has_blanks(field) {
         return Ok(without_blanks(array));
     }
     let Some(ty) = SqlType::of_field(field) else { return as_compared(array) };
-    match (ty.key_rule(KeyKind::Order), home) {
-        (KeyRule::Fields(id), Some(session)) => keys(&quire_values::parts(array, id, session).map_err(sql_error)?, field, home),
+    match (ty.key_rule(KeyKind::Order), time_context) {
+        (KeyRule::Fields(id), Some(session)) => keys(&quire_values::parts(array, id, session).map_err(sql_error)?, field, time_context),
         (KeyRule::Label(id), Some(session)) => places_of(array, id, session),
         (KeyRule::Derived, _) => Ok(compared_keys(array, ty)),
         (KeyRule::Incomparable, Some(session)) if ty != SqlType::Json || session.style().strict_sql => Err(sql_error(SqlError::new(
@@ -74,9 +74,9 @@ pub(crate) fn keys(array: &ArrayRef, field: &Field, home: Option<&TimeContext<'_
     }
 }
 
-fn element_keys(array: &ArrayRef, field: &Field, home: Option<&TimeContext<'_>>) -> Result<ArrayRef> {
+fn element_keys(array: &ArrayRef, field: &Field, time_context: Option<&TimeContext<'_>>) -> Result<ArrayRef> {
     let element = element_field(field).expect("a list's field has elements");
-    map_elements(array.as_list(), &|elements| keys(elements, &element, home))
+    map_elements(array.as_list(), &|elements| keys(elements, &element, time_context))
 }
 
 /// Arrays of equal elements are ordered by their number of dimensions, then by the lengths, and then by the lower bounds.

@@ -90,7 +90,7 @@ fn days_and_time(micros: i64) -> IntervalMonthDayNano {
 
 /// Midnight of the transaction's day, in the session's zone.
 fn today(call: &Call) -> i64 {
-    call.home.today() * DAY
+    call.time_context.today() * DAY
 }
 
 fn counted(later: i64, earlier: i64) -> Row<IntervalMonthDayNano> {

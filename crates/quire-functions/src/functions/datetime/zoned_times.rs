@@ -48,7 +48,7 @@ pub(crate) fn on_day() -> Form {
 /// `timezone(zone, time)`, by what clocks there show today.
 pub(crate) fn in_zone() -> Form {
     form(&[Text, Timetz], Gives::Is(Timetz), |call| {
-        let today = call.home.today() * DAY;
+        let today = call.time_context.today() * DAY;
         collected(each2(call.text(0), zoned(call, 1), |zone, at| {
             let known = Zone::parse(&at_zone(zone)).ok_or_else(|| unknown_zone(zone))?;
             Ok(Some(at.in_zone(-(known.offset_at(today + at.utc()) as i32))))

@@ -141,21 +141,15 @@ fn object_of_lists(call: &Call) -> Result<ArrayRef> {
 /// With each item of the outermost dimension on a line of its own, where that is asked for.
 fn array_in_lines(call: &Call) -> Result<ArrayRef> {
     let DataType::List(item) = call.arrays[0].data_type() else { return whole(call) };
-    let arrays =
-        lists_as_json(
-            &call.arrays[0],
-            &item_field(&call.fields[0], item),
-            call.home,
-            |row| {
-                if call.truth(1).value(row) { ",\n " } else { "," }
-            },
-        )?;
+    let arrays = lists_as_json(&call.arrays[0], &item_field(&call.fields[0], item), call.time_context, |row| {
+        if call.truth(1).value(row) { ",\n " } else { "," }
+    })?;
     made(call, arrays.into_iter().enumerate().map(|(row, array)| Ok(array.filter(|_| call.truth(1).is_valid(row)))))
 }
 
 /// Likewise of a row's parts.
 fn row_in_lines(call: &Call) -> Result<ArrayRef> {
-    let in_lines = row_as_json(&call.arrays[0], &call.fields[0], call.home, ",\n ")?.unwrap_or_default();
+    let in_lines = row_as_json(&call.arrays[0], &call.fields[0], call.time_context, ",\n ")?.unwrap_or_default();
     let rows = column(call, 0)?.into_iter().enumerate();
     made(
         call,
@@ -168,20 +162,20 @@ fn row_in_lines(call: &Call) -> Result<ArrayRef> {
 
 /// A column's values as json; SQL's NULL stays NULL.
 fn column(call: &Call, i: usize) -> Result<Vec<Option<String>>> {
-    as_json(&call.arrays[i], &call.fields[i], call.home)
+    as_json(&call.arrays[i], &call.fields[i], call.time_context)
 }
 
 /// Arrays, with that between the items of the outermost dimension.
 fn lists_as_json(
     array: &ArrayRef,
     item: &Field,
-    home: &TimeContext<'_>,
+    time_context: &TimeContext<'_>,
     between: impl Fn(usize) -> &'static str,
 ) -> Result<Vec<Option<String>>> {
     let arrays = arrays_of(array)?;
     let row = |row: usize| -> Result<Option<String>> {
         let Some((shape, items)) = whole_array(&arrays, row) else { return Ok(None) };
-        let items = as_json(&items, item, home)?.into_iter().map(|item| item.unwrap_or_else(|| "null".into()));
+        let items = as_json(&items, item, time_context)?.into_iter().map(|item| item.unwrap_or_else(|| "null".into()));
         let mut items: Vec<String> = items.collect();
         // Of several dimensions the innermost lists become items of those around them.
         for dimension in shape.dimensions().iter().skip(1).rev() {
@@ -198,20 +192,20 @@ fn with_null(values: Vec<Option<String>>) -> Vec<String> {
 }
 
 /// Rows as objects, with that between their members; `None` of what is no row.
-fn row_as_json(array: &ArrayRef, field: &Field, home: &TimeContext<'_>, between: &str) -> Result<Option<Vec<Option<String>>>> {
+fn row_as_json(array: &ArrayRef, field: &Field, time_context: &TimeContext<'_>, between: &str) -> Result<Option<Vec<Option<String>>>> {
     if let Some(SqlType::Composite(id)) = SqlType::of_field(field) {
-        let rows = quire_values::parts(array, id, home).map_err(|e| sql_error(SqlError::from(e)))?;
-        return objects(rows.as_struct(), home, between).map(Some);
+        let rows = quire_values::parts(array, id, time_context).map_err(|e| sql_error(SqlError::from(e)))?;
+        return objects(rows.as_struct(), time_context, between).map(Some);
     }
     if !matches!(array.data_type(), DataType::Struct(_)) || is_range(array.data_type()) {
         return Ok(None);
     }
-    objects(array.as_struct(), home, between).map(Some)
+    objects(array.as_struct(), time_context, between).map(Some)
 }
 
 /// The members are called what `name` says of a field and its place.
-fn objects(rows: &StructArray, home: &TimeContext<'_>, between: &str) -> Result<Vec<Option<String>>> {
-    let columns = rows.columns().iter().zip(rows.fields()).map(|(column, field)| as_json(column, field, home).map(with_null));
+fn objects(rows: &StructArray, time_context: &TimeContext<'_>, between: &str) -> Result<Vec<Option<String>>> {
+    let columns = rows.columns().iter().zip(rows.fields()).map(|(column, field)| as_json(column, field, time_context).map(with_null));
     let columns = columns.collect::<Result<Vec<_>>>()?;
     let names: Vec<String> = rows.fields().iter().map(|field| quoted(field.name())).collect();
     let object = |row: usize| {
@@ -233,22 +227,22 @@ fn padded(array: &ArrayRef, ty: SqlType) -> Result<StringViewArray> {
 }
 
 /// Values as `to_json` writes them.
-pub fn as_json(array: &ArrayRef, field: &Field, home: &TimeContext<'_>) -> Result<Vec<Option<String>>> {
-    if let Some(objects) = row_as_json(array, field, home, ",")? {
+pub fn as_json(array: &ArrayRef, field: &Field, time_context: &TimeContext<'_>) -> Result<Vec<Option<String>>> {
+    if let Some(objects) = row_as_json(array, field, time_context, ",")? {
         return Ok(objects);
     }
     match array.data_type() {
         DataType::Null => return Ok(vec![None; array.len()]),
-        DataType::List(item) => return lists_as_json(array, &item_field(field, item), home, |_| ","),
+        DataType::List(item) => return lists_as_json(array, &item_field(field, item), time_context, |_| ","),
         _ => {}
     }
     let ty = SqlType::of_field(field).unwrap_or(SqlType::Text);
     let shown: StringViewArray = match ty {
         SqlType::Char(_) => padded(array, ty)?,
-        SqlType::Bool => quire_values::text_of(array, ty, home).map_err(|e| sql_error(SqlError::from(e)))?.as_string_view().clone(),
+        SqlType::Bool => quire_values::text_of(array, ty, time_context).map_err(|e| sql_error(SqlError::from(e)))?.as_string_view().clone(),
         // JSON has ISO 8601 in every DateStyle.
-        SqlType::Date | SqlType::Timestamp | SqlType::Timestamptz => outputs(array, field, &home.clone().styled(Style::default()))?,
-        _ => outputs(array, field, home)?,
+        SqlType::Date | SqlType::Timestamp | SqlType::Timestamptz => outputs(array, field, &time_context.clone().styled(Style::default()))?,
+        _ => outputs(array, field, time_context)?,
     };
     let one = |text: &str| match ty {
         SqlType::Json | SqlType::Jsonb | SqlType::Bool => text.to_string(),

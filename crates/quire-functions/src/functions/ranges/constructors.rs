@@ -44,7 +44,7 @@ const RANGE_OF_VALUE: &str = "quire_range_of_value";
 
 pub(super) fn of_value() -> ScalarUDF {
     let run: fn(&Call) -> Result<ArrayRef> = |call| {
-        let points = Points::of(&call.arrays[1], &call.fields[1], over_of(call)?, call.home)?;
+        let points = Points::of(&call.arrays[1], &call.fields[1], over_of(call)?, call.time_context)?;
         collected(call, (0..call.rows).map(|row| Ok(points.at(row).map(|point| vec![Span::of(point)]))))
     };
     Function::udf(RANGE_OF_VALUE, vec![form(&[Kind::Range, Kind::Any], Gives::By(range), run)])
@@ -79,7 +79,7 @@ fn multirange_form(over: RangeOver) -> Form {
 /// What is between two bounds, of which either may be NULL. Without a third argument the first is in it and the second is not.
 fn between(call: &Call) -> Result<ArrayRef> {
     let over = over_of(call)?;
-    let points = |i: usize| Points::of(&call.arrays[i], &call.fields[i], over, call.home);
+    let points = |i: usize| Points::of(&call.arrays[i], &call.fields[i], over, call.time_context);
     let (first, last) = (points(0)?, points(1)?);
     let rows = (0..call.rows).map(|row| -> Row<Vec<Span>> {
         let (lower, upper) = if call.arrays.len() > 2 { inclusive(call.text(2), row)? } else { (true, false) };

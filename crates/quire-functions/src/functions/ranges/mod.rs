@@ -79,10 +79,10 @@ impl Spans {
         match array.data_type() {
             DataType::Null => Ok(Spans::Nulls),
             DataType::Utf8 | DataType::Utf8View => {
-                let read = cast_to(array, field, SqlType::Range(over), call.home).map_err(|e| sql_error(SqlError::from(e)))?;
+                let read = cast_to(array, field, SqlType::Range(over), call.time_context).map_err(|e| sql_error(SqlError::from(e)))?;
                 range_bytes(&read).map(|bytes| Spans::Kept(over, bytes)).ok_or_else(|| no_function_of(call.returns.name(), call.fields))
             }
-            _ => Points::of(array, field, over, call.home).map(Spans::Points),
+            _ => Points::of(array, field, over, call.time_context).map(Spans::Points),
         }
     }
 
@@ -99,12 +99,12 @@ impl Spans {
 struct Points(Option<(ArrayRef, SqlType)>);
 
 impl Points {
-    fn of(array: &ArrayRef, field: &Field, over: RangeOver, home: &TimeContext<'_>) -> Result<Points> {
+    fn of(array: &ArrayRef, field: &Field, over: RangeOver, time_context: &TimeContext<'_>) -> Result<Points> {
         if *array.data_type() == DataType::Null {
             return Ok(Points(None));
         }
         let ty = over.element();
-        let array = if *array.data_type() == ty.arrow() { Ok(array.clone()) } else { cast_to(array, field, ty, home) };
+        let array = if *array.data_type() == ty.arrow() { Ok(array.clone()) } else { cast_to(array, field, ty, time_context) };
         Ok(Points(Some((array.map_err(|e| sql_error(SqlError::from(e)))?, ty))))
     }
 

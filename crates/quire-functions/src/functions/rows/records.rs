@@ -70,7 +70,7 @@ fn place(call: &Call) -> Option<usize> {
 /// The composite type of the first argument, and the name of the attribute at a place.
 fn attribute(call: &Call, place: usize) -> Result<(TypeId, String)> {
     let id = type_of(&call.fields[0]).ok_or_else(|| DataFusionError::Internal("only rows have fields".into()))?;
-    let attributes = call.home.attributes(id).map_err(refused)?;
+    let attributes = call.time_context.attributes(id).map_err(refused)?;
     let found = attributes.iter().filter(|attribute| !attribute.is_dropped).nth(place);
     Ok((id, found.ok_or_else(|| DataFusionError::Internal("a composite type has lost an attribute".into()))?.name.clone()))
 }
@@ -81,13 +81,13 @@ fn one_field(call: &Call) -> Result<ArrayRef> {
         return Ok(take(rows.column(place), &present(rows), None)?);
     }
     let (id, name) = attribute(call, place)?;
-    quire_values::part(&call.arrays[0], id, &name, call.home).map_err(refused)
+    quire_values::part(&call.arrays[0], id, &name, call.time_context).map_err(refused)
 }
 
 fn with_field(call: &Call) -> Result<ArrayRef> {
     let Some(place) = place(call) else { return Ok(new_empty_array(call.returns.data_type())) };
     let (id, name) = attribute(call, place)?;
-    quire_values::with_part(&call.arrays[0], id, &name, &call.arrays[1], call.home).map_err(refused)
+    quire_values::with_part(&call.arrays[0], id, &name, &call.arrays[1], call.time_context).map_err(refused)
 }
 
 fn is_null(call: &Call) -> Result<ArrayRef> {
@@ -99,15 +99,15 @@ fn is_not_null(call: &Call) -> Result<ArrayRef> {
 }
 
 fn judged(call: &Call, judge: impl Fn(&StructArray, usize) -> bool) -> Result<ArrayRef> {
-    let parts = as_structs(&call.arrays[0], &call.fields[0], call.home)?;
+    let parts = as_structs(&call.arrays[0], &call.fields[0], call.time_context)?;
     let parts = parts.as_struct();
     Ok(Arc::new((0..call.rows).map(|row| Some(judge(parts, row))).collect::<BooleanArray>()))
 }
 
-fn as_structs(array: &ArrayRef, field: &Field, home: &TimeContext<'_>) -> Result<ArrayRef> {
+fn as_structs(array: &ArrayRef, field: &Field, time_context: &TimeContext<'_>) -> Result<ArrayRef> {
     match type_of(field) {
         _ if matches!(array.data_type(), DataType::Struct(_)) => Ok(array.clone()),
-        Some(id) => quire_values::parts(array, id, home).map_err(refused),
+        Some(id) => quire_values::parts(array, id, time_context).map_err(refused),
         None => Err(DataFusionError::Internal("only rows have parts".into())),
     }
 }
@@ -131,7 +131,7 @@ fn populated(call: &Call) -> Result<ArrayRef> {
     };
     let bases = match call.arrays[0].data_type() {
         DataType::Struct(_) => {
-            quire_values::composed(&call.arrays[0], &call.fields[0], id, quire_values::Way::Cast, call.home).map_err(refused)?
+            quire_values::composed(&call.arrays[0], &call.fields[0], id, quire_values::Way::Cast, call.time_context).map_err(refused)?
         }
         _ => cast(&call.arrays[0], &DataType::Utf8View)?,
     };
@@ -152,22 +152,22 @@ fn row_of(document: &str, id: TypeId, base: Option<&str>, call: &Call) -> std::r
         let what = if kind(document) == json::Kind::Array { "an array" } else { "a scalar" };
         return Err(ValueError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("cannot call {} on {what}", call.returns.name())));
     }
-    quire_values::filled(id, base, call.home, |attribute: &AttributeDef| {
+    quire_values::filled(id, base, call.time_context, |attribute: &AttributeDef| {
         let found = member(document, &json::Key::of(&attribute.name), false);
-        found.map(|value| input_text(value, attribute.ty, call.home)).transpose()
+        found.map(|value| input_text(value, attribute.ty, call.time_context)).transpose()
     })
 }
 
 fn part_text(call: &Call) -> Result<ArrayRef> {
     let ty = SqlType::of_rows(&call.fields[1]).or_else(|| SqlType::of_field(&call.fields[1])).unwrap_or(SqlType::Text);
     call.texts(call.text(0).iter().map(|part| match part {
-        Some(part) => Ok(input_text(part, ty, call.home)?),
+        Some(part) => Ok(input_text(part, ty, call.time_context)?),
         None => Ok(None),
     }))
 }
 
 /// What the input function of a type is given for a part of a document: NULL for null.
-pub fn input_text(value: &str, ty: SqlType, home: &TimeContext<'_>) -> std::result::Result<Option<String>, ValueError> {
+pub fn input_text(value: &str, ty: SqlType, time_context: &TimeContext<'_>) -> std::result::Result<Option<String>, ValueError> {
     let value = quire_values::trimmed(value);
     Ok(match (kind(value), ty) {
         (json::Kind::Null, _) => None,
@@ -178,20 +178,20 @@ pub fn input_text(value: &str, ty: SqlType, home: &TimeContext<'_>) -> std::resu
             let are_lists =
                 items(value).any(|part| kind(part) == json::Kind::Array) && !matches!(item.ty(), SqlType::Json | SqlType::Jsonb);
             let of = if are_lists { ty } else { item.ty() };
-            let items = items(value).map(|part| input_text(part, of, home)).collect::<std::result::Result<Vec<_>, _>>()?;
+            let items = items(value).map(|part| input_text(part, of, time_context)).collect::<std::result::Result<Vec<_>, _>>()?;
             Some(quire_values::array_literal(&items, are_lists))
         }
         (json::Kind::Object, SqlType::Hstore) => {
-            let pair = |(key, part)| Ok((json::plain(key).into_owned(), input_text(part, SqlType::Text, home)?));
+            let pair = |(key, part)| Ok((json::plain(key).into_owned(), input_text(part, SqlType::Text, time_context)?));
             Some(quire_values::hstore::write(quire_values::hstore::ordered(
                 quire_types::json::members(value).map(pair).collect::<std::result::Result<_, ValueError>>()?,
             )))
         }
         (json::Kind::Object, SqlType::Composite(id)) => {
-            let attributes = home.attributes(id)?;
+            let attributes = time_context.attributes(id)?;
             let present = attributes.iter().filter(|attribute| !attribute.is_dropped);
             let parts = present.map(|attribute| match member(value, &json::Key::of(&attribute.name), false) {
-                Some(part) => input_text(part, attribute.ty, home),
+                Some(part) => input_text(part, attribute.ty, time_context),
                 None => Ok(None),
             });
             Some(quire_values::joined(&parts.collect::<std::result::Result<Vec<_>, _>>()?))

@@ -214,7 +214,7 @@ pub(crate) fn quoted_literal(text: &str) -> String {
 }
 
 /// Values as their types' output functions print them.
-pub(crate) fn outputs(array: &ArrayRef, field: &Field, home: &TimeContext<'_>) -> Result<StringViewArray> {
+pub(crate) fn outputs(array: &ArrayRef, field: &Field, time_context: &TimeContext<'_>) -> Result<StringViewArray> {
     if let Some(truths) = array.as_boolean_opt() {
         return Ok(truths.iter().map(|v| v.map(|v| if v { "t" } else { "f" })).collect());
     }
@@ -223,8 +223,8 @@ pub(crate) fn outputs(array: &ArrayRef, field: &Field, home: &TimeContext<'_>) -
     }
     let texts = match SqlType::of_field(field) {
         // A cast would add its prefix to an address alone.
-        Some(SqlType::Inet) | None => crate::functions::casts::cast::shown(array, field, home)?,
-        Some(ty) => quire_values::text_of(array, ty, home).map_err(|e| sql_error(SqlError::from(e)))?,
+        Some(SqlType::Inet) | None => crate::functions::casts::cast::shown(array, field, time_context)?,
+        Some(ty) => quire_values::text_of(array, ty, time_context).map_err(|e| sql_error(SqlError::from(e)))?,
     };
     let texts = arrow::compute::cast(&texts, &DataType::Utf8View)?;
     Ok(texts.as_string_view().clone())
@@ -262,12 +262,12 @@ fn quotes() -> Vec<ScalarUDF> {
 fn as_cast(call: &Call) -> Result<StringViewArray> {
     match call.arrays[0].as_boolean_opt() {
         Some(truths) => Ok(truths.iter().map(|truth| truth.map(|truth| truth.to_string())).collect()),
-        None => outputs(&call.arrays[0], &call.fields[0], call.home),
+        None => outputs(&call.arrays[0], &call.fields[0], call.time_context),
     }
 }
 
 fn format_rows(call: &Call) -> Result<ArrayRef> {
-    let columns = call.arrays[1..].iter().zip(&call.fields[1..]).map(|(array, field)| outputs(array, field, call.home));
+    let columns = call.arrays[1..].iter().zip(&call.fields[1..]).map(|(array, field)| outputs(array, field, call.time_context));
     let columns = columns.collect::<Result<Vec<_>>>()?;
     call.texts(call.text(0).iter().enumerate().map(|(row, template)| {
         let values: Vec<Option<&str>> = columns.iter().map(|c| c.is_valid(row).then(|| c.value(row))).collect();
@@ -422,7 +422,7 @@ fn pieces(text: &str, separator: Option<&str>) -> Vec<Option<String>> {
 /// All values that are there, one after the other, perhaps with a separator between them.
 fn joined(call: &Call, separators: Option<&StringViewArray>) -> Result<ArrayRef> {
     let from = usize::from(separators.is_some());
-    let columns = call.arrays[from..].iter().zip(&call.fields[from..]).map(|(array, field)| outputs(array, field, call.home));
+    let columns = call.arrays[from..].iter().zip(&call.fields[from..]).map(|(array, field)| outputs(array, field, call.time_context));
     let columns = columns.collect::<Result<Vec<_>>>()?;
     call.texts((0..call.rows).map(|row| {
         if separators.is_some_and(|s| s.is_null(row)) {

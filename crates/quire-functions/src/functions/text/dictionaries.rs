@@ -26,7 +26,7 @@ pub(super) fn udfs() -> [ScalarUDF; 5] {
 
 /// For each row, what the dictionary in the first argument makes of the second one.
 fn lexemes(call: &Call) -> impl Iterator<Item = Result<Option<Vec<Option<String>>>, SqlError>> {
-    let (catalog, mut last) = (call.home.catalog().map(Cow::Borrowed).unwrap_or_default(), None::<(i64, Dictionary)>);
+    let (catalog, mut last) = (call.time_context.catalog().map(Cow::Borrowed).unwrap_or_default(), None::<(i64, Dictionary)>);
     call.strict(move |row| {
         let oid = call.int8(0).value(row);
         let dictionary = match last {

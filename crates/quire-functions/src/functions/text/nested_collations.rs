@@ -24,7 +24,7 @@ use crate::functions::comparison::keys::{as_bytes, keys, shapes};
 /// The collators of a call, by the paths of their texts.
 struct Collators<'a> {
     by_path: Vec<(Vec<usize>, Collator)>,
-    home: &'a TimeContext<'a>,
+    time_context: &'a TimeContext<'a>,
 }
 
 /// The keys of the first argument.
@@ -63,7 +63,7 @@ impl<'a> Collators<'a> {
             let path = path.split_terminator('.').map(|place| place.parse::<usize>().map_err(|_| invalid())).collect::<Result<Vec<_>>>()?;
             by_path.push((path, Collator::new(tag.trim_start_matches('~'), !tag.starts_with('~')).map_err(sql_error)?));
         }
-        Ok(Collators { by_path, home: call.home })
+        Ok(Collators { by_path, time_context: call.time_context })
     }
 
     /// Keys as bytes. Equal values of one type get equal bytes in all representations.
@@ -83,7 +83,9 @@ impl<'a> Collators<'a> {
         }
         let collator = self.by_path.iter().find(|(own, _)| own == path).map(|(_, collator)| collator);
         match (SqlType::of_field(field), collator) {
-            (Some(SqlType::Composite(id)), _) => self.bytes(&quire_values::parts(array, id, self.home).map_err(sql_error)?, field, path),
+            (Some(SqlType::Composite(id)), _) => {
+                self.bytes(&quire_values::parts(array, id, self.time_context).map_err(sql_error)?, field, path)
+            }
             (Some(SqlType::Jsonb), _) => {
                 let key = |value: &str| {
                     let mut key = vec![];
@@ -94,14 +96,14 @@ impl<'a> Collators<'a> {
                 Ok(Arc::new(values.as_string_view().iter().map(|value| value.map(key)).collect::<BinaryViewArray>()))
             }
             (Some(ty), Some(collator)) if ty.is_collatable() => {
-                let texts = keys(&cast(array, &DataType::Utf8View)?, field, Some(self.home))?;
+                let texts = keys(&cast(array, &DataType::Utf8View)?, field, Some(self.time_context))?;
                 collator.keys(&texts).map_err(sql_error)
             }
             _ if matches!(array.data_type(), DataType::Decimal128(..)) => {
-                let exact = quire_values::cast_to(array, field, SqlType::NUMERIC, self.home).map_err(sql_error)?;
+                let exact = quire_values::cast_to(array, field, SqlType::NUMERIC, self.time_context).map_err(sql_error)?;
                 self.bytes(&exact, &SqlType::NUMERIC.field("", true), path)
             }
-            _ => as_bytes(&[keys(array, field, Some(self.home))?], array),
+            _ => as_bytes(&[keys(array, field, Some(self.time_context))?], array),
         }
     }
 }

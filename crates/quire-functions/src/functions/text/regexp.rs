@@ -89,7 +89,7 @@ fn lists_of_texts(_: &ReturnFieldArgs) -> Result<Field> {
 /// A compiled pattern, cached for the next call: a scan makes a call for each batch, and a trigger for each row.
 fn for_call(call: &Call, pattern: &str, options: Options) -> std::result::Result<Expression, SqlError> {
     static RECENT: LazyLock<Mutex<HashMap<(String, Options), Expression>>> = LazyLock::new(Mutex::default);
-    let options = Options { is_lenient: !call.home.style().strict_sql, ..options };
+    let options = Options { is_lenient: !call.time_context.style().strict_sql, ..options };
     if pattern.len() > RECENT_BYTES_MAX {
         return compile(pattern, options);
     }
@@ -118,7 +118,7 @@ impl Compiled {
     const KEPT_MAX: usize = 64;
 
     pub(crate) fn new(call: &Call) -> Compiled {
-        Compiled { known: HashMap::new(), is_lenient: !call.home.style().strict_sql }
+        Compiled { known: HashMap::new(), is_lenient: !call.time_context.style().strict_sql }
     }
 
     pub(crate) fn is_match(&mut self, text: &str, pattern: &str, insensitive: bool) -> std::result::Result<bool, SqlError> {

@@ -64,7 +64,7 @@ pub(crate) fn configured(call: &Call, mut make: impl FnMut(&Config, &str, usize)
         };
         let config: &Arc<Config> = match configs.entry(oid) {
             Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(new) => new.insert(Config::of(oid, call.home.catalog())?),
+            Entry::Vacant(new) => new.insert(Config::of(oid, call.time_context.catalog())?),
         };
         make(config, call.text(1).value(row), row).map(Some)
     }))

@@ -172,7 +172,7 @@ fn stored(cx: &mut StatementContext, password: Option<&Secret>) -> Result<Option
 }
 
 fn moment(cx: &StatementContext, text: &str) -> Result<i64, SqlError> {
-    let value = quire_values::parse_text(SqlType::Timestamptz, text, &cx.statement_home())?;
+    let value = quire_values::parse_text(SqlType::Timestamptz, text, &cx.statement_time_context())?;
     let value = value.as_primitive_opt::<TimestampMicrosecondType>().map(|moments| moments.value(0));
     value.ok_or_else(|| SqlError::internal("a moment is no timestamp"))
 }

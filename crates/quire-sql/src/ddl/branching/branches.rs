@@ -30,7 +30,7 @@ use crate::transaction::state::Transaction;
 pub(super) async fn now_and_then(cx: &StatementContext, as_of: Option<&str>) -> Result<(Arc<View>, Arc<View>), SqlError> {
     let now = cx.engine.client.snapshot().await.map_err(client_error)?;
     let Some(text) = as_of else { return Ok((now.clone(), now)) };
-    let point = as_of::of_clause(text, &cx.statement_home(), cx.cell.moments.statement())?;
+    let point = as_of::of_clause(text, &cx.statement_time_context(), cx.cell.moments.statement())?;
     if !reads_history(&now.catalog.access, cx.cell.session_role(&now.catalog.access)?) {
         return Err(history_denied());
     }

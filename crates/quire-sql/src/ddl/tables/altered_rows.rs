@@ -183,7 +183,7 @@ pub(crate) async fn check_constraint(
             })?;
             if let Some(row) = cx.first_row(dangling).await? {
                 let detail =
-                    format!("{} is not present in table \"{}\".", key_text(def, columns, &row, &cx.statement_home())?, parent.name);
+                    format!("{} is not present in table \"{}\".", key_text(def, columns, &row, &cx.statement_time_context())?, parent.name);
                 return Err(foreign_key_violated(def, &constraint.name).with_detail(detail));
             }
             if *full {
@@ -275,7 +275,7 @@ pub(crate) async fn rewrite_rows(cx: &mut StatementContext, new: NewDefinition, 
         source: cx.engine.source.clone(),
         held_rows: cx.engine.held_rows.clone(),
         reads: None,
-        home: cx.statement_home(),
+        time_context: cx.statement_time_context(),
     };
     let mut writer = TableWriter::new(Arc::new(target), fresh);
     while let Some(batch) = rows.next().await {

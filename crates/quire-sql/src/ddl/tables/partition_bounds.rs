@@ -183,7 +183,7 @@ pub(crate) fn bound_of(
     if partitions.is_empty(&bound)?
         && let PartitionBound::Range { from, to } = &bound
     {
-        let [from, to] = [from, to].map(|ends| range_ends(table, ends, &cx.statement_home()));
+        let [from, to] = [from, to].map(|ends| range_ends(table, ends, &cx.statement_time_context()));
         return Err(SqlError::new(
             sqlstate::INVALID_OBJECT_DEFINITION,
             format!("empty range bound specified for partition \"{partition}\""),

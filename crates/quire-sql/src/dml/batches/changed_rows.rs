@@ -43,7 +43,13 @@ pub(crate) fn chosen_numbers(numbers: &[u64], wanted: &BooleanArray) -> Vec<u64>
 /// How an UPDATE that sets these columns makes a row's new version.
 pub(crate) fn changed_columns(cx: &StatementContext, table: &Arc<TableDef>, set: &[usize]) -> Result<ChangedColumns, SqlError> {
     let schema = table.arrow_schema_nullable();
-    Ok(ChangedColumns { table: table.clone(), schema, set: set.to_vec(), stored: stored_columns(cx, table)?, home: cx.statement_home() })
+    Ok(ChangedColumns {
+        table: table.clone(),
+        schema,
+        set: set.to_vec(),
+        stored: stored_columns(cx, table)?,
+        time_context: cx.statement_time_context(),
+    })
 }
 
 /// A column of row ids, or of other numbers that are not negative.
@@ -59,7 +65,7 @@ pub(crate) struct ChangedColumns {
     set: Vec<usize>,
     /// Columns that are computed from the others.
     stored: StoredColumns,
-    home: TimeContext<'static>,
+    time_context: TimeContext<'static>,
 }
 
 impl ChangedColumns {
@@ -90,7 +96,7 @@ impl ChangedColumns {
         for (i, &position) in self.set.iter().enumerate() {
             let at = 1 + table.columns.len() + i;
             let (value, column) = (found.column(at).clone(), &table.columns[position]);
-            columns[position] = quire_values::coerce(value, schema.field(at), column, &table.name, &self.home)?;
+            columns[position] = quire_values::coerce(value, schema.field(at), column, &table.name, &self.time_context)?;
         }
         self.stored.fill(table_rows(&self.schema, columns)?)
     }

@@ -35,15 +35,15 @@ pub(super) fn constant_rows(cx: &StatementContext, insert: &Insert, table: &Tabl
 }
 
 fn values_batch(cx: &StatementContext, rows: &[Vec<Expr>], columns: &[&ColumnDef]) -> Result<RecordBatch, SqlError> {
-    let home = cx.statement_home();
-    let constants = |place: usize| constant_column(&rows.iter().map(|row| &row[place]).collect::<Vec<_>>(), columns[place], &home);
+    let time_context = cx.statement_time_context();
+    let constants = |place: usize| constant_column(&rows.iter().map(|row| &row[place]).collect::<Vec<_>>(), columns[place], &time_context);
     let mut pieces: Vec<Vec<ArrayRef>> = (0..columns.len()).map(|place| Vec::from_iter(constants(place))).collect();
     let computed: Vec<usize> = (0..columns.len()).filter(|place| pieces[*place].is_empty()).collect();
     let (mut compiled, no_columns) = (HashMap::new(), batch_of(vec![], 1)?);
     for row in rows {
         cancel::check()?;
         for &place in &computed {
-            if let Some(constant) = constant_column(&[&row[place]], columns[place], &home) {
+            if let Some(constant) = constant_column(&[&row[place]], columns[place], &time_context) {
                 pieces[place].push(constant);
                 continue;
             }
@@ -64,7 +64,7 @@ fn values_batch(cx: &StatementContext, rows: &[Vec<Expr>], columns: &[&ColumnDef
 
 /// Constants as a column's values, if the column's input function does what their assignment casts do. A value that does not fit is left
 /// to its cast, which has the right error. The table's writer checks domains.
-fn constant_column(values: &[&Expr], column: &ColumnDef, home: &TimeContext<'_>) -> Option<ArrayRef> {
+fn constant_column(values: &[&Expr], column: &ColumnDef, time_context: &TimeContext<'_>) -> Option<ArrayRef> {
     let (ty, mut builder) = (Type::of(column.ty).plain(), ColumnBuilder::for_rows(column.ty, values.len()));
     for &value in values {
         let value = match &value.kind {
@@ -80,9 +80,9 @@ fn constant_column(values: &[&Expr], column: &ColumnDef, home: &TimeContext<'_>)
         match value.as_constant()? {
             Constant::Null => builder.append_null(),
             _ if !reads_alike => return None,
-            Constant::Boolean(value) => builder.append_text(if *value { "t" } else { "f" }, home).ok()?,
-            Constant::Integer(value) => builder.append_text(&value.to_string(), home).ok()?,
-            Constant::Text(text) => builder.append_text(text, home).ok()?,
+            Constant::Boolean(value) => builder.append_text(if *value { "t" } else { "f" }, time_context).ok()?,
+            Constant::Integer(value) => builder.append_text(&value.to_string(), time_context).ok()?,
+            Constant::Text(text) => builder.append_text(text, time_context).ok()?,
         }
     }
     Some(builder.finish())

@@ -119,7 +119,7 @@ pub(crate) fn spread_over_partitions(
     let keys = key_of_rows(cx, table, table)?.of(rows)?;
     let mut found: Vec<(TableId, Vec<u32>)> = vec![];
     for (row, partition) in partitions.find(&keys)?.into_iter().enumerate() {
-        let partition = partition.ok_or_else(|| no_partition(table, &keys, row, &cx.statement_home()))?;
+        let partition = partition.ok_or_else(|| no_partition(table, &keys, row, &cx.statement_time_context()))?;
         match found.iter_mut().find(|(id, _)| *id == partition) {
             Some((_, rows)) => rows.push(row as u32),
             None => found.push((partition, vec![row as u32])),
@@ -145,7 +145,7 @@ pub(crate) fn spread_over_partitions(
 }
 
 /// 23514.
-fn no_partition(table: &TableDef, keys: &[ArrayRef], row: usize, home: &TimeContext<'_>) -> SqlError {
+fn no_partition(table: &TableDef, keys: &[ArrayRef], row: usize, time_context: &TimeContext<'_>) -> SqlError {
     let parts = table.inheritance.key.iter().flat_map(|key| &key.parts);
     let (mut names, mut shown) = (vec![], vec![]);
     for (part, values) in parts.zip(keys) {
@@ -155,7 +155,7 @@ fn no_partition(table: &TableDef, keys: &[ArrayRef], row: usize, home: &TimeCont
         });
         shown.push(match values.is_null(row) {
             true => "null".to_string(),
-            false => quire_values::shown_text(values, row, part_type(table, &part.part), home),
+            false => quire_values::shown_text(values, row, part_type(table, &part.part), time_context),
         });
     }
     let detail = format!("Partition key of the failing row contains ({}) = ({}).", names.join(", "), shown.join(", "));

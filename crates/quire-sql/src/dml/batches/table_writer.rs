@@ -78,7 +78,7 @@ pub(crate) struct WriteTarget {
     /// Where to say what was read, when it is certified.
     pub(crate) reads: Option<ReadsOf>,
     /// The time zone and styles in which errors show values.
-    pub(crate) home: TimeContext<'static>,
+    pub(crate) time_context: TimeContext<'static>,
 }
 
 impl WriteTarget {
@@ -210,7 +210,7 @@ impl TableWriter {
         if !std::mem::take(&mut self.has_checked_next) {
             self.target.check(&rows)?;
         }
-        check_places(&self.target.table, &self.target.checks.places, &rows, &|| self.target.home.clone())?;
+        check_places(&self.target.table, &self.target.checks.places, &rows, &|| self.target.time_context.clone())?;
         let rows = RecordBatch::try_new(self.schema.clone(), rows.columns().to_vec());
         let rows = rows.map_err(|e| SqlError::internal(e.to_string()))?;
         let rows = if self.is_temporary() { self.target.held_rows.count(rows)? } else { rows };
@@ -423,14 +423,14 @@ impl TableWriter {
         segments: usize,
         (committed, lsn): (&Arc<TableView>, Lsn),
     ) -> Result<(), SqlError> {
-        let (key, table, home) = (&self.keys[index], &self.target.table, &self.target.home);
+        let (key, table, time_context) = (&self.keys[index], &self.target.table, &self.target.time_context);
         if let Some(row) = key.duplicate_within(keys, sorted)? {
-            return Err(key.violation(table, key.describe(table, keys, row, home)));
+            return Err(key.violation(table, key.describe(table, keys, row, time_context)));
         }
         let mut rows = KeyRows { table: table.clone(), committed: committed.clone(), own: self.write.own.clone(), lsn };
         rows.own.segments.truncate(segments);
         let found = key.first_present(keys, &rows, &self.target.source).await?;
-        found.map_or(Ok(()), |row| Err(key.violation(table, key.describe(table, keys, row, home))))
+        found.map_or(Ok(()), |row| Err(key.violation(table, key.describe(table, keys, row, time_context))))
     }
 
     /// Of a temporary table, whose rows stay in memory and which nobody else writes.
@@ -458,7 +458,7 @@ fn check_not_null(target: &WriteTarget, rows: &RecordBatch) -> Result<(), SqlErr
     for (column, array) in table.columns.iter().zip(rows.columns()) {
         if !column.nullable && array.null_count() > 0 {
             let row = (0..array.len()).find(|&i| array.is_null(i)).unwrap_or_default();
-            return Err(null_violated(table, column, failing_row(table, rows, row, &target.home)));
+            return Err(null_violated(table, column, failing_row(table, rows, row, &target.time_context)));
         }
     }
     Ok(())
@@ -479,7 +479,7 @@ fn check_constraints(target: &WriteTarget, rows: &RecordBatch) -> Result<(), Sql
         };
         if let Some(row) = (0..result.len()).find(|&i| result.is_valid(i) && !result.value(i)) {
             let table = &target.table;
-            return Err(check_violated(table, &check.name, failing_row(table, rows, row, &target.home)));
+            return Err(check_violated(table, &check.name, failing_row(table, rows, row, &target.time_context)));
         }
     }
     Ok(())
@@ -490,7 +490,7 @@ pub(crate) fn check_places(
     table: &TableDef,
     places: &[Place],
     rows: &RecordBatch,
-    home: &dyn Fn() -> TimeContext<'static>,
+    time_context: &dyn Fn() -> TimeContext<'static>,
 ) -> Result<(), SqlError> {
     for place in places {
         if let Some(row) = place.fits(rows)?.iter().position(|fits| fits != Some(true)) {
@@ -498,7 +498,7 @@ pub(crate) fn check_places(
                 sqlstate::CHECK_VIOLATION,
                 format!("new row for relation \"{}\" violates partition constraint", table.name),
             )
-            .with_failing_row(table.id, failing_row(table, rows, row, &home()))
+            .with_failing_row(table.id, failing_row(table, rows, row, &time_context()))
             .on_table(table));
         }
     }
@@ -516,7 +516,8 @@ pub(crate) fn check_violated(table: &TableDef, check: &str, row: Vec<String>) ->
 }
 
 /// A row's values as text, by column.
-pub(crate) fn failing_row(table: &TableDef, rows: &RecordBatch, row: usize, home: &TimeContext<'_>) -> Vec<String> {
-    let shown = |array: &ArrayRef, ty| if array.is_null(row) { "null".to_string() } else { quire_values::shown_text(array, row, ty, home) };
+pub(crate) fn failing_row(table: &TableDef, rows: &RecordBatch, row: usize, time_context: &TimeContext<'_>) -> Vec<String> {
+    let shown =
+        |array: &ArrayRef, ty| if array.is_null(row) { "null".to_string() } else { quire_values::shown_text(array, row, ty, time_context) };
     table.columns.iter().zip(rows.columns()).map(|(column, array)| shown(array, column.ty)).collect()
 }

@@ -44,7 +44,7 @@ pub(crate) async fn writer(
         source: cx.engine.source.clone(),
         held_rows: cx.engine.held_rows.clone(),
         reads: cx.cell.get().reads_of(table.id),
-        home: cx.statement_home(),
+        time_context: cx.statement_time_context(),
     };
     let write: PendingWrite = transaction.write(what, table.id, table.version)?.clone();
     let mut effects = KeyEffects::of(table, cx.engine.references.to(table.id, transaction.catalog()), &cx.cell)?;

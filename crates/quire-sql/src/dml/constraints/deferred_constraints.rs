@@ -58,7 +58,7 @@ pub(crate) async fn check_deferred(cx: &mut StatementContext, keys: Option<&[Key
 
 /// Locks the keys that several foreign keys reference in one request, which spares each check a round trip.
 async fn lock_referenced_ahead(cx: &StatementContext, due: &[(Key, Waiting)], transaction: &Transaction) -> Result<(), SqlError> {
-    let (scope, home, mut wanted) = (transaction.scope(), cx.statement_home(), vec![]);
+    let (scope, time_context, mut wanted) = (transaction.scope(), cx.statement_time_context(), vec![]);
     for ((table, name), waiting) in due {
         let kind = scope.catalog.tables.get(table).and_then(|table| table.constraints.iter().find(|c| c.name == *name)).map(|c| &c.kind);
         let Some(ConstraintKind::ForeignKey { references, referenced, .. }) = kind else { continue };
@@ -69,7 +69,7 @@ async fn lock_referenced_ahead(cx: &StatementContext, due: &[(Key, Waiting)], tr
         }
         scope.lock_table(parent.id, LockMode::RowShare).await?;
         for keys in &waiting.pointed {
-            let (key, values) = parent_key(&parent, referenced, keys, &home)?;
+            let (key, values) = parent_key(&parent, referenced, keys, &time_context)?;
             wanted.extend(key_names(parent.id, &key, &values)?.into_iter().map(|name| WantedLock::new(name, LockMode::ForKeyShare)));
         }
     }
@@ -107,7 +107,7 @@ pub(super) async fn check_waiting(
             && missing.num_rows() > 0
             && let Some(row) = pointing_row(cx, &child, columns, &missing, transaction).await?
         {
-            return Err(points_nowhere((&child, columns, name), &parent, &row, &cx.statement_home())?);
+            return Err(points_nowhere((&child, columns, name), &parent, &row, &cx.statement_time_context())?);
         }
     }
     Ok(())

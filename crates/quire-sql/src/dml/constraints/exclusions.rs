@@ -195,9 +195,9 @@ async fn check_excluded(
 
 /// A row's values as text.
 fn texts(cx: &StatementContext, row: &RecordBatch) -> Result<Vec<String>, SqlError> {
-    let (column, home, mut texts) = (ColumnDef::new(ColumnId(0), "key", SqlType::Text), cx.statement_home(), vec![]);
+    let (column, time_context, mut texts) = (ColumnDef::new(ColumnId(0), "key", SqlType::Text), cx.statement_time_context(), vec![]);
     for (field, value) in columns_of(row) {
-        let text = quire_values::coerce(value, &field, &column, "", &home)?;
+        let text = quire_values::coerce(value, &field, &column, "", &time_context)?;
         texts.push(if text.is_null(0) { "null" } else { text.as_string_view().value(0) }.to_string());
     }
     Ok(texts)

@@ -11,7 +11,11 @@ use quire_values::keys::canonical_array;
 use crate::SqlError;
 
 /// A value that the type has not is NULL, which no key is: 1.234 points at no 1.2, and noon at no date.
-pub(super) fn as_values_of(key: &ColumnDef, (given, field): (&ArrayRef, &Field), home: &TimeContext<'_>) -> Result<ArrayRef, SqlError> {
+pub(super) fn as_values_of(
+    key: &ColumnDef,
+    (given, field): (&ArrayRef, &Field),
+    time_context: &TimeContext<'_>,
+) -> Result<ArrayRef, SqlError> {
     let (from, to) = (given.data_type(), key.ty.arrow());
     let own = match SqlType::of_field(field) {
         Some(own) if *from != to && !(from.is_integer() && to.is_integer()) && !given.is_empty() => ColumnDef::new(key.id, &key.name, own),
@@ -19,8 +23,8 @@ pub(super) fn as_values_of(key: &ColumnDef, (given, field): (&ArrayRef, &Field),
     };
     let key_field = key.ty.field(&key.name, true);
     let there_and_back = |given: &ArrayRef| {
-        let there = quire_values::coerce(given.clone(), field, key, "", home).ok()?;
-        Some((there.clone(), quire_values::coerce(there, &key_field, &own, "", home).ok()?))
+        let there = quire_values::coerce(given.clone(), field, key, "", time_context).ok()?;
+        Some((there.clone(), quire_values::coerce(there, &key_field, &own, "", time_context).ok()?))
     };
     let kept = |given: &ArrayRef, (there, back): (ArrayRef, ArrayRef)| {
         let compare = make_comparator(&canonical_array(given), &canonical_array(&back), SortOptions::default())?;

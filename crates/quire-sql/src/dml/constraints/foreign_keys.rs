@@ -62,7 +62,7 @@ pub(super) async fn point(
         let Some(other) = pointing_row(cx, table, columns, &missing, transaction).await? else { return Ok(()) };
         key = other;
     }
-    Err(points_nowhere((table, columns, &constraint.name), &parent, &key, &cx.statement_home())?)
+    Err(points_nowhere((table, columns, &constraint.name), &parent, &key, &cx.statement_time_context())?)
 }
 
 /// Which of the keys that foreign keys point at are there, in the table or in its partitions: those stay there until the commit.
@@ -75,7 +75,7 @@ pub(crate) async fn kept_keys(
 ) -> Result<Vec<bool>, SqlError> {
     let mut found = vec![false; keys.num_rows()];
     for (holder, columns) in holders(transaction.catalog(), parent, referenced) {
-        let (key, wanted) = parent_key(&holder, &columns, keys, &cx.statement_home())?;
+        let (key, wanted) = parent_key(&holder, &columns, keys, &cx.statement_time_context())?;
         let (there, checked_at) = lock_referenced(cx, &holder, &key, &wanted, transaction).await?;
         if there.contains(&true) {
             let kept = filter_record_batch(&wanted, &BooleanArray::from(there.clone())).map_err(arrow_error)?;
@@ -134,7 +134,8 @@ pub(crate) async fn refuse_referenced(
             break row;
         }
     };
-    let detail = format!("{} is still referenced from table \"{}\".", key_text(table, referenced, &row, &cx.statement_home())?, child.name);
+    let detail =
+        format!("{} is still referenced from table \"{}\".", key_text(table, referenced, &row, &cx.statement_time_context())?, child.name);
     let message =
         format!("update or delete on table \"{}\" violates foreign key constraint \"{name}\" on table \"{}\"", table.name, child.name);
     Err(SqlError::new(sqlstate::FOREIGN_KEY_VIOLATION, message).with_detail(detail).on_table(&child).on_constraint(name))
@@ -192,9 +193,9 @@ pub(crate) fn points_nowhere(
     (table, columns, constraint): (&TableDef, &[ColumnId], &str),
     parent: &TableDef,
     key: &RecordBatch,
-    home: &TimeContext<'_>,
+    time_context: &TimeContext<'_>,
 ) -> Result<SqlError, SqlError> {
-    let detail = format!("{} is not present in table \"{}\".", key_text(table, columns, key, home)?, parent.name);
+    let detail = format!("{} is not present in table \"{}\".", key_text(table, columns, key, time_context)?, parent.name);
     Ok(foreign_key_violated(table, constraint).with_detail(detail))
 }
 
@@ -203,7 +204,7 @@ pub(super) fn parent_key(
     parent: &TableDef,
     referenced: &[ColumnId],
     keys: &RecordBatch,
-    home: &TimeContext<'_>,
+    time_context: &TimeContext<'_>,
 ) -> Result<(UniqueKey, RecordBatch), SqlError> {
     let gone = || SqlError::internal("the key that a foreign key references is gone");
     let (ordinal, columns) = parent.key_over(referenced).ok_or_else(gone)?;
@@ -213,7 +214,7 @@ pub(super) fn parent_key(
     for id in columns {
         let at = referenced.iter().position(|r| r == id).ok_or_else(gone)?;
         let column = parent.column(*id).ok_or_else(gone)?;
-        arrays.push(as_values_of(column, (keys.column(at), keys.schema_ref().field(at)), home)?);
+        arrays.push(as_values_of(column, (keys.column(at), keys.schema_ref().field(at)), time_context)?);
         fields.push(Field::new(&column.name, column.ty.arrow(), true));
     }
     let wanted = RecordBatch::try_new(Arc::new(Schema::new(fields)), arrays).map_err(arrow_error)?;
@@ -221,12 +222,17 @@ pub(super) fn parent_key(
 }
 
 /// `Key (a, b)=(1, x)`
-pub(crate) fn key_text(def: &TableDef, columns: &[ColumnId], row: &RecordBatch, home: &TimeContext<'_>) -> Result<String, SqlError> {
+pub(crate) fn key_text(
+    def: &TableDef,
+    columns: &[ColumnId],
+    row: &RecordBatch,
+    time_context: &TimeContext<'_>,
+) -> Result<String, SqlError> {
     let columns: Vec<&ColumnDef> = columns.iter().filter_map(|id| def.column(*id)).collect();
     let mut shown = vec![];
     for (column, array) in columns.iter().zip(row.columns()) {
         let array = arrow::compute::cast(array, &column.ty.arrow()).map_err(|e| SqlError::internal(e.to_string()))?;
-        shown.push(quire_values::shown_text(&array, 0, column.ty, home));
+        shown.push(quire_values::shown_text(&array, 0, column.ty, time_context));
     }
     let names: Vec<&str> = columns.iter().map(|c| c.name.as_str()).collect();
     Ok(format!("Key ({})=({})", names.join(", "), shown.join(", ")))

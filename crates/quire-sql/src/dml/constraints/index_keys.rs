@@ -38,17 +38,17 @@ pub(crate) fn key_form(cx: &StatementContext, table: &TableDef, index: &IndexFor
 pub(crate) async fn repeated_key(cx: &mut StatementContext, table: &TableDef, index: &IndexForm) -> Result<Option<String>, SqlError> {
     let query = compose(cx, |binder| repeated_keys(binder, &Arc::new(table.clone()), index))?;
     let Some(row) = cx.first_row(query).await? else { return Ok(None) };
-    let (home, mut parts) = (cx.statement_home(), vec![]);
+    let (time_context, mut parts) = (cx.statement_time_context(), vec![]);
     for ((field, value), key) in columns_of(&row).zip(&index.keys) {
         parts.push(quire_values::coerce(
             value,
             &field,
             &ColumnDef::new(ColumnId(0), "key", part_type(table, &key.part)),
             &table.name,
-            &home,
+            &time_context,
         )?);
     }
-    Ok(Some(key_form(cx, table, index)?.described(&parts, &home)?))
+    Ok(Some(key_form(cx, table, index)?.described(&parts, &time_context)?))
 }
 
 /// `SELECT keys FROM table WHERE predicate GROUP BY keys HAVING count(*) > 1`

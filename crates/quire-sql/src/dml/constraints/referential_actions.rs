@@ -77,7 +77,7 @@ async fn take_away(
     what: &str,
     transaction: &mut Transaction,
 ) -> Result<(), SqlError> {
-    let (key, wanted) = parent_key(table, &incoming.columns, &gone.keys, &cx.statement_home())?;
+    let (key, wanted) = parent_key(table, &incoming.columns, &gone.keys, &cx.statement_time_context())?;
     let pointing = cx.engine.references.to(table.id, transaction.catalog());
     let scope = transaction.scope();
     for child in pointing.iter().flat_map(|(child, _)| scope.catalog.descendants(child)) {

@@ -37,7 +37,7 @@ pub(crate) fn check_failed(cx: &StatementContext, table: &TableDef, check: &RowC
                 sqlstate::WITH_CHECK_OPTION_VIOLATION,
                 format!("new row violates check option for view \"{}\"", check.relation),
             )
-            .with_failing_row(table.id, failing_row(table, rows, row, &cx.statement_home()));
+            .with_failing_row(table.id, failing_row(table, rows, row, &cx.statement_time_context()));
         }
     };
     SqlError::new(

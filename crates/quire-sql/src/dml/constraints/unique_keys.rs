@@ -35,7 +35,7 @@ pub(crate) async fn check_distinct(
             // The transaction may go on from a savepoint, and knows now that a row has the key.
             reads.note_whole();
         }
-        return Err(key.violation(table, key.describe(table, &keys, row, &cx.statement_home())));
+        return Err(key.violation(table, key.describe(table, &keys, row, &cx.statement_time_context())));
     }
     if table.schema == TEMP_SCHEMA {
         return Ok(());

@@ -179,7 +179,7 @@ impl PreparedTable {
     }
 
     fn shown(&self, cx: &StatementContext, row: &[RowValue]) -> Result<Vec<String>, SqlError> {
-        Ok(failing_row(&self.def, &self.batch(row, &self.nullable_schema)?, 0, &cx.statement_home()))
+        Ok(failing_row(&self.def, &self.batch(row, &self.nullable_schema)?, 0, &cx.statement_time_context()))
     }
 
     /// Values, row after row, as a batch in one of the table's schemas.

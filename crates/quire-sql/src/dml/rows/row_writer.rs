@@ -246,7 +246,7 @@ impl<'a> RowWriter<'a> {
 
         let new = (operation != Operation::Delete).then(|| table.batch(&self.waiting.new, &table.schema)).transpose()?;
         if let Some(new) = new.as_ref().filter(|_| !table.places.is_empty()) {
-            check_places(&table.def, &table.places, new, &|| cx.statement_home())?;
+            check_places(&table.def, &table.places, new, &|| cx.statement_time_context())?;
         }
         if self.triggers.is_some() || !self.changed.is_empty() || self.waiting.changes_computed_key {
             self.note_batch(cx, transaction, operation, new.as_ref())?;

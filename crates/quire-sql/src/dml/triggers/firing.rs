@@ -404,7 +404,7 @@ fn builtin_trigger(
     (old, new): (Option<RecordBatch>, Option<RecordBatch>),
 ) -> Result<Option<(BooleanArray, RecordBatch)>, SqlError> {
     if name == crate::base::builtin::MODDATETIME {
-        let rows = super::moddatetime::stamped(trigger, table, (old.as_ref(), new.as_ref()), &cx.statement_home())?;
+        let rows = super::moddatetime::stamped(trigger, table, (old.as_ref(), new.as_ref()), &cx.statement_time_context())?;
         return Ok(Some((BooleanArray::from(vec![true; rows.num_rows()]), rows)));
     }
     let Some(new) = new else { return Ok(None) };

@@ -13,7 +13,7 @@ pub(super) fn stamped(
     trigger: &TriggerDef,
     table: &TableDef,
     (old, new): (Option<&RecordBatch>, Option<&RecordBatch>),
-    home: &TimeContext<'_>,
+    time_context: &TimeContext<'_>,
 ) -> Result<RecordBatch, SqlError> {
     // PostgreSQL reports these as internal errors.
     let misused = |why: &str| Err(SqlError::new(sqlstate::TRIGGER_PROTOCOL_VIOLATED, format!("moddatetime: {why}")));
@@ -35,7 +35,7 @@ pub(super) fn stamped(
             format!("attribute \"{name}\" of \"{}\" must be type TIMESTAMP or TIMESTAMPTZ", table.name),
         ));
     }
-    let (now, mut columns) = (quire_values::parse_text(ty, "now", home)?, new.columns().to_vec());
+    let (now, mut columns) = (quire_values::parse_text(ty, "now", time_context)?, new.columns().to_vec());
     let internal = |error: arrow::error::ArrowError| SqlError::internal(error.to_string());
     columns[place] = take(&now, &UInt32Array::from_value(0, new.num_rows()), None).map_err(internal)?;
     RecordBatch::try_new(new.schema(), columns).map_err(internal)

@@ -129,7 +129,7 @@ impl Lowering<'_> {
     }
 
     fn is_utc(&self) -> bool {
-        self.home.zone() == "UTC"
+        self.time_context.zone() == "UTC"
     }
 
     /// A scan cannot see through the cast of a column to `timestamptz`. No time zone is a day off UTC, which gives bounds for the bare column.

@@ -31,7 +31,7 @@ impl Lowering<'_> {
             return Ok(None);
         }
         let Some(constants) = call.args.iter().map(|arg| self.evaluate(arg)).collect::<Result<Option<Vec<_>>>>()? else { return Ok(None) };
-        series_table(&constants, self.home.zone()).map(Some).map_err(datafusion_error)
+        series_table(&constants, self.time_context.zone()).map(Some).map_err(datafusion_error)
     }
 
     /// The row of a set, from an element of the list that [`Lowering::call`] has yielded.

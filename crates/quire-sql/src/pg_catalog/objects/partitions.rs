@@ -114,9 +114,9 @@ fn other_collation(seen: &Seen<'_>, table: &TableDef, strategy: PartitionStrateg
 }
 
 /// A value as `pg_get_expr` writes it in a bound: numbers stand as they are, where they are read back as what they were.
-fn constant(ty: SqlType, datum: &Datum, home: &TimeContext<'_>) -> String {
+fn constant(ty: SqlType, datum: &Datum, time_context: &TimeContext<'_>) -> String {
     let Ok(array) = array_of(ty, Some(datum)) else { return "NULL".to_string() };
-    let shown = quire_values::shown_text(&array, 0, ty, home);
+    let shown = quire_values::shown_text(&array, 0, ty, time_context);
     let is_plain = match ty {
         SqlType::Numeric { .. } | SqlType::Exact(_) if !shown.contains('.') => false,
         SqlType::Int4 | SqlType::Numeric { .. } | SqlType::Exact(_) => shown.starts_with(|digit: char| digit.is_ascii_digit()),
@@ -131,11 +131,11 @@ fn key_types(table: &TableDef) -> impl Iterator<Item = SqlType> {
 }
 
 /// The lower or upper bound of a range partition of `parent`, without its parentheses.
-pub(crate) fn range_ends(parent: &TableDef, ends: &[RangeEnd], home: &TimeContext<'_>) -> String {
+pub(crate) fn range_ends(parent: &TableDef, ends: &[RangeEnd], time_context: &TimeContext<'_>) -> String {
     let shown = ends.iter().zip(key_types(parent)).map(|(end, ty)| match end {
         RangeEnd::Min => "MINVALUE".to_string(),
         RangeEnd::Max => "MAXVALUE".to_string(),
-        RangeEnd::Value(datum) => constant(ty, datum, home),
+        RangeEnd::Value(datum) => constant(ty, datum, time_context),
     });
     shown.collect::<Vec<_>>().join(", ")
 }
@@ -143,13 +143,13 @@ pub(crate) fn range_ends(parent: &TableDef, ends: &[RangeEnd], home: &TimeContex
 /// `relpartbound`, as `pg_get_expr` shows it.
 pub(super) fn bound_definition(seen: &Seen<'_>, table: &TableDef) -> Option<String> {
     let bound = table.inheritance.bound.as_ref()?;
-    let (parent, home) = (seen.catalog.parents(table).next()?, &session_home(seen.cell));
-    let ends = |ends: &[RangeEnd]| range_ends(parent, ends, home);
+    let (parent, time_context) = (seen.catalog.parents(table).next()?, &session_time_context(seen.cell));
+    let ends = |ends: &[RangeEnd]| range_ends(parent, ends, time_context);
     Some(match bound {
         PartitionBound::Default => "DEFAULT".to_string(),
         PartitionBound::In(values) => {
             let ty = key_types(parent).next().unwrap_or(SqlType::Text);
-            let values = values.iter().map(|value| value.as_ref().map_or("NULL".to_string(), |datum| constant(ty, datum, home)));
+            let values = values.iter().map(|value| value.as_ref().map_or("NULL".to_string(), |datum| constant(ty, datum, time_context)));
             format!("FOR VALUES IN ({})", values.collect::<Vec<_>>().join(", "))
         }
         PartitionBound::Range { from, to } => format!("FOR VALUES FROM ({}) TO ({})", ends(from), ends(to)),
@@ -179,7 +179,7 @@ fn conditions_of(cell: &ScopeCell, parent: &TableDef, child: &TableDef) -> Optio
     let names = key_texts(cell, parent, key);
     let types: Vec<SqlType> = key.parts.iter().map(|part| part_type(parent, &part.part)).collect();
     let typed = |part: usize, datum: &Datum| {
-        let shown = constant(types[part], datum, &session_home(cell));
+        let shown = constant(types[part], datum, &session_time_context(cell));
         if shown.starts_with('\'') { format!("{shown}::{}", types[part].name()) } else { shown }
     };
     Some(match child.inheritance.bound.as_ref()? {
@@ -336,7 +336,7 @@ pub(crate) fn tree_levels(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Resu
 }
 
 /// The time zone and the style in which a session shows bounds.
-fn session_home(cell: &ScopeCell) -> TimeContext<'static> {
+fn session_time_context(cell: &ScopeCell) -> TimeContext<'static> {
     let set = cell.settings().lock().in_force().clone();
     TimeContext::new(set.planning.time_zone.to_string(), 0).styled(set.planning.style)
 }

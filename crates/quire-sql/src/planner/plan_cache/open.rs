@@ -55,7 +55,7 @@ struct Items {
 struct Given<'a> {
     literals: &'a [Literal],
     /// Where the session is: so a moment's text is read. None of them is one that says `now`.
-    home: &'a TimeContext<'a>,
+    time_context: &'a TimeContext<'a>,
 }
 
 /// A constant of a plan: what the planner makes of literals, which are placeholders in it.
@@ -84,8 +84,8 @@ pub(super) fn opened(
     resolved: &LogicalPlan,
     optimized: &LogicalPlan,
 ) -> Option<OpenPlan> {
-    let home = TimeContext::new(&*asked.planning.time_zone, 0).styled(asked.planning.style);
-    let given = Given { literals: &asked.literals, home: &home };
+    let time_context = TimeContext::new(&*asked.planning.time_zone, 0).styled(asked.planning.style);
+    let given = Given { literals: &asked.literals, time_context: &time_context };
     let plan = with_literals_open(stand_in, others, given).ok()??;
     let own = |placeholder: &Placeholder| read_literal(placeholder, given);
     if plan.clone().transform_up_throughout(|node| with_values(node, &own)).ok()?.data != *resolved {
@@ -112,8 +112,8 @@ impl OpenPlan {
 
     /// The values of its constants for a statement's literals; `None` if one of them is none of its type, or two of them would make another plan.
     pub(super) fn values(&self, literals: &[Literal], config: &Arc<ConfigOptions>) -> Option<Vec<Expr>> {
-        let home = TimeContext::new(config.execution.time_zone.as_deref().unwrap_or("UTC"), 0);
-        let given = Given { literals, home: &home };
+        let time_context = TimeContext::new(config.execution.time_zone.as_deref().unwrap_or("UTC"), 0);
+        let given = Given { literals, time_context: &time_context };
         let values = self.constants.iter().map(|constant| constant.value(given, config)).collect::<Option<Vec<Expr>>>()?;
         self.items.are_unlike(&values).then_some(values)
     }
@@ -126,7 +126,9 @@ impl Items {
         let mut add = |expr: &Expr| {
             if let Expr::Placeholder(placeholder) = expr {
                 items.open.extend(number(placeholder).filter(|number| !items.open.contains(number)));
-            } else if let Some(Expr::Literal(value, _)) = computed(expr, Given { literals: &[], home: &TimeContext::unknown() }, config) {
+            } else if let Some(Expr::Literal(value, _)) =
+                computed(expr, Given { literals: &[], time_context: &TimeContext::unknown() }, config)
+            {
                 items.others.extend(constants.iter().filter_map(|constant| value.cast_to(&constant.data_type).ok()));
             }
         };
@@ -183,11 +185,11 @@ pub(super) fn number(placeholder: &Placeholder) -> Option<usize> {
 }
 
 fn read_literal(placeholder: &Placeholder, given: Given<'_>) -> Option<Expr> {
-    read(given.literals.get(number(placeholder)?)?, placeholder.field.as_ref()?.data_type(), given.home).map(lit)
+    read(given.literals.get(number(placeholder)?)?, placeholder.field.as_ref()?.data_type(), given.time_context).map(lit)
 }
 
 /// A literal as a value of an Arrow type, if that type holds it without loss.
-fn read(literal: &Literal, data_type: &DataType, home: &TimeContext<'_>) -> Option<ScalarValue> {
+fn read(literal: &Literal, data_type: &DataType, time_context: &TimeContext<'_>) -> Option<ScalarValue> {
     let text = match &literal.value {
         tree::Constant::Integer(number) => number.to_string(),
         tree::Constant::Text(text) => text.to_string(),
@@ -201,10 +203,12 @@ fn read(literal: &Literal, data_type: &DataType, home: &TimeContext<'_>) -> Opti
         (Class::Whole | Class::Fraction(_), SqlType::Float4) => text.parse::<f32>().map(f64::from) == text.parse(),
         (Class::Fraction(_), SqlType::Numeric { scale, .. }) => text.split_once('.')?.1.len() <= scale as usize,
         (Class::Date | Class::Midnight, SqlType::Date) | (Class::Date | Class::Midnight | Class::Moment, SqlType::Timestamptz) => true,
-        (Class::Date | Class::Midnight | Class::Moment, SqlType::Timestamp) => literal.ty != Type::TIMESTAMPTZ || home.zone() == "UTC",
+        (Class::Date | Class::Midnight | Class::Moment, SqlType::Timestamp) => {
+            literal.ty != Type::TIMESTAMPTZ || time_context.zone() == "UTC"
+        }
         _ => false,
     };
-    let value = is_lossless.then(|| ScalarValue::try_from_array(&parse_text(ty, &text, home).ok()?, 0).ok())?;
+    let value = is_lossless.then(|| ScalarValue::try_from_array(&parse_text(ty, &text, time_context).ok()?, 0).ok())?;
     value.filter(|value| !value.is_null() && value.data_type() == *data_type)
 }
 
@@ -215,10 +219,11 @@ fn with_literals_open(plan: LogicalPlan, others: &[Literal], given: Given<'_>) -
     let mut open = |expr: Expr| {
         let Expr::Literal(value, _) = &expr else { return Ok(Transformed::no(expr)) };
         let data_type = value.data_type();
-        let known =
-            read_as.entry(data_type.clone()).or_insert_with(|| others.iter().map(|other| read(other, &data_type, given.home)).collect());
+        let known = read_as
+            .entry(data_type.clone())
+            .or_insert_with(|| others.iter().map(|other| read(other, &data_type, given.time_context)).collect());
         let Some(number) = known.iter().position(|other| other.as_ref() == Some(value)) else { return Ok(Transformed::no(expr)) };
-        let Some(own) = read(&given.literals[number], &data_type, given.home) else { return Ok(Transformed::no(expr)) };
+        let Some(own) = read(&given.literals[number], &data_type, given.time_context) else { return Ok(Transformed::no(expr)) };
         found[number] = true;
         open_constant(format!("${number}"), &own).map(Transformed::yes)
     };

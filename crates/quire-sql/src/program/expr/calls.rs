@@ -27,7 +27,7 @@ impl Compiler<'_> {
             return Ok(Node::apply(Operation::Compare(comparison), self.keys(operands, comparison)?, Traits::NONE));
         }
         let types = self.plain_types(operands, expr.ty);
-        match types.and_then(|(types, result)| ScalarForm::of_operator(operator.name, &types, result, &|| self.home())) {
+        match types.and_then(|(types, result)| ScalarForm::of_operator(operator.name, &types, result, &|| self.time_context())) {
             Some(form) => self.form(form, operands, &|inputs| Expr::new(ExprKind::Operator(operator, inputs), expr.ty), Traits::NONE),
             None => self.kernel(expr, Extent::Node),
         }
@@ -104,7 +104,9 @@ impl Compiler<'_> {
 
     fn scalar_function(&mut self, make: MakeForm, call: &Call, expr: &Expr) -> Result<Node> {
         let types = self.plain_types(&call.args, expr.ty);
-        let Some(form) = types.and_then(|(types, result)| make(&FormCall { arguments: &types, result, home: &|| self.home() })) else {
+        let Some(form) =
+            types.and_then(|(types, result)| make(&FormCall { arguments: &types, result, time_context: &|| self.time_context() }))
+        else {
             return self.kernel(expr, Extent::Node);
         };
         let traits =
@@ -133,7 +135,7 @@ impl Compiler<'_> {
     #[recursive::recursive]
     pub(crate) fn json(&mut self, value: &Expr, result: SqlType) -> Result<Node> {
         let ExprKind::Row(fields) = &value.kind else {
-            return Ok(filled(JsonTemplate::value(self.held(value.ty)?, result, self.home()), vec![self.node(value)?]));
+            return Ok(filled(JsonTemplate::value(self.held(value.ty)?, result, self.time_context()), vec![self.node(value)?]));
         };
         let (keys, values) = fields.iter().map(|(name, value)| (name.as_str(), value)).unzip();
         self.document(values, Some((keys, true)), result)
@@ -147,7 +149,7 @@ impl Compiler<'_> {
             types.push(if is_row { result } else { self.held(value.ty)? });
             arguments.push(if is_row { self.json(value, result)? } else { self.node(value)? });
         }
-        let array = JsonTemplate::array(types, result, self.home());
+        let array = JsonTemplate::array(types, result, self.time_context());
         Ok(filled(if let Some((keys, is_row)) = keys { array.with_keys(&keys, is_row) } else { array }, arguments))
     }
 }

@@ -70,7 +70,7 @@ impl Compiler<'_> {
             (_, Some(target)) if from == Type::BPCHAR => ScalarForm::trimming(target),
             // The stored types do not tell the fields of an interval, nor the precision of times in an array.
             (_, Some(SqlType::Interval | SqlType::Array(_))) => None,
-            (source, target) => ScalarForm::of_cast(source?, target?, to.second_digits(), &|| self.home()),
+            (source, target) => ScalarForm::of_cast(source?, target?, to.second_digits(), &|| self.time_context()),
         }
     }
 }

@@ -47,7 +47,7 @@ impl<'a> Compiler<'a> {
     }
 
     /// The session's settings and types, at no particular time.
-    pub(super) fn home(&self) -> TimeContext<'static> {
+    pub(super) fn time_context(&self) -> TimeContext<'static> {
         let planning = self.cell.settings().lock().in_force().planning.clone();
         self.cell.types.known_at(TimeContext::new(planning.time_zone.to_string(), 0).styled(planning.style))
     }
@@ -122,9 +122,9 @@ impl<'a> Compiler<'a> {
             (Constant::Integer(number), SqlType::Int2 | SqlType::Int4 | SqlType::Int8 | SqlType::Oid | SqlType::Reg(_)) => {
                 Ok(RowValue::Int(*number))
             }
-            (Constant::Integer(number), held) => RowValue::parse(&number.to_string(), held, &|| self.home()),
+            (Constant::Integer(number), held) => RowValue::parse(&number.to_string(), held, &|| self.time_context()),
             (Constant::Text(text), SqlType::Text | SqlType::Varchar(_) | SqlType::Enum(_)) => Ok(RowValue::text(text)),
-            (Constant::Text(text), held) => RowValue::parse(text, held, &|| self.home()),
+            (Constant::Text(text), held) => RowValue::parse(text, held, &|| self.time_context()),
         }
     }
 

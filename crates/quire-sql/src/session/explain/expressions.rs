@@ -147,12 +147,16 @@ pub(super) fn without_ids(name: &str) -> String {
 }
 
 /// A line of a plan with its dates and timestamps in the session's style and time zone.
-pub(super) fn with_moments_shown(line: &str, home: &TimeContext<'_>) -> String {
+pub(super) fn with_moments_shown(line: &str, time_context: &TimeContext<'_>) -> String {
     const CONSTANT: &str = r"'([^']*)'::((?:(?:tstz|ts|date)(?:multi)?range|date|timestamp with(?:out)? time zone)(?:\[\])?)";
     static PATTERN: LazyLock<Regex> = LazyLock::new(|| Regex::new(CONSTANT).expect("the pattern is a constant"));
     let shown = |found: &Captures<'_>| {
         let ty = SqlType::parse_name(&found[2])?;
-        Some(format!("'{}'::{}", quire_values::shown_text(&quire_values::parse_text(ty, &found[1], home).ok()?, 0, ty, home), &found[2]))
+        Some(format!(
+            "'{}'::{}",
+            quire_values::shown_text(&quire_values::parse_text(ty, &found[1], time_context).ok()?, 0, ty, time_context),
+            &found[2]
+        ))
     };
     PATTERN.replace_all(line, |found: &Captures<'_>| shown(found).unwrap_or_else(|| found[0].to_string())).into_owned()
 }

@@ -103,8 +103,8 @@ pub(crate) async fn explain(session: &mut Session, statement: Statement, transac
         true => Box::pin(session.analyzed_as_a_whole(bound.statement, &asked, transaction)).await?,
         false => Box::pin(session.explained(bound.statement, &asked, transaction)).await?,
     };
-    let home = session.statement.statement_home();
-    let lines: Vec<String> = asked.written(parts).iter().map(|line| with_moments_shown(line, &home)).collect();
+    let time_context = session.statement.statement_time_context();
+    let lines: Vec<String> = asked.written(parts).iter().map(|line| with_moments_shown(line, &time_context)).collect();
     text_rows(columns, vec![lines.iter().map(String::as_str).collect()], "EXPLAIN")
 }
 

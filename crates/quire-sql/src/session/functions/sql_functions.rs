@@ -93,11 +93,11 @@ impl Session {
 
     /// A result's rows as values of one type; `None` if the result has too many columns, or too few.
     fn rows_as(&self, columns: &[OutputColumn], batch: &RecordBatch, wanted: &Field) -> Result<Option<ArrayRef>, SqlError> {
-        let home = self.statement.statement_home();
+        let time_context = self.statement.statement_time_context();
         let assigned = |values: &ArrayRef, from: &Field, to: &Field| {
             // A record without a column definition list is held as its text.
             let ty = SqlType::of_field(to).filter(|ty| *ty != SqlType::Composite(TypeId::RECORD)).unwrap_or(SqlType::Text);
-            quire_values::coerce(values.clone(), from, &ColumnDef::new(ColumnId(0), from.name(), ty), "", &home)
+            quire_values::coerce(values.clone(), from, &ColumnDef::new(ColumnId(0), from.name(), ty), "", &time_context)
         };
         let fields =
             columns.iter().zip(batch.columns()).map(|(column, values)| field_of(values, column.ty.stored()).with_name(&column.name));

@@ -43,23 +43,25 @@ impl TextTable {
         Ok(())
     }
 
-    fn extend(&mut self, batch: &RecordBatch, home: &TimeContext<'_>) -> Result<(), SqlError> {
+    fn extend(&mut self, batch: &RecordBatch, time_context: &TimeContext<'_>) -> Result<(), SqlError> {
         for row in 0..batch.num_rows() {
-            let text = |(column, ty): (&ArrayRef, &SqlType)| column.is_valid(row).then(|| quire_values::shown_text(column, row, *ty, home));
+            let text = |(column, ty): (&ArrayRef, &SqlType)| {
+                column.is_valid(row).then(|| quire_values::shown_text(column, row, *ty, time_context))
+            };
             self.push(batch.columns().iter().zip(&self.types).map(text).collect())?;
         }
         Ok(())
     }
 
     /// A list with all rows, as a function returns a set. Short rows end in NULLs.
-    fn into_set(self, item: &FieldRef, fields: &Fields, home: &TimeContext<'_>) -> Result<ArrayRef, SqlError> {
+    fn into_set(self, item: &FieldRef, fields: &Fields, time_context: &TimeContext<'_>) -> Result<ArrayRef, SqlError> {
         let mut columns = Vec::with_capacity(self.types.len());
         for (place, ty) in self.types.iter().enumerate() {
             cancel::check()?;
             let mut column = ColumnBuilder::for_rows(*ty, self.rows.len());
             for row in &self.rows {
                 match row.get(place) {
-                    Some(Some(text)) => column.append_text(text, home)?,
+                    Some(Some(text)) => column.append_text(text, time_context)?,
                     _ => column.append_null(),
                 }
             }
@@ -131,7 +133,7 @@ impl Session {
             (None, Some(source), None) => in_order(&self.query_texts(source).await?, &mut result)?,
             (None, None, _) => return Err(SqlError::internal("a strict function is called with NULL")),
         }
-        let set = result.into_set(item, fields, &self.statement.statement_home())?;
+        let set = result.into_set(item, fields, &self.statement.statement_time_context())?;
         Ok(RowValue::Other(set, 0))
     }
 
@@ -154,7 +156,7 @@ impl Session {
             };
             table = self.text_table(rows.columns.iter().map(|column| column.ty.stored()).collect());
             while let Some(batch) = rows.stream.try_next().await? {
-                table.extend(&batch, &self.statement.statement_home())?;
+                table.extend(&batch, &self.statement.statement_time_context())?;
             }
         }
         Ok(table)

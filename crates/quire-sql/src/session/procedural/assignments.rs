@@ -32,8 +32,8 @@ impl SessionHost<'_> {
         match &value.datum {
             Datum::Null => Ok(RowValue::Null),
             _ if ty == RECORD => {
-                let home = TimeContext::unknown().with_types_of(self.session.statement.cell.catalog());
-                Ok(RowValue::text(&shown(value, &home)?.unwrap_or_default()))
+                let time_context = TimeContext::unknown().with_types_of(self.session.statement.cell.catalog());
+                Ok(RowValue::text(&shown(value, &time_context)?.unwrap_or_default()))
             }
             Datum::Single(single) if RowValue::is_unchanged_by_cast(value.ty, ty) => Ok(single.clone()),
             _ => Ok(self.assigned(value.clone(), ty, None)?.datum.as_single().cloned().unwrap_or_default()),

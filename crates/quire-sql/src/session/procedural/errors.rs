@@ -2,7 +2,7 @@
 
 use quire_error::ErrorFields;
 use quire_plpgsql::Error;
-use quire_values::lasting;
+use quire_values::intern_sqlstate;
 
 use crate::SqlError;
 
@@ -35,7 +35,7 @@ pub(crate) fn inner_in(error: SqlError, text: &str, put_before: usize) -> Error 
 
 /// What a client is told of a function's error.
 pub(crate) fn outer(error: Error) -> SqlError {
-    let mut out = SqlError::new(lasting(error.code.as_str()), error.message);
+    let mut out = SqlError::new(intern_sqlstate(error.code.as_str()), error.message);
     (out.detail, out.hint, out.context) = (error.detail, error.hint, error.context);
     out.inner = error.inner.map(Box::new);
     let object = &mut out.object;

@@ -152,7 +152,7 @@ impl Host for SessionHost<'_> {
     }
 
     fn text(&mut self, value: &Value) -> Result<Option<String>, Error> {
-        shown(value, &self.session.statement.statement_home()).map_err(inner)
+        shown(value, &self.session.statement.statement_time_context()).map_err(inner)
     }
 
     fn results_of(&mut self, call: Query<'_>) -> Result<Vec<Option<usize>>, Error> {
@@ -277,7 +277,7 @@ impl Host for SessionHost<'_> {
         self.noticed += bytes;
         self.session.statement.notices.push(crate::base::result::Notice {
             severity,
-            code: quire_values::lasting(error.code.as_str()),
+            code: quire_values::intern_sqlstate(error.code.as_str()),
             message: error.message,
             detail: error.detail,
             hint: error.hint,

@@ -70,26 +70,26 @@ pub(super) fn items(value: &Value, slice: usize) -> Result<Vec<Value>, SqlError>
     Ok((0..elements.len()).step_by(shape.items()).map(one).collect())
 }
 
-fn shown_single(value: &RowValue, ty: SqlType, home: &TimeContext<'_>) -> Result<String, SqlError> {
+fn shown_single(value: &RowValue, ty: SqlType, time_context: &TimeContext<'_>) -> Result<String, SqlError> {
     let mut text = vec![];
-    if !value.write_text(ty, home.zone(), home.style(), &mut text) {
+    if !value.write_text(ty, time_context.zone(), time_context.style(), &mut text) {
         let array = value.to_array(ty)?;
-        let SqlType::Reg(_) = ty.element().unwrap_or(ty) else { return Ok(shown_text(&array, 0, ty, home)) };
-        write_styled(&named(&array, &ty.field("", true), home)?, 0, ty, home.style(), &mut text);
+        let SqlType::Reg(_) = ty.element().unwrap_or(ty) else { return Ok(shown_text(&array, 0, ty, time_context)) };
+        write_styled(&named(&array, &ty.field("", true), time_context)?, 0, ty, time_context.style(), &mut text);
     }
     Ok(String::from_utf8_lossy(&text).into_owned())
 }
 
 /// A value as text. `None` for NULL.
-pub(super) fn shown(value: &Value, home: &TimeContext<'_>) -> Result<Option<String>, SqlError> {
+pub(super) fn shown(value: &Value, time_context: &TimeContext<'_>) -> Result<Option<String>, SqlError> {
     let row = match &value.datum {
         Datum::Null => return Ok(None),
-        Datum::Single(single) => return shown_single(single, value.ty, home).map(Some),
+        Datum::Single(single) => return shown_single(single, value.ty, time_context).map(Some),
         Datum::Row(row) => row,
     };
     let mut fields = vec![];
     for (_, value) in &row.fields {
-        let text = shown(value, home)?;
+        let text = shown(value, time_context)?;
         let is_plain =
             |text: &str| !text.is_empty() && !text.contains(|c: char| matches!(c, '(' | ')' | ',' | '"' | '\\') || c.is_ascii_whitespace());
         fields.push(match text {

@@ -84,7 +84,14 @@ fn each<R>(call: &Call, of: impl Fn(&Run<'_>) -> std::result::Result<Option<R>, 
             return rows;
         }
         let is_silent = is_operator || call.arrays.get(3).is_some_and(|array| array.as_boolean().value(row));
-        let run = Run { path: &paths[text], root: documents.value(row), variables, uses_zone, home: call.home, patterns: &patterns };
+        let run = Run {
+            path: &paths[text],
+            root: documents.value(row),
+            variables,
+            uses_zone,
+            time_context: call.time_context,
+            patterns: &patterns,
+        };
         rows.push(match of(&run) {
             Ok(found) => Ok(found),
             Err(fault) if is_silent && !fault.is_fatal => Ok(None),

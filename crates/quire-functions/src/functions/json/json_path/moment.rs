@@ -97,13 +97,13 @@ impl Moment {
     }
 
     /// `None` for what cannot be compared. Whether the session's zone may be between the two is for the caller's caller to say.
-    pub(super) fn compare(self, other: Moment, uses_zone: bool, home: &TimeContext<'_>) -> Result<Option<Ordering>, SqlError> {
+    pub(super) fn compare(self, other: Moment, uses_zone: bool, time_context: &TimeContext<'_>) -> Result<Option<Ordering>, SqlError> {
         let zoned = |micros: i64, from: &str, to: &str| {
             if !uses_zone {
                 let message = format!("cannot convert value from {from} to {to} without time zone usage");
                 return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message).with_hint("Use *_tz() function for time zone support."));
             }
-            Ok(local_to_utc(micros, home.zone()).unwrap_or(micros))
+            Ok(local_to_utc(micros, time_context.zone()).unwrap_or(micros))
         };
         let utc = |micros: i64, east: i64| micros - east * SECOND;
         Ok(match (self, other) {
@@ -116,7 +116,7 @@ impl Moment {
             (Timestamp(one), Timestamptz(other, east)) => Some(zoned(one, "timestamp", "timestamptz")?.cmp(&utc(other, east))),
             (Time(one), Timetz(other, east)) => Some(zoned(one, "time", "timetz")?.cmp(&utc(other, east))),
             (Timestamptz(..), Date(_) | Timestamp(_)) | (Timetz(..), Time(_)) => {
-                other.compare(self, uses_zone, home)?.map(Ordering::reverse)
+                other.compare(self, uses_zone, time_context)?.map(Ordering::reverse)
             }
             _ => None,
         })

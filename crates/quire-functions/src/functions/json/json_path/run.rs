@@ -108,7 +108,7 @@ pub(super) struct Run<'a> {
     pub(super) variables: Option<&'a str>,
     /// Whether the session's time zone may be between a moment and a clock.
     pub(super) uses_zone: bool,
-    pub(super) home: &'a TimeContext<'a>,
+    pub(super) time_context: &'a TimeContext<'a>,
     pub(super) patterns: &'a Patterns,
 }
 
@@ -463,7 +463,7 @@ impl<'a> Run<'a> {
         if let Some(compiled) = self.patterns.borrow().get(&key) {
             return Ok(compiled.clone());
         }
-        let compiled = path_pattern(pattern, flags, !self.home.style().strict_sql).map_err(fatal)?;
+        let compiled = path_pattern(pattern, flags, !self.time_context.style().strict_sql).map_err(fatal)?;
         self.patterns.borrow_mut().insert(key, compiled.clone());
         Ok(compiled)
     }
@@ -493,7 +493,7 @@ impl<'a> Run<'a> {
 
     fn compare(&self, op: Comparison, one: &Item<'a>, other: &Item<'a>) -> Truth {
         let order = match (one, other) {
-            (Item::Moment(one), Item::Moment(other)) => match one.compare(*other, self.uses_zone, self.home).map_err(fatal)? {
+            (Item::Moment(one), Item::Moment(other)) => match one.compare(*other, self.uses_zone, self.time_context).map_err(fatal)? {
                 Some(order) => order,
                 None => return Ok(None),
             },
