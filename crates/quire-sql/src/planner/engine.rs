@@ -1,5 +1,8 @@
 //! `Engine`: the state that all sessions of a compute node share.
 
+mod lifecycle;
+pub(crate) mod peers;
+
 use std::sync::Arc;
 
 use datafusion::execution::SessionState;

@@ -23,5 +23,6 @@ pub(crate) mod scope;
 mod sequence_blocks;
 pub(crate) mod sequences;
 pub(crate) mod session_calls;
+mod snapshot_rules;
 pub(crate) mod state;
 pub(crate) mod temporary_tables;

@@ -13,7 +13,7 @@ use crate::dml::batches::changed_rows::ChangedRows;
 use crate::dml::batches::table_writer::{WriteTarget, same};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::locks::key_locks::key_names;
-use crate::transaction::locks::row_locks::{FoundKeys, FoundRows, concurrent, row_key};
+use crate::transaction::locks::row_locks::{FoundKeys, FoundRows, row_key};
 use crate::transaction::state::Transaction;
 
 /// A transaction that holds more locks does not lock the keys that go. An insert of such a key then waits only if a bitmap has the row.
@@ -90,12 +90,4 @@ pub(super) async fn lock_leaving_keys(cx: &StatementContext, target: &WriteTarge
         target.scope.locks.need_at_commit();
     }
     Ok(())
-}
-
-impl Transaction {
-    /// 40001 if a transaction with one snapshot has met one of these rows on a newer view only: by a key, or by a foreign key's action.
-    pub(crate) fn check_visible(&self, table: quire_types::TableId, ids: &[u64]) -> Result<(), SqlError> {
-        let Some(rows) = self.is_repeatable().then(|| self.view().tables.get(&table)).flatten() else { return Ok(()) };
-        if ids.iter().any(|id| (rows.next_row_id.0..OWN_SEGMENT_ROWS).contains(id)) { Err(concurrent("update")) } else { Ok(()) }
-    }
 }

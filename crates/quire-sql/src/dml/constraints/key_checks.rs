@@ -17,7 +17,6 @@ use crate::dml::constraints::unique_keys::check_distinct;
 use crate::dml::rows::prepared_table::PreparedTable;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::locks::key_locks::KEY_LOCKS_MAX;
-use crate::transaction::locks::row_locks::concurrent;
 use crate::transaction::row_keys::{KeyValue, has_same_rows};
 use crate::transaction::scope::Scope;
 use crate::transaction::state::Transaction;
@@ -58,13 +57,6 @@ impl<'a> LockRequest<'a> {
 
     pub(crate) async fn send(&self) -> Result<(), SqlError> {
         self.scope.locks.take(&self.wanted, IfLocked::Wait, self.scope.view.lsn).await.map(drop)
-    }
-}
-
-impl Transaction {
-    /// Restarts a statement that has begun without a snapshot.
-    pub(crate) fn require_snapshot(&self) -> Result<(), SqlError> {
-        if self.is_at_hand() { Err(self.locks().restart(concurrent("update"))) } else { Ok(()) }
     }
 }
 

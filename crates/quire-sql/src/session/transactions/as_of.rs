@@ -120,16 +120,3 @@ impl Session {
 fn snapshot_lock(lsn: Lsn) -> AdvisoryLock {
     AdvisoryLock { key: lsn.0 as i64, is_pair: false, is_shared: true, database: SNAPSHOT_LOCKS }
 }
-
-impl Transaction {
-    /// It has one snapshot, and changes nothing; `None` is an ordinary one.
-    pub(crate) fn read_as_of(&mut self, point: Option<PastPoint>) {
-        self.as_of = point;
-        if point.is_some() {
-            self.read_only = true;
-            if self.isolation == Isolation::ReadCommitted {
-                self.isolation = Isolation::RepeatableRead;
-            }
-        }
-    }
-}
