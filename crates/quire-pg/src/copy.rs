@@ -53,7 +53,7 @@ pub(crate) async fn copy_in(connection: &mut Connection, mut copy: Box<CopyIn>) 
                 let pushed = connection.guarded(Place::Apart, |session| {
                     async move {
                         for data in data {
-                            cancellable(&cancel, copy.push(session, data)).await?;
+                            cancellable(&cancel, session.push_copy_data(&mut copy, data)).await?;
                         }
                         Ok(copy)
                     }
@@ -65,13 +65,13 @@ pub(crate) async fn copy_in(connection: &mut Connection, mut copy: Box<CopyIn>) 
                 }
             }
             In::CopyDone(_) => {
-                let finished = connection.guarded(Place::Apart, |session| async move { copy.finish(session).await }.boxed());
+                let finished = connection.guarded(Place::Apart, |session| async move { session.finish_copy(*copy).await }.boxed());
                 return Ok(finished.await?.map(|tag| {
                     let rows = tag.rsplit(' ').next().and_then(|n| n.parse().ok()).unwrap_or(0);
                     Done { tag: Some(tag), rows }
                 }));
             }
-            In::CopyFail(fail) => return Ok(Err(copy.abort(&mut connection.session, &fail.message))),
+            In::CopyFail(fail) => return Ok(Err(connection.session.abort_copy(*copy, &fail.message))),
             // The extended protocol allows these during COPY; they mean nothing yet.
             In::Flush(_) | In::Sync(_) => {}
             In::Terminate(_) => return Err(WireError::Io(std::io::ErrorKind::ConnectionAborted.into())),
