@@ -8,25 +8,25 @@ use crate::tree::walk::NodeMut;
 use crate::tree::{Aggregate, Call, Case, Constant, Expr, ExprKind, Function, Id, Select, SortKey, Test, Volatility, Window};
 use crate::{Binder, Result, Type};
 
-impl Aggregate {
-    /// The sort key by which a `min` or `max` of texts chooses under a collation; `None` for any other aggregate.
-    pub fn collated_key(&self) -> Option<Expr> {
-        let ("quire_min_by" | "quire_max_by", [value, rules @ ..]) = (self.call.function.name(), &self.call.args[..]) else { return None };
-        let is_of_texts = value.ty == Type::TEXT && rules.len() == 2 && matches!(self.call.function, Function::Builtin(_));
-        is_of_texts.then(|| super::keys::call(KEY_FUNCTION, [value].into_iter().chain(rules).cloned().collect()))
-    }
+/// The sort key by which a `min` or `max` of texts chooses under a collation; `None` for any other aggregate.
+pub fn collated_key(aggregate: &Aggregate) -> Option<Expr> {
+    let ("quire_min_by" | "quire_max_by", [value, rules @ ..]) = (aggregate.call.function.name(), &aggregate.call.args[..]) else {
+        return None;
+    };
+    let is_of_texts = value.ty == Type::TEXT && rules.len() == 2 && matches!(aggregate.call.function, Function::Builtin(_));
+    is_of_texts.then(|| super::keys::call(KEY_FUNCTION, [value].into_iter().chain(rules).cloned().collect()))
+}
 
-    /// Whether DISTINCT goes by the keys of ORDER BY alone, because different arguments may be equal under their collation.
-    pub fn is_distinct_by_order(&self) -> bool {
-        let is_nondeterministic = |key: &Expr| match &key.kind {
-            ExprKind::Call(call) if call.function.name() == KEY_FUNCTION => match call.args.last().and_then(Expr::as_constant) {
-                Some(Constant::Text(list)) => list.contains(NONDETERMINISTIC),
-                last => last == Some(&Constant::Boolean(false)),
-            },
-            _ => false,
-        };
-        self.distinct && self.order.iter().any(|order| is_nondeterministic(&order.key))
-    }
+/// Whether DISTINCT goes by the keys of ORDER BY alone, because different arguments may be equal under their collation.
+pub fn is_distinct_by_order(aggregate: &Aggregate) -> bool {
+    let is_nondeterministic = |key: &Expr| match &key.kind {
+        ExprKind::Call(call) if call.function.name() == KEY_FUNCTION => match call.args.last().and_then(Expr::as_constant) {
+            Some(Constant::Text(list)) => list.contains(NONDETERMINISTIC),
+            last => last == Some(&Constant::Boolean(false)),
+        },
+        _ => false,
+    };
+    aggregate.distinct && aggregate.order.iter().any(|order| is_nondeterministic(&order.key))
 }
 
 impl Binder<'_> {

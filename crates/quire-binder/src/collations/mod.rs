@@ -15,6 +15,7 @@ use std::collections::HashMap;
 
 use quire_types::{Collation, TableDef, TypeId};
 
+pub use self::aggregates::{collated_key, is_distinct_by_order};
 use self::derivation::Derivation;
 pub use self::keys::{KEY_FUNCTION, ordered_form};
 use crate::text_objects::TextNames;

@@ -3,6 +3,7 @@
 use std::cmp::Ordering;
 
 use quire_binder::builtins::{self, FunctionKind};
+use quire_binder::collations::{collated_key, is_distinct_by_order};
 use quire_binder::tree::{Aggregate, CastContext, Expr, ExprKind, Function, SortKey};
 use quire_binder::{Result, Type};
 use quire_types::{KeyKind, SqlType};
@@ -61,7 +62,7 @@ impl RowAggregate {
         let is_plain = matches!(call.function, Function::Builtin(signature) if signature.kind == FunctionKind::Aggregate);
         // A key would compute its argument a second time.
         let repeats = |arg: &Expr| (*distinct || aggregate.order.iter().any(|by| by.key == *arg)) && arg.is_volatile();
-        if !is_plain || aggregate.ignores_nulls || aggregate.is_distinct_by_order() || call.args.iter().any(repeats) {
+        if !is_plain || aggregate.ignores_nulls || is_distinct_by_order(aggregate) || call.args.iter().any(repeats) {
             return Err(not_compiled("this aggregate"));
         }
         let mut compiler = Compiler::new(cell, resolver);
@@ -235,7 +236,7 @@ impl Compiler<'_> {
             }
             (Some(RowForm::CollatedExtreme(better)), [value, ..]) => {
                 // The key computes the value a second time.
-                let key = aggregate.collated_key().filter(|_| !value.is_volatile()).ok_or_else(|| not_compiled("this aggregate"))?;
+                let key = collated_key(aggregate).filter(|_| !value.is_volatile()).ok_or_else(|| not_compiled("this aggregate"))?;
                 (Fold::Extreme(better, None), vec![self.node(value)?, self.key(&key, KeyKind::Order)?])
             }
             (Some(RowForm::ArrayAgg), [value])

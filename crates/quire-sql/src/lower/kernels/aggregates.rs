@@ -7,7 +7,7 @@ use arrow::datatypes::{DataType, FieldRef};
 use datafusion::functions_aggregate::count::count_udaf;
 use datafusion::logical_expr::expr::{AggregateFunction, NullTreatment, Sort};
 use datafusion::logical_expr::{AggregateUDF, Expr, lit, when};
-use quire_binder::collations::KEY_FUNCTION;
+use quire_binder::collations::{KEY_FUNCTION, is_distinct_by_order};
 use quire_binder::tree::{self, Aggregate, Function, SortKey};
 use quire_binder::{Result, SqlError, Type};
 use quire_functions::functions::{self as kernels, INTERVAL_ADDEND, INTERVAL_AVERAGE, INTERVAL_SUM};
@@ -121,7 +121,7 @@ impl Lowering<'_> {
     /// The keys of ORDER BY; with DISTINCT, followed by the arguments. Accumulators miscount keys that are constant or repeated.
     fn aggregate_order(&mut self, input: &Input) -> Result<Vec<Sort>> {
         let Aggregate { call, order, distinct, .. } = input.aggregate;
-        let adds_arguments = *distinct && !input.aggregate.is_distinct_by_order();
+        let adds_arguments = *distinct && !is_distinct_by_order(input.aggregate);
         let written = order.iter().map(|SortKey { key, descending, nulls_first }| (key, *descending, *nulls_first));
         let mut keys: Vec<Sort> = vec![];
         for (key, descending, nulls_first) in written.chain(call.args.iter().filter(|_| adds_arguments).map(|arg| (arg, false, false))) {

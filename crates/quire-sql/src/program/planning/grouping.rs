@@ -1,6 +1,7 @@
 //! Groups and aggregates. `min` and `max` read the ends of an index where that is cheaper.
 
 use quire_binder::Type;
+use quire_binder::collations::collated_key;
 use quire_binder::tree::{Expr, ExprKind, Grouping, SortKey, Test};
 
 use super::from_list::FromList;
@@ -53,7 +54,7 @@ impl Planner<'_> {
             let ([value, ..], None) = (&aggregate.call.args[..], &aggregate.filter) else { return None };
             let (value, descending) = match Builtin::row_form(&aggregate.call.function)? {
                 RowForm::Extreme(better) => (value.clone(), better.is_gt()),
-                RowForm::CollatedExtreme(better) => (aggregate.collated_key()?, better.is_gt()),
+                RowForm::CollatedExtreme(better) => (collated_key(aggregate)?, better.is_gt()),
                 _ => return None,
             };
             if value.has_subquery() || value.is_volatile() || !aggregate.order.is_empty() {
