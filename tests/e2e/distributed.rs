@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use futures::{StreamExt, TryStreamExt};
-use quire_tests::{Cluster, ClusterBuilder, lines, program, sqlstate, until_lines};
+use quire_tests::{Cluster, ClusterBuilder, ShiftedClock, lines, program, sqlstate, until_lines};
 use tokio_postgres::Client;
 
 use crate::node_certificates::{certificates, cluster_with};
@@ -327,35 +327,16 @@ async fn after_the_first_row_a_draining_node_ends_its_task_and_a_dead_one_is_an_
     cluster.stop().await
 }
 
-/// A library that adds the length of the file `JUMPS`, as seconds, to a process's monotonic clock.
-const JUMPING_CLOCK: &str = "#include <sys/stat.h>
-#include <sys/syscall.h>
-#include <time.h>
-#include <unistd.h>
-int clock_gettime(clockid_t clock, struct timespec *time) {
-    struct stat jumps;
-    int result = syscall(SYS_clock_gettime, clock, time);
-    if (clock == CLOCK_MONOTONIC && stat(JUMPS, &jumps) == 0) time->tv_sec += jumps.st_size;
-    return result;
-}";
-
 #[tokio::test]
 async fn a_task_waits_longer_than_ten_minutes_for_the_call_for_its_rows() -> Result<()> {
     let dir = tempfile::tempdir()?;
-    let [source, library, jumps] = ["clock.c", "clock.so", "jumps"].map(|name| dir.path().join(name));
-    let jumps_so_far = std::fs::File::create(&jumps)?;
-    std::fs::write(&source, JUMPING_CLOCK.replace("JUMPS", &format!("{jumps:?}")))?;
-    ensure!(std::process::Command::new("cc").args(["-shared", "-fPIC", "-o"]).args([&library, &source]).status()?.success());
-    // Requests to storage that are under way at a jump time out.
-    let (mut cluster, _) = with_tables(named(3).allow_log("\"level\":\"WARN\"")).await?;
-    for node in 0..3 {
-        cluster.compute(node).stop().await?;
-        cluster.compute(node).set_env("LD_PRELOAD", &library.display().to_string());
-        cluster.compute(node).restart().await?;
-    }
+    let clock = ShiftedClock::monotonic(dir.path())?;
+    // The nodes have this clock from their first start: in a cluster's first seconds a node may still list a peer that has stopped, and a
+    // query would fall back to one node. Requests to storage that are under way at a jump time out.
+    let builder = named(3).compute_env("LD_PRELOAD", clock.library()).allow_log("\"level\":\"WARN\"");
+    let (mut cluster, _) = with_tables(builder).await?;
     let clients = [cluster.connect(0).await?, cluster.connect(1).await?, cluster.connect(2).await?];
     let client = cluster.connect(0).await?;
-    until_lines(&client, "SELECT count(*) FROM quire_nodes", &["3"]).await?;
     is_alike(&mut cluster, &client, "SELECT count(*) FROM t WHERE k > 0").await?;
 
     // The tasks of a join's probe side wait for its build side, which grows until it outlasts twelve minutes of jumps.
@@ -373,7 +354,7 @@ async fn a_task_waits_longer_than_ten_minutes_for_the_call_for_its_rows() -> Res
             }
             for step in [0, 240, 240, 240] {
                 seconds += step;
-                jumps_so_far.set_len(seconds)?;
+                clock.set_ahead(Duration::from_secs(seconds))?;
                 // The timers that are overdue on a node fire before this one.
                 for client in &clients {
                     client.batch_execute("SELECT pg_sleep(0.2)").await?;

@@ -5,20 +5,12 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, ensure};
 use quire_tests::program::{self, Ran};
-use quire_tests::{Cluster, ClusterBuilder};
+use quire_tests::{Cluster, ClusterBuilder, ShiftedClock};
 use tokio_postgres::Client;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
-/// A library that puts a process's wall clock two hours ahead.
-const AHEAD: &str = "#include <sys/syscall.h>
-#include <time.h>
-#include <unistd.h>
-int clock_gettime(clockid_t clock, struct timespec *time) {
-    int result = syscall(SYS_clock_gettime, clock, time);
-    if (clock == CLOCK_REALTIME) time->tv_sec += 7200;
-    return result;
-}";
+const AHEAD: Duration = Duration::from_secs(2 * 3600);
 
 fn single() -> ClusterBuilder {
     Cluster::builder().storage_nodes(1).compute_nodes(1).allow_log("\"level\":\"WARN\"")
@@ -26,12 +18,9 @@ fn single() -> ClusterBuilder {
 
 /// Starts the stopped storage node, with its clock ahead or right.
 async fn start_again(cluster: &mut Cluster, is_ahead: bool) -> Result<()> {
-    let (source, library) = (cluster.object_dir().with_file_name("ahead.c"), cluster.object_dir().with_file_name("ahead.so"));
-    if is_ahead {
-        std::fs::write(&source, AHEAD)?;
-        ensure!(std::process::Command::new("cc").args(["-shared", "-fPIC", "-o"]).args([&library, &source]).status()?.success());
-    }
-    cluster.storage(0).set_env("LD_PRELOAD", &if is_ahead { library.display().to_string() } else { String::new() });
+    let clock = ShiftedClock::wall(cluster.object_dir().parent().context("the object store has no parent directory")?)?;
+    clock.set_ahead(AHEAD)?;
+    cluster.storage(0).set_env("LD_PRELOAD", if is_ahead { clock.library() } else { "" });
     cluster.restart_all().await
 }
 

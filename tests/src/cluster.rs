@@ -54,6 +54,7 @@ pub struct ClusterBuilder {
     compute_flags: Vec<String>,
     proxy_flags: Vec<String>,
     environment: Vec<(String, String)>,
+    compute_environment: Vec<(String, String)>,
     allowed: Vec<String>,
     program: Option<PathBuf>,
     link_bytes_per_second: Option<u64>,
@@ -120,6 +121,12 @@ impl ClusterBuilder {
         self
     }
 
+    /// Sets an environment variable of the compute nodes only.
+    pub fn compute_env(mut self, name: &str, value: &str) -> Self {
+        self.compute_environment.push((name.to_string(), value.to_string()));
+        self
+    }
+
     /// Begins with another program, until [`Process::set_program`]; `None` is the one that is tested.
     pub fn program(mut self, program: Option<PathBuf>) -> Self {
         self.program = program;
@@ -181,6 +188,7 @@ impl ClusterBuilder {
         });
         let mut storage: Vec<StorageProcess> = storage.collect();
         let spare = storage.split_off(self.storage_nodes.into()).into();
+        let compute_environment = [self.environment.as_slice(), &self.compute_environment].concat();
         let compute = (0..self.compute_nodes).map(|i| {
             let name = format!("compute-{}", i + 1);
             let http = ports::nth(compute_http, i);
@@ -194,7 +202,7 @@ impl ClusterBuilder {
                 ("--touch-memory", "0".into()),
                 ("--memory-limit", "1GiB".into()),
             ];
-            Process::new(&name, arguments("compute", ours, &numbered(&self.compute_flags, i)), &self.environment, http, dir.path())
+            Process::new(&name, arguments("compute", ours, &numbered(&self.compute_flags, i)), &compute_environment, http, dir.path())
         });
         let compute: Vec<Process> = compute.collect();
         let (proxy_listen, proxy_http) = (link_ports.take(self.proxies)?, link_ports.take(self.proxies)?);
@@ -242,6 +250,7 @@ impl Cluster {
             compute_flags: vec![],
             proxy_flags: vec![],
             environment: vec![],
+            compute_environment: vec![],
             allowed: vec![],
             program: None,
             link_bytes_per_second: None,

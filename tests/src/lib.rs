@@ -24,6 +24,9 @@ pub use link::Link;
 mod process;
 pub use process::Process;
 
+mod shifted_clock;
+pub use shifted_clock::ShiftedClock;
+
 mod status;
 pub use status::NodeStatus;
 
