@@ -181,7 +181,7 @@ async fn open(door: &Arc<Door>, wire: &mut Wire) -> Result<(Session, Option<Plac
         options.login = Some(login);
         open_session(door, options)?
     } else {
-        door.engine.resume(options, &state).await.map_err(WireError::Protocol)?
+        quire_sql::resume_session(&door.engine, options, &state).await.map_err(WireError::Protocol)?
     };
     put_control(&mut wire.output, ACCEPTED, &[]);
     if state.is_empty() {

@@ -85,7 +85,7 @@ pub(crate) async fn greet(door: &Arc<Door>, stream: TcpStream, peer: SocketAddr,
 
 pub(crate) fn open_session(door: &Door, options: SessionOptions) -> Result<Session, WireError> {
     let peer = options.peer.clone();
-    let session = catch_unwind(AssertUnwindSafe(|| door.engine.session(options))).unwrap_or_else(|_| {
+    let session = catch_unwind(AssertUnwindSafe(|| quire_sql::open_session(&door.engine, options))).unwrap_or_else(|_| {
         tracing::error!(%peer, page = "docs/operating/statement-panic.md", "opening a session panicked");
         Err(SqlError::internal("the session could not be opened because of a bug; the server's log has more"))
     });

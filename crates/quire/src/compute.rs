@@ -120,7 +120,7 @@ pub(crate) async fn start(options: NodeOptions, signals: Signals) -> anyhow::Res
         target_partitions: life::processors(),
         node: node.clone(),
     };
-    let engine = Engine::start(options).await.map_err(|e| anyhow::anyhow!("{e}"))?;
+    let engine = quire_sql::start_engine(options).await.map_err(|e| anyhow::anyhow!("{e}"))?;
     match proxy {
         None => tracing::info!(%address, %peer_address, name = node.name, group = node.group, "compute node is listening"),
         Some(_) => tracing::info!(%address, %peer_address, name = node.name, "proxy is listening"),

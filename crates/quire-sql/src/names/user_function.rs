@@ -34,14 +34,18 @@ pub(crate) struct Waiting {
     pub(crate) answer: oneshot::Sender<Result<ArrayRef, SqlError>>,
 }
 
-/// Runs functions that change nothing, for whoever asks.
-type Apart = Arc<dyn Fn(FunctionCall) -> BoxFuture<'static, Result<ArrayRef, SqlError>> + Send + Sync>;
+/// Runs a user's function without the caller's transaction. A function's body is SQL, so an expression has to call back into the folder
+/// `session`, which implements this trait.
+pub(crate) trait ReadOnlyRunner: Send + Sync {
+    /// Returns the function's value for each row of arguments.
+    fn call(self: Arc<Self>, call: FunctionCall) -> BoxFuture<'static, Result<ArrayRef, SqlError>>;
+}
 
 /// Who runs functions for a session's expressions.
 #[derive(Default)]
 pub(crate) struct Calls {
     served: Mutex<Option<mpsc::UnboundedSender<Waiting>>>,
-    apart: Mutex<Option<Apart>>,
+    read_only: Mutex<Option<Arc<dyn ReadOnlyRunner>>>,
 }
 
 impl Calls {
@@ -52,9 +56,9 @@ impl Calls {
         Served { calls, all: self.clone(), before }
     }
 
-    /// Says who runs functions while nobody serves.
-    pub(crate) fn run_apart(&self, apart: Apart) {
-        *self.apart.lock() = Some(apart);
+    /// Sets the runner for calls that the statement does not serve itself.
+    pub(crate) fn set_read_only_runner(&self, runner: Arc<dyn ReadOnlyRunner>) {
+        *self.read_only.lock() = Some(runner);
     }
 
     /// Runs a function and waits for its values. A strict function is not called where an argument is NULL.
@@ -81,8 +85,8 @@ impl Calls {
             served.send(Waiting { call, answer }).map_err(|_| gone())?;
             return threads::wait(answered).unwrap_or_else(|_| Err(gone()));
         }
-        let apart = self.apart.lock().clone().ok_or_else(|| SqlError::unsupported("a call of this function here"))?;
-        threads::wait(apart(call))
+        let runner = self.read_only.lock().clone().ok_or_else(|| SqlError::unsupported("a call of this function here"))?;
+        threads::wait(runner.call(call))
     }
 }
 

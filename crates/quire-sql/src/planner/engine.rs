@@ -8,7 +8,6 @@ use std::sync::Arc;
 use datafusion::execution::SessionState;
 use datafusion::execution::memory_pool::MemoryPool;
 use datafusion::execution::runtime_env::RuntimeEnv;
-use datafusion::prelude::SessionContext;
 use quire_client::{Peers, StorageClient};
 use quire_error::sqlstate;
 use quire_functions::functions::Functions;
@@ -17,17 +16,14 @@ use quire_table::page_reader::PageColumns;
 use quire_types::{Catalog, DatabaseDef};
 
 use crate::SqlError;
-use crate::base::settings::SharedSettings;
 use crate::node::admission::Admission;
 use crate::node::notifications::Listeners;
 use crate::node::open_sessions::OpenSessions;
-use crate::planner::function_service::RunFunctions;
+use crate::planner::function_service::NestedSessions;
 use crate::planner::plan_cache::Plans;
-use crate::planner::statement_context::StatementContext;
 use crate::transaction::databases::DatabaseViews;
 use crate::transaction::joint::Hosts;
 use crate::transaction::references::References;
-use crate::transaction::scope::ScopeCell;
 use crate::transaction::sequences::Sequences;
 
 /// A compute node's SQL engine: shared by all its sessions.
@@ -54,18 +50,8 @@ pub struct Engine {
     /// What every session's state begins as: configuration, functions, rules.
     pub(crate) template: SessionState,
     pub(crate) functions: Functions,
-
-    /// Makes a planner for one session, which reads names from its scope.
-    pub(crate) open_planner: OpenPlanner,
-    pub(crate) open_callee: OpenCallee,
-    pub(crate) open_restricted: OpenRestricted,
+    pub(crate) nested_sessions: Box<dyn NestedSessions>,
 }
-
-/// Makes what runs the functions that a session's statements call.
-type OpenCallee = fn(&StatementContext) -> Result<Box<dyn RunFunctions>, SqlError>;
-/// Makes the context of a security-restricted operation within a statement.
-type OpenRestricted = fn(&StatementContext, SharedSettings) -> Result<Box<StatementContext>, SqlError>;
-type OpenPlanner = fn(&Engine, &Arc<ScopeCell>) -> datafusion::common::Result<SessionContext>;
 
 impl Engine {
     /// A database by its name, as of the newest snapshot here. 3D000 where there is none.

@@ -21,6 +21,7 @@ use quire_types::{FunctionDef, FunctionVolatility, RoleId, SqlType, TableDef, Tr
 use crate::SqlError;
 use crate::base::result::Notice;
 use crate::base::row_value::RowValue;
+use crate::base::settings::SharedSettings;
 use crate::base::wire_values::as_stored;
 use crate::lower::user_functions::{UserCall, UserFunction};
 use crate::names::user_function::{FunctionCall, Served};
@@ -47,6 +48,16 @@ pub(crate) struct FiredTrigger {
 
 /// Which rows stay, and as what.
 pub(crate) type Triggered = Option<(BooleanArray, RecordBatch)>;
+
+/// Opens a session within a statement. A function's body is SQL, so a statement has to call back into the folder `session`, which
+/// implements this trait.
+pub(crate) trait NestedSessions: Send + Sync {
+    /// Opens the session that runs the functions which the caller's statements call.
+    fn function_runner(&self, caller: &StatementContext) -> Result<Box<dyn RunFunctions>, SqlError>;
+
+    /// Creates the context of a security-restricted operation within the caller's statement.
+    fn restricted_context(&self, caller: &StatementContext, settings: SharedSettings) -> Result<Box<StatementContext>, SqlError>;
+}
 
 /// Runs functions in transactions: a session does.
 pub(crate) trait RunFunctions: Send + Sync {
@@ -230,7 +241,7 @@ impl StatementContext {
     fn callee(&mut self) -> Result<Box<dyn RunFunctions>, SqlError> {
         match self.callee.take() {
             Some(callee) => Ok(callee),
-            None => (self.engine.open_callee)(self),
+            None => self.engine.nested_sessions.function_runner(self),
         }
     }
 

@@ -7,12 +7,15 @@
 use std::future::ready;
 use std::sync::Arc;
 
+use arrow::array::ArrayRef;
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use quire_types::{RightsTarget, TableId};
 
 use crate::SqlError;
 use crate::base::named_role::NamedRole;
+use crate::names::user_function::{FunctionCall, ReadOnlyRunner};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
@@ -34,7 +37,7 @@ impl StatementContext {
     fn restricted_to(&self, owner: NamedRole) -> Result<Box<StatementContext>, SqlError> {
         let acting = if owner.id == Some(self.cell.identity()?.current) { *self.cell.acting.lock() } else { owner.id };
         let settings = self.settings.lock().restricted(owner);
-        let mut operation = (self.engine.open_restricted)(self, Arc::new(Mutex::new(settings)))?;
+        let mut operation = self.engine.nested_sessions.restricted_context(self, Arc::new(Mutex::new(settings)))?;
         (operation.parameters, operation.is_in_block) = (self.parameters.clone(), self.is_in_block);
         *operation.cell.acting.lock() = acting;
         operation.cell.set(self.cell.get());
@@ -49,7 +52,7 @@ impl StatementContext {
         let cell = cell.in_database(self.cell.database());
         cell.set(self.cell.get());
         cell.set_state(self.context.state_weak_ref());
-        cell.calls.run_apart(Arc::new(|_| ready(Err(SqlError::internal("a definition that is only compiled calls no function"))).boxed()));
+        cell.calls.set_read_only_runner(Arc::new(NoCalls));
         cell
     }
 
@@ -59,5 +62,14 @@ impl StatementContext {
         self.notices.extend(operation.settings.lock().take_notices());
         self.cell.saying.lock().append(&mut operation.cell.saying.lock());
         self.work.plan = operation.work.plan.take().or(self.work.plan.take());
+    }
+}
+
+/// Refuses every call of a user's function.
+struct NoCalls;
+
+impl ReadOnlyRunner for NoCalls {
+    fn call(self: Arc<Self>, _: FunctionCall) -> BoxFuture<'static, Result<ArrayRef, SqlError>> {
+        ready(Err(SqlError::internal("a definition that is only compiled calls no function"))).boxed()
     }
 }

@@ -69,33 +69,14 @@ pub(crate) struct StatementContext {
 }
 
 impl StatementContext {
-    pub(crate) fn new(engine: Arc<Engine>, options: SessionOptions, settings: SharedSettings) -> Result<StatementContext, SqlError> {
-        let database = engine.database(&options.database)?.id;
-        let cell = ScopeCell::new(engine.source.clone()).of_session(settings.clone(), &options).in_database(database);
-        let cell = Arc::new(cell.with_sequences(engine.sequences.clone()).among(engine.open_sessions.clone()));
-        StatementContext::over(engine, options, settings, cell)
-    }
-
-    /// For the statements of functions that a session's call.
-    pub(crate) fn called_from(
-        engine: Arc<Engine>,
-        options: SessionOptions,
-        settings: SharedSettings,
-        caller: &ScopeCell,
-    ) -> Result<StatementContext, SqlError> {
-        let cell = ScopeCell::new(engine.source.clone()).of_session(settings.clone(), &options).in_database(caller.database());
-        let cell = cell.with_sequences(engine.sequences.clone()).among(engine.open_sessions.clone()).called_from(caller);
-        StatementContext::over(engine, options, settings, Arc::new(cell))
-    }
-
-    fn over(
+    pub(crate) fn new(
         engine: Arc<Engine>,
         options: SessionOptions,
         settings: SharedSettings,
         cell: Arc<ScopeCell>,
-    ) -> Result<StatementContext, SqlError> {
-        let context = (engine.open_planner)(&engine, &cell).map_err(datafusion_error)?;
-        Ok(StatementContext {
+        context: SessionContext,
+    ) -> StatementContext {
+        StatementContext {
             engine,
             context,
             cell,
@@ -113,7 +94,7 @@ impl StatementContext {
             depth: 0,
             callee: None,
             cursors: Cursors::default(),
-        })
+        }
     }
 
     pub(crate) fn notice(&mut self, severity: &'static str, code: &'static str, message: impl Into<String>) {

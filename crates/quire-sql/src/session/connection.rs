@@ -34,6 +34,7 @@ use crate::node::statement_shape::{LastShapes, Shape};
 use crate::planner::engine::Engine;
 use crate::planner::statement_context::StatementContext;
 use crate::planner::statement_stats::Running;
+use crate::session::engine::contexts::session_context;
 use crate::session::functions::sql_bodies::SqlBodies;
 use crate::session::moving::{Mobility, lost_transaction};
 use crate::session::prepared::{Job, Prepared, Request, Statements};
@@ -99,7 +100,7 @@ impl Session {
         let listed = OpenSession::new(&options, settings.clone(), cancel.clone());
         let listed = engine.open_sessions.clone().enter(listed);
         let mobility = options.proxy.is_some().then(Box::default);
-        let mut session = Session::with(StatementContext::new(engine, options, settings)?, cancel, listed);
+        let mut session = Session::with(session_context(engine, options, settings)?, cancel, listed);
         session.mobility = mobility;
         if let Some(view) = session.statement.engine.client.known_view() {
             session.statement.cell.bind_roles(&view.catalog.access);
@@ -146,7 +147,7 @@ impl Session {
             procedural: Procedural::default(),
         };
         session.apply_settings();
-        session.run_functions_apart();
+        session.attach_read_only_runner();
         session
     }
 

@@ -102,34 +102,6 @@ fn oids(prepared: &Prepared) -> (Vec<u32>, Option<Vec<u32>>) {
     (prepared.parameters.iter().map(|ty| ty.bound.oid).collect(), columns)
 }
 
-impl Engine {
-    /// Opens a session that has been on another node. Its role has logged in long ago, so limits and rights to connect do not apply again.
-    pub fn resume<'a>(self: &'a Arc<Self>, options: SessionOptions, state: &'a [StateEntry]) -> BoxFuture<'a, Result<Session, SqlError>> {
-        async move {
-            let identity = state.iter().find(|(key, _)| key == IDENTITY);
-            let IdentityState { role, database, began } =
-                decoded(identity.ok_or_else(|| SqlError::new(sqlstate::PROTOCOL_VIOLATION, "the session has no role"))?)?;
-            let catalog = self.newest_view().await?.catalog.clone();
-            let dropped = || SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("role with OID {role} was concurrently dropped"));
-            let user = catalog.access.roles.get(&role).ok_or_else(dropped)?.name.clone();
-            let database = catalog
-                .databases
-                .get(&database)
-                .ok_or_else(|| SqlError::new(sqlstate::INVALID_CATALOG_NAME, "the session's database has been dropped"))?;
-            let login = Some(Login::new(&user, &catalog.access));
-            let options = SessionOptions { login, user, database: database.name.clone(), began: Some(began), ..options };
-            let mut session = Session::open(self.clone(), options)?;
-            state.iter().try_for_each(|entry| session.restore(entry))?;
-            // An earlier version hands over only the names of roles.
-            session.statement.cell.bind_roles(&catalog.access);
-            session.told_superuser = session.statement.settings.lock().is_superuser();
-            session.apply_settings();
-            Ok(session)
-        }
-        .boxed()
-    }
-}
-
 impl Session {
     fn restore(&mut self, entry: &StateEntry) -> Result<(), SqlError> {
         let mobility = self.mobility.get_or_insert_default();
@@ -293,4 +265,34 @@ impl Session {
             _ => None,
         }
     }
+}
+
+/// Opens a session that has been on another node. Its role has logged in long ago, so limits and rights to connect do not apply again.
+pub fn resume_session<'a>(
+    engine: &'a Arc<Engine>,
+    options: SessionOptions,
+    state: &'a [StateEntry],
+) -> BoxFuture<'a, Result<Session, SqlError>> {
+    async move {
+        let identity = state.iter().find(|(key, _)| key == IDENTITY);
+        let IdentityState { role, database, began } =
+            decoded(identity.ok_or_else(|| SqlError::new(sqlstate::PROTOCOL_VIOLATION, "the session has no role"))?)?;
+        let catalog = engine.newest_view().await?.catalog.clone();
+        let dropped = || SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("role with OID {role} was concurrently dropped"));
+        let user = catalog.access.roles.get(&role).ok_or_else(dropped)?.name.clone();
+        let database = catalog
+            .databases
+            .get(&database)
+            .ok_or_else(|| SqlError::new(sqlstate::INVALID_CATALOG_NAME, "the session's database has been dropped"))?;
+        let login = Some(Login::new(&user, &catalog.access));
+        let options = SessionOptions { login, user, database: database.name.clone(), began: Some(began), ..options };
+        let mut session = Session::open(engine.clone(), options)?;
+        state.iter().try_for_each(|entry| session.restore(entry))?;
+        // An earlier version hands over only the names of roles.
+        session.statement.cell.bind_roles(&catalog.access);
+        session.told_superuser = session.statement.settings.lock().is_superuser();
+        session.apply_settings();
+        Ok(session)
+    }
+    .boxed()
 }

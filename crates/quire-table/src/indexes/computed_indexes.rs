@@ -14,8 +14,14 @@ use crate::indexes::run_form::RunForm;
 use crate::indexes::term_lookup::TermLookup;
 use crate::page_reader::PageColumns;
 
-/// An extension of a session's configuration. It gives the forms of a table that agree with the session's settings and functions.
-pub struct SearchedForms(pub Box<dyn Fn(&TableDef) -> Result<Vec<Arc<RunForm>>, SqlError> + Send + Sync>);
+/// Compiles a table's index expressions for a session. That needs the binder, so a scan calls back into quire-sql, which implements this trait.
+pub trait FormSource: Send + Sync {
+    /// Returns the table's index forms that agree with the session's settings and functions.
+    fn searchable_forms(&self, table: &TableDef) -> Result<Vec<Arc<RunForm>>, SqlError>;
+}
+
+/// The extension of a session's configuration through which scans find their [`FormSource`].
+pub struct SearchedForms(pub Box<dyn FormSource>);
 
 pub(crate) struct ComputedIndexes {
     access: Arc<TableAccess>,
@@ -26,8 +32,10 @@ impl ComputedIndexes {
     /// The indexes for a scan of a session. `None` if the table has none.
     pub(crate) fn of_session(state: &dyn Session, source: &PageColumns, table: &Arc<TableDef>) -> Option<Arc<ComputedIndexes>> {
         let searched = has_any(table).then(|| state.config().get_extension::<SearchedForms>()).flatten()?;
-        let forms =
-            (searched.0)(table).inspect_err(|error| tracing::debug!(table = table.name, %error, "the scan does without computed indexes"));
+        let forms = searched
+            .0
+            .searchable_forms(table)
+            .inspect_err(|error| tracing::debug!(table = table.name, %error, "the scan does without computed indexes"));
         Some(Arc::new(ComputedIndexes { access: source.access(table), forms: forms.ok()? }))
     }
 

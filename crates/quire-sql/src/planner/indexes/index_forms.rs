@@ -10,7 +10,7 @@ use quire_binder::tree::walk::Node;
 use quire_binder::tree::{Expr, ExprKind, Function};
 use quire_binder::{Clause, Type};
 use quire_functions::functions::InStyle;
-use quire_table::indexes::computed_indexes::SearchedForms;
+use quire_table::indexes::computed_indexes::{FormSource, SearchedForms};
 use quire_table::indexes::index_settings::{IndexSettings, SettingValues};
 use quire_table::indexes::key_form::KeyForm;
 use quire_table::indexes::run_form::{IndexExpressions, RunForm, declared_indexes};
@@ -54,12 +54,18 @@ pub(crate) fn run_forms(state: &SessionState, cell: &ScopeCell, source: &PageCol
 
 /// Lets the scans of a session ask for the forms that they may search.
 pub(crate) fn forms_for_scans(cell: Weak<ScopeCell>) -> SearchedForms {
-    SearchedForms(Box::new(move |table| {
+    SearchedForms(Box::new(SessionForms(cell)))
+}
+
+struct SessionForms(Weak<ScopeCell>);
+
+impl FormSource for SessionForms {
+    fn searchable_forms(&self, table: &TableDef) -> Result<Vec<Arc<RunForm>>, SqlError> {
         let gone = || SqlError::internal("the session is gone");
-        let cell = cell.upgrade().ok_or_else(gone)?;
+        let cell = self.0.upgrade().ok_or_else(gone)?;
         let state = cell.state().ok_or_else(gone)?;
         searched_forms(&state.read_recursive(), &cell, table)
-    }))
+    }
 }
 
 /// The forms whose keys are what the session's own statements compute.

@@ -1,5 +1,6 @@
 //! The engine of a compute node: its startup, its memory pool, its background work and its peers.
 
+pub(super) mod contexts;
 pub(crate) mod memory_pool;
 pub(crate) mod run_builder;
 pub(crate) mod startup;

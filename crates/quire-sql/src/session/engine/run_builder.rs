@@ -6,10 +6,12 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use arrow::array::ArrayRef;
 use bytes::Bytes;
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use quire_client::View;
+use quire_client::{StorageClient, View};
 use quire_kit::clock::{self, Instant};
 use quire_kit::{Backoff, random, task, threads};
 use quire_scan::ColumnSource;
@@ -22,8 +24,9 @@ use quire_types::{Catalog, Manifest, RightsTarget, SegmentId, SegmentMeta, Table
 use crate::base::errors::client_error;
 use crate::base::named_role::NamedRole;
 use crate::base::settings::Settings;
+use crate::names::user_function::{FunctionCall, ReadOnlyRunner};
 use crate::planner::indexes::index_forms::{IndexScopes, all_indexes};
-use crate::planner::statement_context::StatementContext;
+use crate::session::engine::contexts::session_context;
 use crate::transaction::scope::{Scope, ScopeCell};
 use crate::{Engine, Login, Session, SessionOptions, SqlError};
 
@@ -192,7 +195,7 @@ fn owner_session(engine: &Arc<Engine>, catalog: Arc<Catalog>, table: &TableDef, 
     };
     let settings =
         Settings::at_login(&options, Some(database), &catalog)?.of_session(&options, database).restricted(NamedRole::new(owner, user));
-    let session = Session::of(StatementContext::new(engine.clone(), options, Arc::new(Mutex::new(settings)))?);
+    let session = Session::of(session_context(engine.clone(), options, Arc::new(Mutex::new(settings)))?);
     session.statement.cell.set(Scope { catalog, ..session.statement.cell.get() });
     Ok(session)
 }
@@ -202,14 +205,23 @@ fn index_scope(engine: &Arc<Engine>, catalog: Arc<Catalog>, table: &TableDef, pa
     let owner = owner_session(engine, catalog.clone(), table, parameters)?.statement.cell.clone();
     let (cell, client) = (ScopeCell::new(engine.source.clone()).in_database(catalog.database), engine.client.clone());
     cell.set(owner.get());
-    cell.calls.run_apart(Arc::new(move |call| {
-        if let Some(view) = client.known_view() {
-            owner.set(Scope {
-                view: Arc::new(View { lsn: view.lsn, catalog: catalog.clone(), tables: view.tables.clone() }),
-                ..owner.get()
-            });
-        }
-        std::future::ready(owner.calls.run(call)).boxed()
-    }));
+    cell.calls.set_read_only_runner(Arc::new(OwnerCalls { owner, client, catalog }));
     Ok(cell)
+}
+
+/// Runs the functions of an index in a session of the table's owner, on the newest rows that the node knows.
+struct OwnerCalls {
+    owner: Arc<ScopeCell>,
+    client: StorageClient,
+    catalog: Arc<Catalog>,
+}
+
+impl ReadOnlyRunner for OwnerCalls {
+    fn call(self: Arc<Self>, call: FunctionCall) -> BoxFuture<'static, Result<ArrayRef, SqlError>> {
+        if let Some(view) = self.client.known_view() {
+            let view = Arc::new(View { lsn: view.lsn, catalog: self.catalog.clone(), tables: view.tables.clone() });
+            self.owner.set(Scope { view, ..self.owner.get() });
+        }
+        std::future::ready(self.owner.calls.run(call)).boxed()
+    }
 }

@@ -16,12 +16,11 @@ use datafusion::physical_planner::{DefaultPhysicalPlanner, PhysicalPlanner};
 use datafusion::prelude::{SessionConfig, SessionContext};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use parking_lot::RwLock;
 use quire_cache::{CacheOptions, PageCache};
 use quire_client::{Peers, StorageClient};
 use quire_distributed::Node;
 use quire_error::sqlstate;
-use quire_functions::functions::{Functions, register_moments};
+use quire_functions::functions::Functions;
 use quire_kit::{task, threads};
 use quire_optimizer::OptimizerOptions;
 use quire_table::aggregations::Aggregations;
@@ -43,140 +42,110 @@ use crate::base::builtin::DATABASE;
 use crate::base::options::{EngineOptions, SessionOptions};
 use crate::node::admission::Admission;
 use crate::node::open_sessions::OpenSessions;
-use crate::planner::catalog_provider::{Database, Databases};
 use crate::planner::distributed::task_host::{TaskHost, around_cut};
 use crate::planner::engine::Engine;
 use crate::planner::passes::pipeline;
 use crate::planner::plan_cache::Plans;
-use crate::planner::query_run::Applicant;
 use crate::session::connection::Session;
 use crate::session::engine::memory_pool::Budget;
+use crate::session::functions::calls::FunctionSessions;
 use crate::transaction::databases::DatabaseViews;
 use crate::transaction::old_snapshots::keep_readable;
 use crate::transaction::references::References;
-use crate::transaction::scope::ScopeCell;
 use crate::transaction::sequences::Sequences;
 
-impl Engine {
-    /// Opens the caches and prepares to talk to storage (which need not be reachable yet).
-    pub fn start(options: EngineOptions) -> BoxFuture<'static, Result<Arc<Engine>, SqlError>> {
-        async move {
-            let client = StorageClient::trusting(options.storage.clone(), options.trust.clone());
-            task::spawn("follow the storage group", client.follow_members());
-            task::spawn("connect for pages", client.connect_for_pages());
-            let cache = CacheOptions {
-                dir: options.cache_dir.clone(),
-                memory_bytes: options.cache_memory_bytes,
-                disk_bytes: options.cache_disk_bytes,
-                name: "compute",
-            };
-            // The disk tier runs on the threads that open it, and a lookup by key waits for the disk tier.
-            let pages = Arc::new(client.clone());
-            let cache = threads::serve("open the page cache", PageCache::open(cache, pages)).await;
-            let cache = cache.map_err(|e| SqlError::internal(format!("opening the page cache failed: {e}")))?;
-            let cache = cache.map_err(|e| SqlError::new(sqlstate::IO_ERROR, format!("cannot open the page cache: {e}")))?;
-            let source = PageColumns::new(cache.clone(), client.clone());
-            let budget =
-                Budget::new(options.memory_limit_bytes as usize, options.cache_memory_bytes as usize, options.target_partitions, cache);
-            let consumers_shown = std::num::NonZeroUsize::new(5).expect("five is not zero");
-            let pool = TrackConsumersPool::new(budget, consumers_shown);
-            let runtime = RuntimeEnvBuilder::new()
-                .with_memory_pool(Arc::new(pool))
-                .with_max_spill_merge_fan_in(files_merged(&options))
-                .with_max_temp_directory_size(u64::MAX)
-                .build()
-                .map_err(datafusion_error)?;
-            let runtime = Arc::new(with_node_limit(&runtime, options.spill_limit_bytes));
-            mark_tasks();
-            let functions = Functions::default();
-            let template = template(&options, &runtime, &functions);
-            let sequences = Arc::new(Sequences::new(client.clone()));
-            let target_partitions = options.target_partitions.max(1);
-            let plans = Arc::new(Plans::new());
-            let peers = Arc::new(Peers::new(client.clone(), options.trust.clone(), options.node.clone()));
-            let tasks = Node::new(TaskHost::new(source.clone(), client.clone(), &template), peers.clone(), runtime.clone(), &functions);
-            let open_sessions = Arc::new(OpenSessions::among(Some(peers.clone())));
-            task::spawn("keep old snapshots", keep_readable(client.clone(), Arc::downgrade(&open_sessions)));
-            let engine = Arc::new(Engine {
-                client,
-                source,
-                sequences,
-                hosts: Arc::default(),
-                plans,
-                references: References::default(),
-                open_sessions,
-                peers,
-                tasks,
-                admission: Arc::new(Admission::new(options.large_queries_max, runtime.memory_pool.clone())),
-                memory_limit_bytes: options.memory_limit_bytes,
-                databases: DatabaseViews::default(),
-                listeners: Arc::default(),
-                target_partitions,
-                held_rows: HeldRows::new(&runtime.memory_pool),
-                runtime,
-                template,
-                functions,
-                open_planner: Engine::planner,
-                open_callee: Session::callee,
-                open_restricted: Session::restricted_context,
-            });
-            super::warm_up::warm_up(&engine)?;
-            super::run_builder::start(&engine);
-            Ok(engine)
-        }
-        .boxed()
-    }
-
-    /// Opens a session. 3D000 for an unknown database, 28000 for a role that is not there or may not log in.
-    pub fn session(self: &Arc<Self>, options: SessionOptions) -> Result<Session, SqlError> {
-        let refuse = |code, message| Err(SqlError::new(code, message));
-        let Some(role) = options.login.as_ref().and_then(|login| login.role.as_ref()) else {
-            return refuse(sqlstate::INVALID_AUTHORIZATION_SPECIFICATION, format!("role \"{}\" does not exist", options.user));
+/// Opens the caches and prepares to talk to storage (which need not be reachable yet).
+pub fn start_engine(options: EngineOptions) -> BoxFuture<'static, Result<Arc<Engine>, SqlError>> {
+    async move {
+        let client = StorageClient::trusting(options.storage.clone(), options.trust.clone());
+        task::spawn("follow the storage group", client.follow_members());
+        task::spawn("connect for pages", client.connect_for_pages());
+        let cache = CacheOptions {
+            dir: options.cache_dir.clone(),
+            memory_bytes: options.cache_memory_bytes,
+            disk_bytes: options.cache_disk_bytes,
+            name: "compute",
         };
-        if !role.logs_in {
-            return refuse(sqlstate::INVALID_AUTHORIZATION_SPECIFICATION, format!("role \"{}\" is not permitted to log in", role.name));
-        }
-        let database = self.database(&options.database)?;
-        let is_full = |limit| self.open_sessions.all().iter().filter(|session| session.role == Some(role.id)).count() >= limit as usize;
-        if !role.superuser && role.connection_limit.is_some_and(is_full) {
-            return refuse(sqlstate::TOO_MANY_CONNECTIONS, format!("too many connections for role \"{}\"", role.name));
-        }
-        let is_full = |limit| self.open_sessions.all().iter().filter(|session| session.database == database.name).count() >= limit as usize;
-        if !role.superuser && database.connection_limit.is_some_and(is_full) {
-            return refuse(sqlstate::TOO_MANY_CONNECTIONS, format!("too many connections for database \"{}\"", database.name));
-        }
-        let connects = Need { role: role.id, on: RightsTarget::Database(database.id), any_of: Rights::CONNECT };
-        let known = self.client.known_view();
-        if known.is_some_and(|view| view.catalog.access.roles.contains_key(&role.id) && !view.catalog.allows(&connects)) {
-            return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, format!("permission denied for database \"{}\"", database.name))
-                .with_detail("User does not have CONNECT privilege."));
-        }
-        Session::open(self.clone(), options)
+        // The disk tier runs on the threads that open it, and a lookup by key waits for the disk tier.
+        let pages = Arc::new(client.clone());
+        let cache = threads::serve("open the page cache", PageCache::open(cache, pages)).await;
+        let cache = cache.map_err(|e| SqlError::internal(format!("opening the page cache failed: {e}")))?;
+        let cache = cache.map_err(|e| SqlError::new(sqlstate::IO_ERROR, format!("cannot open the page cache: {e}")))?;
+        let source = PageColumns::new(cache.clone(), client.clone());
+        let budget =
+            Budget::new(options.memory_limit_bytes as usize, options.cache_memory_bytes as usize, options.target_partitions, cache);
+        let consumers_shown = std::num::NonZeroUsize::new(5).expect("five is not zero");
+        let pool = TrackConsumersPool::new(budget, consumers_shown);
+        let runtime = RuntimeEnvBuilder::new()
+            .with_memory_pool(Arc::new(pool))
+            .with_max_spill_merge_fan_in(files_merged(&options))
+            .with_max_temp_directory_size(u64::MAX)
+            .build()
+            .map_err(datafusion_error)?;
+        let runtime = Arc::new(with_node_limit(&runtime, options.spill_limit_bytes));
+        mark_tasks();
+        let functions = Functions::default();
+        let template = template(&options, &runtime, &functions);
+        let sequences = Arc::new(Sequences::new(client.clone()));
+        let target_partitions = options.target_partitions.max(1);
+        let plans = Arc::new(Plans::new());
+        let peers = Arc::new(Peers::new(client.clone(), options.trust.clone(), options.node.clone()));
+        let tasks = Node::new(TaskHost::new(source.clone(), client.clone(), &template), peers.clone(), runtime.clone(), &functions);
+        let open_sessions = Arc::new(OpenSessions::among(Some(peers.clone())));
+        task::spawn("keep old snapshots", keep_readable(client.clone(), Arc::downgrade(&open_sessions)));
+        let engine = Arc::new(Engine {
+            client,
+            source,
+            sequences,
+            hosts: Arc::default(),
+            plans,
+            references: References::default(),
+            open_sessions,
+            peers,
+            tasks,
+            admission: Arc::new(Admission::new(options.large_queries_max, runtime.memory_pool.clone())),
+            memory_limit_bytes: options.memory_limit_bytes,
+            databases: DatabaseViews::default(),
+            listeners: Arc::default(),
+            target_partitions,
+            held_rows: HeldRows::new(&runtime.memory_pool),
+            runtime,
+            template,
+            functions,
+            nested_sessions: Box::new(FunctionSessions),
+        });
+        super::warm_up::warm_up(&engine)?;
+        super::run_builder::start(&engine);
+        Ok(engine)
     }
+    .boxed()
+}
 
-    /// A planner for one session, reading names from `cell`.
-    pub(crate) fn planner(&self, cell: &Arc<ScopeCell>) -> datafusion::common::Result<SessionContext> {
-        let database = Arc::new(Database { system: RwLock::default() });
-        let mut state = SessionStateBuilder::new_from_existing(self.template.clone())
-            .with_session_id(format!("{:016x}", quire_kit::random::u64()))
-            .with_runtime_env(self.runtime.clone())
-            .with_catalog_list(Arc::new(Databases(database.clone())));
-        let applicant = Applicant { admission: self.admission.clone(), cell: Arc::downgrade(cell) };
-        state.config().get_or_insert_default().set_extension(Arc::new(applicant));
-        state
-            .config()
-            .get_or_insert_default()
-            .set_extension(Arc::new(crate::planner::indexes::index_forms::forms_for_scans(Arc::downgrade(cell))));
-
-        let context = SessionContext::new_with_state(state.build());
-        self.functions.register(&context);
-        cell.set_state(context.state_weak_ref());
-        crate::pg_catalog::register(&database, cell, &context, &self.client)?;
-        crate::pg_catalog::functions::transaction_functions::register(&context, cell, &self.client);
-
-        register_moments(&context, &cell.moments, &cell.types);
-        Ok(context)
+/// Opens a session. 3D000 for an unknown database, 28000 for a role that is not there or may not log in.
+pub fn open_session(engine: &Arc<Engine>, options: SessionOptions) -> Result<Session, SqlError> {
+    let refuse = |code, message| Err(SqlError::new(code, message));
+    let Some(role) = options.login.as_ref().and_then(|login| login.role.as_ref()) else {
+        return refuse(sqlstate::INVALID_AUTHORIZATION_SPECIFICATION, format!("role \"{}\" does not exist", options.user));
+    };
+    if !role.logs_in {
+        return refuse(sqlstate::INVALID_AUTHORIZATION_SPECIFICATION, format!("role \"{}\" is not permitted to log in", role.name));
     }
+    let database = engine.database(&options.database)?;
+    let is_full = |limit| engine.open_sessions.all().iter().filter(|session| session.role == Some(role.id)).count() >= limit as usize;
+    if !role.superuser && role.connection_limit.is_some_and(is_full) {
+        return refuse(sqlstate::TOO_MANY_CONNECTIONS, format!("too many connections for role \"{}\"", role.name));
+    }
+    let is_full = |limit| engine.open_sessions.all().iter().filter(|session| session.database == database.name).count() >= limit as usize;
+    if !role.superuser && database.connection_limit.is_some_and(is_full) {
+        return refuse(sqlstate::TOO_MANY_CONNECTIONS, format!("too many connections for database \"{}\"", database.name));
+    }
+    let connects = Need { role: role.id, on: RightsTarget::Database(database.id), any_of: Rights::CONNECT };
+    let known = engine.client.known_view();
+    if known.is_some_and(|view| view.catalog.access.roles.contains_key(&role.id) && !view.catalog.allows(&connects)) {
+        return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, format!("permission denied for database \"{}\"", database.name))
+            .with_detail("User does not have CONNECT privilege."));
+    }
+    Session::open(engine.clone(), options)
 }
 
 /// How many of its files a sort that has spilled merges at once. DataFusion takes as many as there is room for, and leaves none for the other

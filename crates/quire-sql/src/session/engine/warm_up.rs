@@ -9,7 +9,7 @@ use quire_types::FIRST_DATABASE;
 use crate::SqlError;
 use crate::base::options::SessionOptions;
 use crate::planner::engine::Engine;
-use crate::planner::statement_context::StatementContext;
+use crate::session::engine::contexts::session_context;
 use crate::session::executable::Executable;
 
 /// These statements are prepared and never run, so storage need not answer yet.
@@ -19,7 +19,7 @@ const STATEMENTS: &str = "
 
 pub(crate) fn warm_up(engine: &Arc<Engine>) -> Result<(), SqlError> {
     let options = SessionOptions { database: FIRST_DATABASE.1.to_string(), ..SessionOptions::default() };
-    let mut context = StatementContext::new(engine.clone(), options, Arc::default())?;
+    let mut context = session_context(engine.clone(), options, Arc::default())?;
     context.applied = Some(context.in_force());
     for statement in parse::parse(STATEMENTS)? {
         Executable::bind(&context, &statement, &context.parameters, &mut Findings::default())?;

@@ -15,6 +15,7 @@ use quire_types::{FIRST_ROLE, FunctionDef, FunctionType, Need, Rights, RightsTar
 use sqlparser::ast::Expr;
 
 use crate::SqlError;
+use crate::base::options::SessionOptions;
 use crate::base::result::Notice;
 use crate::base::row_value::RowValue;
 use crate::base::settings::{Settings, SharedSettings};
@@ -23,12 +24,13 @@ use crate::dml::response::Response;
 use crate::lower::domain_checks::DomainChecks;
 use crate::lower::user_functions::UserCall;
 use crate::names::functions::value_type;
-use crate::names::user_function::FunctionCall;
+use crate::names::user_function::{FunctionCall, ReadOnlyRunner};
 use crate::planner::engine::Engine;
-use crate::planner::function_service::{FiredTrigger, RunFunctions, Triggered};
+use crate::planner::function_service::{FiredTrigger, NestedSessions, RunFunctions, Triggered};
 use crate::planner::parameters::Parameters;
 use crate::planner::statement_context::StatementContext;
 use crate::session::connection::Session;
+use crate::session::engine::contexts::nested_context;
 use crate::session::procedural::block::Work;
 use crate::session::procedural::functions::read;
 use crate::session::transactions::transaction_block::Block;
@@ -60,57 +62,78 @@ impl Drop for WithinTrigger {
     }
 }
 
-impl Session {
-    /// Runs the functions that a session's statements call.
-    pub(crate) fn callee(caller: &StatementContext) -> Result<Box<dyn RunFunctions>, SqlError> {
+/// Opens the sessions in which functions and security-restricted operations run.
+pub(crate) struct FunctionSessions;
+
+impl NestedSessions for FunctionSessions {
+    fn function_runner(&self, caller: &StatementContext) -> Result<Box<dyn RunFunctions>, SqlError> {
         Ok(Box::new(Session::within(caller)?))
     }
 
-    /// The context of a security-restricted operation, which has these settings.
-    pub(crate) fn restricted_context(caller: &StatementContext, settings: SharedSettings) -> Result<Box<StatementContext>, SqlError> {
-        let statement = StatementContext::called_from(caller.engine.clone(), caller.options.clone(), settings, &caller.cell)?;
+    fn restricted_context(&self, caller: &StatementContext, settings: SharedSettings) -> Result<Box<StatementContext>, SqlError> {
+        let statement = nested_context(caller.engine.clone(), caller.options.clone(), settings, &caller.cell)?;
         Ok(Box::new(Session::below(statement, caller.depth + 1)?.statement))
     }
+}
 
-    /// Says who runs functions that change nothing: sessions like the first ones, as many as are needed at once.
-    pub(crate) fn run_functions_apart(&self) {
-        let (engine, caller) = (Arc::downgrade(&self.statement.engine), Arc::downgrade(&self.statement.cell));
-        let (options, settings) = (self.statement.options.clone(), self.statement.settings.clone());
-        let free: Arc<Mutex<Vec<Session>>> = Arc::default();
-        let depth = self.statement.depth;
-        self.statement.cell.calls.run_apart(Arc::new(move |call: FunctionCall| {
-            let (engine, caller): (Weak<Engine>, Weak<ScopeCell>) = (engine.clone(), caller.clone());
-            let (options, settings, free) = (options.clone(), settings.clone(), free.clone());
-            async move {
-                let gone = || SqlError::internal("the session of this function is gone");
-                let (engine, caller) = (engine.upgrade().ok_or_else(gone)?, caller.upgrade().ok_or_else(gone)?);
-                // Several of these run at once, so each has parameters and cursors of its own.
-                let (known, given) = (free.lock().pop(), settings.lock().clone());
-                let mut session = match known {
-                    Some(session) => session,
-                    None => Session::below(
-                        StatementContext::called_from(engine, options, Arc::new(Mutex::new(given.clone())), &caller)?,
-                        depth + 1,
-                    )?,
-                };
-                *session.statement.settings.lock() = given.clone();
-                let transaction = Transaction::reading(&caller.get());
-                let acting = *caller.acting.lock();
-                let ran = session.run_function(call, acting, transaction).await;
-                session.close_cursors();
-                let left = Some(session.statement.settings.lock()).filter(|left| !left.sets_same(&given)).map(|left| left.clone());
-                left.into_iter().for_each(|left| settings.lock().restore(left));
-                let (given, _) = ran?;
-                free.lock().push(session);
-                Ok(given)
+/// A pool of sessions that run the read-only functions of one calling session. It grows to as many as run at once.
+struct ReadOnlySessions {
+    engine: Weak<Engine>,
+    caller: Weak<ScopeCell>,
+    options: SessionOptions,
+    settings: SharedSettings,
+    depth: usize,
+    free: Mutex<Vec<Session>>,
+}
+
+impl ReadOnlySessions {
+    async fn run(self: Arc<Self>, call: FunctionCall) -> Result<ArrayRef, SqlError> {
+        let gone = || SqlError::internal("the session of this function is gone");
+        let (engine, caller) = (self.engine.upgrade().ok_or_else(gone)?, self.caller.upgrade().ok_or_else(gone)?);
+        // Several calls run at once, so each has parameters and cursors of its own.
+        let (known, given) = (self.free.lock().pop(), self.settings.lock().clone());
+        let mut session = match known {
+            Some(session) => session,
+            None => {
+                Session::below(nested_context(engine, self.options.clone(), Arc::new(Mutex::new(given.clone())), &caller)?, self.depth + 1)?
             }
-            .boxed()
+        };
+        *session.statement.settings.lock() = given.clone();
+        let transaction = Transaction::reading(&caller.get());
+        let acting = *caller.acting.lock();
+        let ran = session.run_function(call, acting, transaction).await;
+        session.close_cursors();
+        let left = Some(session.statement.settings.lock()).filter(|left| !left.sets_same(&given)).map(|left| left.clone());
+        left.into_iter().for_each(|left| self.settings.lock().restore(left));
+        let (given, _) = ran?;
+        self.free.lock().push(session);
+        Ok(given)
+    }
+}
+
+impl ReadOnlyRunner for ReadOnlySessions {
+    fn call(self: Arc<Self>, call: FunctionCall) -> BoxFuture<'static, Result<ArrayRef, SqlError>> {
+        self.run(call).boxed()
+    }
+}
+
+impl Session {
+    /// Gives the session's expressions a pool of sessions for read-only functions.
+    pub(crate) fn attach_read_only_runner(&self) {
+        let StatementContext { engine, cell, options, settings, depth, .. } = &self.statement;
+        cell.calls.set_read_only_runner(Arc::new(ReadOnlySessions {
+            engine: Arc::downgrade(engine),
+            caller: Arc::downgrade(cell),
+            options: options.clone(),
+            settings: settings.clone(),
+            depth: *depth,
+            free: Mutex::default(),
         }));
     }
 
     fn within(caller: &StatementContext) -> Result<Session, SqlError> {
         let (engine, options, settings) = (caller.engine.clone(), caller.options.clone(), caller.settings.clone());
-        let mut statement = StatementContext::called_from(engine, options, settings, &caller.cell)?;
+        let mut statement = nested_context(engine, options, settings, &caller.cell)?;
         statement.cursors = caller.cursors.clone();
         Session::below(statement, caller.depth + 1)
     }
