@@ -1,7 +1,7 @@
 //! Compiles `proto/` with protox, so that no protoc is needed.
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    // Asked when it runs: the compiled script may serve another checkout that shares the target directory.
+    // Read at run time, since the compiled script may serve another checkout that shares the target directory.
     let root = std::path::PathBuf::from(std::env::var("CARGO_MANIFEST_DIR")?).join("../../proto");
     println!("cargo:rerun-if-changed={}", root.display());
     let files = std::fs::read_dir(&root)?.map(|file| file.map(|file| file.path())).collect::<Result<Vec<_>, _>>()?;

@@ -15,25 +15,26 @@ use parking_lot::Mutex;
 use quire_kit::{clock, task};
 use quire_types::PageId;
 
-/// The page is as it is in the segment: a Parquet column chunk.
+/// The codec byte of a disk cache entry that holds a page as stored in its segment: a Parquet column chunk.
 const CODEC_PARQUET: u8 = 0;
-/// Blocks are the unit of eviction, and a file each, which stays open; a page must fit in one.
+/// The minimum size of a disk cache block, in which a page must fit. A block is the unit of eviction, and one file that stays open.
 const BLOCK_BYTES_MIN: usize = 32 << 20;
-/// So a large cache has larger blocks: with the usual limit of 1,024 open files a process has room for some caches of so many.
+/// The target number of blocks in a disk cache, so that several caches fit within the usual limit of 1,024 open files. A large cache gets
+/// larger blocks.
 const BLOCKS_MAX: usize = 64;
-/// foyer's addresses within a block have 32 bits. A cache of more than 64 GiB has more files.
+/// The maximum size of a disk cache block, since foyer's addresses within a block have 32 bits. A cache above 64 GiB has more files.
 const BLOCK_BYTES_MAX: usize = 1 << 30;
 const _: () = assert!(quire_types::PAGE_BYTES_MAX < BLOCK_BYTES_MIN, "a page fits in a block");
-/// What foyer calls the file of a block, before its number.
+/// The prefix of foyer's block file names, which the block number follows.
 const BLOCK_FILE: &str = "foyer-storage-direct-fs-";
-/// Pages on their way to disk wait here; beyond it they are not written (and will be fetched again).
+/// The capacity of the disk cache's write queue. Pages beyond it are not written, and will be fetched again.
 const WRITE_QUEUE_BYTES: usize = 256 << 20;
-/// Encoded pages that foyer keeps in memory in front of the disk. Few: the decoded tier is the real one, pages on their way to disk are found
-/// there, and each that is kept is memory that the next one cannot have and the kernel has to zero.
+/// The size of foyer's memory cache in front of the disk. It is small: the decoded tier is the real memory cache, queued pages are found
+/// anyway, and retained buffers force the kernel to zero fresh memory.
 const FRONT_BYTES: usize = 4 << 20;
 
-/// Pages up to this size wait for so long, and are then written together. A lookup that reads such pages has ended by then: their writes
-/// would take about as much of the processors as their reads.
+/// The size up to which pages are written to the disk cache in delayed batches. The lookup that read them has ended by then; their writes
+/// would cost about as much CPU as their reads.
 const SMALL_BYTES_MAX: usize = 32 << 10;
 const SMALL_DELAY: Duration = Duration::from_millis(50);
 
@@ -60,7 +61,7 @@ impl Code for DiskKey {
     }
 }
 
-/// A codec byte, a length, the bytes.
+/// An encoded page in the disk cache, stored as a codec byte, a length and the bytes.
 #[derive(Clone, Debug)]
 pub(crate) struct DiskPage(Bytes);
 
@@ -88,13 +89,13 @@ impl Code for DiskPage {
     }
 }
 
-/// The size of a cache's blocks: the smallest of which there are not too many.
+/// Returns the block size for a disk cache's capacity: the smallest that does not give too many blocks.
 fn block_bytes(capacity: usize) -> usize {
     (capacity / BLOCKS_MAX).next_multiple_of(1 << 20).clamp(BLOCK_BYTES_MIN, BLOCK_BYTES_MAX)
 }
 
-/// Removes the files of a cache of another size that this one would not use, or cut short in the middle of a page. Those that are shorter than
-/// a block keep their pages.
+/// Removes block files left by a cache of another size that this cache would not use, or would truncate in the middle of a page. Files
+/// shorter than a block keep their pages.
 fn remove_others(dir: &Path, blocks: usize, block_bytes: u64) -> std::io::Result<()> {
     for entry in std::fs::read_dir(dir)? {
         let entry = entry?;
@@ -110,10 +111,10 @@ fn remove_others(dir: &Path, blocks: usize, block_bytes: u64) -> std::io::Result
 /// Encoded pages on disk.
 pub(crate) struct DiskTier {
     cache: HybridCache<DiskKey, DiskPage>,
-    /// The small pages that wait. The lock also has one page put at a time: foyer numbers an entry and then queues it, in two steps; and when
-    /// it opens a block again, it drops all that follows an entry that is out of order.
+    /// The small pages waiting to be written. The lock also serializes inserts: foyer numbers and queues an entry in two steps, and on
+    /// reopening a block drops everything after an out-of-order entry.
     waiting: Mutex<HashMap<PageId, Bytes>>,
-    /// Held as long as the directory is ours.
+    /// The lock file that reserves the cache directory for this process.
     _lock: std::fs::File,
 }
 
@@ -153,7 +154,7 @@ impl DiskTier {
         Ok(DiskTier { cache, waiting: Mutex::default(), _lock: lock })
     }
 
-    /// The bytes, unverified. A read error is a miss: the source has the page.
+    /// Reads a page's unverified bytes from the disk cache. A read error counts as a miss.
     pub(crate) async fn get(&self, page: PageId) -> Option<Bytes> {
         if let Some(bytes) = self.waiting.lock().get(&page) {
             return Some(bytes.clone());
@@ -167,7 +168,7 @@ impl DiskTier {
         }
     }
 
-    /// Whether it is there, or was until a moment ago.
+    /// Whether the disk cache has the page. The answer may be slightly stale.
     pub(crate) fn has(&self, page: PageId) -> bool {
         self.waiting.lock().contains_key(&page) || self.cache.contains(&DiskKey(page))
     }

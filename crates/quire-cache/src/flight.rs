@@ -1,4 +1,4 @@
-//! Single flight: one piece of work for all who ask for the same page at the same time.
+//! Single flight: concurrent requests for the same page share one piece of work.
 
 use std::collections::HashMap;
 use std::future::Future;
@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use quire_kit::task;
 use quire_types::PageId;
 
-/// Work under way, by page.
+/// The fetches or decodes in flight, by page, which concurrent callers share.
 pub(crate) struct Flights<T: Clone> {
     under_way: Arc<Mutex<HashMap<PageId, Shared<BoxFuture<'static, Option<T>>>>>>,
 }
@@ -19,8 +19,8 @@ impl<T: Clone + Send + Sync + 'static> Flights<T> {
         Flights { under_way: Arc::default() }
     }
 
-    /// The result of the work for this page, started unless it is under way. `None` when the work panicked.
-    /// It is a task of its own: it ends whoever stops waiting.
+    /// Joins the work in flight for this page, or starts it. Returns `None` if the work panicked. The work runs in its own task, and
+    /// finishes even if callers stop waiting.
     pub(crate) async fn join<F>(&self, page: PageId, work: impl FnOnce() -> F) -> Option<T>
     where
         F: Future<Output = T> + Send + 'static,
@@ -46,7 +46,7 @@ impl<T: Clone + Send + Sync + 'static> Flights<T> {
     }
 }
 
-/// Takes the flight off the list when the work ends, however it ends.
+/// A guard that removes a page from the in-flight map when its work ends in any way.
 struct Landed<T: Clone> {
     page: PageId,
     under_way: Arc<Mutex<HashMap<PageId, Shared<BoxFuture<'static, Option<T>>>>>>,

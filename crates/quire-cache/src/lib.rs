@@ -1,8 +1,8 @@
-//! Two tiers over any `PageSource`: decoded columns in memory, encoded pages on disk.
+//! A two-tier cache over any `PageSource`: decoded columns in memory, encoded pages on disk.
 //!
-//! Pages are immutable, so nothing here is ever invalid; it is only ever evicted. A page is fetched and decoded once, however many
-//! ask for it at the same time (single flight), and the fetch goes on when the one who asked first has gone away.
-//! A disk page is verified against the checksum that the manifest gives; what fails is dropped, counted, and read from the source again.
+//! Pages are immutable, so entries are only evicted, never invalidated. Concurrent requests for a page share one fetch and decode (single
+//! flight), which continues if the first caller goes away. A page from disk is verified against the manifest's checksum; a corrupt one is
+//! dropped, counted, and read from the source again.
 #![forbid(unsafe_code)]
 
 mod disk;

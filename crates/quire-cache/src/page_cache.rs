@@ -19,42 +19,42 @@ use tokio::sync::Semaphore;
 use crate::disk::DiskTier;
 use crate::flight::Flights;
 
-/// Pages larger than this are decoded off the runtime's threads: about 100 µs of work.
+/// The encoded size above which a page is decoded off the runtime's threads: about 100 µs of work.
 const INLINE_DECODE_BYTES: usize = 64 << 10;
-/// Pages up to this size, which are all that a lookup by key waits for, do not queue behind the larger ones of scans.
+/// The size up to which a page is decoded in a separate queue, so that key lookups do not wait behind the large pages of scans.
 const SMALL_DECODE_BYTES: usize = 256 << 10;
 
-/// How large, and where.
+/// The capacity and location of a page cache.
 #[derive(Clone, Debug)]
 pub struct CacheOptions {
     /// Directory of the disk tier; `None` for memory only.
     pub dir: Option<PathBuf>,
-    /// Decoded bytes kept in memory.
+    /// The capacity of the memory tier, in decoded bytes.
     pub memory_bytes: u64,
-    /// Encoded bytes kept on disk.
+    /// The capacity of the disk tier, in encoded bytes.
     pub disk_bytes: u64,
-    /// Whose cache it is, in metrics.
+    /// The cache's label in metrics.
     pub name: &'static str,
 }
 
-/// Where a page was found.
+/// The cache tier in which a page was found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tier {
-    /// Decoded, in memory.
+    /// The page was in memory, already decoded.
     Memory,
-    /// Encoded, on disk.
+    /// The page was in the disk cache, encoded.
     Disk,
-    /// It had to be fetched from the source.
+    /// The page had to be fetched from the source.
     Remote,
 }
 
-/// Why a page is not to be had.
+/// An error from the page cache.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum CacheError {
-    /// The source has not got it.
+    /// The source could not provide the page.
     #[error(transparent)]
     Page(#[from] PageError),
-    /// It does not decode.
+    /// The page could not be decoded.
     #[error("{0}")]
     Decode(String),
     /// The cache's directory cannot be used.
@@ -62,18 +62,18 @@ pub enum CacheError {
     Open(String),
 }
 
-/// What the cache has done since it was opened.
+/// A page cache's hit and miss counters since it was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CacheStats {
-    /// Pages found decoded.
+    /// The number of pages found decoded in memory.
     pub memory_hits: u64,
-    /// Pages found on disk.
+    /// The number of pages found in the disk cache.
     pub disk_hits: u64,
-    /// Pages fetched from the source.
+    /// The number of pages fetched from the source.
     pub remote_reads: u64,
-    /// Their encoded bytes.
+    /// The encoded size of the pages fetched from the source.
     pub remote_bytes: u64,
-    /// Disk pages whose checksum was wrong.
+    /// The number of pages in the disk cache whose checksum was wrong.
     pub corrupt: u64,
 }
 
@@ -88,7 +88,8 @@ struct Counters {
 
 type PageHashes = BuildHasherDefault<PageHasher>;
 
-/// One multiplication for each number of a page's id. A lookup by key finds a page for each column, and no client chooses the ids.
+/// A fast hasher for page ids, with one multiplication per number. A key lookup finds a page for each column, and no client chooses the
+/// ids.
 #[derive(Default)]
 struct PageHasher(u64);
 
@@ -111,7 +112,7 @@ impl Hasher for PageHasher {
     }
 }
 
-/// The two tiers and the source behind them. Cheap to clone.
+/// A two-tier page cache, in memory and on disk, in front of a page source. Cheap to clone.
 #[derive(Clone)]
 pub struct PageCache {
     inner: Arc<Inner>,
@@ -126,20 +127,20 @@ struct Inner {
     disk: Option<Arc<DiskTier>>,
     source: Arc<dyn PageSource>,
     decoding: Flights<Result<(ArrayRef, Tier), CacheError>>,
-    /// As many pages are decoded at once as there are processors. What a decoder needs beside the page is several times as large, and new to
-    /// this process unless another decoder has let go of it: memory that the kernel must zero first takes longer than the decoding.
+    /// Limits concurrent page decodes to the number of processors. A decoder's scratch memory is several times the page's size, and fresh
+    /// memory that the kernel must zero takes longer than the decoding.
     decoders: Semaphore,
     small_decoders: Semaphore,
     fetching: Flights<Result<(Bytes, Tier), PageError>>,
-    /// How long the source has taken for a page lately; 0 before the first one.
+    /// The moving average of the source's latency per page; 0 before the first fetch.
     remote_micros: AtomicU64,
     counters: Counters,
-    /// Of the tiers, in their order. Held, because finding one by its name and labels takes longer than finding a page in memory.
+    /// The metric counter of each tier. Held here because a lookup by name and labels takes longer than finding a page in memory.
     pages: [Counter; 3],
 }
 
 impl PageCache {
-    /// Opens the cache; what an earlier process left on disk is found again.
+    /// Opens the page cache, reusing the pages that an earlier process left on disk.
     pub async fn open(options: CacheOptions, source: Arc<dyn PageSource>) -> Result<PageCache, CacheError> {
         let disk = match &options.dir {
             Some(dir) if options.disk_bytes > 0 => {
@@ -147,7 +148,7 @@ impl PageCache {
             }
             _ => None,
         };
-        // S3-FIFO: a page must be asked for twice to push out those that were, so one scan larger than memory leaves the working set alone.
+        // S3-FIFO: a page must be requested twice to evict pages that were, so one scan larger than memory leaves the working set alone.
         let memory = CacheBuilder::new(options.memory_bytes as usize)
             .with_name(options.name)
             .with_hash_builder(PageHashes::default())
@@ -175,7 +176,7 @@ impl PageCache {
         Ok(PageCache { inner: Arc::new(inner) })
     }
 
-    /// Changes how many decoded bytes are kept in memory; what is too much goes, but not while somebody reads it.
+    /// Changes the capacity of the memory tier. Excess pages are evicted, but stay alive while they are being read.
     pub fn resize_memory(&self, bytes: usize) {
         if let Err(error) = self.inner.memory.resize(bytes) {
             tracing::warn!(%error, bytes, "the page cache keeps its size");
@@ -194,7 +195,7 @@ impl PageCache {
         self.inner.memory.contains(page) || self.inner.disk.as_ref().is_some_and(|disk| disk.has(*page))
     }
 
-    /// Keeps a page in memory that has been computed, and is in no segment.
+    /// Caches in memory a computed page that is in no segment.
     pub fn keep(&self, page: PageId, array: ArrayRef) {
         self.inner.memory.insert(page, array);
         self.note_inserted(page);
@@ -212,7 +213,7 @@ impl PageCache {
         pages.insert(page);
     }
 
-    /// Removes from memory the pages of all other segments than these.
+    /// Evicts from memory the pages of all segments that are not in `segments`.
     pub fn retain_segments(&self, segments: &HashSet<SegmentId>) {
         let others: Vec<_> = self.inner.inserted.lock().extract_if(|segment, _| !segments.contains(segment)).collect();
         for page in others.iter().flat_map(|(_, pages)| pages) {
@@ -225,7 +226,7 @@ impl PageCache {
         metrics::gauge!("quire_cache_memory_bytes", "cache" => self.inner.name).set(self.memory_bytes() as f64);
     }
 
-    /// The decoded page, and the tier it came from.
+    /// Returns a decoded page and the tier that it came from, fetching and decoding it on a miss.
     pub async fn decoded<F>(&self, read: PageRead, decode: F) -> Result<(ArrayRef, Tier), CacheError>
     where
         F: FnOnce(Bytes) -> Result<ArrayRef, String> + Send + 'static,
@@ -247,7 +248,7 @@ impl PageCache {
         flight.unwrap_or_else(|| Err(CacheError::Decode(format!("decoding page {} failed", read.page))))
     }
 
-    /// The page as it is in the segment, from disk or the source. For storage nodes, which do not decode.
+    /// Returns a page's encoded bytes from disk or the source. Used by storage nodes, which do not decode.
     pub async fn encoded(&self, read: PageRead) -> Result<(Bytes, Tier), PageError> {
         let cache = self.clone();
         let flight = self.inner.fetching.join(read.page, || async move { cache.inner.fetch(read).await }).await;
@@ -255,7 +256,7 @@ impl PageCache {
         flight.unwrap_or_else(|| Err(gone()))
     }
 
-    /// What the cache has done.
+    /// Returns the cache's hit and miss counters.
     pub fn stats(&self) -> CacheStats {
         let counters = &self.inner.counters;
         let read = |c: &AtomicU64| c.load(Ordering::Relaxed);
@@ -268,13 +269,13 @@ impl PageCache {
         }
     }
 
-    /// How long the source has taken for a page lately, waiting in queues included: a mean in which each read weighs an eighth less than the
-    /// next. Zero before the first one.
+    /// Returns the exponential moving average of the source's latency per page, including queueing. Each read weighs an eighth less than
+    /// the next; zero before the first.
     pub fn remote_latency(&self) -> Duration {
         Duration::from_micros(self.inner.remote_micros.load(Ordering::Relaxed))
     }
 
-    /// The decoded bytes that it was opened to keep.
+    /// Returns the memory tier's capacity as configured when the cache was opened.
     pub fn memory_bytes_max(&self) -> u64 {
         self.inner.memory_bytes_max
     }
@@ -284,7 +285,7 @@ impl PageCache {
         self.inner.memory.usage() as u64
     }
 
-    /// Writes what is still on its way to disk.
+    /// Flushes pending writes to the disk tier and closes it.
     pub async fn close(&self) {
         if let Some(disk) = &self.inner.disk {
             disk.close().await;
@@ -331,7 +332,7 @@ impl Inner {
     fn took(&self, elapsed: Duration) {
         let took = elapsed.as_micros() as u64;
         let mean = self.remote_micros.load(Ordering::Relaxed);
-        // two that end at the same moment may count as one
+        // Two concurrent updates may count as one.
         self.remote_micros.store(if mean == 0 { took } else { (7 * mean + took) / 8 }, Ordering::Relaxed);
     }
 

@@ -4,7 +4,7 @@ use quire_segment::field_ids;
 use quire_types::{Catalog, ColumnDef, SqlType, TableDef};
 use serde_json::{Value, json};
 
-/// Why a table is left out as a whole.
+/// Returns the reason why a table is not published as Iceberg; `None` if it is published.
 pub fn table_omission(table: &TableDef, catalog: &Catalog) -> Option<&'static str> {
     let is_unpopulated = || catalog.views.values_of(table.schema).any(|view| view.options.unpopulated && view.rows_in() == Some(table.id));
     if table.row_security.enabled || catalog.ancestors(table).iter().any(|above| above.row_security.enabled) {
@@ -26,7 +26,7 @@ pub fn iceberg_type(column: &ColumnDef) -> Option<Value> {
     )
 }
 
-/// Whether readers get other bytes than a segment has: a numeric of any length is published as a decimal or as its text.
+/// Whether values of this type must be converted for Iceberg. An arbitrary-precision numeric is published as a decimal or as text.
 pub fn is_converted(ty: SqlType) -> bool {
     matches!(ty.element().unwrap_or(ty), SqlType::Exact(_))
 }

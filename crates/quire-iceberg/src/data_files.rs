@@ -1,4 +1,4 @@
-//! Parquet files as manifests describe them, and the writers of those that are no segments.
+//! Iceberg data files as manifests describe them, and writers for the Parquet files that are not segments.
 
 use std::sync::Arc;
 
@@ -14,32 +14,32 @@ use quire_types::{ColumnDef, Datum, PageMeta, SegmentMeta, SqlType};
 use crate::numerics::{numeric_decimal, numeric_text};
 use crate::{IcebergError, is_converted};
 
-/// The field ids that Iceberg reserves for position deletes.
+/// The field id that Iceberg reserves for the file path in a position delete file.
 const FILE_PATH: u32 = 2_147_483_546;
 const POSITION: u32 = 2_147_483_545;
 
-/// A file of rows or of deleted positions.
+/// An Iceberg data file or position delete file, with its statistics.
 #[derive(Debug, Default)]
 pub struct DataFile {
-    /// Its URL.
+    /// The file's URL.
     pub path: String,
-    /// Its rows.
+    /// The number of rows in the file.
     pub rows: u64,
-    /// Its length.
+    /// The file's size.
     pub bytes: u64,
-    /// By field id.
+    /// The number of nulls in each column, by field id.
     pub(crate) nulls: Vec<(u32, u64)>,
     /// By field id, the lower and the upper bound in Iceberg's binary form.
     pub(crate) bounds: Vec<(u32, [Vec<u8>; 2])>,
 }
 
 impl DataFile {
-    /// A file without statistics.
+    /// Describes a data file without column statistics.
     pub fn new(path: String, rows: u64, bytes: u64) -> DataFile {
         DataFile { path, rows, bytes, ..DataFile::default() }
     }
 
-    /// With the statistics of the segment whose rows the file has, by which readers skip it.
+    /// Adds the null counts and bounds of the segment that the file's rows come from, so that readers can skip the file.
     pub fn with_statistics(mut self, segment: &SegmentMeta, columns: &[ColumnDef]) -> DataFile {
         for column in columns.iter().filter(|column| column.ty.element().is_none()) {
             let Some(ordinal) = segment.column_ordinal(column.id) else { continue };
@@ -76,7 +76,7 @@ fn bounds<'a>(ty: SqlType, pages: impl Iterator<Item = &'a PageMeta>) -> Option<
     Some([all.iter().min()?.1.clone(), all.iter().max()?.1.clone()])
 }
 
-/// Writes rows of a table as readers must find them.
+/// Writes a table's rows as a Parquet file with the types that Iceberg readers expect.
 pub struct DataWriter {
     schema: SchemaRef,
     writer: ArrowWriter<Vec<u8>>,
@@ -110,7 +110,7 @@ impl DataWriter {
         Ok(self.writer.flush()?)
     }
 
-    /// The file.
+    /// Finishes the Parquet file and returns its bytes.
     pub fn finish(self) -> Result<Bytes, IcebergError> {
         Ok(self.writer.into_inner()?.into())
     }
@@ -134,7 +134,7 @@ fn published(values: &ArrayRef, field: &Field) -> Result<ArrayRef, IcebergError>
     })
 }
 
-/// The file at `path` that deletes ascending positions of a data file.
+/// Builds the position delete file at `path` for ascending row positions of a data file.
 pub fn position_deletes(path: String, of: &DataFile, positions: &[i64]) -> Result<(DataFile, Bytes), IcebergError> {
     let field = |name, data_type, id| with_field_id(Field::new(name, data_type, false), id);
     let mut writer = DataWriter::of(vec![field("file_path", DataType::Utf8View, FILE_PATH), field("pos", DataType::Int64, POSITION)])?;

@@ -1,9 +1,8 @@
-//! Iceberg's files, in format 2, for a table whose data files are Quire's segments. Pure: no IO and no clock.
+//! Builds Iceberg format 2 files for a table whose data files are Quire's segments. No IO and no clock.
 //!
-//! How data goes through it: `columns` says what of a table can be published and as which type, `numerics` which decimal holds a
-//! column's values, and `values` which rows a reader would misread.
-//! `data_files` describes segments, and writes what segments do not have: unsealed rows, converted copies and deleted positions.
-//! `manifests` lists those files, and `metadata` makes the file with which a reader begins.
+//! `columns` decides which columns can be published and as which type, `numerics` which decimal type holds a column's values, and `values`
+//! which rows a reader would misread. `data_files` describes segments, and writes what segments lack: unsealed rows, converted copies and
+//! position deletes. `manifests` lists those files, and `metadata` builds the file from which a reader starts.
 #![forbid(unsafe_code)]
 
 mod columns;
@@ -24,16 +23,16 @@ pub use manifests::{Content, Manifest, manifest, manifest_list};
 mod metadata;
 pub use metadata::{Snapshot, schema, table_metadata};
 
-/// Why a file cannot be made. Its table stays as it was published last.
+/// The reason that an Iceberg file could not be built. The table keeps its last published snapshot.
 #[derive(Debug, thiserror::Error)]
 pub enum IcebergError {
     /// Values do not fit their column.
     #[error(transparent)]
     Arrow(#[from] arrow::error::ArrowError),
-    /// Rows do not encode.
+    /// The rows could not be encoded as Parquet.
     #[error(transparent)]
     Parquet(#[from] parquet::errors::ParquetError),
-    /// A manifest does not encode.
+    /// A manifest could not be encoded as Avro.
     #[error(transparent)]
     Avro(#[from] apache_avro::Error),
 }

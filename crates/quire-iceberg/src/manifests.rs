@@ -10,25 +10,26 @@ use serde_json::{Value, json};
 
 use crate::{DataFile, IcebergError};
 
-/// Of all files. Position deletes apply to data files of the same number, so neither kind of manifest depends on the other.
+/// The data sequence number of all files. Position deletes apply to data files of the same number, so neither kind of manifest depends on
+/// the other.
 const DATA_SEQUENCE: u64 = 1;
 const ADDED: i32 = 1;
 
-/// What the files of a manifest hold.
+/// Whether an Iceberg manifest lists data files or delete files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Content {
-    /// Rows.
+    /// The manifest lists data files.
     Data = 0,
-    /// Positions of deleted rows.
+    /// The manifest lists position delete files.
     Deletes = 1,
 }
 
-/// A manifest that has been made.
+/// A written Iceberg manifest and the files that it lists.
 #[derive(Clone, Debug)]
 pub struct Manifest {
-    /// Its URL.
+    /// The manifest's URL.
     pub path: String,
-    /// What it lists.
+    /// The data or delete files that the manifest lists.
     pub files: Vec<Arc<DataFile>>,
     pub(crate) content: Content,
     lsn: Lsn,

@@ -10,21 +10,21 @@ use serde_json::{Value, json};
 use crate::iceberg_type;
 use crate::manifests::{Content, Manifest};
 
-/// A table at one LSN, which is the snapshot's id and its sequence number.
+/// An Iceberg snapshot of a table. Its LSN is both its id and its sequence number.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
-    /// The last commit that it has.
+    /// The LSN of the last commit in the snapshot.
     pub lsn: Lsn,
-    /// When it was taken.
+    /// The time at which the snapshot was taken.
     pub at: LogTime,
-    /// The URL of its manifest list.
+    /// The URL of the snapshot's manifest list.
     pub list: String,
     schema: Arc<Value>,
     summary: Value,
 }
 
 impl Snapshot {
-    /// The snapshot whose list has these manifests.
+    /// Creates a snapshot from the URL of its manifest list, with a summary of the manifests' files.
     pub fn new(lsn: Lsn, at: LogTime, list: String, schema: Arc<Value>, manifests: &[Manifest]) -> Snapshot {
         let files = |content| manifests.iter().filter(move |manifest| manifest.content == content).flat_map(|manifest| &manifest.files);
         let rows = |content| files(content).map(|file| file.rows).sum::<u64>().to_string();
@@ -40,14 +40,15 @@ impl Snapshot {
     }
 }
 
-/// The schema of these columns. All are optional, as they are in segments. Its id comes from its fields, since readers cache schemas by id.
+/// Builds the Iceberg schema of these columns, all optional as in segments. The schema id is a hash of the fields, since readers cache
+/// schemas by id.
 pub fn schema<'a>(columns: impl Iterator<Item = &'a ColumnDef>) -> Value {
     let fields: Value =
         columns.map(|column| json!({ "id": column.id.0, "name": column.name, "required": false, "type": iceberg_type(column) })).collect();
     json!({ "type": "struct", "schema-id": page_checksum(fields.to_string().as_bytes()) >> 33, "fields": fields })
 }
 
-/// The metadata of the table whose files are below `location`. Each snapshot names its own schema, by which its files are read.
+/// Builds the Iceberg metadata JSON of the table below `location`. Each snapshot names its own schema, by which its files are read.
 pub fn table_metadata(location: &str, earlier: &[Snapshot], current: &Snapshot) -> String {
     let snapshots = || earlier.iter().chain([current]);
     let schemas: BTreeMap<_, &Value> = snapshots().map(|snapshot| (snapshot.schema["schema-id"].as_u64(), &*snapshot.schema)).collect();

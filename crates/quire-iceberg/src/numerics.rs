@@ -6,36 +6,36 @@ use std::collections::BTreeMap;
 use arrow::array::{Array, ArrayRef, AsArray};
 use quire_types::{ColumnDef, ColumnId, SqlType};
 
-/// Iceberg's limit. Every decimal gets it, so that larger values seldom change a column's type.
+/// The precision of every published decimal, which is Iceberg's maximum, so that larger values seldom change a column's type.
 const PRECISION: u8 = 38;
-/// Trailing zeros raise a scale only this far, because readers need the other digits for their sums and products.
+/// The highest scale that trailing zeros can give a published decimal, because readers need the other digits for sums and products.
 const PADDED_SCALE_MAX: u32 = 18;
 
 /// The scale of each numeric column that is published as a decimal.
 pub type Scales = BTreeMap<ColumnId, i8>;
 
-/// The column with the type that readers see.
+/// Returns the column definition with the type that Iceberg readers see.
 pub fn as_published(column: &ColumnDef, scales: &Scales) -> ColumnDef {
     let Some(scale) = scales.get(&column.id) else { return column.clone() };
     let decimal = SqlType::Numeric { precision: PRECISION, scale: *scale };
     ColumnDef { ty: if column.ty.element().is_some() { decimal.array() } else { decimal }, ..column.clone() }
 }
 
-/// The most digits that some numerics have on each side of the point.
+/// The maximum number of digits before and after the decimal point in a set of numerics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct NumericSize {
     whole: u32,
-    /// Without trailing zeros.
+    /// The number of digits after the point, without trailing zeros.
     fraction: u32,
-    /// With trailing zeros.
+    /// The number of digits after the point, including trailing zeros.
     padded_fraction: u32,
 }
 
 impl NumericSize {
-    /// No decimal holds NaN or an infinity.
+    /// The size of NaN or an infinity, which no decimal can hold.
     const NOT_FINITE: NumericSize = NumericSize { whole: u32::MAX, fraction: 0, padded_fraction: 0 };
 
-    /// The size of each row of a column of numerics, or of arrays of numerics.
+    /// Measures the digits of each row in a column of numerics or arrays of numerics.
     pub fn of_rows(values: &ArrayRef) -> Vec<NumericSize> {
         let Some(lists) = values.as_list_opt::<i32>() else {
             let size = |bytes: &[u8]| Finite::parse(bytes).map_or(NumericSize::NOT_FINITE, |number| number.size());
@@ -49,7 +49,7 @@ impl NumericSize {
         (0..lists.len()).map(size).collect()
     }
 
-    /// The size of the values of both.
+    /// Returns the size that covers the values of both operands.
     pub fn union(self, other: NumericSize) -> NumericSize {
         NumericSize {
             whole: self.whole.max(other.whole),
@@ -69,7 +69,7 @@ impl NumericSize {
 
 /// A stored numeric other than NaN and the infinities.
 struct Finite<'a> {
-    /// 0xff for a negative number, whose bytes are inverted.
+    /// The XOR mask of the stored digits: 0xff for a negative number, whose bytes are inverted, otherwise 0.
     inversion: u8,
     pairs: &'a [u8],
     /// The number of digits before the point, counted from the first pair.

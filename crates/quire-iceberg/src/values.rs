@@ -9,10 +9,10 @@ use quire_types::{ColumnDef, Datum, SegmentMeta, SqlType};
 
 use crate::IcebergError;
 
-/// The last 32 items of an array with several dimensions or another first subscript than 1. A bit that is set is a NULL.
+/// The null pattern of the last 32 items that marks an array with several dimensions or a lower bound other than 1. A set bit is a NULL.
 const SHAPE_MARK: u32 = 0x9e37_79b9;
 
-/// The values of a type that mean the same to all readers: not the infinities, and not 24:00.
+/// Returns the range of a date or time type's values that all readers interpret alike, which excludes the infinities and 24:00.
 fn plain_values(ty: SqlType) -> Option<Range<i64>> {
     match ty {
         SqlType::Date => Some(i64::from(i32::MIN) + 1..i64::from(i32::MAX)),
@@ -22,7 +22,7 @@ fn plain_values(ty: SqlType) -> Option<Range<i64>> {
     }
 }
 
-/// Whether a column of a segment must be read to know [`misread_rows`].
+/// Whether a segment's column may have values that Iceberg readers misread, so that it must be checked with [`misread_rows`].
 pub fn may_be_misread(segment: &SegmentMeta, column: &ColumnDef) -> bool {
     let Some(plain) = plain_values(column.ty) else { return column.ty.element().is_some() };
     let is_plain = |bound: &Option<Datum>| matches!(bound, Some(Datum::Int(value)) if plain.contains(value));
@@ -31,7 +31,7 @@ pub fn may_be_misread(segment: &SegmentMeta, column: &ColumnDef) -> bool {
     !pages.all(|page| is_plain(&page.min) && is_plain(&page.max))
 }
 
-/// The positions of the values that a reader would take for others, ascending.
+/// Returns the ascending positions of the values that an Iceberg reader would misinterpret.
 pub fn misread_rows(values: &ArrayRef, ty: SqlType) -> Result<Vec<usize>, IcebergError> {
     if let Some((lists, element)) = values.as_list_opt::<i32>().zip(ty.element()) {
         let (items, misread) = (lists.values(), misread_rows(lists.values(), element)?);

@@ -24,7 +24,7 @@ pub fn dial(endpoint: &Endpoint, trust: Option<Arc<Trust>>) -> Channel {
     channel(endpoint, trust, Purpose::Storage)
 }
 
-/// Like [`dial`], to the peer port of a compute node or proxy.
+/// Creates a lazily connecting channel to the peer port of a compute node or proxy.
 pub fn dial_peer(endpoint: &Endpoint, trust: Option<Arc<Trust>>) -> Channel {
     channel(endpoint, trust, Purpose::PeerCalls)
 }
@@ -46,7 +46,7 @@ fn channel(endpoint: &Endpoint, trust: Option<Arc<Trust>>, purpose: Purpose) -> 
     }))
 }
 
-/// Without the brackets of an IPv6 address.
+/// Returns a URI's host, without the brackets of an IPv6 address.
 fn host(uri: &Uri) -> &str {
     uri.host().unwrap_or_default().trim_start_matches('[').trim_end_matches(']')
 }
@@ -59,7 +59,7 @@ async fn connect(uri: &Uri) -> io::Result<TcpStream> {
 
 async fn encrypted(uri: Uri, trust: Arc<Trust>, purpose: Purpose) -> io::Result<TlsStream<TcpStream>> {
     let stream = connect(&uri).await?;
-    // Who is there, the certificate says: see [`crate::Identity`].
+    // The certificate, not this name, identifies the node: see [`crate::Identity`].
     let name = ServerName::try_from(host(&uri).to_string()).map_err(io::Error::other)?;
     let connector = TlsConnector::from(trust.configs().await.clients[purpose as usize].clone());
     connector.connect(name, stream).await.inspect_err(|error| {

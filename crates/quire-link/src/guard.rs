@@ -10,7 +10,7 @@ use tower::{Layer, Service};
 use crate::Role;
 use crate::listen::Caller;
 
-/// Storage nodes among themselves; compute nodes, too; and those with people at `quire admin`.
+/// The set of callers that has only storage nodes. The following sets add compute nodes and administrators.
 const STORAGE: &[Kind] = &[Kind::Storage];
 const NODES: &[Kind] = &[Kind::Storage, Kind::Compute];
 const ALL: &[Kind] = &[Kind::Storage, Kind::Compute, Kind::Admin];
@@ -24,7 +24,7 @@ enum Kind {
     Admin,
 }
 
-/// Who may call what. What is not here, only `quire admin` may.
+/// The kinds of node that may make each gRPC call. Unlisted calls are allowed only for `quire admin`.
 const CALLERS: &[(&str, &[Kind])] = &[
     ("Raft/Append", STORAGE),
     ("Raft/Appends", STORAGE),
@@ -79,11 +79,11 @@ fn may_call(role: Role, path: &str) -> bool {
     callers.contains(&kind)
 }
 
-/// Refuses calls that their caller may not make. Where nobody shows a certificate, there is nothing to go by.
+/// A tower layer that rejects calls which the caller's certificate does not permit. Without certificates, every call is allowed.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Guard;
 
-/// A service behind it.
+/// A service wrapped with per-call authorization.
 #[derive(Clone, Debug)]
 pub struct Guarded<S>(S);
 

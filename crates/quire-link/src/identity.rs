@@ -6,23 +6,22 @@ use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use x509_certificate::X509Certificate;
 
-/// What a node is to others.
+/// The role that a certificate gives its holder: storage node, compute node or administrator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
     /// A storage node, by its number.
     Storage(u64),
     /// A compute node.
     Compute,
-    /// A person with `quire admin`.
+    /// An operator using `quire admin`.
     Admin,
 }
 
-/// Who a certificate is for.
+/// The cluster and role that a node's certificate states.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// The operator's name for the cluster: two clusters of one authority stay apart.
+    /// The operator's name for the cluster, which separates clusters that share a certificate authority.
     pub cluster: String,
-    /// What it is there.
     pub role: Role,
 }
 
@@ -38,7 +37,7 @@ impl fmt::Display for Identity {
 }
 
 impl Identity {
-    /// The inverse of its text.
+    /// Parses an identity from a URI such as `quire://main/storage/3`.
     pub fn parse(uri: &str) -> Option<Identity> {
         let mut parts = uri.strip_prefix("quire://")?.split('/');
         let cluster = parts.next().filter(|name| !name.is_empty())?.to_string();
@@ -51,7 +50,7 @@ impl Identity {
         parts.next().is_none().then_some(Identity { cluster, role })
     }
 
-    /// Of a certificate in DER that was found good.
+    /// Extracts the identity from a verified DER certificate.
     pub(crate) fn of_certificate(certificate: &[u8]) -> Option<Identity> {
         find_uri(certificate, Identity::parse)
     }
@@ -80,12 +79,12 @@ fn find_uri<T>(certificate: &[u8], parse: impl Fn(&str) -> Option<T>) -> Option<
     None
 }
 
-/// The extension with a certificate's alternative names (RFC 5280, 4.2.1.6), and the tags of what is read of it.
+/// The OID of the subject alternative name extension (RFC 5280, 4.2.1.6). The DER tags read from it follow.
 const ALTERNATIVE_NAMES: &str = "2.5.29.17";
 const SEQUENCE: u8 = 0x30;
 const URI: u8 = 0x86;
 
-/// The first element of a text in DER: its tag, its value, and what follows it.
+/// Splits off the first DER element, and returns its tag, its value and the remaining bytes.
 fn element(der: &[u8]) -> Option<(u8, &[u8], &[u8])> {
     let (tag, rest) = der.split_first()?;
     let (first, rest) = rest.split_first()?;
@@ -95,7 +94,7 @@ fn element(der: &[u8]) -> Option<(u8, &[u8], &[u8])> {
             let (bytes, rest) = rest.split_at_checked(usize::from(first & 0x7f))?;
             (bytes.iter().fold(0, |length, byte| length << 8 | usize::from(*byte)), rest)
         }
-        // Nobody's names are so long.
+        // No real list of names is this long.
         _ => return None,
     };
     let (value, rest) = rest.split_at_checked(length)?;

@@ -9,10 +9,10 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Code, Response, Status, Streaming};
 
-/// A node that does not know the call is not asked again for so long. Then it may have been upgraded.
+/// How long a node that lacks the streaming call is not asked again. After that it may have been upgraded.
 const EARLIER_VERSION_FOR: Duration = Duration::from_secs(60);
 
-/// The call to one node, between two requests.
+/// A persistent streaming call to one node, reused for one request after another.
 ///
 /// The node must answer the first request of a call, and may end the call without an error only between two requests.
 #[derive(Debug)]
@@ -21,17 +21,17 @@ pub struct KeptCall<Q, A>(Mutex<Kept<Q, A>>);
 #[derive(Debug)]
 enum Kept<Q, A> {
     Nothing,
-    /// Every request on it has been answered. It is taken while it is in use, and is not put back when its answer is given up.
+    /// An idle open call with no unanswered request. It is taken while in use, and not put back if its answer is abandoned.
     Open(Box<OpenCall<Q, A>>),
     EarlierVersion {
         until: Instant,
     },
 }
 
-/// A call that is in use. It ends unless it is given to [`KeptCall::keep`].
+/// A streaming call that is in use. It ends unless it is returned with [`KeptCall::keep`].
 #[derive(Debug)]
 pub struct OpenCall<Q, A> {
-    /// Holds one request at most.
+    /// The call's request channel, which holds at most one request.
     requests: mpsc::UnboundedSender<Q>,
     replies: Streaming<A>,
 }
@@ -43,7 +43,8 @@ impl<Q, A> Default for KeptCall<Q, A> {
 }
 
 impl<Q: Clone, A> KeptCall<Q, A> {
-    /// The answer to a request. `None` when the node is of a version without this call, and so has not handled the request.
+    /// Sends a request over the persistent call and returns the answer. `None` if the node's version lacks this call, and so has not
+    /// handled the request.
     pub async fn ask<F>(&self, request: &Q, open: impl FnOnce(UnboundedReceiverStream<Q>) -> F) -> Result<Option<A>, Status>
     where
         F: Future<Output = Result<Response<Streaming<A>>, Status>>,
@@ -53,7 +54,7 @@ impl<Q: Clone, A> KeptCall<Q, A> {
         Ok(Some(answer))
     }
 
-    /// Like [`KeptCall::ask`], for an answer of several messages: the first one, and the call on which the others follow.
+    /// Sends a request whose answer has several messages. Returns the first message and the call on which the others follow.
     pub async fn ask_in_parts<F>(
         &self,
         request: &Q,
@@ -65,7 +66,7 @@ impl<Q: Clone, A> KeptCall<Q, A> {
         let kept = std::mem::replace(&mut *self.0.lock(), Kept::Nothing);
         match kept {
             Kept::Open(mut call) => {
-                // A call that broke while it was idle gets no request, so that the caller need not fear an effect of it.
+                // Do not send on a call that broke while idle, so that the caller need not fear that the request took effect.
                 let is_sent = call.replies.message().now_or_never().is_none() && call.requests.send(request.clone()).is_ok();
                 if is_sent && let Some(answer) = call.replies.message().await? {
                     return Ok(Some((answer, call)));
@@ -81,7 +82,7 @@ impl<Q: Clone, A> KeptCall<Q, A> {
         requests.send(request.clone()).map_err(|_| ended())?;
         let mut call = match Box::pin(open(UnboundedReceiverStream::new(sent))).await {
             Ok(replies) => Box::new(OpenCall { requests, replies: replies.into_inner() }),
-            // Where nodes have certificates, a call that is not known is not allowed.
+            // With certificates, a node rejects an unknown call as not permitted.
             Err(status) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => {
                 *self.0.lock() = Kept::EarlierVersion { until: clock::now() + EARLIER_VERSION_FOR };
                 return Ok(None);
@@ -91,14 +92,14 @@ impl<Q: Clone, A> KeptCall<Q, A> {
         Ok(Some((call.next_part().await?, call)))
     }
 
-    /// Keeps a call whose last answer has been read to its end.
+    /// Returns a call for reuse, after its last answer has been read completely.
     pub fn keep(&self, call: Box<OpenCall<Q, A>>) {
         *self.0.lock() = Kept::Open(call);
     }
 }
 
 impl<Q, A> OpenCall<Q, A> {
-    /// The next message of the answer.
+    /// Receives the next message of the current answer.
     pub async fn next_part(&mut self) -> Result<A, Status> {
         self.replies.message().await?.ok_or_else(ended)
     }

@@ -1,11 +1,11 @@
-//! How nodes reach each other, and know each other: connections of gRPC, encrypted and by certificates on both sides where the operator gives them.
+//! Connections between nodes: gRPC, with mutual TLS if the operator provides certificates.
 //!
-//! A certificate says in an alternative name of URI form what its owner is: `quire://CLUSTER/storage/2`, `quire://CLUSTER/compute` or
-//! `quire://CLUSTER/admin`. Whoever signs them is trusted with that, so it is an authority for this purpose alone. Addresses are not looked at: they
-//! change, and a storage node is as good as another.
+//! A certificate states its owner's role in a URI alternative name: `quire://CLUSTER/storage/2`, `quire://CLUSTER/compute` or
+//! `quire://CLUSTER/admin`. The signer is trusted with that, so the authority should serve this purpose alone. Addresses are not checked:
+//! they change, and any storage node is as good as another.
 //!
-//! [`dial`] makes connections, [`incoming`] takes them, and [`Guard`] asks for each call whether its caller may make it. Without a [`Trust`]
-//! everything is in clear and everybody may call everything.
+//! [`dial`] makes connections, [`incoming`] accepts them, and [`Guard`] authorizes each call. Without a [`Trust`], nothing is encrypted and
+//! every call is allowed.
 #![forbid(unsafe_code)]
 
 mod identity;

@@ -20,22 +20,22 @@ use tonic::transport::server::{Connected, TcpIncoming};
 use crate::trust::{SESSION, is_tls_error};
 use crate::{Identity, Role, Trust, unencrypted};
 
-/// A handshake takes two round trips; who takes so long is gone, or means no good.
+/// The timeout of a TLS handshake, which normally takes two round trips.
 const HANDSHAKE: Duration = Duration::from_secs(10);
-/// Handshakes that are done and wait to be served.
+/// The number of established connections that may wait to be served.
 const WAITING_MAX: usize = 64;
-/// After an accept that failed, for want of file descriptors for instance.
+/// The pause after a failed accept, such as when file descriptors run out.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// A connection that somebody has made.
+/// An accepted connection from another node.
 pub enum Connection {
-    /// In clear.
+    /// An unencrypted connection.
     Plain(TcpStream),
-    /// Encrypted, and whose it is.
+    /// A TLS connection, with the identity in the caller's certificate.
     Encrypted(Box<TlsStream<TcpStream>>, Identity),
 }
 
-/// Who is at the other end, as far as that is known.
+/// The identity and address of a connection's other end, where known.
 #[derive(Clone, Debug)]
 pub struct Caller {
     pub(crate) identity: Option<Identity>,
@@ -43,14 +43,14 @@ pub struct Caller {
 }
 
 impl Caller {
-    /// Where the call comes from.
+    /// Returns the caller's socket address.
     pub fn address(&self) -> Option<SocketAddr> {
         self.address
     }
 }
 
 impl Connection {
-    /// On a peer port: whether the connection carries a client's session instead of calls. An error for a node that is no compute node.
+    /// Whether a connection to a peer port carries a client's session instead of gRPC calls. Fails if the caller is not a compute node.
     pub async fn carries_session(&self) -> io::Result<bool> {
         match self {
             Connection::Plain(stream) => Ok(!unencrypted::is_unencrypted(stream).await?),
@@ -60,7 +60,8 @@ impl Connection {
     }
 }
 
-/// Connections as they come. With a [`Trust`], only those of the same cluster; each shakes hands in a task of its own.
+/// Returns the stream of accepted connections. With a [`Trust`], only nodes of the same cluster are accepted, and each handshake runs in
+/// its own task.
 pub fn incoming(listener: TcpListener, trust: Option<Arc<Trust>>) -> Pin<Box<dyn Stream<Item = io::Result<Connection>> + Send>> {
     let Some(trust) = trust else {
         let plain = TcpIncoming::from(listener).with_nodelay(Some(true));
@@ -78,7 +79,7 @@ pub fn incoming(listener: TcpListener, trust: Option<Arc<Trust>>) -> Pin<Box<dyn
                     let (trust, accepted) = (trust.clone(), accepted.clone());
                     task::spawn("storage handshake", async move {
                         match clock::timeout(HANDSHAKE, shake(stream, &trust)).await {
-                            // The server has stopped otherwise.
+                            // Sending fails only if the server has stopped.
                             Ok(Ok(connection)) => drop(accepted.send(Ok(connection)).await),
                             Ok(Err(error)) if is_refusal(&error) && trust.may_tell() => {
                                 tracing::info!(%peer, %error, "a node was not let in")
@@ -121,7 +122,7 @@ fn refusal(reason: String) -> io::Error {
     io::Error::new(io::ErrorKind::PermissionDenied, reason)
 }
 
-/// False if the connection only broke, as that of a dying node or of a port probe does.
+/// Whether a handshake error is a rejection, as opposed to a broken connection from a dying node or a port probe.
 fn is_refusal(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::PermissionDenied || is_tls_error(error)
 }

@@ -20,14 +20,14 @@ use x509_certificate::X509Certificate;
 
 use crate::{Identity, Role};
 
-/// Between two lines in the log about who was not accepted.
+/// The minimum interval between log lines about rejected certificates.
 const TELL_EVERY: Duration = Duration::from_secs(10);
-/// The protocol over TLS, by its name in the handshake.
+/// The ALPN name of HTTP/2.
 const HTTP2: &[u8] = b"h2";
-/// The protocol of a session that a proxy relays.
+/// The ALPN name of a client session that a proxy relays.
 pub(crate) const SESSION: &[u8] = b"quire-session";
 
-/// What a connection is made for.
+/// The purpose of an outgoing connection: calls to storage, calls to a peer, or a relayed session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
     Storage,
@@ -35,32 +35,32 @@ pub(crate) enum Purpose {
     Session,
 }
 
-/// Files in PEM that a node shows who it is with, and that it knows others by.
+/// The paths of the PEM files with which a node authenticates itself and others.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TrustFiles {
-    /// The authority that signs the nodes' certificates.
+    /// The certificate of the authority that signs the nodes' certificates.
     pub authority: PathBuf,
     /// The node's own certificate.
     pub certificate: PathBuf,
-    /// Its key.
+    /// The node's private key.
     pub key: PathBuf,
 }
 
-/// What is wrong with them.
+/// An error in a node's certificate, key or authority.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct TrustError(String);
 
-/// By what a node knows others. The files are read for each new connection, so that a certificate can be replaced while nodes run: new ones that are
-/// no good leave the old in force.
+/// A node's TLS credentials and trusted authority. The files are reread for each new connection, so that a certificate can be replaced
+/// while the node runs; invalid new files leave the old ones in force.
 pub struct Trust {
     files: TrustFiles,
     current: Mutex<(Contents, Arc<Configs>)>,
-    /// When the log last had that somebody was not accepted.
+    /// When a rejected certificate was last logged.
     told: Mutex<Option<Instant>>,
 }
 
-/// Nothing of a key belongs into a log.
+/// Omits the private key, which must not reach a log.
 impl fmt::Debug for Trust {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Trust").field("files", &self.files).finish_non_exhaustive()
@@ -69,25 +69,25 @@ impl fmt::Debug for Trust {
 
 type Contents = [Vec<u8>; 3];
 
-/// What a handshake needs, of either side.
+/// The server and client TLS configurations built from a node's certificate files.
 pub(crate) struct Configs {
     pub(crate) server: Arc<ServerConfig>,
-    /// By [`Purpose`].
+    /// The client TLS configurations, indexed by [`Purpose`].
     pub(crate) clients: [Arc<ClientConfig>; 3],
     pub(crate) own: Identity,
-    /// When the first certificate of the node's chain expires, as time since 1970.
+    /// The earliest expiry in the node's certificate chain, as time since 1970.
     expires: Duration,
 }
 
 impl Trust {
-    /// Reads the files.
+    /// Reads and validates a node's certificate, key and authority.
     pub fn open(files: TrustFiles) -> Result<Arc<Trust>, TrustError> {
         let contents = read(&files).map_err(TrustError)?;
         let configs = configs(&contents).map_err(TrustError)?;
         Ok(Arc::new(Trust { files, current: Mutex::new((contents, Arc::new(configs))), told: Mutex::default() }))
     }
 
-    /// Who the node is.
+    /// Returns the identity in this node's own certificate.
     pub fn identity(&self) -> Identity {
         self.current.lock().1.own.clone()
     }
@@ -97,7 +97,7 @@ impl Trust {
         self.configs().await.expires
     }
 
-    /// Whether to say that somebody was not accepted. Nodes try again many times a second: one line in ten seconds says it.
+    /// Whether a rejected certificate may be logged now. Nodes retry many times a second, so this allows one line in ten seconds.
     pub(crate) fn may_tell(&self) -> bool {
         let (now, mut told) = (clock::now(), self.told.lock());
         let is_due = told.is_none_or(|before| now.duration_since(before) >= TELL_EVERY);
@@ -158,7 +158,7 @@ fn configs([authority, certificate, key]: &Contents) -> Result<Configs, String> 
     Ok(Configs { server: Arc::new(server), clients, own, expires })
 }
 
-/// When the first certificate of a chain expires; an error if that has passed. Handshakes do not check the dates of an authority.
+/// Returns the earliest expiry in a certificate chain, or an error if it has passed. Handshakes do not check an authority's dates.
 fn expiry(chain: &[CertificateDer<'_>]) -> Result<Duration, String> {
     let ends: Result<Vec<_>, _> =
         chain.iter().map(|der| X509Certificate::from_der(der).map(|parsed| parsed.validity_not_after())).collect();
@@ -198,13 +198,13 @@ fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
     if certificates.is_empty() { Err("there is none in PEM".into()) } else { Ok(certificates) }
 }
 
-/// The one place here that says whose cryptography it is.
+/// Returns the cryptography provider for all TLS between nodes.
 #[allow(deprecated, reason = "later versions of rustls say so, since ring has no post-quantum key exchange")]
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(tokio_rustls::rustls::crypto::ring::default_provider())
 }
 
-/// Takes the nodes of the same cluster that serve the purpose, whatever their addresses.
+/// A certificate verifier that accepts nodes of the same cluster with the role that the purpose needs, regardless of their addresses.
 #[derive(Debug)]
 struct HasRole {
     roots: Arc<RootCertStore>,

@@ -12,10 +12,10 @@ const ADVICE: &str = "this storage node requires a certificate: give --node-ca, 
 
 /// The first bytes of an HTTP/2 client.
 const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-/// No more is read from such a client: HTTP/2's first window for data, and as much again for its other frames.
+/// The maximum bytes read from a client without TLS: HTTP/2's initial data window, and as much again for its other frames.
 const READ_BYTES_MAX: u64 = 128 << 10;
 
-/// Types and flags of frames.
+/// The HTTP/2 frame type HEADERS. Other frame types and flags follow.
 const HEADERS: u8 = 1;
 const SETTINGS: u8 = 4;
 const GOAWAY: u8 = 7;

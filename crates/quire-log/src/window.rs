@@ -1,36 +1,37 @@
-//! What recent commits claimed or locked: unique keys, and rows.
+//! The window of unique keys that recent commits claimed and rows that they locked.
 
 use std::collections::{HashMap, VecDeque};
 use std::hash::Hash;
 
 use quire_types::{KeyAssert, Lsn, RowId, TableId};
 
-/// (table, ordinal of the constraint, hash of the key).
+/// A claimed unique key, as (table, constraint ordinal, key hash).
 pub(crate) type Key = (TableId, u32, u64);
-/// (table, row, whether it was locked FOR SHARE only).
+/// A row lock, as (table, row, whether the lock is only FOR SHARE).
 pub(crate) type Lock = (TableId, RowId, bool);
 
-/// In the ordinal of a claim that a foreign key made: it leaves the key as it is, so claims of this kind do not exclude each other.
+/// The flag in a claim's constraint ordinal that marks a foreign key's reference. Such claims leave the key unchanged, so they do not
+/// conflict with each other.
 const READ: u32 = 1 << 31;
 
-/// The claim of one who inserts or deletes the key.
+/// Returns the claim of a transaction that inserts or deletes the key.
 pub(crate) fn claim(table: TableId, key: &KeyAssert) -> Key {
     (table, key.constraint & !READ, key.hash)
 }
 
-/// The claim of one whose foreign key points at the key.
+/// Returns the claim of a transaction whose foreign key references the key.
 pub(crate) fn read_claim(table: TableId, key: &KeyAssert) -> Key {
     (table, key.constraint | READ, key.hash)
 }
 
-/// Claims remembered. A snapshot that is older than what they cover gets 40001; at ten thousand inserts a second that is after 100 s.
+/// The number of claims retained. An older snapshot fails with 40001; at ten thousand inserts a second that is after 100 s.
 pub(crate) const CLAIMS_MAX: usize = 1_000_000;
 
-/// What was claimed when, for as many of the latest claims as [`CLAIMS_MAX`].
+/// The LSN at which each key was last claimed, for the latest [`CLAIMS_MAX`] claims.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Window<K: Eq + Hash> {
     claimed: HashMap<K, Lsn>,
-    /// Claims in log order, for forgetting.
+    /// The claims in log order, for eviction.
     order: VecDeque<(Lsn, Vec<K>)>,
     count: usize,
     floor: Lsn,
@@ -47,14 +48,14 @@ impl<K: Eq + Hash> Window<K> {
         Window { claimed: HashMap::new(), order: VecDeque::new(), count: 0, floor }
     }
 
-    /// Claims at or before this LSN have been forgotten.
+    /// Returns the LSN up to which claims have been evicted.
     pub(crate) fn floor(&self) -> Lsn {
         self.floor
     }
 }
 
 impl<K: Copy + Eq + Hash> Window<K> {
-    /// When it was last claimed, as far as is remembered.
+    /// Returns the LSN at which a key was last claimed, if that claim is still retained.
     pub(crate) fn claimed_at(&self, claim: &K) -> Option<Lsn> {
         self.claimed.get(claim).copied()
     }
@@ -64,7 +65,7 @@ impl<K: Copy + Eq + Hash> Window<K> {
         self.order.iter().map(|(lsn, claims)| (*lsn, claims.as_slice()))
     }
 
-    /// Remembers claims; the LSN through which older ones were forgotten for it, if any.
+    /// Records a commit's claims. Returns the LSN up to which older claims were evicted, if any were.
     pub(crate) fn claim(&mut self, lsn: Lsn, claims: Vec<K>) -> Option<Lsn> {
         assert!(self.order.back().is_none_or(|(last, _)| *last < lsn), "claims come in log order");
         self.count += claims.len();

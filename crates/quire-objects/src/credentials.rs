@@ -12,7 +12,7 @@ use object_store::aws::AwsCredential;
 use parking_lot::Mutex;
 use quire_kit::clock::{self, Instant};
 
-/// A request reads the file again if the last read is this old: old keys may be revoked seconds after the file has changed.
+/// The age at which a request rereads the credentials file. Old keys may be revoked seconds after the file changes.
 const READ_EVERY: Duration = Duration::from_secs(1);
 /// Variables that name other credentials. They take precedence over the file.
 const OTHER_CREDENTIALS: [&str; 5] = [
@@ -23,7 +23,7 @@ const OTHER_CREDENTIALS: [&str; 5] = [
     "AWS_CONTAINER_CREDENTIALS_FULL_URI",
 ];
 
-/// Environment variables without the empty ones. A template leaves `AWS_ACCESS_KEY_ID=` empty, and that is no key.
+/// The process's non-empty environment variables. A template may leave `AWS_ACCESS_KEY_ID=` empty, which is not a key.
 pub(crate) struct Environment(pub(crate) BTreeMap<String, String>);
 
 impl Environment {
@@ -114,7 +114,7 @@ fn read(path: &Path, profile: &str) -> Result<AwsCredential, String> {
     keys.map_err(|error| format!("{} (AWS_SHARED_CREDENTIALS_FILE): {error}", path.display()))
 }
 
-/// An error never quotes the text, which is secret.
+/// Parses one profile's keys from an AWS credentials file. Errors never quote the text, which is secret.
 fn keys_of_profile(text: &str, profile: &str) -> Result<AwsCredential, String> {
     let (mut section, mut values) = ("", BTreeMap::new());
     for line in text.lines().map(str::trim) {

@@ -7,36 +7,32 @@ use std::io;
 pub enum ObjectError {
     /// There is no object with this key.
     #[error("object {key} does not exist")]
-    NotFound {
-        /// The key.
-        key: String,
-    },
-    /// The object is shorter than asked for: it is not the one that was written.
+    NotFound { key: String },
+    /// The object is shorter than the requested range, so it is not the object that was written.
     #[error("object {key} has {length} bytes, and bytes up to {end} were asked for")]
     TooShort {
-        /// The key.
         key: String,
-        /// Its length.
+        /// The object's actual size.
         length: u64,
-        /// One past the last byte asked for.
+        /// The exclusive end of the requested range.
         end: u64,
     },
-    /// No room left: a disk, a quota.
+    /// The object store is out of disk space or quota.
     #[error("the object store is full: {reason}")]
     Full {
-        /// What it said.
+        /// The store's error message.
         reason: String,
     },
-    /// Credentials or permissions do not suffice; a person must act.
+    /// The credentials or permissions are insufficient, and an operator must act.
     #[error("the object store denies access: {reason}")]
     Denied {
-        /// What it said.
+        /// The store's error message.
         reason: String,
     },
-    /// Trouble that may pass; retries were made where they help.
+    /// The object store failed in a way that may be temporary. Useful retries have already been made.
     #[error("the object store is unavailable: {reason}")]
     Unavailable {
-        /// What it said.
+        /// The store's error message.
         reason: String,
     },
     /// The URL names no object store.
@@ -44,19 +40,18 @@ pub enum ObjectError {
     BadUrl {
         /// The URL, without secrets.
         url: String,
-        /// Why.
         reason: String,
     },
-    /// Not a key: empty, or a part of it is empty, or begins with a dot.
+    /// The object key is invalid: it or one of its components is empty, or a component begins with a dot.
     #[error("{key:?} is no object key")]
     BadKey {
-        /// What was given.
+        /// The invalid key.
         key: String,
     },
 }
 
 impl ObjectError {
-    /// What an error of the local file system means for `key`.
+    /// Converts a file system error for `key` to an object store error.
     pub(crate) fn of_io(key: &str, error: &io::Error) -> ObjectError {
         let reason = format!("{key}: {error}");
         match error.kind() {
@@ -67,7 +62,7 @@ impl ObjectError {
         }
     }
 
-    /// What an error of the `object_store` crate means for `key`.
+    /// Converts an error of the `object_store` crate for `key`.
     pub(crate) fn of_store(key: &str, error: &object_store::Error) -> ObjectError {
         use object_store::Error;
         let reason = error.to_string();
@@ -81,7 +76,8 @@ impl ObjectError {
     }
 }
 
-/// S3 servers on a disk of their own say so with these codes; the crate keeps only the text.
+/// Whether an error text has one of the codes by which self-hosted S3 servers report being full. The `object_store` crate keeps only the
+/// text.
 fn is_full(reason: &str) -> bool {
     ["XMinioStorageFull", "QuotaExceeded", "507 Insufficient Storage"].iter().any(|code| reason.contains(code))
 }

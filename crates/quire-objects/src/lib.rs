@@ -1,11 +1,10 @@
-//! The object tier: immutable objects under keys, in a local directory or a bucket.
+//! The object store: immutable objects under keys, in a local directory or a bucket.
 //!
-//! Objects are put only if absent and never changed: whoever reads a key reads the same bytes for ever, or learns that
-//! there is no such object. A put that returned is durable (in a local directory, file and directory entries are
-//! fsynced). Nothing is known here of what objects mean.
+//! Objects are put only if absent and never changed, so a key always yields the same bytes or no object. A put that has returned is durable
+//! (in a local directory, the file and the directory entries are fsynced). This crate knows nothing of what objects mean.
 //!
-//! How data goes through it: [`Objects`] checks the key, waits for one of a bounded number of requests, and asks either
-//! `local` (own code: the `object_store` crate does not fsync) or the `object_store` crate, which signs and retries.
+//! Data flow: [`Objects`] checks the key, waits for one of a bounded number of request slots, and calls either `local` (our own code, since
+//! the `object_store` crate does not fsync) or the `object_store` crate, which signs and retries.
 #![forbid(unsafe_code)]
 
 mod error;

@@ -97,7 +97,7 @@ impl Local {
         read.await?.map_err(|length| ObjectError::TooShort { key: key.to_string(), length, end })
     }
 
-    /// Gives the result of the work, and the bytes that it has read.
+    /// Runs `work` on an opened object on a blocking thread. Returns the result and the number of bytes read.
     pub(crate) async fn read_with<T: Send + 'static>(
         &self,
         key: &str,
@@ -110,7 +110,8 @@ impl Local {
         .await
     }
 
-    /// Likewise on this thread, from the operating system's cache.
+    /// Runs `work` on this thread, reading only from the operating system's page cache. Returns the result and the bytes read, or `None` on
+    /// a miss.
     pub(crate) fn read_cached<T>(&self, key: &str, work: impl FnOnce(&mut OpenObject) -> Option<T>) -> Option<(T, u64)> {
         if self.always_waits.load(Ordering::Relaxed) {
             return None;
@@ -185,7 +186,7 @@ fn write_new(path: &Path, bytes: &[u8]) -> io::Result<()> {
     file.sync_all()
 }
 
-/// Makes a directory and those above it; each new name is durable in the directory that holds it.
+/// Creates a directory and its parents, and fsyncs each new directory entry.
 fn make_directories(path: &Path) -> io::Result<()> {
     if path.is_dir() {
         return Ok(());
@@ -205,7 +206,7 @@ fn sync_directory(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
-/// Removes what processes that died left behind; what cannot be removed does no harm but the room it takes.
+/// Removes the unfinished files of dead processes. A file that cannot be removed only wastes space.
 fn remove_abandoned(new: &Path) {
     let now = clock::wall();
     for entry in fs::read_dir(new).into_iter().flatten().flatten() {
@@ -250,7 +251,7 @@ fn modified(metadata: &fs::Metadata) -> Duration {
     metadata.modified().ok().and_then(|t| t.duration_since(UNIX_EPOCH).ok()).unwrap_or_default()
 }
 
-/// `%20` and the like; `None` when that is not UTF-8 or not two hex digits.
+/// Decodes percent escapes such as `%20`; `None` if an escape is malformed or the result is not UTF-8.
 fn percent_decoded(path: &str) -> Option<String> {
     let mut bytes = Vec::with_capacity(path.len());
     let mut rest = path.as_bytes();

@@ -16,32 +16,31 @@ use crate::open_object::OpenObject;
 use crate::remote::Remote;
 use crate::write_lock::WriteLock;
 
-/// Requests at once: an object store answers a hundred as fast as one, and sockets are not free.
+/// The maximum number of concurrent object store requests. A store answers a hundred as fast as one, but sockets are limited.
 const REQUESTS_MAX: usize = 128;
-/// Range reads of one call at once.
+/// The number of concurrent range reads within one call.
 const RANGES_AT_ONCE: usize = 8;
-/// Deletes are tried again many times a minute, and one warning says enough.
+/// The minimum interval between warnings about failed deletes, which are retried many times a minute.
 const DELETE_WARNING_EVERY: Duration = Duration::from_secs(60);
-/// The object that is put twice to see whether the second put is refused.
+/// The key of the probe object that is put twice to test whether the store honours put-if-absent.
 const PROBE_KEY: &str = "quire/put-if-absent";
 
-/// What became of a put.
+/// The result of a put-if-absent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PutOutcome {
     /// The object was written and is durable.
     Written,
-    /// An object with this key was there already and is durable; it was left as it is. Its bytes may be others.
+    /// A durable object with this key already existed and was left unchanged. Its content may differ.
     Existed,
 }
 
-/// What is known of an object without reading it.
+/// An object's key, size and modification time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ObjectInfo {
-    /// Its key.
     pub key: String,
-    /// Its length.
+    /// The object's size.
     pub bytes: u64,
-    /// When it was written, as time since 1970-01-01 UTC by the store's clock.
+    /// When the object was written, as time since 1970-01-01 UTC by the store's clock.
     pub modified: Duration,
 }
 
@@ -71,12 +70,12 @@ impl Objects {
         Objects::with(url, Local::open)
     }
 
-    /// The same for a store that is there already: a directory is not made.
+    /// Opens an object store like [`Objects::open`], but requires a local directory to exist already.
     pub fn open_existing(url: &str) -> Result<Objects, ObjectError> {
         Objects::with(url, Local::open_existing)
     }
 
-    /// The same for a store that may be away at the moment: a directory is looked at no more than a bucket is.
+    /// Opens an object store without accessing it, for a store that may be unavailable at the moment.
     pub fn open_unseen(url: &str) -> Result<Objects, ObjectError> {
         Objects::with(url, Local::open_unseen)
     }
@@ -100,7 +99,7 @@ impl Objects {
         })
     }
 
-    /// Objects in a bucket that a test or a simulation has made.
+    /// Wraps a bucket that a test or a simulation has created.
     pub(crate) fn over(store: Arc<dyn object_store::ObjectStore>) -> Objects {
         let backend = Backend::Remote(Remote::over(store));
         Objects {
@@ -112,12 +111,12 @@ impl Objects {
         }
     }
 
-    /// The same store, in which puts and deletes fail while the lock is closed.
+    /// Returns a handle to the same store on which puts and deletes fail while the lock is closed.
     pub fn behind(&self, write_lock: WriteLock) -> Objects {
         Objects { write_lock, ..self.clone() }
     }
 
-    /// Where the objects are, without secrets.
+    /// Returns the store's URL without secrets.
     pub fn url(&self) -> &str {
         &self.url
     }
@@ -141,8 +140,8 @@ impl Objects {
         Ok(outcome)
     }
 
-    /// Writes an object that nobody else writes: false when one with other bytes has this key. It may have been written although the answer to
-    /// that was lost, so what is there is compared.
+    /// Writes an object idempotently. Returns false if the key exists with different bytes. Compares the content, since an earlier attempt
+    /// may have succeeded with its reply lost.
     pub async fn put(&self, key: &str, bytes: Bytes) -> Result<bool, ObjectError> {
         match self.put_if_absent(key, bytes.clone()).await {
             Ok(PutOutcome::Written) => Ok(true),
@@ -155,7 +154,7 @@ impl Objects {
         }
     }
 
-    /// Whether an object is there with these bytes and no others.
+    /// Whether an object exists with exactly these bytes.
     pub async fn holds(&self, key: &str, bytes: &Bytes) -> Result<bool, ObjectError> {
         let length = bytes.len() as u64;
         match self.head(key).await {
@@ -165,7 +164,7 @@ impl Objects {
         }
     }
 
-    /// Whether the store leaves an object as it is when it is put again, as everything here relies on. To ask it leaves a small object there.
+    /// Tests whether the store honours put-if-absent, which Quire relies on. Leaves a small probe object in the store.
     pub async fn puts_only_if_absent(&self) -> Result<bool, ObjectError> {
         let probe = || self.put_if_absent(PROBE_KEY, Bytes::from_static(b"objects are put only if absent\n"));
         match &self.backend {
@@ -216,7 +215,7 @@ impl Objects {
         Ok(read)
     }
 
-    /// Runs work that reads an object of a directory as it goes, on a thread that may block. `None` if the store is a bucket.
+    /// Runs `work` with direct read access to an object of a local directory, on a blocking thread. `None` if the store is a bucket.
     pub async fn read_with<T: Send + 'static>(
         &self,
         key: &str,
@@ -229,8 +228,8 @@ impl Objects {
         Ok(Some(result))
     }
 
-    /// Runs short work on this thread, which saves the time to wake another one. Its reads fail unless the operating system has the bytes
-    /// in memory. After `None`, [`Objects::read_with`] reads the object or tells what is wrong.
+    /// Runs short `work` on an object on this thread, to avoid waking another. Reads fail unless the bytes are in the operating system's
+    /// cache. After `None`, use [`Objects::read_with`] to get the data or the error.
     pub fn read_cached<T>(&self, key: &str, work: impl FnOnce(&mut OpenObject) -> Option<T>) -> Option<T> {
         check_key(key).ok()?;
         let Backend::Local(local) = &self.backend else { return None };
@@ -240,7 +239,7 @@ impl Objects {
         Some(result)
     }
 
-    /// The length and time of an object.
+    /// Returns an object's size and modification time.
     pub async fn head(&self, key: &str) -> Result<ObjectInfo, ObjectError> {
         check_key(key)?;
         self.request("head", async {
@@ -252,7 +251,7 @@ impl Objects {
         .await
     }
 
-    /// Removes an object; fine when there is none.
+    /// Deletes an object. Succeeds if the object does not exist.
     pub async fn delete(&self, key: &str) -> Result<(), ObjectError> {
         check_key(key)?;
         self.write_lock.check()?;
@@ -266,7 +265,8 @@ impl Objects {
         .inspect_err(|error| self.warn_of_failed_delete(key, error))
     }
 
-    /// No statement fails when deletes do, so without a warning the store would fill up unnoticed.
+    /// Logs a rate-limited warning about a failed delete. No statement fails when deletes do, so the store would otherwise fill up
+    /// unnoticed.
     fn warn_of_failed_delete(&self, key: &str, error: &ObjectError) {
         let mut warned = self.delete_warned.lock();
         if warned.is_none_or(|at| clock::since(at) >= DELETE_WARNING_EVERY) {
@@ -275,13 +275,13 @@ impl Objects {
         }
     }
 
-    /// The objects whose keys begin with `prefix`, whole parts of it (`segments/12` does not find `segments/123/…`), by key.
-    /// An empty prefix lists everything.
+    /// Lists the objects under `prefix`, sorted by key. The prefix matches whole path components (`segments/12` does not find
+    /// `segments/123/…`); an empty prefix lists everything.
     pub async fn list(&self, prefix: &str) -> Result<Vec<ObjectInfo>, ObjectError> {
         self.list_after(prefix, None).await
     }
 
-    /// Like [`Objects::list`], but only the keys that sort after a given one.
+    /// Lists the objects under `prefix` whose keys sort after `after`.
     pub async fn list_after(&self, prefix: &str, after: Option<&str>) -> Result<Vec<ObjectInfo>, ObjectError> {
         let prefix = prefix.trim_end_matches('/');
         if !prefix.is_empty() {
@@ -315,14 +315,14 @@ impl Objects {
     }
 }
 
-/// What one request reads: a range in which some of those wanted lie, by their positions.
+/// One coalesced range request, with the indexes of the wanted ranges that it covers.
 #[derive(Debug, PartialEq, Eq)]
 struct Request {
     range: Range<u64>,
     parts: Vec<usize>,
 }
 
-/// The requests by which all of `ranges` are had, ascending; those at most `gap_max` apart are one. Empty ranges need none.
+/// Coalesces byte ranges into ascending requests, joining ranges at most `gap_max` apart. Empty ranges are skipped.
 fn merge(ranges: &[Range<u64>], gap_max: u64) -> Vec<Request> {
     let mut sorted: Vec<_> = ranges.iter().enumerate().filter(|(_, range)| !range.is_empty()).collect();
     sorted.sort_by_key(|(_, range)| (range.start, range.end));
@@ -339,13 +339,13 @@ fn merge(ranges: &[Range<u64>], gap_max: u64) -> Vec<Request> {
     requests
 }
 
-/// Keys are relative paths of plain parts, so that none leaves the store's directory or meets its own files.
+/// Checks that a key is a relative path of plain components, so that it cannot leave the store's directory or hit the store's own files.
 fn check_key(key: &str) -> Result<(), ObjectError> {
     let plain = |part: &str| !part.is_empty() && !part.starts_with('.') && part.bytes().all(|b| b.is_ascii_graphic() && b != b'\\');
     if key.split('/').all(plain) { Ok(()) } else { Err(ObjectError::BadKey { key: key.to_string() }) }
 }
 
-/// `scheme://user:secret@host/path?query` without user, secret and query.
+/// Strips the user, password and query from a URL.
 fn without_secrets(url: &str) -> String {
     let (base, _query) = url.split_once('?').unwrap_or((url, ""));
     match base.split_once("://") {

@@ -8,11 +8,11 @@ use std::path::Path;
 
 use bytes::Bytes;
 
-/// An object of a directory.
+/// An open file of a local directory store, for reading byte ranges.
 pub struct OpenObject {
     file: File,
     may_wait: bool,
-    /// Ranges that will be read, until the disk is asked for them.
+    /// The ranges that will be read and have not been prefetched yet.
     announced: Vec<Range<u64>>,
     pub(crate) bytes_read: u64,
     /// Whether the file system has said that it cannot read without waiting.
@@ -20,12 +20,12 @@ pub struct OpenObject {
 }
 
 impl OpenObject {
-    /// For a thread that may block.
+    /// Opens an object's file for reads that may block.
     pub(crate) fn open(path: &Path) -> io::Result<OpenObject> {
         Ok(OpenObject { file: File::open(path)?, may_wait: true, announced: vec![], bytes_read: 0, has_refused: false })
     }
 
-    /// Opening and reading fail where they would have to wait for the disk.
+    /// Opens an object's file so that opening and reading fail instead of waiting for the disk.
     pub(crate) fn open_cached(path: &Path) -> io::Result<OpenObject> {
         Ok(OpenObject { file: cached::open(path)?, may_wait: false, announced: vec![], bytes_read: 0, has_refused: false })
     }
@@ -34,12 +34,12 @@ impl OpenObject {
         Ok(self.file.metadata()?.len())
     }
 
-    /// Names the ranges that will be read. If one of them is not in memory, the disk is asked for all at once.
+    /// Announces the ranges that will be read. If one of them is not cached, all are prefetched from disk at once.
     pub fn announce(&mut self, ranges: &[Range<u64>]) {
         self.announced = ranges.to_vec();
     }
 
-    /// Reads all of a range.
+    /// Reads a whole byte range of the object.
     pub fn read(&mut self, range: Range<u64>) -> io::Result<Bytes> {
         let mut bytes = vec![0; (range.end - range.start) as usize];
         let tries_cache = !self.may_wait || self.announced.len() > 1;

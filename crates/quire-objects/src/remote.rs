@@ -21,10 +21,10 @@ use crate::objects::{ObjectInfo, PutOutcome};
 use crate::s3_delete::S3Delete;
 use crate::timeouts::{Brought, Failure, POOLED_REQUEST_TIMEOUT, Way, first_answer, first_answer_to_put};
 
-/// Ranges this near are one request: 256 KiB cost 2 ms of a 1 Gbit/s link, a request costs 10 to 50.
+/// The largest gap between two ranges that are read in one request. 256 KiB cost 2 ms of a 1 Gbit/s link; a request costs 10 to 50 ms.
 pub(crate) const GAP_BYTES_MAX: u64 = 256 << 10;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// After the first failure. Callers have retries and deadlines of their own.
+/// How long a request is retried after its first failure. Callers have their own retries and deadlines.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(15);
 const RETRIES_MAX: usize = 6;
 const BACKOFF_FIRST: Duration = Duration::from_millis(50);
@@ -34,14 +34,14 @@ const BACKOFF_MAX: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug)]
 pub(crate) struct Remote {
     store: Arc<dyn ObjectStore>,
-    /// The same bucket, with a new connection for each request and without the HTTP client's time-out.
+    /// A client for the same bucket that opens a new connection for each request and has no HTTP timeout.
     over_new_connections: Arc<dyn ObjectStore>,
     s3_delete: Option<Arc<S3Delete>>,
     prefix: Path,
 }
 
 impl Remote {
-    /// `shown` is the URL without secrets, for errors.
+    /// Opens a bucket by URL. `shown` is the URL without secrets, for error messages.
     pub(crate) fn open(url: &str, shown: &str) -> Result<Remote, ObjectError> {
         let bad = |reason: String| ObjectError::BadUrl { url: shown.to_string(), reason };
         let (scheme, rest) = url.split_once("://").unwrap_or_default();
@@ -55,7 +55,7 @@ impl Remote {
         Remote::connect(scheme, url, prefix, &Environment::of_process(), POOLED_REQUEST_TIMEOUT).map_err(|error| bad(error.to_string()))
     }
 
-    /// `timeout` limits each request over a pooled connection.
+    /// Builds the S3, GCS or Azure clients for a bucket. `timeout` limits each request over a pooled connection.
     fn connect(scheme: &str, url: String, prefix: Path, environment: &Environment, timeout: Duration) -> Result<Remote, Box<dyn Error>> {
         let retry = RetryConfig {
             backoff: BackoffConfig { init_backoff: BACKOFF_FIRST, max_backoff: BACKOFF_MAX, base: 2. },
@@ -99,7 +99,7 @@ impl Remote {
         }
     }
 
-    /// A bucket to which there is one way.
+    /// Wraps an existing store client, which serves both pooled and new-connection requests.
     pub(crate) fn over(store: Arc<dyn ObjectStore>) -> Remote {
         Remote { store: store.clone(), over_new_connections: store, s3_delete: None, prefix: Path::default() }
     }
@@ -139,13 +139,13 @@ impl Remote {
         }
     }
 
-    /// The store's first answer to a conditional put, which is sent again while it hangs.
+    /// Sends a conditional put, repeating it while it hangs, and returns the store's first answer.
     async fn create(&self, key: &str, bytes: &Bytes) -> Result<Result<(), object_store::Error>, ObjectError> {
         let put = |way: Way| {
             let (store, path, bytes) = (self.store(way), self.path(key), bytes.clone());
             let put = async move {
                 match store.put_opts(&path, bytes.into(), PutOptions { mode: PutMode::Create, ..PutOptions::default() }).await {
-                    // That is an answer: another request need not be waited for.
+                    // This is a final answer, so no other attempt need be awaited.
                     Err(error @ (object_store::Error::AlreadyExists { .. } | object_store::Error::Precondition { .. })) => Ok(Err(error)),
                     other => other.map(|_| Ok(())),
                 }
@@ -159,7 +159,7 @@ impl Remote {
         }
     }
 
-    /// Reads `range` by one request, and gives the `parts` of it.
+    /// Reads `range` in one request, and returns the `parts` within it.
     pub(crate) async fn get_parts(&self, key: &str, range: Range<u64>, parts: &[Range<u64>]) -> Result<Vec<Bytes>, ObjectError> {
         match self.read_parts(key, range.clone(), parts).await {
             Ok(Filling { at, filled }) if at >= range.end => Ok(filled.into_iter().map(Bytes::from).collect()),
@@ -240,7 +240,8 @@ impl Remote {
     }
 }
 
-/// Parts of an object, filled as its bytes come: each is written once, and holds on to nothing else that came with it.
+/// Buffers for parts of an object, filled as the response streams in. Each byte is copied once, and no part retains other bytes of the
+/// response.
 struct Filling {
     at: u64,
     filled: Vec<Vec<u8>>,
@@ -263,12 +264,13 @@ impl Filling {
     }
 }
 
-/// The crate reports 409 as `AlreadyExists`, like a failed condition, and keeps the status only in the text.
+/// Whether an error is an HTTP 409. The `object_store` crate reports it as `AlreadyExists`, like a failed condition, with the status only
+/// in the text.
 fn is_conflict(error: &object_store::Error) -> bool {
     matches!(error, object_store::Error::AlreadyExists { source, .. } if source.to_string().contains("409 Conflict"))
 }
 
-/// Timeouts, and what the environment says of plain HTTP: given options replace those a builder read there.
+/// Builds the HTTP client options: timeouts, and the environment's `ALLOW_HTTP`, which explicit options would otherwise override.
 fn client_options(environment: &Environment, prefix: &str, timeout: Duration) -> ClientOptions {
     let allow_http = environment.get(&format!("{prefix}ALLOW_HTTP"));
     let allow_http = allow_http.is_some_and(|value| matches!(value.to_ascii_lowercase().as_str(), "1" | "true" | "yes" | "on"));

@@ -12,7 +12,7 @@ use object_store::{ClientOptions, ObjectStoreExt};
 
 use crate::error::ObjectError;
 
-/// S3 allows clocks to differ by this much.
+/// The validity of a signed delete URL, which equals the clock skew that S3 tolerates.
 const SIGNATURE_VALID_FOR: Duration = Duration::from_secs(15 * 60);
 
 #[derive(Debug)]
@@ -28,7 +28,8 @@ impl S3Delete {
         Ok(S3Delete { store, client: ReqwestConnector::default().connect(options)?, needs_plain_delete: AtomicBool::new(false) })
     }
 
-    /// Stores without `DeleteObjects` answer it with 400, 403, 404, 405 or 501, so any failure is followed by a `DeleteObject`.
+    /// Deletes an S3 object. Stores without `DeleteObjects` answer it with 400, 403, 404, 405 or 501, so any failure is followed by a plain
+    /// `DeleteObject`.
     pub(crate) async fn delete(&self, path: &Path) -> Result<(), ObjectError> {
         if !self.needs_plain_delete.load(Ordering::Relaxed) && self.store.delete(path).await.is_ok() {
             return Ok(());
@@ -39,7 +40,7 @@ impl S3Delete {
     }
 
     async fn delete_object(&self, path: &Path) -> Result<(), ObjectError> {
-        // No error has the URL, which is signed.
+        // Keep the signed URL out of errors.
         let reason = |cause: &dyn std::fmt::Display| format!("DELETE {path}: {cause}");
         let mut request = HttpRequest::new(HttpRequestBody::empty());
         *request.method_mut() = "DELETE".parse().expect("DELETE is a method of HTTP");

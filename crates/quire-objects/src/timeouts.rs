@@ -1,7 +1,7 @@
-//! Asking a store that may have hung.
+//! Hedged requests and timeouts for an object store that may have hung.
 //!
-//! A connection can die without a word: the other end vanished, or what lies between forgot it. Whatever was asked over it is never answered, however
-//! long the store has been back. So a request that brings nothing for a while gets company: the same one, over a connection of its own.
+//! A connection can die silently, because the other end vanished or a middlebox dropped it. A request on it is never answered, even after
+//! the store is back. So a request that receives nothing for a while is repeated over a new connection.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,26 +13,26 @@ use quire_types::TRANSFER_BYTES_PER_SECOND_MIN;
 
 use crate::error::ObjectError;
 
-/// Silence for so long is answered by a second request. Of an S3 that works, fewer than one answer in a thousand takes as long.
+/// The silence after which a request is repeated on a new connection. On a healthy S3, fewer than one answer in a thousand takes that long.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
-/// After this nothing more is asked.
+/// The time after which a silent request is no longer repeated and fails.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// The HTTP client ends a request over a pooled connection after this time, whatever its size.
 pub(crate) const POOLED_REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
-/// A larger transfer gets a new connection, and so a time-out that depends on its size.
+/// The largest transfer that uses a pooled connection. A larger one gets a new connection, and so a timeout that depends on its size.
 const POOLED_BYTES_MAX: u64 = 32 << 20;
 const _: () = assert!(POOLED_BYTES_MAX / TRANSFER_BYTES_PER_SECOND_MIN < POOLED_REQUEST_TIMEOUT.as_secs(), "a slow transfer ends in time");
 
-/// Over which connections a request goes.
+/// Whether a request uses a pooled connection or a new one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Way {
-    /// Those that are open.
+    /// A connection from the HTTP client's pool.
     Usual,
     /// A new connection. Only this module limits the time of such a request.
     New,
 }
 
-/// Bytes that a request has brought so far.
+/// A shared counter of the bytes that a request has received so far.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Brought(Arc<AtomicU64>);
 
@@ -42,10 +42,10 @@ impl Brought {
     }
 }
 
-/// Why there is no answer.
+/// The reason that an object store request got no answer.
 #[derive(Debug)]
 pub(crate) enum Failure {
-    /// What the store, or the way to it, said.
+    /// An error from the store or the network.
     Store(object_store::Error),
     /// The request was given up after this time.
     TimedOut(Duration),
@@ -63,7 +63,7 @@ impl Failure {
 struct Attempt<'a, T> {
     answer: BoxFuture<'a, Result<T, object_store::Error>>,
     brought: Brought,
-    /// Of what was brought, what had been when it was last looked at.
+    /// The number of bytes received at the last progress check.
     seen: u64,
 }
 
@@ -73,15 +73,15 @@ impl<'a, T> Attempt<'a, T> {
         Attempt { answer: ask(way, brought.clone()), brought, seen: 0 }
     }
 
-    /// Whether something has come since the last look.
+    /// Whether the attempt has received bytes since the last check.
     fn moves(&mut self) -> bool {
         let before = std::mem::replace(&mut self.seen, self.brought.0.load(Ordering::Relaxed));
         self.seen > before
     }
 }
 
-/// The first answer to a request that may be made several times. A store that is slow is asked twice at once at most: the first request stays. One that
-/// hung is asked anew until it is back. `bytes` is the expected size of the answer.
+/// Runs a repeatable request and returns its first answer, repeating it on a new connection while it is silent. At most two attempts run at
+/// once: the first and the latest. `bytes` is the answer's expected size.
 pub(crate) async fn first_answer<'a, T>(
     bytes: u64,
     ask: impl Fn(Way, Brought) -> BoxFuture<'a, Result<T, object_store::Error>>,
@@ -89,7 +89,8 @@ pub(crate) async fn first_answer<'a, T>(
     ask_again_after(SILENCE_MAX, bytes, ask).await
 }
 
-/// Like [`first_answer`], for a put of so many bytes. One of its requests may find the object that another one has written.
+/// Runs a put of `bytes` bytes and returns its first answer, repeating it while it is silent. One attempt may find the object that another
+/// has written.
 pub(crate) async fn first_answer_to_put<'a, T>(
     bytes: u64,
     ask: impl Fn(Way) -> BoxFuture<'a, Result<T, object_store::Error>>,
@@ -98,7 +99,7 @@ pub(crate) async fn first_answer_to_put<'a, T>(
     ask_again_after(SILENCE_MAX + transfer_time(bytes), bytes, move |way, _| ask(way)).await
 }
 
-/// How long so many bytes take over the slowest link that is supported.
+/// Returns the time that this many bytes take over the slowest supported link.
 fn transfer_time(bytes: u64) -> Duration {
     Duration::from_secs(bytes / TRANSFER_BYTES_PER_SECOND_MIN)
 }
@@ -121,10 +122,10 @@ async fn ask_again_after<'a, T>(
                 }
             }
             () = silence => {
-                // Each is asked: it notes how far it has come.
+                // Check every attempt, since the check also records its progress.
                 let moving = attempts.iter_mut().filter_map(|attempt| attempt.moves().then_some(())).count();
                 let waited = clock::since(began);
-                // The last request may begin at the end of the patience, and then gets a whole time-out.
+                // The last attempt may begin at the end of `PATIENCE`, and then gets a whole timeout.
                 if moving > 0 && waited < PATIENCE + POOLED_REQUEST_TIMEOUT + transfer_time(bytes) {
                     continue;
                 }

@@ -6,22 +6,22 @@ use parking_lot::Mutex;
 
 use crate::error::ObjectError;
 
-/// Open by default. Clones share the state.
+/// A switch that makes an object store's puts and deletes fail while closed. Open by default; clones share the state.
 #[derive(Clone, Debug, Default)]
 pub struct WriteLock(Arc<Mutex<Option<ObjectError>>>);
 
 impl WriteLock {
-    /// A lock behind which puts and deletes fail with this error.
+    /// Creates a closed write lock, under which puts and deletes fail with this error.
     pub fn closed(error: ObjectError) -> WriteLock {
         WriteLock(Arc::new(Mutex::new(Some(error))))
     }
 
-    /// From now on puts and deletes fail with this error.
+    /// Closes the lock, so that puts and deletes fail with this error.
     pub fn close(&self, error: ObjectError) {
         *self.0.lock() = Some(error);
     }
 
-    /// From now on puts and deletes reach the store.
+    /// Opens the lock, so that puts and deletes reach the store.
     pub fn open(&self) {
         *self.0.lock() = None;
     }

@@ -1,4 +1,4 @@
-//! Ours to wire and back. To wire cannot fail; back is checked.
+//! Conversions between Quire's types and protobuf messages. Encoding cannot fail; decoding is checked.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use roaring::RoaringTreemap;
 
 use crate::v1 as p;
 
-/// A message that contradicts itself; the field that does.
+/// The error for an invalid protobuf message, with the name of the offending field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("malformed message: {0}")]
 pub struct Malformed(pub &'static str);
@@ -207,7 +207,7 @@ impl From<&t::ConstraintDef> for p::ConstraintDef {
             t::ConstraintKind::Index { columns, unique, form: None } => Kind::Index(p::IndexDef { columns: ids(columns), unique: *unique }),
             t::ConstraintKind::Index { unique, form: Some(form), .. } => Kind::FormedIndex(index_form::to_wire(*unique, form)),
         };
-        // A foreign key had it before keys had.
+        // Foreign keys had their own field for this before other keys could be deferred.
         let apart = matches!(kind, Kind::ForeignKey(_));
         p::ConstraintDef {
             name: constraint.name.clone(),
@@ -573,10 +573,11 @@ impl From<p::DeltaMeta> for t::DeltaMeta {
 
 // --- row sets -----------------------------------------------------------------------------------
 
-/// Rows in one bitmap: 256 MiB of bits. A few bytes of runs could stand for more rows than fit into memory.
+/// The maximum number of rows in a decoded bitmap: 256 MiB of bits. A few bytes of runs could otherwise stand for more rows than fit into
+/// memory.
 const SET_ROWS_MAX: u64 = 1 << 31;
 
-/// A set of row ids as one roaring bitmap; nothing for the empty set.
+/// Serializes a set of row ids as one roaring bitmap. The empty set gives no bytes.
 pub fn encode_rows(rows: &t::RowSet) -> Bytes {
     if rows.is_empty() {
         return Bytes::new();
@@ -587,14 +588,15 @@ pub fn encode_rows(rows: &t::RowSet) -> Bytes {
     }
 }
 
-/// What [`bitmap_bytes`] gives for one id, as most commits delete. Each storage node writes such a set twice for each table of a commit.
+/// Serializes a single row id as [`bitmap_bytes`] would, as a fast path for the most common delete. Each storage node writes such a set
+/// twice per table of a commit.
 fn single_row_bitmap(row: t::RowId) -> [u8; 30] {
     let [a, b, c, d, e, f, g, h] = row.0.to_le_bytes();
     // One bitmap and its upper bits; the cookie; one container, its middle bits, its length less one and its offset; the lower bits.
     [1, 0, 0, 0, 0, 0, 0, 0, e, f, g, h, 0x3a, 0x30, 0, 0, 1, 0, 0, 0, c, d, 0, 0, 16, 0, 0, 0, a, b]
 }
 
-/// The inverse of [`single_row_bitmap`].
+/// Decodes a serialized bitmap that holds exactly one row id; `None` for any other bytes.
 fn single_row(bytes: &[u8]) -> Option<t::RowId> {
     let bytes = <[u8; 30]>::try_from(bytes).ok()?;
     let row = t::RowId(u64::from_le_bytes([28, 29, 20, 21, 8, 9, 10, 11].map(|at| bytes[at])));
@@ -608,7 +610,7 @@ fn bitmap_bytes(rows: impl Iterator<Item = t::RowId>) -> Bytes {
     bytes.into()
 }
 
-/// The inverse of [`encode_rows`]; `field` is named when it is none.
+/// Deserializes a set of row ids from a roaring bitmap. An error names `field`.
 pub fn decode_rows(bytes: &[u8], field: &'static str) -> Result<t::RowSet> {
     if bytes.is_empty() {
         return Ok(t::RowSet::default());
@@ -833,12 +835,12 @@ impl TryFrom<p::LogEntry> for t::LogEntry {
     }
 }
 
-/// A log entry as it lies in the log.
+/// Serializes a log entry as it is stored in the log.
 pub fn encode_entry(entry: &t::LogEntry) -> Bytes {
     p::LogEntry::from(entry).encode_to_vec().into()
 }
 
-/// The inverse of [`encode_entry`].
+/// Deserializes and validates a log entry.
 pub fn decode_entry(bytes: Bytes) -> Result<t::LogEntry> {
     p::LogEntry::decode(bytes).map_err(|_| Malformed("log entry"))?.try_into()
 }

@@ -1,7 +1,7 @@
-//! The generated gRPC types and their checked conversion to ours.
+//! The generated gRPC types and their checked conversion to Quire's types.
 //!
-//! What arrives is turned into `quire-types` with `TryFrom` at the border; inside, the type is the proof.
-//! Nothing else of Quire names a generated type but the rpc modules of `quire-client` and `quire-storage`.
+//! Incoming messages are converted to `quire-types` with `TryFrom` at the boundary, so code inside can rely on the types. Only the rpc
+//! modules of `quire-client` and `quire-storage` name a generated type.
 
 #[allow(missing_docs, unreachable_pub, clippy::all, clippy::large_futures, clippy::unwrap_used)]
 pub mod v1 {

@@ -1,4 +1,4 @@
-//! Roles, owners and rights.
+//! Conversions of roles, owners and privileges.
 
 use std::sync::Arc;
 
@@ -112,7 +112,7 @@ fn kind_to_wire(kind: t::ObjectKind) -> i32 {
         t::ObjectKind::Schema => Kind::Schema,
         t::ObjectKind::Function => Kind::Function,
         t::ObjectKind::Type => Kind::Type,
-        // There are no default rights on the other two.
+        // Databases and columns have no default privileges.
         t::ObjectKind::Table | t::ObjectKind::Database | t::ObjectKind::Column => Kind::Table,
     }
     .into()

@@ -1,4 +1,4 @@
-//! Comments on objects.
+//! Conversions of COMMENT ON targets.
 
 use quire_types as t;
 

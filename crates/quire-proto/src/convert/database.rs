@@ -1,4 +1,4 @@
-//! Databases.
+//! Conversions of database definitions.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Functions that users define.
+//! Conversions of user-defined functions.
 
 use std::sync::Arc;
 

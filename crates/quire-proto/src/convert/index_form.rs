@@ -1,4 +1,4 @@
-//! Indexes of which more is said than their columns.
+//! Conversions of indexes that have more than plain key columns.
 
 use quire_types as t;
 

@@ -1,4 +1,4 @@
-//! Partitions, and tables that inherit from others.
+//! Conversions of partitioning and inheritance.
 
 use quire_types as t;
 

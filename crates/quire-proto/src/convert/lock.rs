@@ -1,4 +1,4 @@
-//! Locks, and when the rows of a commit were locked.
+//! Conversions of locks, and of the LSNs at which a commit's rows were locked.
 
 use quire_types as t;
 

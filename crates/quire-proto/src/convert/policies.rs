@@ -1,4 +1,4 @@
-//! Row-level security.
+//! Conversions of row-level security policies.
 
 use quire_types as t;
 

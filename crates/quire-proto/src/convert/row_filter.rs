@@ -1,4 +1,4 @@
-//! Requests for some rows of a row group.
+//! Conversions of pushdown requests for some rows of a row group.
 
 use quire_types as t;
 
@@ -6,7 +6,7 @@ use super::{Malformed, Result, all, required};
 use crate::v1 as p;
 use crate::v1::scan_condition::Test;
 
-/// More than a table has.
+/// The maximum number of columns in a pushdown request, which is more than a table can have.
 const COLUMNS_MAX: usize = 4096;
 
 const TESTS: [(t::Test, Test); 10] = [
@@ -23,7 +23,7 @@ const TESTS: [(t::Test, Test); 10] = [
 ];
 
 impl p::ScanReply {
-    /// What its `checksum` must be.
+    /// Computes the checksum of a scan reply's positions and rows, which its `checksum` field must equal.
     pub fn checksum_of_rows(&self) -> u64 {
         let positions = self.positions.iter().flat_map(|position| position.to_le_bytes());
         t::page_checksum(&positions.chain(self.rows.iter().copied()).collect::<Vec<u8>>())

@@ -1,4 +1,4 @@
-//! Sequences.
+//! Conversions of sequences.
 
 use quire_types as t;
 

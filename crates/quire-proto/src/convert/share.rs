@@ -1,4 +1,4 @@
-//! The segments that a clone shares, on the wire.
+//! Conversions of the segments that a clone shares.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The history and the publications of tables, on the wire.
+//! Conversions of table history events and Iceberg publications.
 
 use quire_types as t;
 

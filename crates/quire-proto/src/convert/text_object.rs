@@ -1,4 +1,4 @@
-//! Collations, and the configurations and dictionaries of text search.
+//! Conversions of collations, text search configurations and dictionaries.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Triggers.
+//! Conversions of triggers.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use super::{Malformed, Result, column_ids, deferrable_from_wire, deferrable_to_w
 use crate::v1 as p;
 use crate::v1::trigger_def::{Constraint, Enabled, Timing};
 
-/// The bits of what a trigger fires after.
+/// The bit for INSERT in a trigger's event mask. The bits of the other events follow.
 const INSERT: u32 = 1;
 const UPDATE: u32 = 2;
 const DELETE: u32 = 4;

@@ -1,4 +1,4 @@
-//! Types that users define.
+//! Conversions of user-defined types.
 
 use std::sync::Arc;
 
