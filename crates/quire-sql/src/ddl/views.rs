@@ -162,7 +162,7 @@ pub(super) fn alter_plain_view(
         }
     }
     check_free(transaction, now.schema, &now.name)?;
-    transaction.move_view(what, now)
+    move_view(transaction, what, now)
 }
 
 /// The query that a view has says its columns' names.
@@ -223,19 +223,17 @@ fn as_table(alter: &AlterView) -> (AlterTable, Vec<FurtherAction>) {
     (known, further)
 }
 
-impl Transaction {
-    /// A view under another name, or in another schema. What is said of it, who may read it and its triggers stay.
-    pub(crate) fn move_view(&mut self, what: &str, view: ViewDef) -> Result<(), SqlError> {
-        let id = view.id;
-        let comments = self.catalog().comments_on(id).map(|(target, text)| (target.clone(), text.clone())).collect();
-        let rights = self.rights_on(id);
-        let triggers: Vec<_> = self.catalog().triggers_on(id).cloned().collect();
-        self.change(what, CatalogChange::DropView(id))?;
-        self.change(what, CatalogChange::CreateView { view, replace: false })?;
-        for trigger in triggers {
-            self.change(what, CatalogChange::Trigger(TriggerChange { was: None, now: Some(trigger) }))?;
-        }
-        self.say_again(what, comments)?;
-        self.restore_rights(what, id, rights)
+/// A view under another name, or in another schema. What is said of it, who may read it and its triggers stay.
+pub(crate) fn move_view(transaction: &mut Transaction, what: &str, view: ViewDef) -> Result<(), SqlError> {
+    let id = view.id;
+    let comments = transaction.catalog().comments_on(id).map(|(target, text)| (target.clone(), text.clone())).collect();
+    let rights = transaction.rights_on(id);
+    let triggers: Vec<_> = transaction.catalog().triggers_on(id).cloned().collect();
+    transaction.change(what, CatalogChange::DropView(id))?;
+    transaction.change(what, CatalogChange::CreateView { view, replace: false })?;
+    for trigger in triggers {
+        transaction.change(what, CatalogChange::Trigger(TriggerChange { was: None, now: Some(trigger) }))?;
     }
+    transaction.say_again(what, comments)?;
+    transaction.restore_rights(what, id, rights)
 }

@@ -11,6 +11,7 @@ use sqlparser::ast::{Ident, ObjectName};
 use crate::SqlError;
 use crate::ddl::access::grants::forget_rights_of;
 use crate::ddl::access::new_owner::{give, set_owner};
+use crate::ddl::access::policies::forget_in_policies;
 use crate::ddl::access::role_access::{denied, role_named};
 use crate::ddl::dropping::drop_tables::drop_tables;
 use crate::ddl::dropping::drops::{drop_schemas, drop_views};
@@ -159,7 +160,7 @@ pub(super) async fn drop_owned(
         }
         drop_relations_of(cx, role, cascade, transaction).await?;
         forget_rights_of(role, transaction)?;
-        transaction.forget_in_policies("DROP OWNED", role)?;
+        forget_in_policies(transaction, "DROP OWNED", role)?;
     }
     Ok(())
 }

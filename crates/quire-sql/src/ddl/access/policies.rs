@@ -174,30 +174,33 @@ fn replace_policy(
     redefined(what, def, transaction)
 }
 
-impl Transaction {
-    /// Takes policies away; what went, described.
-    pub(crate) fn drop_policies(&mut self, what: &str, path: &[String], policies: &[PolicyOf]) -> Result<Vec<String>, SqlError> {
-        let described = policies.iter().map(|policy| described(self.catalog(), path, policy)).collect();
-        for (table, name) in policies {
-            let Some(table) = self.catalog().tables.get(table).cloned() else { continue };
-            let mut def = table.as_ref().clone();
-            def.row_security.policies.retain(|policy| policy.name != *name);
-            redefined(what, def, self)?;
-        }
-        Ok(described)
+/// Takes policies away; what went, described.
+pub(crate) fn drop_policies(
+    transaction: &mut Transaction,
+    what: &str,
+    path: &[String],
+    policies: &[PolicyOf],
+) -> Result<Vec<String>, SqlError> {
+    let described = policies.iter().map(|policy| described(transaction.catalog(), path, policy)).collect();
+    for (table, name) in policies {
+        let Some(table) = transaction.catalog().tables.get(table).cloned() else { continue };
+        let mut def = table.as_ref().clone();
+        def.row_security.policies.retain(|policy| policy.name != *name);
+        redefined(what, def, transaction)?;
     }
+    Ok(described)
+}
 
-    /// Takes a role out of all policies. Those for nobody else go.
-    pub(crate) fn forget_in_policies(&mut self, what: &str, role: RoleId) -> Result<(), SqlError> {
-        let named: Vec<Arc<TableDef>> = self.catalog().tables.values().filter(|table| table.row_security.names(role)).cloned().collect();
-        for table in named {
-            let mut def = table.as_ref().clone();
-            def.row_security.policies.iter_mut().for_each(|policy| policy.roles.retain(|named| *named != role));
-            def.row_security.policies.retain(|policy| !policy.roles.is_empty());
-            redefined(what, def, self)?;
-        }
-        Ok(())
+/// Takes a role out of all policies. Those for nobody else go.
+pub(crate) fn forget_in_policies(transaction: &mut Transaction, what: &str, role: RoleId) -> Result<(), SqlError> {
+    let named: Vec<Arc<TableDef>> = transaction.catalog().tables.values().filter(|table| table.row_security.names(role)).cloned().collect();
+    for table in named {
+        let mut def = table.as_ref().clone();
+        def.row_security.policies.iter_mut().for_each(|policy| policy.roles.retain(|named| *named != role));
+        def.row_security.policies.retain(|policy| !policy.roles.is_empty());
+        redefined(what, def, transaction)?;
     }
+    Ok(())
 }
 
 /// `policy p on table t`

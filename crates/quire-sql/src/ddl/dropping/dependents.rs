@@ -11,7 +11,7 @@ use quire_types::{CatalogChange, ColumnId, FunctionId, TableId, ViewDef};
 use sqlparser::ast::ObjectName;
 
 use crate::SqlError;
-use crate::ddl::access::policies::{PolicyOf, described as described_policy, policies_reading};
+use crate::ddl::access::policies::{PolicyOf, described as described_policy, drop_policies, policies_reading};
 use crate::lower::definitions::{bound_body, if_meaningful};
 use crate::lower::environment::SessionEnvironment;
 use crate::names::dependencies::{dependent_views, described, direct_views, read_by_body};
@@ -52,7 +52,7 @@ pub(crate) fn drop_dependent_views(
         .with_detail(lines.join("\n"))
         .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
     }
-    let mut dropped = transaction.drop_policies("DROP POLICY", &path, &policies)?;
+    let mut dropped = drop_policies(transaction, "DROP POLICY", &path, &policies)?;
     for (view, _) in &views {
         dropped.push(name(view.id));
         transaction.change("DROP VIEW", CatalogChange::DropView(view.id))?;

@@ -8,7 +8,7 @@ use quire_types::{CatalogChange, TableId, TriggerChange};
 use sqlparser::ast::Ident;
 
 use crate::SqlError;
-use crate::ddl::access::policies::{self, PolicyOf};
+use crate::ddl::access::policies::{self, PolicyOf, drop_policies};
 use crate::ddl::dropping::dependent_foreign_keys::{drop_foreign_keys, foreign_keys_over};
 use crate::ddl::dropping::dependents::{depended_on, drop_dependent_views, functions_using, notice_cascade, policies_using, views_using};
 use crate::ddl::functions::drop_functions;
@@ -66,7 +66,7 @@ pub(crate) async fn drop_column(
     let (own, others): (Vec<PolicyOf>, Vec<PolicyOf>) = policies.into_iter().partition(|(of, _)| *of == alteration.old.id);
     dropped.extend(own.iter().map(|policy| policies::described(transaction.catalog(), &path, policy)));
     alteration.builder.def.row_security.policies.retain(|policy| !own.iter().any(|(_, name)| *name == policy.name));
-    dropped.extend(transaction.drop_policies("ALTER TABLE", &path, &others)?);
+    dropped.extend(drop_policies(transaction, "ALTER TABLE", &path, &others)?);
     let ids: BTreeSet<TableId> = views.iter().flat_map(|view| [view.id, relation_of(view)]).collect();
     if !ids.is_empty() {
         let further = drop_dependent_views(cx, &ids, &what, true, transaction)?;

@@ -11,6 +11,7 @@ use crate::ddl::dropping::dependent_foreign_keys::drop_references;
 use crate::ddl::dropping::dependents::{depended_on, drop_dependent_views, dropped, notice_cascade};
 use crate::ddl::sequences::{drop_foreign_users, drop_owned_sequences};
 use crate::ddl::tables::inheritance::{heirs, with_partitions};
+use crate::ddl::tables::partitions::disown;
 use crate::dml::response::Response;
 use crate::names::dependencies;
 use crate::names::resolver::Relation;
@@ -57,7 +58,7 @@ pub(super) fn drop_found_tables(
     let owners: Vec<_> = tables.iter().map(|t| (t.id, None)).collect();
     dropped.extend(drop_foreign_users(cx, &owners, &what, cascade, transaction)?);
     drop_owned_sequences(&owners, transaction)?;
-    transaction.disown("DROP TABLE", &ids)?;
+    disown(transaction, "DROP TABLE", &ids)?;
     for table in &tables {
         let version = transaction.catalog().tables.get(&table.id).map_or(table.version, |t| t.version);
         transaction.change("DROP TABLE", CatalogChange::DropTable { id: table.id, version })?;

@@ -17,6 +17,7 @@ use crate::ddl::functions::drop_functions;
 use crate::ddl::materialized_views::drop_materialized_views;
 use crate::ddl::sequences::{drop_defaults, drop_sequences};
 use crate::ddl::tables::inheritance::heirs;
+use crate::ddl::tables::partitions::disown;
 use crate::ddl::text_objects::{self, drop_text_objects};
 use crate::ddl::types::user_types::{drop_together, drop_types};
 use crate::dml::response::Response;
@@ -136,7 +137,7 @@ pub(crate) async fn drop_schemas(
         let heirs = heirs(&tables, transaction);
         dropped.extend(heirs.iter().map(|(heir, _)| dependencies::described(&catalog, &path, heir.id)));
         let tables: Vec<_> = tables.into_iter().chain(heirs.into_iter().map(|(heir, _)| heir)).collect();
-        transaction.disown("DROP SCHEMA", &tables.iter().map(|table| table.id).collect())?;
+        disown(transaction, "DROP SCHEMA", &tables.iter().map(|table| table.id).collect())?;
         for table in tables {
             let version = transaction.catalog().tables.get(&table.id).map_or(table.version, |t| t.version);
             transaction.change("DROP SCHEMA", CatalogChange::DropTable { id: table.id, version })?;

@@ -10,7 +10,7 @@ use quire_types::{
 use sqlparser::ast::Ident;
 
 use crate::SqlError;
-use crate::ddl::access::policies::{self, PolicyOf};
+use crate::ddl::access::policies::{self, PolicyOf, drop_policies};
 use crate::ddl::dropping::dependent_foreign_keys::{drop_foreign_keys, foreign_keys_over};
 use crate::ddl::dropping::dependents::{depended_on, drop_dependent_views, notice_cascade};
 use crate::ddl::dropping::drop_column::drop_column;
@@ -223,7 +223,7 @@ async fn drop_users(
         return Err(depended_on(what, &users.iter().map(|user| format!("{user} depends on {what}")).collect::<Vec<_>>()));
     }
     let Dependents { tables, views, triggers, policies, types, parts_of_types, functions } = dependents;
-    transaction.drop_policies(TAG, &path, &policies)?;
+    drop_policies(transaction, TAG, &path, &policies)?;
     for trigger in triggers {
         transaction.change(TAG, CatalogChange::Trigger(TriggerChange { was: Some(trigger), now: None }))?;
     }

@@ -36,7 +36,7 @@ use crate::ddl::tables::apply_alteration::carry_out;
 use crate::ddl::tables::expressions::as_written;
 use crate::ddl::tables::foreign_key_options::switch_foreign_keys;
 use crate::ddl::triggers::{self, enable_triggers};
-use crate::ddl::views::alter_plain_view;
+use crate::ddl::views::{alter_plain_view, move_view};
 use crate::dml::response::Response;
 use crate::lower::environment::SessionEnvironment;
 use crate::names::dependencies;
@@ -135,7 +135,7 @@ fn alter_other(
         Relation::Table(_) | Relation::MaterializedView(_) => return Ok(false),
         Relation::View(view) => {
             check_free(transaction, view.schema, &name)?;
-            transaction.move_view("ALTER TABLE", ViewDef { name, ..view.as_ref().clone() })?;
+            move_view(transaction, "ALTER TABLE", ViewDef { name, ..view.as_ref().clone() })?;
         }
         Relation::Sequence(sequence) => rename_sequence(cx, &sequence, name, transaction)?,
         Relation::Index(table, ordinal) => rename_index(&table, ordinal, name, transaction)?,
@@ -323,7 +323,7 @@ pub(super) fn set_schema(
     }
     def.schema = schema.id;
     if let Some(query) = query_of(transaction.catalog(), def.id).cloned() {
-        transaction.move_view("ALTER TABLE", ViewDef { schema: schema.id, ..query.as_ref().clone() })?;
+        move_view(transaction, "ALTER TABLE", ViewDef { schema: schema.id, ..query.as_ref().clone() })?;
     }
     let owned: Vec<_> =
         transaction.catalog().sequences.values().filter(|s| s.owner.is_some_and(|(table, _)| table == def.id)).cloned().collect();

@@ -34,33 +34,31 @@ use crate::transaction::state::Transaction;
 /// What becomes of a definition's place among others.
 type Change<'a> = &'a dyn Fn(&mut Inheritance);
 
-impl Transaction {
-    /// Gives a table another place among others.
-    fn relate(&mut self, what: &str, table: TableId, change: Change<'_>) -> Result<(), SqlError> {
-        let Some(old) = self.catalog().tables.get(&table).cloned() else { return Ok(()) };
-        let mut def = TableDef { version: old.version + 1, ..old.as_ref().clone() };
-        change(&mut def.inheritance);
-        let ordinals: Vec<Option<u32>> = (0..def.constraints.len() as u32).map(Some).collect();
-        self.redefine(what, def, &ordinals)
-    }
+/// Gives a table another place among others.
+fn relate(transaction: &mut Transaction, what: &str, table: TableId, change: Change<'_>) -> Result<(), SqlError> {
+    let Some(old) = transaction.catalog().tables.get(&table).cloned() else { return Ok(()) };
+    let mut def = TableDef { version: old.version + 1, ..old.as_ref().clone() };
+    change(&mut def.inheritance);
+    let ordinals: Vec<Option<u32>> = (0..def.constraints.len() as u32).map(Some).collect();
+    transaction.redefine(what, def, &ordinals)
+}
 
-    /// A table has a child more: partitions are in the order of their bounds.
-    pub(crate) fn adopt(&mut self, what: &str, parent: TableId, child: TableId) -> Result<(), SqlError> {
-        self.relate(what, parent, &|inheritance| inheritance.children.push(child))?;
-        let Some(parent) = self.catalog().tables.get(&parent).cloned().filter(|parent| parent.is_partitioned()) else { return Ok(()) };
-        let ordered = Partitions::of(&parent, self.catalog())?.in_order();
-        if ordered.len() == parent.inheritance.children.len() && ordered != parent.inheritance.children {
-            self.relate(what, parent.id, &|inheritance| inheritance.children.clone_from(&ordered))?;
-        }
-        Ok(())
+/// A table has a child more: partitions are in the order of their bounds.
+pub(crate) fn adopt(transaction: &mut Transaction, what: &str, parent: TableId, child: TableId) -> Result<(), SqlError> {
+    relate(transaction, what, parent, &|inheritance| inheritance.children.push(child))?;
+    let Some(parent) = transaction.catalog().tables.get(&parent).cloned().filter(|parent| parent.is_partitioned()) else { return Ok(()) };
+    let ordered = Partitions::of(&parent, transaction.catalog())?.in_order();
+    if ordered.len() == parent.inheritance.children.len() && ordered != parent.inheritance.children {
+        relate(transaction, what, parent.id, &|inheritance| inheritance.children.clone_from(&ordered))?;
     }
+    Ok(())
+}
 
-    /// Tables are about to go: those above them forget them.
-    pub(crate) fn disown(&mut self, what: &str, gone: &BTreeSet<TableId>) -> Result<(), SqlError> {
-        let parents = gone.iter().filter_map(|id| self.catalog().tables.get(id)).flat_map(|table| table.inheritance.parents.clone());
-        let parents: BTreeSet<TableId> = parents.filter(|parent| !gone.contains(parent)).collect();
-        parents.into_iter().try_for_each(|parent| self.relate(what, parent, &|one| one.children.retain(|child| !gone.contains(child))))
-    }
+/// Tables are about to go: those above them forget them.
+pub(crate) fn disown(transaction: &mut Transaction, what: &str, gone: &BTreeSet<TableId>) -> Result<(), SqlError> {
+    let parents = gone.iter().filter_map(|id| transaction.catalog().tables.get(id)).flat_map(|table| table.inheritance.parents.clone());
+    let parents: BTreeSet<TableId> = parents.filter(|parent| !gone.contains(parent)).collect();
+    parents.into_iter().try_for_each(|parent| relate(transaction, what, parent, &|one| one.children.retain(|child| !gone.contains(child))))
 }
 
 /// A new table has its place below others: what their definitions ask of it is there already.
@@ -73,7 +71,7 @@ pub(crate) async fn place_below(
     let Some(table) = transaction.catalog().tables.get(&table).cloned() else { return Ok(()) };
     for parent in &table.inheritance.parents {
         let default = transaction.catalog().tables.get(parent).and_then(|parent| default_of(parent, transaction));
-        transaction.adopt(what, *parent, table.id)?;
+        adopt(transaction, what, *parent, table.id)?;
         if let Some(default) = default.filter(|default| default.id != table.id) {
             let message = format!("updated partition constraint for default partition \"{}\" would be violated by some row", default.name);
             check_rows_belong(cx, what, &default, &message, transaction).await?;
@@ -153,7 +151,7 @@ pub(crate) async fn attach_partition(
     let bound = bound_of(cx, parent, &child.name, bound, transaction.catalog())?;
     take_in(cx, parent, &child, true, transaction).await?;
     let above = parent.id;
-    transaction.relate(WHAT, child.id, &|inheritance| {
+    relate(transaction, WHAT, child.id, &|inheritance| {
         inheritance.parents = vec![above];
         inheritance.bound = Some(bound.clone());
         (inheritance.own_columns, inheritance.own_checks) = (vec![], vec![]);
@@ -229,13 +227,13 @@ pub(crate) async fn add_parent(
     take_in(cx, &parent, child, false, transaction).await?;
     let (columns, checks) = own_of(child);
     let above = parent.id;
-    transaction.relate(WHAT, child.id, &|inheritance| {
+    relate(transaction, WHAT, child.id, &|inheritance| {
         if inheritance.parents.is_empty() {
             (inheritance.own_columns, inheritance.own_checks) = (columns.clone(), checks.clone());
         }
         inheritance.parents.push(above);
     })?;
-    transaction.adopt(WHAT, parent.id, child.id)
+    adopt(transaction, WHAT, parent.id, child.id)
 }
 
 /// DETACH PARTITION. 23503 where foreign keys point at its rows.
@@ -281,8 +279,8 @@ pub(crate) fn remove_parent(
         return Err(SqlError::new(sqlstate::UNDEFINED_TABLE, message));
     }
     let (above, below) = (parent.id, child.id);
-    transaction.relate(WHAT, above, &|inheritance| inheritance.children.retain(|id| *id != below))?;
-    transaction.relate(WHAT, below, &|inheritance| {
+    relate(transaction, WHAT, above, &|inheritance| inheritance.children.retain(|id| *id != below))?;
+    relate(transaction, WHAT, below, &|inheritance| {
         inheritance.parents.retain(|id| *id != above);
         inheritance.bound = None;
         if inheritance.parents.is_empty() {

@@ -49,27 +49,25 @@ impl Before {
     }
 }
 
-impl Transaction {
-    /// Whether [`Transaction::write_out`] has anything to do.
-    pub(crate) fn has_rows_to_write_out(&self, before: Before) -> bool {
-        self.tables_above(before.limits()).next().is_some()
-    }
+/// Whether [`write_out`] has anything to do.
+pub(crate) fn has_rows_to_write_out(transaction: &Transaction, before: Before) -> bool {
+    transaction.tables_above(before.limits()).next().is_some()
+}
 
-    /// Makes segments of the rows that small statements have left, in the tables that have too many for the log.
-    ///
-    /// The rows get new ids, so no statement of the transaction may be under way. Their keys were checked and claimed when they came.
-    pub(crate) async fn write_out(&mut self, before: Before, client: &StorageClient) -> Result<(), SqlError> {
-        let tables: Vec<Arc<TableDef>> = self.tables_above(before.limits()).cloned().collect();
-        for table in tables {
-            let write = self.written_to(table.id).ok_or_else(|| SqlError::internal("a table has lost its new rows"))?;
-            let mut waiting = VecDeque::from(write.take_batches()?);
-            while !waiting.is_empty() {
-                let rows = take_rows(&mut waiting, SEGMENT_ROWS, SEGMENT_BYTES_MAX);
-                write.add_segment(upload(table.clone(), rows, client).await?);
-            }
+/// Makes segments of the rows that small statements have left, in the tables that have too many for the log.
+///
+/// The rows get new ids, so no statement of the transaction may be under way. Their keys were checked and claimed when they came.
+pub(crate) async fn write_out(transaction: &mut Transaction, before: Before, client: &StorageClient) -> Result<(), SqlError> {
+    let tables: Vec<Arc<TableDef>> = transaction.tables_above(before.limits()).cloned().collect();
+    for table in tables {
+        let write = transaction.written_to(table.id).ok_or_else(|| SqlError::internal("a table has lost its new rows"))?;
+        let mut waiting = VecDeque::from(write.take_batches()?);
+        while !waiting.is_empty() {
+            let rows = take_rows(&mut waiting, SEGMENT_ROWS, SEGMENT_BYTES_MAX);
+            write.add_segment(upload(table.clone(), rows, client).await?);
         }
-        Ok(())
     }
+    Ok(())
 }
 
 /// Takes batches from the front until they have `rows_max` rows, or at least `bytes_max` bytes.

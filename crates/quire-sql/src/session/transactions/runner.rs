@@ -12,7 +12,7 @@ use sqlparser::ast::Statement;
 
 use crate::SqlError;
 use crate::base::errors::{client_error, is_retryable};
-use crate::dml::batches::new_segments::Before;
+use crate::dml::batches::new_segments::{Before, has_rows_to_write_out, write_out};
 use crate::dml::response::Response;
 use crate::session::connection::Session;
 use crate::session::executable::Executable;
@@ -185,8 +185,8 @@ impl Session {
     /// Makes segments of the rows of many small statements. A function's session does not: the statement that has called the function
     /// may hold ids of those rows.
     pub(super) async fn write_out(&self, before: Before, transaction: &mut Transaction) -> Result<(), SqlError> {
-        if self.statement.depth == 0 && transaction.has_rows_to_write_out(before) {
-            Box::pin(transaction.write_out(before, &self.statement.engine.client)).await?;
+        if self.statement.depth == 0 && has_rows_to_write_out(transaction, before) {
+            Box::pin(write_out(transaction, before, &self.statement.engine.client)).await?;
         }
         Ok(())
     }
