@@ -241,7 +241,7 @@ impl State {
         if write.truncate {
             out.changes.push(Change::Truncated(table));
             if let Some(def) = self.view.catalog.tables.get(&table) {
-                // Whoever planned a write before the truncation must plan it again.
+                // A write that was planned before the truncation must be planned again.
                 let mut def = def.as_ref().clone();
                 def.version += 1;
                 def.earlier = EarlierVersions::default();
@@ -302,7 +302,7 @@ impl State {
     }
 }
 
-/// A window as it was written down.
+/// Rebuilds a window of claims from its persisted records.
 fn loaded<K: Copy + Eq + std::hash::Hash>(floor: Lsn, mut claims: Vec<(Lsn, Vec<K>)>) -> Window<K> {
     let mut window = Window::with_floor(floor);
     claims.sort_by_key(|(lsn, _)| *lsn);
