@@ -59,20 +59,18 @@ pub(crate) struct Authorization {
     checked: Arc<Checked>,
 }
 
-impl ScopeCell {
-    fn checker<'a>(&self, role: RoleId, catalog: &'a Catalog, latest: Option<&'a Catalog>) -> Result<Checker<'a>, SqlError> {
-        let is_earlier = self.restricted_point()?.is_some();
-        Ok(Checker { role, catalog, latest, is_earlier })
-    }
+fn checker<'a>(cell: &ScopeCell, role: RoleId, catalog: &'a Catalog, latest: Option<&'a Catalog>) -> Result<Checker<'a>, SqlError> {
+    let is_earlier = cell.restricted_point()?.is_some();
+    Ok(Checker { role, catalog, latest, is_earlier })
+}
 
-    /// 42501 at an earlier point, if a policy of the statement has a subquery or calls a user's function.
-    fn check_policies(&self, findings: &Findings) -> Result<(), SqlError> {
-        match findings.querying_policies.first() {
-            Some(table) if self.restricted_point()?.is_some_and(|point| !self.is_imported(point)) => {
-                Err(earlier_rights::querying_policy_denied(table))
-            }
-            _ => Ok(()),
+/// 42501 at an earlier point, if a policy of the statement has a subquery or calls a user's function.
+fn check_policies(cell: &ScopeCell, findings: &Findings) -> Result<(), SqlError> {
+    match findings.querying_policies.first() {
+        Some(table) if cell.restricted_point()?.is_some_and(|point| !cell.is_imported(point)) => {
+            Err(earlier_rights::querying_policy_denied(table))
         }
+        _ => Ok(()),
     }
 }
 
@@ -145,7 +143,7 @@ impl StatementContext {
     /// 42501 unless the session's role may run a bound statement.
     pub(crate) fn check_bound(&self, findings: &Findings, catalog: &Catalog) -> Result<Authorization, SqlError> {
         let found = self.check_statement(catalog, &|checker| checker.check_findings(findings))?;
-        self.cell.check_policies(findings).map(|()| found)
+        check_policies(&self.cell, findings).map(|()| found)
     }
 
     /// Runs a check for the session's role.
@@ -159,7 +157,7 @@ impl StatementContext {
             return Ok(Authorization { role, needs: vec![], checked: Arc::new(Checked { everything: true, ..Checked::default() }) });
         }
         let latest = self.cell.newest_catalog();
-        let checker = self.cell.checker(role, catalog, latest.as_deref())?;
+        let checker = checker(&self.cell, role, catalog, latest.as_deref())?;
         let (Found { mut needs, checked }, everything) = (check(&checker)?, checker.is_superuser() && !checker.is_earlier);
         needs.retain(|need| !(need.any_of & TO_CHANGE).is_empty());
         Ok(Authorization { role, needs, checked: Arc::new(Checked { everything, ..checked }) })
@@ -174,7 +172,7 @@ impl StatementContext {
     pub(crate) fn allows(&self, privileges: &[Privilege]) -> Result<(), SqlError> {
         let role = self.cell.identity()?.current;
         if role != FIRST_ROLE.0 {
-            self.cell.checker(role, &self.cell.catalog(), None)?.check_all(privileges)?;
+            checker(&self.cell, role, &self.cell.catalog(), None)?.check_all(privileges)?;
         }
         Ok(())
     }
@@ -183,7 +181,7 @@ impl StatementContext {
     pub(crate) fn allows_bound(&self, findings: &Findings) -> Result<(), SqlError> {
         let role = self.cell.identity()?.current;
         if role != FIRST_ROLE.0 {
-            self.cell.checker(role, &self.cell.catalog(), None)?.check_findings(findings)?;
+            checker(&self.cell, role, &self.cell.catalog(), None)?.check_findings(findings)?;
         }
         Ok(())
     }
@@ -198,7 +196,7 @@ impl StatementContext {
         let (mut needs, latest) = (vec![], self.cell.newest_catalog());
         if role != FIRST_ROLE.0 {
             let need = Need { role, on: RightsTarget::Relation(relation), any_of: Rights::UPDATE };
-            self.cell.checker(role, transaction.catalog(), latest.as_deref())?.check_right(need, &Columns::Any, &mut needs)?;
+            checker(&self.cell, role, transaction.catalog(), latest.as_deref())?.check_right(need, &Columns::Any, &mut needs)?;
         }
         // The log knows no temporary relation.
         let is_stored = transaction.catalog().schema_of(relation) != Some(TEMP_SCHEMA);
@@ -211,7 +209,7 @@ impl StatementContext {
         let role = self.cell.identity()?.current;
         let mut found = Found::default();
         if role != FIRST_ROLE.0 {
-            found = self.cell.checker(role, transaction.catalog(), None)?.check_all(&[privilege])?;
+            found = checker(&self.cell, role, transaction.catalog(), None)?.check_all(&[privilege])?;
         }
         self.cell.permits.add(&found.checked);
         transaction.acts_as(role, found.needs);
