@@ -269,15 +269,13 @@ fn bare(name: &ObjectName) -> Result<String, SqlError> {
     }
 }
 
-impl TableBuilder<'_> {
-    /// EXCLUDE
-    pub(crate) fn exclude(&mut self, exclusion: &Exclusion) -> Result<(), SqlError> {
-        let form = asked_form(&exclusion.index, self)?;
-        let form = IndexForm { constraint: true, excluded: exclusion.operators.clone(), ..form };
-        check_operators(&self.def, &form)?;
-        self.constraint_index(exclusion.name.as_ref().map(fold), false, exclusion.deferrable, form);
-        Ok(())
-    }
+/// EXCLUDE
+pub(crate) fn add_exclusion(builder: &mut TableBuilder<'_>, exclusion: &Exclusion) -> Result<(), SqlError> {
+    let form = asked_form(&exclusion.index, builder)?;
+    let form = IndexForm { constraint: true, excluded: exclusion.operators.clone(), ..form };
+    check_operators(&builder.def, &form)?;
+    builder.constraint_index(exclusion.name.as_ref().map(fold), false, exclusion.deferrable, form);
+    Ok(())
 }
 
 /// Whether rows are found by an index.

@@ -13,6 +13,7 @@ use quire_types::{ColumnDef, ColumnId, ConstraintKind, Generated, IndexForm, Tab
 use sqlparser::ast::{ConstraintUsingIndex, Ident, Statement};
 
 use crate::SqlError;
+use crate::ddl::indexes::index_statements::add_exclusion;
 use crate::ddl::relation_checks::check_free;
 use crate::ddl::relations::create_table;
 use crate::ddl::sequences::{alter_identity, drop_owned_sequences};
@@ -53,7 +54,7 @@ pub(crate) async fn create_table_excluding(
         let resolver = Resolver { catalog: &catalog, search_path: &path };
         let mut alteration = Alteration::new(new.clone(), &resolver, &cx.cell);
         for exclusion in &table.exclusions {
-            alteration.builder.exclude(exclusion)?;
+            add_exclusion(&mut alteration.builder, exclusion)?;
         }
         carry_out(cx, alteration, transaction).await?;
     }
@@ -70,7 +71,7 @@ pub(crate) fn alter_further(
         FurtherAction::Place(_) => Err(SqlError::unsupported("ALTER TABLE with this action among others")),
         FurtherAction::Storage { column } => column.as_ref().map_or(Ok(()), |column| alteration.column(column).map(|_| ())),
         FurtherAction::Parameters(given) => storage_parameters::check(Owner::Table, given),
-        FurtherAction::Exclude(exclusion) => alteration.builder.exclude(exclusion),
+        FurtherAction::Exclude(exclusion) => add_exclusion(&mut alteration.builder, exclusion),
         FurtherAction::SetSchema(schema) => set_schema(cx, alteration, schema, transaction),
         FurtherAction::ClusterOn(index) => {
             let (table, index) = (&alteration.def().name, fold(index));
