@@ -67,7 +67,7 @@ impl RowAggregate {
         }
         let mut compiler = Compiler::new(cell, resolver);
         let filter = aggregate.filter.as_ref().map(|filter| compiler.node(filter)).transpose()?;
-        let ((fold, mut inputs), mut order) = (compiler.fold(aggregate)?, vec![]);
+        let ((fold, mut inputs), mut order) = (compile_fold(&mut compiler, aggregate)?, vec![]);
         let written = aggregate.order.iter().map(|by| (&by.key, by.descending, by.nulls_first));
         for (key, descending, nulls_first) in written.chain(call.args.iter().filter(|_| *distinct).map(|arg| (arg, false, false))) {
             order.push(SortKey { key: inputs.len(), descending, nulls_first });
@@ -220,61 +220,59 @@ impl Fold {
     }
 }
 
-impl Compiler<'_> {
-    /// How an aggregate is computed, and from which values.
-    fn fold(&mut self, aggregate: &Aggregate) -> Result<(Fold, Vec<Node>)> {
-        let (form, ty) = (Builtin::row_form(&aggregate.call.function), aggregate.ty);
-        let is_array = |ty: Type| ty.element(&self.catalog).is_some();
-        Ok(match (form, aggregate.call.args.as_slice()) {
-            (Some(RowForm::Count), []) => (Fold::Count, vec![]),
-            (Some(RowForm::Count), [value]) => (Fold::Count, vec![self.node(value)?]),
-            (Some(RowForm::Sum | RowForm::Average), [value]) if ty.is_number() => {
-                self.sum(value, ty, matches!(form, Some(RowForm::Average)))?
-            }
-            (Some(RowForm::Extreme(better) | RowForm::BooleanExtreme(better)), [value]) => {
-                (Fold::Extreme(better, ValueKey::of(ty, KeyKind::Order, &self.catalog)), vec![self.node_as(value, ty)?])
-            }
-            (Some(RowForm::CollatedExtreme(better)), [value, ..]) => {
-                // The key computes the value a second time.
-                let key = collated_key(aggregate).filter(|_| !value.is_volatile()).ok_or_else(|| not_compiled("this aggregate"))?;
-                (Fold::Extreme(better, None), vec![self.node(value)?, self.key(&key, KeyKind::Order)?])
-            }
-            (Some(RowForm::ArrayAgg), [value])
-                if !is_array(value.ty)
-                    && let Some(element) = ty.element(&self.catalog) =>
-            {
-                (Fold::Array, vec![self.node_as(value, element)?])
-            }
-            (Some(RowForm::StringAgg), [value, separator]) if ty == Type::TEXT => {
-                (Fold::Joined, vec![self.node(value)?, self.node(separator)?])
-            }
-            (Some(RowForm::JsonAgg), [value]) => {
-                let has_lines = is_array(value.ty) || value.ty.is_row(&self.catalog);
-                (Fold::Json(if has_lines { ", \n " } else { ", " }), vec![self.json(value, SqlType::Json)?])
-            }
-            (Some(RowForm::JsonbAgg), [value]) => (Fold::Json(", "), vec![self.json(value, SqlType::Jsonb)?]),
-            (_, args) if args.is_empty() || args.iter().any(|arg| is_anonymous(arg.ty)) => return Err(not_compiled("this aggregate")),
-            (_, args) => {
-                let types = args.iter().map(|arg| self.held(arg.ty)).collect::<Result<_>>()?;
-                (Fold::Kernel(AggregateKernel::compile(self.cell, aggregate)?, types), self.nodes(args)?)
-            }
-        })
-    }
+/// How an aggregate is computed, and from which values.
+fn compile_fold(compiler: &mut Compiler<'_>, aggregate: &Aggregate) -> Result<(Fold, Vec<Node>)> {
+    let (form, ty) = (Builtin::row_form(&aggregate.call.function), aggregate.ty);
+    let is_array = |ty: Type| ty.element(&compiler.catalog).is_some();
+    Ok(match (form, aggregate.call.args.as_slice()) {
+        (Some(RowForm::Count), []) => (Fold::Count, vec![]),
+        (Some(RowForm::Count), [value]) => (Fold::Count, vec![compiler.node(value)?]),
+        (Some(RowForm::Sum | RowForm::Average), [value]) if ty.is_number() => {
+            compile_sum(compiler, value, ty, matches!(form, Some(RowForm::Average)))?
+        }
+        (Some(RowForm::Extreme(better) | RowForm::BooleanExtreme(better)), [value]) => {
+            (Fold::Extreme(better, ValueKey::of(ty, KeyKind::Order, &compiler.catalog)), vec![compiler.node_as(value, ty)?])
+        }
+        (Some(RowForm::CollatedExtreme(better)), [value, ..]) => {
+            // The key computes the value a second time.
+            let key = collated_key(aggregate).filter(|_| !value.is_volatile()).ok_or_else(|| not_compiled("this aggregate"))?;
+            (Fold::Extreme(better, None), vec![compiler.node(value)?, compiler.key(&key, KeyKind::Order)?])
+        }
+        (Some(RowForm::ArrayAgg), [value])
+            if !is_array(value.ty)
+                && let Some(element) = ty.element(&compiler.catalog) =>
+        {
+            (Fold::Array, vec![compiler.node_as(value, element)?])
+        }
+        (Some(RowForm::StringAgg), [value, separator]) if ty == Type::TEXT => {
+            (Fold::Joined, vec![compiler.node(value)?, compiler.node(separator)?])
+        }
+        (Some(RowForm::JsonAgg), [value]) => {
+            let has_lines = is_array(value.ty) || value.ty.is_row(&compiler.catalog);
+            (Fold::Json(if has_lines { ", \n " } else { ", " }), vec![compiler.json(value, SqlType::Json)?])
+        }
+        (Some(RowForm::JsonbAgg), [value]) => (Fold::Json(", "), vec![compiler.json(value, SqlType::Jsonb)?]),
+        (_, args) if args.is_empty() || args.iter().any(|arg| is_anonymous(arg.ty)) => return Err(not_compiled("this aggregate")),
+        (_, args) => {
+            let types = args.iter().map(|arg| compiler.held(arg.ty)).collect::<Result<_>>()?;
+            (Fold::Kernel(AggregateKernel::compile(compiler.cell, aggregate)?, types), compiler.nodes(args)?)
+        }
+    })
+}
 
-    fn sum(&mut self, value: &Expr, ty: Type, is_average: bool) -> Result<(Fold, Vec<Node>)> {
-        let total = match value.ty.base(&self.catalog) {
-            Type::INT2 | Type::INT4 => Type::INT8,
-            Type::FLOAT4 | Type::FLOAT8 => Type::FLOAT8,
-            _ => Type::NUMERIC,
-        };
-        let parameter = |place: usize, ty: Type| Expr::new(ExprKind::Parameter(place), ty);
-        let converted = |value: Expr| Expr::new(ExprKind::Cast(Box::new(value), CastContext::Implicit), ty);
-        let operation = |name: &str, ty: Type, operands: Vec<Expr>| {
-            Expr::new(ExprKind::Operator(builtins::operator(name, &[ty, ty]).expect("numbers have arithmetic"), operands), ty)
-        };
-        let add = self.node(&operation("+", total, vec![parameter(0, total), parameter(1, total)]))?;
-        let sum = converted(parameter(0, total));
-        let result = self.node(&if is_average { operation("/", ty, vec![sum, converted(parameter(1, Type::INT8))]) } else { sum })?;
-        Ok((Fold::Sum { add, result }, vec![self.node_as(value, total)?]))
-    }
+fn compile_sum(compiler: &mut Compiler<'_>, value: &Expr, ty: Type, is_average: bool) -> Result<(Fold, Vec<Node>)> {
+    let total = match value.ty.base(&compiler.catalog) {
+        Type::INT2 | Type::INT4 => Type::INT8,
+        Type::FLOAT4 | Type::FLOAT8 => Type::FLOAT8,
+        _ => Type::NUMERIC,
+    };
+    let parameter = |place: usize, ty: Type| Expr::new(ExprKind::Parameter(place), ty);
+    let converted = |value: Expr| Expr::new(ExprKind::Cast(Box::new(value), CastContext::Implicit), ty);
+    let operation = |name: &str, ty: Type, operands: Vec<Expr>| {
+        Expr::new(ExprKind::Operator(builtins::operator(name, &[ty, ty]).expect("numbers have arithmetic"), operands), ty)
+    };
+    let add = compiler.node(&operation("+", total, vec![parameter(0, total), parameter(1, total)]))?;
+    let sum = converted(parameter(0, total));
+    let result = compiler.node(&if is_average { operation("/", ty, vec![sum, converted(parameter(1, Type::INT8))]) } else { sum })?;
+    Ok((Fold::Sum { add, result }, vec![compiler.node_as(value, total)?]))
 }
