@@ -5,7 +5,7 @@ use sqlparser::ast::{Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgum
 
 use crate::identifiers::{is_named, syntax_error};
 
-/// The arguments of an expression that calls this function.
+/// Returns the arguments of an expression if it is a call of the unqualified name `function`.
 pub fn arguments_of<'e>(expr: &'e Expr, function: &str) -> Option<&'e [FunctionArg]> {
     match expr {
         Expr::Function(Function { name, args: FunctionArguments::List(list), .. }) if is_named(name, function) => Some(&list.args),

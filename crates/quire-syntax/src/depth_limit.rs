@@ -1,8 +1,8 @@
-//! How deep a statement may be nested.
+//! Limits how deeply a statement may be nested.
 //!
-//! Trees are walked, copied and dropped by calling oneself for each level, and a thread whose stack ends takes the process with it. No
-//! parentheses are needed for that: `1 + 1 + 1` is a sum within a sum, and so are the parts of a UNION and the tables of a list. So what
-//! may become deep is counted in the text, before there is a tree.
+//! Trees are walked, cloned and dropped recursively, and a stack overflow ends the whole process. Depth needs no parentheses: `1 + 1 + 1`
+//! is a sum within a sum, and the branches of a UNION and the tables of a FROM list nest in the same way. The depth is therefore estimated
+//! from the tokens, before a tree exists.
 
 use quire_error::{SqlError, sqlstate};
 use sqlparser::keywords::Keyword;
@@ -10,37 +10,38 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::errors::too_deep;
 
-/// The stack that a thread needs which plans statements.
+/// The stack size of a thread that plans statements.
 pub const STACK_BYTES: usize = 64 << 20;
-/// What a statement may need of it. The rest is for what is not counted.
+/// The estimated stack bytes that one statement may use. The rest of the stack is left for frames that the estimate does not count.
 const NEEDED_MAX: usize = 48 << 20;
 
-/// What a level of each kind needs: measured by the memory that statements of some hundred had touched of a thread's stack, rounded up. Of
-/// operators a cast needs most.
+/// The stack bytes that one level of parentheses needs. This constant and the next three are rounded up from the stack memory that
+/// statements with some hundred levels touched. Among operators, a cast needs the most.
 const LEVEL: usize = 48 << 10;
 const OPERATOR: usize = 18 << 10;
 const CONDITION: usize = 8 << 10;
 const RELATION: usize = 17 << 10;
 
-/// Parentheses, brackets and CASEs within each other.
+/// The maximum nesting depth of parentheses, brackets and CASE expressions.
 const WITHIN_MAX: usize = 250;
-/// Queries in expressions of each other, and WITH within WITH. To plan is twice the work for each of them.
+/// The maximum nesting depth of subqueries in expressions, and of WITH within WITH. Each level doubles the planning time.
 const SUBQUERIES_MAX: usize = 16;
-/// Operators in a row. DataFusion names what each is applied to whenever it asks for a type: its time grows with the cube.
+/// The maximum number of operators in one chain. DataFusion formats each operator's operands whenever it asks for a type, so its time grows
+/// with the cube of the length.
 const OPERATORS_MAX: usize = 1000;
 
-/// Columns that a select list may have, as in PostgreSQL.
+/// The maximum number of columns in a select list, as in PostgreSQL.
 const TARGETS_MAX: usize = 1664;
 
-/// 54011.
+/// Returns the error 54011 for a select list with too many columns.
 fn too_many_targets() -> SqlError {
     SqlError::new(sqlstate::TOO_MANY_COLUMNS, format!("target lists can have at most {TARGETS_MAX} entries"))
 }
 
-/// Levels that the parser, which has a bound of its own, may need for what passes here.
+/// The recursion limit given to sqlparser, high enough for every statement that passes the depth check.
 pub(crate) const PARSER_LEVELS: usize = 4 * WITHIN_MAX;
 
-/// 54001 for a statement that is nested too deeply. What cannot be told from the text is counted as if it were.
+/// Fails with 54001 if a statement is nested too deeply. Where the tokens are ambiguous, the deeper reading is counted.
 pub(crate) fn check(tokens: &[TokenWithSpan]) -> Result<(), SqlError> {
     let mut around = vec![];
     let mut here = Row::default();
@@ -101,25 +102,25 @@ fn closes(token: &Token) -> bool {
     matches!(token, Token::RParen | Token::RBracket | Token::RBrace) || keyword(token) == Some(Keyword::END)
 }
 
-/// What stands in a row, within one pair of parentheses, and the stack that it needs, in bytes.
+/// The counters for the tokens inside one pair of parentheses, with the stack bytes that they are estimated to need.
 #[derive(Default)]
 struct Row {
-    /// A query within these parentheses would be part of an expression.
+    /// Whether a query inside these parentheses would be a subquery in an expression.
     is_expression: bool,
-    /// Such queries around here.
+    /// The number of enclosing subqueries.
     subqueries: usize,
-    /// Of the select list under way: a long one is refused before it is parsed.
+    /// The number of items so far in the current select list, so that a long list is rejected before it is parsed.
     items: Option<usize>,
-    /// Within a list of tables or of WITH queries.
+    /// Whether the tokens are inside a list of tables or of WITH queries.
     lists_relations: bool,
     operators: usize,
-    /// For the operators so far, and the deepest parentheses among what they are applied to.
+    /// The stack bytes for the current chain of operators, including the deepest parentheses among its operands.
     operand: usize,
-    /// For the conditions that end here.
+    /// The stack bytes for the current chain of AND and OR conditions.
     conditions: usize,
-    /// For the deepest expression before this one.
+    /// The stack bytes for the deepest of the finished expressions.
     expressions: usize,
-    /// For the tables and queries so far, without the expressions in them.
+    /// The stack bytes for the tables and queries so far, excluding their expressions.
     relations: usize,
 }
 
@@ -138,13 +139,13 @@ impl Row {
         (self.operators, self.operand) = (0, 0);
     }
 
-    /// What follows is beside what was so far.
+    /// Finishes the current expression: the next expression is its sibling, so their depths do not add up.
     fn end_expression(&mut self) {
         self.expressions = self.expressions.max(self.conditions).max(self.operand);
         (self.operators, self.operand, self.conditions) = (0, 0, 0);
     }
 
-    /// Whether what is opened after a token is part of an expression, and not a table.
+    /// Whether a parenthesis that opens after this token is part of an expression, as opposed to a table.
     fn is_expression_after(&self, token: &Token) -> bool {
         use Keyword as K;
         match token {
@@ -199,7 +200,7 @@ impl Row {
     }
 }
 
-/// Parts of names, literals and what stands between words.
+/// Whether a token adds no nesting level: a literal, a parameter, a dot, white space or an opening parenthesis.
 fn is_operand(token: &Token) -> bool {
     use Token as T;
     let text = matches!(
@@ -279,7 +280,7 @@ mod tests {
         assert_eq!(code(&format!("SELECT {half}")).as_deref(), Some("54001"), "before there is a tree, and before it is known to be none");
     }
 
-    /// `((1+1)+1)+1`: the sums add up, though none of them is long.
+    /// Checks that in `((1+1)+1)+1` the depths of nested chains add up, although no single chain is long.
     #[test]
     fn rows_within_rows_add_up() {
         let sums = |levels: usize| within("(", "1", &format!(")+{}1", "1+".repeat(98)), levels);

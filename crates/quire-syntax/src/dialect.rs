@@ -1,4 +1,4 @@
-//! The dialect that statements are parsed in.
+//! The sqlparser dialect for PostgreSQL, with hooks that correct its parsing of expressions.
 
 use std::any::TypeId;
 
@@ -12,16 +12,18 @@ use crate::tokens::string_constants::can_be_plain;
 
 const POSTGRES: PostgreSqlDialect = PostgreSqlDialect {};
 
-/// Postgres', with the names of named arguments being plain names. Where they may be expressions (`json_object('a': 1)`, which Postgres has since
-/// version 16), the parser reads each argument of a call twice, and one within 20 calls a million times.
+/// sqlparser's PostgreSQL dialect with corrections. The name of a named argument must be a plain identifier: if it may be an expression
+/// (`json_object('a': 1)`, since PostgreSQL 16), sqlparser parses each argument twice, and an argument inside 20 nested calls a million
+/// times.
 #[derive(Debug)]
 pub struct PgDialect;
 
-/// The same, for a text in which a join stands unparenthesized within another: `a JOIN b JOIN c ON … ON …`. The parser expects one or the other.
+/// The PostgreSQL dialect for a statement with a join nested in another without parentheses: `a JOIN b JOIN c ON … ON …`. sqlparser accepts
+/// either this form or left-associative joins, but not both in one dialect.
 #[derive(Debug)]
 pub struct NestedJoins;
 
-/// What the parser asks Postgres' dialect without more to say.
+/// Implements the given boolean methods of `Dialect` by delegating to sqlparser's PostgreSQL dialect.
 macro_rules! as_in_postgres {
     ($($question:ident)*) => {
         $(fn $question(&self) -> bool {
@@ -53,7 +55,7 @@ macro_rules! dialect {
                 POSTGRES.is_identifier_part(ch)
             }
 
-            /// `SELECT 1 FOR UPDATE`, `SELECT 1 ON CONFLICT`: the word is no name for the column.
+            /// Whether a keyword may be a column alias without AS. FOR, ON and WINDOW may not, as in `SELECT 1 FOR UPDATE`.
             fn is_column_alias(&self, keyword: &Keyword, parser: &mut Parser) -> bool {
                 !matches!(keyword, Keyword::FOR | Keyword::ON | Keyword::WINDOW)
                     && (POSTGRES.is_column_alias(keyword, parser) || is_free_word(*keyword, parser))
@@ -73,7 +75,8 @@ macro_rules! dialect {
                     .or_else(|| query_as_value(parser))
             }
 
-            /// What fails to be read behind another word is read again with that word as a name, and so twice for each such word around it.
+            /// Whether a keyword can never be an identifier. If parsing fails after any other keyword, sqlparser retries with the keyword
+            /// as a name, which doubles the work for each enclosing keyword.
             fn is_reserved_for_identifier(&self, keyword: Keyword) -> bool {
                 matches!(keyword, Keyword::NOT | Keyword::CASE | Keyword::CAST) || POSTGRES.is_reserved_for_identifier(keyword)
             }
@@ -83,7 +86,7 @@ macro_rules! dialect {
             }
 
             fn get_next_precedence(&self, parser: &Parser) -> Option<Result<u8, ParserError>> {
-                // Asked after each operand: here a long text can be given up.
+                // sqlparser calls this after each operand, so parsing a long text can be cancelled here.
                 match quire_kit::cancel::check() {
                     Ok(()) => POSTGRES.get_next_precedence(parser),
                     Err(cancelled) => Some(Err(ParserError::ParserError(cancelled.to_string()))),
@@ -138,7 +141,7 @@ macro_rules! dialect {
                 supports_comment_optimizer_hint
             }
 
-            /// `make_interval(days := 2)`
+            /// Allows `:=` for named arguments, as in `make_interval(days := 2)`.
             fn supports_named_fn_args_with_assignment_operator(&self) -> bool {
                 true
             }
@@ -150,7 +153,7 @@ macro_rules! dialect {
     };
 }
 
-/// Whether a word that begins a clause of other databases is a name here; the parser is behind it.
+/// Whether a keyword that begins a clause only in other databases is used as a name here. The parser has already consumed the keyword.
 fn is_free_word(word: Keyword, parser: &Parser) -> bool {
     use Keyword as K;
     let is_free = matches!(word, K::TOP | K::VIEW | K::SORT | K::CLUSTER | K::DISTRIBUTE | K::GLOBAL | K::OUTPUT | K::SETTINGS | K::FORMAT)
@@ -159,7 +162,7 @@ fn is_free_word(word: Keyword, parser: &Parser) -> bool {
     is_free && !parser.peek_keyword(K::BY)
 }
 
-/// Refuses the column options of other databases that the parser reads and leaves out of the tree: `id int AUTO_INCREMENT`.
+/// Rejects the column options of other databases that sqlparser would parse and leave out of the tree, such as `id int AUTO_INCREMENT`.
 fn no_dropped_column_option(parser: &Parser) -> Result<(), ParserError> {
     use Keyword as K;
     let next = |ahead: usize| keyword(&parser.peek_nth_token_ref(ahead).token);
@@ -175,7 +178,7 @@ fn no_dropped_column_option(parser: &Parser) -> Result<(), ParserError> {
     if is_dropped { parser.expected_ref("a column option", parser.peek_token_ref()) } else { Ok(()) }
 }
 
-/// `mood 'ok'`, `pg_catalog.int4 '1'`: the parser knows only the standard's types before a constant.
+/// Parses a constant prefixed by its type, such as `mood 'ok'` or `pg_catalog.int4 '1'`. sqlparser accepts only standard type names there.
 fn typed_constant(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
     let Token::Word(word) = &parser.peek_token_ref().token else { return None };
     let is_qualified = parser.peek_nth_token_ref(1).token == Token::Period;
@@ -186,7 +189,7 @@ fn typed_constant(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
     })
 }
 
-/// `x @> ANY (…)`: the parser takes only comparisons and matches before ANY and ALL.
+/// Parses an operator before ANY or ALL, such as `x @> ANY (…)`. sqlparser accepts only comparisons and pattern matches there.
 fn quantified_operator(parser: &mut Parser, expr: &Expr) -> Option<Result<Expr, ParserError>> {
     let (operator, quantifier) = (&parser.peek_token_ref().token, keyword(&parser.peek_nth_token_ref(1).token));
     let symbol = matches!(quantifier, Keyword::ANY | Keyword::SOME | Keyword::ALL).then(|| operator.to_string())?;
@@ -201,7 +204,8 @@ fn quantified_operator(parser: &mut Parser, expr: &Expr) -> Option<Result<Expr, 
     }))
 }
 
-/// What most operands are. The parser would first try each for a type before a constant, and word an error for that.
+/// Parses the most common operands, constants and column names, directly. sqlparser would first try each as a type before a constant, and
+/// format an error for that attempt.
 fn constant_or_column(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
     let ends_name = |token: &Token| match token {
         Token::Word(word) => word.keyword != Keyword::ARRAY && word.quote_style.is_none(),
@@ -222,7 +226,8 @@ fn constant_or_column(parser: &mut Parser) -> Option<Result<Expr, ParserError>> 
     }
 }
 
-/// `interval - 1`, `trim`: columns, where nothing follows that would make more of the word.
+/// Parses INTERVAL, TRIM, EXISTS or STRUCT as a column name when the next token does not continue the keyword's syntax, as in `interval -
+/// 1`.
 fn plain_name(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
     let Token::Word(word) = &parser.peek_token_ref().token else { return None };
     if !matches!(word.keyword, Keyword::INTERVAL | Keyword::TRIM | Keyword::EXISTS | Keyword::STRUCT) {
@@ -240,7 +245,7 @@ fn plain_name(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
     (!says_more).then(|| parser.parse_identifier().map(Expr::Identifier))
 }
 
-/// `NOT exists`, of a column or a variable of that name.
+/// Parses `NOT exists` where `exists` is the name of a column or variable.
 fn negated_name(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
     let token = |n| &parser.peek_nth_token_ref(n).token;
     if keyword(token(0)) != Keyword::NOT || keyword(token(1)) != Keyword::EXISTS || *token(2) == Token::LParen {
@@ -251,8 +256,9 @@ fn negated_name(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
     Some(operand.map(|operand| Expr::UnaryOp { op: UnaryOperator::Not, expr: Box::new(operand) }))
 }
 
-/// `-2 ^ 2` is `(-2) ^ 2`, and in `~1 + 1` the operator takes the whole sum. An operand that begins with such an operator gets parentheses:
-/// definitions are kept as text, where `- -1` would be written as a comment.
+/// Parses a prefix operator with PostgreSQL's precedence: `-2 ^ 2` is `(-2) ^ 2`, and in `~1 + 1` the operator applies to the whole sum. An
+/// operand that itself begins with a prefix operator is parenthesized, because definitions are stored as text, where `- -1` would print as
+/// a comment.
 fn prefix_operation(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
     let (op, precedence) = prefix_operator(&parser.peek_token_ref().token)?;
     parser.advance_token();
@@ -261,7 +267,7 @@ fn prefix_operation(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
     Some(operand.map(|operand| Expr::UnaryOp { op, expr: if has_another { Box::new(Expr::Nested(operand)) } else { operand } }))
 }
 
-/// With what ends its operand.
+/// Returns the prefix operator that a token stands for, and the precedence at which its operand ends.
 fn prefix_operator(token: &Token) -> Option<(UnaryOperator, Precedence)> {
     Some(match token {
         Token::Minus => (UnaryOperator::Minus, Precedence::AtTz),
@@ -278,13 +284,13 @@ fn keyword(token: &Token) -> Keyword {
     if let Token::Word(word) = token { word.keyword } else { Keyword::NoKeyword }
 }
 
-/// The tokens that are still to be read.
+/// Returns the tokens that the parser has not consumed yet, without white space.
 fn ahead<'p>(parser: &'p Parser) -> impl Iterator<Item = &'p Token> {
     let all = (parser.index()..).map(|at| &parser.token_at(at).token);
     all.filter(|token| !matches!(token, Token::Whitespace(_))).take_while(|token| **token != Token::EOF)
 }
 
-/// What follows the parenthesis that closes one which has been read.
+/// Skips to the end of a parenthesis that is already open, and returns the token after it.
 fn behind_parentheses<'p>(mut tokens: impl Iterator<Item = &'p Token>) -> Option<&'p Token> {
     let mut depth = 1;
     tokens.find(|token| {
@@ -294,13 +300,14 @@ fn behind_parentheses<'p>(mut tokens: impl Iterator<Item = &'p Token>) -> Option
     tokens.next()
 }
 
-/// Whether a query goes on with this token.
+/// Whether a token continues a query with a set operator, ORDER BY, a limit or a locking clause.
 fn continues_query(token: &Token) -> bool {
     use Keyword as K;
     matches!(keyword(token), K::UNION | K::INTERSECT | K::EXCEPT | K::ORDER | K::LIMIT | K::OFFSET | K::FETCH | K::FOR)
 }
 
-/// `((SELECT 1) UNION SELECT 2)`, `(VALUES (1) ORDER BY 1)`: the parser knows a subquery by a SELECT or WITH right behind its parenthesis.
+/// Parses subqueries such as `((SELECT 1) UNION SELECT 2)` and `(VALUES (1) ORDER BY 1)`. sqlparser recognizes a subquery only by SELECT or
+/// WITH right after its parenthesis.
 fn query_as_value(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
     use Keyword as K;
     let depth = ahead(parser).take_while(|token| **token == Token::LParen).count();
@@ -316,7 +323,8 @@ fn query_as_value(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
     })
 }
 
-/// `x = ANY ((SELECT 1) UNION SELECT 2)`, `x = ANY (VALUES (1))`: the parser has read the outer parenthesis and will look for its end.
+/// Parses the query in `x = ANY ((SELECT 1) UNION SELECT 2)` or `x = ANY (VALUES (1))`. sqlparser has consumed the outer opening
+/// parenthesis and consumes the closing one.
 fn quantified_query(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
     use Keyword as K;
     let is_values = parser.peek_keyword(Keyword::VALUES) && parser.peek_nth_token_ref(1).token == Token::LParen;
@@ -331,7 +339,7 @@ fn quantified_query(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
     is_query.then(|| parser.parse_query().map(Expr::Subquery))
 }
 
-/// `x IN ((SELECT 1), 2)`: the parser takes a list that begins with a subquery for that subquery.
+/// Parses an IN list that begins with a subquery, such as `x IN ((SELECT 1), 2)`. sqlparser would read the whole list as that subquery.
 fn among_subqueries(parser: &mut Parser, expr: &Expr) -> Option<Result<Expr, ParserError>> {
     use Keyword as K;
     let mut tokens = ahead(parser).peekable();
@@ -348,7 +356,7 @@ fn among_subqueries(parser: &mut Parser, expr: &Expr) -> Option<Result<Expr, Par
     Some(list.map(|list| Expr::InList { expr: Box::new(expr.clone()), list, negated }))
 }
 
-/// `x::text COLLATE "C"`: behind a cast the parser does not expect it.
+/// Parses COLLATE after an expression. sqlparser does not accept it after a cast, as in `x::text COLLATE "C"`.
 fn collated(parser: &mut Parser, expr: &Expr) -> Option<Result<Expr, ParserError>> {
     parser.parse_keyword(Keyword::COLLATE).then(|| {
         let collation = parser.parse_object_name(false)?;
@@ -356,7 +364,8 @@ fn collated(parser: &mut Parser, expr: &Expr) -> Option<Result<Expr, ParserError
     })
 }
 
-/// `a IS DISTINCT FROM b AND c`: the parser would take all that follows for the right side.
+/// Parses IS [NOT] DISTINCT FROM with the right precedence. In `a IS DISTINCT FROM b AND c`, sqlparser would take `b AND c` as the right
+/// operand.
 fn distinct_from(parser: &mut Parser, expr: &Expr) -> Option<Result<Expr, ParserError>> {
     use Keyword as K;
     let compared = if parser.parse_keywords(&[K::IS, K::DISTINCT, K::FROM]) {
@@ -369,7 +378,7 @@ fn distinct_from(parser: &mut Parser, expr: &Expr) -> Option<Result<Expr, Parser
     Some(parser.parse_subexpr(POSTGRES.prec_value(Precedence::UnaryNot)).map(|right| compared(Box::new(expr.clone()), Box::new(right))))
 }
 
-/// `x BETWEEN SYMMETRIC a AND b`, which holds with the bounds in either order.
+/// Parses `x BETWEEN SYMMETRIC a AND b` into two BETWEEN tests, one for each order of the bounds.
 fn between_symmetric(parser: &mut Parser, expr: &Expr) -> Option<Result<Expr, ParserError>> {
     let words = [Keyword::NOT, Keyword::BETWEEN];
     let is_symmetric =

@@ -16,7 +16,7 @@ impl AtSpan for SqlError {
     }
 }
 
-/// 42601, with the position in the text that was parsed.
+/// Converts a sqlparser error to 42601, with its character position in `sql`.
 pub fn parser_error(error: &ParserError, sql: &str) -> SqlError {
     let mut out = syntax_error(error).located_in(sql);
     if out.message == AT_END {
@@ -27,13 +27,13 @@ pub fn parser_error(error: &ParserError, sql: &str) -> SqlError {
 
 const AT_END: &str = "syntax error at end of input";
 
-/// 42601, at the line and column that the parser reports.
+/// Converts a sqlparser error to 42601, at the line and column that sqlparser reports.
 pub(crate) fn syntax_error(error: &ParserError) -> SqlError {
     let text = match error {
         ParserError::TokenizerError(text) | ParserError::ParserError(text) => text.clone(),
         ParserError::RecursionLimitExceeded => return too_deep(),
     };
-    // The parser may have tried another reading since it was told.
+    // After a cancellation the parser may have backtracked and failed with another message.
     if quire_kit::cancel::check().is_err() {
         return SqlError::cancelled();
     }

@@ -10,7 +10,7 @@ use crate::dialect::PgDialect;
 use crate::errors::parser_error;
 use crate::rewrite::respelled_part;
 
-/// The expression of a DEFAULT, a CHECK or another definition, which is kept as text.
+/// Parses the stored text of one expression, such as a DEFAULT or a CHECK.
 pub fn parse_sql_expression(sql: &str) -> Result<Expr, SqlError> {
     let mut tokens = Tokenizer::new(&PgDialect, sql).tokenize_with_location().map_err(|e| parser_error(&e.into(), sql))?;
     tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)));

@@ -8,12 +8,12 @@ use sqlparser::parser::Parser;
 use crate::dialect::PgDialect;
 use crate::errors::AtSpan;
 
-/// An identifier in lower case, unless it is quoted.
+/// Returns an identifier in lower case, or unchanged if it is quoted.
 pub fn fold(ident: &Ident) -> String {
     if ident.quote_style.is_some() { ident.value.clone() } else { ident.value.to_lowercase() }
 }
 
-/// The folded parts of `schema.name` or `name`. The tokenizer has left out the name of the session's database.
+/// Splits `schema.name` or `name` into its case-folded parts. The name of the session's database has already been removed from the tokens.
 pub fn split(name: &ObjectName) -> Result<(Option<String>, String), SqlError> {
     let parts = name.0.iter().map(|part| part.as_ident().map(fold).ok_or_else(|| syntax_error(part)));
     let mut parts = parts.collect::<Result<Vec<_>, SqlError>>()?;
@@ -24,29 +24,29 @@ pub fn split(name: &ObjectName) -> Result<(Option<String>, String), SqlError> {
     Ok((parts.pop(), last))
 }
 
-/// `a.b`, as it is written in a string.
+/// Parses a possibly qualified name, such as `a.b`, from a string.
 pub fn object_name(text: &str) -> Result<ObjectName, SqlError> {
     let parsed = Parser::new(&PgDialect).try_with_sql(text).and_then(|mut p| p.parse_object_name(false));
     parsed.map_err(|_| SqlError::new(sqlstate::INVALID_NAME, "invalid name syntax"))
 }
 
-/// 0A000 for an object of another database.
+/// Returns the error 0A000 for a name that refers to another database.
 pub fn in_other_database(name: &ObjectName) -> SqlError {
     SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("cross-database references are not implemented: \"{}\"", dotted(name)))
 }
 
-/// 42P01.
+/// Returns the error 42P01: the relation does not exist.
 pub fn missing_relation(name: &ObjectName) -> SqlError {
     SqlError::new(sqlstate::UNDEFINED_TABLE, format!("relation \"{}\" does not exist", dotted(name)))
 }
 
-/// 42809: `"x" is not a view`.
+/// Returns the error 42809 for an object of the wrong kind, such as `"x" is not a view`.
 pub fn not_a(wanted: &str, name: &ObjectName) -> SqlError {
     let bare = split(name).map_or_else(|_| name.to_string(), |(_, bare)| bare);
     SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("\"{bare}\" is not {wanted}"))
 }
 
-/// 42P07.
+/// Returns the error 42P07: the relation already exists.
 pub fn relation_exists(name: &str) -> SqlError {
     SqlError::new(sqlstate::DUPLICATE_TABLE, format!("relation \"{name}\" already exists"))
 }
@@ -59,17 +59,17 @@ pub fn idents(name: &ObjectName) -> impl DoubleEndedIterator<Item = &Ident> {
     name.0.iter().filter_map(|part| part.as_ident())
 }
 
-/// Whether a name is just this word or mark.
+/// Whether a name is unqualified and equals `word` after case folding.
 pub fn is_named(name: &ObjectName, word: &str) -> bool {
     name.0.len() == 1 && idents(name).all(|ident| fold(ident) == word)
 }
 
-/// 42601 at the first word of a part of a statement.
+/// Returns the syntax error 42601 that names the first word of a part of a statement.
 pub fn syntax_error(part: &dyn std::fmt::Display) -> SqlError {
     SqlError::syntax(format!("syntax error at or near \"{}\"", part.to_string().split_whitespace().next().unwrap_or_default()))
 }
 
-/// 42601 for a reserved word that stands as a name.
+/// Fails with 42601 if an unquoted identifier is a reserved word.
 pub fn refuse_reserved(ident: &Ident, folded: &str) -> Result<(), SqlError> {
     if ident.quote_style.is_none() && quire_error::is_reserved(folded) {
         return Err(syntax_error(ident).at_span(ident.span));

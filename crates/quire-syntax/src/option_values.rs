@@ -1,6 +1,6 @@
 //! Parses the values of options and parameters.
 
-/// A word for true or false, or as much of its beginning as tells it from the others.
+/// Parses a Boolean option value such as `true`, `no`, `on` or `0`, or an unambiguous prefix of such a word.
 pub fn truth(word: &str) -> Option<bool> {
     let word = word.to_lowercase();
     let begins = |whole: &str, least: usize| word.len() >= least && whole.starts_with(&word);

@@ -1,4 +1,4 @@
-//! What a proxy needs to know of a statement: whether it begins or ends a transaction, and whether it needs a compute node.
+//! Classifies statements for the proxy: whether a statement begins or ends a transaction, and whether it needs a compute node.
 
 use std::sync::Arc;
 
@@ -8,28 +8,28 @@ use crate::parse;
 use crate::parse::Parsed;
 use crate::statements::{Command, PgStatement};
 
-/// The kind of a statement.
+/// The class of a statement, as far as the proxy needs it to track transactions and activity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StatementKind {
-    /// BEGIN.
+    /// BEGIN or START TRANSACTION.
     Begin,
-    /// COMMIT, with AND CHAIN or without.
+    /// COMMIT, with or without AND CHAIN.
     Commit {
-        /// A new transaction begins.
+        /// Whether AND CHAIN begins a new transaction.
         chains: bool,
     },
     /// ROLLBACK of the whole transaction.
     Rollback {
-        /// A new transaction begins.
+        /// Whether AND CHAIN begins a new transaction.
         chains: bool,
     },
-    /// What drivers and health checks send: SET, SHOW, DISCARD, a SELECT of constants. It reads no table and writes nothing.
+    /// A statement that reads no table and writes nothing, as drivers and health checks send: SET, SHOW, DISCARD or a SELECT of constants.
     Chatter,
-    /// Anything else.
+    /// A statement that may read or write data.
     Work,
 }
 
-/// The kinds of the statements of a query string; `None` if it does not parse.
+/// Returns the kind of each statement in a query string, or `None` if the string does not parse.
 pub fn statement_kinds(sql: &str) -> Option<Vec<StatementKind>> {
     Some(parse::split(&Arc::<str>::from(sql).into()).ok()?.iter().map(Parsed::kind).collect())
 }

@@ -1,4 +1,4 @@
-//! SQL text to statements.
+//! Parses SQL text into statements.
 
 use std::sync::Arc;
 
@@ -18,25 +18,25 @@ use crate::tokens::own_database::OwnDatabase;
 use crate::words::keyword;
 use crate::{clauses, depth_limit, tokens};
 
-/// Characters of SQL text in logs.
+/// The maximum number of characters of SQL text in a log record.
 const LOGGED_CHARACTERS: usize = 500;
 
-/// One statement of a query string.
+/// One parsed statement of a query string, with the text that it came from.
 #[derive(Clone, Debug)]
 pub struct Parsed {
     pub command: Command,
-    /// The query string it came from, for positions in errors. Passwords in it are masked.
+    /// The whole query string, for positions in errors. Passwords are masked.
     pub source: SourceText,
 }
 
 impl Parsed {
-    /// The statement's text, shortened, for logs.
+    /// Returns the statement's query string, truncated for logs.
     pub fn summary(&self) -> String {
         summary(&self.source)
     }
 }
 
-/// A text, shortened, for logs.
+/// Trims and truncates SQL text for logs.
 pub fn summary(text: &str) -> String {
     let text = text.trim();
     match text.char_indices().nth(LOGGED_CHARACTERS) {
@@ -45,21 +45,22 @@ pub fn summary(text: &str) -> String {
     }
 }
 
-/// Where a text comes from.
+/// The origin of a SQL text, which decides whether unsupported clauses in its queries are rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TextSource {
-    /// A user has just written it. Clauses that Quire does not carry out are refused.
+    /// Text that a user has just sent. Clauses that Quire does not implement are rejected.
     User,
-    /// The catalog, or Quire's own code. An earlier release may have stored a query with a clause that it ignored, and that query still runs.
+    /// Text from the catalog or from Quire's own code. An earlier release may have stored a query with a clause that it ignored, and that
+    /// query still runs.
     Stored,
 }
 
-/// The statements of a text of our own.
+/// Parses stored or built-in SQL text into sqlparser's statements.
 pub fn parse(sql: &str) -> Result<Vec<Statement>, SqlError> {
     parse_from(sql, TextSource::Stored)
 }
 
-/// The statements of a text that has only statements which the parser knows.
+/// Parses SQL text into sqlparser's statements. Fails if the text has a statement that sqlparser lacks.
 pub fn parse_from(sql: &str, from: TextSource) -> Result<Vec<Statement>, SqlError> {
     let statement = |parsed: Parsed| match parsed.command {
         Command::Sql(statement) => Ok(*statement),
@@ -68,17 +69,17 @@ pub fn parse_from(sql: &str, from: TextSource) -> Result<Vec<Statement>, SqlErro
     split_from(&Arc::<str>::from(sql).into(), from)?.into_iter().map(statement).collect()
 }
 
-/// Splits a user's query string. 42601 when it does not parse, 54001 when it is nested too deeply.
+/// Parses a user's query string into statements. Fails with 42601 for a syntax error and with 54001 for too deep nesting.
 pub fn split(source: &SourceText) -> Result<Vec<Parsed>, SqlError> {
     split_in(source, None)
 }
 
-/// Like `split`, for a session, whose database may be named in the text.
+/// Parses a user's query string into statements, allowing names that are qualified by the session's database.
 pub fn split_in(source: &SourceText, own: Option<&OwnDatabase>) -> Result<Vec<Parsed>, SqlError> {
     split_text(source, own, TextSource::User)
 }
 
-/// Like `split`, for the body of a function.
+/// Parses a text of the given origin, such as a function's body, into statements.
 pub fn split_from(source: &SourceText, from: TextSource) -> Result<Vec<Parsed>, SqlError> {
     split_text(source, None, from)
 }
@@ -127,7 +128,7 @@ fn reads_or_changes_rows(statement: &Statement) -> bool {
     matches!(statement, Statement::Query(_) | Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) | Statement::Merge(_))
 }
 
-/// The text with stars for what stands at these places, which are string constants. Everything keeps its place.
+/// Replaces the characters of the string constants at `secrets` with stars. All positions in the text stay the same.
 fn masked(sql: &str, secrets: &[Span]) -> String {
     let (mut line, mut column) = (1, 1);
     let mask = |c: char| {

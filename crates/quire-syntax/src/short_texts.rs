@@ -1,11 +1,12 @@
 //! Tells which statements are short enough to parse on the threads that serve connections.
 
-/// A text of so many bytes, and with so few parentheses, is parsed in some ten microseconds: the parser tries some things twice within each pair.
+/// The longest text that is parsed on a thread that serves connections. Within this limit and the two on parentheses, parsing takes some
+/// tens of microseconds; sqlparser tries some alternatives twice inside each pair of parentheses.
 const TEXT_BYTES_MAX: usize = 4 << 10;
 const PARENTHESES_MAX: usize = 64;
 const DEPTH_MAX: usize = 4;
 
-/// Whether a query string is parsed in no time.
+/// Whether a query string is short and flat enough to parse on a thread that serves connections.
 pub fn is_short(sql: &str) -> bool {
     let (mut depth, mut opened, mut deepest) = (0_usize, 0, 0);
     if sql.len() > TEXT_BYTES_MAX {

@@ -1,7 +1,7 @@
-//! A statement's text, with the memory that its syntax tree takes.
+//! The text of a statement, with a memory reservation for its syntax trees.
 //!
-//! The tree of a text is many times as large as the text, and there are several on the way to a plan. They are reserved before there are any, so
-//! that a text that the node has no memory for is refused.
+//! A tree is many times as large as its text, and planning makes several. Their memory is reserved before parsing, so that a text that the
+//! node has no memory for is rejected.
 
 use std::fmt;
 use std::ops::Deref;
@@ -9,14 +9,14 @@ use std::sync::{Arc, Weak};
 
 use quire_error::SqlError;
 
-/// Shorter texts are not worth the counting: they are gone at once.
+/// The text length in bytes from which memory is reserved. Shorter texts are freed too quickly to be worth counting.
 const COUNTED_FROM: usize = 256 << 10;
-/// What is kept of each character: the text, its tokens, values in the tree, and those in the plan.
+/// The number of copies of each character of a statement: in the text, the tokens, the syntax tree and the plan.
 const COPIES: usize = 4;
-/// A token with its place, and its part of a tree and of a plan.
+/// The estimated bytes for each token: the token, its position, and its share of the syntax tree and the plan.
 const TOKEN_BYTES: usize = 200;
 
-/// Cheap to clone; the memory is reserved until the last of them is gone.
+/// The text of a query string. It is cheap to clone, and its memory reservation lasts until the last clone is dropped.
 #[derive(Clone, Default)]
 pub struct SourceText(Arc<Held>);
 
@@ -41,12 +41,12 @@ impl SourceText {
     }
 }
 
-/// Knows a text again without keeping it.
+/// A weak reference that identifies a query string's text without keeping the text alive.
 #[derive(Default)]
 pub struct Remembered(Weak<Held>);
 
 impl Remembered {
-    /// Whether it is that text, not only one like it.
+    /// Whether this reference points to the same allocation as `text`. Equal contents are not enough.
     pub fn is(&self, text: &SourceText) -> bool {
         std::ptr::eq(self.0.as_ptr(), Arc::as_ptr(&text.0))
     }
@@ -78,7 +78,7 @@ impl fmt::Debug for SourceText {
     }
 }
 
-/// About how many tokens a text has: words, signs and spaces, but not those within quotes.
+/// Estimates the number of tokens in a text. Words, punctuation and spaces count, and a quoted string counts once.
 fn tokens(text: &str) -> usize {
     let (mut tokens, mut in_word, mut quoted) = (0, false, false);
     for byte in text.bytes() {

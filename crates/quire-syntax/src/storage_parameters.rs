@@ -5,7 +5,7 @@ use quire_types::IndexMethod;
 
 use crate::option_values::truth;
 
-/// What the parameters are set on.
+/// The kind of object that storage parameters are set on.
 #[derive(Clone, Copy, Debug)]
 pub enum Owner {
     /// A table or a materialized view.
@@ -14,19 +14,20 @@ pub enum Owner {
     Index(IndexMethod),
 }
 
-/// The values that a parameter takes.
+/// The type and range of the values that a storage parameter accepts.
 #[derive(Clone, Copy)]
 enum Values {
     Bool,
     Integer(i32, i32),
     Real(f64, f64),
-    /// `on`, `off` or `auto`.
+    /// A Boolean value or `auto`.
     Switch,
 }
 
 const FILLFACTOR: Values = Values::Integer(10, 100);
 
-/// 22023 for a parameter that is unknown, is given twice, or cannot have its value. A name includes its namespace: `toast.vacuum_truncate`.
+/// Checks storage parameters. Fails with 22023 for a parameter that is unknown, is given twice or has an invalid value. A name includes its
+/// namespace, as in `toast.vacuum_truncate`.
 pub fn check(owner: Owner, given: &[(String, String)]) -> Result<(), SqlError> {
     for (at, (qualified, value)) in given.iter().enumerate() {
         let (name, values) = match (owner, qualified.split_once('.')) {
@@ -60,7 +61,7 @@ fn of_table(name: &str) -> Option<Values> {
     })
 }
 
-/// The parameters that a table shares with its TOAST table.
+/// Returns the allowed values of a vacuum parameter, which a table shares with its TOAST table.
 fn of_vacuum(name: &str) -> Option<Values> {
     Some(match name {
         "autovacuum_enabled" | "vacuum_truncate" => Values::Bool,

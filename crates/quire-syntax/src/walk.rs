@@ -13,13 +13,13 @@ use sqlparser::ast::{
 mod one_walk;
 use one_walk::{Changing, Reading};
 
-/// What a [`Visitor`] can go through.
+/// A syntax tree node that a [`Visitor`] can traverse.
 pub trait Visit {
     /// Calls the visitor for each node, until it breaks.
     fn visit<V: Visitor>(&self, visitor: &mut V) -> ControlFlow<V::Break>;
 }
 
-/// What a [`VisitorMut`] can go through and change.
+/// A syntax tree node that a [`VisitorMut`] can traverse and modify.
 pub trait VisitMut {
     /// Calls the visitor for each node, until it breaks.
     fn visit<V: VisitorMut>(&mut self, visitor: &mut V) -> ControlFlow<V::Break>;
@@ -27,7 +27,7 @@ pub trait VisitMut {
 
 macro_rules! walked {
     ($($node:ident: $read:ident, $change:ident;)+) => {$(
-        // Not inline: the generic walk below it belongs into this crate and nowhere else.
+        // Not inlined, so that the generic walk is compiled in this crate only.
         #[inline(never)]
         fn $read(node: &$node, visitor: &mut Reading<'_>) -> ControlFlow<()> {
             ast::Visit::visit(node, visitor)

@@ -10,7 +10,7 @@ pub(crate) fn keyword(token: Option<&TokenWithSpan>) -> Keyword {
     }
 }
 
-/// An unquoted word, whether or not the parser has it as a keyword.
+/// Whether a token is the unquoted word `text`, ignoring case. The word need not be one of sqlparser's keywords.
 pub(crate) fn is_word(token: Option<&TokenWithSpan>, text: &str) -> bool {
     matches!(token.map(|t| &t.token), Some(Token::Word(w)) if w.quote_style.is_none() && w.value.eq_ignore_ascii_case(text))
 }
@@ -31,7 +31,7 @@ pub(crate) fn words(span: Span, text: &str) -> Vec<TokenWithSpan> {
     text.split(' ').map(|w| if w == "*" { at(span, Token::Mul) } else { word(span, w) }).collect()
 }
 
-/// The position of the parenthesis that closes the one at `open`.
+/// Returns the index of the parenthesis that closes the one at `open`.
 pub(crate) fn closing(tokens: &[TokenWithSpan], open: usize) -> Option<usize> {
     let mut depth = 0usize;
     for (i, token) in tokens.iter().enumerate().skip(open) {
@@ -49,7 +49,7 @@ pub(crate) fn closing(tokens: &[TokenWithSpan], open: usize) -> Option<usize> {
     None
 }
 
-/// What commas divide that are in no parentheses.
+/// Splits tokens at the commas that are outside all parentheses and brackets.
 pub(crate) fn listed(tokens: &[TokenWithSpan]) -> Vec<&[TokenWithSpan]> {
     let mut depth = 0;
     let is_between = |token: &TokenWithSpan| {
@@ -63,7 +63,7 @@ pub(crate) fn listed(tokens: &[TokenWithSpan]) -> Vec<&[TokenWithSpan]> {
     tokens.split(is_between).collect()
 }
 
-/// For tests: a text's tokens as they are written.
+/// Tokenizes a text for tests, without white space and without rewrites.
 #[cfg(test)]
 pub(crate) fn tokens(sql: &str) -> Vec<TokenWithSpan> {
     use sqlparser::tokenizer::Tokenizer;

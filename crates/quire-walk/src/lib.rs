@@ -1,8 +1,8 @@
-//! Walks through expressions and plans, each compiled once.
+//! Traversals of DataFusion's expressions and plans, each compiled once.
 //!
-//! The walks of DataFusion are generic over the visitor or the closure: for each of those the compiler writes the whole walk
-//! anew, in the crate that has it. Ours reach them through a trait object, so that a crate which walks in two hundred ways compiles two hundred
-//! calls. Nothing here knows what a tree means.
+//! DataFusion's traversals are generic over the closure, so the compiler generates the whole traversal again for each closure, in the
+//! calling crate. These pass the closure as a trait object, so a crate with two hundred traversals compiles only two hundred calls. Nothing
+//! here knows what a tree means.
 #![forbid(unsafe_code)]
 
 mod plans;

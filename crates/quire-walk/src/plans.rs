@@ -1,7 +1,7 @@
-//! Walks through DataFusion's expressions and plans.
+//! Traversals of DataFusion's expressions and plans.
 //!
-//! [`Walk`] stands in for `TreeNode`, with the same names. A logical plan has more walks, as methods of its own, which a trait cannot stand in
-//! for: [`PlanWalk`] has them by other names.
+//! [`Walk`] replaces `TreeNode` and has the same method names. A logical plan has more traversals as inherent methods, which a trait cannot
+//! shadow, so [`PlanWalk`] offers those under other names.
 
 use std::sync::Arc;
 
@@ -14,12 +14,12 @@ type Reads<'f, 'n, T> = &'f mut dyn FnMut(&'n T) -> Result<TreeNodeRecursion>;
 type ReadsAny<'f, T> = &'f mut dyn FnMut(&T) -> Result<TreeNodeRecursion>;
 type Changes<'f, T> = &'f mut dyn FnMut(T) -> Result<Transformed<T>>;
 
-/// A tree of DataFusion's.
+/// Traversals of a DataFusion expression or plan, like those of `TreeNode`, but compiled once instead of once for each closure.
 pub trait Walk: Sized {
     /// Calls `f` with each node, from the top down.
     fn apply<'n>(&'n self, f: impl FnMut(&'n Self) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion>;
 
-    /// Whether `f` is true of a node.
+    /// Whether `f` returns true for any node of the tree.
     fn exists(&self, mut f: impl FnMut(&Self) -> Result<bool>) -> Result<bool> {
         let mut found = false;
         self.apply(|node| {
@@ -29,17 +29,17 @@ pub trait Walk: Sized {
         Ok(found)
     }
 
-    /// Changes the nodes right below this one.
+    /// Replaces each direct child of this node with the result of `f`.
     fn map_children(self, f: impl FnMut(Self) -> Result<Transformed<Self>>) -> Result<Transformed<Self>>;
 
-    /// Changes each node before those below it.
+    /// Rewrites the tree top-down: applies `f` to each node before its children.
     fn transform_down(self, f: impl FnMut(Self) -> Result<Transformed<Self>>) -> Result<Transformed<Self>>;
 
-    /// Changes each node after those below it.
+    /// Rewrites the tree bottom-up: applies `f` to each node after its children.
     fn transform_up(self, f: impl FnMut(Self) -> Result<Transformed<Self>>) -> Result<Transformed<Self>>;
 }
 
-/// A method that changes a tree: all that a caller compiles of it is the call.
+/// Defines a method that rewrites a tree by passing the closure to DataFusion as a trait object, so that a caller compiles only the call.
 macro_rules! changing {
     ($tree:ty, $node:ty, $name:ident => $theirs:path) => {
         fn $name(self, mut f: impl FnMut($node) -> Result<Transformed<$node>>) -> Result<Transformed<Self>> {
@@ -52,7 +52,7 @@ macro_rules! changing {
     };
 }
 
-/// Likewise one that reads a logical plan.
+/// Defines a method that reads a logical plan by passing the closure to DataFusion as a trait object.
 macro_rules! reading {
     ($node:ty, $name:ident => $theirs:path) => {
         fn $name(&self, mut f: impl FnMut(&$node) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion> {
@@ -85,27 +85,27 @@ macro_rules! walked {
 
 walked!(Expr, LogicalPlan, Arc<dyn PhysicalExpr>, Arc<dyn ExecutionPlan>);
 
-/// What only a logical plan has: expressions, and in them the plans of subqueries.
+/// Traversals of the expressions in a logical plan, and of the subquery plans in those expressions.
 pub trait PlanWalk: Sized {
-    /// Calls `f` with each expression of this node.
+    /// Calls `f` with each top-level expression of this plan node, without visiting its inputs.
     fn apply_own_expressions(&self, f: impl FnMut(&Expr) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion>;
 
-    /// Changes each expression of this node.
+    /// Replaces each top-level expression of this plan node with the result of `f`.
     fn map_own_expressions(self, f: impl FnMut(Expr) -> Result<Transformed<Expr>>) -> Result<Transformed<Self>>;
 
-    /// Changes each subquery in the expressions of this node.
+    /// Replaces each subquery plan in the expressions of this plan node with the result of `f`.
     fn map_own_subqueries(self, f: impl FnMut(Self) -> Result<Transformed<Self>>) -> Result<Transformed<Self>>;
 
-    /// Likewise those that read no outer column.
+    /// Replaces each uncorrelated subquery plan in the expressions of this plan node with the result of `f`.
     fn map_own_uncorrelated(self, f: impl FnMut(Self) -> Result<Transformed<Self>>) -> Result<Transformed<Self>>;
 
-    /// [`Walk::apply`], in subqueries too.
+    /// Calls `f` with each plan node from the top down, including the nodes of subqueries.
     fn apply_throughout(&self, f: impl FnMut(&Self) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion>;
 
-    /// [`Walk::transform_down`], in subqueries too.
+    /// Rewrites the plan top-down with `f`, including the plans of subqueries.
     fn transform_down_throughout(self, f: impl FnMut(Self) -> Result<Transformed<Self>>) -> Result<Transformed<Self>>;
 
-    /// [`Walk::transform_up`], in subqueries too.
+    /// Rewrites the plan bottom-up with `f`, including the plans of subqueries.
     fn transform_up_throughout(self, f: impl FnMut(Self) -> Result<Transformed<Self>>) -> Result<Transformed<Self>>;
 }
 

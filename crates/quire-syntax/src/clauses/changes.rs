@@ -118,7 +118,7 @@ pub(super) fn merge(merge: &Merge) -> Result<(), SqlError> {
         }
     }
     match output {
-        // `dml/merge` refuses RETURNING.
+        // The binder rejects RETURNING.
         None | Some(OutputClause::Returning { returning_token: _, select_items: _ }) => Ok(()),
         Some(OutputClause::Output { output_token: _, select_items: _, into_table: _ }) => Err(syntax_error("OUTPUT")),
     }
@@ -131,7 +131,8 @@ fn changed_table(TableWithJoins { relation, joins }: &TableWithJoins) -> Result<
     }
 }
 
-/// The table that a statement changes has a name, an alias and ONLY. `queries::table_factor` checks the clauses that no table may have.
+/// Checks that the target of a change has only a name, an alias and ONLY. `queries::table_factor` checks the clauses that no table may
+/// have.
 fn target(table: &TableFactor) -> Result<(), SqlError> {
     let TableFactor::Table {
         name: _,

@@ -10,10 +10,11 @@ use sqlparser::ast::{
 
 use crate::clauses::{refuse, syntax_error};
 
-/// The window functions that take their value from one row. DataFusion carries out IGNORE NULLS for them and for `array_agg`.
+/// The window functions that take their value from one row. DataFusion implements IGNORE NULLS for these and for `array_agg`.
 const PICK_ROW: [&str; 5] = ["lag", "lead", "first_value", "last_value", "nth_value"];
 
-/// Checks one node. The walk reaches its operands. The binder refuses the operators and the kinds of constants that it does not know.
+/// Rejects an expression node that is syntax of another database. The walk visits its operands, and the binder rejects unknown operators
+/// and kinds of constants.
 pub(super) fn expression(expr: &Expr) -> Result<(), SqlError> {
     match expr {
         Expr::Identifier(_)
@@ -171,7 +172,7 @@ pub(super) fn sort_key(key: &OrderByExpr) -> Result<(), SqlError> {
     refuse(&[(with_fill.is_some(), "WITH")])
 }
 
-/// Refuses the modifiers that the binder does not read. The binder refuses the types that Quire lacks.
+/// Rejects the type modifiers that the binder would ignore. The binder rejects the types that Quire lacks.
 pub(super) fn data_type(mut ty: &DataType) -> Result<(), SqlError> {
     use DataType as T;
     // The size of an array has no effect in PostgreSQL either.

@@ -1,13 +1,14 @@
-//! Refuses the clauses that sqlparser reads and Quire does not carry out.
+//! Rejects the clauses that sqlparser accepts and Quire does not implement.
 //!
-//! sqlparser reads many dialects into one syntax tree, and the code that runs a statement looks only at the fields that it needs. This check
-//! runs once, on a statement that has just been parsed, and names every field and every variant. An upgrade of the parser that adds a field
-//! does not compile until the field is decided here, and a new variant is refused. `tests/tidy.rs` keeps rest patterns and accepting
-//! catch-all arms out of this folder.
+//! sqlparser parses many dialects into one syntax tree, and the code that runs a statement looks only at the fields that it needs. This
+//! check runs once, right after parsing, and names every field and every variant. An upgrade of sqlparser that adds a field does not
+//! compile until the field is handled here, and a new variant is rejected. `tests/tidy.rs` keeps rest patterns and accepting catch-all arms
+//! out of this folder.
 //!
-//! A field bound to `_` is carried out, is refused by the code that runs the statement, or is only a choice of spelling.
+//! A field bound to `_` is implemented, is rejected by the code that runs the statement, or is only a choice of spelling.
 //!
-//! The syntax of other databases gets 42601, as in PostgreSQL. PostgreSQL's own syntax gets 0A000. The check changes nothing in the tree.
+//! The syntax of other databases fails with 42601, as in PostgreSQL. PostgreSQL's own syntax fails with 0A000. The check does not change
+//! the tree.
 
 mod changes;
 mod expressions;
@@ -26,23 +27,23 @@ use crate::walk::Visit;
 
 pub(crate) use tokens::{check_ordinality, check_tokens};
 
-/// Checks a statement or an expression, with everything in it.
+/// Rejects the clauses that Quire does not implement, anywhere in a statement or expression.
 pub(crate) fn check(tree: &impl Visit) -> Result<(), SqlError> {
     tree.visit(&mut Checker).break_value().map_or(Ok(()), Err)
 }
 
-/// Checks the type and the constraints of a domain, which are parsed as a column.
+/// Rejects unsupported clauses in the type and constraints of a domain, which are parsed as a column.
 pub(crate) fn check_column(column: &ColumnDef) -> Result<(), SqlError> {
     tables::column(column)?;
     column.options.iter().filter_map(|option| tables::expression_of(&option.option)).try_for_each(check)
 }
 
-/// Checks a CHECK that is added to a domain.
+/// Rejects unsupported clauses in a CHECK constraint that is added to a domain.
 pub(crate) fn check_condition(condition: &CheckConstraint) -> Result<(), SqlError> {
     tables::check(condition).and_then(|()| check(&condition.expr))
 }
 
-/// Checks the modifiers of a type.
+/// Rejects the modifiers of a data type that Quire does not implement.
 pub(crate) fn check_type(ty: &DataType) -> Result<(), SqlError> {
     expressions::data_type(ty)
 }
@@ -77,12 +78,12 @@ fn flow(checked: Result<(), SqlError>) -> ControlFlow<SqlError> {
     checked.map_or_else(ControlFlow::Break, ControlFlow::Continue)
 }
 
-/// 42601 for the first clause that is present. Each clause is given with the word that the error names.
+/// Fails with 42601 for the first clause that is present. Each entry has a clause's presence and the word that the error names.
 fn refuse(clauses: &[(bool, &str)]) -> Result<(), SqlError> {
     clauses.iter().find(|(is_present, _)| *is_present).map_or(Ok(()), |(_, word)| Err(syntax_error(word)))
 }
 
-/// 42601 at the first word of a clause.
+/// Returns the syntax error 42601 that names the first word of a clause.
 fn syntax_error(clause: impl Display) -> SqlError {
     let text = clause.to_string();
     SqlError::syntax(format!("syntax error at or near \"{}\"", text.split_whitespace().next().unwrap_or_default()))

@@ -53,7 +53,8 @@ fn limits(limit: Option<&LimitClause>, fetch: Option<&Fetch>) -> Result<(), SqlE
     }
 }
 
-/// The walk has no hook for set operations. A long chain of them leans to the left, so only the right sides recurse.
+/// Checks the set operations of a query body, for which the visitor has no hook. A long chain is left-deep, so only the right operands are
+/// checked recursively.
 fn set_operations(mut body: &SetExpr) -> Result<(), SqlError> {
     loop {
         match body {
@@ -73,7 +74,7 @@ fn set_operations(mut body: &SetExpr) -> Result<(), SqlError> {
             | SetExpr::Update(_)
             | SetExpr::Delete(_)
             | SetExpr::Merge(_) => return Ok(()),
-            // `tokens_table` has respelled it wherever a query may stand.
+            // `rewrite::table` has rewritten TABLE wherever a query may appear.
             SetExpr::Table(_) => return Err(SqlError::unsupported("TABLE in this place")),
         }
     }
@@ -165,7 +166,7 @@ fn wildcard(options: &WildcardAdditionalOptions) -> Result<(), SqlError> {
     ])
 }
 
-/// Checks the joins themselves. The walk reaches their relations.
+/// Rejects the join operators and constraints that Quire lacks. The walk visits the joined relations.
 pub(super) fn joins(TableWithJoins { relation: _, joins }: &TableWithJoins) -> Result<(), SqlError> {
     for join in joins {
         let Join { relation: _, global, join_operator } = join;
@@ -252,7 +253,7 @@ fn alias_of_function(TableAlias { explicit: _, name: _, columns, at }: &TableAli
     columns.iter().flat_map(|TableAliasColumnDef { name: _, data_type }| data_type).try_for_each(expressions::data_type)
 }
 
-/// Only the columns of a function can be given types.
+/// Checks a table alias and rejects column types in it, which only the alias of a function may have.
 fn alias_without_types(TableAlias { explicit: _, name: _, columns, at }: &TableAlias) -> Result<(), SqlError> {
     refuse(&[(at.is_some(), "AT")])?;
     columns.iter().find_map(|TableAliasColumnDef { name: _, data_type }| data_type.as_ref()).map_or(Ok(()), |ty| Err(syntax_error(ty)))

@@ -1,4 +1,4 @@
-//! The kinds of statements, and the clauses of those that are small.
+//! Checks the kind of each statement, and the clauses of the smaller statements.
 
 use quire_error::SqlError;
 use sqlparser::ast::{
@@ -105,7 +105,8 @@ pub(super) fn statement(statement: &Statement) -> Result<(), SqlError> {
         | Statement::CreateServer(_)
         | Statement::CreateSequence { temporary: _, if_not_exists: _, name: _, data_type: _, sequence_options: _, owned_by: _ }
         | Statement::Load { extension_name: _ } => Ok(()),
-        // Statements of other databases. Also those that `pg_statement` parses, in a place where they cannot stand: `EXPLAIN GRANT …`.
+        // Statements of other databases, and those that `crate::statements` parses when they are in an invalid place, as in `EXPLAIN GRANT
+        // …`.
         other => Err(syntax_error(other)),
     }
 }

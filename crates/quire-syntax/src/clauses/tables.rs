@@ -88,7 +88,7 @@ pub(super) fn create_table(create: &CreateTable) -> Result<(), SqlError> {
         (hive_formats.is_some() || file_format.is_some(), "STORED"),
         (location.is_some(), "LOCATION"),
         (*without_rowid, "ROWID"),
-        // `tokens_like` has made a column of PostgreSQL's LIKE.
+        // `rewrite::like` has turned PostgreSQL's LIKE into a column.
         (like.is_some(), "LIKE"),
         (clone.is_some(), "CLONE"),
         (version.is_some(), "FOR"),
@@ -137,7 +137,7 @@ pub(super) fn create_table(create: &CreateTable) -> Result<(), SqlError> {
     constraints.iter().try_for_each(constraint)
 }
 
-/// `storage_clauses` has checked PostgreSQL's parameters and TABLESPACE, and has taken them out.
+/// Rejects any table options that remain after `storage_clauses` has checked and removed PostgreSQL's parameters and TABLESPACE.
 fn no_options(options: &CreateTableOptions) -> Result<(), SqlError> {
     if *options == CreateTableOptions::None { Ok(()) } else { Err(syntax_error(options)) }
 }
@@ -164,7 +164,7 @@ pub(super) fn column(ColumnDef { name: _, data_type, options }: &ColumnDef) -> R
     })
 }
 
-/// The expression of a DEFAULT or a CHECK.
+/// Returns the expression of a column option that is a DEFAULT or a CHECK.
 pub(super) fn expression_of(option: &ColumnOption) -> Option<&Expr> {
     if let ColumnOption::Check(condition) = option {
         return Some(&condition.expr);
@@ -210,7 +210,7 @@ fn unique(key: &UniqueConstraint) -> Result<(), SqlError> {
     characteristics.iter().try_for_each(enforced)
 }
 
-/// A key lists columns, and says nothing else of its index.
+/// Checks that a primary or unique key lists only columns, without an index method, ordering, operator class or index options.
 fn key_index(method: Option<&IndexType>, columns: &[IndexColumn], options: &[IndexOption]) -> Result<(), SqlError> {
     refuse(&[(method.is_some(), "USING")])?;
     for IndexColumn { column, operator_class } in columns {
@@ -292,7 +292,7 @@ fn alter_action(action: &AlterTableOperation) -> Result<(), SqlError> {
         | Action::EnableAlwaysTrigger { name: _ }
         | Action::EnableReplicaTrigger { name: _ }
         | Action::DisableTrigger { name: _ } => Ok(()),
-        // `ddl/alter_table` refuses these with 0A000.
+        // quire-sql rejects these with 0A000.
         Action::EnableRule { name: _ }
         | Action::EnableAlwaysRule { name: _ }
         | Action::EnableReplicaRule { name: _ }
@@ -359,6 +359,6 @@ pub(super) fn create_view(create: &CreateView) -> Result<(), SqlError> {
             return Err(syntax_error(name));
         }
     }
-    // `ddl/views` reads the parameters of a plain view.
+    // quire-sql reads the options of a plain view.
     if !*materialized && matches!(options, CreateTableOptions::With(_)) { Ok(()) } else { no_options(options) }
 }

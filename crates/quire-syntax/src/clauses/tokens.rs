@@ -1,4 +1,4 @@
-//! Words that sqlparser reads without a trace in the syntax tree, and words that Quire's respelling uses as marks. Only the tokens show them.
+//! Checks on tokens: rejects words that sqlparser would drop from the tree, and user text that would be mistaken for a mark.
 
 use quire_error::SqlError;
 use sqlparser::keywords::Keyword;
@@ -8,7 +8,7 @@ use crate::clauses::syntax_error;
 use crate::errors::AtSpan;
 use crate::words::{is_word, keyword};
 
-/// Checks one statement as the user wrote it, before it is respelled.
+/// Rejects the words in a statement that sqlparser would drop or that would be mistaken for a mark. Runs before the tokens are rewritten.
 pub(crate) fn check_tokens(tokens: &[TokenWithSpan]) -> Result<(), SqlError> {
     let first = keyword(tokens.first());
     let second_word = |words: &[Keyword]| tokens.get(1).filter(|token| words.contains(&keyword(Some(token))));
@@ -27,7 +27,8 @@ pub(crate) fn check_tokens(tokens: &[TokenWithSpan]) -> Result<(), SqlError> {
     refused.map_or(Ok(()), |token| Err(syntax_error(&token.token).at_span(token.span)))
 }
 
-/// WITH ORDINALITY follows a call. Behind the name of a table it is the mark for ONLY, which only stored definitions have.
+/// Rejects WITH ORDINALITY after a table's name in a user's statement. There it is the mark for ONLY, which only stored definitions may
+/// contain.
 pub(crate) fn check_ordinality(tokens: &[TokenWithSpan]) -> Result<(), SqlError> {
     let opens = |at: usize| tokens.get(at).is_some_and(|token| token.token == Token::LParen);
     let begins_a_query = |at: usize| opens(at) || matches!(keyword(tokens.get(at)), Keyword::MATERIALIZED | Keyword::NOT);
@@ -42,7 +43,7 @@ pub(crate) fn check_ordinality(tokens: &[TokenWithSpan]) -> Result<(), SqlError>
     places.find(follows_a_name).map_or(Ok(()), |at| Err(syntax_error(&tokens[at].token).at_span(tokens[at].span)))
 }
 
-/// A word between CREATE and the kind of object that does not go with that kind, as in `CREATE TEMP INDEX`.
+/// Returns a modifier after CREATE that is invalid for the kind of object, as in `CREATE TEMP INDEX`.
 fn create_modifier(tokens: &[TokenWithSpan]) -> Option<&TokenWithSpan> {
     let is_any = |at: usize, words: &[&str]| words.iter().any(|word| is_word(tokens.get(at), word));
     let mut at = if is_any(1, &["OR"]) && is_any(2, &["REPLACE"]) { 3 } else { 1 };
@@ -57,14 +58,14 @@ fn create_modifier(tokens: &[TokenWithSpan]) -> Option<&TokenWithSpan> {
     tokens.get(at).filter(|_| is_refused)
 }
 
-/// `CREATE TABLE a CLONE`: sqlparser drops the word when no name follows.
+/// Whether the statement is `CREATE TABLE a CLONE` without a source, where sqlparser would drop the word CLONE.
 fn ends_in_clone(tokens: &[TokenWithSpan]) -> bool {
     keyword(tokens.last()) == Keyword::CLONE
         && tokens.iter().any(|token| keyword(Some(token)) == Keyword::TABLE)
         && !tokens.iter().any(|token| matches!(keyword(Some(token)), Keyword::AS | Keyword::TABLESPACE) || token.token == Token::LParen)
 }
 
-/// The second of two neighbouring keywords that meet a condition.
+/// Finds two adjacent keywords that satisfy `is_pair`, and returns the second.
 fn second_of(tokens: &[TokenWithSpan], is_pair: impl Fn(Keyword, Keyword) -> bool) -> Option<&TokenWithSpan> {
     tokens.windows(2).find(|pair| is_pair(keyword(pair.first()), keyword(pair.last())))?.last()
 }

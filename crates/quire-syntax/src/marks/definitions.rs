@@ -9,7 +9,7 @@ use sqlparser::ast::{
 use super::{COLLATED, COLLATED_IN, INCLUDED, INDEX_ON_ONLY, LIKE, NO_DATA, RETURNED, RETYPED, SEQUENCE_NAME, SET_COLUMNS, UNTYPED};
 use crate::identifiers::{fold, split};
 
-/// COLLATE and USING of a change of type, from the USING that the parser has read.
+/// Splits the parsed USING clause of ALTER COLUMN … TYPE into the COLLATE name and the USING expression that the user wrote.
 pub fn collation_and_using(using: Option<Expr>) -> (Option<ObjectName>, Option<Expr>) {
     let (first, written) = match &using {
         Some(Expr::Nested(only)) => (Some(only.as_ref()), None),
@@ -24,7 +24,7 @@ pub fn collation_and_using(using: Option<Expr>) -> (Option<ObjectName>, Option<E
     }
 }
 
-/// The query that WITH NO DATA was said of.
+/// Returns the defining query of CREATE … AS, without the `LIMIT 0` wrapper that stands for WITH NO DATA.
 pub fn whole_query(query: Query) -> Box<Query> {
     if let SetExpr::Select(select) = query.body.as_ref()
         && let [from] = select.from.as_slice()
@@ -36,18 +36,18 @@ pub fn whole_query(query: Query) -> Box<Query> {
     Box::new(query)
 }
 
-/// The referenced columns of a foreign key, and the columns that its ON DELETE sets.
+/// Returns the referenced columns of a foreign key, and the columns that its ON DELETE SET NULL or SET DEFAULT lists.
 pub fn referenced_and_set(key: &ForeignKeyConstraint) -> (&[Ident], &[Ident]) {
     let mut lists = key.referred_columns.splitn(2, |name| name.value == SET_COLUMNS);
     (lists.next().unwrap_or_default(), lists.next().unwrap_or_default())
 }
 
-/// The name that SEQUENCE NAME gave, from the name of an identity column's constraint.
+/// Returns the SEQUENCE NAME option of an identity column, given the parsed name of the column's constraint.
 pub fn sequence_name(constraint: &Ident) -> Option<&str> {
     constraint.value.strip_prefix(SEQUENCE_NAME)
 }
 
-/// What is written behind a key: a collation, and a class of operators.
+/// Splits the parsed operator class of an index key into the COLLATE name and the operator class that the user wrote.
 pub fn collation_and_class(written: Option<&ObjectName>) -> Result<(Option<ObjectName>, Option<String>), SqlError> {
     let Some(written) = written else { return Ok((None, None)) };
     let names: Vec<String> = written.0.iter().filter_map(|part| part.as_ident()).map(fold).collect();
@@ -58,7 +58,7 @@ pub fn collation_and_class(written: Option<&ObjectName>) -> Result<(Option<Objec
     }
 }
 
-/// The source, and what is included of it, when a column stands for LIKE.
+/// Returns the source table and the INCLUDING keywords if a parsed column stands for a LIKE clause.
 pub fn like_source(column: &ColumnDef) -> Option<(&ObjectName, Vec<&str>)> {
     if column.name.value != LIKE {
         return None;
@@ -79,7 +79,7 @@ pub fn like_source(column: &ColumnDef) -> Option<(&ObjectName, Vec<&str>)> {
     Some((source?, included))
 }
 
-/// The columns of a key, and what INCLUDE adds to them.
+/// Splits the parsed columns of a primary or unique key into the key columns and the INCLUDE columns.
 pub fn key_and_included(columns: &[IndexColumn]) -> (Vec<&Expr>, Vec<&Expr>) {
     let mut key: Vec<&Expr> = columns.iter().map(|column| &column.column.expr).collect();
     let Some(Expr::Function(call)) = key.last().copied() else { return (key, vec![]) };

@@ -7,7 +7,7 @@ use crate::marks::RETYPED;
 use crate::statements::reader::Reader;
 use crate::words::{at, word};
 
-/// Respells the rest of a change of type. The reader stands at COLLATE.
+/// Rewrites `COLLATE c [USING e]` at the end of ALTER COLUMN … TYPE as a USING clause with a mark. The reader must be at COLLATE.
 pub(crate) fn respell_retyped(reader: &mut Reader<'_>) -> Result<Vec<TokenWithSpan>, SqlError> {
     let (begin, span) = (reader.at, reader.tokens[reader.at].span);
     reader.expect(&["COLLATE"])?;

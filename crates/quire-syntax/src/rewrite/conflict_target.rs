@@ -1,4 +1,5 @@
-//! `ON CONFLICT (lower(email)) WHERE active`: the parser takes only names of columns, so each of these is one to it, with its text.
+//! Rewrites targets such as `ON CONFLICT (lower(email)) WHERE active`. sqlparser accepts only column names there, so each expression
+//! becomes a quoted name that contains its text.
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -7,7 +8,8 @@ use crate::marks::{CONFLICT_KEY, CONFLICT_WHERE};
 use crate::tokens::string_constants::spelled;
 use crate::words::{at, closing, is, keyword, listed};
 
-/// Respells the target of an ON CONFLICT whose word CONFLICT is at a place.
+/// Rewrites the expressions and the WHERE in the target of ON CONFLICT as marked column names. `conflict` is the index of the word
+/// CONFLICT.
 pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>, conflict: usize) {
     let open = conflict + 1;
     let Some(close) = is(tokens.get(open), &Token::LParen).then(|| closing(tokens, open)).flatten() else { return };

@@ -1,4 +1,4 @@
-//! CREATE TABLE … AS and CREATE MATERIALIZED VIEW in the parser's spelling: it wants types for the columns, and does not know WITH NO DATA.
+//! Rewrites CREATE TABLE … AS and CREATE MATERIALIZED VIEW. sqlparser requires a type for each column and lacks WITH NO DATA.
 
 use quire_error::SqlError;
 use sqlparser::keywords::Keyword;
@@ -8,13 +8,14 @@ use crate::marks::{NO_DATA, UNTYPED};
 use crate::rewrite::like;
 use crate::words::{at, closing, is, is_word, keyword, word, words};
 
-/// `CREATE TABLE x (a, b) AS query WITH NO DATA`.
+/// Rewrites the parts of CREATE TABLE and CREATE MATERIALIZED VIEW that sqlparser lacks: UNLOGGED, LIKE, columns without types and WITH
+/// [NO] DATA.
 pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>) -> Result<(), SqlError> {
     if is_word(tokens.get(1), "MATERIALIZED") {
         with_data(tokens);
         return Ok(());
     }
-    // The log is where rows are: there are no tables without it.
+    // All rows go through the log, so UNLOGGED is dropped.
     if is_word(tokens.get(1), "UNLOGGED") && keyword(tokens.get(2)) == Keyword::TABLE {
         tokens.remove(1);
     }
@@ -29,7 +30,7 @@ pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>) -> Result<(), SqlError> {
     if keyword(tokens.get(i)) == Keyword::IF {
         i += 3;
     }
-    // The name, with its schema.
+    // Skip the table's name and its schema.
     i += 1;
     while is(tokens.get(i), &Token::Period) {
         i += 2;
@@ -49,7 +50,7 @@ pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>) -> Result<(), SqlError> {
         })
         && end > i + 1
     {
-        // Names without types, so a query must follow. The parser wants types; CREATE TABLE AS takes the query's.
+        // A list of names without types, so a query must follow. sqlparser requires types; CREATE TABLE AS uses the query's.
         let mut typed = vec![];
         for token in &tokens[i + 1..end] {
             typed.push(token.clone());
@@ -63,7 +64,7 @@ pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>) -> Result<(), SqlError> {
     Ok(())
 }
 
-/// `AS query WITH DATA`, `AS query WITH NO DATA`.
+/// Removes a trailing WITH DATA, or replaces WITH NO DATA by a marked `LIMIT 0` query around the defining query.
 fn with_data(tokens: &mut Vec<TokenWithSpan>) {
     let Some(query) = tokens.iter().position(|t| keyword(Some(t)) == Keyword::AS) else { return };
     let count = tokens.len();

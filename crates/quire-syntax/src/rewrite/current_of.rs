@@ -1,4 +1,4 @@
-//! `WHERE CURRENT OF c`: a call, for the parser.
+//! Rewrites `WHERE CURRENT OF c` as a function call.
 
 use sqlparser::ast::Ident;
 use sqlparser::keywords::Keyword;
@@ -8,7 +8,7 @@ use crate::identifiers::fold;
 use crate::marks::CURRENT_OF;
 use crate::words::{at, keyword};
 
-/// Puts a call with the cursor's name where `CURRENT OF c` begins, in a statement that changes rows.
+/// Replaces `CURRENT OF c` at index `begin` of an UPDATE or DELETE with a marked call that has the cursor's name as its argument.
 pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>, begin: usize) {
     let changes_rows = tokens[..begin].iter().any(|token| matches!(keyword(Some(token)), Keyword::UPDATE | Keyword::DELETE));
     let Some(TokenWithSpan { token: Token::Word(cursor), span }) = tokens.get(begin + 2).filter(|_| changes_rows) else { return };

@@ -1,4 +1,4 @@
-//! `ON DELETE SET NULL (columns)`, which the parser does not know. The columns move behind a marker in the list of referenced columns.
+//! Rewrites `ON DELETE SET NULL (columns)`, which sqlparser lacks. The columns move into the list of referenced columns, after a mark.
 
 use quire_error::{SqlError, sqlstate};
 use sqlparser::keywords::Keyword;
@@ -34,7 +34,8 @@ pub(crate) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpa
     Ok(tokens)
 }
 
-/// Moves the list that opens at `open`. A malformed clause stays as it is, for the parser to refuse.
+/// Moves the column list of SET NULL or SET DEFAULT, which opens at `open`, into the list of referenced columns. A malformed clause is left
+/// for sqlparser to reject.
 fn move_list(tokens: &mut Vec<TokenWithSpan>, references: usize, open: usize) {
     let mut after_name = references + 2;
     while is(tokens.get(after_name), &Token::Period) {

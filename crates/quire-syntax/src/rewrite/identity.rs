@@ -1,4 +1,4 @@
-//! Identity columns in the parser's spelling: it knows their options in one order only, and does not know SEQUENCE NAME.
+//! Rewrites identity columns. sqlparser accepts their options in one order only, and lacks SEQUENCE NAME.
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -7,7 +7,7 @@ use crate::identifiers::fold;
 use crate::marks::SEQUENCE_NAME;
 use crate::words::{at, closing, is, is_word, keyword, word};
 
-/// The statement in the parser's spelling, when it is one of these.
+/// Rewrites the options of identity columns in a CREATE or ALTER statement into the form that sqlparser accepts.
 pub(crate) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     if matches!(keyword(tokens.first()), Keyword::CREATE | Keyword::ALTER) {
         mark_sequence_names(&mut tokens);
@@ -33,16 +33,16 @@ fn mark_sequence_names(tokens: &mut Vec<TokenWithSpan>) {
         let (mark, span) = (format!("{SEQUENCE_NAME}{}", fold(&name.to_ident(*span))), *span);
         let Some(generated) = (identity.saturating_sub(4)..identity).find(|at| is_word(tokens.get(*at), "GENERATED")) else { continue };
         tokens.drain(option..=last);
-        // Of ALTER COLUMN … ADD GENERATED, `alter_table` has taken the name.
+        // For ALTER COLUMN … ADD GENERATED, `alter_table` has already read the name.
         if !is_word(tokens.get(generated.wrapping_sub(1)), "ADD") {
-            // A name that the user gave the constraint is not kept in PostgreSQL either.
+            // PostgreSQL also discards a name that the user gave this constraint.
             let begin = if is_word(tokens.get(generated.wrapping_sub(2)), "CONSTRAINT") { generated - 2 } else { generated };
             tokens.splice(begin..generated, [word(span, "CONSTRAINT"), at(span, Token::make_word(&mark, Some('"')))]);
         }
     }
 }
 
-/// AS IDENTITY (START WITH 5 INCREMENT BY 2): in the order that the parser wants.
+/// Sorts the options of `AS IDENTITY (START WITH 5 INCREMENT BY 2)` into the order that sqlparser requires.
 fn sort_identity_options(tokens: &mut [TokenWithSpan]) {
     let mut i = 0;
     while i < tokens.len() {
@@ -76,7 +76,8 @@ fn sort_identity_options(tokens: &mut [TokenWithSpan]) {
     }
 }
 
-/// The place of an option's first word among the parser's; NO takes that of the word after it.
+/// Returns the position, in sqlparser's order, of the identity option that begins with this token. An option with NO sorts by the word
+/// after NO.
 fn rank(token: &TokenWithSpan) -> Option<usize> {
     const ORDER: [&str; 7] = ["INCREMENT", "MINVALUE", "MAXVALUE", "START", "CACHE", "CYCLE", "NO"];
     ORDER.iter().position(|word| is_word(Some(token), word))

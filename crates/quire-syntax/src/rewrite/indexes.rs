@@ -1,4 +1,4 @@
-//! CREATE INDEX in the parser's spelling.
+//! Rewrites CREATE INDEX, and the tablespaces, partition columns and unique columns of CREATE TABLE.
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -7,7 +7,7 @@ use crate::marks::{COLLATED, COLLATED_IN, INDEX_ON_ONLY, UNTYPED};
 use crate::rewrite::views;
 use crate::words::{at, closing, is, is_word, keyword, listed, word};
 
-/// The statement in the parser's spelling, when it is one.
+/// Rewrites a CREATE statement for an index, table or view into the form that sqlparser accepts. Other statements are returned unchanged.
 pub(crate) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     if keyword(tokens.first()) == Keyword::CREATE {
         without_tablespace(&mut tokens);
@@ -19,7 +19,7 @@ pub(crate) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     tokens
 }
 
-/// `TABLESPACE pg_default` is where all is.
+/// Removes `TABLESPACE pg_default`, which names the only tablespace.
 fn without_tablespace(tokens: &mut Vec<TokenWithSpan>) {
     let is_default =
         |token: Option<&TokenWithSpan>| matches!(token.map(|t| &t.token), Some(Token::Word(word)) if word.value == "pg_default");
@@ -33,7 +33,8 @@ fn without_tablespace(tokens: &mut Vec<TokenWithSpan>) {
     }
 }
 
-/// `PARTITION OF t (a WITH OPTIONS NOT NULL, b DEFAULT 1)`: the columns have the types that they have in `t`, and are given one here.
+/// Gives a placeholder type to each column of `PARTITION OF t (a WITH OPTIONS NOT NULL, b DEFAULT 1)`. The real types come from the parent
+/// table.
 fn inherited_columns(tokens: &mut Vec<TokenWithSpan>) {
     const CONSTRAINTS: [&str; 7] = ["CONSTRAINT", "CHECK", "PRIMARY", "UNIQUE", "FOREIGN", "EXCLUDE", "LIKE"];
     let Some(of) =
@@ -64,10 +65,10 @@ fn inherited_columns(tokens: &mut Vec<TokenWithSpan>) {
     tokens.splice(open + 1..close, elements.join(&TokenWithSpan::wrap(Token::Comma)));
 }
 
-/// Of a column, `b int UNIQUE NULLS NOT DISTINCT` becomes UNIQUE NULLS NOT DISTINCT (b) of the table.
+/// Rewrites the column constraint in `b int UNIQUE NULLS NOT DISTINCT` as the table constraint `UNIQUE NULLS NOT DISTINCT (b)`.
 fn unique_columns(tokens: &mut Vec<TokenWithSpan>) {
     let is_unique = |at: usize, tokens: &[TokenWithSpan]| is_word(tokens.get(at), "UNIQUE") && is_word(tokens.get(at + 1), "NULLS");
-    // Most statements have none.
+    // Most statements have no such constraint.
     if !tokens.iter().take(5).any(|token| is_word(Some(token), "TABLE")) || !(0..tokens.len()).any(|at| is_unique(at, tokens)) {
         return;
     }
@@ -108,7 +109,7 @@ fn create_index(tokens: &mut Vec<TokenWithSpan>) {
         }
     }
     if let Some(open) = (on..tokens.len()).find(|i| tokens[*i].token == Token::LParen) {
-        // WITH (fastupdate = on): no expression begins so.
+        // `WITH (fastupdate = on)`: sqlparser does not accept ON as the start of an expression.
         for i in open + 2..tokens.len() {
             if keyword(tokens.get(i)) == Keyword::ON && is(tokens.get(i - 1), &Token::Eq) {
                 tokens[i].token = Token::SingleQuotedString("on".into());
@@ -118,7 +119,7 @@ fn create_index(tokens: &mut Vec<TokenWithSpan>) {
     }
 }
 
-/// A column's COLLATE x y becomes the operator class this.x.y.
+/// Rewrites `COLLATE c ops` after each index key as the operator class `mark.c.ops`. `open` is the index of the key list's parenthesis.
 fn collations(tokens: &mut Vec<TokenWithSpan>, open: usize) {
     let (mut depth, mut i) = (0, open);
     while i < tokens.len() {

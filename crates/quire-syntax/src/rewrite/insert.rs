@@ -1,4 +1,5 @@
-//! `INSERT INTO t (VALUES …)` and `INSERT INTO t (WITH …)`: the parser takes the parenthesis for that of a list of columns, so it is left out.
+//! Removes the parentheses around the query in `INSERT INTO t (VALUES …)` and `INSERT INTO t (WITH …)`, which sqlparser would read as a
+//! column list.
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -13,7 +14,7 @@ pub(crate) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
         open += 2;
     }
     let is_query = match keyword(tokens.get(open + 1)) {
-        // A column may be called so.
+        // A column may be named `values`.
         Keyword::VALUES => is(tokens.get(open + 2), &Token::LParen),
         first => first == Keyword::WITH,
     };

@@ -1,15 +1,17 @@
-//! `LIKE source INCLUDING …` among the columns of CREATE TABLE, in the parser's spelling: a column of a name that no other has, whose options say what is meant.
+//! Rewrites `LIKE source INCLUDING …` in CREATE TABLE as a column with a marked name, whose options carry the source and the included
+//! parts.
 
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::marks::LIKE;
 use crate::words::{at, closing, is, is_word, word};
 
-/// What INCLUDING takes beside ALL. The first ones are nothing here.
+/// The keywords other than ALL that may follow INCLUDING in CREATE TABLE … LIKE. STORAGE, COMPRESSION and STATISTICS have no effect in
+/// Quire.
 pub(crate) const PARTS: [&str; 9] =
     ["STORAGE", "COMPRESSION", "STATISTICS", "COMMENTS", "CONSTRAINTS", "DEFAULTS", "GENERATED", "IDENTITY", "INDEXES"];
 
-/// Respells such elements of the list of columns that begins at a position.
+/// Rewrites each LIKE element of the column list that opens at index `open`.
 pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>, open: usize) {
     let mut element = open + 1;
     while let Some(end) = closing(tokens, open)
@@ -25,7 +27,7 @@ pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>, open: usize) {
     }
 }
 
-/// Where the element ends, and what it becomes.
+/// Parses the LIKE element at index `like`. Returns the index after the element and the column definition that replaces it.
 pub(crate) fn respelled(tokens: &[TokenWithSpan], like: usize) -> Option<(usize, Vec<TokenWithSpan>)> {
     let mut i = like + 1;
     let is_name = |i: usize| matches!(tokens.get(i).map(|t| &t.token), Some(Token::Word(_)));
@@ -58,7 +60,7 @@ pub(crate) fn respelled(tokens: &[TokenWithSpan], like: usize) -> Option<(usize,
     Some((i, column))
 }
 
-/// The next comma of the list that an element is in.
+/// Returns the index of the comma that ends the list element starting at `element`, or `None` for the last element.
 pub(crate) fn next_comma(tokens: &[TokenWithSpan], element: usize) -> Option<usize> {
     let mut depth = 0usize;
     for (i, token) in tokens.iter().enumerate().skip(element) {

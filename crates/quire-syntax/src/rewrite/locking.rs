@@ -1,13 +1,15 @@
-//! Locking clauses as the parser takes them: at the end of their query, one table each, FOR UPDATE or FOR SHARE.
+//! Rewrites locking clauses into the form that sqlparser accepts: at the end of their query, with one table each, and FOR UPDATE or FOR
+//! SHARE.
 //!
-//! The two other strengths have a mark before the table's name: `FOR NO KEY UPDATE OF t` is `FOR UPDATE OF "quire:key".t`, and `FOR KEY SHARE`
-//! is `FOR SHARE OF "quire:key"`.
+//! The two weaker strengths get a mark before the table's name: `FOR NO KEY UPDATE OF t` becomes `FOR UPDATE OF "quire:key".t`, and `FOR
+//! KEY SHARE` becomes `FOR SHARE OF "quire:key"`.
 
 use sqlparser::tokenizer::{Token, TokenWithSpan, Word};
 
 use crate::marks::KEY_LOCK;
 
-/// Marks the weaker strengths; `OF a, b` becomes two clauses; a LIMIT that comes after the clauses goes before them.
+/// Rewrites row-locking clauses: marks the weaker strengths, splits `OF a, b` into two clauses, and moves the clauses after a LIMIT that
+/// follows them.
 pub(crate) fn rewrite(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     // `CREATE POLICY p ON t FOR UPDATE` locks nothing.
     let is_policy = is(&tokens, 0, "CREATE") && is(&tokens, 1, "POLICY");
@@ -15,7 +17,7 @@ pub(crate) fn rewrite(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
         return tokens;
     }
     let mut out = Vec::with_capacity(tokens.len());
-    // Clauses of the queries under way, innermost last: they go to the end of their query.
+    // The pending locking clauses of each open query, innermost last. They are emitted at the end of their query.
     let mut held: Vec<Vec<TokenWithSpan>> = vec![vec![]];
     let mut at = 0;
     while at < tokens.len() {
@@ -44,17 +46,17 @@ fn is(tokens: &[TokenWithSpan], at: usize, text: &str) -> bool {
     matches!(tokens.get(at).map(|t| &t.token), Some(Token::Word(Word { value, quote_style: None, .. })) if value.eq_ignore_ascii_case(text))
 }
 
-/// Whether a part of a statement begins here that comes behind its query: ON CONFLICT, RETURNING, WITH NO DATA, WITH CHECK OPTION.
+/// Whether the token at `at` begins a clause that follows a statement's query: ON CONFLICT, RETURNING, WITH NO DATA or WITH CHECK OPTION.
 fn follows_query(tokens: &[TokenWithSpan], at: usize) -> bool {
     is(tokens, at, "ON")
         || is(tokens, at, "RETURNING")
         || is(tokens, at, "WITH") && !is(tokens, at + 1, "TIES") && !is(tokens, at + 1, "TIME")
 }
 
-/// The parser's word for a strength, and whether the strength needs the mark.
+/// A row-lock strength: sqlparser's keyword for it, and whether it needs the mark for the weaker variant.
 type Strength = (&'static str, bool);
 
-/// The strength of a locking clause that begins here, and the position after it.
+/// Returns the strength of the locking clause that begins at `at`, and the index after the strength's keywords.
 fn clause_start(tokens: &[TokenWithSpan], at: usize) -> Option<(Strength, usize)> {
     const STRENGTHS: [(&[&str], Strength); 4] = [
         (&["UPDATE"], ("UPDATE", false)),
@@ -69,7 +71,8 @@ fn clause_start(tokens: &[TokenWithSpan], at: usize) -> Option<(Strength, usize)
     found.map(|(words, strength)| (strength, at + 1 + words.len()))
 }
 
-/// The clause whose rest begins at `body`, one for each table that it names; and where it ends.
+/// Parses a locking clause from `body`, the index after its strength. Returns the index after the clause, and the tokens of one clause for
+/// each named table.
 fn clauses(tokens: &[TokenWithSpan], start: usize, (strength, is_weaker): Strength, body: usize) -> (usize, Vec<TokenWithSpan>) {
     let span = tokens[start].span;
     let word = |text: &str| TokenWithSpan { token: Token::make_keyword(text), span };

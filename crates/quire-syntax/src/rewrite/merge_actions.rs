@@ -1,4 +1,4 @@
-//! MERGE's `DO NOTHING` and `INSERT DEFAULT VALUES`, which the parser does not know: it is given marks as columns.
+//! Rewrites MERGE's `DO NOTHING` and `INSERT DEFAULT VALUES`, which sqlparser lacks, as actions on a marked column.
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Span, Token, TokenWithSpan};

@@ -1,6 +1,6 @@
-//! Postgres' spellings that the parser does not know, brought to ones that it does, token by token.
+//! Rewrites PostgreSQL syntax that sqlparser lacks into tokens that it accepts.
 //!
-//! Tokens keep their places in the text, so that errors still point where the user looks.
+//! Tokens keep their positions in the text, so that errors still point at what the user wrote.
 
 pub(crate) mod collations;
 mod conflict_target;
@@ -35,17 +35,17 @@ use crate::tokens::string_constants::printable;
 use crate::words::{at, closing, is, is_word, keyword, listed, word, words};
 use crate::{clauses, marks};
 
-/// A statement in the parser's spelling.
+/// Rewrites the tokens of one statement into the form that sqlparser accepts.
 pub(crate) fn respelled(statement: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, SqlError> {
     let statement = insert::rewrite(foreign_keys::rewrite(storage_clauses::leave_out(statement)?)?);
     let statement = queries_and_expressions(statement);
-    // A type keeps no expression, and the parser takes only plain constants for the labels of an enum.
+    // A type stores no expression, and sqlparser accepts only plain string constants as the labels of an enum.
     let defines = matches!(keyword(statement.first()), Keyword::CREATE | Keyword::ALTER) && keyword(statement.get(1)) != Keyword::TYPE;
     let statement = whole_statement(indexes::rewrite(identity::rewrite(statement)))?;
     Ok(if defines { printable(statement) } else { statement })
 }
 
-/// A part of a statement that the parser does not know, with types and expressions in its spelling.
+/// Rewrites the types, expressions and queries in a fragment of a statement into the form that sqlparser accepts.
 pub(crate) fn respelled_part(part: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     printable(queries_and_expressions(part))
 }
@@ -55,7 +55,7 @@ fn queries_and_expressions(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     expressions(subscripts::rewrite(queries::rewrite(tokens)))
 }
 
-/// The parser's tree of a statement that is a part of one which the parser does not know. Its clauses are checked.
+/// Rewrites and parses a statement that is embedded in a statement that sqlparser lacks, and checks its clauses.
 pub(crate) fn parsed(statement: Vec<TokenWithSpan>) -> Result<Statement, SqlError> {
     let mut parser = Parser::new(&PgDialect).with_tokens_with_locations(respelled(statement)?);
     let statement = parser.parse_statement().map_err(|error| syntax_error(&error))?;
@@ -64,7 +64,8 @@ pub(crate) fn parsed(statement: Vec<TokenWithSpan>) -> Result<Statement, SqlErro
     Ok(statement)
 }
 
-/// `ROLLUP ((a + b) * 2)`: the parser takes a key that begins with a parenthesis for a list of keys, so it is put into one.
+/// Adds parentheses around grouping keys such as the one in `ROLLUP ((a + b) * 2)`. sqlparser reads a key that begins with a parenthesis as
+/// a list of keys.
 fn keys_as_lists(tokens: &mut Vec<TokenWithSpan>, open: usize) {
     let Some(end) = closing(tokens, open).filter(|end| *end > open + 1) else { return };
     let mut keys = vec![];
@@ -80,7 +81,7 @@ fn keys_as_lists(tokens: &mut Vec<TokenWithSpan>, open: usize) {
     tokens.splice(open + 1..end, keys);
 }
 
-/// Spellings that may stand anywhere in a statement.
+/// Rewrites the expression and clause syntax that may appear anywhere in a statement and that sqlparser lacks or misreads.
 fn expressions(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let mut i = 0;
     while i < tokens.len() {
@@ -91,7 +92,7 @@ fn expressions(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
                 tokens.drain(i..i + 2);
                 continue;
             }
-            // trim(leading from x): of blanks.
+            // trim(leading from x) trims spaces.
             Keyword::LEADING | Keyword::TRAILING
                 if keyword(tokens.get(i + 1)) == Keyword::FROM && is(tokens.get(i.wrapping_sub(1)), &Token::LParen) =>
             {
@@ -111,7 +112,7 @@ fn expressions(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
             Keyword::TRIM if is(tokens.get(i + 1), &Token::LParen) && keyword(tokens.get(i + 2)) == Keyword::FROM => {
                 tokens.remove(i + 2);
             }
-            // EXPLAIN (ANALYZE on): the parser takes no reserved word for a value.
+            // EXPLAIN (ANALYZE on): sqlparser accepts no reserved word as a value.
             Keyword::ON
                 if keyword(tokens.first()) == Keyword::EXPLAIN
                     && (is(tokens.get(i + 1), &Token::Comma) || is(tokens.get(i + 1), &Token::RParen))
@@ -120,11 +121,11 @@ fn expressions(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
             {
                 tokens[i] = word(span, "TRUE");
             }
-            // What holds when nothing is said.
+            // These words only state the default.
             Keyword::BETWEEN if is_word(tokens.get(i + 1), "ASYMMETRIC") => drop(tokens.remove(i + 1)),
             Keyword::EXCLUDE if is_word(tokens.get(i + 1), "NO") && is_word(tokens.get(i + 2), "OTHERS") => drop(tokens.drain(i..i + 3)),
             Keyword::FOR if is_word(tokens.get(i + 1), "READ") && is_word(tokens.get(i + 2), "ONLY") => drop(tokens.drain(i..i + 3)),
-            // interval(0) '1.5 s': the parser would leave the digits aside.
+            // interval(0) '1.5 s': sqlparser would drop the precision.
             Keyword::INTERVAL
                 if is(tokens.get(i + 1), &Token::LParen)
                     && is(tokens.get(i + 3), &Token::RParen)
@@ -133,9 +134,9 @@ fn expressions(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
                 tokens[i..i + 5].rotate_right(1);
                 tokens.insert(i + 1, at(span, Token::DoubleColon));
             }
-            // FROM f(x) AS (a int): the relation is called as the function is.
+            // FROM f(x) AS (a int): the relation takes the function's name.
             Keyword::AS if let Some(function) = function_before_columns(&tokens, i) => tokens.insert(i + 1, tokens[function].clone()),
-            // GROUPING SETS (a, GROUPING SETS (b, c)): those within are some more.
+            // GROUPING SETS (a, GROUPING SETS (b, c)): the inner sets are flattened into the outer list.
             Keyword::SETS if keyword(tokens.get(i.wrapping_sub(1))) == Keyword::GROUPING && is_among_sets(&tokens[..i - 1]) => {
                 if let Some(end) = closing(&tokens, i + 1) {
                     tokens.remove(end);
@@ -175,18 +176,18 @@ fn expressions(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
                     tokens.splice(i..i + 2, [word(span, "LIMIT")]);
                 }
             }
-            // SELECT top: a column, not how many rows.
+            // SELECT top: a column name, not a row count.
             Keyword::TOP if matches!(keyword(tokens.get(i.wrapping_sub(1))), Keyword::SELECT | Keyword::DISTINCT | Keyword::ALL) => {
                 tokens[i].token = Token::make_word("top", Some('"'));
             }
-            // GROUP BY cube: a column, too.
+            // GROUP BY cube: a column name.
             Keyword::CUBE | Keyword::ROLLUP
                 if !is(tokens.get(i + 1), &Token::LParen) && keyword(tokens.get(i.wrapping_sub(1))) == Keyword::BY =>
             {
                 tokens[i].token = Token::make_word(&tokens[i].token.to_string().to_lowercase(), Some('"'));
             }
             Keyword::CUBE | Keyword::ROLLUP | Keyword::SETS if is(tokens.get(i + 1), &Token::LParen) => keys_as_lists(&mut tokens, i + 1),
-            // EXISTS (SELECT): of no columns at all.
+            // EXISTS (SELECT): a query without columns.
             Keyword::SELECT
                 if i > 1
                     && keyword(tokens.get(i - 2)) == Keyword::EXISTS
@@ -195,14 +196,14 @@ fn expressions(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
             {
                 tokens.insert(i + 1, at(span, Token::Number("1".into(), false)));
             }
-            // f(a, VARIADIC b): b is an argument of a name.
+            // f(a, VARIADIC b): b becomes a named argument.
             _ if is_word(tokens.get(i), "VARIADIC")
                 && matches!(tokens.get(i.wrapping_sub(1)).map(|t| &t.token), Some(Token::LParen | Token::Comma)) =>
             {
                 tokens[i].token = Token::make_word(marks::VARIADIC, Some('"'));
                 tokens.insert(i + 1, at(span, Token::RArrow));
             }
-            // SELECT of nothing: one row without columns.
+            // An empty select list yields one row without columns.
             Keyword::SELECT if is_empty_select(&tokens, i) => {
                 let mut one = words(span, "FROM SELECT 1 AS quire_one");
                 one.insert(1, at(span, Token::LParen));
@@ -210,7 +211,7 @@ fn expressions(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
                 one.insert(4, at(span, Token::RParen));
                 tokens.splice(i + 1..i + 1, one);
             }
-            // (c).* and $1.*: all parts of a row, where the parser expects the name of one.
+            // (c).* and $1.*: all fields of a row, where sqlparser expects a field name.
             _ if matches!(tokens[i].token, Token::RParen | Token::RBracket | Token::Placeholder(_))
                 && is(tokens.get(i + 1), &Token::Period)
                 && is(tokens.get(i + 2), &Token::Mul) =>
@@ -240,7 +241,7 @@ fn expressions(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
                     false => drop(tokens.splice(i..i + 1, [at(span, Token::LBracket), at(span, Token::RBracket)])),
                 }
             }
-            // An array that is cast to anyarray is what it was.
+            // A cast of an array to anyarray has no effect.
             _ if tokens[i].token == Token::DoubleColon
                 && is_word(tokens.get(i + 1), "anyarray")
                 && !matches!(tokens.get(i.wrapping_sub(1)).map(|t| &t.token), Some(Token::SingleQuotedString(_))) =>
@@ -251,17 +252,17 @@ fn expressions(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
             _ if is_word(tokens.get(i), "ISNULL") && ends_value(&tokens[..i]) => {
                 tokens.splice(i..i + 1, words(span, "IS NULL"));
             }
-            // inet '10.0.0.1': the parser knows the types that may stand before a constant.
+            // inet '10.0.0.1': sqlparser accepts only a fixed set of types before a constant.
             _ if is_type_alone(tokens.get(i)) && matches!(tokens.get(i + 1).map(|t| &t.token), Some(Token::SingleQuotedString(_))) => {
                 tokens.swap(i, i + 1);
                 tokens.insert(i + 1, at(span, Token::DoubleColon));
             }
-            // '5' PRECEDING: the parser would take the constant for an interval, and expect no cast behind it.
+            // '5' PRECEDING: sqlparser would read the constant as an interval, and accept no cast after it.
             Keyword::PRECEDING | Keyword::FOLLOWING if let Some(distance) = quoted_distance(&tokens[..i]) => {
                 tokens.insert(i, at(span, Token::RParen));
                 tokens.insert(distance, at(span, Token::LParen));
             }
-            // pg_catalog.substring(…): behind a schema these words are plain names.
+            // pg_catalog.substring(…): after a schema these keywords are plain names.
             Keyword::SUBSTRING
             | Keyword::SUBSTR
             | Keyword::CEIL
@@ -280,7 +281,8 @@ fn expressions(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     tokens
 }
 
-/// Where a frame's distance begins that ends with these tokens, if it is a quoted constant with or without a cast.
+/// Returns the index at which a window frame's offset begins, if the tokens end with an offset that is a quoted constant, with or without a
+/// cast.
 fn quoted_distance(before: &[TokenWithSpan]) -> Option<usize> {
     let is_of_cast = |token: &TokenWithSpan| match token.token {
         Token::Word(_) => {
@@ -297,7 +299,7 @@ fn quoted_distance(before: &[TokenWithSpan]) -> Option<usize> {
     (is_bound && is_quoted && cast.first().is_none_or(|first| first.token == Token::DoubleColon)).then_some(constant)
 }
 
-/// Where the name of a function stands whose columns are listed behind this AS, without a name for the relation.
+/// Returns the index of the function's name if the AS at `at_as` follows a call and opens a column definition list without an alias.
 fn function_before_columns(tokens: &[TokenWithSpan], at_as: usize) -> Option<usize> {
     use Keyword as K;
     let begins_column = |token: &TokenWithSpan| {
@@ -318,7 +320,7 @@ fn function_before_columns(tokens: &[TokenWithSpan], at_as: usize) -> Option<usi
     open.checked_sub(1).filter(|name| matches!(tokens[*name].token, Token::Word(_)))
 }
 
-/// Whether what follows these tokens stands directly in GROUPING SETS.
+/// Whether the position after these tokens is directly inside the parentheses of GROUPING SETS.
 fn is_among_sets(before: &[TokenWithSpan]) -> bool {
     let mut depth = 0;
     let opened = before.iter().rposition(|t| {
@@ -328,13 +330,13 @@ fn is_among_sets(before: &[TokenWithSpan]) -> bool {
     opened.is_some_and(|at| at > 0 && keyword(before.get(at - 1)) == Keyword::SETS)
 }
 
-/// Types that ARRAY may follow, as the standard has it.
+/// Whether a keyword names a type that may be followed by the SQL standard's ARRAY suffix.
 fn is_number_or_text(ty: Keyword) -> bool {
     use Keyword as K;
     matches!(ty, K::INT | K::INTEGER | K::BIGINT | K::SMALLINT | K::NUMERIC | K::REAL | K::FLOAT8 | K::BOOLEAN | K::TEXT | K::VARCHAR)
 }
 
-/// Whether a query begins here, and nothing is said of its columns.
+/// Whether the SELECT at `at_select` begins a query with an empty select list.
 fn is_empty_select(tokens: &[TokenWithSpan], at_select: usize) -> bool {
     let joins =
         |at: Option<usize>| matches!(keyword(at.and_then(|at| tokens.get(at))), Keyword::UNION | Keyword::INTERSECT | Keyword::EXCEPT);
@@ -345,7 +347,7 @@ fn is_empty_select(tokens: &[TokenWithSpan], at_select: usize) -> bool {
     begins && (next.is_none_or(|next| next.token == Token::RParen) || is_clause || joins(Some(at_select + 1)))
 }
 
-/// Whether a word is a type that the parser does not know, and no name of anything else.
+/// Whether a token is an unquoted type name, such as `inet`, that sqlparser does not accept before a string constant.
 fn is_type_alone(token: Option<&TokenWithSpan>) -> bool {
     let Some(Token::Word(word)) = token.map(|t| &t.token) else { return false };
     let name = word.value.to_ascii_lowercase();
@@ -371,7 +373,7 @@ fn is_type_alone(token: Option<&TokenWithSpan>) -> bool {
             || SqlType::parse_name(&name).is_some_and(|ty| ty.range_over().is_some()))
 }
 
-/// Whether a value may end with these tokens, so that x ISNULL may follow.
+/// Whether the last of these tokens can end an expression, so that ISNULL may follow.
 fn ends_value(before: &[TokenWithSpan]) -> bool {
     match before.last().map(|t| &t.token) {
         Some(Token::Word(word)) => word.quote_style.is_some() || !matches!(word.keyword, Keyword::AS | Keyword::SELECT),
@@ -380,7 +382,7 @@ fn ends_value(before: &[TokenWithSpan]) -> bool {
     }
 }
 
-/// Statements that begin, end or are built differently.
+/// Applies the rewrites that depend on the kind of statement, such as SELECT INTO, ABORT, SET SCHEMA, MERGE and FETCH.
 fn whole_statement(mut tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, SqlError> {
     let Some(first) = tokens.first() else { return Ok(tokens) };
     let span = first.span;
@@ -417,15 +419,17 @@ fn whole_statement(mut tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>,
         && let Some(minus) = tokens.iter().position(|t| is(Some(t), &Token::Minus))
         && let Some(Token::Number(digits, long)) = tokens.get(minus + 1).map(|t| t.token.clone())
     {
-        // FETCH ABSOLUTE -1: the parser has no sign there.
+        // FETCH ABSOLUTE -1: sqlparser accepts no sign here.
         tokens[minus].token = Token::Number(format!("-{digits}"), long);
         tokens.remove(minus + 1);
     }
     Ok(tokens)
 }
 
-/// `BEGIN ISOLATION LEVEL SERIALIZABLE, READ ONLY, DEFERRABLE`: such a transaction waits in PostgreSQL for a snapshot with which it cannot fail.
-/// Here it need not wait, and the parser does not know the word: it gets a level that PostgreSQL does not have, and NOT gets that level again.
+/// Rewrites DEFERRABLE, which sqlparser lacks, as the isolation level SNAPSHOT, which PostgreSQL lacks. NOT DEFERRABLE becomes that level
+/// twice.
+///
+/// In PostgreSQL a deferrable transaction waits for a snapshot with which it cannot fail. In Quire it does not need to wait.
 fn deferrable(tokens: &mut Vec<TokenWithSpan>) {
     let is_transaction = !is_word(tokens.first(), "SET") || tokens.iter().any(|token| is_word(Some(token), "TRANSACTION"));
     let Some(at) = tokens.iter().position(|token| is_word(Some(token), "DEFERRABLE")).filter(|_| is_transaction) else { return };
@@ -434,7 +438,7 @@ fn deferrable(tokens: &mut Vec<TokenWithSpan>) {
     tokens.splice(from..=at, marks);
 }
 
-/// `SET SCHEMA 's'`, `SET XML OPTION DOCUMENT`: the standard's words for two settings.
+/// Rewrites the SQL standard's `SET SCHEMA 's'` and `SET XML OPTION DOCUMENT` as assignments to `search_path` and `xmloption`.
 fn named_settings(tokens: &mut Vec<TokenWithSpan>) {
     let name = 1 + usize::from(is_word(tokens.get(1), "LOCAL") || is_word(tokens.get(1), "SESSION"));
     let (count, setting) = match &tokens[name.min(tokens.len())..] {

@@ -1,20 +1,21 @@
-//! `ONLY t` in FROM, UPDATE and the like, in the parser's spelling: `t WITH ORDINALITY`, which no table can have otherwise. `t*` is `t`.
+//! Rewrites `ONLY t` in FROM, UPDATE and similar places as `t WITH ORDINALITY`, which is otherwise invalid for a table. `t*` becomes `t`.
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::words::{closing, is, is_word, keyword, word};
 
-/// Functions that have FROM among their arguments. There, and behind IS DISTINCT FROM, `a * b` is a product.
+/// The functions whose argument syntax uses the keyword FROM. After that FROM, as after IS DISTINCT FROM, `a * b` is a product and not a
+/// table.
 const FROM_VALUE: [&str; 4] = ["EXTRACT", "OVERLAY", "SUBSTRING", "TRIM"];
 
 pub(crate) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
-    // Of these the parser knows it, or it says nothing.
+    // In these statements sqlparser accepts ONLY, or ONLY has no effect.
     const OTHERS: [&str; 6] = ["ALTER", "TRUNCATE", "LOCK", "GRANT", "REVOKE", "VACUUM"];
     if OTHERS.iter().any(|first| is_word(tokens.first(), first)) && !is_word(tokens.get(1), "POLICY") {
         return tokens;
     }
-    // For each parenthesis that is open, whether a FROM in it comes before a value.
+    // For each open parenthesis, whether a FROM inside it is followed by a value instead of a table.
     let mut of_values = vec![];
     let mut at = 1;
     while at < tokens.len() {
@@ -54,7 +55,7 @@ fn only(tokens: &mut Vec<TokenWithSpan>, at: usize) {
     tokens.remove(at);
 }
 
-/// Where a name ends that begins here.
+/// Returns the index after the possibly qualified name that begins at `at`.
 fn name_end(tokens: &[TokenWithSpan], mut at: usize) -> Option<usize> {
     let is_name = |at: usize| matches!(tokens.get(at).map(|token| &token.token), Some(Token::Word(_)));
     while is_name(at) && is(tokens.get(at + 1), &Token::Period) {

@@ -1,11 +1,11 @@
-//! `OVERRIDING SYSTEM VALUE` of an INSERT, which the parser does not know: where it wants partitions or an alias it is given a mark.
+//! Rewrites INSERT's `OVERRIDING SYSTEM VALUE` and `OVERRIDING USER VALUE`, which sqlparser lacks, as a marked PARTITION list or alias.
 
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::marks::{OVERRIDING_SYSTEM, OVERRIDING_USER};
 use crate::words::{at, is, is_word, word};
 
-/// Marks an INSERT that says it.
+/// Replaces the OVERRIDING clause of an INSERT with a mark.
 pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>) {
     let Some(i) = tokens.iter().position(|t| is_word(Some(t), "OVERRIDING")) else { return };
     let marker = match tokens.get(i + 1) {
@@ -17,7 +17,7 @@ pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>) {
         return;
     }
     let span = tokens[i].span;
-    // After a list of columns the parser takes partitions, right after the table's name an alias.
+    // sqlparser accepts partitions after a column list, and an alias right after the table's name.
     let marked = match i > 0 && is(tokens.get(i - 1), &Token::RParen) {
         true => vec![
             word(span, "PARTITION"),

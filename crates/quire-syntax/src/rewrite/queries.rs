@@ -1,4 +1,4 @@
-//! The forms of FROM, WITH and GROUP BY that the parser lacks, as the binder's [`marks`].
+//! Rewrites the forms of FROM, WITH and GROUP BY that sqlparser lacks, using [`marks`].
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
@@ -34,13 +34,13 @@ fn mark(span: Span, name: &str) -> TokenWithSpan {
     at(span, Token::make_word(name, Some('"')))
 }
 
-/// `head (items, …)`
+/// Builds the tokens of `head (item, item, …)`.
 fn call(head: TokenWithSpan, items: &[&[TokenWithSpan]]) -> Tokens {
     let span = head.span;
     [vec![head, at(span, Token::LParen)], items.join(&at(span, Token::Comma)), vec![at(span, Token::RParen)]].concat()
 }
 
-/// The place behind a list of names that begins at `first`.
+/// Returns the index after the comma-separated list of names that begins at `first`.
 fn names_end(tokens: &[TokenWithSpan], mut first: usize) -> Option<usize> {
     while matches!(tokens.get(first)?.token, Token::Word(_)) {
         if !is(tokens.get(first + 1), &Token::Comma) {
@@ -51,12 +51,13 @@ fn names_end(tokens: &[TokenWithSpan], mut first: usize) -> Option<usize> {
     None
 }
 
-/// The place behind the parentheses that open at `open`.
+/// Returns the index after the parentheses that open at `open`.
 fn parentheses_end(tokens: &[TokenWithSpan], open: usize) -> Option<usize> {
     if is(tokens.get(open), &Token::LParen) { Some(closing(tokens, open)? + 1) } else { None }
 }
 
-/// GROUP BY DISTINCT, and GROUP BY ALL before a key. Each of these functions returns how many tokens it replaces, and by which.
+/// Replaces the DISTINCT of GROUP BY DISTINCT with a mark, and removes the ALL of GROUP BY ALL before a key. Returns the number of tokens
+/// to replace, and their replacement.
 fn set_quantifier(rest: &[TokenWithSpan]) -> Option<(usize, Tokens)> {
     const CLAUSES: &str = "HAVING WINDOW QUALIFY ORDER LIMIT OFFSET FETCH FOR UNION INTERSECT EXCEPT ON RETURNING WITH";
     let (span, next) = (rest[0].span, rest.get(1).filter(|next| next.token != Token::RParen)?);
@@ -66,7 +67,8 @@ fn set_quantifier(rest: &[TokenWithSpan]) -> Option<(usize, Tokens)> {
     }
 }
 
-/// `USING (a, b) AS j`. In MERGE and DELETE a query stands in these parentheses.
+/// Rewrites a join's `USING (a, b) AS j` with a mark. Returns the number of tokens to replace, and their replacement. The USING of MERGE
+/// and DELETE, which has a query in the parentheses, is left alone.
 fn using_alias(before: &[TokenWithSpan], rest: &[TokenWithSpan]) -> Option<(usize, Tokens)> {
     let end = names_end(rest, 2)?;
     let has_alias = rest[1].token == Token::LParen && is(rest.get(end), &Token::RParen) && keyword(rest.get(end + 1)) == Keyword::AS;
@@ -84,7 +86,8 @@ fn rows_from(before: &[TokenWithSpan], rest: &[TokenWithSpan]) -> Option<(usize,
     Some((end, call(mark(rest[0].span, marks::ROWS_FROM), &functions.iter().map(Vec::as_slice).collect::<Vec<_>>())))
 }
 
-/// Whether a relation follows these tokens. In `SELECT a, rows FROM (…)` and `substring(rows FROM (1))` a column does.
+/// Whether a relation is expected after these tokens. In `SELECT a, rows FROM (…)` and `substring(rows FROM (1))`, `rows` is a column
+/// instead.
 fn begins_relation(before: &[TokenWithSpan]) -> bool {
     let Some(last) = before.iter().rposition(|token| token.token != Token::LParen) else { return false };
     let opens_from = |at: usize| match keyword(before.get(at)) {
@@ -99,7 +102,7 @@ fn begins_relation(before: &[TokenWithSpan]) -> bool {
     opens_from(last) || before[last].token == Token::Comma && (0..last).rev().find(ends_list).is_some_and(opens_from)
 }
 
-/// `f(x) AS (a int, b text)`
+/// Rewrites an item of ROWS FROM with a column definition list, `f(x) AS (a int, b text)`, as a marked call.
 fn definition_list(item: &[TokenWithSpan]) -> Option<Tokens> {
     let end = parentheses_end(item, item.iter().position(|token| token.token == Token::LParen)?)?;
     if keyword(item.get(end)) != Keyword::AS || parentheses_end(item, end + 1)? != item.len() {
@@ -114,7 +117,7 @@ fn definition_list(item: &[TokenWithSpan]) -> Option<Tokens> {
     Some(call(mark(span, marks::DEFINITION_LIST), &[&arguments]))
 }
 
-/// The parser would take the query's OFFSET for a part of the sample, so a clause without effect comes between them.
+/// Inserts `WHERE TRUE` between TABLESAMPLE and the query's OFFSET, which sqlparser would read as a part of the sample clause.
 fn offset_after_sample(rest: &[TokenWithSpan]) -> Option<(usize, Tokens)> {
     let mut end = parentheses_end(rest, 2)?;
     if keyword(rest.get(end)) == Keyword::REPEATABLE {
@@ -123,7 +126,7 @@ fn offset_after_sample(rest: &[TokenWithSpan]) -> Option<(usize, Tokens)> {
     (keyword(rest.get(end)) == Keyword::OFFSET).then(|| (end, [rest[..end].to_vec(), words(rest[end].span, "WHERE TRUE")].concat()))
 }
 
-/// `FETCH FIRST 1 ROW ONLY OFFSET 2`: the parser wants OFFSET first.
+/// Swaps the clauses of `FETCH FIRST 1 ROW ONLY OFFSET 2`, since sqlparser requires OFFSET first.
 fn offset_after_fetch(rest: &[TokenWithSpan]) -> Option<(usize, Tokens)> {
     let ends_fetch = |at: usize| matches!(keyword(rest.get(at - 1)), Keyword::ONLY | Keyword::TIES);
     let offset = (4..7).find(|at| ends_fetch(*at) && keyword(rest.get(*at)) == Keyword::OFFSET)?;
@@ -132,7 +135,7 @@ fn offset_after_fetch(rest: &[TokenWithSpan]) -> Option<(usize, Tokens)> {
     Some((end, [rest.get(offset..end)?, &rest[..offset]].concat()))
 }
 
-/// `SEARCH DEPTH FIRST BY a, b SET o`
+/// Rewrites `SEARCH DEPTH FIRST BY a, b SET o`, or its BREADTH form, as a marked WITH query.
 fn search(rest: &[TokenWithSpan]) -> Option<(usize, Tokens)> {
     let (_, name) =
         [("DEPTH", marks::DEPTH_FIRST), ("BREADTH", marks::BREADTH_FIRST)].into_iter().find(|(word, _)| is_word(rest.get(1), word))?;
@@ -142,7 +145,7 @@ fn search(rest: &[TokenWithSpan]) -> Option<(usize, Tokens)> {
     Some((set + 2, as_with_query(mark(span, name), &[&rest[4..set], rest.get(set + 1..set + 2)?], &[&[word(span, "NULL")]])))
 }
 
-/// `CYCLE a, b SET c [TO x DEFAULT y] USING p`
+/// Rewrites `CYCLE a, b SET c [TO x DEFAULT y] USING p` as a marked WITH query.
 fn cycle(rest: &[TokenWithSpan]) -> Option<(usize, Tokens)> {
     let set = names_end(rest, 1).filter(|set| is_word(rest.get(*set), "SET"))?;
     let using = (set + 2..rest.len()).find(|at| keyword(rest.get(*at)) == Keyword::USING)?;
@@ -153,7 +156,7 @@ fn cycle(rest: &[TokenWithSpan]) -> Option<(usize, Tokens)> {
     (keyword(Some(to)) == Keyword::TO).then(|| (using + 2, as_with_query(mark(rest[0].span, marks::CYCLE), &columns, &values)))
 }
 
-/// `, name (columns) AS (VALUES (values))`
+/// Builds the tokens of one more WITH query: `, name (columns) AS (VALUES (values))`.
 fn as_with_query(name: TokenWithSpan, columns: &[&[TokenWithSpan]], values: &[&[TokenWithSpan]]) -> Tokens {
     let span = name.span;
     [vec![at(span, Token::Comma)], call(name, columns), call(word(span, "AS"), &[&call(word(span, "VALUES"), values)])].concat()

@@ -1,11 +1,11 @@
-//! `SELECT … INTO t FROM …` is `CREATE TABLE t AS SELECT … FROM …`.
+//! Rewrites `SELECT … INTO t FROM …` as `CREATE TABLE t AS SELECT … FROM …`.
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::words::{is, is_word, keyword, word};
 
-/// The statement in that form, if it is one.
+/// Rewrites a SELECT INTO statement as CREATE TABLE AS. Other statements are left unchanged.
 pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>) {
     if !matches!(keyword(tokens.first()), Keyword::SELECT | Keyword::WITH) {
         return;

@@ -1,5 +1,5 @@
-//! `SET a[2] = 5`, `SET j['key'][0] = 5` and `SET a[1:2] = '{…}'`, which the parser takes for nothing: calls that say what is set where, as
-//! `SET a = quire_part(2, 5)`. What they mean is decided where the column is known.
+//! Rewrites assignments to subscripts, which sqlparser lacks: `SET a[2] = 5`, `SET j['key'][0] = 5` and `SET a[1:2] = '{…}'`. Each becomes
+//! a marked call, such as `SET a = quire_part(2, 5)`. The binder decides its meaning from the column's type.
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
@@ -33,18 +33,18 @@ pub(crate) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     tokens
 }
 
-/// Columns of an INSERT: `a[1]` gets a name of two parts, of which the second says what is set.
+/// Rewrites each subscripted target in a column list, such as `a[1]`, as a two-part name whose second part is a mark with the subscripts.
 fn inserted(tokens: &mut Vec<TokenWithSpan>, table: usize) {
     let begins = |token: &TokenWithSpan| !matches!(token.token, Token::Word(_) | Token::Period);
     let Some(open) = tokens.iter().skip(table).position(begins).map(|at| table + at) else { return };
-    // Parentheses behind these are no list of columns.
+    // Parentheses after these keywords are not a column list.
     let is_source =
         |token: &TokenWithSpan| matches!(keyword(Some(token)), Keyword::VALUES | Keyword::SELECT | Keyword::DEFAULT | Keyword::WITH);
     if tokens[table..open].iter().any(is_source) {
         return;
     }
     let Some(mut end) = depth_0(&tokens[open + 1..], &Token::RParen).map(|at| open + 1 + at) else { return };
-    // Behind the first word of a query there is something else.
+    // In a column list, one of these tokens follows the first word. In a query it does not.
     let is_listed = matches!(tokens.get(open + 2).map(|t| &t.token), Some(Token::Comma | Token::RParen | Token::LBracket | Token::Period));
     if !is(tokens.get(open), &Token::LParen) || !is_listed {
         return;
@@ -66,7 +66,7 @@ fn inserted(tokens: &mut Vec<TokenWithSpan>, table: usize) {
     }
 }
 
-/// What stands in the brackets from here on, and where they end. `None` if one is not closed.
+/// Returns the contents of the consecutive brackets from `open` on, or `None` if a bracket is not closed, and the index after them.
 fn subscripts(tokens: &[TokenWithSpan], open: usize) -> (Option<Vec<Vec<TokenWithSpan>>>, usize) {
     let (mut subscripts, mut next) = (vec![], open);
     while is(tokens.get(next), &Token::LBracket) {
@@ -77,7 +77,7 @@ fn subscripts(tokens: &[TokenWithSpan], open: usize) -> (Option<Vec<Vec<TokenWit
     (Some(subscripts), next)
 }
 
-/// The function that sets such a part, and its arguments before the value.
+/// Returns the name of the marked function that stands for an assignment to these subscripts, and its arguments before the assigned value.
 fn called(span: Span, subscripts: Vec<Vec<TokenWithSpan>>) -> (&'static str, Vec<Vec<TokenWithSpan>>) {
     let is_slice = |subscript: &Vec<TokenWithSpan>| depth_0(subscript, &Token::Colon).is_some();
     match subscripts.iter().any(is_slice) {
@@ -86,7 +86,7 @@ fn called(span: Span, subscripts: Vec<Vec<TokenWithSpan>>) -> (&'static str, Vec
     }
 }
 
-/// One assignment, if it is to a part of a column.
+/// Rewrites the assignment that begins at `target` as a marked call, if it assigns to subscripts of a column.
 fn respell(tokens: &mut Vec<TokenWithSpan>, target: usize) {
     let mut open = target + 1;
     while is(tokens.get(open), &Token::Period) {
@@ -113,7 +113,8 @@ fn respell(tokens: &mut Vec<TokenWithSpan>, target: usize) {
     tokens.splice(open..end, call);
 }
 
-/// Which bounds are given, and these. Of what is no slice beside slices, the numbers from 1 up to it are meant.
+/// Returns the arguments that describe a slice: a string that says which bounds are given, followed by those bounds. Next to a slice, a
+/// plain subscript `n` means `1:n`.
 fn bounds(span: Span, subscripts: Vec<Vec<TokenWithSpan>>) -> Vec<Vec<TokenWithSpan>> {
     let (mut given, mut bounds) = (String::new(), vec![]);
     for subscript in subscripts {
@@ -134,7 +135,7 @@ fn matching_bracket(tokens: &[TokenWithSpan], open: usize) -> Option<usize> {
     depth_0(&tokens[open + 1..], &Token::RBracket).map(|at| open + 1 + at)
 }
 
-/// The first such token that is in no parentheses or brackets.
+/// Returns the index of the first `wanted` token outside all parentheses and brackets.
 fn depth_0(tokens: &[TokenWithSpan], wanted: &Token) -> Option<usize> {
     let mut depth = 0usize;
     for (i, token) in tokens.iter().enumerate() {
@@ -148,7 +149,7 @@ fn depth_0(tokens: &[TokenWithSpan], wanted: &Token) -> Option<usize> {
     None
 }
 
-/// Where an assignment ends: at a comma, at the next clause, or with the statement.
+/// Returns the index at which an assignment ends: a comma, the next clause, or the end of the statement.
 fn value_end(tokens: &[TokenWithSpan], from: usize) -> usize {
     let mut depth = 0usize;
     for (i, token) in tokens.iter().enumerate().skip(from) {

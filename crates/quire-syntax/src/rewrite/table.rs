@@ -1,4 +1,4 @@
-//! `TABLE t`, wherever it stands for a query, in the parser's spelling: `SELECT * FROM t`.
+//! Rewrites the query `TABLE t` as `SELECT * FROM t`, wherever it appears.
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -19,7 +19,7 @@ pub(crate) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     tokens
 }
 
-/// Whether a query begins behind these tokens.
+/// Whether a query may begin after these tokens.
 fn begins_query(before: &[TokenWithSpan]) -> bool {
     use Keyword as K;
     let Some((last, earlier)) = before.split_last() else { return true };
@@ -27,7 +27,7 @@ fn begins_query(before: &[TokenWithSpan]) -> bool {
     let first = keyword(before.first());
     match keyword(Some(last)) {
         _ if last.token == Token::LParen || is_set_operator(Some(last)) => true,
-        // Behind WITH's queries, a list of columns, or EXPLAIN's options.
+        // After the queries of WITH, a column list, or EXPLAIN's options.
         _ if last.token == Token::RParen => {
             matches!(first, K::WITH | K::INSERT | K::EXPLAIN | K::CREATE | K::SELECT) || is(before.first(), &Token::LParen)
         }
@@ -35,7 +35,7 @@ fn begins_query(before: &[TokenWithSpan]) -> bool {
         K::AS => matches!(first, K::CREATE | K::PREPARE) && !earlier.iter().any(|token| keyword(Some(token)) == K::AS),
         K::FOR => first == K::DECLARE,
         K::EXPLAIN | K::ANALYZE | K::VERBOSE => first == K::EXPLAIN,
-        // Behind the name of INSERT's table.
+        // After the name of INSERT's table.
         _ => {
             let name = before.iter().rposition(|token| keyword(Some(token)) == K::INTO).map(|into| before.split_at(into));
             name.is_some_and(|(head, name)| keyword(head.last()) == K::INSERT && is_name(&name[1..]))

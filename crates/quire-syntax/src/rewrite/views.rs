@@ -1,11 +1,12 @@
-//! `CREATE VIEW … WITH CHECK OPTION` and `CREATE RECURSIVE VIEW` in the parser's spelling.
+//! Rewrites `CREATE VIEW … WITH CHECK OPTION` and `CREATE RECURSIVE VIEW`, which sqlparser lacks.
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::words::{at, closing, is, is_word, keyword, word, words};
 
-/// `AS query WITH LOCAL CHECK OPTION` becomes `WITH (check_option = 'local') AS query`: one more parameter of the view.
+/// Rewrites the clauses of CREATE VIEW that sqlparser lacks. For example, `AS query WITH LOCAL CHECK OPTION` becomes `WITH (check_option =
+/// 'local') AS query`.
 pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>) {
     const BEFORE: [&str; 5] = ["OR", "REPLACE", "TEMP", "TEMPORARY", "RECURSIVE"];
     let before = tokens.iter().skip(1).take_while(|token| BEFORE.iter().any(|word| is_word(Some(*token), word))).count();
@@ -28,7 +29,7 @@ pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>) {
     let span = tokens[query].span;
     let option = [at(span, Token::make_word("check_option", None)), at(span, Token::Eq), at(span, Token::SingleQuotedString(value.into()))];
     let open = (0..query).rev().find(|i| is(tokens.get(*i), &Token::LParen));
-    // The last brackets before the query may be those of its other parameters, or the columns' names.
+    // The last parentheses before the query hold either the view's other options or its column names.
     match open.filter(|open| is(tokens.get(query - 1), &Token::RParen) && is_word(tokens.get(open.wrapping_sub(1)), "WITH")) {
         Some(_) => {
             let more = std::iter::once(at(span, Token::Comma)).chain(option);
@@ -41,7 +42,7 @@ pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>) {
     }
 }
 
-/// `RECURSIVE VIEW v (a) AS query` becomes `VIEW v (a) AS WITH RECURSIVE v (a) AS (query) SELECT a FROM v`.
+/// Rewrites `RECURSIVE VIEW v (a) AS query` as `VIEW v (a) AS WITH RECURSIVE v (a) AS (query) SELECT a FROM v`.
 fn recursive(tokens: &mut Vec<TokenWithSpan>, at_recursive: usize) {
     let Some(query) = tokens.iter().position(|token| keyword(Some(token)) == Keyword::AS) else { return };
     let Some(open) = (at_recursive..query).find(|i| is(tokens.get(*i), &Token::LParen)) else { return };
@@ -54,7 +55,7 @@ fn recursive(tokens: &mut Vec<TokenWithSpan>, at_recursive: usize) {
     tokens.remove(at_recursive);
 }
 
-/// `WITH (security_invoker)` says that it is so.
+/// Adds `= TRUE` to each view option that has no value, as in `WITH (security_invoker)`.
 fn say_true(tokens: &mut Vec<TokenWithSpan>) {
     let query = tokens.iter().position(|token| keyword(Some(token)) == Keyword::AS).unwrap_or(tokens.len());
     let Some(with) = (0..query).find(|i| is_word(tokens.get(*i), "WITH") && is(tokens.get(i + 1), &Token::LParen)) else { return };

@@ -1,4 +1,4 @@
-//! Kinds of objects that users cannot create in Quire. CREATE and ALTER say so, DROP finds nothing.
+//! Statements about the kinds of objects that users cannot create in Quire. CREATE and ALTER fail as unsupported, and DROP finds nothing.
 
 use quire_error::SqlError;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -6,12 +6,12 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 use crate::statements::reader::Reader;
 use crate::words::is_word;
 
-/// A kind of objects.
+/// A kind of PostgreSQL object that users cannot create in Quire, such as a rule or a tablespace.
 pub struct Kind {
     words: &'static [&'static str],
-    /// As messages name it.
+    /// The name of the object kind in error messages.
     pub name: &'static str,
-    /// The catalog that has those that are built in, and its column of names.
+    /// The system catalog that lists the built-in objects of this kind, and its name column.
     pub catalog: Option<(&'static str, &'static str)>,
 }
 
@@ -38,7 +38,7 @@ const KINDS: &[Kind] = &[
     kind(&["TEXT", "SEARCH", "TEMPLATE"], "text search template", Some(("pg_ts_template", "tmplname"))),
 ];
 
-/// Statements about others, whose names are more than a word.
+/// The leading keywords of further unsupported statements, such as CREATE CAST, which are rejected outright.
 const OTHERS: [&[&str]; 6] = [
     &["CREATE", "CAST"],
     &["CREATE", "OPERATOR"],
@@ -48,14 +48,14 @@ const OTHERS: [&[&str]; 6] = [
     &["SECURITY", "LABEL"],
 ];
 
-/// `DROP LANGUAGE IF EXISTS plx`
+/// A DROP statement for a kind of object that users cannot create, such as `DROP LANGUAGE IF EXISTS plx`.
 #[derive(Clone, Debug)]
 pub struct DropAbsent {
     pub kind: &'static Kind,
     pub if_exists: bool,
-    /// Their names, without schemas.
+    /// The names of the dropped objects, without schemas.
     pub names: Vec<String>,
-    /// What a rule would be on.
+    /// The table after ON, in DROP RULE.
     pub relation: Option<sqlparser::ast::ObjectName>,
 }
 
@@ -66,18 +66,19 @@ impl std::fmt::Debug for Kind {
 }
 
 impl DropAbsent {
-    /// What the command is called when it is done.
+    /// Returns the statement's command tag, such as `DROP LANGUAGE`.
     pub fn tag(&self) -> String {
         format!("DROP {}", self.kind.words.join(" "))
     }
 }
 
-/// Which kind is named there.
+/// Returns the kind of object whose keywords begin the tokens.
 fn named(tokens: &[TokenWithSpan]) -> Option<&'static Kind> {
     KINDS.iter().find(|kind| kind.words.iter().enumerate().all(|(at, word)| is_word(tokens.get(at), word)))
 }
 
-/// The statement, if it is such a one.
+/// Parses a DROP of a kind of object that users cannot create, and rejects CREATE and ALTER of such kinds. Returns `None` for other
+/// statements.
 pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<Option<DropAbsent>, SqlError> {
     let Some(rest) = tokens.get(1..) else { return Ok(None) };
     for command in ["CREATE", "ALTER"] {

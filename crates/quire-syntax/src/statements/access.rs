@@ -1,11 +1,11 @@
-//! Statements about roles and rights, which the parser knows in part or not at all: what they say.
+//! Syntax trees of the statements about roles and privileges, which sqlparser lacks or parses only in part.
 
 use quire_types::{ObjectKind, Rights};
 use sqlparser::ast::{Ident, ObjectName};
 
 use crate::statements::routines::{RoutineKind, RoutineName};
 
-/// One of them.
+/// A parsed statement about roles, privileges or ownership.
 #[derive(Clone, Debug)]
 pub enum AccessStatement {
     /// CREATE ROLE, USER and GROUP.
@@ -18,9 +18,9 @@ pub enum AccessStatement {
     SetForRole { role: RoleName, setting: RoleSetting },
     /// DROP ROLE.
     DropRoles { roles: Vec<RoleName>, if_exists: bool },
-    /// GRANT and REVOKE of roles.
+    /// GRANT or REVOKE of role membership.
     Membership(MembershipStatement),
-    /// GRANT and REVOKE of rights.
+    /// GRANT or REVOKE of privileges on objects.
     Grant(GrantStatement),
     /// ALTER DEFAULT PRIVILEGES.
     Defaults { owners: Vec<RoleName>, schemas: Vec<Ident>, kind: ObjectKind, grant: Granted },
@@ -30,23 +30,23 @@ pub enum AccessStatement {
     DropOwned { roles: Vec<RoleName>, cascade: bool },
     /// ALTER … OWNER TO.
     Owner { kind: Owned, name: ObjectName, if_exists: bool, owner: RoleName },
-    /// SET ROLE, SET SESSION AUTHORIZATION, and what takes them back.
+    /// SET ROLE or SET SESSION AUTHORIZATION, or the RESET of either.
     Become { what: Identity, local: bool, role: Option<Ident>, resets: bool },
 }
 
-/// A role, as a statement names it.
+/// A reference to a role in a statement: a name, or a keyword such as CURRENT_USER.
 #[derive(Clone, Debug)]
 pub enum RoleName {
     Named(Ident),
-    /// CURRENT_ROLE, CURRENT_USER.
+    /// CURRENT_ROLE or CURRENT_USER.
     Current,
-    /// SESSION_USER.
+    /// The keyword SESSION_USER.
     Session,
-    /// PUBLIC, where rights are given.
+    /// The pseudo-role PUBLIC, as a grantee.
     Public,
 }
 
-/// What CREATE and ALTER ROLE say of a role.
+/// One option of CREATE ROLE or ALTER ROLE.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RoleOption {
     Superuser(bool),
@@ -59,15 +59,15 @@ pub enum RoleOption {
     ConnectionLimit(i64),
     Password(Option<Secret>),
     ValidUntil(String),
-    /// IN ROLE, IN GROUP.
+    /// IN ROLE or IN GROUP: the roles that the new role becomes a member of.
     In(Vec<String>),
-    /// ROLE, USER.
+    /// ROLE or USER: the roles that become members of the new role.
     Members(Vec<String>),
-    /// ADMIN.
+    /// ADMIN: the roles that become members of the new role with the admin option.
     Admins(Vec<String>),
 }
 
-/// A password, or its verifier, which nobody prints.
+/// A password or password verifier, which `Debug` output hides.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(pub String);
 
@@ -77,7 +77,7 @@ impl std::fmt::Debug for Secret {
     }
 }
 
-/// A parameter that a role's sessions begin with.
+/// A SET or RESET of a configuration parameter's default, for a role, a database or a function.
 #[derive(Clone, Debug)]
 pub enum RoleSetting {
     Set(String, String),
@@ -90,7 +90,7 @@ pub struct MembershipStatement {
     pub groups: Vec<Ident>,
     pub members: Vec<RoleName>,
     pub revokes: bool,
-    /// WITH ADMIN OPTION, ADMIN OPTION FOR.
+    /// Whether the statement has WITH ADMIN OPTION, or ADMIN OPTION FOR.
     pub admin: bool,
     pub by: Option<RoleName>,
 }
@@ -101,25 +101,25 @@ pub struct GrantStatement {
     pub grant: Granted,
 }
 
-/// What is given to whom, or taken away.
+/// The privileges, grantees and options of a GRANT or REVOKE.
 #[derive(Clone, Debug)]
 pub struct Granted {
-    /// `None` is ALL; each with its columns, if it has any.
+    /// The listed privileges, each with its column list. `None` means ALL PRIVILEGES.
     pub rights: Option<Vec<(Rights, Vec<Ident>)>>,
-    /// ALL (columns).
+    /// The column list of `ALL (columns)`.
     pub columns_of_all: Vec<Ident>,
     pub roles: Vec<RoleName>,
     pub revokes: bool,
-    /// WITH GRANT OPTION, GRANT OPTION FOR.
+    /// Whether the statement has WITH GRANT OPTION, or GRANT OPTION FOR.
     pub option: bool,
     pub by: Option<RoleName>,
     pub cascade: bool,
 }
 
-/// What rights are given on.
+/// The objects that a GRANT or REVOKE applies to.
 #[derive(Clone, Debug)]
 pub enum GrantedOn {
-    /// Tables, views, and sequences too.
+    /// Tables, views or sequences, named with or without the keyword TABLE.
     Relations(Vec<ObjectName>),
     Sequences(Vec<ObjectName>),
     Schemas(Vec<Ident>),
@@ -130,11 +130,11 @@ pub enum GrantedOn {
     All(ObjectKind, Vec<Ident>),
     /// ALL FUNCTIONS, ALL PROCEDURES and ALL ROUTINES IN SCHEMA. Aggregates count as functions.
     AllRoutines(RoutineKind, Vec<Ident>),
-    /// Things of a kind that nobody can make here: what they are called, and the first name.
+    /// Objects of a kind that users cannot create in Quire: the name of the kind, and the names as written.
     Others(&'static str, String),
 }
 
-/// What has an owner.
+/// The kind of object in ALTER … OWNER TO.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Owned {
     Table,
@@ -144,11 +144,11 @@ pub enum Owned {
     Schema,
     Database,
     Type,
-    /// Of a kind that nobody can make here.
+    /// A kind of object that users cannot create in Quire, by its name in messages.
     Other(&'static str),
 }
 
-/// What of a session's identity changes.
+/// The part of a session's identity that a SET changes: the current role or the session user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Identity {
     Role,
@@ -156,7 +156,7 @@ pub enum Identity {
 }
 
 impl Identity {
-    /// The parameter that has it.
+    /// Returns the name of the configuration parameter that holds this identity.
     pub fn parameter(self) -> &'static str {
         match self {
             Identity::Role => "role",

@@ -1,4 +1,4 @@
-//! Parses statements about roles and rights.
+//! Parses statements about roles and privileges.
 
 use quire_error::{SqlError, sqlstate};
 use quire_types::{FIRST_DATABASE, ObjectKind, Rights};
@@ -14,7 +14,7 @@ use crate::statements::reader::{Reader, text};
 use crate::statements::routines::RoutineKind;
 use crate::words::is_word;
 
-/// The statement, when it is one of these.
+/// Parses a statement about roles, privileges or ownership. Returns `None` for other statements.
 pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<Option<AccessStatement>, SqlError> {
     let is = |position: usize, words: &[&str]| words.iter().any(|word| is_word(tokens.get(position), word));
     let mut reader = Reader { tokens, at: 1 };
@@ -65,7 +65,7 @@ pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<Option<AccessStatement>,
     Ok(Some(statement))
 }
 
-/// Where passwords stand in a statement's text.
+/// Returns the positions of the passwords in CREATE ROLE or ALTER ROLE.
 pub(crate) fn passwords(tokens: &[TokenWithSpan]) -> impl Iterator<Item = Span> + '_ {
     let is_statement = ["CREATE", "ALTER"].iter().any(|word| is_word(tokens.first(), word))
         && ["ROLE", "USER", "GROUP"].iter().any(|word| is_word(tokens.get(1), word));
@@ -75,7 +75,7 @@ pub(crate) fn passwords(tokens: &[TokenWithSpan]) -> impl Iterator<Item = Span> 
 
 impl Reader<'_> {
     pub(crate) fn role(&mut self) -> Result<RoleName, SqlError> {
-        // PostgreSQL has had GROUP before a role's name.
+        // Old versions of PostgreSQL required GROUP before the name of a group.
         self.word("GROUP");
         if self.word("CURRENT_USER") || self.word("CURRENT_ROLE") {
             return Ok(RoleName::Current);
@@ -89,7 +89,7 @@ impl Reader<'_> {
         self.ident().map(RoleName::Named)
     }
 
-    /// CASCADE or RESTRICT, which need not be there.
+    /// Consumes an optional CASCADE or RESTRICT, and returns whether it was CASCADE.
     fn behavior(&mut self) -> bool {
         let cascade = self.word("CASCADE");
         if !cascade {
@@ -180,7 +180,7 @@ impl Reader<'_> {
             return Ok(AccessStatement::RenameRole { role, to: self.ident()? });
         }
         if self.words(&["IN", "DATABASE"]) {
-            // What is said of the first one counts in all.
+            // A role's settings for the first database apply in all databases.
             let database = self.ident()?;
             if fold(&database) != FIRST_DATABASE.1 {
                 return Err(SqlError::unsupported("settings of a role for one database").at_span(database.span));
@@ -203,7 +203,7 @@ impl Reader<'_> {
         Ok(AccessStatement::AlterRole { role, options: self.options()? })
     }
 
-    /// SET and RESET of a parameter that sessions begin with.
+    /// Parses the SET or RESET clause of ALTER ROLE or ALTER DATABASE, if one comes next.
     pub(crate) fn setting(&mut self) -> Result<Option<RoleSetting>, SqlError> {
         if self.word("RESET") {
             return Ok(Some(if self.word("ALL") { RoleSetting::ResetAll } else { RoleSetting::Reset(self.parameter()?) }));
@@ -230,7 +230,7 @@ impl Reader<'_> {
         Ok(parts.join("."))
     }
 
-    /// Values of a parameter, as SET has them.
+    /// Parses the comma-separated values of a SET clause, and returns them as one string.
     fn values(&mut self) -> Result<String, SqlError> {
         let values = self.list(|reader| {
             let sign = if reader.sign(&Token::Minus) { "-" } else { "" };
@@ -250,7 +250,7 @@ impl Reader<'_> {
         Ok(values.join(", "))
     }
 
-    /// SET ROLE and its kind; `None` for other parameters.
+    /// Parses SET or RESET of ROLE or SESSION AUTHORIZATION. Returns `None` for other parameters.
     fn become_role(&mut self) -> Result<Option<AccessStatement>, SqlError> {
         let resets = is_word(self.tokens.first(), "RESET");
         let local = !resets && self.word("LOCAL");
@@ -290,7 +290,7 @@ impl Reader<'_> {
         Ok(Some(AccessStatement::Become { what, local, role, resets }))
     }
 
-    // --- rights -------------------------------------------------------------------------------
+    // --- privileges ---------------------------------------------------------------------------
 
     fn grant(&mut self, revokes: bool) -> Result<AccessStatement, SqlError> {
         let names_objects = self.tokens.iter().any(|token| is_word(Some(token), "ON"));
@@ -394,7 +394,7 @@ impl Reader<'_> {
             return Ok(GrantedOn::Types(self.list(Reader::name)?));
         }
         if let Some((_, kind)) = OTHERS.into_iter().find(|(words, _)| self.words(words)) {
-            // Names, and lists of arguments: none of them is there.
+            // No such object exists, so the names and argument lists are only kept as text.
             let begin = self.at;
             while self.next().is_some() && !self.is("TO") && !self.is("FROM") {
                 self.at += 1;
@@ -441,7 +441,7 @@ impl Reader<'_> {
         Ok(AccessStatement::Defaults { owners, schemas, kind, grant })
     }
 
-    /// `None` for an ALTER TABLE that does more.
+    /// Parses ALTER … OWNER TO. Returns `None` for other kinds of objects, and for an ALTER TABLE with further actions.
     fn owner(&mut self) -> Result<Option<AccessStatement>, SqlError> {
         const OTHERS: [(&[&str], &str); 6] = [
             (&["FOREIGN", "TABLE"], "foreign table"),

@@ -1,4 +1,4 @@
-//! Actions of ALTER TABLE that the parser does not know.
+//! Parses the actions of ALTER TABLE that sqlparser lacks.
 
 use quire_error::SqlError;
 use quire_types::Deferrable;
@@ -17,38 +17,38 @@ use crate::storage_parameters::Owner;
 use crate::words::{is, is_word, listed};
 use crate::{clauses, rewrite, storage_parameters};
 
-/// A statement that has such actions, perhaps among others.
+/// An ALTER TABLE statement with at least one action that sqlparser lacks.
 #[derive(Clone, Debug)]
 pub struct FurtherAlteration {
-    /// The table, and the actions that the parser knows.
+    /// The table, and the actions that sqlparser parsed.
     pub known: AlterTable,
     pub further: Vec<FurtherAction>,
 }
 
 #[derive(Clone, Debug)]
 pub enum FurtherAction {
-    /// How PostgreSQL stores a table or a column, and what it counts there: here nothing of it can be chosen.
+    /// An action on PostgreSQL's physical storage or statistics of a table or column, which has no effect in Quire.
     Storage {
         column: Option<Ident>,
     },
-    /// SET (…) of a table's storage parameters. They are checked when the relation is known to be a table, and are not kept.
+    /// SET (…) of a table's storage parameters. They are checked once the relation is known to be a table, and are not stored.
     Parameters(Vec<(String, String)>),
-    /// ADD CONSTRAINT … EXCLUDE
+    /// ADD CONSTRAINT … EXCLUDE, which adds an exclusion constraint.
     Exclude(Box<Exclusion>),
-    /// CLUSTER ON an index
+    /// CLUSTER ON, with the name of the index.
     ClusterOn(Ident),
     SetSchema(Ident),
     AlterConstraint {
         name: Ident,
         deferrable: Deferrable,
     },
-    /// SET GENERATED, and options of the sequence.
+    /// SET GENERATED on an identity column, and changes to the options of its sequence.
     AlterIdentity {
         column: Ident,
         always: Option<bool>,
         options: Box<SequenceOptions>,
     },
-    /// SEQUENCE NAME among the options of an ADD GENERATED, of which the parser knows the rest.
+    /// The SEQUENCE NAME option of ADD GENERATED. sqlparser parses the rest of that action.
     NameIdentity {
         column: Ident,
         name: Ident,
@@ -61,28 +61,28 @@ pub enum FurtherAction {
         column: Ident,
         if_exists: bool,
     },
-    /// Which table is whose parent.
+    /// A change of partitioning or inheritance, which alters a table's parent.
     Place(Box<PlaceChange>),
 }
 
 #[derive(Clone, Debug)]
 pub enum PlaceChange {
-    /// ATTACH PARTITION
+    /// ATTACH PARTITION, with the partition's bound.
     Attach { partition: ObjectName, bound: ForValues },
     /// DETACH PARTITION
     Detach { partition: ObjectName, concurrently: bool },
-    /// INHERIT
+    /// INHERIT, which adds the named parent table.
     Inherit(ObjectName),
-    /// NO INHERIT
+    /// NO INHERIT, which removes the named parent table.
     NoInherit(ObjectName),
 }
 
-/// ALTER TABLE, if it has any of these; the reader stands behind these words.
+/// Parses the rest of ALTER TABLE after these two keywords. Returns `None` if sqlparser can parse all its actions.
 pub(crate) fn parse(reader: &mut Reader<'_>) -> Result<Option<FurtherAlteration>, SqlError> {
     let tokens = reader.tokens;
     let if_exists = reader.words(&["IF", "EXISTS"]);
     let only = reader.word("ONLY");
-    // What is no name, the parser tells.
+    // sqlparser reports an invalid name.
     let Ok(name) = reader.name() else { return Ok(None) };
     let begin = reader.at;
     let (mut known, mut further) = (vec![], vec![]);
@@ -176,7 +176,7 @@ fn parse_action(tokens: &[TokenWithSpan]) -> Result<Option<FurtherAction>, SqlEr
     Ok(Some(action))
 }
 
-/// `FOR VALUES …` and DEFAULT, which the parser knows of CREATE TABLE.
+/// Parses a partition bound, `FOR VALUES …` or DEFAULT, by wrapping it in a CREATE TABLE for sqlparser.
 fn for_values(said: &[TokenWithSpan]) -> Result<ForValues, SqlError> {
     let table = ["CREATE", "TABLE", "a", "PARTITION", "OF", "b"].map(|word| TokenWithSpan::wrap(Token::make_word(word, None)));
     let mut parser = Parser::new(&PgDialect).with_tokens_with_locations([&table, said].concat());
@@ -225,7 +225,8 @@ fn follows(reader: &Reader<'_>, word: &str) -> bool {
     is_word(reader.tokens.get(reader.at + 1), word)
 }
 
-/// `SET GENERATED ALWAYS SET INCREMENT BY 2 RESTART`: of the sequence's options each has a SET of its own.
+/// Parses changes of an identity column, such as `SET GENERATED ALWAYS SET INCREMENT BY 2 RESTART`. Returns whether ALWAYS or BY DEFAULT
+/// was set, and the sequence options.
 fn identity(reader: &mut Reader<'_>) -> Result<(Option<bool>, SequenceOptions), SqlError> {
     let (mut always, mut options) = (None, vec![]);
     while let Some(token) = reader.next().cloned() {
@@ -245,7 +246,7 @@ fn identity(reader: &mut Reader<'_>) -> Result<(Option<bool>, SequenceOptions), 
     Ok((always, SequenceOptions::of_tokens(options)?))
 }
 
-/// `DEFERRABLE INITIALLY DEFERRED` and its kind; nothing said is NOT DEFERRABLE.
+/// Parses a constraint's attributes, such as `DEFERRABLE INITIALLY DEFERRED`, to the end of the tokens. The default is NOT DEFERRABLE.
 pub(crate) fn deferrable(reader: &mut Reader<'_>) -> Result<Deferrable, SqlError> {
     let (mut deferrable, mut deferred) = (None, None);
     while reader.next().is_some() {
@@ -276,7 +277,7 @@ mod tests {
     use crate::parse::split;
     use crate::statements::{Command, PgStatement};
 
-    /// The actions that the parser knows, and the others.
+    /// Parses a statement, and prints the actions that sqlparser parsed and the other actions.
     fn read(sql: &str) -> (String, String) {
         let parsed = split(&Arc::<str>::from(sql).into()).map(|mut parsed| parsed.remove(0).command);
         match parsed {

@@ -1,4 +1,4 @@
-//! COPY: what it says, in the form of today and in those of older versions.
+//! Parses COPY, in both its current syntax and that of older PostgreSQL versions.
 
 use quire_error::{SqlError, sqlstate};
 use sqlparser::ast::{Expr, Ident, ObjectName, Statement};
@@ -13,26 +13,26 @@ use crate::words::closing;
 #[derive(Clone, Debug)]
 pub struct CopyStatement {
     pub what: Copied,
-    /// Not TO.
+    /// Whether the statement is COPY FROM, as opposed to COPY TO.
     pub is_from: bool,
-    /// STDIN or STDOUT, and no file or program of the server.
+    /// Whether the data goes through STDIN or STDOUT, as opposed to a file or program on the server.
     pub is_clients: bool,
     pub options: Vec<CopyOption>,
-    /// WHERE
+    /// The WHERE condition of COPY FROM.
     pub condition: Option<Expr>,
 }
 
 #[derive(Clone, Debug)]
 pub enum Copied {
-    /// Without columns: all of them.
+    /// A table and its listed columns. An empty list means all columns.
     Table { name: ObjectName, columns: Vec<Ident> },
-    /// What gives rows.
+    /// A statement whose result rows are copied.
     Query(Box<Statement>),
 }
 
 #[derive(Clone, Debug)]
 pub struct CopyOption {
-    /// As it is called within parentheses, in lower case.
+    /// The option's name in the parenthesized syntax, in lower case.
     pub name: String,
     pub value: CopyValue,
     pub place: Location,
@@ -68,7 +68,7 @@ impl CopyOption {
         value.ok_or_else(|| SqlError::syntax(format!("{} requires a Boolean value", self.name)))
     }
 
-    /// `*` stands for all of them.
+    /// Returns the option's value as a list of column names. The name `*` stands for all columns.
     pub fn columns(&self) -> Result<Vec<String>, SqlError> {
         match &self.value {
             CopyValue::List(columns) => Ok(columns.clone()),
@@ -81,25 +81,25 @@ impl CopyOption {
     }
 }
 
-/// What stands behind an option's name.
+/// The value of a COPY option.
 #[derive(Clone, Debug, PartialEq)]
 pub enum CopyValue {
     Nothing,
-    /// A word, a text or a number.
+    /// A word, a string or a number.
     Text(String),
-    /// `*`
+    /// The value `*`, for all columns.
     All,
     List(Vec<String>),
 }
 
 impl CopyStatement {
-    /// Whether rows come from the client.
+    /// Whether the statement is COPY FROM STDIN, whose rows come from the client.
     pub fn is_in(&self) -> bool {
         self.is_from && self.is_clients
     }
 }
 
-/// All behind the word COPY.
+/// Parses the rest of a COPY statement after its keyword.
 pub(crate) fn parse(reader: &mut Reader<'_>) -> Result<CopyStatement, SqlError> {
     let mut options = vec![];
     older_option(reader, &["BINARY"], "format", |_| Ok(CopyValue::Text("binary".into())), &mut options)?;
@@ -147,7 +147,7 @@ pub(crate) fn parse(reader: &mut Reader<'_>) -> Result<CopyStatement, SqlError> 
     Ok(CopyStatement { what, is_from, is_clients, options, condition })
 }
 
-/// One of `(FORMAT csv, HEADER)`.
+/// Parses one entry of a COPY option list such as `(FORMAT csv, HEADER)`.
 fn option(reader: &mut Reader<'_>) -> Result<CopyOption, SqlError> {
     let place = reader.next().map_or(Location::empty(), |token| token.span.start);
     let name = fold(&reader.ident()?).to_lowercase();
@@ -171,7 +171,7 @@ fn option(reader: &mut Reader<'_>) -> Result<CopyOption, SqlError> {
 
 type Value = fn(&mut Reader<'_>) -> Result<CopyValue, SqlError>;
 
-/// `DELIMITER AS ';' CSV HEADER FORCE QUOTE a, b`
+/// Parses COPY options in the old syntax without parentheses, such as `DELIMITER AS ';' CSV HEADER FORCE QUOTE a, b`.
 fn older_options(reader: &mut Reader<'_>, options: &mut Vec<CopyOption>) -> Result<(), SqlError> {
     const KNOWN: [(&[&str], &str, Value); 12] = [
         (&["BINARY"], "format", |_| Ok(CopyValue::Text("binary".into()))),

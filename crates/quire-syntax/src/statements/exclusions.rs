@@ -1,4 +1,4 @@
-//! EXCLUDE, which the parser does not know: in CREATE TABLE, and as what ALTER TABLE adds.
+//! Parses EXCLUDE constraints in CREATE TABLE and ALTER TABLE, which sqlparser lacks.
 
 use quire_error::SqlError;
 use quire_types::Deferrable;
@@ -10,26 +10,26 @@ use crate::statements::alter_table::deferrable;
 use crate::statements::reader::Reader;
 use crate::words::{closing, is_word, listed, word};
 
-/// One such constraint.
+/// A parsed EXCLUDE constraint.
 #[derive(Clone, Debug)]
 pub struct Exclusion {
     pub name: Option<Ident>,
-    /// What it says as an index has it; the table's name there means nothing.
+    /// The constraint's method, keys and predicate in the form of a CREATE INDEX. The table name in it is a placeholder.
     pub index: CreateIndex,
-    /// Behind WITH, for each key.
+    /// The operator after WITH, for each key.
     pub operators: Vec<String>,
     pub deferrable: Deferrable,
 }
 
-/// CREATE TABLE with such constraints.
+/// A CREATE TABLE statement that has EXCLUDE constraints.
 #[derive(Clone, Debug)]
 pub struct ExcludingTable {
-    /// The table without them.
+    /// The CREATE TABLE statement without its EXCLUDE constraints.
     pub create: CreateTable,
     pub exclusions: Vec<Exclusion>,
 }
 
-/// CREATE TABLE, if it has one.
+/// Parses a CREATE TABLE that has EXCLUDE constraints. Returns `None` for other statements.
 pub(crate) fn create_table(tokens: &[TokenWithSpan]) -> Result<Option<ExcludingTable>, SqlError> {
     let Some(table) = tokens.iter().take(5).position(|token| is_word(Some(token), "TABLE")) else { return Ok(None) };
     let open = tokens[table..].iter().position(|token| token.token == Token::LParen).map(|at| table + at);
@@ -51,7 +51,7 @@ pub(crate) fn create_table(tokens: &[TokenWithSpan]) -> Result<Option<ExcludingT
     }
 }
 
-/// `ADD CONSTRAINT name EXCLUDE …`, if that is what comes.
+/// Parses `ADD [CONSTRAINT name] EXCLUDE …` if it comes next. Otherwise consumes nothing.
 pub(crate) fn added(reader: &mut Reader<'_>) -> Result<Option<Exclusion>, SqlError> {
     let before = reader.at;
     let found = if reader.word("ADD") { constraint(reader)? } else { None };
@@ -61,7 +61,7 @@ pub(crate) fn added(reader: &mut Reader<'_>) -> Result<Option<Exclusion>, SqlErr
     Ok(found)
 }
 
-/// To the end of the tokens.
+/// Parses the remaining tokens as an EXCLUDE constraint. Returns `None` if they are another kind of table element.
 fn constraint(reader: &mut Reader<'_>) -> Result<Option<Exclusion>, SqlError> {
     let name = if reader.word("CONSTRAINT") { Some(reader.ident()?) } else { None };
     let is_one = is_word(reader.tokens.get(reader.at + 1), "USING") || is_sign(reader.tokens.get(reader.at + 1), &Token::LParen);
@@ -99,7 +99,7 @@ fn constraint(reader: &mut Reader<'_>) -> Result<Option<Exclusion>, SqlError> {
     }
 }
 
-/// `&&`, or `OPERATOR(pg_catalog.&&)`.
+/// Parses an operator of an EXCLUDE constraint, `&&` or `OPERATOR(pg_catalog.&&)`, and returns its symbol.
 fn operator(tokens: &[TokenWithSpan]) -> Result<String, SqlError> {
     let mut reader = Reader { tokens, at: 0 };
     let is_wrapped = reader.word("OPERATOR") && reader.sign(&Token::LParen);
@@ -121,7 +121,7 @@ fn is_sign(token: Option<&TokenWithSpan>, sign: &Token) -> bool {
     token.is_some_and(|token| token.token == *sign)
 }
 
-/// Where it is said when the constraint is checked, if it is.
+/// Returns the index at which a constraint's DEFERRABLE or INITIALLY clauses begin, or the number of tokens if it has none.
 fn end_of_index(tokens: &[TokenWithSpan], from: usize) -> usize {
     let mut depth = 0;
     let begins = |token: &TokenWithSpan| {

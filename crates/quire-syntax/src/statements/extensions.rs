@@ -19,7 +19,7 @@ pub enum ExtensionAction {
     SetSchema(Ident),
 }
 
-/// The reader stands behind CREATE EXTENSION.
+/// Parses the rest of CREATE EXTENSION after these two keywords.
 pub(crate) fn create(reader: &mut Reader<'_>) -> Result<ExtensionStatement, SqlError> {
     let if_not_exists = reader.words(&["IF", "NOT", "EXISTS"]);
     let name = fold(&reader.ident()?);
@@ -31,7 +31,7 @@ pub(crate) fn create(reader: &mut Reader<'_>) -> Result<ExtensionStatement, SqlE
         } else if reader.word("VERSION") {
             wanted.replace(version(reader)?).is_some()
         } else {
-            // None needs another.
+            // No extension depends on another, so CASCADE has no effect.
             reader.expect(&["CASCADE"])?;
             std::mem::replace(&mut cascade, true)
         };
@@ -42,7 +42,7 @@ pub(crate) fn create(reader: &mut Reader<'_>) -> Result<ExtensionStatement, SqlE
     Ok(ExtensionStatement { name, action: ExtensionAction::Create { if_not_exists, schema, version: wanted } })
 }
 
-/// The reader stands behind ALTER EXTENSION.
+/// Parses the rest of ALTER EXTENSION after these two keywords.
 pub(crate) fn alter(reader: &mut Reader<'_>) -> Result<ExtensionStatement, SqlError> {
     let name = fold(&reader.ident()?);
     let action = if reader.word("UPDATE") {

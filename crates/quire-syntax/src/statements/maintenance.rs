@@ -1,4 +1,4 @@
-//! VACUUM, ANALYZE, REINDEX and CLUSTER. Their options are checked; only those that decide about locks make a difference here.
+//! Parses VACUUM, ANALYZE, REINDEX and CLUSTER. All options are checked, but only those that affect locks have an effect in Quire.
 
 use quire_error::{SqlError, sqlstate};
 use sqlparser::ast::{Ident, ObjectName};
@@ -11,21 +11,21 @@ use crate::statements::reader::Reader;
 use crate::statements::storage_clauses::{option_value, tablespace};
 use crate::words::is;
 
-/// VACUUM or ANALYZE
+/// A parsed VACUUM or ANALYZE statement.
 #[derive(Clone, Debug)]
 pub struct Vacuum {
-    /// Which of the two.
+    /// The command tag: `VACUUM` or `ANALYZE`.
     pub tag: &'static str,
     pub is_full: bool,
     pub analyzes: bool,
     pub skips_locked: bool,
-    /// With the columns that are named of each.
+    /// The named tables, each with its listed columns.
     pub tables: Vec<(ObjectName, Vec<Ident>)>,
 }
 
 pub(crate) const VACUUM: &str = "VACUUM";
 
-/// The options of PostgreSQL 15, and from `process_main` on those of version 16.
+/// The options of VACUUM in PostgreSQL 15, followed from `process_main` on by those that version 16 added.
 const OF_VACUUM: &[&str] = &[
     "verbose",
     "skip_locked",
@@ -45,14 +45,14 @@ const OF_VACUUM: &[&str] = &[
 ];
 const OF_ANALYZE: &[&str] = &["verbose", "skip_locked", "buffer_usage_limit"];
 
-/// CLUSTER of a table, by an index; of all of them without one.
+/// A parsed CLUSTER statement. Without a table it applies to all tables.
 #[derive(Clone, Debug)]
 pub struct Cluster {
     pub table: Option<ObjectName>,
     pub index: Option<Ident>,
 }
 
-/// REINDEX
+/// A parsed REINDEX statement.
 #[derive(Clone, Debug)]
 pub struct Reindex {
     pub what: Reindexed,
@@ -69,7 +69,7 @@ pub enum Reindexed {
 }
 
 impl Reindex {
-    /// What cannot be a part of a transaction.
+    /// Returns the statement's name if this form of REINDEX cannot run inside a transaction block.
     pub fn alone(&self) -> Option<&'static str> {
         match self.what {
             _ if self.is_concurrent => Some("REINDEX CONCURRENTLY"),
@@ -80,7 +80,7 @@ impl Reindex {
     }
 }
 
-/// `VACUUM (VERBOSE) ANALYZE t (a, b), u`, from its first word.
+/// Parses VACUUM or ANALYZE from its first keyword, as in `VACUUM (VERBOSE) ANALYZE t (a, b), u`.
 pub(crate) fn vacuum(reader: &mut Reader<'_>) -> Result<Vacuum, SqlError> {
     let tag = if reader.is(VACUUM) { VACUUM } else { "ANALYZE" };
     reader.at += 1;
@@ -99,7 +99,7 @@ pub(crate) fn vacuum(reader: &mut Reader<'_>) -> Result<Vacuum, SqlError> {
     Ok(Vacuum { tag, is_full, analyzes, skips_locked, tables: if reader.next().is_some() { reader.list(table)? } else { vec![] } })
 }
 
-/// `REINDEX (VERBOSE) TABLE CONCURRENTLY t`
+/// Parses the rest of a statement such as `REINDEX (VERBOSE) TABLE CONCURRENTLY t`.
 pub(crate) fn reindex(reader: &mut Reader<'_>) -> Result<Reindex, SqlError> {
     const KINDS: [(&str, Reindexed); 5] = [
         ("INDEX", Reindexed::Index),
@@ -115,7 +115,7 @@ pub(crate) fn reindex(reader: &mut Reader<'_>) -> Result<Reindex, SqlError> {
     Ok(Reindex { what: *what, is_concurrent, name: reader.name()? })
 }
 
-/// `CLUSTER VERBOSE t USING i`, and the older `CLUSTER i ON t`.
+/// Parses the rest of `CLUSTER VERBOSE t USING i`, or of the older form `CLUSTER i ON t`.
 pub(crate) fn cluster(reader: &mut Reader<'_>) -> Result<Cluster, SqlError> {
     options(reader, "CLUSTER", &["verbose"])?;
     reader.word("VERBOSE");

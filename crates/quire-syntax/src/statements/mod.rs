@@ -1,4 +1,4 @@
-//! Statements of PostgreSQL's that the parser does not know: what they say.
+//! Syntax trees and parsers for the statements that sqlparser lacks.
 
 pub mod absent_objects;
 pub mod access;
@@ -43,17 +43,17 @@ use crate::statements::triggers::TriggerStatement;
 use crate::statements::user_types::{CreateDomain, DomainAction, TypeAction};
 use crate::words::{is_word, word};
 
-/// What a statement is to the session.
+/// A parsed statement, from either sqlparser or Quire's own parsers.
 #[derive(Clone, Debug)]
 pub enum Command {
-    /// One of the parser's.
+    /// A statement that sqlparser parsed.
     Sql(Box<Statement>),
-    /// One that the parser does not know.
+    /// A statement that sqlparser lacks, from Quire's own parsers.
     Pg(Arc<PgStatement>),
 }
 
 impl Command {
-    /// The syntax tree, if the parser knows it.
+    /// Returns sqlparser's syntax tree, or `None` for a statement that sqlparser lacks.
     pub fn sql(&self) -> Option<&Statement> {
         match self {
             Command::Sql(statement) => Some(statement),
@@ -62,15 +62,15 @@ impl Command {
     }
 }
 
-/// One that the parser does not know.
+/// A statement that sqlparser lacks or parses only in part, as Quire's own parsers read it.
 #[derive(Clone, Debug)]
 pub enum PgStatement {
-    /// About roles and rights.
+    /// A statement about roles, privileges or ownership.
     Access(AccessStatement),
-    /// About functions, procedures and aggregates.
+    /// A statement about functions, procedures or aggregates.
     Routine(RoutineStatement),
     Trigger(TriggerStatement),
-    /// COMMENT ON; without a text, the comment goes.
+    /// COMMENT ON an object. Without a text, the comment is removed.
     Comment {
         on: Commented,
         text: Option<String>,
@@ -82,7 +82,7 @@ pub enum PgStatement {
     },
     Clone(CloneTable),
     Undrop(ObjectName),
-    /// CREATE SCHEMA with what it is to hold.
+    /// CREATE SCHEMA with nested statements that create its objects.
     CreateSchema(Box<FilledSchema>),
     /// ALTER SCHEMA … RENAME TO
     RenameSchema {
@@ -100,9 +100,9 @@ pub enum PgStatement {
     AlterSequence(SequenceStatement),
     Refresh(Refresh),
     AlterView(AlterView),
-    /// With constraints that the parser does not know.
+    /// CREATE TABLE with EXCLUDE constraints, which sqlparser lacks.
     CreateTable(Box<ExcludingTable>),
-    /// With actions that the parser does not know.
+    /// ALTER TABLE with actions that sqlparser lacks.
     AlterTable(Box<FurtherAlteration>),
     CreateDomain(Box<CreateDomain>),
     AlterDomain {
@@ -119,7 +119,7 @@ pub enum PgStatement {
         if_exists: bool,
         action: IndexAction,
     },
-    /// FETCH that shows no rows.
+    /// MOVE, which repositions a cursor without returning rows.
     Move {
         cursor: Ident,
         direction: FetchDirection,
@@ -129,12 +129,12 @@ pub enum PgStatement {
         index: ObjectName,
         partition: ObjectName,
     },
-    /// SET CONSTRAINTS, of ALL where there are no names.
+    /// SET CONSTRAINTS. Without names it applies to ALL.
     SetConstraints {
         names: Option<Vec<ObjectName>>,
         deferred: bool,
     },
-    /// PREPARE TRANSACTION, and what ends a prepared one.
+    /// PREPARE TRANSACTION, COMMIT PREPARED or ROLLBACK PREPARED.
     TwoPhase {
         step: TwoPhase,
         name: String,
@@ -149,7 +149,7 @@ pub enum PgStatement {
 }
 
 impl PgStatement {
-    /// What it is called, if it cannot be a part of a transaction.
+    /// Returns the statement's name if it cannot run inside a transaction block.
     pub fn alone(&self) -> Option<&'static str> {
         match self {
             PgStatement::CreateDatabase(_) => Some("CREATE DATABASE"),
@@ -165,20 +165,20 @@ impl PgStatement {
     }
 }
 
-/// DO
+/// A parsed DO statement: an anonymous code block.
 #[derive(Clone, Debug)]
 pub struct DoBlock {
-    /// `None` if it is not said.
+    /// The name after LANGUAGE, or `None` if the clause is missing.
     pub language: Option<String>,
     pub body: String,
-    /// Line and column, from 1, at which the text's constant begins.
+    /// The line and column, from 1, at which the body's string constant begins.
     pub place: (u64, u64),
 }
 
-/// `CREATE SCHEMA s CREATE TABLE … GRANT …`
+/// A CREATE SCHEMA statement with nested statements, as in `CREATE SCHEMA s CREATE TABLE … GRANT …`.
 #[derive(Clone, Debug)]
 pub struct FilledSchema {
-    /// CREATE SCHEMA itself.
+    /// The CREATE SCHEMA statement without its nested statements.
     pub create: Command,
     pub elements: Vec<Command>,
 }
@@ -194,11 +194,11 @@ pub struct DropIndexes {
 #[derive(Clone, Debug)]
 pub enum IndexAction {
     RenameTo(Ident),
-    /// SET (…): names, and values if they have some.
+    /// SET (…) of storage parameters: each name, with its value if it has one.
     Set(Vec<(Ident, Option<String>)>),
-    /// RESET (…).
+    /// RESET (…) of the named storage parameters.
     Reset(Vec<Ident>),
-    /// Where PostgreSQL stores it, and what it counts there.
+    /// SET TABLESPACE or SET STATISTICS, which have no effect in Quire.
     Storage,
 }
 
@@ -209,14 +209,14 @@ pub struct CreateDatabase {
 }
 
 impl CreateDatabase {
-    /// The value of an option, unless that is DEFAULT.
+    /// Returns the value of an option of CREATE DATABASE, or `None` if the option is missing or DEFAULT.
     pub fn option(&self, wanted: &str) -> Option<String> {
         let value = self.options.iter().find(|(option, _)| option == wanted).map(|(_, value)| value.text());
         value.filter(|value| !value.eq_ignore_ascii_case("default"))
     }
 }
 
-/// CREATE TABLE … CLONE
+/// A parsed CREATE TABLE … CLONE statement.
 #[derive(Clone, Debug)]
 pub struct CloneTable {
     pub name: ObjectName,
@@ -229,11 +229,11 @@ pub struct CloneTable {
 pub struct DropDatabase {
     pub name: Ident,
     pub if_exists: bool,
-    /// Its sessions are ended.
+    /// Whether WITH (FORCE) terminates the sessions that are connected to the database.
     pub force: bool,
 }
 
-/// What ALTER DATABASE does, but for OWNER TO.
+/// An action of ALTER DATABASE other than OWNER TO.
 #[derive(Clone, Debug)]
 pub enum DatabaseAction {
     RenameTo(Ident),
@@ -241,7 +241,7 @@ pub enum DatabaseAction {
     Setting(RoleSetting),
 }
 
-/// What stands behind an option's name.
+/// The value of an option in a statement: an identifier, or a string or number.
 #[derive(Clone, Debug)]
 pub enum OptionValue {
     Name(Ident),
@@ -256,7 +256,7 @@ impl OptionValue {
         }
     }
 
-    /// As the name of something.
+    /// Returns the option's value as an identifier. A string becomes a quoted identifier.
     pub fn ident(&self) -> Ident {
         match self {
             OptionValue::Name(name) => name.clone(),
@@ -265,16 +265,16 @@ impl OptionValue {
     }
 }
 
-/// REFRESH MATERIALIZED VIEW.
+/// A parsed REFRESH MATERIALIZED VIEW statement.
 #[derive(Clone, Debug)]
 pub struct Refresh {
     pub view: ObjectName,
     pub is_concurrent: bool,
-    /// Not WITH NO DATA.
+    /// False if the statement says WITH NO DATA.
     pub has_data: bool,
 }
 
-/// ALTER VIEW and ALTER MATERIALIZED VIEW.
+/// A parsed ALTER VIEW or ALTER MATERIALIZED VIEW statement.
 #[derive(Clone, Debug)]
 pub struct AlterView {
     pub is_materialized: bool,
@@ -291,13 +291,13 @@ pub enum ViewAction {
         to: Ident,
     },
     SetSchema(Ident),
-    /// SET (…): names, and values if they have some.
+    /// SET (…) of view options: each name, with its value if it has one.
     Set(Vec<(Ident, Option<String>)>),
-    /// RESET (…).
+    /// RESET (…) of the named view options.
     Reset(Vec<Ident>),
 }
 
-/// What a comment is about.
+/// The object that a COMMENT ON statement applies to.
 #[derive(Clone, Debug)]
 pub enum Commented {
     Table(ObjectName),
@@ -305,7 +305,7 @@ pub enum Commented {
     MaterializedView(ObjectName),
     Sequence(ObjectName),
     Index(ObjectName),
-    /// A domain, too.
+    /// A type or a domain.
     Type(ObjectName),
     Column {
         relation: ObjectName,
@@ -341,7 +341,7 @@ pub enum TwoPhase {
     Rollback,
 }
 
-/// The statement, when it is one of these.
+/// Parses a statement that sqlparser lacks. Returns `None` for a statement that is left to sqlparser.
 pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<Option<PgStatement>, SqlError> {
     if let Some(routine) = routine_parser::parse(tokens)? {
         return Ok(Some(PgStatement::Routine(routine)));
@@ -479,7 +479,7 @@ pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<Option<PgStatement>, Sql
     Ok(Some(statement))
 }
 
-/// `IF NOT EXISTS a CLONE b AS OF '…'`; `None` for any other CREATE TABLE.
+/// Parses `[IF NOT EXISTS] a CLONE b [AS OF '…']` after CREATE TABLE. Returns `None` for any other CREATE TABLE.
 fn clone_table(reader: &mut Reader<'_>) -> Result<Option<CloneTable>, SqlError> {
     let if_not_exists = reader.words(&["IF", "NOT", "EXISTS"]);
     let Some(name) = reader.name().ok().filter(|_| reader.word("CLONE")) else { return Ok(None) };
@@ -487,7 +487,7 @@ fn clone_table(reader: &mut Reader<'_>) -> Result<Option<CloneTable>, SqlError> 
     Ok(Some(CloneTable { name, if_not_exists, source, as_of: reader.words(&["AS", "OF"]).then(|| reader.string()).transpose()? }))
 }
 
-/// `LANGUAGE plpgsql $$ … $$`, in any order.
+/// Parses the rest of a DO statement: its LANGUAGE clause and its body, in either order.
 fn do_block(reader: &mut Reader<'_>) -> Result<DoBlock, SqlError> {
     let (mut language, mut body) = (None, None);
     while let Some(token) = reader.next() {
@@ -525,7 +525,7 @@ fn sequence(tokens: &[TokenWithSpan]) -> Result<SequenceStatement, SqlError> {
     sequence_options::parse(Parser::new(&PgDialect).with_tokens_with_locations(tokens[2..].to_vec()))
 }
 
-/// The rest is that of a FETCH.
+/// Parses MOVE, whose syntax after the keyword is that of FETCH.
 fn move_cursor(tokens: &[TokenWithSpan]) -> Result<PgStatement, SqlError> {
     let fetch = [&[word(tokens[0].span, "FETCH")], &tokens[1..]].concat();
     match rewrite::parsed(fetch)? {
@@ -534,7 +534,7 @@ fn move_cursor(tokens: &[TokenWithSpan]) -> Result<PgStatement, SqlError> {
     }
 }
 
-/// `VIEW CONCURRENTLY s.v WITH NO DATA`
+/// Parses the rest of REFRESH MATERIALIZED VIEW from the keyword VIEW on.
 fn refresh(reader: &mut Reader<'_>) -> Result<PgStatement, SqlError> {
     reader.expect(&["VIEW"])?;
     let is_concurrent = reader.word("CONCURRENTLY");
@@ -589,7 +589,7 @@ fn alter_view(reader: &mut Reader<'_>) -> Result<AlterView, SqlError> {
     Ok(AlterView { is_materialized, if_exists, view, action })
 }
 
-/// `name = value`, or a name alone.
+/// Parses `name = value`, or a name without a value.
 fn option(reader: &mut Reader<'_>) -> Result<(Ident, Option<String>), SqlError> {
     let name = reader.ident()?;
     match reader.sign(&Token::Eq) {
@@ -611,7 +611,7 @@ fn value(reader: &mut Reader<'_>) -> Result<OptionValue, SqlError> {
     }
 }
 
-/// `OWNER = a ENCODING 'UTF8' CONNECTION LIMIT 5`: names in small letters, with their values.
+/// Parses options such as `OWNER = a ENCODING 'UTF8' CONNECTION LIMIT 5` into lower-case names and their values.
 fn database_options(reader: &mut Reader<'_>) -> Result<Vec<(String, OptionValue)>, SqlError> {
     let mut options: Vec<(String, OptionValue)> = vec![];
     while reader.next().is_some() {
@@ -693,7 +693,7 @@ fn commented(reader: &mut Reader<'_>) -> Result<Commented, SqlError> {
     if reader.word("CONSTRAINT") {
         let name = reader.ident()?;
         reader.expect(&["ON"])?;
-        // A table may be called so.
+        // A table may be named `domain`.
         let is_domain = reader.is("DOMAIN") && !is_word(reader.tokens.get(reader.at + 1), "IS");
         if is_domain && reader.word("DOMAIN") {
             return Ok(Commented::DomainConstraint { name, domain: reader.name()? });
@@ -703,7 +703,7 @@ fn commented(reader: &mut Reader<'_>) -> Result<Commented, SqlError> {
     not_commented(reader)
 }
 
-/// What else PostgreSQL has comments on, by its first word.
+/// The first keywords of the object kinds that PostgreSQL's COMMENT ON accepts and Quire's does not.
 const NOT_COMMENTED: [&str; 18] = [
     "ACCESS",
     "CAST",

@@ -1,4 +1,4 @@
-//! Reads the tokens of statements that the parser does not know, with its help where they have types and expressions.
+//! A cursor over tokens, for parsing the statements that sqlparser lacks. Types and expressions are delegated to sqlparser.
 
 use quire_error::SqlError;
 use sqlparser::ast::{Expr, Ident, ObjectName};
@@ -11,7 +11,7 @@ use crate::rewrite::respelled_part;
 use crate::words::is_word;
 use crate::{clauses, depth_limit};
 
-/// What a string constant says.
+/// Returns the contents of a token that is a string constant.
 pub(crate) fn text(token: &Token) -> Option<&str> {
     match token {
         Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) => Some(text),
@@ -20,7 +20,7 @@ pub(crate) fn text(token: &Token) -> Option<&str> {
     }
 }
 
-/// The tokens of a statement, and how far they are read.
+/// A cursor over the tokens of a statement, for recursive-descent parsing.
 pub(crate) struct Reader<'a> {
     pub(crate) tokens: &'a [TokenWithSpan],
     pub(crate) at: usize,
@@ -31,7 +31,7 @@ impl Reader<'_> {
         self.tokens.get(self.at)
     }
 
-    /// 42601 at the next token.
+    /// Fails with the syntax error 42601 at the next token.
     pub(crate) fn unexpected<T>(&self) -> Result<T, SqlError> {
         Err(match self.next() {
             Some(token) => SqlError::syntax(format!("syntax error at or near \"{}\"", token.token)).at_span(token.span),
@@ -47,14 +47,14 @@ impl Reader<'_> {
         is_word(self.next(), word)
     }
 
-    /// Takes a word if it is the next.
+    /// Consumes the next token if it is the unquoted `word`, and returns whether it did.
     pub(crate) fn word(&mut self, word: &str) -> bool {
         let found = self.is(word);
         self.at += usize::from(found);
         found
     }
 
-    /// Takes several, or none.
+    /// Consumes the given sequence of words if all of them come next, and returns whether it did.
     pub(crate) fn words(&mut self, words: &[&str]) -> bool {
         let found = words.iter().enumerate().all(|(i, word)| is_word(self.tokens.get(self.at + i), word));
         self.at += if found { words.len() } else { 0 };
@@ -100,7 +100,7 @@ impl Reader<'_> {
         Ok(ObjectName::from(parts))
     }
 
-    /// `CASCADE`, or `RESTRICT`, which is the same as nothing.
+    /// Consumes an optional CASCADE or RESTRICT, and returns whether it was CASCADE.
     pub(crate) fn is_cascade(&mut self) -> bool {
         let is_cascade = self.word("CASCADE");
         if !is_cascade {
@@ -109,18 +109,18 @@ impl Reader<'_> {
         is_cascade
     }
 
-    /// Reads the rest with the parser.
+    /// Parses all remaining tokens with a method of sqlparser.
     pub(crate) fn parsed<T>(&mut self, part: impl FnOnce(&mut Parser<'_>) -> Result<T, ParserError>) -> Result<T, SqlError> {
         self.parsed_after(vec![], part)
     }
 
-    /// Reads the rest as an expression, and checks its clauses.
+    /// Parses all remaining tokens as an expression, and checks its clauses.
     pub(crate) fn expression(&mut self) -> Result<Expr, SqlError> {
         let expr = self.parsed(|parser| parser.parse_expr())?;
         clauses::check(&expr).map(|()| expr)
     }
 
-    /// Like `parsed`, with other tokens in front.
+    /// Parses `tokens`, followed by all remaining tokens, with a method of sqlparser.
     pub(crate) fn parsed_after<T>(
         &mut self,
         mut tokens: Vec<TokenWithSpan>,

@@ -1,4 +1,4 @@
-//! Reads statements about functions, procedures and aggregates, which the parser knows in part.
+//! Parses statements about functions, procedures and aggregates, which sqlparser parses only in part.
 
 use quire_error::{SqlError, sqlstate};
 use quire_types::{ArgumentMode, FunctionVolatility};
@@ -20,7 +20,7 @@ use crate::statements::routines::{
 use crate::tokens::string_constants::{printable, spelled};
 use crate::words::is_word;
 
-/// The statement, when it is one of these.
+/// Parses CREATE, ALTER, DROP or CALL of a function, procedure or aggregate. Returns `None` for other statements.
 pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<Option<RoutineStatement>, SqlError> {
     let mut reader = Reader { tokens, at: 0 };
     let statement = if reader.word("CREATE") {
@@ -57,7 +57,8 @@ pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<Option<RoutineStatement>
     Ok(Some(statement))
 }
 
-/// How many tokens at the beginning are of one statement, whose body has semicolons within: CREATE FUNCTION … BEGIN ATOMIC …; END.
+/// Returns the number of tokens up to the END of `CREATE FUNCTION … BEGIN ATOMIC …; END`, whose body contains semicolons. Returns `None`
+/// for other statements.
 pub(crate) fn atomic_body(tokens: &[TokenWithSpan]) -> Option<usize> {
     let mut reader = Reader { tokens, at: 0 };
     if !reader.word("CREATE") {
@@ -83,7 +84,7 @@ pub(crate) fn atomic_body(tokens: &[TokenWithSpan]) -> Option<usize> {
     None
 }
 
-/// Tokens as text, which reads as they do.
+/// Prints tokens as SQL text that tokenizes back to the same tokens.
 pub(crate) fn as_text(tokens: &[TokenWithSpan]) -> String {
     let mut out = String::new();
     for (at, token) in tokens.iter().enumerate() {
@@ -106,7 +107,7 @@ pub(crate) fn expression(tokens: &[TokenWithSpan]) -> Result<Expr, SqlError> {
     }
 }
 
-/// A routine as `regprocedure` names it: `s.f(integer, text)`, or `s.f`.
+/// Parses a routine's name in the input format of `regprocedure`: `s.f(integer, text)` or `s.f`.
 pub fn routine_named(text: &str) -> Result<RoutineName, SqlError> {
     let tokens = Tokenizer::new(&PgDialect, text).tokenize_with_location();
     let mut tokens = tokens.map_err(|error| SqlError::syntax(error.to_string()))?;
@@ -116,7 +117,7 @@ pub fn routine_named(text: &str) -> Result<RoutineName, SqlError> {
     if reader.next().is_some() { reader.unexpected() } else { Ok(routine) }
 }
 
-/// `SETOF t.c%TYPE`; `None` when the tokens are no type, or more than one.
+/// Parses the tokens as exactly one type, with optional SETOF or `%TYPE`. Returns `None` if they are not one type.
 fn type_of(tokens: &[TokenWithSpan]) -> Option<TypeSyntax> {
     let is_set = is_word(tokens.first(), "SETOF");
     let tokens = if is_set { &tokens[1..] } else { tokens };
@@ -138,7 +139,7 @@ impl Reader<'_> {
         kinds.into_iter().find(|kind| self.word(kind.name()))
     }
 
-    /// `f(integer, OUT text)`, or a name alone.
+    /// Parses a routine's name with its optional argument list, such as `f(integer, OUT text)`.
     pub(crate) fn routine(&mut self, kind: RoutineKind) -> Result<RoutineName, SqlError> {
         let name = self.name()?;
         let arguments = if self.is_sign(&Token::LParen) { Some(self.arguments()?) } else { None };
@@ -149,7 +150,7 @@ impl Reader<'_> {
         self.next().is_some_and(|token| token.token == *sign)
     }
 
-    /// The tokens up to one at this depth at which something ends.
+    /// Consumes and returns the tokens before the first one, at the current depth of parentheses, for which `ends` is true.
     fn up_to(&mut self, ends: impl Fn(&TokenWithSpan) -> bool) -> Vec<TokenWithSpan> {
         let (begin, mut depth) = (self.at, 0usize);
         while let Some(token) = self.next() {
@@ -169,12 +170,12 @@ impl Reader<'_> {
         if !self.sign(&Token::LParen) {
             return self.unexpected();
         }
-        // Of an aggregate that takes rows.
+        // `(*)` is the argument list of an aggregate without arguments.
         if self.sign(&Token::Mul) || self.is_sign(&Token::RParen) {
             return if self.sign(&Token::RParen) { Ok(vec![]) } else { self.unexpected() };
         }
         let mut arguments = vec![self.argument()?];
-        // What an ordered-set aggregate sorts by comes behind ORDER BY.
+        // The aggregated arguments of an ordered-set aggregate follow ORDER BY.
         while self.sign(&Token::Comma) || self.words(&["ORDER", "BY"]) {
             arguments.push(self.argument()?);
         }
@@ -220,7 +221,7 @@ impl Reader<'_> {
     }
 
     fn return_type(&mut self) -> Result<TypeSyntax, SqlError> {
-        // The longest that is a type: what follows may be a part of one's name elsewhere.
+        // Take the longest prefix that is a type, since type names may have several words.
         let longest = (self.at + 1..=self.tokens.len().min(self.at + 12)).rev();
         for end in longest {
             if let Some(ty) = type_of(&self.tokens[self.at..end]) {
@@ -314,7 +315,7 @@ impl Reader<'_> {
             (&["RESTRICT"], RoutineOption::SecurityDefiner(false)),
         ];
         if let Some((words, option)) = WORDS.into_iter().find(|(words, _)| self.words(words)) {
-            // ALTER may end with it, and it says nothing.
+            // ALTER FUNCTION may end with RESTRICT, which has no effect.
             return Ok(if words == ["RESTRICT"] { self.routine_option()? } else { Some(option) });
         }
         if self.word("PARALLEL") {
@@ -404,7 +405,7 @@ impl Reader<'_> {
         if options.is_empty() { self.unexpected() } else { Ok(RoutineAction::Options(options)) }
     }
 
-    /// `(integer) (SFUNC = f, STYPE = text)`, or in the old form with BASETYPE among the options.
+    /// Parses the rest of CREATE AGGREGATE: `name (integer) (SFUNC = f, STYPE = text)`, or the old form with BASETYPE among the options.
     fn create_aggregate(&mut self, or_replace: bool) -> Result<RoutineStatement, SqlError> {
         let name = self.name()?;
         let has_arguments = self.has_two_lists();
@@ -438,7 +439,7 @@ impl Reader<'_> {
                         arguments.push(ArgumentSyntax { mode: ArgumentMode::In, name: None, ty: typed()?, default: None });
                     }
                 }
-                // What helps to compute it, and changes nothing of it.
+                // These options only optimize the computation and do not change the result.
                 "sspace" | "parallel" | "combinefunc" | "serialfunc" | "deserialfunc" | "msfunc" | "minvfunc" | "mstype" | "msspace"
                 | "mfinalfunc" | "mfinalfunc_modify" | "minitcond" | "finalfunc_modify" | "sortop" => {}
                 other => return Err(SqlError::unsupported(format!("aggregate attribute \"{other}\""))),

@@ -1,11 +1,11 @@
-//! Statements about functions, procedures and aggregates: what they say.
+//! Syntax trees of the statements about functions, procedures and aggregates.
 
 use quire_types::{ArgumentMode, FunctionVolatility};
 use sqlparser::ast::{DataType, Expr, Ident, ObjectName};
 
 use crate::statements::access::{RoleName, RoleSetting};
 
-/// One of them.
+/// A parsed statement about a function, procedure or aggregate.
 #[derive(Clone, Debug)]
 pub enum RoutineStatement {
     Create(Box<CreateRoutine>),
@@ -15,13 +15,13 @@ pub enum RoutineStatement {
     Call { call: Expr },
 }
 
-/// What a statement looks for.
+/// The kind of routine that a statement names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RoutineKind {
     Function,
     Procedure,
     Aggregate,
-    /// Whichever it is.
+    /// The keyword ROUTINE, which matches a function, procedure or aggregate.
     Routine,
 }
 
@@ -36,22 +36,22 @@ impl RoutineKind {
     }
 }
 
-/// A routine that is there, as a statement names it.
+/// A statement's reference to an existing routine: its kind, name and optional argument types.
 #[derive(Clone, Debug)]
 pub struct RoutineName {
     pub kind: RoutineKind,
     pub name: ObjectName,
-    /// `None` where there can be only one of the name.
+    /// The argument list, or `None` if it was omitted and the name must be unique.
     pub arguments: Option<Vec<ArgumentSyntax>>,
 }
 
-/// CREATE FUNCTION and CREATE PROCEDURE.
+/// A parsed CREATE FUNCTION or CREATE PROCEDURE statement.
 #[derive(Clone, Debug)]
 pub struct CreateRoutine {
     pub or_replace: bool,
     pub is_procedure: bool,
     pub name: ObjectName,
-    /// With the columns of RETURNS TABLE.
+    /// The declared arguments, followed by the columns of RETURNS TABLE.
     pub arguments: Vec<ArgumentSyntax>,
     pub returns: Option<TypeSyntax>,
     pub language: Option<String>,
@@ -59,7 +59,7 @@ pub struct CreateRoutine {
     pub options: Vec<RoutineOption>,
 }
 
-/// CREATE AGGREGATE, with its options by their names.
+/// A parsed CREATE AGGREGATE statement.
 #[derive(Clone, Debug)]
 pub struct CreateAggregate {
     pub or_replace: bool,
@@ -74,9 +74,9 @@ pub struct CreateAggregate {
 #[derive(Clone, Debug)]
 pub enum BodySyntax {
     Text(String),
-    /// AS 'file', 'symbol'
+    /// A body of the form `AS 'file', 'symbol'`, which names a function in a shared library.
     Linked,
-    /// RETURN, or BEGIN ATOMIC … END: the statements within.
+    /// The text of the statements in a SQL-standard body: RETURN, or BEGIN ATOMIC … END.
     Parsed(String),
 }
 
@@ -97,11 +97,11 @@ pub struct TypeSyntax {
 #[derive(Clone, Debug)]
 pub enum NamedType {
     Type(DataType),
-    /// `t.c%TYPE`
+    /// The type of a column, written as `t.c%TYPE`.
     OfColumn(ObjectName),
 }
 
-/// What CREATE and ALTER say of a routine beside its types and its body.
+/// An option of CREATE or ALTER FUNCTION, such as its volatility, strictness or cost.
 #[derive(Clone, Debug)]
 pub enum RoutineOption {
     Volatility(FunctionVolatility),
@@ -112,7 +112,7 @@ pub enum RoutineOption {
     Cost(f32),
     Rows(f32),
     Setting(RoleSetting),
-    /// SET … FROM CURRENT
+    /// SET … FROM CURRENT, which stores the session's current value of the named parameter.
     SettingOfNow(String),
     Window,
 }

@@ -1,4 +1,4 @@
-//! What CREATE SEQUENCE, ALTER SEQUENCE and GENERATED … AS IDENTITY (…) say about a sequence.
+//! Parses the sequence options of CREATE SEQUENCE, ALTER SEQUENCE and GENERATED … AS IDENTITY (…).
 
 use quire_error::{SqlError, sqlstate};
 use quire_types::{SequenceDef, SqlType};
@@ -11,20 +11,20 @@ use crate::dialect::PgDialect;
 use crate::errors::{AtSpan, syntax_error};
 use crate::identifiers::split;
 
-/// The options given, each at most once.
+/// The sequence options that a statement gives. Each may appear at most once.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SequenceOptions {
     pub ty: Option<SequenceType>,
     pub increment: Option<i64>,
-    /// `Some(None)` is NO MINVALUE.
+    /// The MINVALUE option. `Some(None)` means NO MINVALUE.
     pub min: Option<Option<i64>>,
     pub max: Option<Option<i64>>,
     pub start: Option<i64>,
-    /// `Some(None)` is RESTART without a value.
+    /// The RESTART option. `Some(None)` means RESTART without a value.
     pub restart: Option<Option<i64>>,
     pub cache: Option<i64>,
     pub cycle: Option<bool>,
-    /// `Some(None)` is OWNED BY NONE.
+    /// The column of OWNED BY. `Some(None)` means OWNED BY NONE.
     pub owned_by: Option<Option<ObjectName>>,
 }
 
@@ -37,18 +37,18 @@ pub enum SequenceType {
     OfColumn(SqlType),
 }
 
-/// CREATE SEQUENCE or ALTER SEQUENCE, without these words.
+/// A parsed CREATE SEQUENCE or ALTER SEQUENCE statement.
 #[derive(Clone, Debug)]
 pub struct SequenceStatement {
     pub is_temporary: bool,
-    /// IF NOT EXISTS, IF EXISTS.
+    /// Whether the statement has IF NOT EXISTS or IF EXISTS.
     pub lenient: bool,
     pub name: ObjectName,
     pub options: SequenceOptions,
     pub action: SequenceAction,
 }
 
-/// What ALTER SEQUENCE does beside setting options.
+/// The action of ALTER SEQUENCE: setting options, renaming, or moving to another schema.
 #[derive(Clone, Debug, Default)]
 pub enum SequenceAction {
     #[default]
@@ -57,7 +57,7 @@ pub enum SequenceAction {
     SetSchema(ast::Ident),
 }
 
-/// The type of a column declared `serial` and the like.
+/// Returns the integer type that `smallserial`, `serial` or `bigserial` stands for, or `None` for other types.
 pub fn serial_type(data_type: &DataType) -> Option<SqlType> {
     let DataType::Custom(name, modifiers) = data_type else { return None };
     let (None, name) = split(name).ok()? else { return None };
@@ -72,7 +72,7 @@ pub fn serial_type(data_type: &DataType) -> Option<SqlType> {
     })
 }
 
-/// The statement, of which the parser has what comes after CREATE SEQUENCE or ALTER SEQUENCE.
+/// Parses the tokens that follow the keywords CREATE SEQUENCE or ALTER SEQUENCE.
 pub fn parse(mut parser: Parser<'_>) -> Result<SequenceStatement, SqlError> {
     let failed = |error: ParserError| syntax_error(&error);
     let lenient =
@@ -114,7 +114,7 @@ fn number(parser: &mut Parser<'_>) -> Result<Result<i64, SqlError>, ParserError>
 }
 
 impl SequenceOptions {
-    /// Those of a sequence that there is, from its beginning.
+    /// Returns the options that create a copy of an existing sequence, positioned at its start value.
     pub fn like(sequence: &SequenceDef) -> SequenceOptions {
         SequenceOptions {
             increment: Some(sequence.increment),
@@ -127,7 +127,7 @@ impl SequenceOptions {
         }
     }
 
-    /// One option, wherever it stands.
+    /// Parses the next sequence option into `self`. Options may come in any order.
     fn parse_one(&mut self, parser: &mut Parser<'_>) -> Result<Result<(), SqlError>, ParserError> {
         let word = parser.next_token();
         let keyword = match &word.token {
@@ -170,7 +170,7 @@ impl SequenceOptions {
         })
     }
 
-    /// Options by themselves.
+    /// Parses tokens that consist only of sequence options.
     pub(crate) fn of_tokens(tokens: Vec<TokenWithSpan>) -> Result<SequenceOptions, SqlError> {
         let mut parser = Parser::new(&PgDialect).with_tokens_with_locations(tokens);
         let mut options = SequenceOptions::default();
@@ -180,12 +180,12 @@ impl SequenceOptions {
         Ok(options)
     }
 
-    /// `AS type`, and nothing else.
+    /// Returns sequence options that set only the data type.
     pub fn of_type(ty: SqlType) -> SequenceOptions {
         SequenceOptions { ty: Some(SequenceType::OfColumn(ty)), ..SequenceOptions::default() }
     }
 
-    /// What the parser read in a column's GENERATED … AS IDENTITY (…).
+    /// Converts the options that sqlparser parsed in a column's GENERATED … AS IDENTITY (…).
     pub fn of_ast(options: &[ast::SequenceOptions]) -> Result<SequenceOptions, SqlError> {
         let mut out = SequenceOptions::default();
         for option in options {

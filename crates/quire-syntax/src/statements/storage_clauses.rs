@@ -1,4 +1,4 @@
-//! Clauses that say how PostgreSQL stores a table, a column or a key. Nothing of that can be chosen here: they are checked, and left out.
+//! Checks and removes the clauses that control how PostgreSQL stores a table, a column or a key. None has an effect in Quire.
 
 use quire_error::{SqlError, sqlstate};
 use quire_types::IndexMethod;
@@ -15,14 +15,14 @@ use crate::words::{at, closing, is, is_word, listed};
 pub(crate) const STORAGE_TYPES: &[&str] = &["plain", "external", "extended", "main"];
 pub(crate) const COMPRESSION_METHODS: &[&str] = &["pglz", "lz4"];
 
-/// CREATE TABLE, CREATE MATERIALIZED VIEW and ALTER TABLE without them.
+/// Checks and removes the physical storage clauses of CREATE TABLE, CREATE MATERIALIZED VIEW and ALTER TABLE.
 pub(crate) fn leave_out(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, SqlError> {
     const KINDS: [&str; 5] = ["TEMP", "TEMPORARY", "UNLOGGED", "LOCAL", "GLOBAL"];
     let mut reader = Reader { tokens: &tokens, at: 0 };
     if reader.words(&["ALTER", "TABLE"]) {
         reader.words(&["IF", "EXISTS"]);
         reader.word("ONLY");
-        // What is no name, the parser tells.
+        // sqlparser reports an invalid name.
         let Ok(_) = reader.name() else { return Ok(tokens) };
         let head = &tokens[..reader.at];
         reader.sign(&Token::Mul);
@@ -47,13 +47,13 @@ pub(crate) fn leave_out(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>
     Ok(kept)
 }
 
-/// Takes a parenthesis, if it is the next, and all up to the one that closes it.
+/// Consumes and returns a parenthesized group, including its parentheses, if one comes next.
 fn parentheses<'t>(reader: &mut Reader<'t>) -> Option<&'t [TokenWithSpan]> {
     let close = is(reader.next(), &Token::LParen).then(|| closing(reader.tokens, reader.at))??;
     Some(&reader.tokens[std::mem::replace(&mut reader.at, close + 1)..=close])
 }
 
-/// Keeps the next token, or what is in the parentheses that it opens.
+/// Copies the next token to `kept`, or the whole parenthesized group that the token opens.
 fn keep(reader: &mut Reader<'_>, kept: &mut Vec<TokenWithSpan>) {
     match parentheses(reader) {
         Some(within) => kept.extend_from_slice(within),
@@ -64,7 +64,7 @@ fn keep(reader: &mut Reader<'_>, kept: &mut Vec<TokenWithSpan>) {
     }
 }
 
-/// Takes a word and the parentheses behind it.
+/// Consumes `word` and the parenthesized group after it, if both come next, and returns the group.
 fn with_list<'t>(reader: &mut Reader<'t>, word: &str) -> Option<&'t [TokenWithSpan]> {
     let mut ahead = Reader { tokens: reader.tokens, at: reader.at };
     let list = ahead.word(word).then(|| parentheses(&mut ahead))??;
@@ -72,13 +72,13 @@ fn with_list<'t>(reader: &mut Reader<'t>, word: &str) -> Option<&'t [TokenWithSp
     Some(list)
 }
 
-/// Takes and checks `WITH (…)`, if it comes next.
+/// Consumes and checks the storage parameters of `WITH (…)` if that clause comes next, and returns whether it did.
 fn with_parameters(reader: &mut Reader<'_>, owner: Owner) -> Result<bool, SqlError> {
     let Some(tokens) = with_list(reader, "WITH") else { return Ok(false) };
     storage_parameters::check(owner, &parameters(&mut Reader { tokens, at: 0 })?).map(|()| true)
 }
 
-/// Reads `(fillfactor = 70, toast.autovacuum_enabled)`. A parameter without a value is `true`.
+/// Parses storage parameters such as `(fillfactor = 70, toast.autovacuum_enabled)`. A parameter without a value is `true`.
 pub(crate) fn parameters(reader: &mut Reader<'_>) -> Result<Vec<(String, String)>, SqlError> {
     reader.in_parentheses(|reader| {
         let mut name = fold(&reader.ident()?);
@@ -89,7 +89,7 @@ pub(crate) fn parameters(reader: &mut Reader<'_>) -> Result<Vec<(String, String)
     })
 }
 
-/// Reads a number with its sign, a word or a string.
+/// Parses the value of an option: a signed number, a word or a string.
 pub(crate) fn option_value(reader: &mut Reader<'_>) -> Result<String, SqlError> {
     let is_negative = !reader.sign(&Token::Plus) && reader.sign(&Token::Minus);
     match reader.next().map(|token| &token.token) {
@@ -104,7 +104,7 @@ pub(crate) fn option_value(reader: &mut Reader<'_>) -> Result<String, SqlError> 
     }
 }
 
-/// Reads what follows SET STATISTICS.
+/// Parses and checks the value after SET STATISTICS.
 pub(crate) fn statistics_target(reader: &mut Reader<'_>) -> Result<(), SqlError> {
     if reader.word("DEFAULT") {
         return Ok(());
@@ -117,7 +117,7 @@ pub(crate) fn statistics_target(reader: &mut Reader<'_>) -> Result<(), SqlError>
     }
 }
 
-/// Reads one of the choices of SET STORAGE or SET COMPRESSION. `what` is their name in the error.
+/// Parses the value of SET STORAGE or SET COMPRESSION, which must be DEFAULT or among `choices`. `what` names the value in the error.
 pub(crate) fn choice(reader: &mut Reader<'_>, choices: &[&str], what: &str) -> Result<(), SqlError> {
     match fold(&reader.ident()?) {
         chosen if chosen == "default" || choices.contains(&chosen.to_lowercase().as_str()) => Ok(()),
@@ -125,7 +125,7 @@ pub(crate) fn choice(reader: &mut Reader<'_>, choices: &[&str], what: &str) -> R
     }
 }
 
-/// What stands behind the columns.
+/// Copies the clauses after a table's column list to `kept`, checking and dropping the storage clauses.
 fn of_table(reader: &mut Reader<'_>, kept: &mut Vec<TokenWithSpan>) -> Result<(), SqlError> {
     while reader.next().is_some() && !reader.is("AS") {
         // FOR VALUES WITH (MODULUS 2, REMAINDER 0)
@@ -145,7 +145,7 @@ fn of_table(reader: &mut Reader<'_>, kept: &mut Vec<TokenWithSpan>) -> Result<()
     Ok(())
 }
 
-/// Columns and constraints, or the actions of ALTER TABLE.
+/// Removes the storage clauses from a list of columns and constraints, or of ALTER TABLE actions.
 fn of_elements(tokens: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>, SqlError> {
     let elements = listed(tokens).into_iter().map(of_element).collect::<Result<Vec<_>, _>>()?;
     let mut kept = Vec::with_capacity(tokens.len());
@@ -190,7 +190,7 @@ fn of_element(tokens: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>, SqlError> 
     Ok(kept)
 }
 
-/// Reads the name of a tablespace: all is in `pg_default`.
+/// Parses the name of a tablespace, and fails unless it is `pg_default`, the only tablespace.
 pub(crate) fn tablespace(reader: &mut Reader<'_>) -> Result<(), SqlError> {
     match fold(&reader.ident()?).as_str() {
         "pg_default" => Ok(()),
@@ -198,7 +198,7 @@ pub(crate) fn tablespace(reader: &mut Reader<'_>) -> Result<(), SqlError> {
     }
 }
 
-/// Checks the name of a table's access method.
+/// Parses the name of a table's access method, and fails unless it is `heap`.
 pub(crate) fn access_method(reader: &mut Reader<'_>) -> Result<(), SqlError> {
     match fold(&reader.ident()?).as_str() {
         "heap" => Ok(()),

@@ -16,7 +16,7 @@ pub struct TextStatement {
     pub action: TextAction,
 }
 
-/// The names of options, each with its value if it has one. A string or a number is a quoted name here.
+/// A list of option names, each with its value if it has one. A string or number is represented as a quoted name.
 pub type Options = Vec<(String, Option<ObjectName>)>;
 
 #[derive(Clone, Debug)]
@@ -33,9 +33,9 @@ pub enum Alteration {
     SetSchema(Ident),
     Comment(Option<String>),
     RefreshVersion,
-    /// An option without a value is removed.
+    /// Changes the options of a text search dictionary. An option without a value is removed.
     Options(Options),
-    /// For these types of tokens; for all mapped ones if there are none.
+    /// Changes the dictionaries for the listed token types, or for all mapped types if the list is empty.
     Mapping(Vec<String>, MappingChange),
 }
 
@@ -48,7 +48,7 @@ pub enum MappingChange {
 }
 
 impl TextStatement {
-    /// The command tag.
+    /// Returns the statement's command tag, such as `CREATE COLLATION`.
     pub fn tag(&self) -> String {
         let command = match self.action {
             TextAction::Alter(_, Alteration::Comment(_)) => return "COMMENT".into(),
@@ -60,7 +60,7 @@ impl TextStatement {
     }
 }
 
-/// The statement, if it is one of these.
+/// Parses a statement about a collation, text search configuration or dictionary. Returns `None` for other statements.
 pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<Option<TextStatement>, SqlError> {
     const COMMANDS: [&[&str]; 4] = [&["CREATE"], &["ALTER"], &["DROP"], &["COMMENT", "ON"]];
     const KINDS: [(&[&str], TextObjectKind); 3] = [

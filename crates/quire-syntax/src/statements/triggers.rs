@@ -1,4 +1,4 @@
-//! Statements about triggers: what they say.
+//! Parses CREATE, ALTER and DROP TRIGGER.
 
 use quire_error::{SqlError, sqlstate};
 use quire_types::{Deferrable, TriggerEvents, TriggerTiming};
@@ -9,7 +9,7 @@ use crate::statements::reader::{Reader, text};
 use crate::statements::routine_parser::{as_text, expression};
 use crate::words::closing;
 
-/// One of them.
+/// A parsed CREATE, ALTER or DROP TRIGGER statement.
 #[derive(Clone, Debug)]
 pub enum TriggerStatement {
     Create(Box<CreateTrigger>),
@@ -17,7 +17,7 @@ pub enum TriggerStatement {
     Drop { name: Ident, table: ObjectName, if_exists: bool },
 }
 
-/// CREATE TRIGGER.
+/// A parsed CREATE TRIGGER statement.
 #[derive(Clone, Debug)]
 pub struct CreateTrigger {
     pub or_replace: bool,
@@ -25,7 +25,7 @@ pub struct CreateTrigger {
     pub table: ObjectName,
     pub timing: TriggerTiming,
     pub events: TriggerEvents,
-    /// UPDATE OF
+    /// The columns of UPDATE OF.
     pub columns: Vec<Ident>,
     pub for_each_row: bool,
     pub condition: Option<String>,
@@ -33,11 +33,11 @@ pub struct CreateTrigger {
     pub arguments: Vec<String>,
     pub old_table: Option<Ident>,
     pub new_table: Option<Ident>,
-    /// CONSTRAINT: when it fires, and what FROM names.
+    /// For a constraint trigger: its deferrability, and the table after FROM.
     pub constraint: Option<(Deferrable, Option<ObjectName>)>,
 }
 
-/// The statement, when it is one of these.
+/// Parses CREATE, ALTER or DROP TRIGGER. Returns `None` for other statements.
 pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<Option<TriggerStatement>, SqlError> {
     let mut reader = Reader { tokens, at: 0 };
     let statement = if reader.word("CREATE") {
@@ -173,7 +173,7 @@ fn deferrable(reader: &mut Reader<'_>) -> Result<Deferrable, SqlError> {
     }
 }
 
-/// `(new.a > old.a)`
+/// Parses a trigger's parenthesized WHEN condition, and returns its text.
 fn condition(reader: &mut Reader<'_>) -> Result<String, SqlError> {
     let end = closing(reader.tokens, reader.at).filter(|_| reader.next().is_some_and(|token| token.token == Token::LParen));
     let Some(end) = end else { return reader.unexpected() };
@@ -183,7 +183,7 @@ fn condition(reader: &mut Reader<'_>) -> Result<String, SqlError> {
     Ok(as_text(tokens))
 }
 
-/// What the function is told: constants, which need no quotes.
+/// Parses the argument list of a trigger function. Each argument is a number, a word or a string, and is returned as text.
 fn arguments(reader: &mut Reader<'_>) -> Result<Vec<String>, SqlError> {
     if !reader.sign(&Token::LParen) {
         return reader.unexpected();

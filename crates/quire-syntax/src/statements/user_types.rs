@@ -1,4 +1,4 @@
-//! CREATE and ALTER DOMAIN, and what the parser does not know of ALTER TYPE.
+//! Parses CREATE DOMAIN, ALTER DOMAIN, and the forms of ALTER TYPE that sqlparser lacks.
 
 use quire_error::{SqlError, sqlstate};
 use quire_types::Collation;
@@ -14,18 +14,18 @@ use crate::words::{is_word, listed};
 #[derive(Clone, Debug)]
 pub struct CreateDomain {
     pub name: ObjectName,
-    /// Its type and clauses, which are those of a column.
+    /// The domain's base type and constraints, parsed as a column definition.
     pub column: ColumnDef,
 }
 
-/// What ALTER DOMAIN does.
+/// An action of ALTER DOMAIN.
 #[derive(Clone, Debug)]
 pub enum DomainAction {
     RenameTo(Ident),
     SetSchema(Ident),
     SetNotNull,
     DropNotNull,
-    /// Without a value: DROP DEFAULT.
+    /// SET DEFAULT with its expression, or DROP DEFAULT if there is none.
     SetDefault(Option<Expr>),
     AddCheck {
         name: Option<Ident>,
@@ -43,14 +43,14 @@ pub enum DomainAction {
     ValidateConstraint(Ident),
 }
 
-/// What ALTER TYPE does, if the parser does not know it.
+/// An action of ALTER TYPE that sqlparser lacks.
 #[derive(Clone, Debug)]
 pub enum TypeAction {
     SetSchema(Ident),
     Attributes(Vec<AttributeAction>),
 }
 
-/// What ALTER TYPE does to an attribute of a composite type.
+/// An action of ALTER TYPE on an attribute of a composite type.
 #[derive(Clone, Debug)]
 pub enum AttributeAction {
     Add { name: Ident, ty: DataType },
@@ -59,11 +59,11 @@ pub enum AttributeAction {
     Rename { name: Ident, to: Ident },
 }
 
-/// `CREATE DOMAIN name AS type clauses`
+/// Parses the rest of `CREATE DOMAIN name AS type clauses` after the first two keywords.
 pub(crate) fn create_domain(reader: &mut Reader<'_>) -> Result<CreateDomain, SqlError> {
     let name = reader.name()?;
     reader.word("AS");
-    // The name by which its CHECKs know the value.
+    // The domain's CHECK constraints refer to the value by this name.
     let value = TokenWithSpan::wrap(Token::make_word("value", None));
     let column = reader.parsed_after(vec![value], |parser| parser.parse_column_def())?;
     clauses::check_column(&column)?;
@@ -112,7 +112,7 @@ pub(crate) fn alter_domain(reader: &mut Reader<'_>) -> Result<DomainAction, SqlE
     })
 }
 
-/// `None` for what the parser knows.
+/// Parses the action of ALTER TYPE. Returns `None` for an action that sqlparser can parse.
 pub(crate) fn alter_type(reader: &mut Reader<'_>) -> Result<Option<TypeAction>, SqlError> {
     const CHANGES: [&str; 4] = ["ADD", "DROP", "ALTER", "RENAME"];
     if reader.words(&["SET", "SCHEMA"]) {
@@ -129,7 +129,8 @@ pub(crate) fn alter_type(reader: &mut Reader<'_>) -> Result<Option<TypeAction>, 
     Ok(Some(TypeAction::Attributes(changes)))
 }
 
-/// `ADD ATTRIBUTE a int CASCADE`: what comes last is about tables of the type, which there are none of. RENAME must be alone.
+/// Parses one attribute action of ALTER TYPE, such as `ADD ATTRIBUTE a int CASCADE`. CASCADE and RESTRICT concern typed tables, which Quire
+/// lacks. RENAME must be the only action.
 fn attribute(tokens: &[TokenWithSpan], is_alone: bool) -> Result<AttributeAction, SqlError> {
     let is_behavior = ["CASCADE", "RESTRICT"].iter().any(|behavior| is_word(tokens.last(), behavior));
     let mut reader = Reader { tokens: &tokens[..tokens.len() - usize::from(is_behavior)], at: 0 };
@@ -154,7 +155,7 @@ fn attribute(tokens: &[TokenWithSpan], is_alone: bool) -> Result<AttributeAction
     Ok(action)
 }
 
-/// The type of an attribute. Its COLLATE must name the order by bytes.
+/// Parses the type of a composite type's attribute. An optional COLLATE must name a collation that compares bytes.
 fn attribute_type(reader: &mut Reader<'_>) -> Result<DataType, SqlError> {
     let (ty, collation) = reader.parsed(|parser| {
         let ty = parser.parse_data_type()?;
@@ -164,7 +165,7 @@ fn attribute_type(reader: &mut Reader<'_>) -> Result<DataType, SqlError> {
     clauses::check_type(&ty).map(|()| ty)
 }
 
-/// Checks the collation of a composite type's attribute or of a range. Their values are compared by bytes.
+/// Checks that the collation of a composite type's attribute or of a range compares bytes, since Quire compares such values by their bytes.
 pub fn check_collation(collation: &ObjectName) -> Result<(), SqlError> {
     let (schema, name) = split(collation)?;
     let refusal = match Collation::builtin(&name).filter(|_| schema.is_none_or(|schema| schema == "pg_catalog")) {

@@ -1,4 +1,4 @@
-//! Names of more than 63 bytes, of which PostgreSQL takes the first 63.
+//! Truncates identifiers to 63 bytes, as PostgreSQL does.
 
 use quire_values::cut_name;
 use sqlparser::ast::Ident;
@@ -6,7 +6,8 @@ use sqlparser::tokenizer::{Span, Token, Tokenizer};
 
 use crate::dialect::PgDialect;
 
-/// The text with such names cut, and the names before and after. `None` where there are none.
+/// Truncates the identifiers in `sql` that exceed 63 bytes. Returns the new text with each name before and after, or `None` if no name is
+/// too long.
 pub fn cut(sql: &str) -> Option<(String, Vec<(String, String)>)> {
     if !may_have_some(sql) {
         return None;
@@ -44,7 +45,7 @@ pub fn cut(sql: &str) -> Option<(String, Vec<(String, String)>)> {
     Some((out, long.into_iter().map(|(_, name, was)| (was, name.value)).collect()))
 }
 
-/// Whether something stands outside of constants that is as long as such a name.
+/// Whether the text, outside string constants, has a word or quoted name of more than 63 bytes. This avoids tokenizing most texts.
 fn may_have_some(sql: &str) -> bool {
     let (mut length, mut in_string, mut in_quotes) = (0, false, false);
     sql.bytes().any(|byte| {

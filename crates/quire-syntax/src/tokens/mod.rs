@@ -1,4 +1,4 @@
-//! A query string as tokens, statement by statement.
+//! Tokenizes a query string and splits it into statements.
 
 pub mod long_names;
 pub mod own_database;
@@ -22,24 +22,24 @@ use crate::tokens::string_constants::can_be_plain;
 use crate::words::at;
 use crate::{clauses, statements};
 
-/// Statements of a query string that follow each other.
+/// One statement, or a run of consecutive statements, of a query string.
 pub(crate) enum Piece {
-    /// For the parser: tokens without white space, in its spelling.
+    /// Rewritten tokens without white space, ready for sqlparser.
     Sql(Vec<TokenWithSpan>),
-    /// One that it does not know.
+    /// A statement that sqlparser lacks, already parsed.
     Pg(PgStatement),
-    /// CREATE SCHEMA, and the statements in it.
+    /// CREATE SCHEMA, followed by the statements nested in it.
     Schema(Vec<Piece>),
 }
 
-/// What a query string says.
+/// The statements of a query string, and the positions of its passwords.
 pub(crate) struct Pieces {
     pub(crate) pieces: Vec<Piece>,
-    /// Where in the text passwords stand.
+    /// The positions of passwords in the text.
     pub(crate) passwords: Vec<Span>,
 }
 
-/// The statements of a query string.
+/// Tokenizes a query string, splits it into statements, and rewrites or parses each statement.
 pub(crate) fn pieces(sql: &str, own: Option<&OwnDatabase>, from: TextSource) -> Result<Result<Pieces, SqlError>, TokenizerError> {
     let mut tokens = Tokenizer::new(&PgDialect, sql).tokenize_with_location()?;
     Ok(unicode_escapes::decode(&mut tokens).and_then(|()| join_strings(tokens)).map(signs_apart).and_then(|tokens| match own {
@@ -80,7 +80,8 @@ fn rewrite(tokens: Vec<TokenWithSpan>, from: TextSource) -> Result<Pieces, SqlEr
     Ok(Pieces { pieces, passwords })
 }
 
-/// With its semicolon. The last one stays where it is: it may be of millions of tokens.
+/// Takes the tokens of the next statement, with its semicolon. The last statement reuses the vector's allocation, since it may have
+/// millions of tokens.
 fn next_statement(rest: &mut IntoIter<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let tokens = rest.as_slice();
     let from = routine_parser::atomic_body(tokens).unwrap_or_default();
@@ -90,7 +91,8 @@ fn next_statement(rest: &mut IntoIter<TokenWithSpan>) -> Vec<TokenWithSpan> {
     }
 }
 
-/// The tokens without white space. String constants that only such with a line break separates are one; on one line they are an error.
+/// Removes white space, normalizes string constants, and joins string constants that are separated by a line break. Adjacent constants on
+/// one line are an error.
 fn join_strings(mut tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, SqlError> {
     let (mut kept, mut new_line, mut after_number) = (0, false, false);
     for next in 0..tokens.len() {
@@ -135,7 +137,7 @@ fn join_strings(mut tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, Sq
             Token::UnicodeStringLiteral(text) | Token::NationalStringLiteral(text) => {
                 token.token = Token::SingleQuotedString(std::mem::take(text));
             }
-            // X'1F' are bits, too.
+            // X'1F' is also a bit string.
             Token::HexStringLiteral(hex) => *token = bits(&format!("x{hex}"), token.span)?,
             Token::SingleQuotedByteStringLiteral(digits) => *token = bits(digits, token.span)?,
             _ => {}
@@ -148,7 +150,7 @@ fn join_strings(mut tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, Sq
     Ok(tokens)
 }
 
-/// The tokens with signs apart from the operators before them.
+/// Splits trailing `+` and `-` signs off custom operators, as PostgreSQL's lexer does.
 fn signs_apart(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let parts = |token: &TokenWithSpan| match &token.token {
         Token::CustomBinaryOperator(operator) => with_signs_apart(operator),
@@ -167,7 +169,8 @@ fn signs_apart(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     out
 }
 
-/// `a>-1`: signs at the end of an operator belong to what follows, unless it has a character that the standard's operators lack.
+/// Splits an operator such as the `>-` of `a>-1` into the operator and its trailing signs. Returns `None` if there are none, or if the
+/// operator has a character that the SQL standard's operators lack.
 fn with_signs_apart(operator: &str) -> Option<Vec<Token>> {
     let (own, signs) = operator.split_at(operator.trim_end_matches(['+', '-']).len());
     if signs.is_empty() || own.is_empty() || operator.contains(['~', '!', '@', '#', '%', '^', '&', '|', '`', '?']) {
@@ -183,7 +186,7 @@ fn bits(text: &str, span: Span) -> Result<TokenWithSpan, SqlError> {
     Ok(at(span, Token::SingleQuotedByteStringLiteral(digits)))
 }
 
-/// For tests: the tokens of a query string that the parser knows.
+/// Returns, for tests, the rewritten tokens of the statements that sqlparser parses.
 #[cfg(test)]
 pub(crate) fn tokens(sql: &str) -> Result<Vec<TokenWithSpan>, SqlError> {
     let pieces = pieces(sql, None, TextSource::User).expect("it has tokens")?.pieces;
@@ -194,7 +197,7 @@ pub(crate) fn tokens(sql: &str) -> Result<Vec<TokenWithSpan>, SqlError> {
     Ok(pieces.into_iter().flat_map(tokens).collect())
 }
 
-/// For tests: what the parser makes of a query string's tokens.
+/// Asserts, for tests, that a query string is rewritten and parsed into statements that print as `expected`.
 #[cfg(test)]
 pub(crate) fn check(sql: &str, expected: &str) {
     use sqlparser::parser::Parser;

@@ -1,12 +1,13 @@
-//! Names that begin with the session's database, as dbt writes them: `shop.public.orders` is `public.orders`.
+//! Removes the session's database from qualified names, as dbt writes them: `shop.public.orders` becomes `public.orders`.
 
 use quire_types::{Catalog, DatabaseId};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-/// The session's database, as statements name it.
+/// The name of the session's database, used to strip it from three-part names.
 pub struct OwnDatabase {
     name: String,
-    /// Its schemas, if one of them is called as it is: then `shop.orders.id` is a column of a table in that.
+    /// The database's schemas, if one of them has the database's name, and otherwise empty. With such a schema, `shop.orders.id` may name a
+    /// column.
     schemas: Vec<String>,
 }
 
@@ -20,7 +21,7 @@ impl OwnDatabase {
         OwnDatabase { name, schemas }
     }
 
-    /// The tokens without its name in front of a schema.
+    /// Removes the database's name, and the dot after it, wherever it qualifies a schema.
     pub(crate) fn leave_out(&self, tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
         let is_point = |at: usize| tokens.get(at).is_some_and(|token| token.token == Token::Period);
         let is_in_front = |at: usize| {

@@ -1,11 +1,11 @@
-//! `CREATE SCHEMA s CREATE TABLE t (…) GRANT SELECT ON t TO r`: the statements that one is made of, which nothing stands between.
+//! Splits `CREATE SCHEMA s CREATE TABLE t (…) GRANT SELECT ON t TO r` into its nested statements, which have no separator.
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::words::keyword;
 
-/// CREATE SCHEMA, and what it is to hold. All of any other statement.
+/// Splits CREATE SCHEMA into its head and its nested statements. Any other statement is returned as one part.
 pub(crate) fn parts(statement: &[TokenWithSpan]) -> Vec<&[TokenWithSpan]> {
     if keyword(statement.first()) != Keyword::CREATE || keyword(statement.get(1)) != Keyword::SCHEMA {
         return vec![statement];

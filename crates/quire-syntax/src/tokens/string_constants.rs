@@ -1,17 +1,17 @@
-//! One kind of string constant, however it was quoted; and another one for those that would not be printed as they are.
+//! Chooses between plain and `E` string constants, so that a constant survives printing and parsing.
 //!
-//! Definitions are kept as the text that the parser prints. Of a plain constant it takes a quote behind a quote or a backslash for one that is
-//! escaped already, so `'a''''b'` would come back as `'a''b'`. Those with `E` it prints right.
+//! Definitions are stored as the text that sqlparser prints. In a plain constant, sqlparser treats a quote after a quote or a backslash as
+//! already escaped, so `'a''''b'` would come back as `'a''b'`. It prints `E` strings correctly.
 
 use sqlparser::ast::Value;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-/// Whether a plain constant with this text is printed so that it can be read again.
+/// Whether sqlparser prints a plain string constant with this text so that it parses back to the same text.
 pub(crate) fn can_be_plain(text: &str) -> bool {
     !text.contains("''") && !text.contains("\\'")
 }
 
-/// Makes the constants of a definition fit to be printed.
+/// Turns the string constants that sqlparser would print wrongly into `E` strings, so that a definition can be stored as text.
 pub(crate) fn printable(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     for token in &mut tokens {
         if let Token::SingleQuotedString(text) = &mut token.token
@@ -23,12 +23,12 @@ pub(crate) fn printable(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     tokens
 }
 
-/// A constant that a rewrite makes, in what may be a definition.
+/// Builds a string constant, plain or with `E`, that sqlparser prints correctly.
 pub(crate) fn constant(text: String) -> Value {
     if can_be_plain(&text) { Value::SingleQuotedString(text) } else { Value::EscapedStringLiteral(text) }
 }
 
-/// A token as it is read again: the tokenizer prints quotes within it as they are.
+/// Prints a token so that it tokenizes back to itself. sqlparser's own printing does not escape quotes inside a token.
 pub(crate) fn spelled(token: &Token) -> String {
     match token {
         Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) => constant(text.clone()).to_string(),

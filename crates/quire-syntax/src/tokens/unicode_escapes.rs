@@ -1,4 +1,4 @@
-//! `U&"d\0061t"`, and `UESCAPE '!'` behind such names and constants.
+//! Decodes Unicode escapes in names and constants, such as `U&"d\0061t"`, with an optional `UESCAPE '!'`.
 
 use quire_error::SqlError;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -6,7 +6,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 use crate::errors::AtSpan;
 use crate::words::is_word;
 
-/// Has such names and constants stand as what they mean. White space is still among the tokens.
+/// Replaces each `U&` identifier and string constant with its decoded form. The tokens must still include white space.
 pub(crate) fn decode(tokens: &mut Vec<TokenWithSpan>) -> Result<(), SqlError> {
     let mut at = 0;
     while at < tokens.len() {
@@ -23,7 +23,7 @@ pub(crate) fn decode(tokens: &mut Vec<TokenWithSpan>) -> Result<(), SqlError> {
         let span = tokens[at].span;
         let said = escape_behind(&tokens[at + length..]);
         let value = match (quote, said) {
-            // With the backslash the constant has been read already.
+            // With the default escape character, the tokenizer has already decoded the constant.
             (None, None) => text,
             (_, said) => decoded(&text, said.map_or('\\', |(escape, _)| escape)).map_err(|error| error.at_span(span))?,
         };
@@ -37,7 +37,7 @@ pub(crate) fn decode(tokens: &mut Vec<TokenWithSpan>) -> Result<(), SqlError> {
     Ok(())
 }
 
-/// The character of UESCAPE, and how many tokens say so.
+/// Returns the escape character of a UESCAPE clause at the start of `tokens`, and the number of tokens in the clause.
 fn escape_behind(tokens: &[TokenWithSpan]) -> Option<(char, usize)> {
     let mut words = tokens.iter().enumerate().filter(|(_, token)| !matches!(token.token, Token::Whitespace(_)));
     words.next().filter(|(_, token)| is_word(Some(*token), "UESCAPE"))?;
@@ -64,7 +64,7 @@ fn decoded(text: &str, escape: char) -> Result<String, SqlError> {
         let (digits, after) = digits.split_at_checked(length).ok_or_else(invalid)?;
         let number = u32::from_str_radix(digits, 16).map_err(|_| invalid())?;
         rest = after;
-        // Two of 16 bits may be one character together.
+        // A UTF-16 surrogate pair makes one character.
         match (high.take(), number) {
             (None, 0xd800..=0xdbff) => high = Some(number),
             (Some(high), 0xdc00..=0xdfff) => {

@@ -4,27 +4,27 @@ use std::ops::ControlFlow;
 
 use super::{Expr, ObjectName, Query, Select, Statement, TableFactor, ValueWithSpan, Visitor, VisitorMut};
 
-/// The one type of visitor for which the reading walk is compiled.
+/// The only visitor type for which sqlparser's read-only walk is compiled. It wraps a trait object.
 pub(super) struct Reading<'a>(&'a mut dyn Visitor<Break = ()>);
 
-/// The one type of visitor for which the changing walk is compiled.
+/// The only visitor type for which sqlparser's mutating walk is compiled. It wraps a trait object.
 pub(super) struct Changing<'a>(&'a mut dyn VisitorMut<Break = ()>);
 
-/// Runs a reading walk for `visitor`, and gives what it broke with.
+/// Runs a read-only walk with `visitor` behind a trait object, and returns the visitor's break value.
 pub(super) fn reading<V: Visitor>(visitor: &mut V, walk: impl FnOnce(&mut Reading<'_>) -> ControlFlow<()>) -> ControlFlow<V::Break> {
     let mut kept = Kept { visitor, broke: None };
     let _broke = walk(&mut Reading(&mut kept));
     kept.broke.map_or(ControlFlow::Continue(()), ControlFlow::Break)
 }
 
-/// Runs a changing walk for `visitor`, and gives what it broke with.
+/// Runs a mutating walk with `visitor` behind a trait object, and returns the visitor's break value.
 pub(super) fn changing<V: VisitorMut>(visitor: &mut V, walk: impl FnOnce(&mut Changing<'_>) -> ControlFlow<()>) -> ControlFlow<V::Break> {
     let mut kept = Kept { visitor, broke: None };
     let _broke = walk(&mut Changing(&mut kept));
     kept.broke.map_or(ControlFlow::Continue(()), ControlFlow::Break)
 }
 
-/// Keeps what a visitor broke with: a trait object needs one type of it for all.
+/// Wraps a visitor and stores its break value, since the trait object needs the same `Break` type for all visitors.
 struct Kept<'a, V, B> {
     visitor: &'a mut V,
     broke: Option<B>,
@@ -42,7 +42,7 @@ impl<V, B> Kept<'_, V, B> {
     }
 }
 
-/// How a visitor gets a node.
+/// Expands to the reference type through which a visitor receives a node: shared or mutable.
 macro_rules! node {
     (reading $node:ident) => {
         &$node
@@ -52,7 +52,7 @@ macro_rules! node {
     };
 }
 
-/// Passes every hook on: through `flow` to the visitor that is kept, or to the trait object.
+/// Implements each visitor hook by forwarding it, either through `flow` to the wrapped visitor or to the trait object.
 macro_rules! pass_on {
     (kept, $access:ident, $($hook:ident: $node:ident),+ $(,)?) => {$(
         fn $hook(&mut self, node: node!($access $node)) -> ControlFlow<()> {
