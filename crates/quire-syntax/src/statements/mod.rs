@@ -12,7 +12,7 @@ pub(crate) mod reader;
 pub mod routine_parser;
 pub mod routines;
 pub mod sequence_options;
-pub mod storage_clauses;
+pub(crate) mod storage_clauses;
 pub mod text_objects;
 pub mod triggers;
 pub mod user_types;

@@ -134,7 +134,7 @@ fn type_of(tokens: &[TokenWithSpan]) -> Option<TypeSyntax> {
 }
 
 impl Reader<'_> {
-    pub fn kind(&mut self) -> Option<RoutineKind> {
+    pub(crate) fn kind(&mut self) -> Option<RoutineKind> {
         let kinds = [RoutineKind::Function, RoutineKind::Procedure, RoutineKind::Aggregate, RoutineKind::Routine];
         kinds.into_iter().find(|kind| self.word(kind.name()))
     }
