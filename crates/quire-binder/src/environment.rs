@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use quire_types::{Catalog, FunctionDef, PolicyDef, RoleId, TableDef};
-use sqlparser::ast;
 
 use crate::builtins::FunctionKind;
 use crate::tree::{Constant, Expr, Position, Source, Volatility};
@@ -20,12 +19,6 @@ pub trait Environment {
 
     /// The current role.
     fn role(&self) -> Result<RoleId>;
-
-    /// Parses the text of a view or of a function's body.
-    fn parse_statements(&self, sql: &str) -> Result<Vec<ast::Statement>>;
-
-    /// Parses the text of a default, a check or a policy.
-    fn parse_expression(&self, sql: &str) -> Result<ast::Expr>;
 
     /// Reads a quoted literal by the input function of a type that is no domain. Only an interval's modifier counts.
     fn read_literal(&self, text: &str, ty: Type) -> Result<Constant>;

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use quire_syntax::parse;
 use quire_types::{FunctionBody, FunctionDef, FunctionKind, FunctionType, FunctionVolatility};
 use sqlparser::ast;
 
@@ -106,7 +107,7 @@ impl Binder<'_> {
     /// A body that is one expression over the arguments and built-in functions. If a body is wrong, the call says so when it runs.
     fn simple_body(&self, function: &FunctionDef) -> Option<Expr> {
         let (FunctionBody::Text(sql) | FunctionBody::Parsed { sql, .. }) = &function.body;
-        let [statement @ ast::Statement::Query(query)] = &self.env.parse_statements(sql).ok()?[..] else { return None };
+        let [statement @ ast::Statement::Query(query)] = &parse::parse(sql).ok()?[..] else { return None };
         query.body.as_select().filter(|select| select.from.is_empty())?;
         let (statement, _) = FunctionArguments(function).bind(self.env, statement, false).ok()?;
         let body = statement.simple_expression()?;

@@ -1,6 +1,7 @@
 //! Infix operators, and the forms that stand for them: BETWEEN, IN, ANY, ALL, LIKE and IS DISTINCT FROM.
 
 use quire_error::sqlstate;
+use quire_syntax::parse;
 use sqlparser::ast::{self, BinaryOperator, FunctionArg, FunctionArgExpr};
 
 use super::positions::of_operator;
@@ -135,7 +136,7 @@ impl Binder<'_> {
         // PostgreSQL refuses a set here. Quire takes `ANY (f())` for `ANY (SELECT f())`.
         if let ast::Expr::Function(call) = without_parentheses(right)
             && self.names_set_of_scalars(&QualifiedName::of(&call.name)?)
-            && let Some(ast::Statement::Query(mut query)) = self.env.parse_statements("SELECT NULL")?.pop()
+            && let Some(ast::Statement::Query(mut query)) = parse::parse("SELECT NULL")?.pop()
             && let ast::SetExpr::Select(select) = query.body.as_mut()
         {
             select.projection = vec![ast::SelectItem::UnnamedExpr(right.clone())];

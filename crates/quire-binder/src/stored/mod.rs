@@ -9,6 +9,8 @@ mod legacy_rows;
 mod lenient;
 mod sites;
 
+use quire_syntax::expressions::parse_sql_expression;
+use quire_syntax::parse;
 use quire_types::{Catalog, ColumnDef, Generated, TableId, ViewDef, ViewRead};
 pub use sites::{Definition, Site, key_type};
 use sqlparser::ast;
@@ -66,7 +68,7 @@ pub fn view(env: &dyn Environment, view: &ViewDef) -> Result<(Query, Findings)> 
 /// The syntax tree of a stored expression, in plain SQL.
 pub fn expression_text(env: &dyn Environment, sql: &str) -> Result<ast::Expr> {
     let current = current(sql);
-    let mut expr = env.parse_expression(current.as_deref().unwrap_or(sql))?;
+    let mut expr = parse_sql_expression(current.as_deref().unwrap_or(sql))?;
     if current.is_none() && legacy::may_have(sql) {
         legacy::respell(&mut expr, env.catalog());
     }
@@ -77,7 +79,7 @@ impl Binder<'_> {
     /// The syntax tree of a view's query, in plain SQL. The query is stored within `SELECT * FROM (…) AS _view (names)`.
     pub(crate) fn view_text(&self, view: &ViewDef) -> Result<ast::Query> {
         let current = current(&view.sql);
-        let Some(ast::Statement::Query(mut outer)) = self.env.parse_statements(current.as_deref().unwrap_or(&view.sql))?.pop() else {
+        let Some(ast::Statement::Query(mut outer)) = parse::parse(current.as_deref().unwrap_or(&view.sql))?.pop() else {
             return Err(SqlError::internal(format!("view \"{}\" has no query", view.name)));
         };
         if current.is_none() && legacy::may_have(&view.sql) {

@@ -12,6 +12,10 @@ use sqlparser::ast;
 use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::parser::Parser;
 
+pub(crate) fn parse_statements(sql: &str) -> Result<Vec<ast::Statement>> {
+    Parser::parse_sql(&PostgreSqlDialect {}, sql).map_err(|error| SqlError::syntax(error.to_string()))
+}
+
 pub(crate) struct Database {
     catalog: Catalog,
     path: Vec<String>,
@@ -28,7 +32,7 @@ impl Database {
     pub(crate) fn define(&mut self, sql: &str) {
         // A type's arrays have the next id.
         self.id += 2;
-        match self.parse_statements(sql).expect(sql).remove(0) {
+        match parse_statements(sql).expect(sql).remove(0) {
             ast::Statement::CreateTable(table) => self.define_table(&table),
             ast::Statement::CreateFunction(function) => self.define_function(&function),
             ast::Statement::CreateType { name, .. } => self.define_type(&name, TypeKind::Enum(vec![])),
@@ -117,15 +121,6 @@ impl Environment for Database {
 
     fn role(&self) -> Result<RoleId> {
         Ok(FIRST_ROLE.0)
-    }
-
-    fn parse_statements(&self, sql: &str) -> Result<Vec<ast::Statement>> {
-        Parser::parse_sql(&PostgreSqlDialect {}, sql).map_err(|error| SqlError::syntax(error.to_string()))
-    }
-
-    fn parse_expression(&self, sql: &str) -> Result<ast::Expr> {
-        let parser = Parser::new(&PostgreSqlDialect {}).try_with_sql(sql);
-        parser.and_then(|mut parser| parser.parse_expr()).map_err(|error| SqlError::syntax(error.to_string()))
     }
 
     /// Only integers are checked.

@@ -30,7 +30,7 @@ fn statements_get_the_types_and_errors_of_postgresql() {
 fn described(database: &Database, sql: &str) -> Result<String> {
     let (catalog, path) = (database.catalog(), database.search_path());
     let mut binder = Binder::new(database, Options { infers_parameters: true, ..Options::default() }, vec![]);
-    let statement = binder.statement(&database.parse_statements(sql)?[0])?;
+    let statement = binder.statement(&database::parse_statements(sql)?[0])?;
     let columns = statement.columns().into_iter().flatten().map(|column| (column.name.clone(), column.ty.base(catalog)));
     let parameters = binder.finish().parameters.into_iter().enumerate().map(|(place, ty)| (format!("${}", place + 1), ty));
     Ok(columns.chain(parameters).map(|(name, ty)| format!("{name} {}", ty.full_name(catalog, path))).collect::<Vec<_>>().join("; "))

@@ -7,6 +7,7 @@ use datafusion::physical_expr::PhysicalExpr;
 use quire_binder::stored::{Definition, Site, expression_text, key_type};
 use quire_binder::tree::{Column, Expr, Statement};
 use quire_binder::{Binder, Clause, Dependency, Environment, FunctionArguments, Options, Type};
+use quire_syntax::parse;
 use quire_types::{ColumnDef, ColumnId, FunctionBody, FunctionDef, IndexForm, KeyPart, TableDef};
 
 use crate::SqlError;
@@ -110,7 +111,7 @@ pub(crate) fn columns_read(cell: &ScopeCell, table: &TableDef, sql: &str) -> Res
 pub(crate) fn bound_body(env: &dyn Environment, function: &FunctionDef) -> Result<(Vec<Statement>, Vec<Dependency>), SqlError> {
     let (mut statements, mut dependencies) = (vec![], vec![]);
     if let FunctionBody::Parsed { sql, .. } = &function.body {
-        for statement in env.parse_statements(sql)? {
+        for statement in parse::parse(sql)? {
             let (bound, findings) = FunctionArguments(function).bind(env, &statement, false)?;
             statements.push(bound);
             dependencies.extend(findings.dependencies);

@@ -5,11 +5,8 @@ use std::sync::Arc;
 
 use quire_binder::tree::{Constant, Expr, Source};
 use quire_binder::{Environment, ExternalRelation, ForeignSignature, Type};
-use quire_syntax::expressions::parse_sql_expression;
-use quire_syntax::parse;
 use quire_types::{Catalog, FunctionBody, FunctionDef, Need, PolicyDef, Rights, RightsTarget, RoleId, SqlType, TableDef};
 use quire_values::TimeContext;
-use sqlparser::ast;
 
 use crate::SqlError;
 use crate::base::constants;
@@ -103,14 +100,6 @@ impl Environment for SessionEnvironment<'_> {
 
     fn role(&self) -> Result<RoleId, SqlError> {
         Ok(self.cell.identity()?.current)
-    }
-
-    fn parse_statements(&self, sql: &str) -> Result<Vec<ast::Statement>, SqlError> {
-        parse::parse(sql)
-    }
-
-    fn parse_expression(&self, sql: &str) -> Result<ast::Expr, SqlError> {
-        parse_sql_expression(sql)
     }
 
     fn read_literal(&self, text: &str, ty: Type) -> Result<Constant, SqlError> {

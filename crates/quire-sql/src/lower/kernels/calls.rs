@@ -5,8 +5,9 @@ use std::sync::Arc;
 use arrow::datatypes::DataType;
 use quire_binder::builtins::Operator;
 use quire_binder::tree::{self, Call, CastContext, ExprKind, Function, Position};
-use quire_binder::{Binder, Clause, Environment, Options, Result, SqlError, Type, VariableConflict, Variables};
+use quire_binder::{Binder, Clause, Options, Result, SqlError, Type, VariableConflict, Variables};
 use quire_functions::functions::VARIADIC;
+use quire_syntax::expressions::parse_sql_expression;
 use quire_types::function_properties::Property;
 
 use super::missing::{described, is_refused_late, missing_operator};
@@ -101,7 +102,7 @@ impl Lowering<'_> {
         }
         let env = SessionEnvironment::new(self.cell).with_catalog(catalog);
         let options = Options { variables: Some(&arguments), ..Options::default() };
-        let bound = Binder::new(&env, options, vec![]).expr_in(&env.parse_expression(sql)?, Clause::Select)?;
+        let bound = Binder::new(&env, options, vec![]).expr_in(&parse_sql_expression(sql)?, Clause::Select)?;
         match &bound.kind {
             ExprKind::Call(call) if call.function.returns_set() => self.call(call, ty),
             _ => self.expr(&bound).and_then(|value| self.convert(value, ty)),

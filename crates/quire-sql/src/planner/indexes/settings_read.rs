@@ -8,6 +8,7 @@ use std::sync::Arc;
 use quire_binder::tree::{Constant, Expr, ExprKind, Function, Volatility};
 use quire_binder::{Environment, FunctionArguments, Type, builtins};
 use quire_syntax::dialect::PgDialect;
+use quire_syntax::parse;
 use quire_table::indexes::index_settings::IndexSettings;
 use quire_types::function_properties::{Properties, Property};
 use quire_types::{Catalog, FunctionBody, FunctionDef};
@@ -95,7 +96,7 @@ fn is_proven_immutable(env: &dyn Environment, function: &FunctionDef) -> bool {
     if function.language != "sql" {
         return function.language == "internal";
     }
-    let Ok(statements) = env.parse_statements(sql) else { return false };
+    let Ok(statements) = parse::parse(sql) else { return false };
     let [statement] = &statements[..] else { return false };
     let Ok((statement, _)) = FunctionArguments(function).bind(env, statement, false) else { return false };
     let (Some(body), catalog) = (statement.simple_expression(), env.catalog()) else { return false };
