@@ -8,8 +8,8 @@ set -euo pipefail
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 dir=$1
-# Enough for as many processors; more would read the headers more often.
-PARTS=8
+# Each part parses the same headers and instantiates the same templates again. Fewer than four would each need several GB of memory.
+parts=$(($(nproc) < 8 ? 4 : 8))
 
 # Their folders, wherever cargo keeps its sources.
 read -r rocksdb lz4 < <(cargo metadata --format-version 1 | python3 -c '
@@ -18,7 +18,8 @@ import json, os, sys
 packages = {package["name"]: os.path.dirname(package["manifest_path"]) for package in json.load(sys.stdin)["packages"]}
 print(packages["librocksdb-sys"], packages["lz4-sys"])')
 
-flags=(-std=c++20 -O2 -fPIC -ffunction-sections -fdata-sections -w -include cstdint -DNDEBUG=1 -DLZ4=1 -DHAVE_ALIGNED_NEW -DHAVE_UINT128_EXTENSION
+# RocksDB takes 3 % of the processor time of pgbench, and none of a query's.
+flags=(-std=c++20 -O1 -fPIC -ffunction-sections -fdata-sections -w -include cstdint -DNDEBUG=1 -DLZ4=1 -DHAVE_ALIGNED_NEW -DHAVE_UINT128_EXTENSION
     -DOS_LINUX -DROCKSDB_PLATFORM_POSIX -DROCKSDB_LIB_IO_POSIX -DROCKSDB_SCHED_GETCPU_PRESENT -DROCKSDB_AUXV_GETAUXVAL_PRESENT
     -DROCKSDB_FALLOCATE_PRESENT -DROCKSDB_RANGESYNC_PRESENT
     -I"$rocksdb" -I"$rocksdb/rocksdb" -I"$rocksdb/rocksdb/include" -I"$rocksdb/rocksdb/third-party/gtest-1.8.1/fused-src" -I"$lz4/liblz4/lib")
@@ -27,15 +28,15 @@ if [ -e "$dir/librocksdb.a" ] && [ "$(cat "$dir/made" 2>/dev/null)" = "$made" ];
     exit 0
 fi
 
-echo "building RocksDB"
+echo "   Compiling RocksDB"
 mkdir -p "$dir"
 work=$(mktemp -d "$dir/work.XXXXXX")
 trap 'rm -rf "$work"' EXIT
 # build_version.cc is made by RocksDB's own build; the crate has one beside its sources.
 { sed -e '/^ *$/d' -e '/util\/build_version.cc/d' "$rocksdb/rocksdb_lib_sources.txt" && echo build_version.cc; } |
     sed 's|.*|#include "&"|' >"$work/all"
-split --number="l/$PARTS" --numeric-suffixes --additional-suffix=.cc "$work/all" "$work/part"
-printf '%s\0' "$work"/part*.cc | xargs -0 -P "$(nproc)" -I{} "${CXX:-c++}" "${flags[@]}" -c {} -o {}.o
+split --number="l/$parts" --numeric-suffixes --additional-suffix=.cc "$work/all" "$work/part"
+printf '%s\0' "$work"/part*.cc | scripts/record-time.sh xargs -0 -P "$(nproc)" -I{} "${CXX:-c++}" "${flags[@]}" -c {} -o {}.o
 ar crs "$work/librocksdb.a" "$work"/*.o
 mv "$work/librocksdb.a" "$dir/librocksdb.a"
 echo "$made" >"$dir/made"
