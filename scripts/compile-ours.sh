@@ -5,6 +5,9 @@
 # linted, and the libraries need not be checked once for `cargo clippy` and then compiled. `make warnings` fails if something was said.
 set -euo pipefail
 
+# One unit for each module. Given fewer, the compiler merges modules by size, anew after each change, and compiles half of them again.
+[[ " $* " != *" -C incremental="* ]] || set -- "$@" -C codegen-units=4096
+
 case " $* " in
 # Its parser's limit of depth is tested on a thread's usual stack, which holds only optimized frames.
 *" --crate-name quire_plpgsql "*" --test "*) exec clippy-driver "$@" ;;
