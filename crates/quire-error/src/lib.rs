@@ -7,8 +7,10 @@ use std::ops::{Deref, DerefMut};
 use quire_types::{SchemaId, TableDef, TableId};
 
 mod names;
+mod notice;
 pub mod sqlstate;
 pub use names::{is_reserved, quoted};
+pub use notice::Notice;
 
 /// An error in Postgres' terms. Made here and in the engine, printed by the door.
 ///

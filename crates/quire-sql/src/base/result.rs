@@ -21,21 +21,6 @@ use crate::base::wire_type::WireType;
 /// What is said of a prepared statement that would now give other columns.
 pub const CHANGED_RESULT: &str = "cached plan must not change result type";
 
-/// A NOTICE or WARNING for the client.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Notice {
-    /// `NOTICE`, `WARNING` or `INFO`.
-    pub severity: &'static str,
-    /// SQLSTATE.
-    pub code: &'static str,
-    /// Message.
-    pub message: String,
-    /// Detail.
-    pub detail: Option<String>,
-    /// Hint.
-    pub hint: Option<String>,
-}
-
 /// One column of a result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OutputColumn {

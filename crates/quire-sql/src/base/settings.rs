@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use datafusion::config::ConfigNonZeroUsize;
 use quire_client::PastPoint;
-use quire_error::sqlstate;
+use quire_error::{Notice, sqlstate};
 use quire_kit::clock;
 use quire_optimizer::OptimizerOptions;
 use quire_scan::Pushdown;
@@ -28,7 +28,6 @@ use crate::base::named_role::{NamedRole, add_id, split_value};
 use crate::base::options::SessionOptions;
 use crate::base::parameter::{Kind, Parameter, Support, names_in};
 use crate::base::parameters::{PARAMETERS, all, parameter, unknown};
-use crate::base::result::Notice;
 use crate::base::time_zone;
 use crate::base::transaction_modes::Modes;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quire_error::sqlstate;
+use quire_error::{Notice, sqlstate};
 use quire_types::{Catalog, DatabaseDef, ICEBERG_SETTING, RightsTarget};
 
 use super::Settings;
@@ -12,7 +12,6 @@ use crate::base::locale;
 use crate::base::options::SessionOptions;
 use crate::base::parameter::{Context, Parameter, Support};
 use crate::base::parameters::{PARAMETERS, parameter, superusers_parameter};
-use crate::base::result::Notice;
 use crate::base::stored_settings::{Entry, entries};
 
 impl Settings {

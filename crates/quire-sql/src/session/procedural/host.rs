@@ -275,7 +275,7 @@ impl Host for SessionHost<'_> {
         let bytes = NOTICE_BYTES + error.message.len() + error.detail.as_ref().map_or(0, String::len);
         self.memory().try_grow(bytes).map_err(|error| inner(datafusion_error(error)))?;
         self.noticed += bytes;
-        self.session.statement.notices.push(crate::base::result::Notice {
+        self.session.statement.notices.push(quire_error::Notice {
             severity,
             code: quire_values::intern_sqlstate(error.code.as_str()),
             message: error.message,
