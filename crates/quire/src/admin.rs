@@ -1,4 +1,4 @@
-//! `quire admin`: asks the storage nodes.
+//! `quire admin status`: asks each storage node for its state and prints the answers.
 
 use std::process::ExitCode;
 
@@ -11,11 +11,11 @@ use crate::cli::{Format, Status};
 
 const STORE_PAGE: &str = "docs/operating/wrong-store.md";
 
-/// What one node says of itself, or why it does not.
+/// One storage node's status, or the error of the request for it.
 #[derive(Serialize)]
 struct Node {
     address: String,
-    /// "leader", "follower", "learner", "candidate", "unknown" or "unreachable".
+    /// The node's Raft role: "leader", "follower", "learner", "candidate", "unknown" or "unreachable".
     role: String,
     /// Log entries that the leader has and this node has not applied.
     lag: Option<u64>,
@@ -23,7 +23,7 @@ struct Node {
     error: Option<String>,
 }
 
-/// `quire admin status`. Fails when no node answers or none leads.
+/// Runs `quire admin status`. The exit code is a failure if no node answers or none is the leader.
 pub(crate) async fn status(args: Status) -> anyhow::Result<ExitCode> {
     let answers = StorageClient::trusting(args.storage.storage, args.storage.node.open()?).status().await;
     let leader_index =
@@ -48,7 +48,7 @@ pub(crate) async fn status(args: Status) -> anyhow::Result<ExitCode> {
     Ok(if leader_index.is_some() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Nodes of an earlier version than others, for whom the log stays at their level.
+/// Returns a message that names the nodes whose older version keeps the log at a lower format level, if there are any.
 fn held_back(nodes: &[Node]) -> Option<String> {
     let known = || nodes.iter().filter_map(|node| node.status.as_ref());
     let newest = known().map(|status| status.newest_level).max()?;
@@ -56,7 +56,8 @@ fn held_back(nodes: &[Node]) -> Option<String> {
     (!old.is_empty()).then(|| format!("upgrade node {}: until then the log stays below level {newest}", old.join(" and node ")))
 }
 
-/// Nodes whose object store has another URL than the first node's or is not checked yet, and the alarm of a forgotten log.
+/// Returns warnings about the object store: a node has another URL than the first node or has not checked its store yet, or the running
+/// database was declared gone.
 fn store_notes(nodes: &[Node]) -> Vec<String> {
     let known: Vec<&NodeStatus> = nodes.iter().filter_map(|node| node.status.as_ref()).collect();
     let mut notes = vec![];

@@ -1,5 +1,6 @@
-//! The allocator's options, which it reads before `main` begins, from the environment and nowhere else; the memory it begins with, and
-//! when it gives memory back.
+//! Configures the memory allocator: its options, the memory that is touched at startup, and when freed memory returns to the kernel.
+//!
+//! mimalloc reads its options before `main` begins, and only from the environment.
 
 use std::convert::Infallible;
 use std::hint::black_box;
@@ -12,14 +13,17 @@ use std::time::Duration;
 use bytesize::ByteSize;
 use quire_kit::Shutdown;
 
-/// Memory that was freed stays with the process for so many milliseconds, ten times as long in whole arenas. Loads and scans ask for the
-/// same again at once; handed back to the kernel in between (mimalloc does so after 10 ms), it comes back as pages to be zeroed, which was a
-/// fifth of a load's time. Huge pages are off, as other databases have them: memory that is new to the process came in pieces of 2 MiB, of
-/// which all is zeroed for whatever part is used, and by virtual machines first fetched from the host. That was two thirds of a compute
-/// node's processor time in queries that find its caches empty.
+/// The environment variables that configure mimalloc.
+///
+/// Freed memory stays in the process for 10 s, and ten times as long in whole arenas. Loads and scans allocate the same amounts again at
+/// once. If the memory returned to the kernel in between (by default after 10 ms), zeroing its pages took a fifth of a load's time.
+///
+/// Huge pages are off, as in other databases. With them, new memory came in pieces of 2 MiB that were zeroed whole, and that virtual
+/// machines first fetched from the host. That took two thirds of a compute node's processor time in queries with empty caches.
 const OPTIONS: [(&str, &str); 3] = [("MIMALLOC_PURGE_DELAY", "10000"), ("MIMALLOC_ARENA_PURGE_MULT", "10"), ("MIMALLOC_ALLOW_THP", "0")];
 
-/// Begins the program again, as the same process, with what the environment does not say. Where that cannot be done it goes on as it is.
+/// Executes the program again in the same process, with the allocator options that the environment lacks. Continues without them if `exec`
+/// fails.
 pub(crate) fn with_options() {
     let missing: Vec<_> = OPTIONS.into_iter().filter(|(name, _)| std::env::var_os(name).is_none()).collect();
     if missing.is_empty() {
@@ -33,11 +37,14 @@ pub(crate) fn with_options() {
     }
 }
 
-/// The allocator looks for memory whose time is over when a thread ends, or needs more: a node that has nothing to do would keep all of it.
+/// The interval at which a short-lived thread makes mimalloc purge expired memory. mimalloc purges only when a thread ends or needs more
+/// memory, so an idle node would keep all of it.
 const LOOKED_FOR_EVERY: Duration = Duration::from_secs(10);
 
-/// Has memory that was freed go back to the kernel when its time is over, whatever the process does then; and at once while the process
-/// has more than `bound`. Freed memory does not fit every later need: statements of different kinds left seven times what any of them used.
+/// Starts threads that return freed memory to the kernel: after its purge delay even in an idle process, and at once while the process is
+/// larger than `bound`.
+///
+/// Freed memory does not fit every later allocation: statements of different kinds left seven times what any one of them used.
 pub(crate) fn give_back(bound: ByteSize) {
     let keeps_bound = move || {
         let Err(error) = keep_near(bound.as_u64());
@@ -46,7 +53,7 @@ pub(crate) fn give_back(bound: ByteSize) {
     let looks = || {
         loop {
             thread::sleep(LOOKED_FOR_EVERY);
-            // It ends with memory of its own, or the allocator would not know of it.
+            // The thread must allocate, or the allocator would not know of it.
             let ended = thread::Builder::new().name("give memory back".into()).spawn(|| drop(black_box(vec![0u8])));
             if ended.is_ok_and(|thread| thread.join().is_err()) {
                 break;
@@ -59,16 +66,16 @@ pub(crate) fn give_back(bound: ByteSize) {
     }
 }
 
-/// In this time a thread touches some 50 MB.
+/// The interval between two measurements of resident memory. A thread touches about 50 MB in this time.
 const MEASURED_EVERY: Duration = Duration::from_millis(50);
-/// What is in use may be above the bound. Memory is then given back again when the process has grown by this share of the bound,
+/// While memory in use stays above the bound, freed memory is purged again once the process has grown by the bound divided by this number.
 const GROWTH: u64 = 16;
-/// or was measured so many times.
+/// The most measurements above the memory bound between two purges of freed memory.
 const MEASURES_MAX: u32 = 20;
 
-/// Gives back what is free while the process has more than so many bytes.
+/// Purges freed memory whenever the process has more than `bound` resident bytes. Returns only if the resident size cannot be read.
 fn keep_near(bound: u64) -> io::Result<Infallible> {
-    // Of the last time that it gave back: what it had then, and how often it was above the bound since.
+    // The resident bytes after the last purge, and the measurements above the bound since then.
     let (mut left, mut measures) = (0, 0);
     loop {
         thread::sleep(MEASURED_EVERY);
@@ -84,28 +91,29 @@ fn keep_near(bound: u64) -> io::Result<Infallible> {
     }
 }
 
-/// Before mimalloc says that it has no memory, it gives back all that is free; it has no other way to that without `unsafe`. So it is asked
-/// for more than a process has addresses.
+/// Makes mimalloc return all freed memory to the kernel, by requesting more than the address space holds. mimalloc purges everything before
+/// it fails an allocation, and offers no other way to do so without `unsafe`.
 fn give_back_now() {
     let mut too_much = Vec::<u8>::new();
     let _refused = too_much.try_reserve_exact(black_box(1 << 60));
     black_box(too_much);
 }
 
-/// The memory that the process has of its own: not the pages of files, which the kernel takes when it needs them.
+/// Returns the anonymous resident memory of the process. Pages of files do not count, since the kernel reclaims them when it needs to.
 fn resident_bytes() -> io::Result<u64> {
     let status = std::fs::read_to_string("/proc/self/status")?;
     let kib = status.lines().find_map(|line| line.strip_prefix("RssAnon:")?.strip_suffix("kB")?.trim().parse::<u64>().ok());
     kib.map(|kib| kib << 10).ok_or_else(|| io::Error::other("/proc/self/status has no RssAnon"))
 }
 
-/// Of so many bytes at once memory is touched: the allocator gives parts of what was freed to whoever asks.
+/// The size of the blocks in which memory is touched at startup. Once a block is freed, the allocator serves any request from its parts.
 const BLOCK_BYTES: usize = 4 << 20;
 
-/// Has the kernel give the process so much memory, in the background, for what it does first. A page of 4 KiB that is new to it is a fault,
-/// and is zeroed; a virtual machine first gets it from the host. That was a quarter of the processor time of queries that find their caches
-/// empty, as they do on a new node. What is not used goes back after the times above.
-/// The signal says when that is done.
+/// Touches this much memory in a background thread, so that the first queries cause no page faults. The returned signal is triggered when
+/// the thread is done.
+///
+/// The kernel zeroes each new page of 4 KiB, and a virtual machine first fetches it from the host. That took a quarter of the processor
+/// time of queries with empty caches, as on a new node. Unused memory returns to the kernel after the purge delay.
 pub(crate) fn touch(memory: ByteSize) -> Shutdown {
     let (blocks, done) = (memory.as_u64() as usize / BLOCK_BYTES, Shutdown::new());
     let signal = done.clone();
@@ -120,7 +128,7 @@ pub(crate) fn touch(memory: ByteSize) -> Shutdown {
     done
 }
 
-/// Touched memory, unless there is no more.
+/// Allocates a block and writes to all its pages. Returns `None` if the allocation fails.
 fn block() -> Option<Vec<u8>> {
     let mut block = vec![];
     block.try_reserve_exact(BLOCK_BYTES).ok()?;

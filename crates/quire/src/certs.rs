@@ -1,4 +1,4 @@
-//! `quire admin certs`: an authority for the nodes of a cluster, and what it signs.
+//! `quire admin certs`: creates a certificate authority for a cluster, and signs the certificates of its nodes.
 //!
 //! The command never replaces a key or an authority, and writes nothing before every new certificate has been verified against `ca.crt`.
 
@@ -21,16 +21,17 @@ use crate::cli::Certs;
 
 pub(crate) mod expiry;
 
-/// How much longer than what it signs the authority lasts.
+/// The years for which a new certificate authority is valid.
 const AUTHORITY_YEARS: u64 = 10;
-/// The cluster and its storage nodes, unless the flags or the directory name others.
+/// The name of the cluster if neither `--cluster` nor an existing certificate gives one.
 const DEFAULT_CLUSTER: &str = "main";
 const DEFAULT_NODES: [u64; 3] = [1, 2, 3];
 
-/// Files to write, by name, each key before its certificate.
+/// The names and contents of files to write, each key before its certificate.
 type NewFiles = Vec<(String, String)>;
 
-/// Makes an authority, or takes the one that is there, and a certificate for each storage node, for compute nodes and for people.
+/// Runs `quire admin certs`: signs certificates for storage nodes, compute nodes and administrators. Creates the authority if the directory
+/// has none.
 pub(crate) fn make(args: &Certs) -> anyhow::Result<ExitCode> {
     let dir = &args.dir;
     let now = i64::try_from(clock::wall().as_secs()).ok().and_then(|now| DateTime::from_timestamp(now, 0));
@@ -84,7 +85,7 @@ fn file_stem(role: Role) -> String {
     }
 }
 
-/// The cluster of each certificate in the directory that has a name which this command gives.
+/// Returns the role and cluster name of each certificate in the directory whose file name this command would have given.
 fn existing_certificates(dir: &Path) -> anyhow::Result<BTreeMap<Role, Option<String>>> {
     let mut existing = BTreeMap::new();
     for entry in std::fs::read_dir(dir).with_context(|| format!("cannot read {}", dir.display()))? {
@@ -105,7 +106,7 @@ fn cluster_of_file(dir: &Path, name: &str) -> anyhow::Result<Option<String>> {
     Ok(read(dir, name)?.and_then(|pem| quire_link::cluster_of(pem.as_bytes())))
 }
 
-/// The cluster that the certificates name, or else the one that the authority was made for.
+/// Returns the cluster name in the directory's certificates, or else the one in its authority, or else the default.
 fn cluster_of_directory(dir: &Path, existing: &BTreeMap<Role, Option<String>>) -> anyhow::Result<String> {
     let clusters: BTreeSet<&str> = existing.values().filter_map(Option::as_deref).collect();
     match clusters.into_iter().collect::<Vec<_>>()[..] {
@@ -115,7 +116,7 @@ fn cluster_of_directory(dir: &Path, existing: &BTreeMap<Role, Option<String>>) -
     }
 }
 
-/// If `--nodes` names new nodes only, they are added and the other certificates stay. Otherwise the command renews.
+/// Returns the roles that get a new certificate. If `--nodes` names only new nodes, existing certificates stay; otherwise they are renewed.
 fn roles_to_sign(args: &Certs, cluster: &str, existing: &BTreeMap<Role, Option<String>>) -> BTreeSet<Role> {
     let mut roles: BTreeSet<Role> = args.nodes.iter().map(|node| Role::Storage(node.0)).collect();
     let is_missing = |role: &Role| existing.get(role).and_then(Option::as_deref) != Some(cluster);
@@ -135,13 +136,14 @@ fn params(name: &str, from: NaiveDate, until: NaiveDate) -> anyhow::Result<Certi
         |date: NaiveDate| -> anyhow::Result<_> { Ok(date_time_ymd(date.year(), date.month().try_into()?, date.day().try_into()?)) };
     let mut params = CertificateParams::new(vec![])?;
     params.distinguished_name.push(DnType::CommonName, name);
-    // Clocks differ.
+    // Valid from yesterday, because the clocks of machines differ.
     params.not_before = moment(from.pred_opt().unwrap_or(from))?;
     params.not_after = moment(until)?;
     Ok(params)
 }
 
-/// The directory's authority and its certificate in PEM. The name of an authority is always the same, so its key is enough to sign with.
+/// Loads or creates the directory's certificate authority, and returns it with its certificate in PEM. Every authority has the same name,
+/// so its key is enough to sign with.
 fn authority(
     dir: &Path,
     cluster: &str,
@@ -176,7 +178,8 @@ fn authority(
     Ok((Issuer::new(params, key), certificate))
 }
 
-/// The key in a file, or a new key for that file. A renewal thus changes one file of a node, and the node never reads half a pair.
+/// Loads a private key, or generates one and adds it to `files`. A renewal keeps the key, so only one file changes and a node never reads a
+/// mismatched pair.
 fn key(dir: &Path, name: &str, files: &mut NewFiles) -> anyhow::Result<KeyPair> {
     if let Some(pem) = read(dir, name)? {
         return KeyPair::from_pem(&pem).with_context(|| format!("{} is no key", dir.join(name).display()));
@@ -195,7 +198,7 @@ fn read(dir: &Path, name: &str) -> anyhow::Result<Option<String>> {
     }
 }
 
-/// Puts a file in the place of another at once: a node may read it now.
+/// Replaces a file atomically, since a running node may read it at any time.
 fn write(dir: &Path, name: &str, text: &str) -> anyhow::Result<()> {
     let (new, path) = (dir.join(format!(".{name}.new")), dir.join(name));
     let mode = if name.ends_with(".key") { 0o600 } else { 0o644 };

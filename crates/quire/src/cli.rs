@@ -153,7 +153,7 @@ pub(crate) struct Storage {
     pub(crate) forget_locks: u8,
 }
 
-/// When rows of the log become segments.
+/// The flags that decide when rows of the log become segments.
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct Seal {
     /// Rows of a table that become a segment
@@ -167,7 +167,7 @@ pub(crate) struct Seal {
     pub(crate) seal_parts: u8,
 }
 
-/// What storage keeps, and when commits wait for it.
+/// The flags that decide how long storage retains old data, and when it slows commits down.
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct Upkeep {
     /// How long old snapshots stay readable
@@ -237,7 +237,7 @@ pub(crate) struct Proxy {
     pub(crate) deployments: Vec<(String, String)>,
 }
 
-/// What compute nodes and proxies have in common.
+/// The flags that compute nodes and proxies share.
 #[derive(Debug, Args)]
 pub(crate) struct Member {
     /// Addresses of the storage nodes
@@ -259,7 +259,7 @@ pub(crate) struct Member {
     pub(crate) serving: Serving,
 }
 
-/// How compute nodes and proxies reach each other.
+/// The flags of the peer port, on which compute nodes and proxies reach each other.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct PeerPort {
     /// Name of this node in views; by default its host and port
@@ -286,7 +286,7 @@ pub(crate) struct Serving {
     pub(crate) iceberg_catalog: Option<Switch>,
 }
 
-/// How nodes know each other. All three or none; `quire admin certs` makes them.
+/// The certificate files with which nodes authenticate each other: all three or none. `quire admin certs` creates them.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct NodeFiles {
     /// Certificate authority of the nodes, in PEM
@@ -301,7 +301,7 @@ pub(crate) struct NodeFiles {
 }
 
 impl NodeFiles {
-    /// By what this node knows others, if that is set.
+    /// Loads the node's certificate, key and authority. Returns `None` if none of the three flags is set, and fails if only some are.
     pub(crate) fn open(&self) -> anyhow::Result<Option<Arc<Trust>>> {
         // Checked here and not by clap, which does not count the values of a configuration file as given.
         match (self.node_ca.clone(), self.node_cert.clone(), self.node_key.clone()) {
@@ -312,7 +312,7 @@ impl NodeFiles {
     }
 }
 
-/// Who may connect to compute nodes. The files are read again every 30 s.
+/// The TLS and authentication flags of the Postgres port. Their files are read again every 30 s.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct AccessFiles {
     /// Certificate of the Postgres port, and the intermediate ones, in PEM
@@ -341,7 +341,7 @@ pub(crate) enum Switch {
     Off,
 }
 
-/// What a compute node may use.
+/// The resource limits of a compute node: memory, spill files, connections and large queries.
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct ComputeMemory {
     /// Decoded pages in memory; by default what queries leave of the limit
@@ -368,7 +368,8 @@ pub(crate) struct ComputeMemory {
 pub(crate) const MEMORY_LIMIT_DEFAULT: ByteSize = ByteSize::gib(8);
 
 impl ComputeMemory {
-    /// A process takes up to a third more than its limit.
+    /// Returns the memory limit: the flag's value, or two thirds of the container's limit, or the default. A process uses up to a third
+    /// more than its limit.
     pub(crate) fn limit(&self) -> ByteSize {
         self.memory_limit
             .or_else(|| crate::container::memory_limit().map(|bytes| ByteSize::b(bytes / 3 * 2)))
@@ -380,7 +381,7 @@ impl ComputeMemory {
     }
 }
 
-/// A database in an object store.
+/// The flags that identify a database's archive in an object store.
 #[derive(Debug, Args)]
 pub(crate) struct Archive {
     /// URL of the object store that the storage nodes used
@@ -519,7 +520,7 @@ pub(crate) struct Status {
     pub(crate) format: Format,
 }
 
-/// Whom to ask.
+/// The flags that tell an admin command how to reach the storage nodes.
 #[derive(Debug, Args)]
 pub(crate) struct StorageNodes {
     /// Addresses of the storage nodes
@@ -557,7 +558,7 @@ fn cluster_name(text: &str) -> Result<String, String> {
     }
 }
 
-/// It goes into commands' environments, and into names of Kubernetes.
+/// Validates the name of a compute group. The name goes into the environment of commands and into names of Kubernetes objects.
 fn group_name(text: &str) -> Result<String, String> {
     let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || matches!(byte, b'-' | b'_');
     match (1..=63).contains(&text.len()) && text.bytes().all(is_allowed) {
@@ -601,7 +602,7 @@ fn time(text: &str) -> Result<std::time::SystemTime, humantime::TimestampError> 
     humantime::parse_rfc3339_weak(text)
 }
 
-/// Part of objects' names.
+/// Validates the name of a log, which becomes a part of object keys.
 fn log_name(text: &str) -> Result<String, String> {
     match !text.is_empty() && text.bytes().all(|b| b.is_ascii_hexdigit()) {
         true => Ok(text.to_string()),

@@ -20,20 +20,20 @@ use crate::{allocator, certs, console, http, iceberg_catalog, life};
 
 pub(crate) mod access;
 
-/// After Ctrl-C, transactions get so long to end.
+/// The time that open transactions have to finish after Ctrl-C.
 const INTERRUPT_DRAIN: Duration = Duration::from_secs(5);
-/// A connection must have said who it is by then.
+/// The time within which a new connection must complete its startup and log in.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What a node does with its clients.
+/// Whether a node runs statements itself or relays sessions as a proxy.
 pub(crate) enum Role {
-    /// It runs their statements.
+    /// A compute node, which runs its clients' statements.
     Compute { group: String, cache_dir: Option<PathBuf>, cache_disk_bytes: u64 },
-    /// It relays their sessions, and goes on with that for so long after SIGTERM.
+    /// A proxy, which relays its clients' sessions. The duration is how long it keeps serving after SIGTERM.
     Proxy(ProxyOptions, Duration),
 }
 
-/// Runs until a signal.
+/// Runs `quire compute` until SIGINT or SIGTERM.
 pub(crate) fn run(args: Compute) -> anyhow::Result<ExitCode> {
     telemetry::init_logging();
     allocator::give_back(args.memory.limit());
@@ -42,7 +42,7 @@ pub(crate) fn run(args: Compute) -> anyhow::Result<ExitCode> {
     life::ComputeThreads::start()?.run(serve(args.member, role, args.memory))
 }
 
-/// Runs a node that has its process to itself.
+/// Runs a compute node or a proxy as the only node of its process, with its HTTP port, until a signal.
 pub(crate) async fn serve(args: Member, role: Role, memory: ComputeMemory) -> anyhow::Result<ExitCode> {
     let touched = allocator::touch(memory.touched());
     let metrics = http::collect_metrics()?;
@@ -61,7 +61,7 @@ pub(crate) async fn serve(args: Member, role: Role, memory: ComputeMemory) -> an
                 Ok(())
             }
         });
-        // Until the process ends: a node that drains is watched more than any other.
+        // The HTTP port stays open until the process ends, so that a draining node can be monitored.
         http::serve(
             address,
             metrics,
@@ -75,12 +75,12 @@ pub(crate) async fn serve(args: Member, role: Role, memory: ComputeMemory) -> an
     Ok(ExitCode::SUCCESS)
 }
 
-/// What a node is started with.
+/// The settings with which a compute node or a proxy starts.
 pub(crate) struct NodeOptions {
     pub(crate) listen: SocketAddr,
     /// The addresses of the storage nodes.
     pub(crate) storage: Vec<String>,
-    /// By what other nodes and this one know each other.
+    /// The certificates with which this node and the others authenticate each other, if configured.
     pub(crate) trust: Option<Arc<Trust>>,
     pub(crate) peer: PeerPort,
     pub(crate) role: Role,
@@ -97,7 +97,7 @@ pub(crate) struct ComputeNode {
     door: task::JoinHandle<()>,
 }
 
-/// Starts a node. It listens when this returns; storage need not be there yet.
+/// Starts a compute node or a proxy. The node listens when this function returns, even if storage is not reachable yet.
 pub(crate) async fn start(options: NodeOptions, signals: Signals) -> anyhow::Result<ComputeNode> {
     let NodeOptions { listen, storage, trust, peer, role, memory, serving, access } = options;
     let listener = TcpListener::bind(listen).await.with_context(|| format!("cannot listen on {listen} (--listen)"))?;
@@ -125,7 +125,7 @@ pub(crate) async fn start(options: NodeOptions, signals: Signals) -> anyhow::Res
         None => tracing::info!(%address, %peer_address, name = node.name, group = node.group, "compute node is listening"),
         Some(_) => tracing::info!(%address, %peer_address, name = node.name, "proxy is listening"),
     }
-    // Storage need not be there yet.
+    // In a task, because storage may not be reachable yet.
     task::spawn("look for passwords", access::warn_if_open(access.clone(), engine.clone(), address));
     let answering = engine.clone();
     let answer = Box::new(move |question: &[u8]| answering.answer(question));
@@ -158,7 +158,8 @@ pub(crate) async fn start(options: NodeOptions, signals: Signals) -> anyhow::Res
     Ok(ComputeNode { engine, console, stop, door })
 }
 
-/// Unless told otherwise: a free port, on loopback if all of storage is there, and else on all addresses.
+/// Opens the peer port. Without a given address it takes a free port: on loopback if all storage nodes are there, and otherwise on all
+/// interfaces.
 async fn listen_for_peers(given: Option<SocketAddr>, storage: &[String]) -> anyhow::Result<TcpListener> {
     let is_here = |address: &String| {
         let address = address.trim().trim_start_matches("http://");
@@ -173,12 +174,12 @@ async fn listen_for_peers(given: Option<SocketAddr>, storage: &[String]) -> anyh
     TcpListener::bind(&addresses[..]).await.with_context(|| format!("cannot listen on {} (--peer-listen)", addresses[0]))
 }
 
-/// An address at which this machine reaches a listener of its own. One on all addresses of IPv6 takes IPv4 too.
+/// Returns an address at which this machine reaches its own listener. A listener on all IPv6 addresses also accepts IPv4.
 fn reachable(listener: SocketAddr) -> SocketAddr {
     if listener.ip().is_unspecified() { SocketAddr::new(Ipv4Addr::LOCALHOST.into(), listener.port()) } else { listener }
 }
 
-/// The node as others will know it.
+/// Builds the description of this node that it reports to the other compute nodes and proxies.
 fn described(peer: PeerPort, group: String, address: SocketAddr, peer_address: SocketAddr) -> Peer {
     let machine = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_else(|_| address.ip().to_string());
     let listened = if peer_address.ip().is_unspecified() { format!(":{}", peer_address.port()) } else { peer_address.to_string() };
@@ -210,7 +211,7 @@ async fn stop_in_steps(engine: &Engine, stop: &Stop, signals: Signals, linger: D
 }
 
 impl ComputeNode {
-    /// Whether the node takes new clients: it reaches storage, and is not stopping.
+    /// Returns a readiness check that passes while the node reaches storage and is not stopping.
     pub(crate) fn readiness(&self) -> http::Ready {
         let (engine, close) = (self.engine.clone(), self.stop.close.clone());
         http::ready(move || {
@@ -219,17 +220,17 @@ impl ComputeNode {
         })
     }
 
-    /// Its console and its Iceberg catalog, unless both are turned off.
+    /// Returns the routes of the node's console and Iceberg catalog, or `None` if both are turned off.
     pub(crate) fn console(&self) -> Option<http::Console> {
         self.console.clone()
     }
 
-    /// Whether whoever reaches its port may do everything.
+    /// Whether any client that reaches the Postgres port can log in as the superuser without a password.
     pub(crate) async fn is_open(&self, access: &Access) -> bool {
         access::is_open(access, &self.engine).await
     }
 
-    /// Completes when the node has stopped, after a signal.
+    /// Waits until the node has stopped after a signal, then closes its engine.
     pub(crate) async fn stopped(self) -> anyhow::Result<()> {
         self.door.await.context("the Postgres port failed")?;
         self.engine.close().await;

@@ -10,11 +10,11 @@ use clap::{ArgMatches, CommandFactory, FromArgMatches};
 
 use crate::cli::Cli;
 
-/// Why there are no settings.
+/// An error in reading the program's settings.
 pub(crate) enum Failure {
-    /// The command line: help, or what is wrong with it.
+    /// The command line is invalid, or asks for help.
     Clap(clap::Error),
-    /// The file.
+    /// The configuration file cannot be read or is invalid.
     File(anyhow::Error),
 }
 
@@ -24,17 +24,18 @@ impl From<clap::Error> for Failure {
     }
 }
 
-/// This process's settings.
+/// Parses the settings of this process from the command line, the environment and the configuration file.
 pub(crate) fn read() -> Result<Cli, Failure> {
     let args: Vec<OsString> = std::env::args_os().collect();
     let Some(path) = config_path(&args) else { return Ok(Cli::from_arg_matches(&Cli::command().get_matches_from(args))?) };
-    // What the file gives are defaults: the command line and the environment go before them.
+    // The file's values become defaults, so the command line and the environment override them.
     let command = with_defaults(Path::new(&path), &args).map_err(Failure::File)?;
     let mut matches: ArgMatches = command.try_get_matches_from(args)?;
     Ok(Cli::from_arg_matches_mut(&mut matches)?)
 }
 
-/// The file named by the flag or the environment. Found by hand, because the file decides what else is required.
+/// Returns the path in `--config` or `QUIRE_CONFIG`. The arguments are searched without clap, because the file decides which other flags
+/// are required.
 fn config_path(args: &[OsString]) -> Option<OsString> {
     let texts: Vec<&str> = args.iter().map(|a| a.to_str().unwrap_or_default()).collect();
     for (i, text) in texts.iter().enumerate().skip(1) {
@@ -48,7 +49,7 @@ fn config_path(args: &[OsString]) -> Option<OsString> {
     std::env::var_os("QUIRE_CONFIG")
 }
 
-/// The command line's grammar, in which the file's settings are the defaults of the command that is run.
+/// Returns the command line's definition, with the configuration file's settings as defaults of the subcommand that is run.
 fn with_defaults(path: &Path, args: &[OsString]) -> anyhow::Result<clap::Command> {
     let text = std::fs::read_to_string(path).with_context(|| format!("cannot read the configuration file {}", path.display()))?;
     let file: toml::Table = text.parse().with_context(|| format!("{} is not TOML", path.display()))?;
@@ -91,14 +92,14 @@ fn find_flag<'a>(command: &'a clap::Command, flag: &str) -> Option<&'a clap::Arg
     command.get_arguments().find(|arg| arg.get_long() == Some(flag))
 }
 
-/// The environment variable of a flag of `quire storage`, `quire compute` or `quire proxy`.
+/// Returns the environment variable of a flag of `quire storage`, `quire compute` or `quire proxy`.
 fn variable_of_node_flag(flag: &str) -> Option<OsString> {
     let quire = Cli::command();
     ["storage", "compute", "proxy"].into_iter().find_map(|node| Some(find_flag(quire.find_subcommand(node)?, flag)?.get_env()?.to_owned()))
 }
 
-/// The flag of `command` that a node's setting fills, if any, with its value. It is the flag with the same environment variable, as `--from`
-/// is for `object-store`; and `peers`, without the nodes' numbers, fills `--storage`.
+/// Maps a setting from a node's configuration file to the flag of `command` that has the same environment variable, and returns that flag's
+/// id and value. So `object-store` fills `--from`; `peers` fills `--storage`, without the node numbers.
 fn from_node_setting(command: &clap::Command, variable: &OsStr, value: String) -> Option<(clap::Id, String)> {
     let (variable, value) = if variable == "QUIRE_PEERS" {
         let addresses: Vec<&str> = value.split(',').map(|peer| peer.split_once('=').map_or(peer, |(_, address)| address)).collect();
@@ -109,7 +110,7 @@ fn from_node_setting(command: &clap::Command, variable: &OsStr, value: String) -
     command.get_arguments().find(|arg| arg.get_env() == Some(variable)).map(|arg| (arg.get_id().clone(), value))
 }
 
-/// A value as the command line would have it: lists with commas.
+/// Formats a TOML value as a command-line argument. Lists are joined with commas.
 fn setting(value: &toml::Value) -> anyhow::Result<String> {
     Ok(match value {
         toml::Value::String(text) => text.clone(),

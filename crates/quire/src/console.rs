@@ -1,6 +1,6 @@
-//! The console on the HTTP port: its files, and the calls that they make.
+//! The web console on the HTTP port: its static files, and the API that they call.
 //!
-//! Every figure comes from a SQL view, read with the rights of the role that has logged in. A browser proves its login by a token in a
+//! Every figure comes from a SQL view, read with the privileges of the role that has logged in. A browser proves its login by a token in a
 //! header, not by a cookie, so another site cannot make a call in its name.
 
 use std::collections::HashMap;
@@ -26,11 +26,11 @@ use crate::http::Client;
 
 mod files;
 
-/// A login that is not used for so long ends.
+/// The idle time after which a console login expires.
 const IDLE_MAX: Duration = Duration::from_secs(8 * 3600);
-/// Logins of one role. Beyond them its oldest ends.
+/// The most console logins of one role. A further login ends the least recently used one.
 const LOGINS_MAX: usize = 64;
-/// Rows of each result of the editor.
+/// The most rows that the console's SQL editor shows of one result.
 const ROWS_MAX: usize = 1000;
 
 const HEADERS: [(HeaderName, &str); 4] = [
@@ -49,17 +49,17 @@ const ACTIVITY: &str = "SELECT a.pid, a.usename, a.datname, a.application_name, 
     extract(epoch FROM clock_timestamp() - a.xact_start) * 1000 AS transaction_ms, pg_blocking_pids(a.pid) AS blocked_by, \
     s.node, s.node_group, s.proxy, s.pinned_by FROM pg_stat_activity a LEFT JOIN quire_sessions s ON s.pid = a.pid ORDER BY a.pid";
 
-/// Under a steady load small writes would push all else out.
+/// The query for the console's list of commits. Small writes sort last, since under a steady load they would displace all other events.
 const HISTORY: &str = "SELECT * FROM quire_history ORDER BY event = 'write' AND deleted < 1000, lsn DESC LIMIT 500";
 
 struct Console {
     server: Server,
     access: Arc<Access>,
-    /// By their tokens: the role's name, the login, and its last use.
+    /// The console's logins by token: the role's name, the authenticated client, and the time of last use.
     logins: Mutex<HashMap<String, (String, Visitor, Instant)>>,
 }
 
-/// The body of a call. Each call has some of the fields.
+/// The JSON body of a request to the console's API. Each endpoint uses some of the fields.
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct Call {
@@ -67,13 +67,13 @@ struct Call {
     password: String,
     database: String,
     name: String,
-    /// A number, also in quotes: results give all values as text.
+    /// The OID of a table, as a JSON number or a string: query results return all values as text.
     id: Value,
     pid: Value,
     sql: String,
 }
 
-/// The routes below `/console`.
+/// Returns the HTTP routes of the console, below `/console`.
 pub(crate) fn routes(server: Server, access: Arc<Access>) -> Router {
     Router::new()
         .route("/", get(|| async { Redirect::temporary("console/") }))
@@ -132,14 +132,14 @@ pub(crate) fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name).map(|value| value.to_str().unwrap_or_default())
 }
 
-/// Programs other than browsers send neither header.
+/// Whether a request's `Origin` and `Sec-Fetch-Site` headers show no other site. Clients other than browsers send neither header, and pass.
 pub(crate) fn is_same_origin(headers: &HeaderMap) -> bool {
     let is_host = |origin: &str| origin.split_once("://").is_some_and(|(_, host)| Some(host) == text(headers, "host"));
     text(headers, "origin").is_none_or(is_host) && text(headers, "sec-fetch-site").is_none_or(|site| site == "same-origin")
 }
 
-/// Whether the browser is on this machine, and has named it by an address. Another site can make its own name lead to this machine, and
-/// a web server on this machine can pass on the calls of anybody.
+/// Whether the client is on this machine, has named the server by an IP address or `localhost`, and was not forwarded. Another site can
+/// make its own name resolve to this machine, and a local web server can forward anybody's requests.
 pub(crate) fn is_local(browser: Browser, headers: &HeaderMap) -> bool {
     let host = text(headers, "host").and_then(|host| host.parse::<Authority>().ok());
     let is_address = host.is_some_and(|host| host.host() == "localhost" || host.host().trim_matches(['[', ']']).parse::<IpAddr>().is_ok());

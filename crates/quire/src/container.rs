@@ -1,16 +1,17 @@
-//! The memory that the process's control group allows it: a container's limit, or a service's `MemoryMax`.
+//! Reads the memory limit of the process's control group: a container's limit, or a service's `MemoryMax`.
 
 use std::path::Path;
 
-/// Version 1 writes "no limit" as a number near 2 to the 63rd.
+/// A cgroup memory limit from this value on means no limit: cgroup v1 writes a number near 2 to the 63rd for it.
 const UNLIMITED_FROM: u64 = 1 << 60;
 
-/// The lowest limit of the group and of those above it, in bytes.
+/// Returns the lowest memory limit of the process's control group and its ancestors, in bytes.
 pub(crate) fn memory_limit() -> Option<u64> {
     limit_in(Path::new("/sys/fs/cgroup"), &std::fs::read_to_string("/proc/self/cgroup").ok()?)
 }
 
-/// `groups` has a line `id:controllers:path` for each hierarchy. In a container the root of the mount may be the group itself.
+/// Returns the lowest memory limit of the control groups in `groups`, which has a line `id:controllers:path` for each hierarchy. In a
+/// container the root of the mount may be the group itself.
 fn limit_in(mount: &Path, groups: &str) -> Option<u64> {
     let mut limits = vec![];
     for (controllers, path) in groups.lines().filter_map(|line| line.split_once(':')?.1.split_once(':')) {

@@ -1,4 +1,4 @@
-//! `quire dev`: storage nodes and compute nodes in one process. Between them are the real protocols, on loopback.
+//! `quire dev`: storage nodes and compute nodes in one process. They talk to each other by the real protocols, on loopback.
 
 use std::collections::BTreeMap;
 use std::fs::{File, TryLockError};
@@ -25,7 +25,7 @@ use group::Group;
 mod addresses;
 mod group;
 
-/// Runs until a signal.
+/// Runs `quire dev` until SIGINT or SIGTERM.
 pub(crate) fn run(args: Dev) -> anyhow::Result<ExitCode> {
     telemetry::init_logging();
     allocator::give_back(args.memory.limit());
@@ -46,7 +46,7 @@ async fn serve(args: Dev, storage_side: &tokio::runtime::Handle) -> anyhow::Resu
     let _lock = lock(&data_dir)?;
     adopt(&data_dir).context("cannot take over the restored data directory")?;
 
-    // Compute stops first: what it has under way needs storage.
+    // Compute nodes stop first, because their open transactions need storage.
     let stop_storage = Shutdown::new();
     let mut storage_nodes = vec![];
     let group = group::read(&data_dir, args.storage_nodes.parse()?)?;
@@ -71,7 +71,8 @@ async fn serve(args: Dev, storage_side: &tokio::runtime::Handle) -> anyhow::Resu
         compute_nodes.push(compute::start(options, signals.clone()).await?);
     }
     let parts = storage_nodes.iter().map(Supervised::readiness).chain(compute_nodes.iter().map(ComputeNode::readiness));
-    // Who changed the members before that would meet our own change half way, and end the process by it.
+    // The process is not ready before all nodes have joined: an operator's change of members would collide with this one and end the
+    // process.
     let is_joined = Arc::new(AtomicBool::new(false));
     let console = compute_nodes.first().and_then(ComputeNode::console);
     http::serve(first.http, metrics, parts.chain([joining(is_joined.clone())]).collect(), console, stop_storage.clone()).await?;
@@ -114,7 +115,7 @@ fn lock(data_dir: &Path) -> anyhow::Result<File> {
     Ok(directory)
 }
 
-/// Adds to the error of a storage node that cannot listen what the user can do about it.
+/// Adds advice about `--storage-listen` to the error of a storage node that cannot listen.
 fn with_port_advice(error: StorageError, group: &Group, first_address: SocketAddr) -> anyhow::Error {
     match error {
         StorageError::Listen { .. } if group.stored_address == Some(first_address) => anyhow!(
@@ -125,7 +126,7 @@ fn with_port_advice(error: StorageError, group: &Group, first_address: SocketAdd
     }
 }
 
-/// Not ready until all storage nodes vote.
+/// Returns a readiness check that fails until all storage nodes have joined the group as voters.
 fn joining(is_joined: Arc<AtomicBool>) -> http::Ready {
     http::ready(move || {
         std::future::ready(if is_joined.load(Ordering::Acquire) {
@@ -136,7 +137,8 @@ fn joining(is_joined: Arc<AtomicBool>) -> http::Ready {
     })
 }
 
-/// The others go on without a node that was removed. When one cannot go on, another would not either: they are all of this version.
+/// Runs a storage node of `quire dev` until it stops. The cluster continues without a node that was removed. Any other failure stops the
+/// whole process, since the other nodes run the same version and would fail too.
 async fn run_storage(node: Supervised, data_dir: PathBuf, stop: Shutdown) -> Result<(), StorageError> {
     match node.run().await {
         Err(StorageError::Removed(node)) => {
@@ -150,7 +152,8 @@ async fn run_storage(node: Supervised, data_dir: PathBuf, stop: Shutdown) -> Res
     }
 }
 
-/// `quire restore` makes the directory of one storage node; here it becomes the first one's. A crash in between is made up for.
+/// Moves a data directory that `quire restore` has written to `storage-1`, where `quire dev` expects its first node. Completes a move that
+/// a crash has interrupted.
 fn adopt(data_dir: &Path) -> std::io::Result<()> {
     let (first, unfinished) = (data_dir.join("storage-1"), data_dir.join("storage-1.restored"));
     let parts = ["log", "format"].map(|part| (data_dir.join(part), unfinished.join(part)));
@@ -164,7 +167,7 @@ fn adopt(data_dir: &Path) -> std::io::Result<()> {
     std::fs::rename(unfinished, first)
 }
 
-/// Says how to connect, once that would work.
+/// Waits until the compute nodes are ready, then prints how to connect to them.
 async fn announce(args: &Dev, first: Addresses, storage: &[String], access: &Access, compute_nodes: &[ComputeNode], stop: &Shutdown) {
     let checks: Vec<_> = compute_nodes.iter().map(ComputeNode::readiness).collect();
     for check in &checks {
@@ -202,7 +205,7 @@ fn storage_options(args: &Dev, first_address: SocketAddr, data_dir: &Path, nodes
         Some(url) => url.clone(),
         None => {
             let dir = data_dir.join("objects");
-            // In a URL a percent sign stands for itself only in this form.
+            // A URL must escape a percent sign.
             format!("file://{}", dir.to_str().context("the data directory's name is not UTF-8")?.replace('%', "%25"))
         }
     };
@@ -224,7 +227,7 @@ fn storage_options(args: &Dev, first_address: SocketAddr, data_dir: &Path, nodes
     Ok(options.collect())
 }
 
-/// The address `i` ports on.
+/// Returns the address whose port is `i` higher than that of `first`.
 fn nth(first: SocketAddr, i: u16) -> anyhow::Result<SocketAddr> {
     let port = first.port().checked_add(i).with_context(|| format!("there is no port {i} after {first}"))?;
     Ok(SocketAddr::new(first.ip(), port))

@@ -1,6 +1,7 @@
-//! What is generated from the program itself: man pages, completions for shells, and the manual's pages of flags, parameters and missing functions.
+//! `quire generate`: man pages, shell completions, and the manual's pages of flags, parameters and missing functions, made from the
+//! program's own definitions.
 //!
-//! `make docs` writes the two pages, and a test compares them with what is printed here; `make package` packs the rest.
+//! `make docs` writes the manual's pages, and a test compares them with what is printed here; `make package` packs the rest.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -89,7 +90,7 @@ pub(crate) fn run(what: &Generate) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// The command line without what is hidden, which completions would offer.
+/// Returns the command line's definition without the hidden subcommands, which completions would otherwise offer.
 fn command() -> Command {
     let whole = Cli::command();
     Command::new("quire")
@@ -108,7 +109,7 @@ fn command_line() -> String {
     COMMAND_LINE.to_string() + &parts.collect::<String>()
 }
 
-/// A command with its flags, and those below it.
+/// Formats a subcommand, its flags and its own subcommands as Markdown.
 fn command_part(command: &Command, parent: &str, level: &str) -> String {
     let name = format!("{parent} {}", command.get_name());
     let about = command.get_about().map(ToString::to_string).unwrap_or_default();
@@ -183,12 +184,12 @@ fn table<const N: usize>(head: [&str; N], rows: impl IntoIterator<Item = [String
     format!("\n{}|{}\n{rows}", row(&head.map(str::to_string)), "---|".repeat(N))
 }
 
-/// Text that Markdown shows as it is, in a table too.
+/// Escapes text for a cell of a Markdown table.
 fn cell(text: &str) -> String {
     text.replace('|', "\\|").replace('<', "\\<").replace('\n', " ")
 }
 
-/// The same in the fixed-width font; nothing for nothing.
+/// Formats text as code in a cell of a Markdown table. Empty text stays empty.
 fn code(text: &str) -> String {
     if text.is_empty() { String::new() } else { format!("`{}`", text.replace('|', "\\|")) }
 }

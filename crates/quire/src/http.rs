@@ -22,18 +22,18 @@ use quire_pg::{Access, Browser};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 
-/// Histograms are made smaller so often, whether somebody reads them or not.
+/// The interval at which metric histograms are compacted, whether or not they are scraped.
 const UPKEEP: Duration = Duration::from_secs(5);
-/// `/readyz` gives up on a part that does not say.
+/// The time after which `/readyz` counts a readiness check as failed.
 const READY_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A client that has not finished its TLS handshake by then is gone.
+/// The time within which a client of the HTTP port must finish its TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Whether one part of the process can serve: a reason when it cannot.
+/// An asynchronous readiness check of one part of the process. Its error is the reason why that part cannot serve.
 pub(crate) type Ready = Arc<dyn Fn() -> Pin<Box<dyn Future<Output = Result<(), String>> + Send>> + Send + Sync>;
 
-/// Makes a [`Ready`] of a function that gives a future.
+/// Wraps an asynchronous closure as a [`Ready`] check.
 pub(crate) fn ready<F, R>(check: F) -> Ready
 where
     F: Fn() -> R + Send + Sync + 'static,
@@ -48,7 +48,7 @@ struct Port {
     parts: Arc<Vec<Ready>>,
 }
 
-/// Starts to collect metrics. Once a process, before anything is counted.
+/// Installs the metrics recorder and starts its upkeep task. Call it once in a process, before any metric is recorded.
 pub(crate) fn collect_metrics() -> anyhow::Result<PrometheusHandle> {
     let handle = telemetry::init_metrics().context("cannot collect metrics")?;
     let upkeep = handle.clone();
@@ -61,7 +61,7 @@ pub(crate) fn collect_metrics() -> anyhow::Result<PrometheusHandle> {
     Ok(handle)
 }
 
-/// Serves until shutdown.
+/// Opens the HTTP port, and serves metrics, probes and the console in a background task until shutdown.
 pub(crate) async fn serve(
     address: SocketAddr,
     metrics: PrometheusHandle,
@@ -89,14 +89,14 @@ pub(crate) async fn serve(
     Ok(())
 }
 
-/// The routes of the console and of the Iceberg catalog, and the certificate for their clients.
+/// The routes of the console and of the Iceberg catalog, with the access settings that hold their TLS certificate.
 #[derive(Clone)]
 pub(crate) struct Console {
     pub(crate) routes: Router,
     pub(crate) access: Arc<Access>,
 }
 
-/// Who has connected.
+/// The client of an HTTP connection: its addresses, and whether it uses TLS.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Client(pub(crate) Browser);
 
@@ -106,7 +106,7 @@ impl Connected<IncomingStream<'_, Connections>> for Client {
     }
 }
 
-/// The port's connections. Where there is a certificate, a client may begin with TLS or without.
+/// A listener for the HTTP port. If the node has a certificate, it accepts both TLS and plain connections.
 struct Connections {
     address: SocketAddr,
     accepted: mpsc::Receiver<(Box<dyn Duplex>, Client)>,
@@ -124,7 +124,7 @@ impl Connections {
                 let (ready, access) = (ready.clone(), access.clone());
                 task::spawn("http handshake", async move {
                     match clock::timeout(HANDSHAKE_TIMEOUT, shake_hands(stream, from, access)).await {
-                        // Nobody receives once the port has closed.
+                        // The send fails only after the port has closed.
                         Ok(Ok(connection)) => drop(ready.send(connection).await),
                         Ok(Err(error)) => tracing::debug!(%from, %error, "a connection to the HTTP port has failed"),
                         Err(_) => tracing::debug!(%from, "a connection to the HTTP port has not begun in time"),

@@ -38,16 +38,16 @@ struct Catalog {
     access: Arc<Access>,
 }
 
-/// A request that has not shown a login yet.
+/// A request to the Iceberg catalog that is not authenticated yet.
 struct Request {
     catalog: Catalog,
     browser: Browser,
     headers: HeaderMap,
-    /// `database`, and perhaps `namespace` and `table`.
+    /// The parameters of the request's path: `database`, and for some routes `namespace` and `table`.
     path: HashMap<String, String>,
 }
 
-/// A row of [`TABLES`].
+/// A table that the Iceberg catalog lists: one row of the query [`TABLES`].
 struct Listed {
     schema: String,
     name: String,
@@ -56,10 +56,10 @@ struct Listed {
     why: String,
 }
 
-/// A status, the name of Iceberg's exception, and a message.
+/// An error response of the Iceberg catalog: the HTTP status, the name of Iceberg's exception, and a message.
 struct Refusal(StatusCode, &'static str, String);
 
-/// The routes below `/iceberg`.
+/// Returns the HTTP routes of the Iceberg REST catalog, below `/iceberg`.
 pub(crate) fn routes(server: Server, engine: Arc<Engine>, access: Arc<Access>) -> Router {
     let read_only = || async { Refusal(StatusCode::FORBIDDEN, "ForbiddenException", "this catalog is read-only".into()) };
     let no_database = || async { bad_request("the catalog of a database is at /iceberg/DATABASE") };
@@ -76,7 +76,7 @@ pub(crate) fn routes(server: Server, engine: Arc<Engine>, access: Arc<Access>) -
         .with_state(Catalog { server, engine, access })
 }
 
-/// OAuth's client credentials: the role is the client's id, and its password the secret.
+/// Issues an access token by OAuth's client credentials grant. The client id is the role's name, and the secret is its password.
 async fn token(request: Request, body: Bytes) -> Response {
     let mut form: HashMap<String, String> = url::form_urlencoded::parse(&body).into_owned().collect();
     let refused =
@@ -186,7 +186,7 @@ impl Request {
 
     async fn visitor(&self) -> Result<Visitor, Refusal> {
         let (Catalog { server, engine, access }, is_local) = (&self.catalog, is_local(self.browser, &self.headers));
-        // PyIceberg sends that word when it has no credentials.
+        // PyIceberg sends the token "None" when it has no credentials.
         match (self.authorization("bearer").filter(|token| *token != "None"), self.basic()) {
             (Some(token), _) => Ok(server.log_in_again(self.browser, token, self.path["database"].clone(), is_local).await?),
             (_, Some((user, password))) => self.with_password(user, password).await,

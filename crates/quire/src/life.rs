@@ -1,4 +1,4 @@
-//! A node's life: its threads, its signals, its end.
+//! The lifecycle of a process: its Tokio runtimes, its signal handlers and its shutdown.
 
 use std::future::Future;
 use std::process::ExitCode;
@@ -10,31 +10,32 @@ use thread_priority::{ThreadPriority, ThreadPriorityValue, set_current_thread_pr
 use tokio::runtime::{Builder, Runtime};
 
 const THREADS_END_IN: Duration = Duration::from_secs(1);
-/// Threads for statements beside two for each processor. A statement may keep as many of them as it has partitions, for as long as it computes
-/// without a pause; with so many, some are left for the others.
+/// The threads that run statements, in addition to two for each processor. A statement can occupy one thread for each of its partitions
+/// while it computes without yielding; the spare threads serve other statements.
 const SPARE_THREADS: usize = 16;
-/// Their priority, from 0 to 99: a nice value of 8 on Linux. A lookup by key wakes a thread that serves several times, and at equal
-/// priorities that thread waits each time until every busy one has had its slice.
+/// The priority of the threads that run statements, from 0 to 99: a nice value of 8 on Linux. A lookup by key wakes a serving thread
+/// several times, and at equal priority that thread would wait each time for the time slices of all busy threads.
 const WORKING_PRIORITY: u8 = 27;
 
-/// A runtime of its own for one side of a process, so that busy queries never hold up the log's heartbeats.
+/// Builds a multi-threaded Tokio runtime. Storage and compute have separate runtimes, so that busy queries never delay Raft's heartbeats.
 pub(crate) fn runtime(name: &'static str) -> anyhow::Result<Runtime> {
     runtime_with(name, |builder| builder)
 }
 
-/// The same where the process has two sides: storage waits more than it works, and fewer threads wake each other less.
+/// Builds a Tokio runtime with one thread for every two processors, for storage nodes that share a process with compute nodes. Storage
+/// mostly waits, and fewer threads wake each other less.
 pub(crate) fn half_runtime(name: &'static str) -> anyhow::Result<Runtime> {
     runtime_with(name, |builder| builder.worker_threads(processors().div_ceil(2)))
 }
 
-/// The threads of compute nodes: see [`threads`].
+/// The two Tokio runtimes of compute nodes: one serves connections, the other runs statements. See [`threads`].
 pub(crate) struct ComputeThreads {
     serving: Runtime,
     working: Runtime,
 }
 
 impl ComputeThreads {
-    /// Once a process.
+    /// Starts the runtimes for connections and for statements. Call it once in a process.
     pub(crate) fn start() -> anyhow::Result<ComputeThreads> {
         let serving = runtime_with("compute", |builder| builder.worker_threads(processors().max(2)))?;
         let working =
@@ -43,10 +44,10 @@ impl ComputeThreads {
         Ok(ComputeThreads { serving, working })
     }
 
-    /// Runs a node to its end, and ends the threads.
+    /// Runs a node's future to completion, then shuts both runtimes down.
     pub(crate) fn run<T>(self, node: impl Future<Output = T>) -> T {
         let result = self.serving.block_on(node);
-        // No connection is left to wait for work. What goes on by itself, such as a read of a page, has its timers with the threads that serve.
+        // No connection waits for a statement any more. Background work, such as a read of a page, has its timers on the serving runtime.
         end(self.working);
         end(self.serving);
         result
@@ -60,8 +61,9 @@ fn lower_priority() {
     }
 }
 
-/// A function that waits, for an advisory lock or for another function, keeps a thread. At this limit such waits would stop the runtime, and
-/// with it the holder of the lock, so the limit is far above the number of connections. Threads are started only when they are needed.
+/// The most blocking threads of a runtime. A function that waits for an advisory lock or for another function occupies a thread. At the
+/// limit such waits would stall the runtime, including the lock's holder, so the limit is far above the number of connections. Threads
+/// start only when needed.
 const WAITING_THREADS_MAX: usize = 1 << 16;
 
 pub(crate) fn processors() -> usize {
@@ -70,32 +72,32 @@ pub(crate) fn processors() -> usize {
 
 fn runtime_with(name: &'static str, change: impl Fn(&mut Builder) -> &mut Builder) -> anyhow::Result<Runtime> {
     let mut builder = Builder::new_multi_thread();
-    // Only what is used is memory.
+    // A large stack costs memory only as far as it is used.
     change(builder.enable_all().thread_name(name).thread_stack_size(quire_sql::STACK_BYTES).max_blocking_threads(WAITING_THREADS_MAX))
         .build()
         .with_context(|| format!("cannot start the {name} threads"))
 }
 
-/// Ends a runtime whose work is done. A query in the middle of a computation does not hold the process up for longer than [`THREADS_END_IN`].
+/// Shuts a runtime down and waits for its threads, at most for [`THREADS_END_IN`] if a query is still computing.
 ///
-/// Threads are waited for: glibc's `pthread_detach` reads a thread's memory after it has let the thread go, and a thread that ends just then
-/// takes that memory with it.
+/// The wait matters: glibc's `pthread_detach` reads a thread's memory after it has released the thread, and a thread that ends at that
+/// moment frees the memory.
 pub(crate) fn end(runtime: Runtime) {
     runtime.shutdown_timeout(THREADS_END_IN);
 }
 
-/// Runs a command that ends by itself.
+/// Starts logging and a runtime, and runs a command that ends by itself, such as `quire load`.
 pub(crate) fn short(work: impl Future<Output = anyhow::Result<ExitCode>>) -> anyhow::Result<ExitCode> {
     telemetry::init_logging();
     runtime("quire")?.block_on(work)
 }
 
-/// What a process has been told.
+/// The stop signals that the process has received.
 #[derive(Clone)]
 pub(crate) struct Signals {
-    /// To stop.
+    /// Triggered by SIGINT or SIGTERM.
     pub(crate) stop: Shutdown,
-    /// By Ctrl-C, where a person waits.
+    /// Triggered only by SIGINT (Ctrl-C), after which a node drains for a shorter time.
     pub(crate) interrupt: Shutdown,
 }
 

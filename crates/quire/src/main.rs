@@ -1,12 +1,14 @@
 //! `quire`: one program for every role.
 //!
-//! Top down: `cli` says what can be asked for, `config` fills in what the command line leaves out, then one module a command:
-//! `storage`, `compute` and `proxy` run one node each, `dev` several of both in one process, `demo` TPC-H on them, `admin` asks a running service, `members` changes who it is, `restore` needs only the
-//! object store, `generate` prints completions and pages of the manual from the program's own definitions. A node's life (start, signals,
-//! clean stop) is in `life`, its HTTP port in `http`, `console` and `iceberg_catalog`, how it keeps memory in `allocator`, how many files it may have open in `open_files`.
-//! Everything that makes it a database is in the other crates.
+//! `cli` defines the command line, and `config` adds the environment and the configuration file. Each command has a module: `storage`,
+//! `compute` and `proxy` run one node each, `dev` runs several in one process, and `demo` runs TPC-H on such a cluster. `admin` and
+//! `members` inspect and change a running storage group, `certs` creates certificates, `restore` needs only the object store, and
+//! `generate` prints completions and pages of the manual.
+//!
+//! Runtimes, signals and shutdown are in `life`; the HTTP port is in `http`, `console` and `iceberg_catalog`. The database itself is in the
+//! other crates.
 #![forbid(unsafe_code)]
-// `quire_kit::say` and `note` do not panic when their reader has gone.
+// Unlike `println!`, `quire_kit::say` and `note` do not panic on a closed pipe.
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
 use std::process::ExitCode;

@@ -1,4 +1,4 @@
-//! `quire admin members`: who belongs to the storage group, and changes of it.
+//! `quire admin members`: shows and changes the members of the storage group.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -15,26 +15,26 @@ use serde::Serialize;
 
 use crate::cli::{ChangeMembers, Format, Members, StorageNodes};
 
-/// Between two questions how far a new node has come.
+/// The interval at which the progress of a change of members is polled.
 const ASK_INTERVAL: Duration = Duration::from_millis(200);
-/// Between two lines that say it.
+/// The interval between two progress messages about new storage nodes.
 const SAY_INTERVAL: Duration = Duration::from_secs(2);
-/// The others elect somebody in less.
+/// The longest wait for a new leader after a change of members. An election takes less.
 const SUCCESSION_MAX: Duration = Duration::from_secs(5);
-/// A new node that does not answer for so long needs somebody to look after it.
+/// The time after which a change of members fails if a new storage node does not answer.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
-/// A node of the group.
+/// A storage node as `quire admin members` shows it.
 #[derive(Debug, Serialize)]
 struct Member {
     node_id: NodeId,
     address: String,
-    /// "leader", "voter", "learner", or "unknown" while nobody leads.
+    /// The node's role: "leader", "voter", "learner", or "unknown" while the group has no leader.
     role: &'static str,
-    /// Log entries that the leader has and this node has not; only the leader knows.
+    /// The number of log entries that this node lacks. Only the leader reports it.
     behind: Option<u64>,
     reachable: bool,
-    /// Why not.
+    /// The reason why the node is not reachable.
     error: Option<String>,
 }
 
@@ -48,14 +48,14 @@ pub(crate) async fn run(args: Members) -> anyhow::Result<ExitCode> {
     let client = StorageClient::trusting(storage.storage.clone(), storage.node.open()?);
     change(&client, &wish).await?;
     wait_for_leader(&client).await;
-    // It is done, whether or not those can still be asked that were named.
+    // The change has succeeded, even if the nodes in --storage no longer answer.
     if let Err(error) = show(&storage, Format::Table).await {
         quire_kit::note!("quire: {error:#}");
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// A leader that was removed gives the lead away after it has answered.
+/// Waits a few seconds at most until a member of the group is its leader. A leader that was removed hands over only after it has answered.
 async fn wait_for_leader(client: &StorageClient) {
     let end = clock::now() + SUCCESSION_MAX;
     let leads =
@@ -69,7 +69,7 @@ async fn wait_for_leader(client: &StorageClient) {
     }
 }
 
-/// Asks until the members are as wished for, and says what it waits for.
+/// Requests a change of the storage group's members, and polls and prints its progress until it is complete.
 pub(crate) async fn change(client: &StorageClient, wish: &MembersWish) -> anyhow::Result<()> {
     let mut said = None;
     let mut answered = clock::now();
@@ -107,7 +107,7 @@ fn say_progress(new: &CatchingUp) {
     }
 }
 
-/// Fails when nobody leads.
+/// Prints the members of the storage group. The exit code is a failure if the group has no leader.
 async fn show(storage: &StorageNodes, format: Format) -> anyhow::Result<ExitCode> {
     let trust = storage.node.open()?;
     let answers = StorageClient::trusting(storage.storage.clone(), trust.clone()).status().await;
@@ -128,7 +128,7 @@ async fn show(storage: &StorageNodes, format: Format) -> anyhow::Result<ExitCode
     Ok(if leader.is_some() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// The members as one node knows them, each asked at its own address unless it has answered.
+/// Lists the members in one node's status. Members that have not answered yet are asked at their own address whether they are reachable.
 async fn members(knows: &NodeStatus, answered: &[&NodeStatus], trust: Option<Arc<Trust>>) -> Vec<Member> {
     let has_answered = |node: NodeId| answered.iter().any(|status| status.node_id == node);
     let others = knows.members.iter().filter(|member| !has_answered(member.node_id)).map(|member| member.address.clone());

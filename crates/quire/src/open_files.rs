@@ -1,9 +1,9 @@
-//! How many files this process may have open at once.
+//! Raises the limit of open files of this process.
 
 use rlimit::Resource;
 
-/// As many as the system allows. It begins programs with fewer, 1,024 as a rule, for the sake of those that use `select`, and lets the
-/// others raise the limit themselves: caches, tables of the log, sockets and objects are a file each.
+/// Raises the soft limit of open files to the hard limit. The soft limit is usually 1,024, for programs that use `select`, but every cache
+/// file, RocksDB table, socket and object needs a descriptor.
 pub(crate) fn allow_all() {
     let raised = Resource::NOFILE.get().and_then(|(soft, hard)| if soft < hard { Resource::NOFILE.set(hard, hard) } else { Ok(()) });
     if let Err(error) = raised {

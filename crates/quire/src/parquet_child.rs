@@ -1,10 +1,11 @@
-//! The program as the child of a compute node that reads a Parquet file for COPY.
+//! The child process in which a compute node reads a Parquet file for COPY.
 
 use std::process::ExitCode;
 
 use rlimit::Resource;
 
-/// The allocator reserves a GiB at a time, and some writers make pages of 100 MB for each column.
+/// The memory limit of the child process that reads a Parquet file. The allocator reserves a GiB at a time, and some writers make pages of
+/// 100 MB for each column.
 const MEMORY_BYTES_MAX: u64 = 4 << 30;
 
 pub(crate) fn run() -> ExitCode {

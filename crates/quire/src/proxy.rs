@@ -15,10 +15,10 @@ use crate::{allocator, life};
 
 mod kubernetes;
 
-/// Of the proxy's own engine, which reads only system views.
+/// The memory limit of the proxy's own SQL engine, which reads only system views.
 const MEMORY: ByteSize = ByteSize::mib(256);
 
-/// Runs until a signal.
+/// Runs `quire proxy` until SIGINT or SIGTERM.
 pub(crate) fn run(args: Proxy) -> anyhow::Result<ExitCode> {
     telemetry::init_logging();
     allocator::give_back(MEMORY);
@@ -52,7 +52,8 @@ fn scaling(args: &Proxy) -> anyhow::Result<Option<Scaling>> {
     Ok(Some(Scaling { groups, sleep_after, scale: Arc::new(scale) }))
 }
 
-/// Runs the operator's command. Its own process group keeps a Ctrl-C for the proxy from the nodes that it starts.
+/// Runs the operator's wake or sleep command in a shell. The shell has its own process group, so that Ctrl-C on the proxy does not stop the
+/// nodes that the command starts.
 async fn command(command: String, group: String) -> Result<(), String> {
     let mut shell = tokio::process::Command::new("sh");
     shell.args(["-c", &command]).env("QUIRE_GROUP", group).stdin(Stdio::null()).process_group(0);

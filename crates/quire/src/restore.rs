@@ -1,4 +1,4 @@
-//! `quire restore` and what else only the object store is needed for.
+//! The commands that need only the object store: `quire restore`, `quire admin verify` and `quire admin forget`.
 
 use std::process::ExitCode;
 use std::time::{Duration, UNIX_EPOCH};
@@ -10,7 +10,7 @@ use quire_types::{LogTime, Lsn};
 
 use crate::cli::{Forget, Restore, Verify};
 
-/// `quire restore`.
+/// Runs `quire restore`: builds a storage node's data directory from the archive in the object store.
 pub(crate) async fn run(args: Restore) -> anyhow::Result<ExitCode> {
     let target = match (args.to_lsn, args.to_time) {
         (Some(lsn), _) => RestoreTarget::Lsn(Lsn(lsn)),
@@ -55,14 +55,15 @@ pub(crate) async fn run(args: Restore) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Shows how stale an archive is: an old last commit alone may mean an idle database.
+/// Prints the time and LSN of the database's last heartbeat. They show how stale the archive is; an old last commit alone may mean an idle
+/// database.
 fn say_last_seen(log: &str, heartbeat: Option<Heartbeat>) {
     if let Some(Heartbeat { at, lsn, .. }) = heartbeat {
         quire_kit::say!("log {log} was last seen running at {}, with LSN {lsn}", shown(at));
     }
 }
 
-/// `quire admin verify`. Fails when something is wrong.
+/// Runs `quire admin verify`: checks that the object store has all that a restore needs. The exit code is a failure if it finds a problem.
 pub(crate) async fn verify(args: Verify) -> anyhow::Result<ExitCode> {
     let options = VerifyOptions { object_store: args.archive.from, log: args.archive.log_name, reads_pages: args.read_pages };
     let verified = Box::pin(quire_storage::verify(options)).await?;
@@ -79,7 +80,7 @@ pub(crate) async fn verify(args: Verify) -> anyhow::Result<ExitCode> {
     Ok(if problems.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// `quire admin forget`.
+/// Runs `quire admin forget`: marks a database as gone for good, so that other databases in its object store remove its objects.
 pub(crate) async fn forget(args: Forget) -> anyhow::Result<ExitCode> {
     quire_storage::forget(&args.from, &args.log_name).await?;
     quire_kit::say!(

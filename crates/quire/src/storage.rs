@@ -1,4 +1,4 @@
-//! `quire storage`: one storage node, and how `quire dev` runs several.
+//! `quire storage`: runs one storage node and restarts it if its log fails. `quire dev` runs several in the same way.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -14,15 +14,15 @@ use quire_storage::{CompactOptions, KeepOptions, PressureOptions, SealOptions, S
 use crate::cli::{Seal, Storage, Upkeep};
 use crate::{allocator, certs, http, life};
 
-/// Between the end of a node whose log has failed and its next start.
+/// The first delay before a storage node whose log has failed is restarted.
 const RESTART_FIRST: Duration = Duration::from_millis(500);
 const RESTART_MAX: Duration = Duration::from_secs(15);
-/// How the process ends when the group has removed its node: the systemd unit does not start it again.
+/// The exit code of a storage node that was removed from its group. The systemd unit does not restart after this code.
 const REMOVED: u8 = 4;
-/// A storage node keeps no freed memory above this: half of what a small one has.
+/// The process size above which a storage node returns freed memory to the kernel at once: half of a small machine's memory.
 const KEPT_MAX: ByteSize = ByteSize::gib(2);
 
-/// Runs until a signal.
+/// Runs `quire storage` until SIGINT or SIGTERM.
 pub(crate) fn run(args: Storage) -> anyhow::Result<ExitCode> {
     telemetry::init_logging();
     allocator::give_back(KEPT_MAX.max(args.touch_memory));
@@ -51,10 +51,10 @@ async fn serve(args: Storage) -> anyhow::Result<ExitCode> {
     }
 }
 
-/// Whether a node can serve, or why not.
+/// A storage node's readiness check. Its error is the reason why the node cannot serve.
 type Readiness = Box<dyn Fn() -> Result<(), &'static str> + Send>;
 
-/// A node that is started again when its log has failed (a full disk, most likely), until shutdown.
+/// A storage node that is restarted whenever its log fails, most likely on a full disk, until shutdown.
 pub(crate) struct Supervised {
     pub(crate) address: SocketAddr,
     options: StorageOptions,
@@ -64,14 +64,14 @@ pub(crate) struct Supervised {
 }
 
 impl Supervised {
-    /// Starts the node. It listens when this returns.
+    /// Starts the storage node, which listens when this function returns.
     pub(crate) async fn start(options: StorageOptions, shutdown: Shutdown) -> Result<Supervised, StorageError> {
         let node = StorageNode::start(options.clone(), shutdown.clone()).await?;
         let ready: Readiness = Box::new(node.readiness());
         Ok(Supervised { address: node.local_addr(), options, shutdown, node, ready: Arc::new(Mutex::new(ready)) })
     }
 
-    /// Whether the node can serve.
+    /// Returns a readiness check that follows the storage node across restarts.
     pub(crate) fn readiness(&self) -> http::Ready {
         let ready = self.ready.clone();
         http::ready(move || {
@@ -80,14 +80,15 @@ impl Supervised {
         })
     }
 
-    /// Completes when the node has stopped, after the shutdown was triggered, or when it cannot go on.
+    /// Runs the storage node and restarts it after failures of its log. Returns after shutdown, or with an error that a restart would not
+    /// cure.
     pub(crate) async fn run(self) -> Result<(), StorageError> {
         let Supervised { options, shutdown, mut node, ready, .. } = self;
         let mut backoff = Backoff::new(RESTART_FIRST, RESTART_MAX);
         loop {
             if let Err(error) = node.stopped().await {
                 if let StorageError::Removed(_) = error {
-                    // In a process with others, they are the group now.
+                    // In `quire dev` the remaining nodes decide the readiness of the process.
                     *ready.lock().unwrap_or_else(PoisonError::into_inner) = Box::new(|| Ok(()));
                 }
                 return Err(error);

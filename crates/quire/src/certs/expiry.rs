@@ -1,4 +1,4 @@
-//! The expiry of a running node's certificate: a metric, lines in the log, and the node's readiness.
+//! Reports the expiry of a running node's certificate in a metric, in the log and in the node's readiness.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
@@ -9,13 +9,14 @@ use quire_link::Trust;
 
 use crate::http;
 
-/// The same interval as for the files of the Postgres port.
+/// The interval between two checks of the node's certificate. The access files of the Postgres port are reread as often.
 const CHECK_EVERY: Duration = Duration::from_secs(30);
-/// The log warns this long before the expiry, as the alert in deploy/prometheus/rules.yaml does.
+/// How long before the certificate's expiry the log begins to warn. The alert in deploy/prometheus/rules.yaml uses the same time.
 const WARN_BEFORE: Duration = Duration::from_secs(30 * 24 * 3600);
 const LOG_EVERY: Duration = Duration::from_secs(3600);
 
-/// Watches the certificate until shutdown. With an expired certificate a node is not ready: its open connections work, but it cannot replace one.
+/// Checks the node's certificate periodically until shutdown, and returns a readiness check that fails after its expiry. Open connections
+/// still work then, but new ones fail.
 pub(crate) fn watch(trust: Arc<Trust>, shutdown: Shutdown) -> http::Ready {
     let expiry = Arc::new(Expiry { trust, logged: Mutex::default() });
     let periodic = expiry.clone();
@@ -48,12 +49,12 @@ enum State {
 
 struct Expiry {
     trust: Arc<Trust>,
-    /// The state that was last logged, and when.
+    /// The certificate's state that was last logged, and when.
     logged: Mutex<Option<(State, Instant)>>,
 }
 
 impl Expiry {
-    /// Reads the certificate again, sets the metric, and logs what is due.
+    /// Reloads the certificate, sets the expiry metric, and logs a warning or an error if one is due.
     async fn check(&self) -> State {
         let expires = self.trust.expires().await;
         metrics::gauge!("quire_node_certificate_expires_seconds").set(expires.as_secs_f64());

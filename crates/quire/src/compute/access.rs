@@ -1,4 +1,4 @@
-//! Who is let in to the Postgres port, as the settings say.
+//! Sets up TLS and authentication of the Postgres port from the flags.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use quire_types::FIRST_ROLE;
 
 use crate::cli::{AccessFiles, Switch};
 
-/// Reads the files that the settings name, and follows them until shutdown.
+/// Loads the TLS, password and HBA files that the flags name, and keeps reloading them until shutdown.
 pub(crate) fn open(files: &AccessFiles, shutdown: &Shutdown) -> anyhow::Result<Arc<Access>> {
     let access = Arc::new(Access::open(AccessOptions {
         certificate: files.tls_cert.clone(),
@@ -24,12 +24,12 @@ pub(crate) fn open(files: &AccessFiles, shutdown: &Shutdown) -> anyhow::Result<A
     Ok(access)
 }
 
-/// Whether whoever reaches the port may do everything: no file says otherwise, and the first role has no password.
+/// Whether any client can log in as the superuser: no access file restricts logins, and the first role has no password.
 pub(crate) async fn is_open(access: &Access, engine: &Engine) -> bool {
     access.is_open() && !engine.login(FIRST_ROLE.1).await.is_ok_and(|login| login.is_guarded())
 }
 
-/// Warns of an address that others may reach, if whoever reaches it may do everything.
+/// Logs a warning if the Postgres port listens beyond loopback and the superuser needs no password.
 pub(crate) async fn warn_if_open(access: Arc<Access>, engine: Arc<Engine>, address: SocketAddr) {
     if !address.ip().to_canonical().is_loopback() && is_open(&access, &engine).await {
         tracing::warn!(%address, page = "docs/operating/passwords.md", "whoever reaches this address may do everything: no password is asked for");

@@ -1,6 +1,6 @@
 //! The pages of the console, compiled into the program.
 
-/// Each file's name under `/console/`, and its text.
+/// The name below `/console/` and the content of each static file of the console.
 pub(super) const FILES: &[(&str, &str)] = &[
     ("index.html", include_str!("files/index.html")),
     ("style.css", include_str!("files/style.css")),

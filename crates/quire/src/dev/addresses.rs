@@ -13,18 +13,18 @@ const HTTP_PORT: u16 = 8080;
 pub(super) const STORAGE_PORT: u16 = 7101;
 /// The distance between the storage ports of two clusters. It leaves room for nodes that join later.
 const STORAGE_STEP: usize = 10;
-/// Positions that are tried for each kind of port. A machine has no memory for more clusters.
+/// The number of first ports that `quire dev` tries for each kind of listener. A machine has no memory for more clusters.
 const CANDIDATES_MAX: usize = 100;
 
 /// A request for consecutive ports.
 #[derive(Clone, Copy)]
 pub(super) struct PortRequest {
-    /// The first address, if it cannot be chosen freely.
+    /// The address of the first port, if a flag or the data directory dictates it.
     pub(super) fixed: Option<SocketAddr>,
     pub(super) count: u16,
 }
 
-/// The first address of each kind. Further nodes take the ports that follow.
+/// The first Postgres, HTTP and storage address of `quire dev`. Further nodes take the ports that follow.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Addresses {
     pub(super) postgres: SocketAddr,

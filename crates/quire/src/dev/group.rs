@@ -1,6 +1,7 @@
-//! Which storage nodes `quire dev` starts: those that the data directory has, and new ones where more are asked for.
+//! Decides which storage nodes `quire dev` starts: those of the data directory, and new ones if more are requested.
 //!
-//! Numbers are not given twice, so a group that has shrunk and grown again has others than 1, 2 and 3. A node's directory and port go by its number.
+//! Node numbers are never reused, so a group that has shrunk and grown again has other numbers than 1, 2 and 3. A node's number determines
+//! its directory and its port.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -15,16 +16,16 @@ use quire_types::NodeId;
 
 use crate::{members, ports};
 
-/// For a single node of an earlier version, which first has to raise the log's level.
+/// The longest wait for a single node of an earlier version to raise the log's level, which it must do before other nodes can join.
 const RAISE_MAX: Duration = Duration::from_secs(30);
 const ASK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A node's directory.
+/// Returns the name of a storage node's directory within the data directory.
 pub(super) fn directory(node: NodeId) -> String {
     format!("storage-{node}")
 }
 
-/// The node was removed: its directory makes room, and can be deleted.
+/// Renames the directory of a storage node that was removed from the group, so that it is not started again and can be deleted.
 pub(super) fn set_aside(data_dir: &Path, node: NodeId) -> std::io::Result<()> {
     std::fs::rename(data_dir.join(directory(node)), data_dir.join(format!("{}.removed", directory(node))))
 }
@@ -47,7 +48,7 @@ impl Group {
 pub(super) fn read(data_dir: &Path, count: usize) -> anyhow::Result<Group> {
     let directories = directories(data_dir)?;
     let first = Group { nodes: (1..=count as u64).map(NodeId).collect(), stored_address: None };
-    // One that is there may have been removed just before the last stop: only a single node needs no look into the logs.
+    // A node with a directory may have been removed just before the last stop, so the logs must be read unless there is a single node.
     if directories.is_empty() || count == 1 && directories.iter().eq(&first.nodes) {
         return Ok(first);
     }
@@ -88,7 +89,7 @@ fn choose(group: &KnownGroup, count: usize) -> anyhow::Result<Vec<NodeId>> {
     Ok(nodes)
 }
 
-/// Has those take part that the group does not have yet: all of them vote when this returns.
+/// Adds the storage nodes that the group lacks, and waits until all of them are voters or the process stops.
 pub(super) async fn join(nodes: &[NodeId], addresses: &[String], stop: &Shutdown) -> anyhow::Result<()> {
     if nodes.len() == 1 {
         return Ok(());

@@ -9,13 +9,13 @@ use quire_pg::Scale;
 use reqwest::{Certificate, Client, RequestBuilder, StatusCode};
 use serde_json::{Value, json};
 
-/// Where Kubernetes mounts a pod's credentials.
+/// The directory where Kubernetes mounts the credentials of a pod's service account.
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct Deployments {
     client: Client,
-    /// Of the namespace's deployments.
+    /// The URL of the namespace's Deployments in the Kubernetes API.
     url: String,
     by_group: HashMap<String, String>,
 }
@@ -38,7 +38,8 @@ impl Deployments {
         Ok(Deployments { client: client.build()?, url, by_group })
     }
 
-    /// A wake leaves a Deployment alone that has replicas: an autoscaler or another proxy has been first.
+    /// Scales a group's Deployment to one replica or to zero. Waking does not change a Deployment that has replicas: an autoscaler or
+    /// another proxy was first.
     pub(super) async fn scale(self: Arc<Self>, group: String, to: Scale) -> anyhow::Result<()> {
         let url = format!("{}/{}/scale", self.url, self.by_group.get(&group).context("the group has no deployment")?);
         if to == Scale::Wake && send(self.client.get(&url)).await?["spec"]["replicas"].as_u64().is_some_and(|replicas| replicas > 0) {
@@ -50,7 +51,7 @@ impl Deployments {
 }
 
 async fn send(request: RequestBuilder) -> anyhow::Result<Value> {
-    // The token is replaced while the pod runs.
+    // The token is read for each request, since Kubernetes rotates it.
     let answer = request.bearer_auth(account_file("token")?).send().await?;
     let (status, body) = (answer.status(), answer.text().await?);
     ensure!(status == StatusCode::OK, "Kubernetes answers {status}: {body}");
