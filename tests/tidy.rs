@@ -18,20 +18,17 @@ const FLOORS: &[(&str, u8, &[&str])] = &[
     ("quire-segment", 1, &[]),
     ("quire-objects", 1, &["quire-kit"]),
     ("quire-cache", 1, &["quire-kit"]),
-    ("quire-plpgsql", 3, &["quire-error", "quire-values"]),
     ("quire-bench", 1, &["quire-kit"]),
     ("quire-import", 1, &["quire-kit"]),
-    ("quire-iceberg", 2, &["quire-segment"]),
     ("quire-vector", 1, &[]),
+    ("quire-error", 1, &["quire-kit"]),
+    ("quire-walk", 1, &[]),
+    ("quire-test-sql", 1, &[]),
+    ("quire-iceberg", 2, &["quire-segment"]),
     ("quire-scan", 2, &["quire-kit", "quire-segment", "quire-vector"]),
     ("quire-operators", 2, &["quire-kit", "quire-segment", "quire-vector", "quire-walk", "quire-test-sql"]),
     ("quire-optimizer", 2, &["quire-test-sql", "quire-walk"]),
-    ("quire-error", 1, &["quire-kit"]),
-    ("quire-binder", 2, &["quire-error", "quire-kit"]),
     ("quire-values", 2, &["quire-error", "quire-kit"]),
-    ("quire-functions", 3, &["quire-error", "quire-kit", "quire-values"]),
-    ("quire-walk", 1, &[]),
-    ("quire-test-sql", 1, &[]),
     ("quire-client", 2, &["quire-kit", "quire-link", "quire-proto"]),
     (
         "quire-storage",
@@ -48,9 +45,13 @@ const FLOORS: &[(&str, u8, &[&str])] = &[
             "quire-iceberg",
         ],
     ),
+    ("quire-plpgsql", 3, &["quire-error", "quire-values"]),
+    ("quire-functions", 3, &["quire-error", "quire-kit", "quire-values"]),
+    ("quire-syntax", 3, &["quire-error", "quire-kit", "quire-values"]),
+    ("quire-binder", 4, &["quire-error", "quire-kit", "quire-syntax"]),
     (
         "quire-distributed",
-        3,
+        4,
         &[
             "quire-error",
             "quire-kit",
@@ -63,8 +64,28 @@ const FLOORS: &[(&str, u8, &[&str])] = &[
         ],
     ),
     (
+        "quire-table",
+        5,
+        &[
+            "quire-error",
+            "quire-kit",
+            "quire-values",
+            "quire-functions",
+            "quire-binder",
+            "quire-walk",
+            "quire-client",
+            "quire-cache",
+            "quire-segment",
+            "quire-scan",
+            "quire-operators",
+            "quire-optimizer",
+            "quire-distributed",
+        ],
+    ),
+    ("quire-copy", 6, &["quire-error", "quire-kit", "quire-values", "quire-functions", "quire-table"]),
+    (
         "quire-sql",
-        4,
+        7,
         &[
             "quire-binder",
             "quire-error",
@@ -81,12 +102,15 @@ const FLOORS: &[(&str, u8, &[&str])] = &[
             "quire-client",
             "quire-cache",
             "quire-segment",
+            "quire-syntax",
+            "quire-copy",
+            "quire-table",
         ],
     ),
-    ("quire-pg", 5, &["quire-error", "quire-kit", "quire-link", "quire-client", "quire-sql"]),
+    ("quire-pg", 8, &["quire-error", "quire-kit", "quire-link", "quire-client", "quire-sql", "quire-values"]),
     (
         "quire",
-        6,
+        9,
         &[
             "quire-kit",
             "quire-link",
@@ -101,7 +125,7 @@ const FLOORS: &[(&str, u8, &[&str])] = &[
             "quire-pg",
         ],
     ),
-    ("quire-tests", 7, &["quire-kit"]),
+    ("quire-tests", 10, &["quire-kit"]),
 ];
 
 /// (crate, what it never reaches, be it through others): only the wire joins the halves.
@@ -120,7 +144,7 @@ const NAMED_ONLY_IN: &[(&str, &[&str])] = &[
         "datafusion",
         &["quire-test-sql", "quire-sql", "quire-walk", "quire-functions", "quire-optimizer", "quire-operators", "quire-distributed"],
     ),
-    ("sqlparser", &["quire-test-sql", "quire-error", "quire-walk", "quire-binder", "quire-sql"]),
+    ("sqlparser", &["quire-test-sql", "quire-syntax", "quire-binder", "quire-sql"]),
     ("openraft", &["quire-storage"]),
     ("rocksdb", &["quire-storage"]),
     ("object_store", &["quire-objects", "quire-import"]),
@@ -166,37 +190,19 @@ const PRIVATE_PATHS_ALLOWED: &[&str] = &["deploy/Dockerfile"];
 const FOLDERS: &[(&str, &[&str])] = &[
     ("base", &[]),
     ("postgres", &["base"]),
-    ("syntax", &["postgres", "base"]),
-    ("names", &["syntax", "postgres", "base"]),
+    ("names", &["postgres", "base"]),
     ("execution", &["base"]),
     ("table", &["execution", "base"]),
-    ("transaction", &["table", "execution", "names", "syntax", "postgres", "base"]),
-    ("lower", &["transaction", "table", "execution", "names", "syntax", "postgres", "base"]),
-    ("planner", &["lower", "transaction", "table", "execution", "names", "syntax", "postgres", "base"]),
-    ("program", &["planner", "lower", "transaction", "table", "execution", "names", "syntax", "postgres", "base"]),
-    ("pg_catalog", &["planner", "lower", "transaction", "table", "execution", "names", "syntax", "postgres", "base"]),
-    ("dml", &["pg_catalog", "program", "planner", "lower", "transaction", "table", "execution", "names", "syntax", "postgres", "base"]),
-    (
-        "ddl",
-        &["dml", "pg_catalog", "program", "planner", "lower", "transaction", "table", "execution", "names", "syntax", "postgres", "base"],
-    ),
+    ("transaction", &["table", "execution", "names", "postgres", "base"]),
+    ("lower", &["transaction", "table", "execution", "names", "postgres", "base"]),
+    ("planner", &["lower", "transaction", "table", "execution", "names", "postgres", "base"]),
+    ("program", &["planner", "lower", "transaction", "table", "execution", "names", "postgres", "base"]),
+    ("pg_catalog", &["planner", "lower", "transaction", "table", "execution", "names", "postgres", "base"]),
+    ("dml", &["pg_catalog", "program", "planner", "lower", "transaction", "table", "execution", "names", "postgres", "base"]),
+    ("ddl", &["dml", "pg_catalog", "program", "planner", "lower", "transaction", "table", "execution", "names", "postgres", "base"]),
     (
         "session",
-        &[
-            "ddl",
-            "dml",
-            "pg_catalog",
-            "program",
-            "planner",
-            "lower",
-            "transaction",
-            "table",
-            "execution",
-            "names",
-            "syntax",
-            "postgres",
-            "base",
-        ],
+        &["ddl", "dml", "pg_catalog", "program", "planner", "lower", "transaction", "table", "execution", "names", "postgres", "base"],
     ),
 ];
 
@@ -627,7 +633,7 @@ fn what_is_simulated_leaves_nothing_to_the_machine() -> Result<()> {
 #[test]
 fn the_check_of_clauses_names_every_field_and_variant() -> Result<()> {
     let mut breaches = Vec::new();
-    let checks: Vec<_> = files()?.into_iter().filter(|(path, _)| path.starts_with("crates/quire-sql/src/syntax/clauses/")).collect();
+    let checks: Vec<_> = files()?.into_iter().filter(|(path, _)| path.starts_with("crates/quire-syntax/src/clauses/")).collect();
     ensure!(!checks.is_empty(), "the check of clauses has moved");
     for (path, text) in &checks {
         for (number, line) in code(text) {
