@@ -1,13 +1,13 @@
-//! What PostgreSQL calls the conditions that EXCEPTION and RAISE name, with their SQLSTATEs.
+//! The condition names that EXCEPTION and RAISE accept, with their SQLSTATEs.
 
 use crate::error::Sqlstate;
 
-/// The SQLSTATEs that a condition's name means; none if there is no such condition.
+/// Returns the SQLSTATEs of a named exception condition. The list is empty for an unknown name.
 pub(crate) fn codes(name: &str) -> Vec<Sqlstate> {
     CONDITIONS.iter().filter(|(known, _)| *known == name).map(|(_, code)| Sqlstate::of(code)).collect()
 }
 
-/// A few names have two codes.
+/// PostgreSQL's exception conditions as (name, SQLSTATE). A few names occur twice, with different codes.
 #[rustfmt::skip]
 const CONDITIONS: &[(&str, &str)] = &[
     ("sql_statement_not_yet_complete", "03000"),

@@ -1,4 +1,4 @@
-//! What the interpreter asks of the session that it runs in.
+//! The interface through which the interpreter uses the session that runs it.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -14,188 +14,190 @@ use crate::query::Query;
 use crate::tree::Conflict;
 use crate::value::{CollationSource, Value};
 
-/// How far a message reaches.
+/// The level of a RAISE statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Severity {
-    /// DEBUG1.
+    /// `RAISE DEBUG`, which has the level DEBUG1.
     Debug,
-    /// For the server's log.
+    /// `RAISE LOG`, a message for the server's log.
     Log,
-    /// INFO: always for the client.
+    /// `RAISE INFO`, a message that is always sent to the client.
     Info,
-    /// NOTICE.
+    /// `RAISE NOTICE`.
     Notice,
-    /// WARNING.
+    /// `RAISE WARNING`.
     Warning,
-    /// It ends the function.
+    /// `RAISE EXCEPTION`, an error that aborts the function.
     Exception,
 }
 
-/// A message for the client that is no error.
+/// A message for the client that is not an error.
 #[derive(Clone, Debug)]
 pub struct Notice {
-    /// How far it reaches.
+    /// The message's level, such as NOTICE or WARNING.
     pub severity: Severity,
-    /// What it says. The code is `00000` if none was given.
+    /// The notice's message and other fields. The SQLSTATE is `00000` if RAISE gave none.
     pub error: Error,
 }
 
 impl Notice {
-    /// The code of messages that have none.
+    /// Returns `00000`, the SQLSTATE of a notice that was raised without a code.
     pub fn no_code() -> Sqlstate {
         Sqlstate::of(sqlstate::SUCCESSFUL_COMPLETION)
     }
 }
 
-/// The columns of a result.
+/// The columns of a query result.
 pub type Columns = Arc<[Column]>;
 
-/// One column of a result.
+/// One column of a query result.
 #[derive(Debug)]
 pub struct Column {
-    /// Its name.
     pub name: Arc<str>,
-    /// Its type.
     pub ty: SqlType,
-    /// Its collation, unless that is the database's.
+    /// The column's collation. `None` means the database's default.
     pub collation: Option<Collation>,
 }
 
-/// The first row of a statement, and what the statement did.
+/// The result of an SQL statement: its columns, first row and row count.
 #[derive(Clone, Debug, Default)]
 pub struct Outcome {
-    /// `None` for a statement that gives no rows.
+    /// The result columns. `None` for a statement that returns no rows.
     pub columns: Option<Columns>,
-    /// The first row, if rows were asked for.
+    /// The first result row, if the caller asked for rows.
     pub row: Option<Vec<Value>>,
-    /// Rows that it gave or changed.
+    /// The number of rows that the statement returned or changed.
     pub count: u64,
-    /// A SELECT, or what is one to a user.
+    /// Whether the statement is a SELECT, or looks like one to the user.
     pub is_select: bool,
 }
 
-/// What the host makes of an expression without awaiting anything.
+/// The result of the host's attempt to evaluate an expression synchronously.
 pub enum Computed {
     /// The expression's value.
     Value(Value),
-    /// The value is the list that the interpreter has named, with this element appended.
+    /// The expression appends this element to the array variable that the interpreter named. The interpreter does the append in place.
     Appended(Value),
-    /// Nothing has been computed.
+    /// The expression was not evaluated, because it must run as a query.
     NeedsQuery,
 }
 
-/// A name in SQL that a variable has. The host decides whether the name means the variable where it stands.
+/// A name in embedded SQL that matches a variable. The host decides whether the name refers to the variable at that position.
 pub struct Mention {
     /// The parts of the dotted name.
     pub name: Vec<String>,
-    /// See [`crate::Scalar::declared`].
+    /// The OID and type modifier of the variable's declared type, if its `SqlType` does not determine them. See
+    /// [`crate::Scalar::declared`].
     pub declared: Option<(u32, i32)>,
-    /// Where the variable, or the field, gets its collation from.
+    /// The source of the collation of the variable or field.
     pub collation: CollationSource,
 }
 
-/// Where FETCH and MOVE go.
+/// The direction and distance of a FETCH or MOVE.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
-    /// So many rows on.
+    /// Moves the cursor forward by this many rows.
     Forward(i64),
-    /// So many back.
+    /// Moves the cursor backward by this many rows.
     Backward(i64),
-    /// To the row of that number.
+    /// Moves the cursor to the row with this number.
     Absolute(i64),
-    /// So many on, without those in between.
+    /// Moves the cursor by this offset, without returning the rows in between.
     Relative(i64),
-    /// All that follow.
+    /// Moves the cursor over all remaining rows.
     ForwardAll,
-    /// All before.
+    /// Moves the cursor backward over all earlier rows.
     BackwardAll,
 }
 
-/// A part of a value that is assigned to.
+/// One evaluated subscript or field name in the target of an assignment.
 #[derive(Clone, Debug)]
 pub enum Part {
-    /// `[i]`
+    /// An array subscript: `[i]`.
     Index(Value),
-    /// `[i:j]`
+    /// An array slice with optional bounds: `[i:j]`.
     Slice(Option<Value>, Option<Value>),
-    /// `.a`
+    /// A field of a composite value: `.a`.
     Field(Arc<str>),
 }
 
-/// Rows that come a few at a time.
+/// A stream of result rows, read in batches.
 pub trait RowSource: Send {
-    /// The columns.
+    /// Returns the columns of the result.
     fn columns(&self) -> Columns;
-    /// Some rows; none at the end.
+    /// Returns the next batch of rows. An empty batch ends the result.
     fn next(&mut self) -> BoxFuture<'_, Result<Vec<Vec<Value>>, Error>>;
 }
 
-/// The session that a function runs in.
+/// The session that runs a PL/pgSQL function, and executes the function's SQL.
 pub trait Host: Send {
-    /// Parses SQL. Each run gets one value for each of the `mentions`.
+    /// Parses embedded SQL for later execution. Each execution gets one value for each of the `mentions`.
     fn prepare(&mut self, sql: &str, kind: Sql, mentions: Vec<Mention>, conflict: Conflict) -> Result<Box<dyn Any + Send + Sync>, Error>;
 
-    /// Computes an expression if that needs no query. `list` is the place of an argument to which the interpreter can append.
+    /// Evaluates an expression synchronously, unless it needs a query. `list` is the index of an array argument to which the interpreter
+    /// can append in place.
     fn compute(&mut self, query: &Query<'_>, list: Option<usize>) -> Result<Computed, Error>;
 
-    /// Runs SQL. A query ends after `rows_max` rows; with 0 it runs to its end, and its rows are only counted.
+    /// Executes SQL. A query stops after `rows_max` rows. With `rows_max` 0 it runs to completion, and its rows are only counted.
     fn run<'a>(&'a mut self, query: Query<'a>, rows_max: usize) -> BoxFuture<'a, Result<Outcome, Error>>;
 
-    /// Begins a query whose rows are wanted a few at a time. It sees the data as it is now.
+    /// Starts a query whose rows are read in batches. The query sees the data as of this call.
     fn rows<'a>(&'a mut self, query: Query<'a>) -> BoxFuture<'a, Result<Box<dyn RowSource>, Error>>;
 
-    /// The value as that type has it, as an assignment does it: 22001, 22003, 42804 and so on if it cannot.
-    /// `declared` is that of a [`crate::Scalar`].
+    /// Applies an assignment cast to a value. Fails with 22001, 22003, 42804 or the like if the value does not fit. `declared` is
+    /// [`crate::Scalar::declared`] of the target.
     fn cast(&mut self, value: Value, to: SqlType, declared: Option<(u32, i32)>) -> Result<Value, Error>;
 
-    /// A composite value or a record as a row with fields.
+    /// Splits a stored composite value or record into a row with named fields.
     fn expand(&mut self, row: &RowValue, ty: TypeId) -> Result<Value, Error>;
 
-    /// What a value looks like as text. `None` for NULL.
+    /// Formats a value as text. Returns `None` for NULL.
     fn text(&mut self, value: &Value) -> Result<Option<String>, Error>;
 
-    /// For each OUT and INOUT argument of the procedure that a CALL means: which of the CALL's references is given there, if one is.
+    /// Returns, for each OUT and INOUT parameter of the procedure in a CALL, the index of the variable reference that is passed for it, if
+    /// any.
     fn results_of(&mut self, call: Query<'_>) -> Result<Vec<Option<usize>>, Error>;
 
-    /// The items of an array, or with `slice` the arrays of so many dimensions that it is made of. 42804 for what is none, 2202E.
+    /// Returns the elements of an array for FOREACH, or its subarrays of `slice` dimensions. Fails with 42804 if the value is not an array,
+    /// and with 2202E for an invalid `slice`.
     fn items(&mut self, array: &Value, slice: usize) -> Result<Vec<Value>, Error>;
 
-    /// The value with one of its parts replaced.
+    /// Returns `whole` with the element, slice or field at the path `parts` replaced by `with`.
     fn replace(&mut self, whole: Value, parts: &[Part], with: Value) -> Result<Value, Error>;
 
-    /// Opens a cursor; without a name it gets one. Its name.
+    /// Opens a cursor and returns its name. A name is generated if none is given.
     fn open<'a>(&'a mut self, name: Option<&'a str>, query: Query<'a>, scroll: Option<bool>) -> BoxFuture<'a, Result<String, Error>>;
 
-    /// Rows of a cursor (34000 if there is none), or with `is_move` only their number.
+    /// Fetches rows from a cursor, or only counts them if `is_move` is set. Fails with 34000 if the cursor does not exist.
     fn fetch<'a>(&'a mut self, cursor: &'a str, direction: Direction, is_move: bool) -> BoxFuture<'a, Result<Outcome, Error>>;
 
-    /// All that is left of a cursor, a few rows at a time.
+    /// Returns a stream of the remaining rows of a cursor.
     fn cursor_rows(&mut self, cursor: &str) -> Result<Box<dyn RowSource>, Error>;
 
-    /// Closes a cursor. 34000.
+    /// Closes a cursor. Fails with 34000 if the cursor does not exist.
     fn close(&mut self, cursor: &str) -> Result<(), Error>;
 
-    /// Whether a cursor of that name is open.
+    /// Whether a cursor with this name is open.
     fn is_open(&self, cursor: &str) -> bool;
 
-    /// Begins what can be undone by itself.
+    /// Begins a subtransaction for a block with exception handlers.
     fn begin(&mut self) -> BoxFuture<'_, Result<(), Error>>;
 
-    /// Ends it: what was done stays or is undone.
+    /// Ends the innermost subtransaction. Its changes are kept if `keeps` is set, and rolled back otherwise.
     fn end(&mut self, keeps: bool) -> BoxFuture<'_, Result<(), Error>>;
 
-    /// COMMIT or ROLLBACK, and the next transaction. 2D000 where there is none to be ended.
+    /// Commits or rolls back the transaction, and begins the next one. Fails with 2D000 where transaction control is not allowed.
     fn end_transaction(&mut self, commits: bool, chains: bool) -> BoxFuture<'_, Result<(), Error>>;
 
-    /// For the client, who gets it when the statement is over. 53200 if there is no room for it until then.
+    /// Queues a notice, which the client receives when the statement ends. Fails with 53200 if there is no memory for the notice.
     fn notice(&mut self, notice: Notice) -> Result<(), Error>;
 
     /// Whether the setting `plpgsql.check_asserts` is on.
     fn checks_asserts(&self) -> bool;
 
-    /// Bytes that the function's variables and rows hold now. 53200 if there is no room for them.
+    /// Reports how many bytes the function's variables and result rows now use. Fails with 53200 if that exceeds the memory limit.
     fn holds(&mut self, bytes: usize) -> Result<(), Error>;
 
-    /// Lets others work. A statement that is to stop does not come back from here.
+    /// Yields to other tasks. The future never completes if the statement has been cancelled.
     fn pause(&mut self) -> BoxFuture<'_, ()>;
 }

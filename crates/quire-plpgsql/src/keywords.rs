@@ -1,6 +1,6 @@
-//! Words that are the language's own, whatever variables are called.
+//! The reserved words of PL/pgSQL.
 
-/// Words that cannot be names.
+/// PL/pgSQL's reserved words, which cannot be variable names. The list is sorted for binary search.
 const RESERVED: [&str; 24] = [
     "all", "begin", "by", "case", "declare", "else", "end", "execute", "for", "foreach", "from", "if", "in", "into", "loop", "not", "null",
     "or", "strict", "then", "to", "using", "when", "while",

@@ -1,10 +1,10 @@
-//! PL/pgSQL: from a function's text to what it does.
+//! The parser and interpreter of PL/pgSQL.
 //!
-//! [`parse`] reads a body into a tree whose names are settled, and [`run`] runs it. SQL in it is nobody's business here: a [`Host`] — the session —
-//! prepares and runs it, with the variables that it names as parameters. The host computes an expression without a query where
-//! it can, so a loop that counts awaits nothing.
+//! [`parse`] turns a function body into a tree with resolved variable names, and [`run`] executes the tree. This crate does not interpret
+//! embedded SQL. A [`Host`], which is the session, prepares and executes that SQL, with the variables as parameters. The host evaluates an
+//! expression without a query where it can, so a counting loop never awaits.
 //!
-//! The crate knows no planner, no catalog and no clock.
+//! The crate uses no planner, no catalog and no clock.
 #![forbid(unsafe_code)]
 
 mod error;

@@ -1,4 +1,4 @@
-//! A function's text to its tree. SQL within is only found out where it ends; whether it is SQL says who is [`Known`].
+//! Parses a function body into a tree. The parser only finds where embedded SQL ends, and a [`Known`] checks the syntax of that SQL.
 
 mod cursors;
 mod declarations;
@@ -20,35 +20,36 @@ use crate::scope::{Means, Scope, VariableId};
 use crate::tree::{Block, Case, Condition, Conflict, Function, Handler, Handlers, Signature, Statement, Step, Variable};
 use crate::value::{CollationSource, Scalar, Type};
 
-/// Blocks and statements within each other: each takes some of the stack when it runs.
+/// The maximum nesting depth of blocks and statements. Each level uses stack space at run time.
 const DEPTH_MAX: usize = 100;
 
-/// What a piece of SQL is.
+/// Whether a piece of embedded SQL is an expression or a statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sql {
-    /// What stands for a value.
+    /// An SQL expression, which yields one value.
     Expression,
-    /// A whole statement.
+    /// A complete SQL statement.
     Statement,
 }
 
-/// What the parser asks of the session.
+/// The session's services for the PL/pgSQL parser: type lookup, SQL syntax checks and settings.
 pub trait Known {
-    /// The type of that name: `integer`, `t.a%TYPE`, `t%ROWTYPE`, `record`. 42704, 42P01 and so on if there is none.
+    /// Resolves a type name such as `integer`, `t.a%TYPE`, `t%ROWTYPE` or `record`. Fails with 42704, 42P01 or the like if the type does
+    /// not exist.
     fn type_named(&self, name: &str) -> Result<Type, Error>;
-    /// The collation of a variable that is declared without one.
+    /// Returns the collation for variables that are declared without COLLATE.
     fn call_collation(&self) -> CollationSource {
         CollationSource::Type
     }
-    /// 42601 for what is no SQL, with its place in the text.
+    /// Checks the syntax of embedded SQL. Fails with 42601 and the error's offset in `sql`.
     fn check(&self, sql: &str, kind: Sql) -> Result<(), Error>;
-    /// The settings `plpgsql.variable_conflict` and `plpgsql.print_strict_params`, which the options of a body override.
+    /// Returns the settings `plpgsql.variable_conflict` and `plpgsql.print_strict_params`. Options in a function body override them.
     fn options(&self) -> (Conflict, bool) {
         (Conflict::Error, false)
     }
 }
 
-/// Reads a function's body. Errors say at which byte of it they are.
+/// Parses a PL/pgSQL function body. Errors carry a byte offset into the body.
 pub fn parse(body: &str, signature: &Signature, known: &dyn Known) -> Result<Function, Error> {
     let mut parser = Parser {
         text: body,
@@ -69,7 +70,7 @@ pub fn parse(body: &str, signature: &Signature, known: &dyn Known) -> Result<Fun
         return Err(parser.unexpected());
     }
     if parser.signature.returns == Type::Void || !parser.returned.is_empty() || parser.signature.kind == crate::tree::Kind::SetOf {
-        // Nothing is missing at its end.
+        // Such a function needs no RETURN, so one is appended.
         let line = parser.line(parser.text.len());
         body = Block { label: None, variables: vec![], body: vec![Statement { line, step: Step::Block(body) }], handlers: None };
         body.body.push(Statement { line: 0, step: Step::Return(None) });
@@ -101,7 +102,7 @@ struct Parser<'a> {
     depth: usize,
 }
 
-/// Tokens, one by one.
+/// The parser's methods for reading single tokens.
 impl<'a> Parser<'a> {
     fn token(&self) -> &Token {
         &self.tokens[self.at.min(self.tokens.len() - 1)]
@@ -123,7 +124,7 @@ impl<'a> Parser<'a> {
         self.token().start
     }
 
-    /// The number of the line on which a byte is, from 1.
+    /// Returns the line number, from 1, of a byte offset in the function body.
     fn line(&self, at: usize) -> usize {
         1 + self.text[..at].bytes().filter(|byte| *byte == b'\n').count()
     }
@@ -156,12 +157,12 @@ impl<'a> Parser<'a> {
         if self.sign(sign) { Ok(()) } else { Err(self.unexpected()) }
     }
 
-    /// `:=` or `=`
+    /// Consumes `:=` or `=`, and returns whether one was there.
     fn assigns(&mut self) -> bool {
         self.sign(":=") || self.sign("=")
     }
 
-    /// An error at the next token, as the scanner's errors say it.
+    /// Creates a syntax error "… at or near" the current token.
     fn error(&self, message: &str) -> Error {
         let token = self.token();
         let place = match token.kind {
@@ -175,7 +176,7 @@ impl<'a> Parser<'a> {
         self.error("syntax error")
     }
 
-    /// Any word that can be a name.
+    /// Consumes an identifier: a quoted name or an unreserved word.
     fn name(&mut self) -> Result<String, Error> {
         let name = match &self.token().kind {
             Kind::Word(word) if !is_reserved(word) => word.clone(),
@@ -186,7 +187,7 @@ impl<'a> Parser<'a> {
         Ok(name)
     }
 
-    /// `a.b.c` from here on: the names, and the tokens that they are.
+    /// Looks ahead at a dotted name such as `a.b.c`. Returns its parts and its length in tokens.
     fn names(&self) -> (Vec<&str>, usize) {
         let is_name = match &self.token().kind {
             Kind::Word(word) => !is_reserved(word),
@@ -213,9 +214,9 @@ impl<'a> Parser<'a> {
     }
 }
 
-/// Blocks and their statements.
+/// The parser's methods for blocks and statements.
 impl Parser<'_> {
-    /// `#variable_conflict use_column` and its kind.
+    /// Parses the compiler options at the start of a body: `#variable_conflict` and `#print_strict_params`.
     fn options(&mut self) -> Result<(Conflict, bool), Error> {
         let (mut conflict, mut prints) = self.known.options();
         while self.sign("#") {
@@ -242,7 +243,7 @@ impl Parser<'_> {
         Ok((conflict, prints))
     }
 
-    /// `<<label>>`
+    /// Parses an optional `<<label>>`.
     fn label(&mut self) -> Result<Option<Arc<str>>, Error> {
         if !self.sign("<<") {
             return Ok(None);
@@ -268,7 +269,7 @@ impl Parser<'_> {
         self.block_after(label)
     }
 
-    /// A block whose label has been read.
+    /// Parses a block whose optional label has already been consumed.
     fn block_after(&mut self, label: Option<Arc<str>>) -> Result<Block, Error> {
         self.deeper()?;
         self.scope = self.scope.with(label.as_deref(), Means::Block);
@@ -283,7 +284,7 @@ impl Parser<'_> {
         Ok(Block { label, variables, body, handlers })
     }
 
-    /// The label behind END, if there is one: the same as at the beginning.
+    /// Parses the optional label after END, and checks that it matches the opening label.
     fn end_label(&mut self, label: Option<&str>) -> Result<(), Error> {
         let at = self.start();
         if self.is_end() || self.is_sign(";") {
@@ -339,7 +340,7 @@ impl Parser<'_> {
         }
     }
 
-    /// `'22012'`
+    /// Parses a quoted SQLSTATE such as `'22012'`.
     fn sqlstate(&mut self) -> Result<Sqlstate, Error> {
         let Kind::Text(text) = &self.token().kind else { return Err(self.unexpected()) };
         let code = Sqlstate::parse(text).ok_or_else(|| self.error("invalid SQLSTATE code"))?;
@@ -347,24 +348,23 @@ impl Parser<'_> {
         Ok(code)
     }
 
-    /// Statements up to one of these words, which is left.
+    /// Parses statements up to one of the keywords `ends`, which is not consumed.
     fn statements(&mut self, ends: &[&str]) -> Result<Vec<Statement>, Error> {
         let mut statements = vec![];
-        // EXCEPTION and the like may be variables.
         while !ends.iter().any(|end| self.is_word(end)) {
             if self.is_end() {
                 return Err(self.unexpected());
             }
             let line = self.line(self.start());
             if let Some(step) = self.statement()? {
-                // A loop with a label is where its own word is.
+                // A labelled loop has the line of its keyword, not of its label.
                 statements.push(Statement { line: step.0.unwrap_or(line), step: step.1 });
             }
         }
         Ok(statements)
     }
 
-    /// A statement, with its line if that is not the one on which it begins; `None` for NULL.
+    /// Parses one statement. Also returns its line number if a label precedes it. Returns `None` for the statement NULL.
     fn statement(&mut self) -> Result<Option<(Option<usize>, Step)>, Error> {
         if self.is_sign("<<") {
             let label = self.label()?;
@@ -409,7 +409,6 @@ impl Parser<'_> {
 
     fn inner_block(&mut self, label: Option<Arc<str>>) -> Result<(Option<usize>, Step), Error> {
         let block = self.block_after(label)?;
-        // A block is where its BEGIN is, to whoever reads an error; nobody is told of it but by what is in it.
         self.expect_sign(";")?;
         Ok((None, Step::Block(block)))
     }
@@ -442,7 +441,7 @@ impl Parser<'_> {
             false => {
                 let value = self.expression_until(&["when"], "WHEN")?.0;
                 self.at -= 1;
-                // Its type is that of the value.
+                // The variable takes the type of the value at run time.
                 let name = format!("__Case__Variable_{}__", self.variables.len());
                 let scalar = Scalar { collation: self.known.call_collation(), ..Scalar::of(quire_types::SqlType::Int4) };
                 Some((self.declare(&name, Type::Scalar(scalar), line), name, value))

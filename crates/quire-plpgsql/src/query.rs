@@ -1,4 +1,4 @@
-//! SQL for the host to run, with its arguments. They are read from the variables in place.
+//! SQL for the host to execute, with its arguments. The arguments are read from the variables without copying.
 
 use std::sync::Arc;
 
@@ -10,17 +10,17 @@ use crate::scope::{Reference, VariableId};
 use crate::tree::{Function, Prepared};
 use crate::value::{Datum, RowType, Type, Value};
 
-/// SQL to run.
+/// An SQL statement or expression for the host to execute, with its arguments.
 #[derive(Clone, Copy)]
 pub enum Query<'a> {
-    /// SQL of the function, whose arguments are the variables that it names.
+    /// Prepared SQL from the function body. Its arguments are the variables that it references.
     Prepared(&'a Prepared, Variables<'a>),
-    /// A text with `$1` and so on, and their values.
+    /// Dynamic SQL from EXECUTE, with the values of `$1`, `$2` and so on.
     Text(&'a str, &'a [Value]),
 }
 
 impl<'a> Query<'a> {
-    /// The number of arguments.
+    /// Returns the number of the query's arguments.
     #[inline]
     pub fn argument_count(&self) -> usize {
         match self {
@@ -29,7 +29,7 @@ impl<'a> Query<'a> {
         }
     }
 
-    /// An argument with its type. The error is for SQL that reads a field which its record does not have.
+    /// Returns the type and value of the query argument at an index. Fails if the argument is a field that its record does not have.
     #[inline]
     pub fn argument(&self, place: usize) -> Result<(&'a SqlType, &'a Datum), Box<Error>> {
         match *self {
@@ -39,12 +39,12 @@ impl<'a> Query<'a> {
     }
 }
 
-/// The variables of one call.
+/// A view of the variables of one function call.
 #[derive(Clone, Copy)]
 pub struct Variables<'a> {
     pub(crate) function: &'a Function,
     pub(crate) values: &'a [Value],
-    /// The type of a trigger's NEW and OLD.
+    /// The row type of a trigger's NEW and OLD variables.
     pub(crate) trigger_rows: Option<&'a Arc<RowType>>,
 }
 
@@ -70,7 +70,7 @@ impl<'a> Variables<'a> {
         found.ok_or_else(|| Box::new(Error::new(sqlstate::UNDEFINED_COLUMN, format!("record \"{name}\" has no field \"{field}\""))))
     }
 
-    /// The fields that a variable has even while it is NULL.
+    /// Returns the declared row type of a variable, which gives the variable fields even while it is NULL.
     pub(crate) fn row_type(&self, id: VariableId) -> Option<&'a Arc<RowType>> {
         match &self.function.variables[id.0].ty {
             Type::Row(row) => Some(row),

@@ -1,7 +1,7 @@
-//! Runs a function.
+//! The interpreter.
 //!
-//! Statements that await nothing run one after the other as plain calls ([`Frame::quickly`]); the first that has to await, and what encloses it,
-//! becomes a future. So a loop that counts costs no allocation for each of its steps.
+//! Statements that need no await run as plain calls ([`Frame::quickly`]). Only a statement that must await, and the statements that enclose
+//! it, become futures. So a counting loop does not allocate in each iteration.
 
 mod control;
 mod cursors;
@@ -22,59 +22,59 @@ use crate::host::Host;
 use crate::tree::{Function, Kind, Special, Statement, Step};
 use crate::value::{Datum, RowType, Type, Value};
 
-/// So many statements run before others get their turn: well below a millisecond.
+/// The number of statements that the interpreter runs before it yields to other tasks. They take well under a millisecond.
 const STEPS_AT_ONCE: u32 = 2048;
 
-/// What a function is called with.
+/// The inputs of one call of a PL/pgSQL function.
 #[derive(Clone, Debug, Default)]
 pub struct Call<'a> {
-    /// Those that callers give, in order, each of its declared type.
+    /// The values of the input arguments, in order, each of its declared type.
     pub arguments: Vec<Value>,
-    /// For a trigger.
+    /// The trigger data, if the function is called as a trigger.
     pub trigger: Option<&'a TriggerCall<'a>>,
 }
 
-/// What a trigger's function is told.
+/// The data that a trigger function receives: NEW, OLD and the TG_ variables.
 #[derive(Clone, Debug)]
 pub struct TriggerCall<'a> {
-    /// The new row, where there is one.
+    /// The trigger's NEW row, if the operation has one.
     pub new: Option<Value>,
-    /// The old one.
+    /// The trigger's OLD row, if the operation has one.
     pub old: Option<Value>,
-    /// The type of the table's rows.
+    /// The row type of the trigger's table.
     pub rows: Arc<RowType>,
-    /// TG_NAME
+    /// TG_NAME: the name of the trigger.
     pub name: &'a str,
-    /// TG_WHEN: BEFORE, AFTER, INSTEAD OF
+    /// TG_WHEN: when the trigger fires, which is BEFORE, AFTER or INSTEAD OF.
     pub when: &'a str,
-    /// TG_LEVEL: ROW, STATEMENT
+    /// TG_LEVEL: the trigger's level, ROW or STATEMENT.
     pub level: &'a str,
-    /// TG_OP: INSERT, UPDATE, DELETE, TRUNCATE
+    /// TG_OP: the operation that fired the trigger, which is INSERT, UPDATE, DELETE or TRUNCATE.
     pub operation: &'a str,
-    /// TG_RELID
+    /// TG_RELID: the OID of the trigger's table.
     pub relation: i64,
-    /// TG_TABLE_NAME
+    /// TG_TABLE_NAME: the name of the trigger's table.
     pub table: &'a str,
-    /// TG_TABLE_SCHEMA
+    /// TG_TABLE_SCHEMA: the schema of the trigger's table.
     pub schema: &'a str,
-    /// TG_ARGV, as an array that begins with 0, if [`Function::reads_trigger_arguments`].
+    /// TG_ARGV: the trigger's arguments, as an array with lower bound 0. Needed only if [`Function::reads_trigger_arguments`].
     pub arguments: Value,
-    /// TG_NARGS
+    /// TG_NARGS: the number of the trigger's arguments.
     pub argument_count: i32,
 }
 
-/// What a function gives.
+/// The result of a PL/pgSQL function.
 #[derive(Clone, Debug)]
 pub enum Returned {
-    /// One value; several OUT arguments are a row, and nothing is NULL.
+    /// A single result value. Several OUT arguments form one row, and a void function returns NULL.
     Value(Value),
-    /// Those of a set.
+    /// The rows of a set-returning function.
     Rows(Vec<Value>),
-    /// A trigger's row; `None` for NULL.
+    /// The row that a trigger function returns. `None` stands for NULL.
     Row(Option<Value>),
 }
 
-/// Runs a function.
+/// Executes a parsed PL/pgSQL function.
 pub async fn run(host: &mut dyn Host, function: &Function, call: Call<'_>) -> Result<Returned, Error> {
     let values = function.variables.iter().map(|variable| store::unset(&variable.ty)).collect();
     let mut frame = Frame {
@@ -99,7 +99,7 @@ pub async fn run(host: &mut dyn Host, function: &Function, call: Call<'_>) -> Re
 
 type Pinned<'a, T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send + 'a>>;
 
-/// Where to go on after a statement.
+/// The control flow after a statement: the next statement, EXIT, CONTINUE or RETURN.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Flow {
     Next,
@@ -108,30 +108,30 @@ enum Flow {
     Return,
 }
 
-/// One call under way.
+/// The state of one running function call.
 struct Frame<'f, 'h> {
     host: &'h mut dyn Host,
     function: &'f Function,
-    /// Of all its variables.
+    /// The current values of all variables, indexed by `VariableId`.
     values: Vec<Value>,
-    /// In a trigger: the type of its table's rows.
+    /// The row type of the table, if the function runs as a trigger.
     trigger_rows: Option<&'f Arc<RowType>>,
-    /// The branch at which [`Frame::quickly`] has left an IF. The conditions before it must not be computed again.
+    /// The IF branch at which synchronous execution stopped. The conditions before that branch must not be evaluated again.
     next_branch: usize,
-    /// ROW_COUNT
+    /// ROW_COUNT: the number of rows that the last SQL statement processed.
     row_count: u64,
-    /// What RETURN NEXT and RETURN QUERY gave.
+    /// The result rows collected by RETURN NEXT and RETURN QUERY.
     rows: Vec<Value>,
     result: Option<Value>,
-    /// Those that handlers under way handle, innermost last.
+    /// The errors that running exception handlers have caught, innermost last.
     errors: Vec<Error>,
-    /// Statements since others had their turn.
+    /// The number of statements executed since the interpreter last yielded.
     steps: u32,
-    /// Bytes of variables and rows.
+    /// The bytes of memory that variables and result rows use.
     held: usize,
-    /// What the host knows of that.
+    /// The memory use, in bytes, that was last reported to the host.
     told: usize,
-    /// The error under way says where it was.
+    /// Whether the error being propagated already has this function's CONTEXT line.
     is_located: bool,
 }
 
@@ -161,7 +161,7 @@ impl<'f> Frame<'f, '_> {
     }
 
     fn tell(&mut self, trigger: &TriggerCall<'_>) {
-        // The row that a trigger lacks is NULL, and yet of the table's type.
+        // A missing NEW or OLD is NULL, but still has the table's row type.
         let no_row = || Value::null(SqlType::Composite(trigger.rows.id));
         for (what, id) in &self.function.special {
             self.values[id.0] = match what {
@@ -180,7 +180,7 @@ impl<'f> Frame<'f, '_> {
         }
     }
 
-    /// What the caller gets.
+    /// Builds the function's result after RETURN, cast to the return type.
     fn finished(&mut self) -> Result<Returned, Error> {
         match self.function.kind {
             Kind::SetOf => Ok(Returned::Rows(std::mem::take(&mut self.rows))),
@@ -197,7 +197,7 @@ impl<'f> Frame<'f, '_> {
         }
     }
 
-    /// The values of the OUT arguments: a row, unless there is only one.
+    /// Returns the values of the OUT arguments as a row, or as a plain value if a function has only one.
     fn returned_arguments(&self) -> Value {
         let named = |id: &crate::scope::VariableId| (self.function.variables[id.0].name.clone(), self.values[id.0].clone());
         match self.function.returned.as_slice() {
@@ -206,7 +206,7 @@ impl<'f> Frame<'f, '_> {
         }
     }
 
-    /// An error with the line of this function. `text` says what it was at if it was at no statement.
+    /// Adds this function's name and line to an error's CONTEXT, once. `text` describes what the function was doing.
     fn located(&mut self, error: Error, line: Option<usize>, text: Option<&str>) -> Error {
         if std::mem::replace(&mut self.is_located, true) {
             return error;
@@ -224,7 +224,7 @@ impl<'f> Frame<'f, '_> {
         self.located(error, Some(statement.line), Some(&format!("at {}", statement.step.name())))
     }
 
-    /// Runs statements one after the other.
+    /// Executes a list of statements in order.
     async fn body(&mut self, statements: &'f [Statement]) -> Result<Flow, Error> {
         let mut rest = vec![];
         let flow = self.quickly(statements, &mut rest)?;
@@ -235,7 +235,7 @@ impl<'f> Frame<'f, '_> {
         if rest.is_empty() { Ok(flow) } else { self.slowly(rest).await }
     }
 
-    /// Runs statements that await nothing. What is left then, innermost first, begins with one that does.
+    /// Executes statements synchronously until one must await. Pushes the remaining statement lists to `rest`, innermost first.
     fn quickly(&mut self, statements: &'f [Statement], rest: &mut Vec<&'f [Statement]>) -> Result<Flow, Error> {
         for (at, statement) in statements.iter().enumerate() {
             self.steps += 1;
@@ -258,7 +258,7 @@ impl<'f> Frame<'f, '_> {
         Ok(Flow::Next)
     }
 
-    /// A statement that awaits nothing, or `None`.
+    /// Executes one statement synchronously. Returns `None` if the statement must await.
     fn quick(&mut self, step: &'f Step, rest: &mut Vec<&'f [Statement]>) -> Result<Option<Flow>, Error> {
         match step {
             Step::Assign { place, parts, value } if parts.is_empty() => Ok(self.assign_quickly(place, value)?.then_some(Flow::Next)),
@@ -294,7 +294,7 @@ impl<'f> Frame<'f, '_> {
         }
     }
 
-    /// Runs what [`Frame::quickly`] has left.
+    /// Executes, asynchronously, the statement lists that [`Frame::quickly`] has left over.
     fn slowly<'s>(&'s mut self, mut rest: Vec<&'f [Statement]>) -> Pinned<'s, Flow>
     where
         'f: 's,
@@ -324,7 +324,7 @@ impl<'f> Frame<'f, '_> {
         })
     }
 
-    /// Any statement.
+    /// Executes one statement of any kind asynchronously.
     fn step<'s>(&'s mut self, statement: &'f Statement) -> Pinned<'s, Flow>
     where
         'f: 's,

@@ -1,37 +1,37 @@
-//! A text's tokens, as PostgreSQL's scanner has them.
+//! Splits a function body into tokens, as PostgreSQL's scanner does.
 
 use crate::error::Error;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Token {
     pub(crate) kind: Kind,
-    /// Bytes of the text.
+    /// The byte offset at which the token starts.
     pub(crate) start: usize,
     pub(crate) end: usize,
 }
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Kind {
-    /// In small letters.
+    /// An unquoted identifier or keyword, in lower case.
     Word(String),
-    /// Between quotation marks.
+    /// A double-quoted identifier.
     Quoted(String),
     Text(String),
-    /// Digits alone.
+    /// An integer literal, which has only digits.
     Integer,
-    /// With a point or an exponent.
+    /// A numeric literal with a decimal point or an exponent, or a string literal with the prefix B, X or N.
     Number,
-    /// `$1`
+    /// A positional parameter such as `$1`.
     Parameter(usize),
-    /// An operator, a bracket, or anything else.
+    /// An operator, a bracket or other punctuation.
     Sign,
-    /// Behind the last one.
+    /// The token that marks the end of the input.
     End,
 }
 
 const OPERATOR: &str = "~!@#^&|`?+-*/%<>=";
 
-/// All of them, with one for the end.
+/// Splits a text into tokens, followed by an end token.
 pub(crate) fn tokens(text: &str) -> Result<Vec<Token>, Error> {
     let mut scanner = Scanner { text, at: 0 };
     let mut tokens = vec![];
@@ -69,7 +69,7 @@ impl Scanner<'_> {
         self.rest().chars().next()
     }
 
-    /// Goes on while characters are such, and says what they were.
+    /// Consumes and returns characters while they satisfy `wanted`.
     fn take(&mut self, wanted: impl Fn(char) -> bool) -> String {
         let rest = self.rest();
         let taken = rest.find(|c| !wanted(c)).map_or(rest, |end| &rest[..end]).to_string();
@@ -95,7 +95,7 @@ impl Scanner<'_> {
         }
     }
 
-    /// They may lie within each other.
+    /// Skips a `/* … */` comment. Such comments may be nested.
     fn comment(&mut self) -> Result<(), Error> {
         let (start, mut depth) = (self.at, 0);
         loop {
@@ -128,7 +128,7 @@ impl Scanner<'_> {
                 self.string(true)
             }
             'b' | 'B' | 'x' | 'X' | 'n' | 'N' if self.rest()[1..].starts_with('\'') => {
-                // No plain text: what it is, the host knows.
+                // This is not a plain string. The host interprets the literal.
                 self.at += 1;
                 self.string(false).map(|_| Kind::Number)
             }
@@ -149,7 +149,8 @@ impl Scanner<'_> {
         Ok(Kind::Text(text))
     }
 
-    /// What stands between two marks; a doubled one is one.
+    /// Consumes a string that is quoted with `mark`, and returns its contents. A doubled quote stands for one. Returns `None` if the string
+    /// is unterminated.
     fn between(&mut self, mark: char, escapes: bool) -> Option<String> {
         self.at += 1;
         let mut out = String::new();
@@ -196,7 +197,7 @@ impl Scanner<'_> {
         }
     }
 
-    /// `$1`, or a text between two tags.
+    /// Scans a token that begins with `$`: a parameter such as `$1`, or a dollar-quoted string.
     fn dollar(&mut self) -> Result<Kind, Error> {
         let start = self.at;
         self.at += 1;
@@ -255,7 +256,7 @@ impl Scanner<'_> {
         for comment in ["--", "/*"] {
             length = rest[..length].find(comment).map_or(length, |at| at.max(1));
         }
-        // Only with one of these may an operator of several characters end in + or -.
+        // An operator of several characters may end in + or - only if it contains one of these characters.
         while length > 1
             && rest[..length].ends_with(['+', '-'])
             && !rest[..length].contains(['~', '!', '@', '#', '%', '^', '&', '|', '`', '?'])

@@ -1,26 +1,26 @@
-//! What names mean at a place of a function: its variables and labels, innermost first.
+//! Name resolution: the variables and labels that are visible at a point in a function, innermost first.
 
 use std::sync::Arc;
 
 use crate::error::Error;
 use crate::scanner::{Kind, tokens};
 
-/// A variable of a function.
+/// The index of a variable within its function.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct VariableId(pub(crate) usize);
 
-/// A variable that SQL names, or a field of one.
+/// A reference from embedded SQL to a variable, or to a field of a row variable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reference {
-    /// Which.
+    /// The referenced variable.
     pub variable: VariableId,
-    /// Of a row.
+    /// The referenced field, if the variable is a row and the name selects a field.
     pub field: Option<Arc<str>>,
-    /// How many of the names say it; what follows are parts of its value.
+    /// How many parts of the dotted name the reference uses. Further parts select fields of the value.
     pub names: usize,
 }
 
-/// The names in sight at one place. Cheap to clone: an inner one shares the outer.
+/// The names that are visible at one point in a function. Cloning is cheap, since an inner scope shares the outer one.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Scope(Option<Arc<Item>>);
 
@@ -33,12 +33,12 @@ struct Item {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Means {
-    /// The beginning of a block, whose variables come after it.
+    /// The start of a block, with the block's label as its name. The block's variables follow.
     Block,
-    /// Likewise of a loop.
+    /// The start of a loop, with the loop's label as its name.
     Loop,
     Scalar(VariableId),
-    /// One with fields.
+    /// A row or record variable, which has fields.
     Row(VariableId),
 }
 
@@ -49,7 +49,7 @@ impl Means {
 }
 
 impl Drop for Item {
-    /// Long chains are let go of one by one, not each within the one before.
+    /// Drops the chain of outer scopes in a loop, since recursion could overflow the stack.
     fn drop(&mut self) {
         let mut next = self.outer.0.take();
         while let Some(mut item) = next.and_then(Arc::into_inner) {
@@ -67,7 +67,7 @@ impl Scope {
         std::iter::successors(self.0.as_deref(), |item| item.outer.0.as_deref())
     }
 
-    /// The variable that names mean, parts of a qualified one in order. `None` when there is none.
+    /// Resolves the parts of a dotted name to a variable or field. Returns `None` if no variable matches.
     pub(crate) fn find(&self, names: &[&str]) -> Option<Reference> {
         let (first, rest) = names.split_first()?;
         let mut level = self.clone();
@@ -85,7 +85,7 @@ impl Scope {
         }
     }
 
-    /// The dotted names in SQL that variables have, each once.
+    /// Returns the distinct dotted names in SQL text that resolve to variables, each with its reference.
     pub(crate) fn mentioned_in(&self, sql: &str) -> Result<Vec<(Vec<String>, Reference)>, Error> {
         let (mut found, mut name, mut follows_dot): (Vec<(Vec<String>, Reference)>, Vec<&str>, _) = (vec![], vec![], false);
         let tokens = tokens(sql)?;
@@ -97,7 +97,7 @@ impl Scope {
                 _ => None,
             };
             if text != "." && !(follows_dot && part.is_some()) {
-                // The whole of `$1` is needed for `$1.a`, which is no dotted name to SQL.
+                // `$1.a` needs all of `$1`, because SQL does not treat it as a dotted name.
                 let parts = if name.first().is_some_and(|first| first.starts_with('$')) { &name[..1] } else { &name[..] };
                 if let Some(reference) = self.find(parts)
                     && !found.iter().any(|(known, _)| known[..] == parts[..reference.names])
@@ -112,7 +112,7 @@ impl Scope {
         Ok(found)
     }
 
-    /// A variable of the innermost block. One without fields is meant by its name alone.
+    /// Looks up a variable in the innermost block. A scalar variable matches only if no name parts follow.
     fn in_block(&self, name: &str, rest: &[&str]) -> Option<Reference> {
         for item in self.items().take_while(|item| !item.means.is_label()) {
             if item.name.as_deref() != Some(name) {
@@ -131,12 +131,12 @@ impl Scope {
         None
     }
 
-    /// Whether the innermost block has declared the name.
+    /// Whether the innermost block declares the name.
     pub(crate) fn declares(&self, name: &str) -> bool {
         self.items().take_while(|item| !item.means.is_label()).any(|item| item.name.as_deref() == Some(name))
     }
 
-    /// What kind of label the nearest one of that name is.
+    /// Returns whether the nearest label with this name marks a block or a loop, or `None` if there is no such label.
     pub(crate) fn label(&self, name: &str) -> Option<Means> {
         self.items().find(|item| item.means.is_label() && item.name.as_deref() == Some(name)).map(|item| item.means)
     }
@@ -145,7 +145,7 @@ impl Scope {
         self.items().any(|item| item.means == Means::Loop)
     }
 
-    /// What lies around the innermost block or loop.
+    /// Returns the scope that encloses the innermost block or loop.
     pub(crate) fn outer(&self) -> Scope {
         self.items().find(|item| item.means.is_label()).map(|item| item.outer.clone()).unwrap_or_default()
     }

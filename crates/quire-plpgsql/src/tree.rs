@@ -1,4 +1,4 @@
-//! A function as it was read: statements whose names are settled.
+//! The syntax tree of a PL/pgSQL function, with resolved variable names.
 
 use std::any::Any;
 use std::sync::atomic::AtomicBool;
@@ -10,108 +10,108 @@ use crate::parser::Sql;
 use crate::scope::{Reference, Scope, VariableId};
 use crate::value::Type;
 
-/// What CREATE FUNCTION says beside the body.
+/// The declaration of a function apart from its body: name, arguments and return type.
 #[derive(Clone, Debug)]
 pub struct Signature {
-    /// As errors name it: `f(integer,text)`.
+    /// The function's name as error messages show it, such as `f(integer,text)`.
     pub name: String,
-    /// All of them, in order.
+    /// All arguments of the function, both IN and OUT, in order.
     pub arguments: Vec<Argument>,
-    /// What it returns, of a set the type of its members. With OUT arguments that is theirs.
+    /// The function's return type: the type of one row for a set-returning function, or the type that the OUT arguments form.
     pub returns: Type,
-    /// What kind of function it is.
+    /// Whether the routine is a function, a procedure, a trigger function or a DO block.
     pub kind: Kind,
     /// The declared result is polymorphic, so the body has a variable `$0` of the actual type.
     pub is_polymorphic: bool,
 }
 
 impl Signature {
-    /// That of DO.
+    /// Returns the signature of an anonymous DO block.
     pub fn inline() -> Signature {
         Signature { name: "inline_code_block".into(), arguments: vec![], returns: Type::Void, kind: Kind::Inline, is_polymorphic: false }
     }
 }
 
-/// What a function is called for.
+/// The kind of a PL/pgSQL routine, which determines how it is called and what it returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// One value.
+    /// A function that returns one value.
     Function,
-    /// Any number of them.
+    /// A set-returning function.
     SetOf,
-    /// CALL.
+    /// A procedure, which CALL invokes.
     Procedure,
-    /// A trigger's.
+    /// A trigger function.
     Trigger,
-    /// An event trigger's.
+    /// An event trigger function.
     EventTrigger,
-    /// DO.
+    /// An anonymous DO block.
     Inline,
 }
 
-/// An argument of a function.
+/// A declared argument of a function.
 #[derive(Clone, Debug)]
 pub struct Argument {
-    /// `None` for one that only has a number.
+    /// The argument's name. `None` if the body can refer to the argument only by number.
     pub name: Option<String>,
-    /// Which way it goes.
+    /// The argument's mode, such as IN or OUT.
     pub mode: Mode,
-    /// Its type.
+    /// The argument's declared type.
     pub ty: Type,
 }
 
-/// Which way an argument goes.
+/// The mode of a function argument, such as IN or OUT.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// IN.
+    /// An input argument.
     In,
-    /// OUT.
+    /// An output argument.
     Out,
-    /// INOUT.
+    /// An argument that is both input and output.
     InOut,
-    /// VARIADIC: an array.
+    /// A VARIADIC input argument, which is an array.
     Variadic,
-    /// A column of RETURNS TABLE.
+    /// An output column of RETURNS TABLE.
     Table,
 }
 
 impl Mode {
-    /// Whether a caller gives it.
+    /// Whether the caller passes a value for an argument of this mode.
     pub fn is_given(self) -> bool {
         matches!(self, Mode::In | Mode::InOut | Mode::Variadic)
     }
 
-    /// Whether it is a part of the result.
+    /// Whether an argument of this mode is part of the function's result.
     pub fn is_returned(self) -> bool {
         matches!(self, Mode::Out | Mode::InOut | Mode::Table)
     }
 }
 
-/// Which one SQL means by a name that a variable and a column have.
+/// The setting `variable_conflict`: how embedded SQL resolves a name that matches both a variable and a column.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Conflict {
-    /// Neither: it is an error.
+    /// A name that matches both a variable and a column is an error.
     #[default]
     Error,
-    /// The variable.
+    /// A name that matches both a variable and a column means the variable.
     Variable,
-    /// The column.
+    /// A name that matches both a variable and a column means the column.
     Column,
 }
 
-/// A function that has been read. What hosts make of its SQL is kept in it, for all calls.
+/// A parsed PL/pgSQL function. It caches the prepared forms of its SQL across calls.
 #[derive(Debug)]
 pub struct Function {
     pub(crate) name: String,
     pub(crate) kind: Kind,
     pub(crate) returns: Type,
     pub(crate) variables: Vec<Variable>,
-    /// What callers give, in order.
+    /// The variables of the input arguments, in order.
     pub(crate) given: Vec<VariableId>,
-    /// OUT arguments and columns of RETURNS TABLE.
+    /// The variables of the OUT arguments and of the columns of RETURNS TABLE.
     pub(crate) returned: Vec<VariableId>,
     pub(crate) found: VariableId,
-    /// The variables of a trigger that the body names.
+    /// The trigger variables that the function body uses.
     pub(crate) special: Vec<(Special, VariableId)>,
     pub(crate) conflict: Conflict,
     pub(crate) prints_strict_parameters: bool,
@@ -119,13 +119,13 @@ pub struct Function {
 }
 
 impl Function {
-    /// Whether the body names TG_ARGV.
+    /// Whether the function body uses TG_ARGV.
     pub fn reads_trigger_arguments(&self) -> bool {
         self.special.iter().any(|(what, _)| *what == Special::Arguments)
     }
 }
 
-/// Variables that are there without being declared.
+/// The implicit variables of trigger functions: NEW, OLD and the TG_ variables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Special {
     New,
@@ -151,7 +151,7 @@ pub(crate) struct Variable {
     pub(crate) is_constant: bool,
     pub(crate) is_not_null: bool,
     pub(crate) default: Option<Expression>,
-    /// Of a bound cursor.
+    /// The cursor's declaration, if the variable is a bound cursor.
     pub(crate) cursor: Option<Cursor>,
     pub(crate) line: usize,
 }
@@ -159,17 +159,17 @@ pub(crate) struct Variable {
 #[derive(Clone, Debug)]
 pub(crate) struct Cursor {
     pub(crate) query: Arc<Expression>,
-    /// Variables that its query names.
+    /// The variables that hold the cursor's arguments.
     pub(crate) arguments: Vec<VariableId>,
     pub(crate) scroll: Option<bool>,
 }
 
-/// SQL within a function: a value or a statement.
+/// A piece of SQL that is embedded in a function: an expression or a statement.
 #[derive(Debug)]
 pub struct Expression {
-    /// As it stands in the body.
+    /// The SQL text, as written in the function body.
     pub text: String,
-    /// The assignment of whose right side it is, and the bytes of that before it: errors show it whole.
+    /// If the SQL is the right side of an assignment: the text of the whole assignment, which errors show, and the SQL's byte offset in it.
     pub(crate) assignment: Option<(String, usize)>,
     pub(crate) kind: Sql,
     pub(crate) scope: Scope,
@@ -177,21 +177,21 @@ pub struct Expression {
 }
 
 impl Expression {
-    /// Whether the SQL has been prepared, and names no variable.
+    /// Whether the SQL has been prepared and references no variable.
     pub(crate) fn is_constant(&self) -> bool {
         self.prepared.get().is_some_and(|prepared| prepared.references.is_empty())
     }
 }
 
-/// What a host has made of SQL.
+/// Embedded SQL that the host has prepared for execution.
 pub struct Prepared {
-    /// The variables that it names, in the order in which their values are to come.
+    /// The variables that the SQL references, in parameter order.
     pub references: Vec<Reference>,
-    /// The host's own.
+    /// The host's prepared statement, which is opaque to the interpreter.
     pub plan: Box<dyn Any + Send + Sync>,
-    /// The expression is its only reference, and nothing else.
+    /// Whether the whole expression is a single variable reference.
     pub(crate) is_variable: bool,
-    /// The host could not compute the expression at once, and is not asked again.
+    /// Set once the host could not evaluate the expression synchronously, so that it is not tried again.
     pub(crate) needs_query: AtomicBool,
 }
 
@@ -201,26 +201,26 @@ impl std::fmt::Debug for Prepared {
     }
 }
 
-/// Something that can be assigned to: a variable, or a field of one.
+/// The target of an assignment: a variable, or a field of a row variable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Place {
     pub(crate) variable: VariableId,
     pub(crate) field: Option<Arc<str>>,
 }
 
-/// Where rows go.
+/// The variables that receive a query's row in INTO or FOR.
 #[derive(Clone, Debug)]
 pub(crate) enum Target {
-    /// A variable with fields.
+    /// A row or record variable that receives all columns.
     Row(VariableId),
-    /// A list, an item for each column.
+    /// A list of scalar targets, one for each column.
     List(Vec<Place>),
 }
 
 #[derive(Debug)]
 pub(crate) struct Block {
     pub(crate) label: Option<Arc<str>>,
-    /// Set when the block begins.
+    /// The variables that are initialized when the block is entered.
     pub(crate) variables: Vec<VariableId>,
     pub(crate) body: Vec<Statement>,
     pub(crate) handlers: Option<Handlers>,
@@ -293,7 +293,7 @@ pub(crate) enum Step {
         when: Option<Expression>,
     },
     Return(Option<Expression>),
-    /// Of a variable as it is, rows without a type among them.
+    /// RETURN of a single variable, which is not evaluated as SQL. The variable may be an untyped record.
     ReturnVariable(VariableId),
     ReturnNext(Option<Expression>),
     ReturnNextVariable(VariableId),
@@ -307,7 +307,7 @@ pub(crate) enum Step {
         statement: Expression,
         into: Option<Into>,
         changes_rows: bool,
-        /// Also when it returns no columns.
+        /// Whether the statement sets FOUND even if it returns no columns.
         sets_found: bool,
     },
     Execute {
@@ -343,7 +343,7 @@ pub(crate) enum Step {
 }
 
 impl Step {
-    /// As errors name it.
+    /// Returns the statement's name for the CONTEXT line of errors.
     pub(crate) fn name(&self) -> &'static str {
         match self {
             Step::Block(_) => "statement block",
@@ -381,16 +381,16 @@ impl Step {
     }
 }
 
-/// Where a loop's or a cursor's rows come from.
+/// The source of the rows of a FOR loop, a cursor or RETURN QUERY.
 #[derive(Debug)]
 pub(crate) enum Source {
     Query(Expression),
-    /// EXECUTE.
+    /// Dynamic SQL: `EXECUTE text USING …`.
     Text {
         text: Expression,
         using: Vec<Expression>,
     },
-    /// A bound cursor, with its arguments in their order.
+    /// A bound cursor, with its arguments in declaration order.
     Cursor {
         variable: VariableId,
         arguments: Vec<Expression>,
@@ -399,7 +399,7 @@ pub(crate) enum Source {
 
 #[derive(Debug)]
 pub(crate) struct Case {
-    /// Compared with the items of the branches; without it they are conditions.
+    /// The operand of a simple CASE, and the hidden variable that holds it. `None` for a searched CASE.
     pub(crate) value: Option<(VariableId, Expression)>,
     pub(crate) branches: Vec<(Expression, Vec<Statement>)>,
     pub(crate) otherwise: Option<Vec<Statement>>,
@@ -422,7 +422,7 @@ pub(crate) struct Into {
     pub(crate) target: Target,
 }
 
-/// What of a variable's value is assigned to.
+/// A subscript, slice or field name in the target of an assignment.
 #[derive(Debug)]
 pub(crate) enum Subscript {
     Index(Expression),
@@ -433,7 +433,7 @@ pub(crate) enum Subscript {
 #[derive(Debug)]
 pub(crate) struct Raise {
     pub(crate) severity: Severity,
-    /// A condition's name or its SQLSTATE.
+    /// The raised condition: its name or code as written, and its SQLSTATE.
     pub(crate) condition: Option<(String, Sqlstate)>,
     pub(crate) message: Option<String>,
     pub(crate) parameters: Vec<Expression>,
@@ -467,7 +467,7 @@ impl RaiseOption {
     ];
 }
 
-/// What GET DIAGNOSTICS tells.
+/// An item that GET DIAGNOSTICS can read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Item {
     RowCount,

@@ -1,4 +1,4 @@
-//! Values that variables have, and their types.
+//! The values and types of PL/pgSQL variables.
 
 use std::sync::Arc;
 
@@ -7,106 +7,107 @@ use quire_values::RowValue;
 
 use crate::host::Columns;
 
-/// What a variable, an argument or a function's result is declared as.
+/// The declared type of a variable, an argument or a function result.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Type {
-    /// One value, arrays and values of composite types in columns among them.
+    /// A type whose values are held whole. This includes arrays, and composite values in columns.
     Scalar(Scalar),
-    /// A composite type's value, or a row of a relation: its fields are variables.
+    /// A composite type or a table's row type, whose fields can be used as variables.
     Row(Arc<RowType>),
-    /// A row whose fields are those of what was last assigned.
+    /// The type `record`, whose fields are those of the row that was last assigned.
     Record,
-    /// Nothing.
+    /// The type `void`, of a function that returns no value.
     Void,
 }
 
 impl Type {
-    /// Whether it has fields.
+    /// Whether the type is a row type or `record`.
     pub fn is_row(&self) -> bool {
         matches!(self, Type::Row(_) | Type::Record)
     }
 }
 
-/// A type of single values.
+/// The declared type of a scalar variable or field.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Scalar {
-    /// What values are kept as.
+    /// The type in which values are stored.
     pub ty: SqlType,
-    /// As SQL writes it, for casts and messages. A domain keeps its name.
+    /// The type's SQL name, for casts and messages. For a domain this is the domain's name.
     pub name: Arc<str>,
-    /// Whether a cast to that name does more than one to `ty`: a domain checks, `timestamp(0)` rounds.
+    /// Whether a cast to the declared type does more than a cast to `ty`. For example, a domain checks its constraints, and `timestamp(0)`
+    /// rounds.
     pub has_own_cast: bool,
-    /// The oid and the modifier of the declared type, if `ty` does not tell them.
+    /// The OID and type modifier of the declared type, if `ty` does not determine them.
     pub declared: Option<(u32, i32)>,
-    /// What the declaration says of the collation.
+    /// The source of the declared variable's collation.
     pub collation: CollationSource,
 }
 
-/// Where a variable gets its collation from. The host finds the collation.
+/// The source of a variable's collation. The host resolves it to a collation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum CollationSource {
-    /// The declared type.
+    /// The collation comes from the variable's declared type.
     #[default]
     Type,
-    /// COLLATE with this name, as it is written.
+    /// The collation comes from a COLLATE clause with this name, as written.
     Written(Arc<str>),
-    /// The field with this name in the rows of a type: %TYPE and %ROWTYPE.
+    /// The collation comes from the named field of a row type, as with %TYPE and %ROWTYPE.
     Field(TypeId, Arc<str>),
-    /// The call of the function, or the query that has filled a record.
+    /// An already resolved collation, from the function call or from the query that filled a record.
     Known(Collation),
 }
 
 impl Scalar {
-    /// A type that is no domain.
+    /// Creates the scalar type for an `SqlType` that is not a domain.
     pub fn of(ty: SqlType) -> Scalar {
         Scalar { ty, name: ty.name().into(), has_own_cast: false, declared: None, collation: CollationSource::Type }
     }
 
-    /// `refcursor`
+    /// Returns the type `refcursor`.
     pub(crate) fn cursor() -> Scalar {
         const REFCURSOR: u32 = 1790;
         Scalar { name: "refcursor".into(), declared: Some((REFCURSOR, -1)), ..Scalar::of(SqlType::Text) }
     }
 
-    /// Whether it is `refcursor`, which is a text by another name.
+    /// Whether the type is `refcursor`, whose values are stored as text.
     pub fn is_cursor(&self) -> bool {
         matches!(&*self.name, "refcursor" | "pg_catalog.refcursor")
     }
 }
 
-/// The fields of a composite type or of a relation's rows.
+/// The name and fields of a composite type or of a table's row type.
 #[derive(Debug, PartialEq, Eq)]
 pub struct RowType {
-    /// As SQL writes it.
+    /// The SQL name of the row type.
     pub name: Arc<str>,
-    /// The type's id.
+    /// The catalog id of the row type.
     pub id: TypeId,
-    /// Names and types, in order.
+    /// The names and types of the row's fields, in order.
     pub fields: Vec<(Arc<str>, Scalar)>,
 }
 
-/// A value with its type.
+/// A PL/pgSQL value with its type.
 #[derive(Clone, Debug)]
 pub struct Value {
-    /// Of a row that has no declared type: `record`.
+    /// The value's type. A row without a declared type has the type `record`.
     pub ty: SqlType,
-    /// What it is.
+    /// The value's contents: NULL, a single value or a row.
     pub datum: Datum,
 }
 
-/// A value without its type.
+/// A PL/pgSQL value without its type.
 #[derive(Clone, Debug)]
 pub enum Datum {
-    /// NULL.
+    /// The SQL NULL.
     Null,
-    /// A value as tables store it, and never NULL.
+    /// A non-NULL value in the form that tables store.
     Single(RowValue),
-    /// A row whose fields are at hand.
+    /// A row that has been split into its fields.
     Row(Arc<Row>),
 }
 
 impl Datum {
-    /// The value, unless it is a row with its fields.
+    /// Returns the datum as a `RowValue`, or `None` for a row that has been split into fields.
     #[inline]
     pub fn as_single(&self) -> Option<&RowValue> {
         match self {
@@ -124,58 +125,58 @@ impl From<(&SqlType, &Datum)> for Value {
     }
 }
 
-/// A row's fields.
+/// A row value with named fields.
 #[derive(Clone, Debug)]
 pub struct Row {
-    /// The declared type, if it has one.
+    /// The row's declared type. `None` for an anonymous record.
     pub ty: Option<Arc<RowType>>,
-    /// Names and values, in order.
+    /// The names and values of the row's fields, in order.
     pub fields: Vec<(Arc<str>, Value)>,
-    /// The columns of the query that the row comes from, if it has no declared type.
+    /// The columns of the query that produced the row, if the row has no declared type.
     pub(crate) columns: Option<Columns>,
 }
 
 impl Value {
-    /// A value of a type, which may be NULL.
+    /// Creates a value of a type. `value` may be NULL.
     #[inline]
     pub fn of(ty: SqlType, value: RowValue) -> Value {
         Value { ty, datum: if value.is_null() { Datum::Null } else { Datum::Single(value) } }
     }
 
-    /// NULL of a type.
+    /// Creates a NULL of a type.
     #[inline]
     pub fn null(ty: SqlType) -> Value {
         Value { ty, datum: Datum::Null }
     }
 
-    /// A text.
+    /// Creates a `text` value.
     pub fn text(text: &str) -> Value {
         Value::of(SqlType::Text, RowValue::text(text))
     }
 
-    /// An integer.
+    /// Creates an `integer` value.
     #[inline]
     pub fn int4(number: i32) -> Value {
         Value::of(SqlType::Int4, RowValue::Int(number.into()))
     }
 
-    /// A bigint.
+    /// Creates a `bigint` value.
     pub fn int8(number: i64) -> Value {
         Value::of(SqlType::Int8, RowValue::Int(number))
     }
 
-    /// A boolean.
+    /// Creates a `boolean` value.
     #[inline]
     pub fn bool(value: bool) -> Value {
         Value::of(SqlType::Bool, RowValue::Bool(value))
     }
 
-    /// A row without a declared type.
+    /// Creates an anonymous record from named fields.
     pub fn record(fields: Vec<(Arc<str>, Value)>) -> Value {
         Value { ty: SqlType::Composite(TypeId::RECORD), datum: Datum::Row(Arc::new(Row { ty: None, fields, columns: None })) }
     }
 
-    /// A row of a query, without a declared type.
+    /// Creates an anonymous record from a query's columns and one of its rows.
     pub(crate) fn record_of(columns: &Columns, values: Vec<Value>) -> Value {
         let fields = columns.iter().map(|column| column.name.clone()).zip(values).collect();
         Value {
@@ -184,25 +185,25 @@ impl Value {
         }
     }
 
-    /// A row of a declared type.
+    /// Creates a row of a declared type from its field values.
     pub fn row(ty: &Arc<RowType>, values: impl IntoIterator<Item = Value>) -> Value {
         let fields = ty.fields.iter().map(|(name, _)| name.clone()).zip(values).collect();
         Value { ty: SqlType::Composite(ty.id), datum: Datum::Row(Arc::new(Row { ty: Some(ty.clone()), fields, columns: None })) }
     }
 
-    /// Whether it is NULL.
+    /// Whether the value is NULL.
     #[inline]
     pub fn is_null(&self) -> bool {
         matches!(self.datum, Datum::Null)
     }
 
-    /// The number, if the value is of an integer type.
+    /// Returns the number if the value is a non-NULL integer of any width.
     #[inline]
     pub(crate) fn as_integer(&self) -> Option<i64> {
         self.datum.as_single()?.as_int().filter(|_| matches!(self.ty, SqlType::Int2 | SqlType::Int4 | SqlType::Int8))
     }
 
-    /// Bytes that it holds beside itself.
+    /// Returns the bytes of heap memory that the value uses.
     #[inline]
     pub fn bytes(&self) -> usize {
         match &self.datum {

@@ -6,19 +6,19 @@ use quire_types::{Figure, SqlType};
 use crate::array_shape::Shape;
 use crate::{Style, write_styled};
 
-/// What Postgres takes for white space, in every type's text: that of ASCII and no other.
+/// Whether a character is white space to PostgreSQL's input functions. Only ASCII characters are.
 #[inline]
 pub fn is_blank(c: char) -> bool {
     matches!(c, ' ' | '\t'..='\r')
 }
 
-/// Text without blanks around it.
+/// Removes leading and trailing ASCII white space.
 #[inline]
 pub fn trimmed(text: &str) -> &str {
     text.trim_matches(is_blank)
 }
 
-/// Appends an array, which is kept as this list of items of the type's Arrow type, as Postgres prints it.
+/// Appends an array in PostgreSQL's text format. `items` is the array's stored list, and `ty` is the element type.
 pub fn write_array(items: &ArrayRef, ty: SqlType, style: Style, out: &mut Vec<u8>) {
     let (shape, items) = Shape::split(items);
     let mut text = Vec::new();
@@ -33,12 +33,13 @@ pub fn write_array(items: &ArrayRef, ty: SqlType, style: Style, out: &mut Vec<u8
     });
 }
 
-/// What stands between the items of an array. Those of boxes have commas themselves.
+/// Returns the delimiter between array elements of a type: a comma, or a semicolon for `box`, whose values contain commas.
 pub(crate) fn delimiter(ty: SqlType) -> u8 {
     if ty == SqlType::Figure(Figure::Box) { b';' } else { b',' }
 }
 
-/// `[0:1]={1,2}`: items by their places among all, and bounds where one does not begin with 1.
+/// Appends the braces and delimiters of an array, and calls `write` with the flat index of each element. Bounds such as `[0:1]=` come first
+/// if a lower bound is not 1.
 pub(crate) fn write_dimensions(shape: &Shape, delimiter: u8, out: &mut Vec<u8>, mut write: impl FnMut(usize, &mut Vec<u8>)) {
     let dimensions = shape.dimensions();
     if dimensions.iter().any(|dimension| dimension.first != 1) {
@@ -49,7 +50,7 @@ pub(crate) fn write_dimensions(shape: &Shape, delimiter: u8, out: &mut Vec<u8>, 
     let inner = dimensions.last().map_or(0, |dimension| dimension.length as usize);
     let lists = shape.items().checked_div(inner).unwrap_or(1);
     for list in 0..lists {
-        // Those that begin or end with this list, each as long as all of its dimensions together.
+        // Counts the outer dimensions that open or close at this innermost list.
         let (mut opened, mut closed, mut length) = (0, 0, 1);
         for dimension in dimensions.iter().rev().skip(1) {
             length *= dimension.length as usize;
@@ -63,7 +64,7 @@ pub(crate) fn write_dimensions(shape: &Shape, delimiter: u8, out: &mut Vec<u8>, 
     }
 }
 
-/// An array in text, of the texts of its items. Those of another dimension are not quoted.
+/// Builds an array literal from the texts of its elements. If `are_lists` is set, the elements are subarrays and are not quoted.
 pub fn array_literal(items: &[Option<String>], are_lists: bool) -> String {
     let mut out = vec![];
     write_items(items.len(), b',', &mut out, |i, out| match &items[i] {
@@ -85,7 +86,7 @@ fn write_items(count: usize, delimiter: u8, out: &mut Vec<u8>, mut write: impl F
     out.push(b'}');
 }
 
-/// In quotes where it would read as something else.
+/// Appends an array element, in quotes if it is empty, reads as NULL, or contains special characters.
 pub(crate) fn write_item(item: &[u8], delimiter: u8, out: &mut Vec<u8>) {
     let special = |b: &u8| matches!(b, b'{' | b'}' | b'"' | b'\\') || *b == delimiter || is_blank(char::from(*b));
     if !item.is_empty() && !item.eq_ignore_ascii_case(b"null") && !item.iter().any(special) {

@@ -1,4 +1,4 @@
-//! OPEN, FETCH, MOVE and CLOSE.
+//! Parses OPEN, FETCH, MOVE and CLOSE.
 
 use quire_error::sqlstate;
 
@@ -11,7 +11,7 @@ use crate::tree::{Expression, Source, Step};
 use crate::value::Type;
 
 impl Parser<'_> {
-    /// The cursor that the next word means, if it is one.
+    /// Returns the cursor variable that the current token names, if any. Consumes nothing.
     pub(super) fn cursor_here(&self) -> Option<VariableId> {
         let (names, _) = self.names();
         let found = self.scope.find(&names).filter(|found| names.len() == 1 && found.field.is_none())?;
@@ -63,7 +63,7 @@ impl Parser<'_> {
         Ok(Step::Open { cursor, scroll, source: Source::Text { text, using } })
     }
 
-    /// `(1, b := 2)` in the order of the cursor's arguments, up to that end.
+    /// Parses a cursor's arguments, such as `(1, b := 2)`, and then the token `end`. Returns the arguments in declaration order.
     pub(super) fn cursor_arguments(&mut self, cursor: VariableId, end: &'static str) -> Result<Vec<Expression>, Error> {
         let bound = self.variables[cursor.0].cursor.as_ref().map(|cursor| cursor.arguments.clone()).unwrap_or_default();
         let names: Vec<_> = bound.iter().map(|id| self.variables[id.0].name.clone()).collect();
@@ -125,7 +125,7 @@ impl Parser<'_> {
         Ok(Step::Fetch { cursor, direction, count, into })
     }
 
-    /// Everything before the cursor's name, and whether that may be several rows.
+    /// Parses the direction clause of FETCH or MOVE. Returns the direction, the optional count, and whether several rows may result.
     fn direction(&mut self) -> Result<(Direction, Option<Expression>, bool), Error> {
         const PLAIN: [(&str, Direction, bool); 5] = [
             ("next", Direction::Forward(1), false),
@@ -163,7 +163,7 @@ impl Parser<'_> {
             return Ok((one, Some(self.count()?), true));
         }
         if self.scope.find(&self.names().0).is_some() {
-            // No direction, and no cursor: that is what the error says.
+            // The variable is neither a direction nor a cursor. The caller reports that error.
             return Ok((Direction::Forward(1), None, false));
         }
         Ok((Direction::Forward(1), Some(self.count()?), true))

@@ -1,4 +1,4 @@
-//! Variables: those that are declared, arguments, and what is there by itself.
+//! Declares variables: those of DECLARE sections, the function's arguments, and the implicit ones.
 
 use std::sync::{Arc, OnceLock};
 
@@ -14,7 +14,7 @@ use crate::tree::{Cursor, Expression, Kind, Special, Variable};
 use crate::value::{CollationSource, Scalar, Type};
 
 impl Parser<'_> {
-    /// A new variable of the innermost block.
+    /// Declares a variable in the innermost block.
     pub(super) fn declare(&mut self, name: &str, ty: Type, line: usize) -> VariableId {
         let id = VariableId(self.variables.len());
         self.name_variable(name, id, ty.is_row());
@@ -27,7 +27,8 @@ impl Parser<'_> {
         self.scope = self.scope.with(Some(name), if is_row { Means::Row(id) } else { Means::Scalar(id) });
     }
 
-    /// What is there before the body begins: arguments, by name and by number, FOUND, and what triggers are told.
+    /// Declares the implicit variables: the arguments, by name and by number, FOUND, and the trigger variables. Returns the input
+    /// arguments, FOUND and the trigger variables.
     pub(super) fn arguments(&mut self) -> Result<(Vec<VariableId>, VariableId, Vec<(Special, VariableId)>), Error> {
         let function =
             self.signature.name.split('(').next().map(|name| name.rsplit('.').next().unwrap_or(name).trim_matches('"').to_string());
@@ -85,7 +86,7 @@ impl Parser<'_> {
         Ok((given, found, special))
     }
 
-    /// What stands between DECLARE and BEGIN. The variables, in the order in which they are set.
+    /// Parses the declarations between DECLARE and BEGIN. Returns the variables in initialization order.
     pub(super) fn declarations(&mut self) -> Result<Vec<VariableId>, Error> {
         let first = self.variables.len();
         while !self.is_word("begin") {
@@ -160,7 +161,7 @@ impl Parser<'_> {
         Ok(())
     }
 
-    /// The name of a collation, as it is written.
+    /// Parses a collation name, and returns it as written.
     fn collation(&mut self) -> Result<String, Error> {
         let (start, (_, tokens)) = (self.start(), self.names());
         if tokens == 0 {
@@ -170,7 +171,7 @@ impl Parser<'_> {
         Ok(self.text[start..self.tokens[self.at - 1].end].to_string())
     }
 
-    /// `a ALIAS FOR b`, `a ALIAS FOR $1`
+    /// Parses the target of `a ALIAS FOR b` or `a ALIAS FOR $1`, and declares the alias.
     fn alias(&mut self, name: &str) -> Result<(), Error> {
         let at = self.start();
         let (found, shown) = match self.token().kind {
@@ -197,7 +198,7 @@ impl Parser<'_> {
         self.expect_sign(";")
     }
 
-    /// The type of a declaration or of a cursor's argument: everything up to what may follow one.
+    /// Parses and resolves the type of a declared variable or of a cursor argument.
     fn data_type(&mut self) -> Result<Type, Error> {
         let at = self.start();
         // `x%TYPE` of a variable.
@@ -254,7 +255,7 @@ impl Parser<'_> {
         }
     }
 
-    /// `c CURSOR (a integer) FOR query`
+    /// Parses the rest of a cursor declaration: `c CURSOR (a integer) FOR query`.
     fn cursor(&mut self, name: &str, scroll: Option<bool>, line: usize) -> Result<(), Error> {
         self.scope = self.scope.with(Some(name), Means::Block);
         let mut arguments = vec![];
@@ -279,7 +280,7 @@ impl Parser<'_> {
         let id = self.declare(name, Type::Scalar(cursor), line);
         let variable = &mut self.variables[id.0];
         variable.cursor = Some(Cursor { query, arguments, scroll });
-        // It is called as the variable is.
+        // By default, the cursor has the name of the variable.
         variable.default = Some(Expression {
             text: format!("'{}'", name.replace('\'', "''")),
             assignment: None,
@@ -290,13 +291,13 @@ impl Parser<'_> {
         Ok(())
     }
 
-    /// SQL up to the next semicolon, which is passed.
+    /// Parses an SQL statement up to the next semicolon, and consumes the semicolon.
     pub(super) fn statement_until_end(&mut self) -> Result<Expression, Error> {
         let (start, end, _) = self.construct(&[";"], ";", Sql::Statement)?;
         self.sql(start, end, Sql::Statement)
     }
 
-    /// Refuses what is declared CONSTANT.
+    /// Fails with 22005 if the variable is declared CONSTANT.
     pub(super) fn check_assignable(&self, variable: VariableId, at: usize) -> Result<(), Error> {
         let variable = &self.variables[variable.0];
         match variable.is_constant {
@@ -305,7 +306,7 @@ impl Parser<'_> {
         }
     }
 
-    /// An error for a name that is no variable; anything else is a syntax error.
+    /// Creates the error for an unknown variable at the current token, or a plain syntax error if the token is not a name.
     pub(super) fn no_variable(&self) -> Error {
         let (names, _) = self.names();
         match names.is_empty() || names.len() == 1 && is_reserved(names[0]) {

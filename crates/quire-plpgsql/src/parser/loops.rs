@@ -1,4 +1,4 @@
-//! LOOP, WHILE, FOR and FOREACH.
+//! Parses LOOP, WHILE, FOR and FOREACH.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::scope::Means;
 use crate::tree::{ForInteger, Source, Statement, Step, Target};
 use crate::value::{Scalar, Type};
 
-/// What stands between FOR and IN: a new name for a loop over numbers, variables for one over rows.
+/// The loop variables between FOR and IN: a new name for an integer loop, or existing variables for a loop over rows.
 struct Loop {
     name: String,
     at: usize,
@@ -21,7 +21,7 @@ struct Loop {
 }
 
 impl Parser<'_> {
-    /// A loop whose label has been read.
+    /// Parses a loop whose optional label has already been consumed.
     pub(super) fn loop_after(&mut self, label: Option<Arc<str>>) -> Result<Step, Error> {
         self.deeper()?;
         self.scope = self.scope.with(label.as_deref(), Means::Loop);
@@ -56,7 +56,7 @@ impl Parser<'_> {
         let (names, tokens) = self.names();
         let Some(name) = names.last().map(|name| name.to_string()) else { return Err(self.unexpected()) };
         if self.scope.find(&names).is_some_and(|found| found.names == names.len()) {
-            // Whether it can be assigned to matters only if the loop does so.
+            // A constant is an error only if the loop assigns to it. An integer loop declares its own variable.
             let before = self.at;
             let target = match self.target() {
                 Ok(target) => Some(target),

@@ -1,4 +1,4 @@
-//! RAISE, ASSERT and GET DIAGNOSTICS.
+//! Parses RAISE, ASSERT and GET DIAGNOSTICS.
 
 use quire_error::sqlstate;
 
@@ -17,7 +17,7 @@ const SEVERITIES: [(&str, Severity); 6] = [
     ("debug", Severity::Debug),
 ];
 
-/// Each `%` of a message but for `%%`.
+/// Counts the `%` placeholders in a RAISE message. `%%` is not a placeholder.
 fn places_in(message: &str) -> usize {
     message.replace("%%", "").matches('%').count()
 }
@@ -68,7 +68,7 @@ impl Parser<'_> {
         Ok(found)
     }
 
-    /// A condition's name, or SQLSTATE and its code.
+    /// Parses the condition of RAISE: a condition name, or SQLSTATE and a code.
     fn raised_condition(&mut self) -> Result<(String, Sqlstate), Error> {
         let at = self.start();
         if self.word("sqlstate") {

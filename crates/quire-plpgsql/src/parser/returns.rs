@@ -1,4 +1,4 @@
-//! RETURN, RETURN NEXT and RETURN QUERY.
+//! Parses RETURN, RETURN NEXT and RETURN QUERY.
 
 use quire_error::sqlstate;
 
@@ -44,7 +44,7 @@ impl Parser<'_> {
         }
     }
 
-    /// A variable by itself, up to the semicolon.
+    /// Consumes a single variable followed by a semicolon. Returns `None`, and consumes nothing, for any other expression.
     fn whole_variable(&mut self) -> Option<VariableId> {
         let (names, tokens) = self.names();
         let found = self.scope.find(&names).filter(|found| found.names == names.len() && found.field.is_none())?;

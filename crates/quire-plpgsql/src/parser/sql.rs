@@ -1,4 +1,4 @@
-//! SQL within a function: where it ends, and where its rows go.
+//! Parses embedded SQL: finds where it ends, and which variables receive its rows.
 
 use std::sync::{Arc, OnceLock};
 
@@ -9,11 +9,12 @@ use crate::error::Error;
 use crate::scanner::Kind;
 use crate::tree::{Expression, Into, Place, Step, Subscript, Target};
 
-/// Variables behind one INTO, as in PostgreSQL.
+/// The maximum number of variables in one INTO clause, as in PostgreSQL.
 const TARGETS_MAX: usize = 1024;
 
 impl Parser<'_> {
-    /// Tokens up to one of these ends outside of brackets, which is passed: where the text begins and ends, and which end it was.
+    /// Consumes tokens up to and including one of the terminators `ends` outside brackets. Returns the start and end offsets of the SQL,
+    /// and the terminator.
     pub(super) fn construct(&mut self, ends: &[&'static str], expected: &str, kind: Sql) -> Result<(usize, usize, &'static str), Error> {
         let (first, mut depth) = (self.at, 0usize);
         loop {
@@ -50,13 +51,13 @@ impl Parser<'_> {
         }
     }
 
-    /// An expression, and which end it had.
+    /// Parses an expression up to one of the terminators `ends`. Returns the expression and the terminator.
     pub(super) fn expression_until(&mut self, ends: &[&'static str], expected: &str) -> Result<(Expression, &'static str), Error> {
         let (start, stop, end) = self.construct(ends, expected, Sql::Expression)?;
         Ok((self.sql(start, stop, Sql::Expression)?, end))
     }
 
-    /// SQL that stands there, if it is some.
+    /// Returns the embedded SQL between two byte offsets of the body, after checking its syntax.
     pub(super) fn sql(&self, start: usize, end: usize, kind: Sql) -> Result<Expression, Error> {
         let expression = self.unchecked(start, end, kind);
         self.check(&expression.text, kind, start)?;
@@ -68,12 +69,12 @@ impl Parser<'_> {
         Expression { text, assignment: None, kind, scope: self.scope.clone(), prepared: OnceLock::new() }
     }
 
-    /// An error within the text is one at its place in the body.
+    /// Checks the syntax of embedded SQL that begins at the offset `start`. An error gets its offset in the function body.
     pub(super) fn check(&self, text: &str, kind: Sql, start: usize) -> Result<(), Error> {
         self.known.check(text, kind).map_err(|error| Error { at: Some(start + error.at.unwrap_or(0)), ..error })
     }
 
-    /// `WHEN 1, 2 THEN` of a CASE with a value: whether that is one of them.
+    /// Parses `WHEN 1, 2 THEN` of a simple CASE into the condition `variable IN (1, 2)`.
     pub(super) fn items_until_then(&mut self, variable: &str) -> Result<Expression, Error> {
         let (start, end, _) = self.construct(&["then"], "THEN", Sql::Expression)?;
         let text = format!("\"{variable}\" IN ({})", &self.text[start..end]);
@@ -82,7 +83,7 @@ impl Parser<'_> {
         Ok(Expression { text, assignment: None, kind: Sql::Expression, scope, prepared })
     }
 
-    /// The variable with which the statement begins, if it is one that something is assigned to.
+    /// If the statement is an assignment, consumes the target variable and returns it with its byte offset.
     pub(super) fn assigned(&mut self) -> Result<Option<(Place, usize)>, Error> {
         let (names, tokens) = self.names();
         if names.is_empty() {
@@ -100,7 +101,7 @@ impl Parser<'_> {
         Ok(Some((Place { variable: found.variable, field: found.field }, start)))
     }
 
-    /// What follows the variable, which begins at that byte.
+    /// Parses the rest of an assignment after the target variable, which begins at the offset `start`.
     pub(super) fn assignment(&mut self, (place, start): (Place, usize)) -> Result<Step, Error> {
         let mut parts = vec![];
         loop {
@@ -135,7 +136,7 @@ impl Parser<'_> {
         Ok(Subscript::Slice(from, to))
     }
 
-    /// A variable or a list of them.
+    /// Parses the target of INTO or FOR: one row variable, or a list of scalar variables.
     pub(super) fn target(&mut self) -> Result<Target, Error> {
         let mut places = vec![];
         loop {
@@ -168,7 +169,7 @@ impl Parser<'_> {
         Ok(Into { is_strict, target: self.target()? })
     }
 
-    /// Any statement that is SQL's own. Its INTO says where the row goes, wherever it stands.
+    /// Parses a plain SQL statement. An INTO clause at any position is removed from the SQL, and becomes the target of the result row.
     pub(super) fn sql_statement(&mut self) -> Result<Step, Error> {
         let (names, tokens) = self.names();
         let after = &self.tokens[(self.at + tokens).min(self.tokens.len() - 1)];
@@ -218,7 +219,7 @@ impl Parser<'_> {
         self.at += 1;
         let mut statement = self.unchecked(start, end, Sql::Statement);
         if let Some((from, to)) = hole {
-            // Everything else keeps its place.
+            // Blanks replace the INTO clause, so that error positions stay correct.
             let to = to.min(end);
             statement.text.replace_range(from - start..to - start, &" ".repeat(to - from));
             statement.text.truncate(statement.text.trim_end().len());
@@ -227,7 +228,7 @@ impl Parser<'_> {
         Ok(Step::Sql { statement, into, changes_rows, sets_found })
     }
 
-    /// CREATE FUNCTION and its kind may have a body with semicolons.
+    /// Whether the current statement is CREATE FUNCTION or CREATE PROCEDURE, whose body may contain semicolons.
     fn defines_function(&self) -> bool {
         let word = |at: usize| match self.tokens.get(self.at + at).map(|token| &token.kind) {
             Some(Kind::Word(word)) => word.as_str(),
@@ -245,7 +246,7 @@ impl Parser<'_> {
         }
         let (start, end, _) = self.construct(&[";"], ";", Sql::Statement)?;
         let mut expression = self.unchecked(start, end, Sql::Statement);
-        // One letter shorter than PERFORM: places move by one.
+        // SELECT is one letter shorter than PERFORM, so error positions shift by one.
         let between = &self.text[word + "perform".len()..start];
         expression.text = format!("SELECT{between}{}", expression.text);
         self.check(&expression.text, Sql::Statement, word + 1)?;
@@ -256,7 +257,7 @@ impl Parser<'_> {
         Ok(Step::Call { statement: self.statement_until_end()?, is_call })
     }
 
-    /// EXECUTE text, with INTO and USING in any order.
+    /// Parses EXECUTE, with INTO and USING in either order.
     pub(super) fn execute(&mut self) -> Result<Step, Error> {
         self.at += 1;
         let (text, mut end) = self.expression_until(&["into", "using", ";"], "INTO or USING or ;")?;
@@ -287,7 +288,7 @@ impl Parser<'_> {
         Ok(Step::Execute { text, into, using })
     }
 
-    /// `USING a, b` up to that end, which is passed.
+    /// Parses the expressions of a USING clause, and consumes the terminator `last`.
     pub(super) fn using_until(&mut self, last: &'static str, expected: &str) -> Result<Vec<Expression>, Error> {
         let mut using = vec![];
         loop {

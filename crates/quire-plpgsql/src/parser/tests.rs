@@ -1,4 +1,4 @@
-//! What the parser takes, and where it says that something is wrong.
+//! Tests which bodies the parser accepts, and where it reports errors.
 
 use quire_types::SqlType;
 
@@ -30,7 +30,7 @@ fn signature(kind: Kind, returns: Type) -> Signature {
     Signature { name: "f(integer)".into(), arguments: vec![argument], returns, kind, is_polymorphic: false }
 }
 
-/// `ok`, or the message with what stands at its place.
+/// Parses a body, and compares the outcome with `expected`: `ok`, or the error message and the word at the error's position.
 fn check(body: &str, expected: &str) {
     let signature = signature(Kind::Function, Type::Scalar(Scalar::of(SqlType::Int4)));
     let found = match parse(body, &signature, &Simple) {

@@ -1,4 +1,4 @@
-//! Blocks, conditions and loops.
+//! Executes blocks, conditionals and loops.
 
 use quire_error::sqlstate;
 use quire_types::SqlType;
@@ -10,7 +10,7 @@ use crate::query::Query;
 use crate::tree::{Block, Case, Condition, Expression, ForInteger, Handler, Source, Statement, Target};
 use crate::value::{Datum, Type, Value};
 
-/// Where a loop goes on after its body.
+/// Whether a loop repeats or ends after one run of its body.
 enum Turn {
     Again,
     Leave(Flow),
@@ -27,7 +27,7 @@ fn turn(flow: Flow, label: Option<&str>) -> Turn {
 }
 
 impl Condition {
-    /// Whether a handler with this condition takes an error. OTHERS does not take what was asked for from outside, nor failed assertions.
+    /// Whether a handler with this condition catches the SQLSTATE. OTHERS catches neither query cancellation nor failed assertions.
     fn takes(&self, code: Sqlstate) -> bool {
         match self {
             Condition::Others => !matches!(code.as_str(), sqlstate::QUERY_CANCELED | sqlstate::ASSERT_FAILURE),
@@ -69,7 +69,7 @@ impl<'f> Frame<'f, '_> {
         })
     }
 
-    /// Gives the variables of a block their first values.
+    /// Initializes the variables of a block with their defaults, or with NULL.
     async fn initialize(&mut self, block: &'f Block) -> Result<(), Error> {
         for id in &block.variables {
             let variable = &self.function.variables[id.0];
@@ -101,7 +101,7 @@ impl<'f> Frame<'f, '_> {
 
     pub(super) async fn case(&mut self, case: &'f Case) -> Result<Flow, Error> {
         if let Some((id, value)) = &case.value {
-            // Of the value's own type.
+            // The CASE variable takes the type of the value.
             self.values[id.0] = self.value(value).await?;
         }
         for (condition, body) in &case.branches {
@@ -131,7 +131,7 @@ impl<'f> Frame<'f, '_> {
 
     pub(super) async fn endless(&mut self, label: Option<&'f str>, body: &'f [Statement]) -> Result<Flow, Error> {
         loop {
-            // An empty loop is a step, too: it can be stopped.
+            // An iteration counts as a step, so that an empty loop can be cancelled.
             self.steps += 1;
             if let Turn::Leave(flow) = turn(self.body(body).await?, label) {
                 return Ok(flow);
@@ -154,7 +154,7 @@ impl<'f> Frame<'f, '_> {
         Ok(Flow::Next)
     }
 
-    /// A bound of a loop over integers.
+    /// Evaluates a bound or the step of an integer FOR loop. Fails if the value is NULL.
     async fn bound(&mut self, expression: &'f Expression, what: &str) -> Result<i32, Error> {
         let value = self.value(expression).await?;
         match self.cast_plain(value, SqlType::Int4)?.as_integer() {

@@ -1,4 +1,4 @@
-//! Cursors.
+//! Executes OPEN, FETCH, MOVE and CLOSE.
 
 use quire_error::sqlstate;
 use quire_types::SqlType;
@@ -13,12 +13,13 @@ use crate::tree::{Expression, Source, Target};
 use crate::value::Value;
 
 impl<'f> Frame<'f, '_> {
-    /// What a cursor variable calls its cursor.
+    /// Returns the cursor name that a cursor variable holds, or `None` if the variable is NULL.
     fn cursor_name(&self, id: VariableId) -> Option<String> {
         self.values[id.0].datum.as_single()?.as_str().map(str::to_string)
     }
 
-    /// The cursor that a variable means. 22004, 34000.
+    /// Returns the name of the open cursor that a variable refers to. Fails with 22004 if the variable is NULL, and with 34000 if the
+    /// cursor is not open.
     fn open_one(&self, id: VariableId) -> Result<String, Error> {
         let variable = &self.function.variables[id.0].name;
         let name = self
@@ -35,7 +36,7 @@ impl<'f> Frame<'f, '_> {
         Ok(Flow::Next)
     }
 
-    /// Opens a cursor, and calls it as the variable says; one that says nothing gets its name.
+    /// Opens a cursor under the name that the variable holds, and returns the name. A NULL variable is assigned a generated name.
     pub(super) async fn open_cursor(&mut self, id: VariableId, scroll: Option<bool>, source: &'f Source) -> Result<String, Error> {
         let name = self.cursor_name(id);
         if let Some(name) = name.as_ref().filter(|name| self.host.is_open(name)) {

@@ -1,4 +1,4 @@
-//! Values of expressions, and what errors say of the SQL that they come from.
+//! Evaluates expressions, and adds the failing SQL to the context of errors.
 
 use std::sync::atomic::Ordering;
 
@@ -21,14 +21,14 @@ impl<'f> Frame<'f, '_> {
         Variables { function: self.function, values: &self.values, trigger_rows: self.trigger_rows }
     }
 
-    /// The host, and SQL for it that reads the variables.
+    /// Returns the host, and a query that binds prepared SQL to the current variables.
     #[inline]
     pub(super) fn with_arguments<'s>(&'s mut self, prepared: &'s Prepared) -> (&'s mut dyn Host, Query<'s>) {
         let variables = Variables { function: self.function, values: &self.values, trigger_rows: self.trigger_rows };
         (&mut *self.host, Query::Prepared(prepared, variables))
     }
 
-    /// Computes an expression unless it has to be awaited. The caller can append to the variable `list`.
+    /// Tries to evaluate an expression synchronously. `list` is an array variable to which the caller can append in place.
     pub(super) fn compute(&mut self, expression: &'f Expression, list: Option<VariableId>) -> Result<Computed, Error> {
         let prepared = self.prepared(expression)?;
         if prepared.is_variable
@@ -46,13 +46,13 @@ impl<'f> Frame<'f, '_> {
         Ok(computed)
     }
 
-    /// The value of an expression that awaits nothing.
+    /// Evaluates an expression synchronously. Returns `None` if the expression needs a query.
     #[inline]
     pub(super) fn computed(&mut self, expression: &'f Expression) -> Result<Option<Value>, Error> {
         Ok(if let Computed::Value(value) = self.compute(expression, None)? { Some(value) } else { None })
     }
 
-    /// Whether such a condition is true.
+    /// Evaluates a condition synchronously. Returns `None` if the condition needs a query.
     pub(super) fn computed_truth(&mut self, condition: &'f Expression) -> Result<Option<bool>, Error> {
         self.computed(condition)?.map(|value| self.truth(value)).transpose()
     }
@@ -62,7 +62,7 @@ impl<'f> Frame<'f, '_> {
         Ok(self.cast_plain(value, SqlType::Bool)?.datum.as_single().is_some_and(RowValue::is_true))
     }
 
-    /// The value of an expression.
+    /// Evaluates an expression, by a query if necessary.
     pub(super) async fn value(&mut self, expression: &'f Expression) -> Result<Value, Error> {
         if let Some(value) = self.computed(expression)? {
             return Ok(value);
@@ -70,19 +70,19 @@ impl<'f> Frame<'f, '_> {
         only_value(self.query(expression, 2).await?).map_err(|error| error.with_context(format!("query: {}", expression.text)))
     }
 
-    /// Whether a condition is true.
+    /// Evaluates a condition. NULL counts as false.
     pub(super) async fn is_true(&mut self, condition: &'f Expression) -> Result<bool, Error> {
         let value = self.value(condition).await?;
         self.truth(value)
     }
 
-    /// A value as text. `None` for NULL.
+    /// Evaluates an expression and formats the result as text. Returns `None` for NULL.
     pub(super) async fn text(&mut self, expression: &'f Expression) -> Result<Option<String>, Error> {
         let value = self.value(expression).await?;
         self.host.text(&value)
     }
 
-    /// SQL of the function with the host's preparation.
+    /// Returns the prepared form of embedded SQL. The host prepares the SQL on first use.
     #[inline]
     pub(super) fn prepared(&mut self, expression: &'f Expression) -> Result<&'f Prepared, Error> {
         expression.prepared.get().map_or_else(|| self.prepare(expression), Ok)
@@ -111,7 +111,7 @@ impl<'f> Frame<'f, '_> {
         Mention { name, declared, collation }
     }
 
-    /// As in PostgreSQL, the field of a record keeps the collation that it has when the SQL runs for the first time.
+    /// Returns the collation of a record's field. As in PostgreSQL, the collation is fixed when the SQL first runs.
     fn collation_of_field(&self, id: VariableId, field: &str) -> Option<CollationSource> {
         let row = if let Datum::Row(row) = &self.values[id.0].datum { Some(row) } else { None };
         if let Some(ty) = self.variables().row_type(id).or_else(|| row?.ty.as_ref()) {
@@ -121,7 +121,7 @@ impl<'f> Frame<'f, '_> {
         column.collation.clone().map(CollationSource::Known)
     }
 
-    /// Runs SQL of the function, for at most so many rows.
+    /// Executes embedded SQL, and stops after `rows_max` rows.
     pub(super) async fn query(&mut self, expression: &'f Expression, rows_max: usize) -> Result<Outcome, Error> {
         let prepared = self.prepared(expression)?;
         let (host, query) = self.with_arguments(prepared);
@@ -137,20 +137,21 @@ fn only_value(outcome: Outcome) -> Result<Value, Error> {
     }
 }
 
-/// An error of the host. PostgreSQL computes a plain expression without a query around it, and then does not show the SQL.
+/// Adds the failing SQL to an error from the host, except for a run-time error of a simple expression, where PostgreSQL does not show the
+/// SQL.
 #[cold]
 fn of_sql(error: Error, expression: &Expression) -> Error {
     let is_plain = expression.kind == Sql::Expression && !has_query(&expression.text) && !expression.is_constant();
     if is_plain && error.inner.is_none() && !error.code.as_str().starts_with("42") { error } else { shown_in(error, expression) }
 }
 
-/// Whether more than operators and functions are in it.
+/// Whether an expression's text contains the word SELECT or FROM, and so is not a simple expression.
 fn has_query(text: &str) -> bool {
     let mut words = text.split(|c: char| !c.is_alphanumeric() && c != '_');
     words.any(|word| word.eq_ignore_ascii_case("select") || word.eq_ignore_ascii_case("from"))
 }
 
-/// An error of SQL: with its place in that, or the SQL itself.
+/// Adds the failing embedded SQL to an error: as the internal query if the error has a position in it, and otherwise as a CONTEXT line.
 pub(super) fn shown_in(mut error: Error, expression: &Expression) -> Error {
     let (text, before) = match &expression.assignment {
         Some((text, before)) => (text.as_str(), text[..*before].chars().count()),
@@ -171,7 +172,7 @@ pub(super) fn shown_in(mut error: Error, expression: &Expression) -> Error {
     error.with_context(format!("{what} \"{text}\""))
 }
 
-/// Likewise, of SQL that was put together.
+/// Adds the text of failing dynamic SQL to an error's CONTEXT, unless the error already has an internal query.
 pub(super) fn shown_in_text(error: Error, text: &str) -> Error {
     if error.inner.is_some() { error } else { error.with_context(format!("SQL statement \"{text}\"")) }
 }

@@ -1,4 +1,4 @@
-//! RAISE, ASSERT and GET DIAGNOSTICS.
+//! Executes RAISE, ASSERT and GET DIAGNOSTICS.
 
 use quire_error::sqlstate;
 
@@ -9,7 +9,7 @@ use crate::host::{Notice, Severity};
 use crate::tree::{Expression, Item, Place, Raise, RaiseOption};
 use crate::value::Value;
 
-/// A message with the parameters in the places of its `%`.
+/// Formats a RAISE message by replacing each `%` with the next parameter.
 fn filled(message: &str, parameters: &[String]) -> String {
     let (mut out, mut parameters) = (String::new(), parameters.iter());
     let mut characters = message.chars().peekable();
@@ -23,7 +23,7 @@ fn filled(message: &str, parameters: &[String]) -> String {
     out
 }
 
-/// What ERRCODE says: a code, or a condition's name.
+/// Resolves the ERRCODE option of RAISE, which is a SQLSTATE or a condition name.
 fn code_named(text: &str) -> Result<Sqlstate, Error> {
     let code = Sqlstate::parse(text).or_else(|| codes(text).first().copied());
     code.ok_or_else(|| Error::new(sqlstate::UNDEFINED_OBJECT, format!("unrecognized exception condition \"{text}\"")))
@@ -39,7 +39,7 @@ impl<'f> Frame<'f, '_> {
                     "RAISE without parameters cannot be used outside an exception handler",
                 ));
             };
-            // It says already where it was.
+            // The re-raised error already has its context.
             self.is_located = true;
             return Err(error);
         }

@@ -1,4 +1,4 @@
-//! SQL statements, and what a function returns.
+//! Executes SQL statements and the forms of RETURN.
 
 use quire_error::sqlstate;
 use quire_types::SqlType;
@@ -13,7 +13,7 @@ use crate::tree::{Expression, Into, Place, Source};
 use crate::value::{Datum, Type, Value};
 
 impl<'f> Frame<'f, '_> {
-    /// The text of EXECUTE and its kind, with the values for its parameters.
+    /// Evaluates the query text and the USING parameters of dynamic SQL.
     pub(super) async fn put_together(&mut self, text: &'f Expression, using: &'f [Expression]) -> Result<(String, Vec<Value>), Error> {
         let text = self.text(text).await?;
         let text = text.ok_or_else(|| Error::new(sqlstate::NULL_VALUE_NOT_ALLOWED, "query string argument of EXECUTE is null"))?;
@@ -52,7 +52,7 @@ impl<'f> Frame<'f, '_> {
         Ok(Flow::Next)
     }
 
-    /// What STRICT says of the parameters, where `print_strict_params` wants it.
+    /// Formats a statement's parameters for the detail of an INTO STRICT error. Returns `None` unless `print_strict_params` is on.
     fn named_parameters(&mut self, statement: &'f Expression) -> Result<Option<String>, Error> {
         if !self.function.prints_strict_parameters {
             return Ok(None);
@@ -76,7 +76,7 @@ impl<'f> Frame<'f, '_> {
         Ok(Some(shown.join(", ")).filter(|shown| !shown.is_empty()))
     }
 
-    /// What INTO does with a statement's rows.
+    /// Stores a statement's first row in the INTO target. Fails if STRICT or a data-modifying statement gets the wrong number of rows.
     fn keep_row(&mut self, into: &'f Into, outcome: Outcome, changes_rows: bool, parameters: Option<String>) -> Result<(), Error> {
         let with_parameters = |error: Error| match parameters {
             Some(parameters) => error.with_detail(format!("parameters: {parameters}")),
@@ -117,7 +117,7 @@ impl<'f> Frame<'f, '_> {
         Ok(Flow::Next)
     }
 
-    /// CALL: what the procedure gives goes into the variables that stand in those places.
+    /// Executes CALL, and assigns the procedure's OUT values to the variables that were passed for them.
     pub(super) async fn call_statement(&mut self, statement: &'f Expression) -> Result<Flow, Error> {
         let Some(results) = self.query(statement, 1).await?.row else { return Ok(Flow::Next) };
         let call = self.prepared(statement)?;
@@ -138,7 +138,7 @@ impl<'f> Frame<'f, '_> {
         Ok(Flow::Return)
     }
 
-    /// One more member of the set.
+    /// Appends a row to the result of a set-returning function.
     fn add(&mut self, value: Value) -> Result<Flow, Error> {
         let value = match (&self.function.returns, &value.datum) {
             (Type::Row(row), Datum::Null) => super::store::nulls(row),
@@ -207,7 +207,7 @@ impl<'f> Frame<'f, '_> {
     }
 }
 
-/// More than one row is only asked for where it would be an error.
+/// Returns how many rows to fetch for INTO: 2 where a second row is an error, otherwise 1, and 0 without INTO.
 fn rows_wanted(into: Option<&Into>, changes_rows: bool) -> usize {
     match into {
         Some(into) if into.is_strict || changes_rows => 2,
@@ -216,7 +216,7 @@ fn rows_wanted(into: Option<&Into>, changes_rows: bool) -> usize {
     }
 }
 
-/// Types that the planner tells apart no better than PostgreSQL's users.
+/// Normalizes a type for the check of RETURN QUERY: drops modifiers, and treats the character types as `text`.
 fn kind(ty: SqlType) -> SqlType {
     match ty {
         SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Name => SqlType::Text,
@@ -230,7 +230,7 @@ fn kind(ty: SqlType) -> SqlType {
     }
 }
 
-/// 42804 for rows that are not what the function returns.
+/// Fails with 42804 if a row of RETURN QUERY does not match the function's return type.
 fn check_structure(returns: &Type, row: &[Value]) -> Result<(), Error> {
     let fields: Vec<(SqlType, String)> = match returns {
         Type::Scalar(scalar) => vec![(scalar.ty, scalar.name.to_string())],

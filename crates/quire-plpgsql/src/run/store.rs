@@ -1,4 +1,4 @@
-//! Assignments.
+//! Executes assignments.
 
 use std::sync::Arc;
 
@@ -15,10 +15,10 @@ use crate::scope::VariableId;
 use crate::tree::{Expression, Place, Subscript, Target};
 use crate::value::{Datum, RowType, Scalar, Type, Value};
 
-/// The host is told when this much more or less is held: one that assigns small texts does not ask it each time.
+/// The change in memory use, in bytes, that triggers a report to the host. Small assignments thus do not call the host each time.
 const TOLD_EVERY: usize = 64 << 10;
 
-/// What a variable is before anything was assigned.
+/// Returns the initial value of a variable: a NULL of its type.
 #[inline]
 pub(super) fn unset(ty: &Type) -> Value {
     match ty {
@@ -28,7 +28,7 @@ pub(super) fn unset(ty: &Type) -> Value {
     }
 }
 
-/// A row that is there, and has only NULLs.
+/// Returns a non-NULL row whose fields are all NULL.
 pub(super) fn nulls(row: &Arc<RowType>) -> Value {
     Value::row(row, row.fields.iter().map(|(_, field)| Value::null(field.ty)))
 }
@@ -37,7 +37,7 @@ pub(super) fn no_composite() -> Error {
     Error::new(sqlstate::DATATYPE_MISMATCH, "cannot return non-composite value from function returning composite type")
 }
 
-/// Whether a value is one of another type as it is.
+/// Whether a value can be relabelled as the type `to` without conversion.
 #[inline]
 fn fits(value: &Value, to: SqlType) -> bool {
     value.ty == to
@@ -47,7 +47,7 @@ fn fits(value: &Value, to: SqlType) -> bool {
 }
 
 impl<'f> Frame<'f, '_> {
-    /// A variable's new value, which is of its type.
+    /// Sets a variable to a value that already has the variable's type. Checks NOT NULL and accounts for the memory.
     fn keep(&mut self, id: VariableId, value: Value) -> Result<(), Error> {
         let variable = &self.function.variables[id.0];
         if variable.is_not_null && value.is_null() {
@@ -59,7 +59,7 @@ impl<'f> Frame<'f, '_> {
         self.count_memory(added, freed)
     }
 
-    /// Tells the host what is held, if that is news.
+    /// Updates the function's memory use, and reports it to the host once it has changed enough.
     #[inline]
     pub(super) fn count_memory(&mut self, added: usize, freed: usize) -> Result<(), Error> {
         self.held = (self.held + added).saturating_sub(freed);
@@ -70,7 +70,7 @@ impl<'f> Frame<'f, '_> {
         self.host.holds(self.held)
     }
 
-    /// The value as a type without a domain has it.
+    /// Casts a value to a type that is not a domain.
     #[inline]
     pub(super) fn cast_plain(&mut self, value: Value, ty: SqlType) -> Result<Value, Error> {
         if fits(&value, ty) { Ok(Value { ty, ..value }) } else { self.host.cast(value, ty, None) }
@@ -81,7 +81,7 @@ impl<'f> Frame<'f, '_> {
         if !to.has_own_cast && fits(&value, to.ty) { Ok(Value { ty: to.ty, ..value }) } else { self.host.cast(value, to.ty, to.declared) }
     }
 
-    /// A composite value with its fields at hand. Any other value stays as it is.
+    /// Splits a stored composite value into its fields. Returns any other value unchanged.
     pub(super) fn expanded(&mut self, value: Value) -> Result<Value, Error> {
         match (&value.datum, value.ty) {
             (Datum::Single(row), SqlType::Composite(id)) => self.host.expand(row, id),
@@ -89,7 +89,7 @@ impl<'f> Frame<'f, '_> {
         }
     }
 
-    /// The value as that type has it.
+    /// Casts a value to a declared type, which may be a row type.
     pub(super) fn converted(&mut self, value: Value, ty: &Type) -> Result<Value, Error> {
         let value = match ty {
             Type::Scalar(scalar) => return self.cast_scalar(value, scalar),
@@ -106,7 +106,7 @@ impl<'f> Frame<'f, '_> {
         }
     }
 
-    /// Values as a row of that type: what is missing is NULL, what is too much is left out.
+    /// Builds a row of the type `ty` from values. Missing fields become NULL, and surplus values are dropped.
     pub(super) fn shaped(&mut self, ty: &Arc<RowType>, mut values: Vec<Value>) -> Result<Value, Error> {
         values.resize(ty.fields.len(), Value::null(SqlType::Text));
         for (value, (_, scalar)) in values.iter_mut().zip(&ty.fields).filter(|(value, (_, to))| to.has_own_cast || value.ty != to.ty) {
@@ -115,7 +115,7 @@ impl<'f> Frame<'f, '_> {
         Ok(Value::row(ty, values))
     }
 
-    /// Assigns a value to a variable.
+    /// Casts a value to a variable's type, and assigns it to the variable.
     pub(super) fn store(&mut self, id: VariableId, value: Value) -> Result<(), Error> {
         let ty = &self.function.variables[id.0].ty;
         let value = match (ty, &value.datum) {
@@ -131,7 +131,7 @@ impl<'f> Frame<'f, '_> {
         self.keep(id, value)
     }
 
-    /// Assigns a value to a variable or a field of one.
+    /// Assigns a value to a variable, or to a field of a row variable.
     #[inline]
     pub(super) fn store_at(&mut self, place: &Place, value: Value) -> Result<(), Error> {
         match &place.field {
@@ -156,7 +156,7 @@ impl<'f> Frame<'f, '_> {
         self.count_memory(added, freed)
     }
 
-    /// Assigns a row of a query; without one, NULLs.
+    /// Assigns a query's row to an INTO or FOR target. Assigns NULLs if there is no row.
     pub(super) fn store_row(&mut self, target: &Target, columns: &Columns, row: Option<Vec<Value>>) -> Result<(), Error> {
         let row = row.unwrap_or_else(|| columns.iter().map(|column| Value::null(column.ty)).collect());
         match target {
@@ -174,7 +174,7 @@ impl<'f> Frame<'f, '_> {
         }
     }
 
-    /// `place := value`, unless the value has to be awaited. Says whether it has assigned.
+    /// Executes `place := value` synchronously. Returns false, without assigning, if the expression needs a query.
     pub(super) fn assign_quickly(&mut self, place: &Place, expression: &'f Expression) -> Result<bool, Error> {
         let list = self.list_elements(place).map(|_| place.variable);
         let stored = match self.compute(expression, list)? {
@@ -188,7 +188,8 @@ impl<'f> Frame<'f, '_> {
         stored.map(|()| true).map_err(|error| in_assignment(error, expression))
     }
 
-    /// The type of the elements, if the place is a variable with a plain list that may be changed without a check.
+    /// Returns the element type if `place` is a variable with a one-dimensional, 1-based array that can be modified in place without
+    /// checks.
     #[inline]
     fn list_elements(&self, place: &Place) -> Option<SqlType> {
         let Type::Scalar(Scalar { ty: SqlType::Array(element), has_own_cast: false, .. }) = &self.function.variables[place.variable.0].ty
@@ -199,7 +200,8 @@ impl<'f> Frame<'f, '_> {
         Some(element.ty()).filter(|element| is_list && *element != SqlType::Composite(TypeId::RECORD))
     }
 
-    /// Replaces or appends an element in place, so that a loop which fills an array takes linear time. Says whether it could.
+    /// Replaces or appends an array element in place, so that filling an array takes linear time. Returns false if the array needs the
+    /// general path.
     fn set_element(&mut self, place: &Place, subscript: Option<i64>, value: Value) -> Result<bool, Error> {
         let Some(element) = self.list_elements(place) else { return Ok(false) };
         let value =
@@ -213,7 +215,7 @@ impl<'f> Frame<'f, '_> {
         old.map_or(Ok(false), |old| self.count_memory(added, old.heap_bytes()).map(|()| true))
     }
 
-    /// `place[…].field := value`
+    /// Executes an assignment whose target may have subscripts and fields: `place[…].field := value`.
     pub(super) async fn assign(&mut self, place: &'f Place, parts: &'f [Subscript], expression: &'f Expression) -> Result<Flow, Error> {
         let (value, mut known) = (self.value(expression).await?, vec![]);
         for part in parts {
@@ -249,7 +251,8 @@ impl<'f> Frame<'f, '_> {
     }
 }
 
-/// An error of storing a value: of a constant PostgreSQL finds it while it reads or plans the assignment.
+/// Adds context to an error from storing an assigned value. For a constant, PostgreSQL reports the error while it parses or plans the
+/// assignment.
 fn in_assignment(mut error: Error, expression: &Expression) -> Error {
     let is_literal = tokens(&expression.text).is_ok_and(|all| matches!(&all[..], [only, _end] if matches!(only.kind, Kind::Text(_))));
     if is_literal && error.code.as_str().starts_with("22P") && error.inner.is_none() {
