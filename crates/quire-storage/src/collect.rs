@@ -20,8 +20,8 @@ use quire_types::{Lsn, SegmentMeta, View};
 use tokio::sync::{Mutex, RwLock};
 
 use crate::archive::ArchiveError;
-use crate::archive::names::Names;
-use crate::archive::past::Past;
+use crate::archive::names::ArchiveKeys;
+use crate::archive::past::HistoricalViews;
 use crate::archive::timelines::{Rights, Timelines};
 use crate::archive::upload::Archived;
 use crate::publish;
@@ -72,7 +72,7 @@ pub(crate) struct Collector {
     uploads: Arc<RwLock<()>>,
     /// The archive's progress. A restore may need segments that were retired after that point.
     archived: Arc<Archived>,
-    past: Arc<Past>,
+    past: Arc<HistoricalViews>,
     /// The object store's records of the other logs that share it.
     timelines: Mutex<Timelines>,
 }
@@ -122,7 +122,7 @@ impl Collector {
         options: KeepOptions,
         uploads: Arc<RwLock<()>>,
         archived: Arc<Archived>,
-        past: Arc<Past>,
+        past: Arc<HistoricalViews>,
     ) -> Collector {
         Collector { replica, objects, retired, options, uploads, archived, past, timelines: Mutex::default() }
     }
@@ -191,7 +191,7 @@ impl Collector {
     /// Removes the archives of logs that are gone. Returns whether a log that is not gone has segments that look like the first log's.
     async fn sweep_archives(&self, now: Duration) -> Result<bool, ArchiveError> {
         let (log, gone_by) = (self.replica.published().log_name().unwrap_or_default(), now.saturating_sub(self.options.orphan_age));
-        let logs = Names::logs(&self.objects).await?;
+        let logs = ArchiveKeys::logs(&self.objects).await?;
         let mut timelines = self.timelines.lock().await;
         timelines.read(&self.objects).await?;
         for gone in logs.keys().filter(|other| timelines.may_remove_archive(&log, other, gone_by)) {

@@ -26,8 +26,8 @@ mod indexing;
 pub(crate) mod merge;
 pub(crate) mod runs;
 
-use choose::{Counted, CountedRows, Job};
-use indexing::Indexed;
+use choose::{DeleteCount, DeleteCounts, Job};
+use indexing::IndexedSegments;
 use merge::{MergeError, Merged};
 use runs::NewRuns;
 
@@ -79,7 +79,7 @@ pub(crate) struct Compactor {
     replica: Arc<Replica>,
     objects: Objects,
     options: CompactOptions,
-    tables: Mutex<HashMap<TableId, Known>>,
+    tables: Mutex<HashMap<TableId, TableState>>,
     pass: AtomicU64,
     /// The segments whose index runs are being built, each with the time it was claimed.
     claims: Mutex<HashMap<(TableId, SegmentId), Instant>>,
@@ -89,9 +89,9 @@ pub(crate) struct Compactor {
 
 /// The compactor's state for one table.
 #[derive(Default)]
-struct Known {
-    counted: CountedRows,
-    indexed: Indexed,
+struct TableState {
+    counted: DeleteCounts,
+    indexed: IndexedSegments,
     retry: Option<(Instant, Backoff)>,
 }
 
@@ -135,7 +135,7 @@ impl Compactor {
             let view = self.replica.view();
             self.tables.lock().retain(|table, _| view.tables.contains_key(table));
             for def in view.catalog.tables.values() {
-                busy |= Box::pin(self.look_at(def, pass)).await;
+                busy |= Box::pin(self.compact_table(def, pass)).await;
             }
             // One segment in a pass, so that no table's merges wait for many.
             for def in view.catalog.tables.values() {
@@ -148,7 +148,7 @@ impl Compactor {
     }
 
     /// Tries a table's compaction jobs until one rewrites segments or none is left. Returns whether segments were rewritten.
-    async fn look_at(&self, def: &Arc<TableDef>, pass: u64) -> bool {
+    async fn compact_table(&self, def: &Arc<TableDef>, pass: u64) -> bool {
         // Taken before a job is chosen, so that its inputs are not replaced while it waits.
         let _turn = self.turn.lock().await;
         while let Some(job) = self.replica.view().tables.get(&def.id).and_then(|rows| self.next(def, rows, pass)) {
@@ -207,11 +207,11 @@ impl Compactor {
             }
             Job::Rewrite(segment) => {
                 let dropped = self.count(&segment, &deleted).await?;
-                let counted = Counted { of: deleted.len(), pass };
+                let counted = DeleteCount { of: deleted.len(), pass };
                 self.tables.lock().entry(def.id).or_default().counted.insert(segment.id, counted);
                 let merged = match dropped.len() {
                     all if all == segment.rows => Merged { segments: vec![], dropped },
-                    some if choose::is_worn(some, segment.rows) => self.merge(def, vec![segment.clone()], deleted, None).await?,
+                    some if choose::needs_rewrite(some, segment.rows) => self.merge(def, vec![segment.clone()], deleted, None).await?,
                     _ => return Ok(false),
                 };
                 (vec![segment], merged)

@@ -53,13 +53,13 @@ pub(crate) fn read(dir: &Path) -> io::Result<Option<u64>> {
 }
 
 /// The writer of an open store's durable position file.
-pub(crate) struct Note {
+pub(crate) struct PositionWriter {
     file: File,
-    kept: Arc<Kept>,
+    kept: Arc<Shared>,
 }
 
 #[derive(Default)]
-struct Kept {
+struct Shared {
     state: Mutex<State>,
     changed: Condvar,
 }
@@ -73,19 +73,19 @@ struct State {
     closed: bool,
 }
 
-impl Note {
+impl PositionWriter {
     /// Durably creates the position file with the store's current durable position, and starts the flush thread.
-    pub(crate) fn begin(dir: &Path, upto: u64) -> io::Result<Note> {
+    pub(crate) fn begin(dir: &Path, upto: u64) -> io::Result<PositionWriter> {
         let (path, new) = (dir.join(FILE), dir.join(format!("{FILE}.new")));
         let file = OpenOptions::new().create(true).write(true).truncate(true).open(&new)?;
         file.write_all_at(&encode(upto), 0)?;
         file.sync_all()?;
         fs::rename(&new, &path)?;
         File::open(dir)?.sync_all()?;
-        let kept = Arc::new(Kept { state: Mutex::new(State { upto, durable: upto, closed: false }), changed: Condvar::new() });
+        let kept = Arc::new(Shared { state: Mutex::new(State { upto, durable: upto, closed: false }), changed: Condvar::new() });
         let (flushed, shared) = (file.try_clone()?, kept.clone());
         std::thread::Builder::new().name("log note".into()).spawn(move || flush(&flushed, &shared))?;
-        Ok(Note { file, kept })
+        Ok(PositionWriter { file, kept })
     }
 
     /// Records that all writes up to `upto` are durable.
@@ -103,14 +103,14 @@ impl Note {
     }
 }
 
-impl Drop for Note {
+impl Drop for PositionWriter {
     fn drop(&mut self) {
         self.kept.state.lock().closed = true;
         self.kept.changed.notify_one();
     }
 }
 
-fn flush(file: &File, kept: &Kept) {
+fn flush(file: &File, kept: &Shared) {
     let mut state = kept.state.lock();
     loop {
         if state.upto == state.durable {
@@ -142,13 +142,13 @@ mod tests {
     fn the_note_says_what_was_noted_last() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(read(dir.path()).unwrap(), None, "a directory of an earlier version");
-        let note = Note::begin(dir.path(), 7).unwrap();
+        let note = PositionWriter::begin(dir.path(), 7).unwrap();
         assert_eq!(read(dir.path()).unwrap(), Some(7));
         note.advance(300).unwrap();
         note.advance(299).unwrap();
         assert_eq!(read(dir.path()).unwrap(), Some(300));
         drop(note);
-        let again = Note::begin(dir.path(), 400).unwrap();
+        let again = PositionWriter::begin(dir.path(), 400).unwrap();
         assert_eq!(read(dir.path()).unwrap(), Some(400));
         drop(again);
     }
@@ -156,7 +156,7 @@ mod tests {
     #[test]
     fn a_damaged_note_says_nothing() {
         let dir = tempfile::tempdir().unwrap();
-        drop(Note::begin(dir.path(), 7).unwrap());
+        drop(PositionWriter::begin(dir.path(), 7).unwrap());
         for damaged in [&b""[..], b"1234567", &[1; BYTES]] {
             fs::write(dir.path().join(FILE), damaged).unwrap();
             assert_eq!(read(dir.path()).unwrap(), None);

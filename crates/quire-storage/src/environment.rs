@@ -13,26 +13,26 @@ use tonic::service::Routes;
 use tonic::transport::Server;
 
 use crate::raft::peer_connections::Reach;
-use crate::space::Space;
+use crate::space::DiskMonitor;
 use crate::{StorageError, StorageOptions};
 
 /// A storage node's port, peer connections, object store and disk space monitor.
-pub(crate) struct Surroundings {
+pub(crate) struct NodeEnvironment {
     pub(crate) port: Port,
     pub(crate) reach: Reach,
     pub(crate) objects: Objects,
-    pub(crate) space: Arc<Space>,
+    pub(crate) space: Arc<DiskMonitor>,
 }
 
-impl Surroundings {
+impl NodeEnvironment {
     /// Builds a node's real environment from its options, and opens the port.
-    pub(crate) async fn of(options: &StorageOptions) -> Result<Surroundings, StorageError> {
+    pub(crate) async fn of(options: &StorageOptions) -> Result<NodeEnvironment, StorageError> {
         let port = Port::open(options.listen, options.trust.clone()).await;
-        Ok(Surroundings {
+        Ok(NodeEnvironment {
             port: port.map_err(|error| StorageError::Listen { address: options.listen.to_string(), error })?,
             reach: Reach::over_network(options.trust.clone()),
             objects: objects(options).map_err(|error| StorageError::ObjectStore(error.to_string()))?,
-            space: Arc::new(Space::of_disk(options.data_dir.clone())),
+            space: Arc::new(DiskMonitor::of_disk(options.data_dir.clone())),
         })
     }
 }

@@ -50,7 +50,7 @@ pub(crate) struct Session {
 
 /// A lock request, identified by its owner and the number that the client gave it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Asked {
+pub(crate) struct RequestKey {
     pub(crate) owner: OwnerId,
     pub(crate) request: u64,
     /// The savepoint number of the request. The owner can release all locks from a given mark on.
@@ -83,16 +83,16 @@ pub(crate) enum Answer {
 /// A notification from the lock table to a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Event {
-    Granted(Asked),
-    Busy(Asked),
+    Granted(RequestKey),
+    Busy(RequestKey),
     /// The request was chosen as a deadlock victim. Lists the waits of the cycle, starting with the victim's.
-    Deadlock(Asked, Vec<Listed>),
+    Deadlock(RequestKey, Vec<ListedLock>),
     Revoke(ClientId, TableId),
 }
 
 /// A lock that an owner holds or waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Listed {
+pub(crate) struct ListedLock {
     pub(crate) name: LockName,
     pub(crate) mode: LockMode,
     pub(crate) owner: OwnerId,
@@ -140,7 +140,7 @@ impl LockTable {
     }
 
     /// Registers a lock owner or updates its session, unless the owner is waiting.
-    pub(crate) fn introduce(&mut self, owner: OwnerId, session: Session) {
+    pub(crate) fn register_owner(&mut self, owner: OwnerId, session: Session) {
         if !self.waits(owner) {
             self.owners.entry(owner).or_default().session = session;
         }
@@ -171,7 +171,7 @@ impl LockTable {
     }
 
     /// Requests a lock, first cancelling any earlier wait of the owner.
-    pub(crate) fn ask(&mut self, asked: Asked, name: LockName, mode: LockMode, policy: Policy) -> Answer {
+    pub(crate) fn ask(&mut self, asked: RequestKey, name: LockName, mode: LockMode, policy: Policy) -> Answer {
         self.give_up(asked.owner);
         let is_advisory = matches!(name, LockName::Advisory { .. });
         let owner = self.owners.entry(asked.owner).or_default();
@@ -237,12 +237,12 @@ impl LockTable {
         Some(name)
     }
 
-    pub(crate) fn is_queued(&self, asked: Asked) -> bool {
+    pub(crate) fn is_queued(&self, asked: RequestKey) -> bool {
         self.place(asked).is_some()
     }
 
     /// Handles the timeout of a queued lock request, which from now on behaves as with NOWAIT.
-    pub(crate) fn lose_patience(&mut self, asked: Asked) {
+    pub(crate) fn time_out(&mut self, asked: RequestKey) {
         let Some((name, place)) = self.place(asked) else { return };
         let Some(lock) = self.locks.get_mut(&name) else { return };
         if lock.waits[place].policy == Policy::Outwait {
@@ -255,7 +255,7 @@ impl LockTable {
     }
 
     /// The lock that a request waits for, and its place in the queue.
-    fn place(&self, asked: Asked) -> Option<(LockName, usize)> {
+    fn place(&self, asked: RequestKey) -> Option<(LockName, usize)> {
         let name = self.owners.get(&asked.owner)?.waits_for?;
         Some((name, self.locks.get(&name)?.waits.iter().position(|wait| wait.asked == asked)?))
     }
@@ -356,7 +356,7 @@ impl LockTable {
     }
 
     /// Lists each lock's holders and then its waiters. Row and key locks are listed only while they have waiters.
-    pub(crate) fn list(&self) -> Vec<Listed> {
+    pub(crate) fn list(&self) -> Vec<ListedLock> {
         let mut all = vec![];
         for (name, lock) in &self.locks {
             if lock.waits.is_empty() && !matches!(name, LockName::Table(_) | LockName::Advisory { .. }) {
@@ -364,7 +364,7 @@ impl LockTable {
             }
             let held: BTreeSet<_> =
                 lock.holds.iter().filter(|hold| hold.mode != LockMode::Cached).map(|hold| (hold.owner, hold.mode)).collect();
-            all.extend(held.into_iter().map(|(owner, mode)| Listed {
+            all.extend(held.into_iter().map(|(owner, mode)| ListedLock {
                 name: *name,
                 mode,
                 owner,
@@ -380,9 +380,9 @@ impl LockTable {
         all
     }
 
-    fn listed_wait(&self, name: LockName, wait: &Wait, blockers: Vec<i32>) -> Listed {
+    fn listed_wait(&self, name: LockName, wait: &Wait, blockers: Vec<i32>) -> ListedLock {
         let owner = wait.asked.owner;
-        Listed { name, mode: wait.mode, owner, pid: self.session(owner).pid, blockers: Some(blockers) }
+        ListedLock { name, mode: wait.mode, owner, pid: self.session(owner).pid, blockers: Some(blockers) }
     }
 
     fn session(&self, owner: OwnerId) -> Session {
@@ -396,7 +396,7 @@ impl LockTable {
     pub(crate) fn cache(&mut self, client: ClientId, table: TableId) -> bool {
         let name = LockName::Table(table);
         self.clock += 1;
-        let asked = Asked { owner: client.itself(), request: 0, mark: 0 };
+        let asked = RequestKey { owner: client.itself(), request: 0, mark: 0 };
         let wait = Wait { asked, mode: LockMode::Cached, policy: Policy::NoWait, since: self.clock };
         let is_refused = self.locks.get(&name).is_some_and(|lock| {
             lock.blockers(name, &wait, lock.waits.len()).next().is_some()
@@ -449,7 +449,7 @@ impl LockTable {
 impl LockTable {
     /// Finds another owner's row set lock that conflicts with the mode and whose rows satisfy `has`. A set does not block a key that
     /// `owner` already holds, because the set's owner was told of that key and waits for it.
-    pub(crate) fn set_in_the_way(
+    pub(crate) fn conflicting_set(
         &self,
         owner: OwnerId,
         (name, mode): (LockName, LockMode),
@@ -469,7 +469,7 @@ impl LockTable {
 
     /// Locks a set of rows that no other set contains. Returns the hashes of the table's keys that others hold or await in a conflicting
     /// mode; only the caller can tell which belong to its rows.
-    pub(crate) fn add_set(&mut self, asked: Asked, table: TableId, mode: LockMode, rows: &RowSet) -> Vec<u64> {
+    pub(crate) fn add_set(&mut self, asked: RequestKey, table: TableId, mode: LockMode, rows: &RowSet) -> Vec<u64> {
         let is_own = |number: u64| {
             let held = (asked.mark, LockName::RowSet(table, number), LockMode::Exclusive);
             self.owners.get(&asked.owner).is_some_and(|owner| owner.holds.contains(&held))

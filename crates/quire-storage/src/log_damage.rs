@@ -39,7 +39,7 @@ pub(crate) fn open(data_dir: &Path, alone: bool) -> Result<Opened, String> {
         false => RocksStore::open(&dir),
     };
     let (store, closed) = match opened {
-        Err(OpenError::Damaged(reason)) if alone => return Err(nobody_to_ask(&dir, &reason)),
+        Err(OpenError::Damaged(reason)) if alone => return Err(single_node_error(&dir, &reason)),
         Err(OpenError::Damaged(reason)) => {
             tracing::error!(
                 reason,
@@ -59,7 +59,7 @@ pub(crate) fn open(data_dir: &Path, alone: bool) -> Result<Opened, String> {
 }
 
 /// Formats the one-line startup error for a damaged log in a single-node group.
-fn nobody_to_ask(dir: &Path, reason: &str) -> String {
+fn single_node_error(dir: &Path, reason: &str) -> String {
     format!(
         "its log is damaged: {reason}. There is no other storage node to have the lost commits from. Put back a copy of the directory, or \
          remove {} to go on without them (see {PAGE})",

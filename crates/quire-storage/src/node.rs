@@ -21,21 +21,21 @@ use tonic::service::Routes;
 
 use crate::archive::checkpoint::{Checkpointer, run_checkpointer};
 use crate::archive::identity::Identity;
-use crate::archive::past::Past;
+use crate::archive::past::HistoricalViews;
 use crate::archive::upload::{Archived, Uploader, run_uploader};
 use crate::collect::{Collector, run_collector};
 use crate::compact::{Compactor, run_compactor};
-use crate::environment::Surroundings;
+use crate::environment::NodeEnvironment;
 use crate::log_damage::{self, Opened};
 use crate::pages::PageStore;
 use crate::picks::Picker;
 use crate::publish::Publisher;
 use crate::raft::cluster::Cluster;
-use crate::raft::follower_lag::Heard;
+use crate::raft::follower_lag::FollowerLag;
 use crate::raft::log_store::LogStore;
-use crate::raft::membership_change::Changes;
+use crate::raft::membership_change::MembershipChanger;
 use crate::raft::network::{MESSAGE_BYTES_MAX as RAFT_BYTES_MAX, Network};
-use crate::raft::rejoin_guard::{self, Gate, Joining};
+use crate::raft::rejoin_guard::{self, Joining, RejoinGate};
 use crate::raft::state_machine::StateMachine;
 use crate::raft::{Raft, leadership_transfer, level_change, log_purge, members, restored};
 use crate::readers::Readers;
@@ -55,7 +55,7 @@ use crate::rpc::scans::Scans;
 use crate::rpc::storage::{Guards, StorageService};
 use crate::rpc::tables::TablesService;
 use crate::seal::{Sealer, run_sealer};
-use crate::space::Space;
+use crate::space::DiskMonitor;
 use crate::store::OrderedStore;
 use crate::store_watch::{self, StoreCheck, StoreWatch};
 use crate::{StorageError, StorageOptions, format, known_group, overwrite_check};
@@ -82,8 +82,8 @@ pub struct StorageNode {
     pub(crate) replica: Arc<Replica>,
     published: Arc<Published>,
     pub(crate) membership: Arc<dyn Fn() -> Result<(), &'static str> + Send + Sync>,
-    heard: Arc<Heard>,
-    space: Arc<Space>,
+    heard: Arc<FollowerLag>,
+    space: Arc<DiskMonitor>,
     sealer: Arc<Sealer>,
     server: task::JoinHandle<()>,
     pages: Arc<PageStore>,
@@ -98,14 +98,18 @@ impl StorageNode {
         // Boxed here, so that this crate compiles all that it calls, and not the caller's once more.
         Box::pin(async move {
             check(&options)?;
-            let surroundings = Surroundings::of(&options).await?;
+            let surroundings = NodeEnvironment::of(&options).await?;
             Box::pin(StorageNode::open(options, surroundings, shutdown)).await
         })
     }
 
-    pub(crate) async fn open(options: StorageOptions, surroundings: Surroundings, shutdown: Shutdown) -> Result<StorageNode, StorageError> {
+    pub(crate) async fn open(
+        options: StorageOptions,
+        surroundings: NodeEnvironment,
+        shutdown: Shutdown,
+    ) -> Result<StorageNode, StorageError> {
         let shutdown = shutdown.child();
-        let Surroundings { port, reach, objects, space } = surroundings;
+        let NodeEnvironment { port, reach, objects, space } = surroundings;
         let address = port.address;
         let dir_error = |reason: String| StorageError::DataDir { dir: options.data_dir.display().to_string(), reason };
         std::fs::create_dir_all(&options.data_dir).map_err(|e| dir_error(e.to_string()))?;
@@ -142,7 +146,7 @@ impl StorageNode {
         let raft = raft.await.map_err(|e| StorageError::Raft(e.to_string()))?;
         // Until Raft has loaded its state, the node would report no entries, and others would take the group for a new one.
         raft.with_raft_state(|_| ()).await.map_err(|e| StorageError::Raft(e.to_string()))?;
-        let gate = Gate::load(store.clone()).map_err(|e| dir_error(e.to_string()))?;
+        let gate = RejoinGate::load(store.clone()).map_err(|e| dir_error(e.to_string()))?;
         if let Some(log) = gate.invited_to().map_err(|e| dir_error(e.to_string()))? {
             cluster.await_log(log);
         }
@@ -151,7 +155,7 @@ impl StorageNode {
 
         let archived = Arc::new(Archived::default());
         let uploads = Arc::new(tokio::sync::RwLock::new(()));
-        let past = Arc::new(Past::new(replica.clone(), store.clone(), objects.clone()));
+        let past = Arc::new(HistoricalViews::new(replica.clone(), store.clone(), objects.clone()));
         let guards = Guards {
             space: space.clone(),
             pressure: options.pressure.clone(),
@@ -171,7 +175,7 @@ impl StorageNode {
         let scans = Scans::new(Box::new(move || viewed.view()));
         let pages = Arc::new(pages);
         let page_service = PageService::new(pages.clone(), Arc::new(move || term.published().log_name().map(|_| term.term())), scans);
-        let heard = Arc::new(Heard::default());
+        let heard = Arc::new(FollowerLag::default());
 
         let locks = LockService::new(replica.clone(), options.forget_locks_percent);
         let shutdown = locks.delayed_for_transactions(shutdown);
@@ -189,7 +193,7 @@ impl StorageNode {
         let tables = TablesService::new(replica.clone(), objects.clone(), publisher.publications.clone());
         let compactor = Arc::new(Compactor::new(replica.clone(), objects.clone(), options.compact.clone()));
         let indexes = IndexService { replica: replica.clone(), picker: Picker::new(pages.clone()), compactor: compactor.clone() };
-        let changes = Changes::new(replica.clone(), reach.clone());
+        let changes = MembershipChanger::new(replica.clone(), reach.clone());
         let services = Routes::new(sized_storage(StorageService::new(replica.clone(), guards, locks.clone(), shutdown.clone())))
             .add_service(
                 v1::pages_server::PagesServer::new(page_service)
@@ -437,7 +441,7 @@ fn raft_config(cluster: &str) -> Result<Arc<Config>, String> {
 
 /// Makes this node a member of the group. The node with the lowest number forms a new group. The leader gives an unnamed log the name
 /// claimed in the object store.
-async fn set_up(replica: Arc<Replica>, gate: Gate, joining: Joining, damaged: Option<PathBuf>, shutdown: Shutdown) {
+async fn set_up(replica: Arc<Replica>, gate: RejoinGate, joining: Joining, damaged: Option<PathBuf>, shutdown: Shutdown) {
     let joined = rejoin_guard::join(&gate, replica.raft(), &joining, &shutdown).await;
     let may_form = match joined.and_then(|()| gate.may_form()) {
         Ok(may_form) => may_form,

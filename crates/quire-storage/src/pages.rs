@@ -129,11 +129,11 @@ type Object = (TableId, SegmentId, Term);
 /// The pending page reads of one object, and the number of batches reading it.
 #[derive(Default)]
 struct Gathering {
-    wanted: Vec<Wanted>,
+    wanted: Vec<PendingRead>,
     batches: usize,
 }
 
-struct Wanted {
+struct PendingRead {
     read: PageRead,
     answer: oneshot::Sender<Result<Bytes, PageError>>,
 }
@@ -146,7 +146,7 @@ impl PageSource for ObjectPages {
         {
             let mut gathering = self.gathering.lock();
             let entry = gathering.entry(object).or_default();
-            entry.wanted.push(Wanted { read, answer });
+            entry.wanted.push(PendingRead { read, answer });
             if entry.batches < BATCHES_MAX {
                 entry.batches += 1;
                 let batch = Batch { objects: self.objects.clone(), gathering: self.gathering.clone(), object, counted: true };
@@ -207,9 +207,9 @@ impl Drop for Batch {
 }
 
 /// Sorts pending page reads by offset and splits them into groups of bounded size.
-fn pieces(mut wanted: Vec<Wanted>) -> Vec<Vec<Wanted>> {
+fn pieces(mut wanted: Vec<PendingRead>) -> Vec<Vec<PendingRead>> {
     wanted.sort_by_key(|w| w.read.offset);
-    let mut pieces: Vec<Vec<Wanted>> = Vec::new();
+    let mut pieces: Vec<Vec<PendingRead>> = Vec::new();
     let mut bytes = 0;
     for next in wanted {
         let length = u64::from(next.read.length);
@@ -227,7 +227,7 @@ fn pieces(mut wanted: Vec<Wanted>) -> Vec<Vec<Wanted>> {
     pieces
 }
 
-async fn read_piece(objects: &Objects, piece: Vec<Wanted>) {
+async fn read_piece(objects: &Objects, piece: Vec<PendingRead>) {
     let ranges: Vec<_> = piece.iter().map(|w| range(&w.read)).collect();
     let Some(first) = piece.first() else { return };
     let key = key(&first.read);

@@ -39,7 +39,7 @@ mod access;
 pub(crate) mod losses;
 pub(crate) mod manifest;
 pub(crate) mod removed_segments;
-use manifest::{Loading, Manifests};
+use manifest::{ManifestLoader, Manifests};
 
 /// Why the state cannot be loaded.
 #[derive(Debug, thiserror::Error)]
@@ -459,7 +459,7 @@ fn record_write(record: Record) -> Write {
 pub(crate) fn load(store: &dyn OrderedStore) -> Result<(State, Index), LoadError> {
     let mut changes: Vec<Change> = vec![];
     let mut records = vec![];
-    let (mut index, mut loading) = (Index::default(), Loading::default());
+    let (mut index, mut loading) = (Index::default(), ManifestLoader::default());
     let damaged = |_| LoadError::Damaged("state");
     for (key, value) in store.scan(Family::State, &[], None, usize::MAX)? {
         let record = v1::StateRecord::decode(value).map_err(|_| LoadError::Damaged("state record"))?;

@@ -29,7 +29,7 @@ struct State {
 
 /// A guard that prevents new read leases while a change is in progress.
 #[must_use]
-pub(crate) struct Changing<'a>(&'a ReadLeases);
+pub(crate) struct ChangeGuard<'a>(&'a ReadLeases);
 
 impl ReadLeases {
     /// Creates the lease tracker, assuming that a lease from the node's previous process may still hold.
@@ -53,13 +53,13 @@ impl ReadLeases {
     }
 
     /// Waits until all read leases have expired, and returns a guard that prevents new ones.
-    pub(crate) async fn end(&self) -> Changing<'_> {
+    pub(crate) async fn end(&self) -> ChangeGuard<'_> {
         let until = {
             let mut state = self.0.lock();
             state.changes += 1;
             state.until
         };
-        let changing = Changing(self);
+        let changing = ChangeGuard(self);
         let left = until.saturating_duration_since(clock::now());
         if !left.is_zero() {
             metrics::counter!("quire_storage_lease_waits_total").increment(1);
@@ -69,7 +69,7 @@ impl ReadLeases {
     }
 }
 
-impl Drop for Changing<'_> {
+impl Drop for ChangeGuard<'_> {
     fn drop(&mut self) {
         let mut state = self.0.0.lock();
         state.changes -= 1;

@@ -11,27 +11,27 @@ const REMEMBERED_BYTES_MAX: usize = 32 << 20;
 
 /// The NOTIFY messages of one commit.
 #[derive(Debug)]
-pub(crate) struct ToldBy {
+pub(crate) struct CommitNotifications {
     pub(crate) lsn: Lsn,
     pub(crate) notifications: Vec<Notification>,
 }
 
 /// A node's in-memory buffer of recent notifications. All nodes have one, since all apply the same commits.
 #[derive(Default)]
-pub(crate) struct Notified {
+pub(crate) struct NotificationBuffer {
     /// The LSN after which the buffer has every notification.
     after: Lsn,
-    commits: VecDeque<Arc<ToldBy>>,
+    commits: VecDeque<Arc<CommitNotifications>>,
     bytes: usize,
 }
 
-impl Notified {
+impl NotificationBuffer {
     /// Creates an empty buffer for a node that loaded its state at `lsn` without applying the earlier entries.
-    pub(crate) fn beginning_at(lsn: Lsn) -> Notified {
-        Notified { after: lsn, ..Notified::default() }
+    pub(crate) fn beginning_at(lsn: Lsn) -> NotificationBuffer {
+        NotificationBuffer { after: lsn, ..NotificationBuffer::default() }
     }
 
-    pub(crate) fn add(&mut self, told: ToldBy) {
+    pub(crate) fn add(&mut self, told: CommitNotifications) {
         self.bytes += bytes(&told);
         self.commits.push_back(Arc::new(told));
         while self.bytes > REMEMBERED_BYTES_MAX {
@@ -42,13 +42,13 @@ impl Notified {
     }
 
     /// Returns the notifications committed after `lsn`, in order; `None` if some may have been evicted.
-    pub(crate) fn since(&self, lsn: Lsn) -> Option<Vec<Arc<ToldBy>>> {
+    pub(crate) fn since(&self, lsn: Lsn) -> Option<Vec<Arc<CommitNotifications>>> {
         let from = self.commits.partition_point(|told| told.lsn <= lsn);
         (lsn >= self.after).then(|| self.commits.range(from..).cloned().collect())
     }
 }
 
-fn bytes(told: &ToldBy) -> usize {
+fn bytes(told: &CommitNotifications) -> usize {
     told.notifications.iter().map(Notification::bytes).sum()
 }
 
@@ -58,20 +58,20 @@ mod tests {
 
     use super::*;
 
-    fn told(lsn: u64, payload: usize) -> ToldBy {
-        ToldBy {
+    fn told(lsn: u64, payload: usize) -> CommitNotifications {
+        CommitNotifications {
             lsn: Lsn(lsn),
             notifications: vec![Notification { database: DatabaseId(0), channel: "c".into(), payload: "x".repeat(payload), pid: 1 }],
         }
     }
 
-    fn heard(notified: &Notified, after: u64) -> Option<Vec<u64>> {
+    fn heard(notified: &NotificationBuffer, after: u64) -> Option<Vec<u64>> {
         Some(notified.since(Lsn(after))?.iter().map(|told| told.lsn.0).collect())
     }
 
     #[test]
     fn who_was_away_hears_the_rest_or_that_some_is_missing() {
-        let mut notified = Notified::beginning_at(Lsn(10));
+        let mut notified = NotificationBuffer::beginning_at(Lsn(10));
         assert_eq!(heard(&notified, 10), Some(vec![]));
         notified.add(told(12, 1));
         notified.add(told(15, 1));

@@ -18,11 +18,11 @@ use quire_types::{Change, DeltaMeta, LogEntry, LogTime, Lsn, NodeId, Outcome, Ro
 use crate::leader_lease::LeaderLease;
 use crate::node::LEASED_ANSWER_AGE_MAX;
 use crate::persist::delta_key;
-use crate::raft::agreed::Agreed;
+use crate::raft::agreed::SharedLogStatus;
 use crate::raft::large_entries::Ahead;
 use crate::raft::{Group, Horizon, Proposal, Raft};
 use crate::read_leases::{LEASE, ReadLeases};
-use crate::recent_notifications::{Notified, ToldBy};
+use crate::recent_notifications::{CommitNotifications, NotificationBuffer};
 use crate::store::{Family, OrderedStore, StoreFailure};
 use crate::store_clock::StoreClock;
 
@@ -40,9 +40,9 @@ const CONFIRM_MAX: Duration = Duration::from_secs(5);
 /// The state that the state machine publishes to the rest of the node: the view, recent changes and membership.
 #[derive(Default)]
 pub(crate) struct Published {
-    inner: Mutex<Shown>,
+    inner: Mutex<PublishedView>,
     advanced: tokio::sync::Notify,
-    agreed: Agreed,
+    agreed: SharedLogStatus,
     members: Mutex<Members>,
     /// Whether this node has been removed from the group.
     left: AtomicBool,
@@ -51,13 +51,13 @@ pub(crate) struct Published {
 }
 
 #[derive(Default)]
-struct Shown {
+struct PublishedView {
     view: Arc<View>,
     log_name: Option<String>,
     /// The effects of recent log entries, oldest first and without gaps.
     recent: VecDeque<Arc<Told>>,
     recent_changes: usize,
-    notified: Notified,
+    notified: NotificationBuffer,
 }
 
 /// The storage group's membership as of one log entry.
@@ -79,7 +79,7 @@ pub(crate) struct Told {
 }
 
 /// The changes that bring a caller's view from its known LSN up to date.
-pub(crate) struct Since {
+pub(crate) struct ViewUpdate {
     /// The log's name.
     pub(crate) log_name: String,
     /// The LSN of the view after the changes.
@@ -95,13 +95,13 @@ pub(crate) struct Since {
 impl Published {
     /// Publishes a view that was loaded at startup or from a Raft snapshot, and clears the recent changes.
     pub(crate) fn reset(&self, view: View, log_name: Option<String>) {
-        let notified = Notified::beginning_at(view.lsn);
-        *self.inner.lock() = Shown { view: Arc::new(view), log_name, notified, ..Shown::default() };
+        let notified = NotificationBuffer::beginning_at(view.lsn);
+        *self.inner.lock() = PublishedView { view: Arc::new(view), log_name, notified, ..PublishedView::default() };
         self.advanced.notify_waiters();
     }
 
     /// Publishes the view, changes and notifications of newly applied entries, and wakes waiters.
-    pub(crate) fn advance(&self, view: View, told: Vec<Told>, notified: Vec<ToldBy>) {
+    pub(crate) fn advance(&self, view: View, told: Vec<Told>, notified: Vec<CommitNotifications>) {
         let mut shown = self.inner.lock();
         notified.into_iter().for_each(|told| shown.notified.add(told));
         for told in told {
@@ -122,12 +122,12 @@ impl Published {
     }
 
     /// Returns the log's level, time, horizon and archive position.
-    pub(crate) fn agreed(&self) -> &Agreed {
+    pub(crate) fn agreed(&self) -> &SharedLogStatus {
         &self.agreed
     }
 
     /// Publishes a new group membership.
-    pub(crate) fn belong(&self, members: Members) {
+    pub(crate) fn set_members(&self, members: Members) {
         *self.members.lock() = members;
     }
 
@@ -169,7 +169,7 @@ impl Published {
 
     /// Returns the changes for a caller that knows the log up to `known`; `None` while the log has no name. With `names_only`, a full view
     /// lists segments by id only: from level 5 on every node retains their metadata for as long as it may be requested.
-    pub(crate) fn since(&self, log_name: &str, known: Lsn, names_only: bool) -> Option<Since> {
+    pub(crate) fn since(&self, log_name: &str, known: Lsn, names_only: bool) -> Option<ViewUpdate> {
         let shown = self.inner.lock();
         let name = shown.log_name.clone()?;
         let lsn = shown.view.lsn;
@@ -179,17 +179,17 @@ impl Published {
             // Most callers are only a few entries behind, so use a binary search instead of a walk under the lock.
             let from = shown.recent.partition_point(|told| told.lsn <= known);
             let told = shown.recent.range(from..).cloned().collect();
-            return Some(Since { log_name: name, lsn, full: false, told, unsaid: None });
+            return Some(ViewUpdate { log_name: name, lsn, full: false, told, unsaid: None });
         }
         let view = shown.view.clone();
         drop(shown);
         let unsaid = (names_only && self.agreed.level() >= Level::FIFTH).then(|| view.clone());
         let changes = if unsaid.is_some() { view.outline() } else { view.dump() };
-        Some(Since { log_name: name, lsn, full: true, told: vec![Arc::new(Told { lsn, changes, rows: vec![] })], unsaid })
+        Some(ViewUpdate { log_name: name, lsn, full: true, told: vec![Arc::new(Told { lsn, changes, rows: vec![] })], unsaid })
     }
 
     /// Returns the current LSN and the notifications committed after `lsn`, which are `None` if some may have been evicted.
-    pub(crate) fn notified(&self, lsn: Lsn) -> (Lsn, Option<Vec<Arc<ToldBy>>>) {
+    pub(crate) fn notified(&self, lsn: Lsn) -> (Lsn, Option<Vec<Arc<CommitNotifications>>>) {
         let shown = self.inner.lock();
         (shown.view.lsn, shown.notified.since(lsn))
     }

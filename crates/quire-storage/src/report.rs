@@ -14,7 +14,7 @@ use crate::readers;
 use crate::replica::Replica;
 use crate::retired::RetiredSegments;
 use crate::rpc::holds::Holds;
-use crate::space::Space;
+use crate::space::DiskMonitor;
 
 /// The interval between updates of the storage metrics. Prometheus scrapes about every 15 s.
 const EVERY: Duration = Duration::from_secs(2);
@@ -79,7 +79,7 @@ impl Sizes {
 pub(crate) async fn run_reporter(
     replica: Arc<Replica>,
     retired: Arc<RetiredSegments>,
-    space: Arc<Space>,
+    space: Arc<DiskMonitor>,
     archived: Arc<Archived>,
     holds: Arc<Holds>,
     shutdown: Shutdown,
@@ -94,7 +94,7 @@ pub(crate) async fn run_reporter(
     }
 }
 
-fn report(replica: &Replica, retired: &RetiredSegments, space: &Space, archived: &Archived, holds: &Holds) {
+fn report(replica: &Replica, retired: &RetiredSegments, space: &DiskMonitor, archived: &Archived, holds: &Holds) {
     let raft = replica.raft().metrics().borrow_watched().clone();
     let node = raft.id.to_string();
     let view = replica.view();

@@ -30,14 +30,14 @@ pub(crate) fn without_deleted(rows: RecordBatch, deleted: &RowSet, dropped: &mut
 }
 
 /// A callback that builds the index runs of a segment's rows that the encoder cannot build itself.
-type MoreRuns<'a> = dyn Fn(&RecordBatch) -> Result<Vec<EncodedRun>, SegmentError> + 'a;
+type ExtraRunBuilder<'a> = dyn Fn(&RecordBatch) -> Result<Vec<EncodedRun>, SegmentError> + 'a;
 
 /// Sorts rows by the clustering key and encodes them as full segments, or split into `parts` segments. No rows give no segment.
 pub(crate) fn encode(
     def: &TableDef,
     rows: RecordBatch,
     (term, parts): (Term, usize),
-    more_runs: &MoreRuns<'_>,
+    more_runs: &ExtraRunBuilder<'_>,
     mut segment_id: impl FnMut() -> u64,
 ) -> Result<Vec<(SegmentMeta, Bytes)>, SegmentError> {
     let (rows, _) = quire_segment::sort_by_clustering(def, rows)?;

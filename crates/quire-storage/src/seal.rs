@@ -278,14 +278,14 @@ fn choose(delta: impl Iterator<Item = DeltaMeta>) -> Vec<DeltaMeta> {
 /// The sealer's record of delta ages and failures for each table.
 #[derive(Default)]
 struct Watch {
-    tables: HashMap<TableId, Seen>,
+    tables: HashMap<TableId, DeltaAge>,
     /// The (table, version) pairs whose column mismatch has already been logged.
     complained: HashSet<(TableId, u64)>,
 }
 
 /// When rows of one table's delta were first seen, and when to try again after a failure.
 #[derive(Default)]
-struct Seen {
+struct DeltaAge {
     /// Pairs of a row id and the time by which all lower ids had been seen, ascending.
     marks: Vec<(RowId, Instant)>,
     /// When the oldest row still in the delta was first seen.

@@ -14,16 +14,16 @@ use quire_kit::Shutdown;
 use quire_objects::Objects;
 use quire_types::{Lsn, RowId, TableId, View};
 
-use crate::archive::names::{Listing, Names};
-use crate::archive::replay::{Nobody, Replay};
+use crate::archive::names::{ArchiveKeys, Listing};
+use crate::archive::replay::{NoObserver, Replay};
 use crate::archive::restore::restore_from;
-use crate::environment::Surroundings;
+use crate::environment::NodeEnvironment;
 use crate::persist::delta_key;
 use crate::raft::state_machine::StateMachine;
 use crate::readers::Readers;
 use crate::replica::Published;
 use crate::retired::RetiredSegments;
-use crate::space::Space;
+use crate::space::DiskMonitor;
 use crate::store::{Family, OrderedStore, RocksStore};
 use crate::{RestoreError, RestoreOptions, RestoreTarget, Restored, StorageError, StorageNode, StorageOptions};
 use crate::{durable_position, log_damage, rpc};
@@ -48,8 +48,8 @@ pub struct Machine {
 /// Starts a storage node on a simulated machine. The future is boxed here, so that the caller does not compile it again.
 pub fn start(options: StorageOptions, machine: Machine, shutdown: Shutdown) -> BoxFuture<'static, Result<StorageNode, StorageError>> {
     let Machine { port, reach, objects, disk_bytes } = machine;
-    let space = Arc::new(Space::by(options.data_dir.clone(), disk_bytes));
-    Box::pin(StorageNode::open(options, Surroundings { port, reach, objects, space }, shutdown))
+    let space = Arc::new(DiskMonitor::by(options.data_dir.clone(), disk_bytes));
+    Box::pin(StorageNode::open(options, NodeEnvironment { port, reach, objects, space }, shutdown))
 }
 
 /// Restores a database like [`crate::restore`], from an already opened object store.
@@ -166,7 +166,7 @@ pub struct Archive {
 impl Archive {
     /// Lists the objects of a log's archive.
     pub fn list(objects: Objects, log: String) -> BoxFuture<'static, Result<Archive, quire_objects::ObjectError>> {
-        Box::pin(async move { Ok(Archive { listing: Names::of(&log).list(&objects).await?, objects, log }) })
+        Box::pin(async move { Ok(Archive { listing: ArchiveKeys::of(&log).list(&objects).await?, objects, log }) })
     }
 
     /// Returns the last LSN of each change object in the archive.
@@ -181,6 +181,8 @@ impl Archive {
 
     /// Replays all archived changes without a checkpoint, and returns the final LSN.
     pub fn replay(&self) -> BoxFuture<'_, Result<Lsn, RestoreError>> {
-        Box::pin(async { Ok(Replay::new(Nobody).go_on(&self.objects, &self.log, &self.listing, RestoreTarget::Newest).await?.view.lsn) })
+        Box::pin(async {
+            Ok(Replay::new(NoObserver).go_on(&self.objects, &self.log, &self.listing, RestoreTarget::Newest).await?.view.lsn)
+        })
     }
 }

@@ -14,20 +14,20 @@ const RESERVE_BYTES_MAX: u64 = 512 << 20;
 const RESERVE_SHARE: u64 = 32;
 
 /// A disk's free and total bytes; `None` if they cannot be determined.
-type Measured = Option<(u64, u64)>;
+type DiskUsage = Option<(u64, u64)>;
 
 /// A monitor of one disk's free space.
-pub(crate) struct Space {
+pub(crate) struct DiskMonitor {
     dir: PathBuf,
-    measure: Box<dyn Fn() -> Measured + Send + Sync>,
+    measure: Box<dyn Fn() -> DiskUsage + Send + Sync>,
     last: Mutex<Option<(Instant, Result<(), String>)>>,
 }
 
-impl Space {
+impl DiskMonitor {
     /// Creates a monitor for the disk that contains this directory.
-    pub(crate) fn of_disk(dir: PathBuf) -> Space {
+    pub(crate) fn of_disk(dir: PathBuf) -> DiskMonitor {
         let seen = dir.clone();
-        Space::by(dir, move || match rustix::fs::statvfs(&seen) {
+        DiskMonitor::by(dir, move || match rustix::fs::statvfs(&seen) {
             Ok(disk) => Some((disk.f_bavail.saturating_mul(disk.f_frsize), disk.f_blocks.saturating_mul(disk.f_frsize))),
             Err(error) => {
                 // A real problem will show when a write fails.
@@ -38,8 +38,8 @@ impl Space {
     }
 
     /// Creates a disk monitor with a custom measuring function, such as a simulation's.
-    pub(crate) fn by(dir: PathBuf, measure: impl Fn() -> Measured + Send + Sync + 'static) -> Space {
-        Space { dir, measure: Box::new(measure), last: Mutex::new(None) }
+    pub(crate) fn by(dir: PathBuf, measure: impl Fn() -> DiskUsage + Send + Sync + 'static) -> DiskMonitor {
+        DiskMonitor { dir, measure: Box::new(measure), last: Mutex::new(None) }
     }
 
     /// The directory whose disk is watched.
@@ -59,7 +59,7 @@ impl Space {
     }
 
     /// Returns the disk's free and total bytes; `None` if they cannot be determined.
-    pub(crate) fn measure(&self) -> Measured {
+    pub(crate) fn measure(&self) -> DiskUsage {
         (self.measure)()
     }
 
@@ -75,10 +75,10 @@ impl Space {
 
 #[cfg(test)]
 mod tests {
-    use super::Space;
+    use super::DiskMonitor;
 
     #[test]
     fn a_directory_that_is_not_there_stops_nobody() {
-        assert_eq!(Space::of_disk("/no/such/directory".into()).check(), Ok(()));
+        assert_eq!(DiskMonitor::of_disk("/no/such/directory".into()).check(), Ok(()));
     }
 }

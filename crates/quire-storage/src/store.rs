@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use rocksdb::{ColumnFamilyDescriptor, DB, Direction, IteratorMode, Options, ReadOptions, WriteBatch};
 use tokio::sync::oneshot;
 
-use crate::durable_position::{self, Note};
+use crate::durable_position::{self, PositionWriter};
 
 /// A column family: a separately ordered key space of the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -200,15 +200,15 @@ pub(crate) trait OrderedStore: Send + Sync + 'static {
 /// The ordered store implemented with RocksDB.
 pub(crate) struct RocksStore {
     db: DB,
-    note: Note,
-    behind: Mutex<Behind>,
+    note: PositionWriter,
+    behind: Mutex<WriteBuffer>,
     /// A sender that is dropped after `db`, to signal that the database has finished closing.
     _closed: oneshot::Sender<()>,
 }
 
 /// The buffer of writes from [`OrderedStore::write_behind`] that RocksDB does not have yet.
 #[derive(Default)]
-struct Behind {
+struct WriteBuffer {
     writes: Vec<Write>,
     bytes: usize,
     /// The error with which buffered writes were lost, possibly during a read. No later write may follow them.
@@ -231,7 +231,7 @@ impl RocksStore {
         let noted = durable_position::read(dir)?;
         let db = DB::open_cf_descriptors(&options(), dir, families())?;
         let recovered = whole(&db, noted)?;
-        let note = Note::begin(dir, recovered)?;
+        let note = PositionWriter::begin(dir, recovered)?;
         let (closed, when_closed) = oneshot::channel();
         Ok((Arc::new(RocksStore { db, note, behind: Mutex::default(), _closed: closed }), when_closed))
     }

@@ -13,13 +13,13 @@ use quire_objects::Objects;
 use quire_proto::v1;
 use quire_types::{Change, LogTime, Lsn, Term, View};
 
-use super::names::{CheckpointName, Listing, Names};
+use super::names::{ArchiveKeys, CheckpointName, Listing};
 use super::queue::rows_of;
-use super::segment_descriptions::Described;
+use super::segment_descriptions::SegmentDescriptions;
 use super::upload::Archived;
 use super::{ArchiveError, encoding, names};
 use crate::raft::Horizon;
-use crate::raft::agreed::Terms;
+use crate::raft::agreed::LogStatus;
 use crate::replica::Replica;
 use crate::retired::RetiredSegments;
 use crate::store::OrderedStore;
@@ -51,7 +51,7 @@ pub(crate) struct Checkpointer {
 }
 
 /// What the leader of one term knows about the latest archive checkpoint.
-struct Last {
+struct LastCheckpoint {
     term: Term,
     lsn: Lsn,
     bytes: u64,
@@ -64,7 +64,7 @@ struct Last {
     /// When the checkpoint was written or found; `None` if there is no checkpoint.
     made: Option<Instant>,
     /// The segments whose metadata earlier checkpoints already contain.
-    described: Described,
+    described: SegmentDescriptions,
 }
 
 /// Writes checkpoints until `shutdown`. Runs on every node, acts on the leader.
@@ -92,14 +92,14 @@ pub(crate) async fn run_checkpointer(checkpointer: Checkpointer, shutdown: Shutd
 }
 
 impl Checkpointer {
-    async fn look(&self, last: &mut Option<Last>) -> Result<(), ArchiveError> {
+    async fn look(&self, last: &mut Option<LastCheckpoint>) -> Result<(), ArchiveError> {
         let (agreed, term) = (self.replica.published().agreed(), self.replica.term());
         let log = self.replica.published().log_name().filter(|_| self.replica.is_leader() && agreed.level() >= Level::THIRD);
         let Some(log) = log else {
             *last = None;
             return Ok(());
         };
-        let names = Names::of(&log);
+        let names = ArchiveKeys::of(&log);
         let known = match last {
             Some(known) if known.term == term => known,
             other => other.insert(self.find_last(&names, term).await?),
@@ -107,7 +107,7 @@ impl Checkpointer {
         self.archived.checkpointed(known.lsn);
         // `agreed` is live, so reading its terms after the view gives a time no earlier than any entry of the view.
         let view = self.replica.view();
-        let Terms { at, gap, queued_bytes, .. } = agreed.terms();
+        let LogStatus { at, gap, queued_bytes, .. } = agreed.terms();
         let changed = queued_bytes.saturating_sub(known.queued_bytes);
         let uploaded = self.archived.uploaded();
         let is_much = changed >= CHANGED_BYTES_MIN.max(known.bytes) || known.objects_before + (uploaded - known.uploaded) >= OBJECTS_MAX;
@@ -132,21 +132,21 @@ impl Checkpointer {
     }
 
     /// Finds the newest checkpoint in the archive, which an earlier leader may have written.
-    async fn find_last(&self, names: &Names, term: Term) -> Result<Last, ArchiveError> {
+    async fn find_last(&self, names: &ArchiveKeys, term: Term) -> Result<LastCheckpoint, ArchiveError> {
         let queued_bytes = self.replica.published().agreed().terms().queued_bytes;
-        let (uploaded, described) = (self.archived.uploaded(), Described::default());
+        let (uploaded, described) = (self.archived.uploaded(), SegmentDescriptions::default());
         let listing = names.list(&self.objects).await?;
         let Some(newest) = listing.checkpoints.last() else {
-            return Ok(Last { term, lsn: Lsn(0), bytes: 0, queued_bytes, objects_before: 0, uploaded, made: None, described });
+            return Ok(LastCheckpoint { term, lsn: Lsn(0), bytes: 0, queued_bytes, objects_before: 0, uploaded, made: None, described });
         };
         let done = read_done(&self.objects, newest).await?;
         let (lsn, bytes, made) = (newest.lsn, done.bytes, Some(clock::now()));
         let objects_before = listing.changes.iter().filter(|changes| changes.last > lsn).count() as u64;
-        Ok(Last { term, lsn, bytes, queued_bytes, objects_before, uploaded, made, described })
+        Ok(LastCheckpoint { term, lsn, bytes, queued_bytes, objects_before, uploaded, made, described })
     }
 
     /// Removes the checkpoints and changes that lead only to states whose segments are no longer retained.
-    async fn remove_old(&self, names: &Names) -> Result<(), ArchiveError> {
+    async fn remove_old(&self, names: &ArchiveKeys) -> Result<(), ArchiveError> {
         let listing = names.list(&self.objects).await?;
         let Some(now) = self.replica.store_clock.now_for_removal() else { return Ok(()) };
         let kept_from = listing.checkpoints.iter().rfind(|checkpoint| now.saturating_sub(checkpoint.finished) >= self.history);
@@ -203,9 +203,9 @@ pub(crate) async fn write(
     log: &str,
     view: &View,
     at: LogTime,
-    described: Option<&mut Described>,
+    described: Option<&mut SegmentDescriptions>,
 ) -> Result<u64, ArchiveError> {
-    let prefix = Names::of(log).checkpoint(view.lsn, random::u64());
+    let prefix = ArchiveKeys::of(log).checkpoint(view.lsn, random::u64());
     let mut parts = Parts { objects, store, log, lsn: view.lsn, at, prefix: &prefix, count: 0, bytes: 0 };
     let mut done = v1::ArchiveCheckpoint { log: log.to_string(), lsn: view.lsn.0, at_us: at.0, ..Default::default() };
     match described {

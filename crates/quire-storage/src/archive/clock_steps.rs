@@ -14,7 +14,7 @@ use quire_objects::{ObjectError, Objects};
 use quire_proto::v1;
 use quire_types::{LogTime, Lsn};
 
-use super::names::{Listing, Names};
+use super::names::{ArchiveKeys, Listing};
 use super::replay::{RestoreTarget, shown};
 use super::restore::RestoreError;
 use super::{ArchiveError, checkpoint, encoding};
@@ -90,7 +90,7 @@ pub(crate) async fn resolve(
     if steps.is_empty() {
         return Ok(RestoreTarget::Time(to));
     }
-    let listing = Names::of(log).list(objects).await?;
+    let listing = ArchiveKeys::of(log).list(objects).await?;
     let oldest = listing.first_change().into_iter().chain(queued.first().map(|(lsn, _)| *lsn)).min().unwrap_or(Lsn(0));
     let steps: Vec<Step> = steps.iter().filter(|step| step.lsn >= oldest).copied().collect();
     let (Some(first), Some(last)) = (steps.first(), steps.last()) else { return Ok(RestoreTarget::Time(to)) };

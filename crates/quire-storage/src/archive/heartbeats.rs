@@ -12,7 +12,7 @@ use quire_objects::{ObjectError, ObjectInfo, Objects};
 use quire_types::{LogTime, Lsn};
 
 use super::clock_steps::Step;
-use super::names::Names;
+use super::names::ArchiveKeys;
 
 const ALIVE: &str = "quire/alive";
 /// The interval between heartbeats in the object store. On S3 they cost a fifth of a put per second.
@@ -77,7 +77,7 @@ pub(crate) async fn logs(objects: &Objects) -> Result<BTreeSet<String>, ObjectEr
 /// Whether a log's database is running, found by watching the store for up to [`SILENCE_MAX`]. Compares no times, so a wrong clock does not
 /// affect the result.
 pub(crate) async fn is_running(objects: &Objects, log: &str) -> Result<bool, ObjectError> {
-    let (heartbeats, archive) = (keys(objects, log).await?, Names::of(log).list(objects).await?);
+    let (heartbeats, archive) = (keys(objects, log).await?, ArchiveKeys::of(log).list(objects).await?);
     let began = clock::now();
     while clock::since(began) < SILENCE_MAX {
         clock::sleep(POLL).await;
@@ -86,5 +86,5 @@ pub(crate) async fn is_running(objects: &Objects, log: &str) -> Result<bool, Obj
         }
     }
     // Released versions write no heartbeats.
-    Ok(Names::of(log).list(objects).await?.changes.last() != archive.changes.last())
+    Ok(ArchiveKeys::of(log).list(objects).await?.changes.last() != archive.changes.last())
 }

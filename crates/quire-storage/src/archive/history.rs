@@ -8,7 +8,7 @@ use quire_objects::Objects;
 use quire_proto::v1;
 use quire_types::{Change, Event, LogTime, Lsn, TableId};
 
-use super::names::Names;
+use super::names::ArchiveKeys;
 use super::queue;
 use super::replay::ReadAhead;
 use super::restore::RestoreError;
@@ -23,7 +23,7 @@ const BYTES_MAX: u64 = 64 << 20;
 const CHECKPOINTS_MAX: usize = 32;
 
 /// A search for the history events of some tables, from newer commits to older ones.
-pub(crate) struct Search {
+pub(crate) struct HistorySearch {
     pub(crate) tables: BTreeSet<TableId>,
     /// The search ends above this LSN.
     pub(crate) horizon: Lsn,
@@ -32,9 +32,9 @@ pub(crate) struct Search {
     pub(crate) events: Vec<Event>,
 }
 
-impl Search {
+impl HistorySearch {
     /// Searches backwards until the horizon, a limit, or a hole in the archive. In the result, `next` is 0 if nothing is left to search.
-    pub(crate) async fn run(mut self, store: Arc<dyn OrderedStore>, objects: &Objects, log: &str) -> Result<Search, RestoreError> {
+    pub(crate) async fn run(mut self, store: Arc<dyn OrderedStore>, objects: &Objects, log: &str) -> Result<HistorySearch, RestoreError> {
         // Read the queue first: anything that has left it by then appears in the listing.
         let first = Lsn(self.next.0.saturating_sub(EVENTS_MAX as u64));
         self = task::blocking(move || {
@@ -42,7 +42,7 @@ impl Search {
             self.take(queued)
         })
         .await?;
-        let names = Names::of(log);
+        let names = ArchiveKeys::of(log);
         let listing = names.checkpoints(objects).await?;
         let from = listing.checkpoints.iter().map(|checkpoint| checkpoint.lsn).filter(|lsn| *lsn < self.next).nth_back(CHECKPOINTS_MAX);
         let listing = names.with_changes(objects, listing, from.unwrap_or(Lsn(0))).await?;
@@ -65,7 +65,7 @@ impl Search {
         Ok(self)
     }
 
-    fn take(mut self, decided: Vec<v1::Decided>) -> Result<Search, RestoreError> {
+    fn take(mut self, decided: Vec<v1::Decided>) -> Result<HistorySearch, RestoreError> {
         for v1::Decided { lsn, at_us, changes, .. } in decided.into_iter().rev() {
             if lsn != self.next.0 || self.next <= self.horizon || self.events.len() >= EVENTS_MAX {
                 continue;

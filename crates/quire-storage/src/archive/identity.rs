@@ -14,7 +14,7 @@ use quire_objects::{ObjectError, Objects, WriteLock};
 use quire_types::View;
 
 use super::ArchiveError;
-use super::names::Names;
+use super::names::ArchiveKeys;
 use super::restore::key_of;
 use super::timelines::{self, Timeline, Timelines};
 use crate::replica::Published;
@@ -110,7 +110,7 @@ impl Identity {
         let mut owner = timelines::first(&self.objects).await?;
         if owner.is_none() {
             // The first released version wrote segments and no name.
-            if !self.objects.list("segments").await?.is_empty() || !Names::logs(&self.objects).await?.is_empty() {
+            if !self.objects.list("segments").await?.is_empty() || !ArchiveKeys::logs(&self.objects).await?.is_empty() {
                 return Err(self.taken("another database"));
             }
             // Durable first: after a crash the node must recognize its own claim.
@@ -136,7 +136,7 @@ impl Identity {
         if self.checked.lock().take().is_some() {
             self.write_lock.close(unchecked(&self.objects));
         }
-        let result = self.look_for(log, role).await;
+        let result = self.check_owner(log, role).await;
         if let Err(error) = &result {
             // Writers get the store's own error, since it may point to wrong credentials.
             self.write_lock.close(match error {
@@ -151,7 +151,7 @@ impl Identity {
         result
     }
 
-    async fn look_for(&self, log: &str, role: Role<'_>) -> Result<(), CheckError> {
+    async fn check_owner(&self, log: &str, role: Role<'_>) -> Result<(), CheckError> {
         // Take the view before reading the store, so that everything the view references is already stored.
         let (view, terms) = (self.published.view(), self.published.agreed().terms());
         let first = timelines::first(&self.objects).await?;
@@ -186,7 +186,7 @@ impl Identity {
     /// Whether the store contains this log's archive or segments. That identifies the store of a released version that did not record the
     /// log's name.
     async fn has_data_of(&self, log: &str, view: &View) -> Result<bool, ObjectError> {
-        let listing = Names::of(log).list(&self.objects).await?;
+        let listing = ArchiveKeys::of(log).list(&self.objects).await?;
         if !listing.changes.is_empty() || !listing.checkpoints.is_empty() {
             return Ok(true);
         }

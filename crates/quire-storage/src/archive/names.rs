@@ -15,7 +15,7 @@ const ROOT: &str = "quire";
 
 /// Builds and lists the object keys of one log's archive.
 #[derive(Clone, Debug)]
-pub(crate) struct Names {
+pub(crate) struct ArchiveKeys {
     root: String,
 }
 
@@ -55,9 +55,9 @@ impl Listing {
     }
 }
 
-impl Names {
-    pub(crate) fn of(log: &str) -> Names {
-        Names { root: format!("{ROOT}/{log}") }
+impl ArchiveKeys {
+    pub(crate) fn of(log: &str) -> ArchiveKeys {
+        ArchiveKeys { root: format!("{ROOT}/{log}") }
     }
 
     pub(crate) fn changes(&self, first: Lsn, last: Lsn, term: Term) -> String {
@@ -164,7 +164,7 @@ mod tests {
     #[tokio::test]
     async fn changes_are_listed_from_the_checkpoint_before() -> Result<(), ObjectError> {
         let dir = tempfile::tempdir().expect("a directory");
-        let (names, objects) = (Names::of("abc"), Objects::open(&format!("file://{}", dir.path().display()))?);
+        let (names, objects) = (ArchiveKeys::of("abc"), Objects::open(&format!("file://{}", dir.path().display()))?);
         let changes = [(1, 9), (10, 15), (16, 25), (26, 45), (46, 50)].map(|(first, last)| names.changes(Lsn(first), Lsn(last), Term(1)));
         for key in changes.into_iter().chain([10, 20, 30, 40].map(|lsn| done(&names.checkpoint(Lsn(lsn), 0)))) {
             objects.put_if_absent(&key, "x".into()).await?;
@@ -179,7 +179,7 @@ mod tests {
 
     #[test]
     fn keys_say_what_they_are() {
-        let names = Names::of("abc");
+        let names = ArchiveKeys::of("abc");
         let (first, second) = (names.checkpoint(Lsn(300), 7), names.checkpoint(Lsn(20), 8));
         let keys = [
             names.changes(Lsn(21), Lsn(300), Term(3)),

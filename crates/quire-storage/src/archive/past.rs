@@ -18,7 +18,7 @@ use quire_types::{Change, LogTime, Lsn, RowId, Segments, TableId, View};
 
 use crate::archive::ArchiveError;
 use crate::archive::clock_steps::{self, Step};
-use crate::archive::names::Names;
+use crate::archive::names::ArchiveKeys;
 use crate::archive::queue;
 use crate::archive::replay::{Follower, Replay, RestoreTarget, base, shown};
 use crate::archive::restore::RestoreError;
@@ -38,7 +38,7 @@ const QUEUED_BYTES: usize = 8 << 20;
 const ATTEMPTS_MAX: usize = 3;
 
 /// Builds and caches historical views of the database for time travel.
-pub(crate) struct Past {
+pub(crate) struct HistoricalViews {
     replica: Arc<Replica>,
     store: Arc<dyn OrderedStore>,
     objects: Objects,
@@ -57,7 +57,7 @@ pub(crate) struct Point {
 
 /// The reason that the database cannot be read as of an earlier point.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum PastError {
+pub(crate) enum TimeTravelError {
     /// The requested point is before the horizon or in the future. Contains a message for the user.
     #[error("{0}")]
     Unreadable(String),
@@ -66,13 +66,13 @@ pub(crate) enum PastError {
     Archive(String),
 }
 
-impl From<RestoreError> for PastError {
-    fn from(error: RestoreError) -> PastError {
+impl From<RestoreError> for TimeTravelError {
+    fn from(error: RestoreError) -> TimeTravelError {
         match error {
             RestoreError::Unreachable(_) | RestoreError::Hole { .. } | RestoreError::NoArchive(_) => {
-                PastError::Unreadable(error.to_string())
+                TimeTravelError::Unreadable(error.to_string())
             }
-            other => PastError::Archive(other.to_string()),
+            other => TimeTravelError::Archive(other.to_string()),
         }
     }
 }
@@ -83,13 +83,13 @@ impl Point {
     }
 }
 
-impl Past {
-    pub(crate) fn new(replica: Arc<Replica>, store: Arc<dyn OrderedStore>, objects: Objects) -> Past {
-        Past { replica, store, objects, kept: Mutex::default(), making: Arc::default() }
+impl HistoricalViews {
+    pub(crate) fn new(replica: Arc<Replica>, store: Arc<dyn OrderedStore>, objects: Objects) -> HistoricalViews {
+        HistoricalViews { replica, store, objects, kept: Mutex::default(), making: Arc::default() }
     }
 
     /// Returns the historical view at an LSN or time, within the part of the log that this node has applied.
-    pub(crate) async fn at(self: &Arc<Self>, target: RestoreTarget) -> Result<Arc<Point>, PastError> {
+    pub(crate) async fn at(self: &Arc<Self>, target: RestoreTarget) -> Result<Arc<Point>, TimeTravelError> {
         self.check(target)?;
         if let Some(point) = self.find(target) {
             return Ok(point);
@@ -100,10 +100,10 @@ impl Past {
             let _turn = turn;
             Box::pin(past.make_and_keep(target)).await
         });
-        making.await.map_err(|error| PastError::Archive(error.to_string()))?
+        making.await.map_err(|error| TimeTravelError::Archive(error.to_string()))?
     }
 
-    async fn make_and_keep(&self, target: RestoreTarget) -> Result<Arc<Point>, PastError> {
+    async fn make_and_keep(&self, target: RestoreTarget) -> Result<Arc<Point>, TimeTravelError> {
         if let Some(point) = self.find(target) {
             return Ok(point);
         }
@@ -150,19 +150,19 @@ impl Past {
         Some(found.0.clone())
     }
 
-    fn check(&self, target: RestoreTarget) -> Result<(), PastError> {
+    fn check(&self, target: RestoreTarget) -> Result<(), TimeTravelError> {
         let agreed = self.replica.published().agreed().terms();
         if agreed.level < Level::FIFTH {
-            return Err(PastError::Unreadable("not before every storage node runs this version of Quire".into()));
+            return Err(TimeTravelError::Unreadable("not before every storage node runs this version of Quire".into()));
         }
         let Horizon { lsn: oldest, at } = agreed.horizon;
         let newest = self.replica.view().lsn;
         match target {
             RestoreTarget::Lsn(lsn) if lsn > newest => {
-                Err(PastError::Unreadable(format!("LSN {lsn} is yet to come: the last one is {newest}")))
+                Err(TimeTravelError::Unreadable(format!("LSN {lsn} is yet to come: the last one is {newest}")))
             }
             RestoreTarget::Time(to) if u128::from(to.0) > clock::wall().as_micros() => {
-                Err(PastError::Unreadable(format!("{} is yet to come", shown(to))))
+                Err(TimeTravelError::Unreadable(format!("{} is yet to come", shown(to))))
             }
             RestoreTarget::Lsn(lsn) if lsn < oldest => Err(too_old(oldest, at)),
             RestoreTarget::Time(to) if to < at => Err(too_old(oldest, at)),
@@ -185,24 +185,24 @@ impl Past {
         clock_steps::resolve(&self.objects, &log, to, &steps, queued).await
     }
 
-    async fn make(&self, target: RestoreTarget) -> Result<Point, PastError> {
+    async fn make(&self, target: RestoreTarget) -> Result<Point, TimeTravelError> {
         let mut attempt = 1;
         loop {
             match self.read(target).await {
                 // What was in the queue has left it since the archive was listed.
                 Err(ArchiveError::Gap(_)) if attempt < ATTEMPTS_MAX => attempt += 1,
-                Err(error) => return Err(PastError::Archive(error.to_string())),
+                Err(error) => return Err(TimeTravelError::Archive(error.to_string())),
                 Ok(made) => return made,
             }
         }
     }
 
-    async fn read(&self, target: RestoreTarget) -> Result<Result<Point, PastError>, ArchiveError> {
+    async fn read(&self, target: RestoreTarget) -> Result<Result<Point, TimeTravelError>, ArchiveError> {
         let log = self.replica.published().log_name().unwrap_or_default();
         // Read the queue first: anything that has left it by then appears in the listing.
         let store = self.store.clone();
         let queued = task::blocking(move || queue::first(store.as_ref())).await?;
-        let names = Names::of(&log);
+        let names = ArchiveKeys::of(&log);
         let checkpoints = names.checkpoints(&self.objects).await?;
         let newest = match Box::pin(base(&self.objects, &checkpoints, Some(Lsn(1)), target)).await {
             Ok(newest) => newest,
@@ -243,8 +243,8 @@ impl Past {
     }
 }
 
-fn too_old(oldest: Lsn, at: LogTime) -> PastError {
-    PastError::Unreadable(format!("the oldest point that can be read is LSN {oldest}, of {}", shown(at)))
+fn too_old(oldest: Lsn, at: LogTime) -> TimeTravelError {
+    TimeTravelError::Unreadable(format!("the oldest point that can be read is LSN {oldest}, of {}", shown(at)))
 }
 
 /// A replay observer that collects delta rows.

@@ -13,7 +13,7 @@ use quire_objects::{ObjectError, Objects};
 use quire_proto::v1;
 use quire_types::{Change, LogTime, Lsn, View};
 
-use super::names::{ChangesName, CheckpointName, Listing, Names};
+use super::names::{ArchiveKeys, ChangesName, CheckpointName, Listing};
 use super::restore::RestoreError;
 use super::segment_descriptions::Descriptions;
 use super::{checkpoint, encoding, names, queue};
@@ -52,9 +52,9 @@ pub(crate) trait Follower: Send + 'static {
 }
 
 /// A replay observer that does nothing, for callers that need only the final view.
-pub(crate) struct Nobody;
+pub(crate) struct NoObserver;
 
-impl Follower for Nobody {
+impl Follower for NoObserver {
     fn follow(&mut self, _: &View, _: &[Change], _: Vec<v1::DecidedRows>, _: usize) -> Result<(), RestoreError> {
         Ok(())
     }
@@ -77,7 +77,7 @@ impl<F: Follower> Replay<F> {
     pub(crate) async fn begin(mut self, objects: &Objects, log: &str, from: Option<&CheckpointName>) -> Result<Replay<F>, RestoreError> {
         let Some(from) = from else { return Ok(self) };
         let done = checkpoint::read_done(objects, from).await?;
-        let lengths = Names::of(log).checkpoint_lengths(objects).await?;
+        let lengths = ArchiveKeys::of(log).checkpoint_lengths(objects).await?;
         let keys = (0..done.parts as usize).map(|number| names::part(&from.prefix, number)).chain(done.described_in.iter().cloned());
         let listed = keys.map(|key| match lengths.get(&key) {
             Some(length) => Ok((key, *length)),

@@ -16,9 +16,9 @@ use quire_types::{Change, LogTime, Lsn, RowId, SegmentMeta, TableId, View};
 use tokio::sync::oneshot;
 
 use super::heartbeats::{self, Heartbeat};
-use super::names::{Listing, Names};
+use super::names::{ArchiveKeys, Listing};
 use super::replay::{Follower, Replay, RestoreTarget, base, shown};
-use super::segment_descriptions::Described;
+use super::segment_descriptions::SegmentDescriptions;
 use super::timelines::{self, Timeline, Timelines};
 use super::{ArchiveError, checkpoint, clock_steps};
 use crate::format;
@@ -295,7 +295,7 @@ async fn restore_into(objects: Objects, options: &RestoreOptions) -> Result<Rest
         });
         let view = view.await?;
         // The new log's archive starts with a full checkpoint.
-        checkpoint::write(&objects, store, &log, &view, at, Some(&mut Described::default())).await?;
+        checkpoint::write(&objects, store, &log, &view, at, Some(&mut SegmentDescriptions::default())).await?;
         // The store signals that it is closed by dropping the sender.
         let _closed = closed.await;
         format::check(data_dir).map_err(|reason| unwritable(data_dir, reason))?;
@@ -337,7 +337,7 @@ impl Archive {
             Some(log) => log,
             None => only(&objects).await?,
         };
-        let listing = Names::of(&log).list(&objects).await?;
+        let listing = ArchiveKeys::of(&log).list(&objects).await?;
         if listing.checkpoints.is_empty() && listing.changes.is_empty() {
             return Err(RestoreError::NoArchive(format!("{} has no archive of the log {log}", objects.url())));
         }
@@ -349,7 +349,7 @@ impl Archive {
 async fn only(objects: &Objects) -> Result<String, RestoreError> {
     let mut timelines = Timelines::default();
     timelines.read(objects).await?;
-    let mut logs = Names::logs(objects).await?;
+    let mut logs = ArchiveKeys::logs(objects).await?;
     let gone: Vec<String> = logs.keys().filter(|log| timelines.is_gone(log)).cloned().collect();
     logs.retain(|log, _| !gone.contains(log));
     match (logs.len(), logs.pop_first()) {

@@ -10,7 +10,7 @@ use quire_types::{Change, SegmentId, SegmentMeta, View};
 
 /// The checkpoint parts with segment metadata that this leader has written. A new leader starts with none.
 #[derive(Debug, Default)]
-pub(crate) struct Described(Vec<Part>);
+pub(crate) struct SegmentDescriptions(Vec<Part>);
 
 #[derive(Debug)]
 struct Part {
@@ -19,7 +19,7 @@ struct Part {
     bytes: u64,
 }
 
-impl Described {
+impl SegmentDescriptions {
     /// Returns the view's segments whose metadata no part contains. First drops the parts that are less than half live, because a restore
     /// reads whole parts.
     pub(super) fn missing(&mut self, view: &View) -> Vec<Change> {

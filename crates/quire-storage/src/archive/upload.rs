@@ -14,10 +14,10 @@ use quire_objects::Objects;
 use quire_proto::v1;
 use quire_types::{LogTime, Lsn, Term};
 
-use super::names::Names;
+use super::names::ArchiveKeys;
 use super::{ArchiveError, encoding, queue};
 use crate::replica::Replica;
-use crate::space::Space;
+use crate::space::DiskMonitor;
 use crate::store::OrderedStore;
 
 /// The interval between uploads of the archive queue, and so about the archive's lag. On S3 a put a second costs $13 a month.
@@ -94,12 +94,12 @@ pub(crate) struct Uploader {
     pub(crate) replica: Arc<Replica>,
     pub(crate) store: Arc<dyn OrderedStore>,
     pub(crate) objects: Objects,
-    pub(crate) space: Arc<Space>,
+    pub(crate) space: Arc<DiskMonitor>,
     pub(crate) archived: Arc<Archived>,
 }
 
 /// The uploader's state during one term as leader.
-struct Leading {
+struct UploaderState {
     term: Term,
     log: String,
     /// The LSN up to which changes are archived or given up as a gap.
@@ -134,7 +134,7 @@ pub(crate) async fn run_uploader(uploader: Uploader, shutdown: Shutdown) {
 }
 
 impl Uploader {
-    async fn look(&self, leading: &mut Option<Leading>) {
+    async fn look(&self, leading: &mut Option<UploaderState>) {
         let (agreed, term) = (self.replica.published().agreed(), self.replica.term());
         let log = self.replica.published().log_name().filter(|_| self.replica.is_leader() && agreed.level() >= Level::THIRD);
         let Some(log) = log else {
@@ -143,7 +143,7 @@ impl Uploader {
             self.archived.set(Progress { through: agreed.terms().archived, ..Progress::default() });
             return;
         };
-        let begin = || Leading {
+        let begin = || UploaderState {
             term,
             log,
             through: agreed.terms().archived,
@@ -165,21 +165,22 @@ impl Uploader {
                 (leading.failing, leading.complained) = (None, false);
             }
             Err(ArchiveError::Gap(after)) => self.missing(leading, after).await,
-            Err(error) => self.complain(leading, &error),
+            Err(error) => self.log_failure(leading, &error),
         }
         self.report(leading).await;
         self.mark(leading).await;
     }
 
     /// Uploads the queued changes as one archive object, or as several full ones. Later commits wait for the next round.
-    async fn upload(&self, leading: &mut Leading) -> Result<(), ArchiveError> {
+    async fn upload(&self, leading: &mut UploaderState) -> Result<(), ArchiveError> {
         loop {
             leading.through = leading.through.max(self.replica.published().agreed().terms().archived);
             let (store, after, log) = (self.store.clone(), leading.through, leading.log.clone());
-            let Some(Gathered { first, last, bytes, is_full }) = task::blocking(move || gather(store.as_ref(), log, after)).await? else {
+            let Some(PendingUpload { first, last, bytes, is_full }) = task::blocking(move || gather(store.as_ref(), log, after)).await?
+            else {
                 return Ok(());
             };
-            let key = Names::of(&leading.log).changes(first, last, leading.term);
+            let key = ArchiveKeys::of(&leading.log).changes(first, last, leading.term);
             let put = clock::timeout(PUT_MAX, encoding::put(&self.objects, &key, bytes)).await;
             put.unwrap_or_else(|_| Err(unavailable("no answer to a put")))?;
             leading.through = last;
@@ -192,7 +193,7 @@ impl Uploader {
     }
 
     /// Handles changes that are missing from the queue: skips them if another leader archived them, otherwise records a gap.
-    async fn missing(&self, leading: &mut Leading, after: Lsn) {
+    async fn missing(&self, leading: &mut UploaderState, after: Lsn) {
         if self.replica.linearize().await.is_err() {
             return;
         }
@@ -204,7 +205,7 @@ impl Uploader {
     }
 
     /// Logs an upload failure, with a single warning once failures have lasted too long.
-    fn complain(&self, leading: &mut Leading, error: &ArchiveError) {
+    fn log_failure(&self, leading: &mut UploaderState, error: &ArchiveError) {
         let since = *leading.failing.get_or_insert_with(clock::now);
         tracing::debug!(%error, "cannot archive yet");
         if clock::since(since) > BEHIND && !std::mem::replace(&mut leading.complained, true) {
@@ -213,7 +214,7 @@ impl Uploader {
     }
 
     /// Measures the archive's lag, and accepts a gap in the archive before the queue fills the disk.
-    async fn report(&self, leading: &mut Leading) {
+    async fn report(&self, leading: &mut UploaderState) {
         self.publish(leading);
         self.measure().await;
         let queued_bytes = self.archived.progress().queued_bytes;
@@ -223,7 +224,7 @@ impl Uploader {
     }
 
     /// Publishes the upload position from which the archive's lag is measured.
-    fn publish(&self, leading: &mut Leading) {
+    fn publish(&self, leading: &mut UploaderState) {
         leading.stuck = match self.replica.published().agreed().terms().gap > *self.archived.checkpoint.lock() {
             true => leading.stuck.or(Some((Lsn(0), clock::now()))),
             false => None,
@@ -267,7 +268,7 @@ impl Uploader {
     }
 
     /// Drops the archive queue and records a gap, so that commits can continue. The archive resumes with a checkpoint.
-    async fn give_up(&self, leading: &mut Leading, after: Lsn) {
+    async fn give_up(&self, leading: &mut UploaderState, after: Lsn) {
         let now = self.replica.view().lsn;
         tracing::error!(
             after = after.0,
@@ -285,7 +286,7 @@ impl Uploader {
     }
 
     /// Proposes a log entry with the archive's progress, so that all replicas trim their queues.
-    async fn mark(&self, leading: &mut Leading) {
+    async fn mark(&self, leading: &mut UploaderState) {
         if leading.through <= self.replica.published().agreed().terms().archived || clock::since(leading.marked_at) < MARK_INTERVAL {
             return;
         }
@@ -305,7 +306,7 @@ fn age(at: LogTime) -> Duration {
 }
 
 /// An encoded archive object that is ready for upload, with its LSN range.
-struct Gathered {
+struct PendingUpload {
     first: Lsn,
     last: Lsn,
     bytes: Bytes,
@@ -314,9 +315,9 @@ struct Gathered {
 }
 
 /// Encodes the queued changes after `after` as the next archive object; `None` if everything is archived.
-fn gather(store: &dyn OrderedStore, log: String, after: Lsn) -> Result<Option<Gathered>, ArchiveError> {
+fn gather(store: &dyn OrderedStore, log: String, after: Lsn) -> Result<Option<PendingUpload>, ArchiveError> {
     let decided = queue::after(store, after, PART_BYTES)?;
     let (Some(first), Some(last)) = (decided.first().map(|d| Lsn(d.lsn)), decided.last().map(|d| Lsn(d.lsn))) else { return Ok(None) };
     let is_full = decided.iter().map(prost::Message::encoded_len).sum::<usize>() >= PART_BYTES;
-    Ok(Some(Gathered { first, last, bytes: encoding::encode(&v1::ArchivePart { log, decided }), is_full }))
+    Ok(Some(PendingUpload { first, last, bytes: encoding::encode(&v1::ArchivePart { log, decided }), is_full }))
 }

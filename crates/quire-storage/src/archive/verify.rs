@@ -8,7 +8,7 @@ use quire_types::{LogTime, Lsn, PAGE_BYTES_MAX, SegmentMeta, View, page_checksum
 
 use super::heartbeats::{self, Heartbeat};
 use super::names::{CheckpointName, Listing};
-use super::replay::{Nobody, Replay, RestoreTarget};
+use super::replay::{NoObserver, Replay, RestoreTarget};
 use super::restore::{Archive, RestoreError, key_of, missing_segments};
 use super::timelines;
 
@@ -63,7 +63,7 @@ pub async fn verify(options: VerifyOptions) -> Result<Verified, RestoreError> {
     if heartbeat.is_some() && timelines::is_forgotten(&objects, &log).await? {
         problems.push("the database has run since it was said to be gone for good: see docs/operating/wrong-store.md".to_string());
     }
-    let mut reached: Option<Stretch> = None;
+    let mut reached: Option<VerifiedSpan> = None;
     let (mut first, mut first_at) = (Lsn(u64::MAX), LogTime(0));
     for (from, to) in stretches(&listing) {
         match Box::pin(read(&objects, &log, &listing, from, to)).await {
@@ -83,7 +83,7 @@ pub async fn verify(options: VerifyOptions) -> Result<Verified, RestoreError> {
             Err(error) => return Err(error),
         }
     }
-    let Some(Stretch { view, at, .. }) = reached else {
+    let Some(VerifiedSpan { view, at, .. }) = reached else {
         return Err(RestoreError::Archive(problems.join("; ")));
     };
     let (missing, segments) = missing_segments(&objects, &view).await?;
@@ -120,7 +120,7 @@ fn stretches(listing: &Listing) -> Vec<(Option<&CheckpointName>, RestoreTarget)>
 
 /// The result of replaying one contiguous span of the archive.
 #[derive(Clone)]
-struct Stretch {
+struct VerifiedSpan {
     first: Lsn,
     first_at: LogTime,
     begins: View,
@@ -135,8 +135,8 @@ async fn read(
     listing: &Listing,
     from: Option<&CheckpointName>,
     to: RestoreTarget,
-) -> Result<Stretch, RestoreError> {
-    let begun = Replay::new(Nobody).begin(objects, log, from).await?;
+) -> Result<VerifiedSpan, RestoreError> {
+    let begun = Replay::new(NoObserver).begin(objects, log, from).await?;
     let (begins, first_at) = (begun.view.clone(), begun.at);
     let first = begins.lsn;
     let (end, hole) = match begun.go_on(objects, log, listing, to).await {
@@ -150,12 +150,12 @@ async fn read(
             (end, missing)
         }
         Err(hole @ RestoreError::Hole { after, .. }) => {
-            let begun = Replay::new(Nobody).begin(objects, log, from).await?;
+            let begun = Replay::new(NoObserver).begin(objects, log, from).await?;
             (begun.go_on(objects, log, listing, RestoreTarget::Lsn(after)).await?, Some(hole.to_string()))
         }
         Err(error) => return Err(error),
     };
-    Ok(Stretch { first, first_at, begins, view: end.view, at: end.at, hole })
+    Ok(VerifiedSpan { first, first_at, begins, view: end.view, at: end.at, hole })
 }
 
 fn table_of(view: &View, segment: &SegmentMeta) -> String {

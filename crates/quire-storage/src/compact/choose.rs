@@ -44,7 +44,7 @@ pub(crate) enum Job {
 
 /// A record that a segment's deleted rows were counted and were too few for a rewrite.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Counted {
+pub(crate) struct DeleteCount {
     /// The size of the table's delete set at the time of the count.
     pub(crate) of: u64,
     /// The compactor's pass in which the segment was counted. A segment is counted at most once per pass, however fast rows are deleted.
@@ -52,7 +52,7 @@ pub(crate) struct Counted {
 }
 
 /// The latest count of deleted rows, by segment.
-pub(crate) type CountedRows = HashMap<SegmentId, Counted>;
+pub(crate) type DeleteCounts = HashMap<SegmentId, DeleteCount>;
 
 /// Whether a segment is small enough to be merged with others.
 pub(crate) fn is_small(segment: &SegmentMeta) -> bool {
@@ -67,7 +67,7 @@ fn decoded_bytes(segment: &SegmentMeta) -> u64 {
 }
 
 /// Whether enough of a segment's rows are deleted for it to be rewritten or dropped.
-pub(crate) fn is_worn(deleted: u64, rows: u64) -> bool {
+pub(crate) fn needs_rewrite(deleted: u64, rows: u64) -> bool {
     rows > 0 && (deleted >= rows || deleted >= DELETED_MIN && deleted.saturating_mul(DELETED_ONE_IN) >= rows)
 }
 
@@ -82,15 +82,15 @@ pub(crate) fn is_dense(segment: &SegmentMeta) -> bool {
 }
 
 /// Chooses the most useful compaction job for a table, if any.
-pub(crate) fn choose(def: &TableDef, rows: &TableView, counted: &CountedRows, pass: u64) -> Option<Job> {
-    let worn = rows.segments.iter().find(|s| may_be_worn(s, &rows.deleted, counted.get(&s.id), pass));
+pub(crate) fn choose(def: &TableDef, rows: &TableView, counted: &DeleteCounts, pass: u64) -> Option<Job> {
+    let worn = rows.segments.iter().find(|s| may_need_rewrite(s, &rows.deleted, counted.get(&s.id), pass));
     // A clone that has only shared segments would copy them by a merge.
     let has_own = || rows.segments.iter().any(|segment| segment.table == def.id);
     worn.cloned().map(Job::Rewrite).or_else(|| has_own().then(|| merge(def, rows))?)
 }
 
-fn may_be_worn(segment: &SegmentMeta, deleted: &RowSet, counted: Option<&Counted>, pass: u64) -> bool {
-    if !is_worn(deleted_at_most(segment, deleted), segment.rows) {
+fn may_need_rewrite(segment: &SegmentMeta, deleted: &RowSet, counted: Option<&DeleteCount>, pass: u64) -> bool {
+    if !needs_rewrite(deleted_at_most(segment, deleted), segment.rows) {
         return false;
     }
     match counted {

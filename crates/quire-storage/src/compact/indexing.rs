@@ -21,7 +21,7 @@ const FOOTERS_MAX: usize = 32;
 
 /// The segments that have all plain runs of a version of their table.
 #[derive(Default)]
-pub(super) struct Indexed {
+pub(super) struct IndexedSegments {
     version: u64,
     segments: HashSet<SegmentId>,
 }
@@ -49,7 +49,7 @@ impl Compactor {
         let known = tables.get_mut(&def.id).filter(|known| known.retry.as_ref().is_none_or(|(at, _)| *at <= clock::now()))?;
         let (segments, indexed) = (&view.tables.get(&def.id)?.segments, &mut known.indexed);
         if indexed.version != def.version || indexed.segments.len() > 2 * segments.len() {
-            *indexed = Indexed { version: def.version, segments: HashSet::new() };
+            *indexed = IndexedSegments { version: def.version, segments: HashSet::new() };
         }
         let own = segments.iter().filter(|segment| segment.table == def.id && segment.rows >= RUN_ROWS_MIN);
         let unseen: Vec<_> = own.filter(|segment| !indexed.segments.contains(&segment.id)).take(FOOTERS_MAX).collect();

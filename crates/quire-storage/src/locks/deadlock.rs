@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use quire_types::LockName;
 
 use super::queue::{Blocker, Wait};
-use super::{Asked, Event, LockTable, OwnerId};
+use super::{Event, LockTable, OwnerId, RequestKey};
 
 /// The maximum number of wait queue reorderings in one deadlock search. Beyond that the searching request fails as a deadlock.
 const REORDERINGS_MAX: usize = 32;
@@ -22,7 +22,7 @@ struct Edge {
 impl LockTable {
     /// Fails a lock request if it is part of a deadlock. As in PostgreSQL, a cycle caused by queue order is broken by reordering the queue.
     /// Returns true if the search must be repeated because a node has not surrendered its cached locks yet.
-    pub(crate) fn search_deadlock(&mut self, asked: Asked) -> bool {
+    pub(crate) fn search_deadlock(&mut self, asked: RequestKey) -> bool {
         for reorderings in 0.. {
             if self.place(asked).is_none() {
                 return false;

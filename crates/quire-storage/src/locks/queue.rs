@@ -2,7 +2,7 @@
 
 use quire_types::{LockMode, LockName};
 
-use super::{Asked, OwnerId, Policy};
+use super::{OwnerId, Policy, RequestKey};
 
 #[derive(Debug, Default)]
 pub(super) struct Lock {
@@ -23,7 +23,7 @@ pub(super) struct Hold {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Wait {
-    pub(super) asked: Asked,
+    pub(super) asked: RequestKey,
     pub(super) mode: LockMode,
     pub(super) policy: Policy,
     /// When the wait began, by the lock table's logical clock.

@@ -20,8 +20,8 @@ fn owner(number: u64) -> OwnerId {
     OwnerId { client: NODE, number }
 }
 
-fn asked(number: u64) -> Asked {
-    Asked { owner: owner(number), request: number, mark: 0 }
+fn asked(number: u64) -> RequestKey {
+    RequestKey { owner: owner(number), request: number, mark: 0 }
 }
 
 /// A table in which owner n belongs to session n.
@@ -30,7 +30,7 @@ struct Locks(LockTable);
 impl Locks {
     fn new() -> Locks {
         let mut table = LockTable::default();
-        (1..=9).for_each(|number| table.introduce(owner(number), Session { id: number, pid: number as i32 }));
+        (1..=9).for_each(|number| table.register_owner(owner(number), Session { id: number, pid: number as i32 }));
         Locks(table)
     }
 
@@ -80,7 +80,7 @@ fn a_lock_goes_to_those_who_wait_in_their_order_and_leaves_nothing() {
 fn an_advisory_lock_that_was_taken_twice_is_released_twice() {
     let mut locks = Locks::new();
     for mark in [1, 2] {
-        assert_eq!(locks.0.ask(Asked { mark, ..asked(1) }, advisory(7), Exclusive, Policy::Wait), Granted);
+        assert_eq!(locks.0.ask(RequestKey { mark, ..asked(1) }, advisory(7), Exclusive, Policy::Wait), Granted);
     }
     assert_eq!(locks.take(2, advisory(7), Share), Waits);
     for expected in ["", "granted 2", ""] {
@@ -106,7 +106,7 @@ fn a_reader_queues_behind_a_waiting_writer_of_a_table_but_not_of_a_row() {
 fn a_savepoint_releases_the_stronger_mode_and_keeps_the_earlier_one() {
     let mut locks = Locks::new();
     assert_eq!(locks.take(1, row(1), ForKeyShare), Granted);
-    assert_eq!(locks.0.ask(Asked { mark: 1, ..asked(1) }, row(1), ForUpdate, Policy::Wait), Granted);
+    assert_eq!(locks.0.ask(RequestKey { mark: 1, ..asked(1) }, row(1), ForUpdate, Policy::Wait), Granted);
     assert_eq!([locks.take(2, row(1), Delete), locks.take(3, row(1), Update)], [Waits, Waits]);
     locks.0.release_since(owner(1), 1);
     assert_eq!(locks.events(), "granted 3");
@@ -116,8 +116,8 @@ fn a_savepoint_releases_the_stronger_mode_and_keeps_the_earlier_one() {
 fn a_deadlock_passes_through_locks_of_every_kind_and_refuses_who_searches() {
     let mut locks = Locks::new();
     let stream = ClientId(2).itself();
-    locks.0.introduce(stream, Session { id: 1, pid: 1 });
-    assert_eq!(locks.0.ask(Asked { owner: stream, ..asked(1) }, advisory(1), Exclusive, Policy::Wait), Granted);
+    locks.0.register_owner(stream, Session { id: 1, pid: 1 });
+    assert_eq!(locks.0.ask(RequestKey { owner: stream, ..asked(1) }, advisory(1), Exclusive, Policy::Wait), Granted);
     assert_eq!([locks.take(2, row(2), Update), locks.take(3, T, Share)], [Granted, Granted]);
     assert_eq!([locks.take(1, row(2), Update), locks.take(2, T, RowExclusive)], [Waits, Waits]);
     assert_eq!(locks.search(1), "");
@@ -182,7 +182,7 @@ fn who_outwaits_the_holders_holds_up_nobody() {
 fn a_wait_whose_time_is_over_is_refused() {
     let mut locks = Locks::new();
     assert_eq!([locks.take(1, row(1), Insert), locks.take(2, row(1), Insert)], [Granted, Waits]);
-    locks.0.lose_patience(asked(2));
+    locks.0.time_out(asked(2));
     assert!(!locks.0.is_queued(asked(2)));
     assert_eq!(locks.events(), "busy 2");
 }
@@ -194,7 +194,7 @@ fn a_set_of_rows_is_told_of_contended_keys_and_is_waited_for() {
     assert_eq!(locks.0.add_set(asked(2), table, Update, &(0..10).map(RowId).collect()), [5]);
     assert_eq!(locks.0.add_set(asked(2), table, Update, &(10..20).map(RowId).collect()), [5]);
     let in_the_way =
-        |locks: &Locks, number, mode, id| locks.0.set_in_the_way(owner(number), (row(id), mode), |rows| rows.contains(RowId(id)));
+        |locks: &Locks, number, mode, id| locks.0.conflicting_set(owner(number), (row(id), mode), |rows| rows.contains(RowId(id)));
     assert_eq!([in_the_way(&locks, 2, Update, 3), in_the_way(&locks, 3, ForKeyShare, 3), in_the_way(&locks, 3, Update, 20)], [None; 3]);
     let set = in_the_way(&locks, 3, Update, 15).expect("the set has the row");
     assert_eq!(in_the_way(&locks, 3, Update, 3), Some(set));
@@ -208,7 +208,7 @@ fn a_set_of_rows_is_told_of_contended_keys_and_is_waited_for() {
 #[test]
 fn the_locks_of_a_commit_under_way_outlive_their_node() {
     let mut locks = Locks::new();
-    let waiter = Asked { owner: ClientId(2).itself(), ..asked(2) };
+    let waiter = RequestKey { owner: ClientId(2).itself(), ..asked(2) };
     assert_eq!([locks.take(1, row(1), Update), locks.0.ask(waiter, row(1), Update, Policy::Wait)], [Granted, Waits]);
     locks.0.begin_commit(owner(1));
     locks.0.close(NODE);

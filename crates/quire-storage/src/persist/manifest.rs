@@ -138,14 +138,14 @@ impl Manifests {
 
 /// Rebuilds the manifest bookkeeping from stored records in key order, in which segment metadata comes first.
 #[derive(Default)]
-pub(super) struct Loading {
+pub(super) struct ManifestLoader {
     manifests: Manifests,
     /// The LSN at which each segment was last retired.
     left: HashMap<SegmentId, Lsn>,
     descriptions: HashMap<SegmentId, Arc<SegmentMeta>>,
 }
 
-impl Loading {
+impl ManifestLoader {
     pub(super) fn description(&mut self, segment: SegmentMeta) {
         self.manifests.described.insert(segment.id);
         self.descriptions.insert(segment.id, Arc::new(segment));
@@ -156,7 +156,7 @@ impl Loading {
     }
 
     pub(super) fn finish(self) -> Manifests {
-        let Loading { manifests, left, .. } = self;
+        let ManifestLoader { manifests, left, .. } = self;
         let left = left.into_iter().filter(|(segment, _)| manifests.described.contains(segment) && !manifests.has(*segment));
         Manifests { left: left.map(|(segment, lsn)| (lsn, segment)).collect(), ..manifests }
     }

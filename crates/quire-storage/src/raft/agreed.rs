@@ -11,10 +11,10 @@ use super::codec::Form;
 
 /// A shared handle to the log's level, time, horizon and archive position, which the state machine updates.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Agreed(Arc<Mutex<Terms>>);
+pub(crate) struct SharedLogStatus(Arc<Mutex<LogStatus>>);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Terms {
+pub(crate) struct LogStatus {
     /// The feature level in force.
     pub(crate) level: Level,
     /// The Raft term of the last applied entry.
@@ -31,12 +31,12 @@ pub(crate) struct Terms {
     pub(crate) queued_bytes: u64,
 }
 
-impl Agreed {
-    pub(super) fn set(&self, terms: Terms) {
+impl SharedLogStatus {
+    pub(super) fn set(&self, terms: LogStatus) {
         *self.0.lock() = terms;
     }
 
-    pub(crate) fn terms(&self) -> Terms {
+    pub(crate) fn terms(&self) -> LogStatus {
         *self.0.lock()
     }
 

@@ -30,7 +30,7 @@ struct Inner {
 
 /// The group identity carried by a Raft message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Said {
+pub(crate) struct GroupIdentity {
     pub(crate) cluster: String,
     /// The name of the sender's log; empty if the sender knows none.
     pub(crate) log: String,
@@ -60,18 +60,18 @@ impl Cluster {
     }
 
     /// Returns the group identity to put in outgoing messages.
-    pub(crate) fn said(&self) -> Said {
-        Said { cluster: self.0.started_with.clone(), log: self.log().unwrap_or_default() }
+    pub(crate) fn said(&self) -> GroupIdentity {
+        GroupIdentity { cluster: self.0.started_with.clone(), log: self.log().unwrap_or_default() }
     }
 
     /// Wraps a Raft payload in a message for node `to`, which is 0 for a reply.
     pub(crate) fn message(&self, to: u64, payload: Bytes) -> v1::RaftMessage {
-        let Said { cluster, log } = self.said();
+        let GroupIdentity { cluster, log } = self.said();
         v1::RaftMessage { cluster, log, to, payload, ahead: vec![] }
     }
 
     /// Rejects a message from another group. Two separately restored nodes have different histories, which Raft would take for the same.
-    pub(crate) fn check(&self, theirs: Said) -> Result<(), Status> {
+    pub(crate) fn check(&self, theirs: GroupIdentity) -> Result<(), Status> {
         check(&self.said(), &theirs).map_err(Status::invalid_argument)
     }
 }
@@ -81,7 +81,7 @@ fn started_with(peers: &BTreeMap<NodeId, String>, restored: Option<&str>) -> Str
     restored.map_or(peers.clone(), |log| format!("{peers}{LOG}{log}"))
 }
 
-impl Said {
+impl GroupIdentity {
     /// Splits the identity into its member list and log name.
     fn parts(&self) -> (&str, Option<&str>) {
         let (peers, restored) = self.cluster.split_once(LOG).map_or((self.cluster.as_str(), None), |(peers, log)| (peers, Some(log)));
@@ -89,7 +89,7 @@ impl Said {
     }
 }
 
-fn check(ours: &Said, theirs: &Said) -> Result<(), String> {
+fn check(ours: &GroupIdentity, theirs: &GroupIdentity) -> Result<(), String> {
     match (ours.parts(), theirs.parts()) {
         // Members come and go, and each node knows those of its last start.
         ((_, Some(our_log)), (_, Some(their_log))) if our_log == their_log => Ok(()),
@@ -108,9 +108,9 @@ fn check(ours: &Said, theirs: &Said) -> Result<(), String> {
 mod tests {
     use super::*;
 
-    fn said(peers: &[(u64, &str)], restored: Option<&str>, log: &str) -> Said {
+    fn said(peers: &[(u64, &str)], restored: Option<&str>, log: &str) -> GroupIdentity {
         let peers = peers.iter().map(|(id, address)| (NodeId(*id), (*address).to_string())).collect();
-        Said { cluster: started_with(&peers, restored), log: log.to_string() }
+        GroupIdentity { cluster: started_with(&peers, restored), log: log.to_string() }
     }
 
     #[test]
@@ -121,7 +121,7 @@ mod tests {
         assert!(check(&empty, &empty).is_ok() && check(&first, &first).is_ok());
         assert!(check(&empty, &first).is_ok() && check(&first, &empty).is_ok(), "who comes with an empty directory has no past");
         assert!(check(&first, &second).is_err_and(|refused| refused.contains("restore one storage node only")));
-        let old = Said { log: String::new(), ..first.clone() };
+        let old = GroupIdentity { log: String::new(), ..first.clone() };
         assert!(check(&first, &old).is_ok() && check(&second, &old).is_err(), "an earlier version names a restored log elsewhere");
     }
 
@@ -129,7 +129,7 @@ mod tests {
     fn a_group_keeps_its_name_when_its_members_change() {
         let (one, three) = (said(&[(1, "a:1")], None, "f1"), said(&[(1, "a:1"), (2, "b:1"), (3, "c:1")], None, "f1"));
         assert!(check(&one, &three).is_ok() && check(&three, &one).is_ok());
-        assert!(check(&one, &Said { log: "f2".into(), ..three.clone() }).is_err());
-        assert!(check(&one, &Said { log: String::new(), ..three }).is_err(), "who knows no log must know the members");
+        assert!(check(&one, &GroupIdentity { log: "f2".into(), ..three.clone() }).is_err());
+        assert!(check(&one, &GroupIdentity { log: String::new(), ..three }).is_err(), "who knows no log must know the members");
     }
 }

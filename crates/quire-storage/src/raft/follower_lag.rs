@@ -11,7 +11,7 @@ const PATIENCE: Duration = Duration::from_secs(3);
 
 /// Tracks whether this follower keeps up with the leader's commit index.
 #[derive(Default)]
-pub(crate) struct Heard {
+pub(crate) struct FollowerLag {
     last: Mutex<Option<Position>>,
 }
 
@@ -26,7 +26,7 @@ struct Position {
     was_level: bool,
 }
 
-impl Heard {
+impl FollowerLag {
     /// Records the leader's commit index and this node's applied index.
     pub(crate) fn hear(&self, committed: Option<u64>, applied: Option<u64>) {
         let now = clock::now();

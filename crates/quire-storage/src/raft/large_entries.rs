@@ -20,7 +20,7 @@ use quire_proto::v1::raft_client::RaftClient;
 use tonic::Status;
 
 use super::Group;
-use super::cluster::{Cluster, Said};
+use super::cluster::{Cluster, GroupIdentity};
 use super::peer_connections::Line;
 use super::watch::{Sender, Watch};
 
@@ -38,10 +38,10 @@ const PART_BYTES: usize = 512 << 10;
 pub(crate) struct Ahead {
     cluster: Cluster,
     others: Mutex<BTreeMap<u64, RaftClient<Line>>>,
-    sent: Mutex<Vec<Arc<Sent>>>,
+    sent: Mutex<Vec<Arc<LargeEntry>>>,
 }
 
-struct Sent {
+struct LargeEntry {
     name: u128,
     bytes: Bytes,
     /// The transfer state at each node that can still use the entry.
@@ -54,7 +54,7 @@ enum Arrival {
     There,
 }
 
-impl Sent {
+impl LargeEntry {
     fn is_no_use_to(&self, node: u64) {
         self.nodes.send_if_modified(|nodes| nodes.remove(&node).is_some());
     }
@@ -66,7 +66,7 @@ impl Ahead {
     }
 
     /// Registers another node with a dedicated connection for sending large entries ahead.
-    pub(crate) fn know(&self, node: u64, connect: impl FnOnce() -> Option<RaftClient<Line>>) {
+    pub(crate) fn register_node(&self, node: u64, connect: impl FnOnce() -> Option<RaftClient<Line>>) {
         let mut others = self.others.lock();
         if !others.contains_key(&node)
             && let Some(client) = connect()
@@ -90,7 +90,7 @@ impl Ahead {
         let mut arrivals = sent.nodes.subscribe();
         let needed = others.len().div_ceil(2);
         for (node, client) in others {
-            task::spawn("send ahead", self.clone().bring(sent.clone(), node, client));
+            task::spawn("send ahead", self.clone().transfer_to(sent.clone(), node, client));
         }
         let (ahead, name) = (Arc::downgrade(self), sent.name);
         task::spawn("forget what went ahead", async move {
@@ -106,24 +106,24 @@ impl Ahead {
         let _settled = arrivals.wait_until(settled).await;
     }
 
-    fn keep(&self, bytes: &Bytes, others: &BTreeMap<u64, RaftClient<Line>>) -> Option<Arc<Sent>> {
+    fn keep(&self, bytes: &Bytes, others: &BTreeMap<u64, RaftClient<Line>>) -> Option<Arc<LargeEntry>> {
         let mut all = self.sent.lock();
         if others.is_empty() || all.iter().map(|sent| sent.bytes.len()).sum::<usize>() + bytes.len() > KEPT_BYTES_MAX {
             return None;
         }
         let nodes = others.keys().map(|node| (*node, Arrival::UnderWay)).collect();
-        let sent = Arc::new(Sent { name: random::u128(), bytes: bytes.clone(), nodes: Watch::channel(nodes).0 });
+        let sent = Arc::new(LargeEntry { name: random::u128(), bytes: bytes.clone(), nodes: Watch::channel(nodes).0 });
         all.push(sent.clone());
         Some(sent)
     }
 
-    async fn bring(self: Arc<Self>, sent: Arc<Sent>, node: u64, mut client: RaftClient<Line>) {
+    async fn transfer_to(self: Arc<Self>, sent: Arc<LargeEntry>, node: u64, mut client: RaftClient<Line>) {
         let name = Bytes::copy_from_slice(&sent.name.to_be_bytes());
         let length = sent.bytes.len();
         let parts = async {
             for offset in (0..length).step_by(PART_BYTES) {
                 let data = sent.bytes.slice(offset..(offset + PART_BYTES).min(length));
-                let (Said { cluster, log }, name) = (self.cluster.said(), name.clone());
+                let (GroupIdentity { cluster, log }, name) = (self.cluster.said(), name.clone());
                 client.send_ahead(v1::AheadPart { cluster, log, name, length: length as u64, offset: offset as u64, data }).await?;
             }
             Ok::<(), Status>(())
@@ -168,7 +168,7 @@ impl Ahead {
 
 /// A follower's in-memory buffer of the large entries that leaders have sent ahead.
 #[derive(Default)]
-pub(crate) struct Arrived {
+pub(crate) struct LargeEntryBuffer {
     kept: Mutex<HashMap<u128, Parts>>,
 }
 
@@ -180,7 +180,7 @@ struct Parts {
     whole: Option<Bytes>,
 }
 
-impl Arrived {
+impl LargeEntryBuffer {
     /// Buffers the part at `offset` of a sent-ahead entry whose total size is `length`.
     pub(crate) fn take(self: &Arc<Self>, name: u128, length: usize, offset: usize, data: &[u8]) -> Result<(), Status> {
         let mut kept = self.kept.lock();
@@ -211,7 +211,7 @@ impl Arrived {
     }
 }
 
-async fn forget_later(arrived: Weak<Arrived>, name: u128) {
+async fn forget_later(arrived: Weak<LargeEntryBuffer>, name: u128) {
     clock::sleep(KEPT_FOR).await;
     if let Some(arrived) = arrived.upgrade() {
         arrived.forget(name);
@@ -242,7 +242,7 @@ mod tests {
 
     #[tokio::test]
     async fn what_arrives_in_parts_is_there_when_it_is_whole() {
-        let arrived = Arc::new(Arrived::default());
+        let arrived = Arc::new(LargeEntryBuffer::default());
         assert!(arrived.take(1, 5, 3, b"de").is_err(), "the beginning is missing");
         arrived.take(1, 5, 0, b"abc").unwrap();
         assert_eq!(arrived.get(1), None);

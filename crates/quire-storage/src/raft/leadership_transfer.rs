@@ -12,7 +12,7 @@ use quire_proto::v1;
 use super::Raft;
 use super::peer_connections::Reach;
 use crate::replica::Replica;
-use crate::space::Space;
+use crate::space::DiskMonitor;
 
 /// The timeout for a candidate successor's status. A slower node would not take over quickly either.
 const ASK_TIMEOUT: Duration = Duration::from_millis(500);
@@ -98,7 +98,7 @@ pub(crate) async fn leave(replica: Arc<Replica>, reach: Reach, shutdown: Shutdow
 }
 
 /// Transfers leadership to a node with free space whenever this leader's disk is full. Runs until `shutdown`.
-pub(crate) async fn run_room_watch(replica: Arc<Replica>, reach: Reach, space: Arc<Space>, shutdown: Shutdown) {
+pub(crate) async fn run_room_watch(replica: Arc<Replica>, reach: Reach, space: Arc<DiskMonitor>, shutdown: Shutdown) {
     let mut interval = LOOK_INTERVAL;
     loop {
         tokio::select! {

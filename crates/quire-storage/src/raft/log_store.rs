@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use quire_kit::{Gathering, clock};
 
 use super::Group;
-use super::agreed::Agreed;
+use super::agreed::SharedLogStatus;
 use super::codec::{Enveloped, decode, encode};
 use super::log_purge::EntrySizes;
 use super::log_tail::LogTail;
@@ -31,13 +31,13 @@ pub(crate) struct LogStore {
     tail: Arc<Mutex<LogTail>>,
     sizes: Arc<Mutex<EntrySizes>>,
     /// The source of the current level, which decides the encoding.
-    agreed: Agreed,
+    agreed: SharedLogStatus,
     /// The queue to the thread that fsyncs the log.
     flusher: Gathering<IOFlushed<Group>>,
 }
 
 impl LogStore {
-    pub(crate) fn new(store: Arc<dyn OrderedStore>, agreed: Agreed) -> Result<LogStore, io::Error> {
+    pub(crate) fn new(store: Arc<dyn OrderedStore>, agreed: SharedLogStatus) -> Result<LogStore, io::Error> {
         let synced = store.clone();
         let flusher = Gathering::start("log fsync", move |appends| flush(synced.as_ref(), appends))?;
         let mut sizes = EntrySizes::default();

@@ -14,8 +14,8 @@ use quire_proto::v1;
 use quire_types::NodeId;
 
 use super::cluster::Cluster;
-use super::follower_lag::Heard;
-use super::membership_change::Changes;
+use super::follower_lag::FollowerLag;
+use super::membership_change::MembershipChanger;
 use super::peer_connections::Reach;
 use crate::replica::Replica;
 use crate::rpc::members;
@@ -31,9 +31,9 @@ pub(crate) struct Watch {
     pub(crate) peers: BTreeMap<NodeId, String>,
     pub(crate) replica: Arc<Replica>,
     pub(crate) cluster: Cluster,
-    pub(crate) heard: Arc<Heard>,
+    pub(crate) heard: Arc<FollowerLag>,
     pub(crate) reach: Reach,
-    pub(crate) changes: Changes,
+    pub(crate) changes: MembershipChanger,
 }
 
 /// Maintains the group's membership until `shutdown`, and triggers the shutdown if this node was removed.

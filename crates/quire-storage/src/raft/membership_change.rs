@@ -33,7 +33,7 @@ const INVITATION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A requested change of the group's membership.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Wish {
+pub(crate) struct MembershipRequest {
     /// The nodes to add, with their addresses.
     pub(crate) add: BTreeMap<u64, String>,
     /// Whether the added nodes are non-voting learners.
@@ -58,7 +58,7 @@ struct Group {
 
 /// How far a new node is from being ready to vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Lacks {
+pub(crate) struct LearnerLag {
     /// The number of entries by which the node lags; `None` if nothing is known to have reached it.
     pub(crate) entries: Option<u64>,
     pub(crate) is_up: bool,
@@ -70,7 +70,7 @@ enum Step {
     /// Invite these nodes, which the group does not know yet.
     Invite(BTreeMap<u64, String>),
     /// Wait for these new nodes, which lag too far or do not respond.
-    Wait(BTreeMap<u64, Lacks>),
+    Wait(BTreeMap<u64, LearnerLag>),
     /// Make `voters` the voting nodes, and remove the learners in `forget`.
     Change { voters: BTreeSet<u64>, forget: BTreeSet<u64> },
     /// The requested membership is reached.
@@ -91,7 +91,7 @@ pub(crate) enum ChangeError {
 }
 
 /// Computes the next step from the current membership towards the requested one, or the reason to reject the request.
-fn next(group: &Group, wish: &Wish) -> Result<Step, String> {
+fn next(group: &Group, wish: &MembershipRequest) -> Result<Step, String> {
     if wish.add.is_empty() && wish.remove.is_empty() {
         return Err("say which nodes to add or to remove".into());
     }
@@ -116,9 +116,10 @@ fn next(group: &Group, wish: &Wish) -> Result<Step, String> {
     if !unknown.is_empty() {
         return Ok(Step::Invite(unknown));
     }
-    let lacks = |id: &u64| Lacks { entries: group.behind.get(id).copied(), is_up: group.up.contains(id) };
+    let lacks = |id: &u64| LearnerLag { entries: group.behind.get(id).copied(), is_up: group.up.contains(id) };
     let new = wish.add.keys().filter(|id| !group.voters.contains(id)).map(|id| (*id, lacks(id)));
-    let waited_for: BTreeMap<u64, Lacks> = new.filter(|(_, lacks)| !lacks.is_up || lacks.entries.is_none_or(|n| n > BEHIND_MAX)).collect();
+    let waited_for: BTreeMap<u64, LearnerLag> =
+        new.filter(|(_, lacks)| !lacks.is_up || lacks.entries.is_none_or(|n| n > BEHIND_MAX)).collect();
     if !waited_for.is_empty() {
         return Ok(Step::Wait(waited_for));
     }
@@ -162,20 +163,20 @@ fn check_voters(group: &Group, voters: &BTreeSet<u64>, invited: &BTreeMap<u64, S
 
 /// Performs membership changes on the leader, for one caller at a time. Clones share the lock.
 #[derive(Clone)]
-pub(crate) struct Changes {
+pub(crate) struct MembershipChanger {
     replica: Arc<Replica>,
     reach: Reach,
     turn: Arc<tokio::sync::Mutex<()>>,
 }
 
-impl Changes {
-    pub(crate) fn new(replica: Arc<Replica>, reach: Reach) -> Changes {
-        Changes { replica, reach, turn: Arc::default() }
+impl MembershipChanger {
+    pub(crate) fn new(replica: Arc<Replica>, reach: Reach) -> MembershipChanger {
+        MembershipChanger { replica, reach, turn: Arc::default() }
     }
 
     /// Advances a membership change as far as possible without waiting. Returns the new nodes that are not ready yet; empty when the change
     /// is complete.
-    pub(crate) async fn go_on(&self, wish: &Wish) -> Result<BTreeMap<u64, Lacks>, ChangeError> {
+    pub(crate) async fn go_on(&self, wish: &MembershipRequest) -> Result<BTreeMap<u64, LearnerLag>, ChangeError> {
         let Ok(_turn) = self.turn.try_lock() else { return Err(ChangeError::Busy("the members are being changed".into())) };
         self.replica.check_leads()?;
         let in_force = self.replica.published().agreed().level();
@@ -230,7 +231,7 @@ impl Changes {
         Ok(effective.map_err(|fatal| ProposeError::Stopped(fatal.to_string()))?)
     }
 
-    async fn group(&self, wish: &Wish) -> Result<Group, ChangeError> {
+    async fn group(&self, wish: &MembershipRequest) -> Result<Group, ChangeError> {
         let members = self.effective().await?;
         let metrics = self.replica.raft().metrics().borrow_watched().clone();
         let addresses: BTreeMap<u64, String> = members.nodes().map(|(id, node)| (*id, node.addr.clone())).collect();

@@ -81,7 +81,7 @@ impl RaftNetworkFactory<Group> for Network {
     type Network = Peer;
 
     async fn new_client(&mut self, target: u64, node: &BasicNode) -> Peer {
-        self.ahead.know(target, || connect(&self.reach, &node.addr));
+        self.ahead.register_node(target, || connect(&self.reach, &node.addr));
         Peer {
             cluster: self.cluster.clone(),
             node: target,
@@ -180,7 +180,7 @@ impl Peer {
 
     /// Sends a heartbeat every `interval` until one is answered, so that a slow reply does not make the follower start an election. Any
     /// answered call counts, since all began after openraft's request.
-    async fn sign_of_life(
+    async fn send_heartbeats(
         &self,
         sign: &AppendEntriesRequest<Group>,
         interval: Duration,
@@ -279,7 +279,7 @@ impl RaftNetworkV2<Group> for Peer {
         self.told.hold_back(&mut rpc, began);
         self.has_appended |= last.is_some();
         if !self.has_appended {
-            return Box::pin(self.sign_of_life(&rpc, option.hard_ttl())).await;
+            return Box::pin(self.send_heartbeats(&rpc, option.hard_ttl())).await;
         }
         let bytes = carried_bytes(&rpc);
         let answer = if bytes < KEPT_CALL_BYTES_MAX { self.append_small(&rpc).await? } else { None };

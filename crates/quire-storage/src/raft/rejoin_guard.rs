@@ -43,7 +43,7 @@ const MEMBERS_POLL: Duration = Duration::from_millis(20);
 
 /// How far a node may take part in Raft.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Standing {
+enum Participation {
     /// The node's disk is new, and it is not yet known whether the group is new too.
     Unknown,
     /// The group already exists, and this node is not a member.
@@ -54,30 +54,32 @@ enum Standing {
     Member,
 }
 
-impl Standing {
+impl Participation {
     /// Checks that the node is a full member. The error is the reason.
     fn check(self) -> Result<(), &'static str> {
         match self {
-            Standing::Member => Ok(()),
-            Standing::Outside => Err("this node is not a member of the storage group yet: quire admin members add"),
-            Standing::Unknown | Standing::CatchingUp { .. } => Err("this node has a new disk and has not caught up with the group yet"),
+            Participation::Member => Ok(()),
+            Participation::Outside => Err("this node is not a member of the storage group yet: quire admin members add"),
+            Participation::Unknown | Participation::CatchingUp { .. } => {
+                Err("this node has a new disk and has not caught up with the group yet")
+            }
         }
     }
 }
 
 /// Rejects incoming Raft messages until this node may safely take part in the group.
 #[derive(Clone)]
-pub(crate) struct Gate {
+pub(crate) struct RejoinGate {
     store: Arc<dyn OrderedStore>,
-    standing: Arc<Mutex<Standing>>,
+    standing: Arc<Mutex<Participation>>,
     /// Serializes the two ways of becoming a member: forming a group and accepting an invitation.
     turn: Arc<tokio::sync::Mutex<()>>,
 }
 
-impl Gate {
-    pub(crate) fn load(store: Arc<dyn OrderedStore>) -> Result<Gate, StoreFailure> {
-        let standing = if store.get(Family::Meta, MEMBER)?.is_some() { Standing::Member } else { Standing::Unknown };
-        Ok(Gate { store, standing: Arc::new(Mutex::new(standing)), turn: Arc::default() })
+impl RejoinGate {
+    pub(crate) fn load(store: Arc<dyn OrderedStore>) -> Result<RejoinGate, StoreFailure> {
+        let standing = if store.get(Family::Meta, MEMBER)?.is_some() { Participation::Member } else { Participation::Unknown };
+        Ok(RejoinGate { store, standing: Arc::new(Mutex::new(standing)), turn: Arc::default() })
     }
 
     /// Returns the name of the log that the node was invited to, of which it may have no entries yet.
@@ -86,7 +88,7 @@ impl Gate {
     }
 
     pub(crate) fn is_member(&self) -> bool {
-        *self.standing.lock() == Standing::Member
+        *self.standing.lock() == Participation::Member
     }
 
     /// Returns a probe of whether the node is a full member. The probe does not keep the store open.
@@ -98,9 +100,9 @@ impl Gate {
     /// Checks that this node may accept entries of this term.
     pub(crate) fn admit_entries(&self, term: u64) -> Result<(), Status> {
         match *self.standing.lock() {
-            Standing::Member => Ok(()),
-            Standing::CatchingUp { term: latest } if term >= latest => Ok(()),
-            Standing::CatchingUp { .. } | Standing::Unknown | Standing::Outside => {
+            Participation::Member => Ok(()),
+            Participation::CatchingUp { term: latest } if term >= latest => Ok(()),
+            Participation::CatchingUp { .. } | Participation::Unknown | Participation::Outside => {
                 Err(Status::unavailable("this node has a new disk and waits for the group"))
             }
         }
@@ -120,7 +122,7 @@ impl Gate {
     /// node is already in a group or rejoining one.
     pub(crate) async fn accept(&self, log: &str) -> Result<bool, StoreFailure> {
         let _turn = self.turn.lock().await;
-        if !matches!(*self.standing.lock(), Standing::Unknown | Standing::Outside) {
+        if !matches!(*self.standing.lock(), Participation::Unknown | Participation::Outside) {
             return Ok(false);
         }
         let log = Bytes::copy_from_slice(log.as_bytes());
@@ -138,7 +140,7 @@ impl Gate {
     }
 
     /// Changes the node's standing from `from` to `to`, unless it has changed meanwhile.
-    fn stand(&self, from: Standing, to: Standing) {
+    fn stand(&self, from: Participation, to: Participation) {
         let mut standing = self.standing.lock();
         if *standing == from {
             *standing = to;
@@ -152,7 +154,7 @@ impl Gate {
             store.sync()
         })
         .await?;
-        *self.standing.lock() = Standing::Member;
+        *self.standing.lock() = Participation::Member;
         Ok(())
     }
 }
@@ -163,7 +165,7 @@ fn mark(key: &[u8]) -> Write {
 
 /// What a node with a new disk should do, based on the other nodes' status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Advice {
+enum JoinAction {
     /// Form a new group, since no node has any entries.
     Form,
     /// Catch up by accepting entries of this term or later.
@@ -176,19 +178,19 @@ enum Advice {
 
 /// Decides how `node` joins, from the `answers` of some of the `others` that were asked. A node that `had_log`, such as a damaged one,
 /// never forms a new group.
-fn advise(node: u64, answers: &[v1::StatusReply], others: usize, had_log: bool) -> Advice {
+fn advise(node: u64, answers: &[v1::StatusReply], others: usize, had_log: bool) -> JoinAction {
     if !had_log && answers.len() == others && answers.iter().all(|answer| answer.last_log_index == 0) {
-        return Advice::Form;
+        return JoinAction::Form;
     }
-    let Some(leader) = leader_since(answers, 0) else { return Advice::Wait };
+    let Some(leader) = leader_since(answers, 0) else { return JoinAction::Wait };
     if leader.members.iter().all(|member| member.node_id != node) {
-        return Advice::StayOutside;
+        return JoinAction::StayOutside;
     }
     // A silent voter may count on a vote that this node no longer remembers.
     let mut voters = leader.members.iter().filter(|member| member.node_id != node && member.role != "learner");
     match voters.all(|voter| answers.iter().any(|answer| answer.node_id == voter.node_id)) {
-        true => Advice::CatchUp { term: answers.iter().map(|answer| answer.term).max().unwrap_or(0) },
-        false => Advice::Wait,
+        true => JoinAction::CatchUp { term: answers.iter().map(|answer| answer.term).max().unwrap_or(0) },
+        false => JoinAction::Wait,
     }
 }
 
@@ -221,8 +223,8 @@ impl Joining {
 
     /// Whether the object store allows this node to form or join the group. A new group needs the founder's claim in each member's store; a
     /// node joins an existing log unless the store is found to be the wrong one.
-    async fn store_allows(&self, advice: Advice, answers: &[v1::StatusReply]) -> bool {
-        if advice == Advice::Wait {
+    async fn store_allows(&self, advice: JoinAction, answers: &[v1::StatusReply]) -> bool {
+        if advice == JoinAction::Wait {
             return true;
         }
         let named = answers.iter().map(|answer| answer.log_id.as_str()).find(|log| !log.is_empty());
@@ -233,7 +235,7 @@ impl Joining {
         match (named, checked) {
             (Some(log), checked) => self.store_check.may_join(log, checked.map_or(Role::Follower, |(_, role)| role)).await,
             (None, Some((log, role))) => self.store_check.check(log, role).await,
-            (None, None) => advice == Advice::Form && self.is_founder() && self.store_check.claim().await.is_some(),
+            (None, None) => advice == JoinAction::Form && self.is_founder() && self.store_check.claim().await.is_some(),
         }
     }
 
@@ -274,7 +276,7 @@ fn leader_since(answers: &[v1::StatusReply], term: u64) -> Option<&v1::StatusRep
 }
 
 /// Makes this node a member: at once if the group is new, otherwise after it has caught up or been invited. Returns then, or at shutdown.
-pub(crate) async fn join(gate: &Gate, raft: &Raft, joining: &Joining, shutdown: &Shutdown) -> Result<(), StoreFailure> {
+pub(crate) async fn join(gate: &RejoinGate, raft: &Raft, joining: &Joining, shutdown: &Shutdown) -> Result<(), StoreFailure> {
     let mut known: BTreeMap<u64, String> = joining.peers.iter().map(|(id, address)| (id.0, address.clone())).collect();
     let mut backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(500));
     let mut target: Option<u64> = None;
@@ -285,24 +287,24 @@ pub(crate) async fn join(gate: &Gate, raft: &Raft, joining: &Joining, shutdown: 
         let advice = match logs.len() {
             0 | 1 => advise(joining.node.0, &answers, asked, joining.had_log),
             // The nodes were restored separately. With this node's vote either could lead, and the other's commits would be lost.
-            _ => Advice::Wait,
+            _ => JoinAction::Wait,
         };
-        let is_new = matches!(standing, Standing::Unknown | Standing::Outside);
-        let advice = if is_new && !joining.store_allows(advice, &answers).await { Advice::Wait } else { advice };
+        let is_new = matches!(standing, Participation::Unknown | Participation::Outside);
+        let advice = if is_new && !joining.store_allows(advice, &answers).await { JoinAction::Wait } else { advice };
         match (standing, advice) {
             // Only a log that was just restored has a name and no entries.
-            (Standing::Unknown, Advice::Form) => gate.become_member(!logs.is_empty()).await?,
-            (Standing::Unknown, Advice::StayOutside) => {
+            (Participation::Unknown, JoinAction::Form) => gate.become_member(!logs.is_empty()).await?,
+            (Participation::Unknown, JoinAction::StayOutside) => {
                 tracing::info!("this node is not a member of the storage group yet; it waits for `quire admin members add`");
-                gate.stand(standing, Standing::Outside);
+                gate.stand(standing, Participation::Outside);
             }
-            (Standing::Unknown | Standing::Outside, Advice::CatchUp { term }) => {
+            (Participation::Unknown | Participation::Outside, JoinAction::CatchUp { term }) => {
                 if let Some(term) = joining.begin_anew(&answers, &known, term).await {
                     tracing::info!(term, "this node has a new disk; it joins the group's log before it votes");
-                    gate.stand(standing, Standing::CatchingUp { term });
+                    gate.stand(standing, Participation::CatchingUp { term });
                 }
             }
-            (Standing::CatchingUp { term }, _) => {
+            (Participation::CatchingUp { term }, _) => {
                 target = target.or(leader_since(&answers, term).map(|s| s.last_log_index));
                 let applied = raft.metrics().borrow_watched().last_applied.map(|id| id.index);
                 if target.is_some_and(|target| applied >= Some(target)) {
@@ -310,7 +312,7 @@ pub(crate) async fn join(gate: &Gate, raft: &Raft, joining: &Joining, shutdown: 
                     tracing::info!("this node has caught up with the group and votes again");
                 }
             }
-            (Standing::Unknown | Standing::Outside, _) | (Standing::Member, _) => {}
+            (Participation::Unknown | Participation::Outside, _) | (Participation::Member, _) => {}
         }
         if !gate.is_member() {
             backoff.wait().await;
@@ -335,10 +337,10 @@ mod tests {
     #[test]
     fn a_group_is_new_only_when_everybody_says_so() {
         let (first, second) = (answer(1, 0, 0, &[]), answer(2, 1, 0, &[]));
-        assert_eq!(advise(3, &[], 0, false), Advice::Form, "a group of one");
-        assert_eq!(advise(3, &[first.clone(), second.clone()], 2, false), Advice::Form);
-        assert_eq!(advise(3, std::slice::from_ref(&first), 2, false), Advice::Wait);
-        assert_eq!(advise(3, &[first, second], 2, true), Advice::Wait, "this node knows that there was a log");
+        assert_eq!(advise(3, &[], 0, false), JoinAction::Form, "a group of one");
+        assert_eq!(advise(3, &[first.clone(), second.clone()], 2, false), JoinAction::Form);
+        assert_eq!(advise(3, std::slice::from_ref(&first), 2, false), JoinAction::Wait);
+        assert_eq!(advise(3, &[first, second], 2, true), JoinAction::Wait, "this node knows that there was a log");
     }
 
     #[test]
@@ -346,19 +348,19 @@ mod tests {
         let (leader, other) = (answer(1, 3, 7, THREE), answer(2, 5, 0, &[]));
         assert_eq!(
             advise(3, std::slice::from_ref(&leader), 2, false),
-            Advice::Wait,
+            JoinAction::Wait,
             "the one that is silent may have elected a later leader with this node's vote"
         );
         for had_log in [false, true] {
-            assert_eq!(advise(3, &[leader.clone(), other.clone()], 2, had_log), Advice::CatchUp { term: 5 });
+            assert_eq!(advise(3, &[leader.clone(), other.clone()], 2, had_log), JoinAction::CatchUp { term: 5 });
         }
-        assert_eq!(advise(3, &[other], 2, false), Advice::Wait, "who is in the group, its leader says");
+        assert_eq!(advise(3, &[other], 2, false), JoinAction::Wait, "who is in the group, its leader says");
         let with_reader = [(1, "leader"), (3, "follower"), (4, "learner")];
-        assert_eq!(advise(3, &[answer(1, 3, 7, &with_reader)], 2, false), Advice::CatchUp { term: 3 });
+        assert_eq!(advise(3, &[answer(1, 3, 7, &with_reader)], 2, false), JoinAction::CatchUp { term: 3 });
     }
 
     #[test]
     fn who_is_no_member_waits_to_be_invited() {
-        assert_eq!(advise(4, &[answer(1, 3, 7, THREE)], 3, false), Advice::StayOutside);
+        assert_eq!(advise(4, &[answer(1, 3, 7, THREE)], 3, false), JoinAction::StayOutside);
     }
 }

@@ -19,7 +19,7 @@ use quire_proto::{Malformed, decode_entry, v1};
 use quire_types::{LogEntry, LogTime, Lsn, NodeId, Outcome, RowId, TableId, Term, TxnId};
 use serde::{Deserialize, Serialize};
 
-use super::agreed::Terms;
+use super::agreed::LogStatus;
 use super::codec::{Enveloped, Form, decode, encode};
 use super::envelope::{stored_members, to_stored_members};
 use super::snapshot::{Builder, Reader, SnapshotBytes};
@@ -27,7 +27,7 @@ use super::{Group, Horizon, Proposal, Reply};
 use crate::archive::queue;
 use crate::known_members::KnownGroup;
 use crate::persist;
-use crate::recent_notifications::ToldBy;
+use crate::recent_notifications::CommitNotifications;
 use crate::replica::{Members, Published, RECENT_ENTRY_BYTES_MAX, Told};
 use crate::retired::{Retired, RetiredSegments};
 use crate::store::{self, Family, OrderedStore, Write};
@@ -204,7 +204,7 @@ impl StateMachine {
         let retired = kept.into_iter().map(|(table, row)| RetiredRows { since, lsn, table, below: RowId(row.0 + 1) }).collect();
         let machine = StateMachine { store, state, index, applied, published, retired, retention, retired_segments, queued_bytes };
         machine.agree();
-        machine.published.belong(machine.applied.members());
+        machine.published.set_members(machine.applied.members());
         Ok(machine)
     }
 
@@ -212,7 +212,7 @@ impl StateMachine {
     fn agree(&self) {
         let Applied { level, at, archived, gap, horizon, .. } = self.applied;
         let term = Term(self.applied.last.map_or(0, |last| last.leader_id.term));
-        self.published.agreed().set(Terms { level, term, at, archived, gap, horizon, queued_bytes: self.queued_bytes });
+        self.published.agreed().set(LogStatus { level, term, at, archived, gap, horizon, queued_bytes: self.queued_bytes });
     }
 
     /// Returns a transaction's outcome, if it is still retained.
@@ -248,7 +248,7 @@ impl StateMachine {
                 vec![]
             }
             EntryPayload::Normal(Proposal::Horizon(horizon)) => {
-                self.give_up_before(horizon, batch);
+                self.advance_horizon(horizon, batch);
                 vec![]
             }
             EntryPayload::Normal(Proposal::SetTime(at)) => {
@@ -296,7 +296,7 @@ impl StateMachine {
     }
 
     /// Advances the horizon, so that the leader may delete what only earlier LSNs need.
-    fn give_up_before(&mut self, horizon: Horizon, batch: &mut Decided) {
+    fn advance_horizon(&mut self, horizon: Horizon, batch: &mut Decided) {
         let horizon = Horizon { lsn: horizon.lsn.min(self.state.view().lsn), ..horizon };
         self.index.manifests.give_up(horizon.lsn, &mut batch.writes);
         if horizon.lsn > self.applied.horizon.lsn {
@@ -357,7 +357,7 @@ impl StateMachine {
             }
             batch.told.push(Told { lsn, changes, rows });
             if !notifications.is_empty() {
-                batch.notified.push(ToldBy { lsn, notifications });
+                batch.notified.push(CommitNotifications { lsn, notifications });
             }
         }
         outcome
@@ -388,7 +388,7 @@ impl StateMachine {
         }
         self.agree();
         if changes_members {
-            self.published.belong(self.applied.members());
+            self.published.set_members(self.applied.members());
         }
         if !told.is_empty() {
             self.published.advance(self.state.view().clone(), told, notified);
@@ -432,7 +432,7 @@ struct Unknown(String);
 struct Decided {
     writes: Vec<Write>,
     told: Vec<Told>,
-    notified: Vec<ToldBy>,
+    notified: Vec<CommitNotifications>,
     changes_members: bool,
     /// Whether an entry did more than change rows, so that the batch must not be [written behind](OrderedStore::write_behind).
     is_urgent: bool,
@@ -532,7 +532,7 @@ impl RaftStateMachine<Group> for StateMachine {
         let left = persist::removed_segments::load(self.store.as_ref()).map_err(io::Error::other)?;
         self.retired_segments.begin_again(self.state.view().lsn, left);
         self.published.reset(self.state.view().clone(), self.applied.log_name.clone());
-        self.published.belong(self.applied.members());
+        self.published.set_members(self.applied.members());
         Ok(())
     }
 

@@ -12,12 +12,12 @@ use tonic::{Request, Response, Status};
 
 use super::propose_status;
 use crate::archive::upload::Archived;
-use crate::raft::membership_change::{ChangeError, Changes, Wish};
-use crate::raft::rejoin_guard::Gate;
+use crate::raft::membership_change::{ChangeError, MembershipChanger, MembershipRequest};
+use crate::raft::rejoin_guard::RejoinGate;
 use crate::replica::Replica;
 use crate::report::Sizes;
 use crate::rpc::holds::Holds;
-use crate::space::Space;
+use crate::space::DiskMonitor;
 use crate::store_watch::StoreCheck;
 
 /// The gRPC service behind `quire admin`.
@@ -28,11 +28,11 @@ pub(crate) struct AdminService {
     pub(crate) object_store: String,
     pub(crate) store_check: Arc<StoreCheck>,
     /// The monitor of free space on the log's disk.
-    pub(crate) space: Arc<Space>,
+    pub(crate) space: Arc<DiskMonitor>,
     /// The archive's progress.
     pub(crate) archived: Arc<Archived>,
-    pub(crate) gate: Gate,
-    pub(crate) changes: Changes,
+    pub(crate) gate: RejoinGate,
+    pub(crate) changes: MembershipChanger,
     pub(crate) holds: Arc<Holds>,
 }
 
@@ -93,7 +93,7 @@ impl v1::admin_server::Admin for AdminService {
     }
 
     async fn change_members(&self, request: Request<v1::ChangeMembersRequest>) -> Result<Response<v1::ChangeMembersReply>, Status> {
-        let wish = Wish::try_from(request.into_inner())?;
+        let wish = MembershipRequest::try_from(request.into_inner())?;
         let changes = self.changes.clone();
         // Run in a task, so that a disconnecting caller does not interrupt the change.
         let changed = task::spawn("change the members", async move { changes.go_on(&wish).await }).await;
@@ -111,15 +111,15 @@ impl v1::admin_server::Admin for AdminService {
     }
 }
 
-impl TryFrom<v1::ChangeMembersRequest> for Wish {
+impl TryFrom<v1::ChangeMembersRequest> for MembershipRequest {
     type Error = Status;
 
-    fn try_from(request: v1::ChangeMembersRequest) -> Result<Wish, Status> {
+    fn try_from(request: v1::ChangeMembersRequest) -> Result<MembershipRequest, Status> {
         let count = request.add.len();
         let add: BTreeMap<u64, String> = request.add.into_iter().map(|member| (member.node_id, member.address)).collect();
         if add.len() < count || add.contains_key(&0) || add.values().any(String::is_empty) {
             return Err(Status::invalid_argument("each new node has a number of its own, from 1, and an address"));
         }
-        Ok(Wish { add, readers: request.readers, remove: request.remove.into_iter().collect() })
+        Ok(MembershipRequest { add, readers: request.readers, remove: request.remove.into_iter().collect() })
     }
 }

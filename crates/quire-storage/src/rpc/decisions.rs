@@ -13,7 +13,7 @@ use quire_types::{Commit, LogEntry, Outcome, SegmentMeta, TxnId};
 use tokio::sync::{OwnedRwLockReadGuard, RwLock, Semaphore};
 use tonic::Status;
 
-use super::locks::Committing;
+use super::locks::CommitGuard;
 use super::propose_status;
 use crate::replica::Replica;
 
@@ -37,12 +37,12 @@ pub(crate) struct Decisions {
 }
 
 /// A guard that removes commits from the in-flight map when their proposal ends, even on failure.
-struct Ends {
+struct InFlightGuard {
     decisions: Arc<Decisions>,
     ids: Vec<TxnId>,
 }
 
-impl Drop for Ends {
+impl Drop for InFlightGuard {
     fn drop(&mut self) {
         let mut under_way = self.decisions.under_way.lock();
         for id in &self.ids {
@@ -60,7 +60,7 @@ impl Decisions {
     /// are decided.
     pub(crate) async fn decide(
         self: &Arc<Self>,
-        commits: Vec<(Commit, Option<Committing>)>,
+        commits: Vec<(Commit, Option<CommitGuard>)>,
         delay: Duration,
     ) -> Result<Vec<Outcome>, Status> {
         let mut outcomes = Vec::with_capacity(commits.len());
@@ -71,7 +71,7 @@ impl Decisions {
         Ok(outcomes)
     }
 
-    fn begin(self: &Arc<Self>, commits: Vec<(Commit, Option<Committing>)>, delay: Duration) -> Vec<(Decision, usize)> {
+    fn begin(self: &Arc<Self>, commits: Vec<(Commit, Option<CommitGuard>)>, delay: Duration) -> Vec<(Decision, usize)> {
         let mut under_way = self.under_way.lock();
         let known: Vec<Option<(Decision, usize)>> = commits.iter().map(|(commit, _)| under_way.get(&commit.txn_id).cloned()).collect();
         let (new, locks): (Vec<_>, Vec<_>) =
@@ -80,7 +80,7 @@ impl Decisions {
             return known.into_iter().flatten().collect();
         }
         let ids: Vec<TxnId> = new.iter().map(|commit| commit.txn_id).collect();
-        let (this, ends) = (self.clone(), Ends { decisions: self.clone(), ids: ids.clone() });
+        let (this, ends) = (self.clone(), InFlightGuard { decisions: self.clone(), ids: ids.clone() });
         let decision = async move {
             let _ends = ends;
             let outcomes = this.propose(new, delay).await?;

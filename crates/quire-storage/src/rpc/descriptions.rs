@@ -8,7 +8,7 @@ use quire_proto::v1;
 use quire_types::{Lsn, SegmentId, SegmentMeta, TableId};
 use tonic::Status;
 
-use crate::archive::past::Past;
+use crate::archive::past::HistoricalViews;
 use crate::persist::manifest;
 use crate::replica::Replica;
 
@@ -20,7 +20,7 @@ const PART_BYTES: usize = 4 << 20;
 /// Returns the requested segments' metadata as reply messages, each built lazily.
 pub(super) async fn of(
     replica: Arc<Replica>,
-    past: Arc<Past>,
+    past: Arc<HistoricalViews>,
     request: v1::DescribeSegmentsRequest,
 ) -> impl Iterator<Item = Result<v1::DescribeSegmentsReply, Status>> + Send {
     let rows = replica.view().tables.get(&TableId(request.table)).cloned().unwrap_or_default();

@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 use tonic::Status;
 
 use super::propose_status;
-use crate::recent_notifications::ToldBy;
+use crate::recent_notifications::CommitNotifications;
 use crate::replica::Replica;
 
 /// The number of commits' notifications buffered for a slow listener. Beyond that only this listener's stream waits.
@@ -28,7 +28,7 @@ pub(super) type Replies = mpsc::Sender<Result<v1::ListenReply, Status>>;
 pub(super) async fn tell(replica: Arc<Replica>, after: Lsn, replies: Replies, stopping: Shutdown) {
     let why = tokio::select! {
         biased;
-        why = tell_all(&replica, after, &replies) => why,
+        why = stream_until_error(&replica, after, &replies) => why,
         () = stopping.triggered() => Status::unavailable("this node stops"),
         () = replies.closed() => return,
     };
@@ -37,7 +37,7 @@ pub(super) async fn tell(replica: Arc<Replica>, after: Lsn, replies: Replies, st
 }
 
 /// Sends notifications and progress messages to a listener, and returns the status that ends the stream.
-async fn tell_all(replica: &Replica, mut after: Lsn, replies: &Replies) -> Status {
+async fn stream_until_error(replica: &Replica, mut after: Lsn, replies: &Replies) -> Status {
     let mut next_progress = clock::now();
     loop {
         let advanced = replica.published().advanced();
@@ -65,6 +65,6 @@ async fn tell_all(replica: &Replica, mut after: Lsn, replies: &Replies) -> Statu
     }
 }
 
-fn reply(commit: &ToldBy) -> v1::ListenReply {
+fn reply(commit: &CommitNotifications) -> v1::ListenReply {
     v1::ListenReply { lsn: commit.lsn.0, notifications: commit.notifications.iter().map(Into::into).collect() }
 }

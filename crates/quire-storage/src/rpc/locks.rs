@@ -19,12 +19,12 @@ use quire_types::{LockMode, LockName, Term};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::propose_status;
-use crate::locks::{Asked, ClientId, Event, Listed, LockTable, OwnerId};
+use crate::locks::{ClientId, Event, ListedLock, LockTable, OwnerId, RequestKey};
 use crate::replica::Replica;
 
 mod advisory;
 mod transactions;
-pub(crate) use transactions::Committing;
+pub(crate) use transactions::CommitGuard;
 
 /// The interval between checks that this node still leads and that compute nodes are not silent.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
@@ -112,14 +112,14 @@ impl State {
     }
 
     /// Drops all locks if they are from an earlier term, since another node may have led in between.
-    fn lead_in(&mut self, term: Term) {
+    fn enter_term(&mut self, term: Term) {
         if term > self.term {
             self.end(&Status::unavailable("this node has led with an interruption"));
             self.term = term;
         }
     }
 
-    fn listed(&self, Listed { name, mode, owner, pid, blockers }: &Listed) -> v1::ListedLock {
+    fn listed(&self, ListedLock { name, mode, owner, pid, blockers }: &ListedLock) -> v1::ListedLock {
         let lock = match *name {
             LockName::Advisory { database, key, is_pair } => {
                 Some(v1::AdvisoryLock { key, is_pair, is_shared: *mode == LockMode::Share, database: database.0 })
@@ -185,7 +185,7 @@ impl LockService {
             let mut state = self.state.lock();
             match leads {
                 Ok(()) => {
-                    state.lead_in(term);
+                    state.enter_term(term);
                     state.leads_since.get_or_insert_with(clock::now);
                     state.close_silent_nodes();
                     let State { waits_since, table, .. } = &mut *state;
@@ -209,7 +209,7 @@ impl LockService {
     }
 
     /// Starts the lock timeout and the deadlock timer of a waiting request. Times are in milliseconds; 0 means unspecified.
-    fn watch(&self, state: &mut State, asked: Asked, timeout_ms: u32, deadlock_timeout_ms: u32) {
+    fn watch(&self, state: &mut State, asked: RequestKey, timeout_ms: u32, deadlock_timeout_ms: u32) {
         state.waits_since.insert(asked.owner, clock::wall().as_micros() as u64);
         let time = |ms: u32| (ms > 0).then(|| Duration::from_millis(ms.into()));
         let shared = self.state.clone();
@@ -223,7 +223,7 @@ impl LockService {
         let time_out = async move {
             let Some(timeout) = time(timeout_ms) else { return };
             clock::sleep(timeout).await;
-            changing(&shared, |table| table.lose_patience(asked));
+            changing(&shared, |table| table.time_out(asked));
         };
         // A timeout may be hours and most waits end in milliseconds, so stop the timers when the wait is over.
         let shared = self.state.clone();

@@ -11,16 +11,16 @@ use quire_types::NodeId;
 use tonic::{Code, Request, Response, Status};
 
 use crate::raft::Raft;
-use crate::raft::cluster::{Cluster, Said};
+use crate::raft::cluster::{Cluster, GroupIdentity};
 use crate::raft::peer_connections::{Line, Reach};
-use crate::raft::rejoin_guard::Gate;
+use crate::raft::rejoin_guard::RejoinGate;
 use crate::replica::Published;
 
 /// The gRPC service for listing members, invitations and log restarts.
 pub(crate) struct MembersService {
     pub(crate) raft: Raft,
     pub(crate) cluster: Cluster,
-    pub(crate) gate: Gate,
+    pub(crate) gate: RejoinGate,
     pub(crate) published: Arc<Published>,
 }
 
@@ -28,7 +28,7 @@ pub(crate) struct MembersService {
 impl v1::members_server::Members for MembersService {
     async fn begin_anew(&self, request: Request<v1::BeginAnewRequest>) -> Result<Response<v1::BeginAnewReply>, Status> {
         let v1::BeginAnewRequest { cluster, log, node_id } = request.into_inner();
-        self.cluster.check(Said { cluster, log })?;
+        self.cluster.check(GroupIdentity { cluster, log })?;
         let allowed = self.raft.trigger().allow_next_revert(&node_id, true).await;
         allowed.map_err(|e| Status::unavailable(e.to_string()))?.map_err(|e| Status::failed_precondition(e.to_string()))?;
         tracing::info!(node = node_id, "the log of another storage node begins anew; it is sent everything");
@@ -82,7 +82,7 @@ impl v1::members_server::Members for MembersService {
 
 /// Tells the leader at `address` that the log of `node` restarts from empty.
 pub(crate) async fn tell(reach: &Reach, address: &str, cluster: &Cluster, node: NodeId) -> Result<(), Status> {
-    let Said { cluster, log } = cluster.said();
+    let GroupIdentity { cluster, log } = cluster.said();
     match client(reach, address)?.begin_anew(v1::BeginAnewRequest { cluster, log, node_id: node.0 }).await {
         // A leader of an earlier version does not need the announcement.
         Err(status) if status.code() != Code::Unimplemented => Err(status),

@@ -5,7 +5,7 @@ use prost::Message;
 use quire_proto::v1;
 use quire_types::{Change, RowSet, View};
 
-use crate::replica::Since;
+use crate::replica::ViewUpdate;
 
 /// The size at which a snapshot message is closed. A single change may be larger, but it arrived in one message itself.
 const PART_BYTES: usize = 4 << 20;
@@ -17,8 +17,8 @@ const NAMES_MAX: usize = 128 << 10;
 const SNAPSHOT_ROWS_BYTES_MAX: usize = 128 << 10;
 
 /// Builds one or more messages for a snapshot update. `rows` go with the last message.
-pub(crate) fn of(since: Since, rows: Vec<v1::SnapshotRows>) -> impl Iterator<Item = v1::SnapshotReply> + Send {
-    let Since { log_name, lsn, full, told, unsaid } = since;
+pub(crate) fn of(since: ViewUpdate, rows: Vec<v1::SnapshotRows>) -> impl Iterator<Item = v1::SnapshotReply> + Send {
+    let ViewUpdate { log_name, lsn, full, told, unsaid } = since;
     let part = || v1::SnapshotReply { log_id: log_name.clone(), lsn: lsn.0, full, ..Default::default() };
     let (mut parts, mut last, mut bytes) = (vec![], part(), 0);
     for change in told.iter().flat_map(|told| &told.changes).flat_map(messages) {
@@ -78,7 +78,7 @@ fn names(view: &View) -> impl Iterator<Item = v1::NamedSegments> {
 }
 
 /// Selects the delta rows to send along with a snapshot: those of the small commits since the reader's last snapshot, up to a size limit.
-pub(super) fn rows_along(since: &Since) -> Vec<v1::SnapshotRows> {
+pub(super) fn inline_rows(since: &ViewUpdate) -> Vec<v1::SnapshotRows> {
     let mut left = SNAPSHOT_ROWS_BYTES_MAX;
     let mut along = vec![];
     for (table, first, rows) in since.told.iter().flat_map(|told| &told.rows) {
@@ -101,7 +101,7 @@ mod tests {
 
     fn cut(changes: Vec<Change>) -> Vec<v1::SnapshotReply> {
         let told = vec![Arc::new(Told { lsn: Lsn(7), changes, rows: vec![] })];
-        of(Since { log_name: "log".into(), lsn: Lsn(7), full: true, told, unsaid: None }, vec![v1::SnapshotRows::default()]).collect()
+        of(ViewUpdate { log_name: "log".into(), lsn: Lsn(7), full: true, told, unsaid: None }, vec![v1::SnapshotRows::default()]).collect()
     }
 
     fn comment(bytes: usize) -> Change {

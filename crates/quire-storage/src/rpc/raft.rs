@@ -14,16 +14,16 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 
 use super::until_stopped;
 use crate::leader_lease::LeaderLease;
-use crate::raft::cluster::{Cluster, Said};
+use crate::raft::cluster::{Cluster, GroupIdentity};
 use crate::raft::codec::{Enveloped, Form, decode, encode};
 use crate::raft::envelope::SnapshotHead;
-use crate::raft::follower_lag::Heard;
-use crate::raft::large_entries::{Arrived, carried_mut};
+use crate::raft::follower_lag::FollowerLag;
+use crate::raft::large_entries::{LargeEntryBuffer, carried_mut};
 use crate::raft::network::MESSAGE_BYTES_MAX;
-use crate::raft::rejoin_guard::Gate;
+use crate::raft::rejoin_guard::RejoinGate;
 use crate::raft::snapshot::Spool;
 use crate::raft::{Group, Raft};
-use crate::space::Space;
+use crate::space::DiskMonitor;
 
 /// The size up to which a Raft snapshot is accepted on a full disk, out of the reserve. A larger snapshot could leave no room for the log.
 const SNAPSHOT_BYTES_IN_RESERVE: u64 = 16 << 20;
@@ -33,13 +33,13 @@ const SNAPSHOT_BYTES_IN_RESERVE: u64 = 16 << 20;
 pub(crate) struct RaftService {
     pub(crate) raft: Raft,
     pub(crate) cluster: Cluster,
-    pub(crate) gate: Gate,
+    pub(crate) gate: RejoinGate,
     /// Tracks this follower's lag behind the leader.
-    pub(crate) heard: Arc<Heard>,
+    pub(crate) heard: Arc<FollowerLag>,
     /// The buffer of large entries that the leader has sent ahead.
-    pub(crate) arrived: Arc<Arrived>,
+    pub(crate) arrived: Arc<LargeEntryBuffer>,
     /// The disk on which a snapshot is spooled.
-    pub(crate) space: Arc<Space>,
+    pub(crate) space: Arc<DiskMonitor>,
     /// The leader lease, which is suspended when another node asks for a vote.
     pub(crate) lease: Arc<LeaderLease>,
     /// The shutdown signal, which ends the streaming calls.
@@ -60,7 +60,7 @@ impl RaftService {
 
     /// Validates and decodes a Raft message. Also returns the encoding to use for the reply.
     fn open<T: Enveloped>(&self, message: v1::RaftMessage) -> Result<(T, Form), Status> {
-        self.cluster.check(Said { cluster: message.cluster, log: message.log })?;
+        self.cluster.check(GroupIdentity { cluster: message.cluster, log: message.log })?;
         if message.to != 0 && message.to != *self.raft.node_id() {
             return Err(Status::failed_precondition(format!("this is node {}, not node {}", self.raft.node_id(), message.to)));
         }
@@ -105,7 +105,7 @@ impl v1::raft_server::Raft for RaftService {
 
     async fn send_ahead(&self, request: Request<v1::AheadPart>) -> Result<Response<v1::AheadReply>, Status> {
         let v1::AheadPart { cluster, log, name, length, offset, data } = request.into_inner();
-        self.cluster.check(Said { cluster, log })?;
+        self.cluster.check(GroupIdentity { cluster, log })?;
         if length > MESSAGE_BYTES_MAX as u64 {
             return Err(Status::out_of_range(format!("{length} bytes are more than an entry has")));
         }

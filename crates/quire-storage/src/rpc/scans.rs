@@ -40,7 +40,7 @@ pub(crate) struct Scans {
 }
 
 /// A row group that is being filtered.
-struct Filtered {
+struct FilteredRowGroup {
     filter: RowFilter,
     segment: Arc<SegmentMeta>,
     footer: Footer,
@@ -98,7 +98,7 @@ impl Scans {
         let others = (0..reads.len()).filter(|at| !tested.contains_key(at)).collect();
         let (filtered, positions, mut all) = self
             .compute(move || {
-                let filtered = Filtered { footer: Footer::parse(&segment)?, filter, segment };
+                let filtered = FilteredRowGroup { footer: Footer::parse(&segment)?, filter, segment };
                 let positions = filtered.positions(&tested)?;
                 Ok((filtered, positions, tested))
             })
@@ -118,7 +118,7 @@ impl Scans {
     }
 }
 
-impl Filtered {
+impl FilteredRowGroup {
     fn positions(&self, pages: &HashMap<usize, Bytes>) -> Result<UInt32Array, SegmentError> {
         let row_group = self.filter.row_group as usize;
         // The two ends of a range are two conditions on one column.

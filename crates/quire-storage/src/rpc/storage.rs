@@ -16,13 +16,13 @@ use tonic::{Request, Response, Status, Streaming};
 use super::decisions::Decisions;
 use super::locks::LockService;
 use super::{descriptions, listen, propose_status, until_stopped};
-use crate::archive::past::{Past, PastError};
+use crate::archive::past::{HistoricalViews, TimeTravelError};
 use crate::archive::replay::RestoreTarget;
 use crate::pressure::{self, PressureOptions};
-use crate::replica::{Replica, Since, Told};
+use crate::replica::{Replica, Told, ViewUpdate};
 use crate::retired::RetiredSegments;
 use crate::rpc::parts;
-use crate::space::Space;
+use crate::space::DiskMonitor;
 
 /// How long a read at an LSN waits for this node to apply that LSN.
 const CATCH_UP: Duration = Duration::from_secs(5);
@@ -54,7 +54,7 @@ pub(crate) struct StorageService {
 #[derive(Clone)]
 pub(crate) struct Guards {
     /// The monitor of free space on this node's disk.
-    pub(crate) space: Arc<Space>,
+    pub(crate) space: Arc<DiskMonitor>,
     /// The back-pressure limits for commits.
     pub(crate) pressure: PressureOptions,
     /// The object store that holds uploaded segments.
@@ -64,7 +64,7 @@ pub(crate) struct Guards {
     /// The retired segments and the readers' leases on old snapshots.
     pub(crate) retired: Arc<RetiredSegments>,
     /// The builder and cache of historical views.
-    pub(crate) past: Arc<Past>,
+    pub(crate) past: Arc<HistoricalViews>,
 }
 
 impl StorageService {
@@ -79,7 +79,7 @@ impl StorageService {
         caught_up.await.map_err(|_| Status::unavailable("this node has not caught up with the log"))
     }
 
-    async fn take_snapshot(&self, request: v1::SnapshotRequest) -> Result<(Since, Duration, Option<v1::LockAnswers>), Status> {
+    async fn take_snapshot(&self, request: v1::SnapshotRequest) -> Result<(ViewUpdate, Duration, Option<v1::LockAnswers>), Status> {
         let _heard = request.locks.as_ref().map(|operations| self.locks.hear(operations));
         let lease = self.replica.linearize_leased().await.map_err(propose_status)?;
         // The snapshot comes after the locks, so it has the commits of their earlier holders.
@@ -103,7 +103,7 @@ impl StorageService {
             Err(status) => tracing::debug!(rpc = "snapshot", known_lsn, milliseconds, outcome = ?status.code()),
         }
         let (since, lease, mut locks) = result?;
-        let rows = parts::rows_along(&since);
+        let rows = parts::inline_rows(&since);
         let leased = move |part: v1::SnapshotReply| {
             let locks = if part.continues { None } else { locks.take() };
             Ok(v1::SnapshotReply { lease_us: lease.as_micros() as u32, locks, ..part })
@@ -112,7 +112,7 @@ impl StorageService {
     }
 
     /// Builds the snapshot of an earlier point for a time travel request. The inner error says why the point is unreadable.
-    async fn read_past(&self, request: v1::PastRequest) -> Result<Result<Since, String>, Status> {
+    async fn read_past(&self, request: v1::PastRequest) -> Result<Result<ViewUpdate, String>, Status> {
         use v1::past_request::Point;
         self.replica.linearize().await.map_err(propose_status)?;
         let log_name = self.replica.published().log_name().filter(|name| *name == request.log_id);
@@ -123,14 +123,14 @@ impl StorageService {
         };
         let point = match self.guards.past.at(target).await {
             Ok(point) => point,
-            Err(PastError::Unreadable(reason)) => return Ok(Err(reason)),
-            Err(error @ PastError::Archive(_)) => return Err(Status::unavailable(error.to_string())),
+            Err(TimeTravelError::Unreadable(reason)) => return Ok(Err(reason)),
+            Err(error @ TimeTravelError::Archive(_)) => return Err(Status::unavailable(error.to_string())),
         };
         let lsn = point.view.lsn;
         self.guards.retired.readers.hold_also(reader(&request.reader)?, lsn);
         let full = !request.known_lsns.contains(&lsn.0);
         let changes = if full { point.view.dump() } else { vec![] };
-        Ok(Ok(Since { log_name, lsn, full, told: vec![Arc::new(Told { lsn, changes, rows: vec![] })], unsaid: None }))
+        Ok(Ok(ViewUpdate { log_name, lsn, full, told: vec![Arc::new(Told { lsn, changes, rows: vec![] })], unsaid: None }))
     }
 
     async fn look_up(&self, request: v1::TransactionOutcomeRequest) -> Result<Option<Outcome>, Status> {

@@ -11,7 +11,7 @@ use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
 
 use super::propose_status;
-use crate::archive::history::{EVENTS_MAX, Search};
+use crate::archive::history::{EVENTS_MAX, HistorySearch};
 use crate::persist::losses;
 use crate::publish::Publications;
 use crate::replica::Replica;
@@ -59,7 +59,7 @@ impl v1::tables_server::Tables for TablesService {
         let _one = self.searching.acquire().await.map_err(unavailable)?;
         let published = self.replica.published();
         let (log, horizon) = (published.log_name().unwrap_or_default(), published.agreed().terms().horizon.lsn);
-        let search = Search { tables, horizon, next: through, events: vec![] };
+        let search = HistorySearch { tables, horizon, next: through, events: vec![] };
         let search = search.run(self.replica.store.clone(), &self.objects, &log).await.map_err(unavailable)?;
         // A loss record has more detail than the archive's version of the same event, so it wins.
         let mut events = BTreeMap::new();

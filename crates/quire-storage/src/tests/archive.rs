@@ -6,7 +6,7 @@ use arrow::array::{Int64Array, RecordBatch};
 use quire_types::RowId;
 
 use super::*;
-use crate::archive::names::Names;
+use crate::archive::names::ArchiveKeys;
 use crate::persist::delta_key;
 use crate::raft::state_machine::StateMachine;
 use crate::readers::Readers;
@@ -287,7 +287,7 @@ async fn a_damaged_or_missing_part_is_said() {
     history.archived().await;
     history.members[0].stop().await;
     let objects = quire_objects::Objects::open(&history.members[0].options.object_store).unwrap();
-    let listing = Names::of(&history.log).list(&objects).await.unwrap();
+    let listing = ArchiveKeys::of(&history.log).list(&objects).await.unwrap();
     for (_, key) in &listing.parts {
         objects.delete(key).await.unwrap();
     }

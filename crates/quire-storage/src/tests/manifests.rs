@@ -10,9 +10,9 @@ use super::archive::{History, rows};
 use super::levels::{Machine, raise};
 use super::*;
 use crate::archive::checkpoint;
-use crate::archive::names::Names;
-use crate::archive::replay::{Nobody, Replay};
-use crate::archive::segment_descriptions::Described;
+use crate::archive::names::ArchiveKeys;
+use crate::archive::replay::{NoObserver, Replay};
+use crate::archive::segment_descriptions::SegmentDescriptions;
 use crate::raft::{Horizon, Proposal};
 use crate::store::{Family, RocksStore};
 
@@ -176,7 +176,7 @@ async fn a_checkpoint_describes_what_is_new() {
     let dir = tempfile::tempdir().unwrap();
     let objects = Objects::open(&format!("file://{}", dir.path().join("objects").display())).unwrap();
     let (store, _) = RocksStore::open(&dir.path().join("log")).unwrap();
-    let (mut view, mut described, mut parts) = (View::default(), Described::default(), vec![]);
+    let (mut view, mut described, mut parts) = (View::default(), SegmentDescriptions::default(), vec![]);
     let add = |ids: std::ops::Range<u64>| ids.map(|id| Change::SegmentAdded(Arc::new(segment(id)))).collect::<Vec<_>>();
     let remove =
         |ids: std::ops::Range<u64>| ids.map(|id| Change::SegmentRemoved { table: TABLE, segment: SegmentId(id) }).collect::<Vec<_>>();
@@ -192,12 +192,12 @@ async fn a_checkpoint_describes_what_is_new() {
     for (step, (changes, earlier)) in steps.into_iter().enumerate() {
         view.apply(Lsn(step as u64 + 1), &changes);
         let bytes = checkpoint::write(&objects, store.clone(), "log", &view, LogTime(7), Some(&mut described)).await.unwrap();
-        let newest = Names::of("log").list(&objects).await.unwrap().checkpoints.pop().unwrap();
+        let newest = ArchiveKeys::of("log").list(&objects).await.unwrap().checkpoints.pop().unwrap();
         let done = checkpoint::read_done(&objects, &newest).await.unwrap();
         assert_eq!((done.bytes, done.segments.len()), (bytes, view.tables[&TABLE].segments.len()));
         assert_eq!(done.described_in.iter().filter(|key| parts.contains(*key)).count(), earlier, "step {step}");
         parts.extend(done.described_in);
-        let read = Replay::new(Nobody).begin(&objects, "log", Some(&newest)).await.unwrap();
+        let read = Replay::new(NoObserver).begin(&objects, "log", Some(&newest)).await.unwrap();
         assert_eq!((read.view, read.at), (view.clone(), LogTime(7)));
     }
 }

@@ -15,7 +15,7 @@ use quire_types::{
 };
 
 use super::two_columns::{Rows, T, read, table};
-use crate::compact::choose::{self, Counted, CountedRows, Job};
+use crate::compact::choose::{self, DeleteCount, DeleteCounts, Job};
 use crate::compact::merge::{self, Merged};
 use crate::persist::{self, Index};
 use crate::seal::rows;
@@ -211,7 +211,7 @@ impl World {
     /// As `Compactor` does it: count first where it must.
     fn begin_chosen(&mut self) {
         let (def, rows) = (self.def(), self.state.view().tables[&T].clone());
-        let mut counted = CountedRows::new();
+        let mut counted = DeleteCounts::new();
         loop {
             match choose::choose(&def, &rows, &counted, 1) {
                 None => return,
@@ -222,10 +222,10 @@ impl World {
                     let pages = reads.iter().map(|r| object.slice(r.offset as usize..(r.offset + u64::from(r.length)) as usize));
                     let deleted = merge::deleted_of(&segment, pages.collect(), &rows.deleted).unwrap();
                     assert!(deleted.len() <= choose::deleted_at_most(&segment, &rows.deleted));
-                    if choose::is_worn(deleted.len(), segment.rows) {
+                    if choose::needs_rewrite(deleted.len(), segment.rows) {
                         return self.begin_compact(vec![segment]);
                     }
-                    assert!(counted.insert(segment.id, Counted { of: rows.deleted.len(), pass: 1 }).is_none(), "once");
+                    assert!(counted.insert(segment.id, DeleteCount { of: rows.deleted.len(), pass: 1 }).is_none(), "once");
                 }
             }
         }

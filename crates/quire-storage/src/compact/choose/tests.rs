@@ -44,7 +44,7 @@ fn view(segments: Vec<Arc<SegmentMeta>>, deleted: impl IntoIterator<Item = u64>)
 }
 
 fn merged(rows: &TableView) -> Vec<u64> {
-    match choose(&table(), rows, &CountedRows::new(), 1) {
+    match choose(&table(), rows, &DeleteCounts::new(), 1) {
         Some(Job::Merge(segments)) => segments.iter().map(|s| s.id.0).collect(),
         Some(Job::Rewrite(segment)) => panic!("rewrite of {}", segment.id),
         None => vec![],
@@ -102,7 +102,7 @@ fn small_segments_are_bounded_whatever_comes() {
         let rows = [3, 900, 60, 5000][(round % 4) as usize];
         sealed += rows;
         segments.push(segment(id, (round * 7919 % 1000) as i64, rows, (0, u64::MAX), &[1]));
-        while let Some(Job::Merge(inputs)) = choose(&table(), &view(segments.clone(), []), &CountedRows::new(), 1) {
+        while let Some(Job::Merge(inputs)) = choose(&table(), &view(segments.clone(), []), &DeleteCounts::new(), 1) {
             id += 1;
             let rows = inputs.iter().map(|s| s.rows).sum();
             written += rows;
@@ -118,12 +118,12 @@ fn small_segments_are_bounded_whatever_comes() {
 
 #[test]
 fn a_fifth_of_the_rows_deleted_is_reason_to_look() {
-    let choose = |rows: &TableView, counted: &CountedRows| match choose(&table(), rows, counted, 7) {
+    let choose = |rows: &TableView, counted: &DeleteCounts| match choose(&table(), rows, counted, 7) {
         Some(Job::Rewrite(segment)) => Some(segment.id.0),
         _ => None,
     };
     let dense = segment(1, 0, 10_000, (10_000, 19_999), &[1]);
-    let none = CountedRows::new();
+    let none = DeleteCounts::new();
     assert_eq!(choose(&view(vec![dense.clone()], 10_000..11_999), &none), None);
     assert_eq!(choose(&view(vec![dense.clone()], 10_000..12_000), &none), Some(1));
     assert_eq!(choose(&view(vec![dense], 0..10_000), &none), None, "other rows");
@@ -133,7 +133,7 @@ fn a_fifth_of_the_rows_deleted_is_reason_to_look() {
     assert_eq!(choose(&view(vec![few], 0..10), &none), Some(3));
     // where other segments' rows have ids in between, they are counted, once in a pass, and again when enough has changed
     let sparse = segment(2, 0, 10_000, (10_000, 29_999), &[1]);
-    let counted = |of, pass| CountedRows::from([(SegmentId(2), Counted { of, pass })]);
+    let counted = |of, pass| DeleteCounts::from([(SegmentId(2), DeleteCount { of, pass })]);
     let deleted = |count: u64| view(vec![sparse.clone()], 10_000..10_000 + count);
     assert_eq!(choose(&deleted(5000), &none), Some(2));
     assert_eq!(choose(&deleted(5500), &counted(5000, 6)), None);

@@ -13,7 +13,7 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::{CONFIRM_MAX, LOOK_INTERVAL, LockService, Replies};
-use crate::locks::{Answer, Asked, ClientId, Policy, Session};
+use crate::locks::{Answer, ClientId, Policy, RequestKey, Session};
 
 /// How long a new leader grants no advisory locks. A partitioned leader notices after a second (its lease) and one more check and
 /// confirmation; an election takes at least 1.5 s.
@@ -107,7 +107,7 @@ impl LockService {
         if !state.sessions.contains_key(&client) {
             return Ok(()); // it was ended meanwhile, and told why
         }
-        state.table.introduce(owner, Session { id: if request.session == 0 { client.0 } else { request.session }, pid: request.pid });
+        state.table.register_owner(owner, Session { id: if request.session == 0 { client.0 } else { request.session }, pid: request.pid });
         if action != v1::LockAction::GiveUp && state.table.waits(owner) {
             return Err(Status::invalid_argument("a request before the reply to the last one"));
         }
@@ -123,7 +123,7 @@ impl LockService {
             }
             v1::LockAction::Take | v1::LockAction::Try => {
                 let [lock] = request.locks.as_slice() else { return Err(Status::invalid_argument("not one lock")) };
-                let ((name, mode), asked) = (named(lock), Asked { owner, request: request.id, mark: request.id });
+                let ((name, mode), asked) = (named(lock), RequestKey { owner, request: request.id, mark: request.id });
                 match state.table.ask(asked, name, mode, if action == v1::LockAction::Take { Policy::Wait } else { Policy::NoWait }) {
                     Answer::Granted => Some(v1::LockOutcome::Done),
                     Answer::Busy => Some(v1::LockOutcome::Busy),

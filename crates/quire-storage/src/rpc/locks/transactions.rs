@@ -18,7 +18,7 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::Status;
 
 use super::{LockService, Replies, State, changing};
-use crate::locks::{Answer, Asked, ClientId, LockTable, OwnerId, Policy, Session, is_weak_table_lock};
+use crate::locks::{Answer, ClientId, LockTable, OwnerId, Policy, RequestKey, Session, is_weak_table_lock};
 use crate::replica::Published;
 use crate::rpc::parts;
 
@@ -58,9 +58,9 @@ impl Node {
 }
 
 /// A guard that closes a compute node's lock connection when its event stream is dropped.
-struct Attached(Arc<Mutex<State>>, ClientId);
+struct ConnectionGuard(Arc<Mutex<State>>, ClientId);
 
-impl Attached {
+impl ConnectionGuard {
     /// Returns the LSN of the node's last snapshot and the changes since, if they are small. Sent with a grant, they save the next holder
     /// of a contended row a round trip.
     fn next_snapshot(&self, published: &Published) -> Option<(Lsn, v1::SnapshotReply)> {
@@ -69,34 +69,34 @@ impl Attached {
             return None;
         }
         let since = published.since(&published.log_name()?, from, true).filter(|since| !since.full)?;
-        let rows = parts::rows_along(&since);
+        let rows = parts::inline_rows(&since);
         let snapshot = parts::of(since, rows).next().filter(|part| !part.continues && part.encoded_len() <= GRANT_BYTES_MAX)?;
         self.0.lock().note_snapshot(self.1, Lsn(snapshot.lsn));
         Some((from, snapshot))
     }
 }
 
-impl Drop for Attached {
+impl Drop for ConnectionGuard {
     fn drop(&mut self) {
         self.0.lock().close(self.1, None);
     }
 }
 
 /// A guard that keeps a transaction's locks while its commit is in flight, even if its compute node disconnects.
-pub(crate) struct Committing {
+pub(crate) struct CommitGuard {
     state: Arc<Mutex<State>>,
     owner: OwnerId,
     is_committed: bool,
 }
 
-impl Committing {
+impl CommitGuard {
     /// Ends the commit with its outcome, once this node has published the result to readers.
     pub(crate) fn end(mut self, outcome: &Outcome) {
         self.is_committed = outcome.committed().is_some();
     }
 }
 
-impl Drop for Committing {
+impl Drop for CommitGuard {
     fn drop(&mut self) {
         changing(&self.state, |table| table.end_commit(self.owner, self.is_committed));
     }
@@ -138,9 +138,9 @@ impl LockService {
         let (client, term) = (ClientId(random::u64().max(1)), self.replica.term());
         node.tell(v1::lock_event::Event::Connected(client.0));
         let mut state = self.state.lock();
-        state.lead_in(term);
+        state.enter_term(term);
         state.nodes.insert(client, node);
-        let attached = Attached(self.state.clone(), client);
+        let attached = ConnectionGuard(self.state.clone(), client);
         let replica = Arc::downgrade(&self.replica);
         Box::pin(outgoing.map(move |mut event| {
             if let Ok(v1::LockEvent { event: Some(v1::lock_event::Event::Answer(answer)) }) = &mut event
@@ -169,7 +169,7 @@ impl LockService {
     pub(crate) fn operate(&self, message: v1::LockOperations) -> Option<v1::LockAnswers> {
         let (client, term) = (ClientId(message.connection), self.replica.term());
         let mut state = self.state.lock();
-        state.lead_in(term);
+        state.enter_term(term);
         let node = state.nodes.get_mut(&client)?;
         node.silent_looks = 0;
         if message.operations.is_empty() {
@@ -198,7 +198,7 @@ impl LockService {
         let table = &mut state.table;
         match operation.operation.ok_or(Malformed("lock_operation"))? {
             Operation::Take(take) => {
-                let asked = Asked { owner: introduce(table, client, take.owner)?, request: take.request, mark: take.mark };
+                let asked = RequestKey { owner: register_owner(table, client, take.owner)?, request: take.request, mark: take.mark };
                 if self.closing.is_triggered() && !table.is_writer(asked.owner) && !take.locks.iter().all(is_weak) {
                     // The request waits until its connection ends, and then goes to the next leader.
                     return Ok(Some(v1::LockAnswer { request: asked.request, status: Stopped::Queued.into(), ..Default::default() }));
@@ -225,7 +225,7 @@ impl LockService {
             Operation::Surrender(surrender) => {
                 let mut granted = vec![];
                 for held in surrender.held {
-                    let owner = introduce(table, client, held.owner)?;
+                    let owner = register_owner(table, client, held.owner)?;
                     for lock in &held.locks {
                         granted.push((owner, held.mark, named(lock)?.1));
                     }
@@ -245,23 +245,23 @@ impl LockService {
 
     /// Pins the locks of a commit that is about to be proposed. A commit that lacks a required lock is emptied and marked, but still goes
     /// into the log: an earlier attempt with its id may have committed, and only the log knows.
-    pub(crate) fn begin_commit(&self, commit: &mut Commit, locks: &v1::CommitLocks) -> Option<Committing> {
+    pub(crate) fn begin_commit(&self, commit: &mut Commit, locks: &v1::CommitLocks) -> Option<CommitGuard> {
         let (client, term) = (ClientId(locks.connection), self.replica.term());
         let owner = owner_id(client, locks.owner).ok()?;
         let mut state = self.state.lock();
-        state.lead_in(term);
+        state.enter_term(term);
         let is_connected = state.nodes.contains_key(&client);
         let table = &mut state.table;
         let has_its_locks = is_connected && table.has_its_locks(owner);
         let has_its_keys =
-            !locks.locks_keys || is_connected && introduce(table, client, locks.owner).is_ok() && lock_keys(table, owner, commit);
+            !locks.locks_keys || is_connected && register_owner(table, client, locks.owner).is_ok() && lock_keys(table, owner, commit);
         if locks.are_needed && !has_its_locks || !has_its_keys {
             let (catalog, writes, reads, needs, notifications) = Default::default();
             *commit = Commit { catalog, writes, reads, needs, notifications, lacks_locks: true, ..*commit };
         }
         table.knows(owner).then(|| {
             table.begin_commit(owner);
-            Committing { state: self.state.clone(), owner, is_committed: false }
+            CommitGuard { state: self.state.clone(), owner, is_committed: false }
         })
     }
 }
@@ -270,9 +270,9 @@ fn owner_id(client: ClientId, owner: Option<v1::LockOwner>) -> Result<OwnerId, M
     owner.filter(|owner| owner.number > 0).map(|owner| OwnerId { client, number: owner.number }).ok_or(Malformed("lock_owner"))
 }
 
-fn introduce(table: &mut LockTable, client: ClientId, owner: Option<v1::LockOwner>) -> Result<OwnerId, Malformed> {
+fn register_owner(table: &mut LockTable, client: ClientId, owner: Option<v1::LockOwner>) -> Result<OwnerId, Malformed> {
     let (id, v1::LockOwner { session, pid, .. }) = (owner_id(client, owner)?, owner.unwrap_or_default());
-    table.introduce(id, Session { id: session, pid });
+    table.register_owner(id, Session { id: session, pid });
     Ok(id)
 }
 
@@ -290,21 +290,21 @@ fn is_weak(lock: &v1::Lock) -> bool {
 
 /// Locks the keys that a commit claims and references, without waiting. Returns false if a key is not free.
 fn lock_keys(table: &mut LockTable, owner: OwnerId, commit: &Commit) -> bool {
-    let asked = Asked { owner, request: 0, mark: 0 };
+    let asked = RequestKey { owner, request: 0, mark: 0 };
     commit.writes.iter().all(|write| {
         let keys =
             write.keys.iter().map(|key| (key, LockMode::Insert)).chain(write.key_reads.iter().map(|key| (key, LockMode::ForKeyShare)));
         keys.into_iter().all(|(key, mode)| {
             let name = LockName::of_key(write.table, *key);
             // The compute node has seen no row with a claimed key. A referenced key may be that of any row.
-            table.set_in_the_way(owner, (name, mode), |_| mode == LockMode::ForKeyShare).is_none()
+            table.conflicting_set(owner, (name, mode), |_| mode == LockMode::ForKeyShare).is_none()
                 && table.ask(asked, name, mode, Policy::NoWait) == Answer::Granted
         })
     })
 }
 
 /// Finds another owner's row set lock that contains the row of a key, or may contain it if the row's id is unknown.
-fn set_in_the_way(
+fn conflicting_set(
     table: &LockTable,
     owner: OwnerId,
     (name, mode): (LockName, LockMode),
@@ -312,10 +312,10 @@ fn set_in_the_way(
     policy: WirePolicy,
 ) -> Option<LockName> {
     let LockName::Key(..) = name else { return None };
-    table.set_in_the_way(owner, (name, mode), |rows| row.map_or(policy == WirePolicy::Ahead, |row| rows.contains(RowId(row))))
+    table.conflicting_set(owner, (name, mode), |rows| row.map_or(policy == WirePolicy::Ahead, |row| rows.contains(RowId(row))))
 }
 
-fn take_named(table: &mut LockTable, asked: Asked, take: &v1::TakeLocks) -> Result<v1::LockAnswer, Malformed> {
+fn take_named(table: &mut LockTable, asked: RequestKey, take: &v1::TakeLocks) -> Result<v1::LockAnswer, Malformed> {
     let wire = WirePolicy::try_from(take.policy).map_err(|_| Malformed("take_locks.policy"))?;
     let policy = match wire {
         WirePolicy::Wait | WirePolicy::Ahead => Policy::Wait,
@@ -328,9 +328,9 @@ fn take_named(table: &mut LockTable, asked: Asked, take: &v1::TakeLocks) -> Resu
             break;
         }
         let (name, mode) = named(lock)?;
-        let stopped = match set_in_the_way(table, asked.owner, (name, mode), lock.row, wire) {
+        let stopped = match conflicting_set(table, asked.owner, (name, mode), lock.row, wire) {
             Some(_) if wire == WirePolicy::Ahead => Stopped::Busy,
-            Some(set) => outwait(table, asked, set, policy),
+            Some(set) => wait_for_set(table, asked, set, policy),
             None => stopped_by(table.ask(asked, name, mode, policy)),
         };
         match stopped {
@@ -353,22 +353,25 @@ fn take_named(table: &mut LockTable, asked: Asked, take: &v1::TakeLocks) -> Resu
     Ok(answer)
 }
 
-fn take_set(table: &mut LockTable, asked: Asked, take: &v1::TakeLocks) -> Result<v1::LockAnswer, Malformed> {
+fn take_set(table: &mut LockTable, asked: RequestKey, take: &v1::TakeLocks) -> Result<v1::LockAnswer, Malformed> {
     let [lock] = take.locks.as_slice() else { return Err(Malformed("take_locks.locks")) };
     let (LockName::RowSet(of, _), mode) = lock.try_into()? else { return Err(Malformed("take_locks.locks")) };
     let rows = decode_rows(&take.rows, "take_locks.rows")?;
     let mut answer = v1::LockAnswer { request: asked.request, ..Default::default() };
-    match table.set_in_the_way(asked.owner, (LockName::RowSet(of, 0), mode), |held| held.first_common(&rows).is_some()) {
-        Some(set) => {
-            answer.set_status(outwait(table, asked, set, if take.policy() == WirePolicy::NoWait { Policy::NoWait } else { Policy::Wait }))
-        }
+    match table.conflicting_set(asked.owner, (LockName::RowSet(of, 0), mode), |held| held.first_common(&rows).is_some()) {
+        Some(set) => answer.set_status(wait_for_set(
+            table,
+            asked,
+            set,
+            if take.policy() == WirePolicy::NoWait { Policy::NoWait } else { Policy::Wait },
+        )),
         None => (answer.done, answer.contended) = (1, table.add_set(asked, of, mode, &rows)),
     }
     Ok(answer)
 }
 
 /// Waits for another owner's row set lock to be released, if the policy allows waiting.
-fn outwait(table: &mut LockTable, asked: Asked, set: LockName, policy: Policy) -> Stopped {
+fn wait_for_set(table: &mut LockTable, asked: RequestKey, set: LockName, policy: Policy) -> Stopped {
     if policy == Policy::NoWait {
         return Stopped::Busy;
     }
