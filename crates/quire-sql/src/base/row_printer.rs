@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use quire_settings::settings::InForce;
 use quire_types::SqlType;
 use quire_values::TimeContext;
 
 use crate::SqlError;
 use crate::base::result::{OutputColumn, ValueResult};
 use crate::base::row_value::RowValue;
-use crate::base::settings::InForce;
 use crate::base::wire_values::as_shown;
 
 /// So many bytes are read or written in some ten microseconds.

@@ -1,11 +1,11 @@
 //! COLLATE and LOCALE during a rolling upgrade. While the log has no place for them, they are accepted and dropped.
 
 use quire_error::sqlstate;
+use quire_settings::locale;
 use quire_types::{COLLATION_SETTING, Collation, ColumnDef, DatabaseDef, ICU_LOCALE_SETTING, PartitionKey};
 
 use crate::SqlError;
 use crate::base::errors::client_error;
-use crate::base::locale;
 use crate::planner::statement_context::StatementContext;
 
 /// The first level of the log that stores the collations of columns, domains and databases.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use quire_error::sqlstate;
+use quire_settings::locale::{self, Category};
 use quire_syntax::identifiers::fold;
 use quire_syntax::option_values::truth;
 use quire_syntax::statements::access::{RoleName, RoleSetting};
@@ -16,7 +17,6 @@ use sqlparser::ast::Ident;
 
 use crate::SqlError;
 use crate::base::errors::client_error;
-use crate::base::locale::{self, Category};
 use crate::base::oids::new_oid;
 use crate::ddl::access::role_access::{change, role_named};
 use crate::ddl::branching::branches::{branch, branch_source};

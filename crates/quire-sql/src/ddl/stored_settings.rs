@@ -1,13 +1,13 @@
 //! SET and RESET in ALTER ROLE, ALTER DATABASE and the definition of a function.
 
+use quire_settings::parameters::superusers_parameter;
+use quire_settings::settings::Settings;
+use quire_settings::settings::start::assignments;
+use quire_settings::stored_settings::{Entry, entries, put, remove};
 use quire_syntax::statements::access::RoleSetting;
 use quire_types::Access;
 
 use crate::SqlError;
-use crate::base::parameters::superusers_parameter;
-use crate::base::settings::Settings;
-use crate::base::settings::start::assignments;
-use crate::base::stored_settings::{Entry, entries, put, remove};
 use crate::planner::statement_context::StatementContext;
 
 /// When stored settings take effect.

@@ -2,6 +2,7 @@
 
 use quire_binder::text_objects::TextNames;
 use quire_error::sqlstate;
+use quire_settings::locale;
 use quire_syntax::identifiers::{fold, split};
 use quire_syntax::option_values::truth;
 use quire_syntax::statements::text_objects::{MappingChange, Options};
@@ -11,7 +12,6 @@ use quire_values::{check_dictionary, collation};
 use sqlparser::ast::ObjectName;
 
 use crate::SqlError;
-use crate::base::locale;
 
 /// The dictionaries for one type of token, as in PostgreSQL.
 const DICTIONARIES_MAX: usize = 100;

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use quire_binder::tree::{Constant, Expr, Source};
 use quire_binder::{Environment, ExternalRelation, ForeignSignature, Type};
+use quire_settings::settings::Planning;
 use quire_types::{Catalog, FunctionBody, FunctionDef, Need, PolicyDef, Rights, RightsTarget, RoleId, SqlType, TableDef};
 use quire_values::TimeContext;
 
 use crate::SqlError;
 use crate::base::constants;
-use crate::base::settings::Planning;
 use crate::lower::kernels::foreign_signature;
 use crate::postgres::relations;
 use crate::transaction::scope::ScopeCell;

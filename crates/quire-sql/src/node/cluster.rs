@@ -9,10 +9,10 @@ use bytes::Bytes;
 use futures::future::join_all;
 use quire_client::Peer;
 use quire_kit::Shutdown;
+use quire_settings::options::Encryption;
 use quire_types::{Access, DatabaseId, RoleId};
 use serde::{Deserialize, Serialize};
 
-use crate::base::options::Encryption;
 use crate::node::open_sessions::{OpenSession, OpenSessions};
 use crate::node::profiles::Profile;
 use crate::node::statement_totals::Total;

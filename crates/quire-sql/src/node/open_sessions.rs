@@ -15,14 +15,14 @@ use parking_lot::Mutex;
 use quire_client::{Peers, is_same_secret};
 use quire_error::sqlstate;
 use quire_kit::{Shutdown, clock};
+use quire_settings::options::{Encryption, SessionOptions};
+use quire_settings::settings::SharedSettings;
 use quire_syntax::source_text::SourceText;
 use quire_types::{Lsn, RoleId};
 use tokio::sync::Notify;
 
 use crate::SqlError;
 use crate::base::cancel::{CancelHandle, unknown_outcome};
-use crate::base::options::{Encryption, SessionOptions};
-use crate::base::settings::SharedSettings;
 use crate::node::profiles::Profiles;
 use crate::node::progress::Progress;
 use crate::node::statement_totals::StatementTotals;
@@ -421,7 +421,7 @@ mod tests {
     use quire_syntax::source_text::SourceText;
 
     use super::{OpenSession, OpenSessions, State};
-    use crate::base::options::SessionOptions;
+    use quire_settings::options::SessionOptions;
 
     fn session(pid: i32) -> OpenSession {
         let options = SessionOptions { backend_pid: pid, peer: "127.0.0.1:4000".into(), ..SessionOptions::default() };

@@ -8,13 +8,13 @@ use arrow::datatypes::{DataType, Int64Type};
 use datafusion::common::ScalarValue;
 use datafusion::prelude::SessionContext;
 use quire_error::{quoted, sqlstate};
+use quire_settings::{locale, stored_settings};
 use quire_types::{
     Access, Catalog, ColumnId, FunctionId, Grant, ObjectKind, PUBLIC, Reg, Rights, RightsTarget, RoleDef, RoleId, SchemaId, TableId,
 };
 
 use crate::SqlError;
 use crate::base::builtin::{INFORMATION_SCHEMA, PG_CATALOG};
-use crate::base::{locale, stored_settings};
 use crate::names::materialized_views::{plain_tables, plain_views};
 use crate::names::required_rights::secrets_refusal;
 use crate::pg_catalog::functions::object_names;

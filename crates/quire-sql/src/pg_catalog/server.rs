@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use datafusion::common::ScalarValue;
+use quire_settings::locale::Category;
+use quire_settings::parameter::{Kind, Parameter};
+use quire_settings::parameters;
 use quire_types::{Catalog, DatabaseDef, PUBLIC, RightsTarget, RoleId, TEMPLATE_DATABASE, TableDef, ViewDef};
-
-use crate::base::locale::Category;
-use crate::base::parameter::{Kind, Parameter};
-use crate::base::parameters;
 
 use crate::names::materialized_views::{owner, plain_tables, plain_views};
 use crate::node::cluster::SeenSession;

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
+use quire_settings::settings::InForce;
 use quire_types::{Catalog, RoleId, SequenceDef};
 
 use crate::SqlError;
-use crate::base::settings::InForce;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::scope::Scope;
 

@@ -15,13 +15,13 @@ use futures::future::{BoxFuture, Either, select};
 use futures::{StreamExt, stream};
 use quire_error::Notice;
 use quire_optimizer::contains_expression;
+use quire_settings::settings::SharedSettings;
 use quire_table::execution::errors::datafusion_error;
 use quire_types::function_properties::{Properties, Property};
 use quire_types::{FunctionDef, FunctionVolatility, RoleId, SqlType, TableDef, TriggerDef};
 
 use crate::SqlError;
 use crate::base::row_value::RowValue;
-use crate::base::settings::SharedSettings;
 use crate::base::wire_values::as_stored;
 use crate::lower::user_functions::{UserCall, UserFunction};
 use crate::names::user_function::{FunctionCall, Served};

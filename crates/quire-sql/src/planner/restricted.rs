@@ -11,10 +11,10 @@ use arrow::array::ArrayRef;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use quire_settings::named_role::NamedRole;
 use quire_types::{RightsTarget, TableId};
 
 use crate::SqlError;
-use crate::base::named_role::NamedRole;
 use crate::names::user_function::{FunctionCall, ReadOnlyRunner};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::scope::ScopeCell;

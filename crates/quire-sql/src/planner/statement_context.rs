@@ -13,16 +13,16 @@ use quire_binder::Type;
 use quire_binder::tree::{Expr, Query};
 use quire_client::View;
 use quire_error::{Notice, sqlstate};
+use quire_settings::options::SessionOptions;
+use quire_settings::settings::{InForce, SharedSettings};
 use quire_table::execution::errors::datafusion_error;
 use quire_types::TableDef;
 use quire_values::TimeContext;
 
 use crate::SqlError;
-use crate::base::options::SessionOptions;
 use crate::base::result::{OutputColumn, Rows, Run, ValueResult};
 use crate::base::row_printer::are_small;
 use crate::base::row_value::RowValue;
-use crate::base::settings::{InForce, SharedSettings};
 use crate::base::wire_values::to_wire;
 use crate::names::resolver::Resolver;
 use crate::names::user_types;

@@ -11,6 +11,8 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_binder::Type;
 use quire_error::sqlstate;
+use quire_settings::options::{Login, SessionOptions};
+use quire_settings::settings::SettingsState;
 use quire_syntax::identifiers::{fold, split};
 use quire_syntax::parse::Parsed;
 use quire_syntax::statements::Command;
@@ -20,9 +22,7 @@ use serde::{Deserialize, Serialize};
 use sqlparser::ast::Statement;
 
 use crate::SqlError;
-use crate::base::options::{Login, SessionOptions};
 use crate::base::result::CHANGED_RESULT;
-use crate::base::settings::SettingsState;
 use crate::base::wire_type::WireType;
 use crate::node::open_sessions;
 use crate::planner::engine::Engine;

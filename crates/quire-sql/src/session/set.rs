@@ -7,6 +7,11 @@ use quire_binder::text_objects::TextNames;
 use quire_error::sqlstate;
 use quire_functions::functions::InStyle;
 use quire_kit::clock;
+use quire_settings::keepalive::Keepalive;
+use quire_settings::parameter::{Parameter, TEXT_SEARCH_CONFIG};
+use quire_settings::parameters::{self, parameter};
+use quire_settings::settings::{IDENTITY, InForce};
+use quire_settings::transaction_modes::Modes;
 use quire_syntax::identifiers::{fold, object_name};
 use quire_syntax::marks;
 use quire_syntax::statements::access::Identity;
@@ -18,11 +23,6 @@ use sqlparser::ast::{
 };
 
 use crate::SqlError;
-use crate::base::keepalive::Keepalive;
-use crate::base::parameter::{Parameter, TEXT_SEARCH_CONFIG};
-use crate::base::parameters::{self, parameter};
-use crate::base::settings::{IDENTITY, InForce};
-use crate::base::transaction_modes::Modes;
 use crate::dml::response::Response;
 use crate::node::open_sessions::State;
 use crate::planner::query_run;

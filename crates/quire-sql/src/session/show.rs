@@ -7,14 +7,14 @@ use arrow::datatypes::{DataType, Field, Schema};
 use arrow::record_batch::RecordBatch;
 use futures::stream::{self, StreamExt};
 use quire_error::{quoted, sqlstate};
+use quire_settings::parameter::{Kind, Parameter};
+use quire_settings::parameters::parameter;
 use quire_syntax::identifiers::fold;
 use quire_types::SqlType;
 use quire_values::Style;
 use sqlparser::ast::{Expr, Ident, UnaryOperator, Value};
 
 use crate::SqlError;
-use crate::base::parameter::{Kind, Parameter};
-use crate::base::parameters::parameter;
 use crate::base::result::{OutputColumn, Rows, Run};
 use crate::base::wire_type::WireType;
 use crate::dml::response::Response;
@@ -72,7 +72,7 @@ pub(crate) fn columns(variable: &[Ident]) -> Vec<OutputColumn> {
     if name == "all" {
         return ["name", "setting", "description"].map(text_column).to_vec();
     }
-    vec![text_column(&crate::base::settings::display_name(&name))]
+    vec![text_column(&quire_settings::settings::display_name(&name))]
 }
 
 /// SHOW name, SHOW ALL.

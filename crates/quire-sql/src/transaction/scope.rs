@@ -10,6 +10,8 @@ use datafusion::execution::SessionState;
 use parking_lot::{Mutex, RwLock};
 use quire_client::{PastPoint, View};
 use quire_functions::functions::{InTypes, Moments};
+use quire_settings::options::SessionOptions;
+use quire_settings::settings::SharedSettings;
 use quire_table::page_reader::{PageColumns, widen};
 use quire_table::permits::{Permits, Purpose};
 use quire_table::provider::QuireTable;
@@ -17,8 +19,6 @@ use quire_table::read_set::{Reads, ReadsOf};
 use quire_types::{Catalog, DatabaseId, FIRST_DATABASE, Notification, RoleId, TableDef, TableId, TxnId};
 
 use crate::SqlError;
-use crate::base::options::SessionOptions;
-use crate::base::settings::SharedSettings;
 use crate::names::user_function::Calls;
 use crate::node::cluster::{Answer, Question};
 use crate::node::notifications::Inbox;

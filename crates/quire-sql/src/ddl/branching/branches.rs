@@ -8,6 +8,7 @@ use std::sync::Arc;
 use quire_binder::stored::Site;
 use quire_client::View;
 use quire_error::sqlstate;
+use quire_settings::as_of;
 use quire_types::{
     AccessChange, Catalog, CatalogChange, CommentTarget, DEFAULT_SCHEMA, DatabaseId, DefaultsFor, EventKind, FIRST_ROLE, FunctionDef,
     Grant, Need, PUBLIC, PolicyDef, Rights, RightsTarget, RoleId, RowSecurity, SchemaDef, SchemaId, SequenceDef, TableDef, TextObject,
@@ -15,7 +16,6 @@ use quire_types::{
 };
 
 use crate::SqlError;
-use crate::base::as_of;
 use crate::base::errors::client_error;
 use crate::ddl::branching::cloned_rows::{check_partition_key, clone_rows};
 use crate::ddl::branching::renumbering::Renumbering;

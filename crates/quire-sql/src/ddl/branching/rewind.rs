@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use quire_error::sqlstate;
+use quire_settings::parameters::superusers_parameter;
 use quire_syntax::identifiers::fold;
 use quire_types::{
     AccessChange, Catalog, CatalogChange, CommentTarget, DatabaseChange, DatabaseDef, DatabaseId, FIRST_ROLE, ICEBERG_SETTING, PUBLIC,
@@ -15,7 +16,6 @@ use sqlparser::ast::Ident;
 
 use crate::SqlError;
 use crate::base::oids::new_oid;
-use crate::base::parameters::superusers_parameter;
 use crate::ddl::access::role_access::change;
 use crate::ddl::branching::branches::{branch, earlier_source, now_and_then};
 use crate::ddl::databases::{check_creates_databases, drop_contents, missing, set_owner};

@@ -7,10 +7,10 @@ use arrow::array::{ArrayRef, AsArray, Float64Array, Int32Array, Int64Array, List
 use arrow::datatypes::{DataType, Field};
 use datafusion::prelude::SessionContext;
 use quire_error::sqlstate;
+use quire_settings::as_of;
 use quire_types::Notification;
 
 use crate::SqlError;
-use crate::base::as_of;
 use crate::pg_catalog::functions::udf::{Body, argument, describe, flags, nothing, register_all, repeat, text_of, truths};
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::session_calls::{change_setting, setting, transaction_number};

@@ -16,10 +16,10 @@ use datafusion::prelude::SessionContext;
 use quire_client::{ListedLock, StorageClient};
 use quire_functions::functions::sql_error;
 use quire_kit::task;
+use quire_settings::as_of::SNAPSHOT_LOCKS;
 use quire_types::{Catalog, LockMode, LockName, TableId};
 
 use crate::SqlError;
-use crate::base::as_of::SNAPSHOT_LOCKS;
 use crate::base::errors::client_error;
 use crate::pg_catalog::rows::{Row, int, oid, text, truth};
 use crate::pg_catalog::server::moment;

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use arrow::array::{ArrayRef, AsArray, BooleanArray};
 use arrow::datatypes::Int64Type;
 use quire_binder::text_objects::TextNames;
+use quire_settings::locale;
 use quire_types::text_search::{DictionaryDef, PARSER, Template, UNACCENT, builtin_configurations};
 use quire_types::{Catalog, Collation, SqlType, TextObject, TextObjectDef, TextObjectKind};
 
 use crate::SqlError;
 use crate::base::builtin::{OWNER, PG_CATALOG};
-use crate::base::locale;
 use crate::pg_catalog::functions::udf::{argument, read_as};
 use crate::pg_catalog::rows::{Row, int, oid, text, truth};
 use crate::transaction::scope::ScopeCell;

@@ -14,12 +14,12 @@ use quire_distributed::{Cut, Node};
 use quire_kit::threads;
 use quire_operators::aggregate_of;
 use quire_optimizer::{contains_expression, is_fence, is_guard, is_once, is_shared};
+use quire_settings::settings::Distribute;
 use quire_table::execution::errors::datafusion_error;
 use quire_types::ROW_GROUP_ROWS;
 use quire_walk::PlanWalk;
 
 use crate::SqlError;
-use crate::base::settings::Distribute;
 use crate::planner::distributed::distribution_cost::{is_small, pays};
 use crate::planner::distributed::task_host::Cutting;
 use crate::planner::plan_cache::Origin;

@@ -6,11 +6,11 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_client::View;
 use quire_distributed::TaskPort;
+use quire_settings::options::{Login, SessionOptions};
+use quire_settings::settings::{GROUP, Settings};
 
 use crate::SqlError;
 use crate::base::errors::client_error;
-use crate::base::options::{Login, SessionOptions};
-use crate::base::settings::{GROUP, Settings};
 use crate::planner::engine::Engine;
 
 impl Engine {

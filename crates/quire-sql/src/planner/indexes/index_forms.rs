@@ -10,6 +10,7 @@ use quire_binder::tree::walk::Node;
 use quire_binder::tree::{Expr, ExprKind, Function};
 use quire_binder::{Clause, Type};
 use quire_functions::functions::InStyle;
+use quire_settings::settings::Settings;
 use quire_table::indexes::computed_indexes::{FormSource, SearchedForms};
 use quire_table::indexes::index_settings::{IndexSettings, SettingValues};
 use quire_table::indexes::key_form::KeyForm;
@@ -20,7 +21,6 @@ use quire_types::function_properties::Property;
 use quire_types::{Catalog, FunctionDef, IndexForm, KeyPart, SqlType, TableDef};
 
 use crate::SqlError;
-use crate::base::settings::Settings;
 use crate::lower::definitions::{BoundRow, bind_over, if_meaningful};
 use crate::lower::environment::SessionEnvironment;
 use crate::planner::indexes::index_values::{Purpose, SettingSource, own_search_path, path_setting};

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use quire_settings::locale;
+use quire_settings::parameter::Context;
+use quire_settings::parameters::parameter;
+use quire_settings::settings::{IDENTITY, Settings};
 use quire_table::indexes::index_settings::{IndexSettings, SettingValues};
 use quire_types::{Catalog, FunctionDef, RightsTarget, RoleId, TableDef};
 
 use crate::SqlError;
-use crate::base::locale;
-use crate::base::parameter::Context;
-use crate::base::parameters::parameter;
-use crate::base::settings::{IDENTITY, Settings};
 use crate::names::function_calls::calls;
 use crate::planner::indexes::settings_read::{FLOAT_DIGITS, TEXT_SEARCH_CONFIG};
 use crate::transaction::scope::ScopeCell;

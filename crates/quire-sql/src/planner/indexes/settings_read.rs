@@ -7,14 +7,13 @@ use std::sync::Arc;
 
 use quire_binder::tree::{Constant, Expr, ExprKind, Function, Volatility};
 use quire_binder::{Environment, FunctionArguments, Type, builtins};
+use quire_settings::parameters::parameter;
 use quire_syntax::dialect::PgDialect;
 use quire_syntax::parse;
 use quire_table::indexes::index_settings::IndexSettings;
 use quire_types::function_properties::{Properties, Property};
 use quire_types::{Catalog, FunctionBody, FunctionDef};
 use sqlparser::tokenizer::{Token, Tokenizer};
-
-use crate::base::parameters::parameter;
 
 pub(super) const TEXT_SEARCH_CONFIG: &str = "default_text_search_config";
 pub(super) const FLOAT_DIGITS: &str = "extra_float_digits";

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use quire_binder::tree::walk::Node;
 use quire_binder::tree::{Body, Constant, Expr, ExprKind, Function, Purpose, Query, Source, Volatility};
+use quire_settings::settings::Planning;
 use quire_types::{Catalog, TableDef};
 
-use crate::base::settings::Planning;
 use crate::planner::plan_cache::literals::Literal;
 use crate::transaction::scope::Scope;
 

@@ -2,13 +2,13 @@
 
 use quire_binder::Type;
 use quire_binder::tree::{Constant, Expr, ExprKind, Id, SortKey};
+use quire_settings::extension_parameters::TrigramThresholds;
 use quire_table::cursor::Direction;
 
 use super::indexes::{Index, StoredTable};
 use super::query::UNKNOWN_ROWS;
 use super::restrictions::{KeyTest, Restriction, is_key};
 use super::{DEFAULT_SELECTIVITY, Planner};
-use crate::base::extension_parameters::TrigramThresholds;
 use crate::program::conditions::{is_text, rejects_null};
 use crate::program::plan::{Search, TermTest};
 

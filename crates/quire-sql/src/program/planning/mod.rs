@@ -21,13 +21,13 @@ use foldhash::{HashMap, HashSet};
 use quire_binder::tree::walk::{Node, Visit};
 use quire_binder::tree::{Body, Expr, ExprKind, HiddenColumn, Id, Query, Relation, SortKey, Source, Volatility};
 use quire_scan::Pushdown;
+use quire_settings::settings::{Distribute, InForce};
 use quire_types::{Catalog, TableDef};
 
 use super::conditions::{each_column, has_effects};
 use super::plan::{Estimate, Operator, Plan, QueryPlan, SubPlan, WithPlan};
 use super::survey::Survey;
 use super::unused_columns;
-use crate::base::settings::{Distribute, InForce};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::scope::Scope;
 

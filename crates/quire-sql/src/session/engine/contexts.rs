@@ -6,11 +6,11 @@ use datafusion::execution::SessionStateBuilder;
 use datafusion::prelude::SessionContext;
 use parking_lot::RwLock;
 use quire_functions::functions::register_moments;
+use quire_settings::options::SessionOptions;
+use quire_settings::settings::SharedSettings;
 use quire_table::execution::errors::datafusion_error;
 
 use crate::SqlError;
-use crate::base::options::SessionOptions;
-use crate::base::settings::SharedSettings;
 use crate::planner::catalog_provider::{Database, Databases};
 use crate::planner::engine::Engine;
 use crate::planner::query_run::Applicant;

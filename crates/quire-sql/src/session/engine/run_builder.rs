@@ -16,14 +16,14 @@ use quire_kit::clock::{self, Instant};
 use quire_kit::{Backoff, random, task, threads};
 use quire_scan::ColumnSource;
 use quire_segment::{PlainRun, RUN_ROWS_MIN};
+use quire_settings::named_role::NamedRole;
+use quire_settings::settings::Settings;
 use quire_table::indexes::index_settings::SettingValues;
 use quire_table::indexes::run_form::RunForm;
 use quire_table::indexes::run_forms::{Forms, lacking};
 use quire_types::{Catalog, Manifest, RightsTarget, SegmentId, SegmentMeta, TableDef, TableId};
 
 use crate::base::errors::client_error;
-use crate::base::named_role::NamedRole;
-use crate::base::settings::Settings;
 use crate::names::user_function::{FunctionCall, ReadOnlyRunner};
 use crate::planner::indexes::index_forms::{IndexScopes, all_indexes};
 use crate::session::engine::contexts::session_context;

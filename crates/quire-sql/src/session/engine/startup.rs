@@ -23,6 +23,7 @@ use quire_error::sqlstate;
 use quire_functions::functions::Functions;
 use quire_kit::{task, threads};
 use quire_optimizer::OptimizerOptions;
+use quire_settings::options::{EngineOptions, SessionOptions};
 use quire_table::aggregations::Aggregations;
 use quire_table::document_parts::DocumentParts;
 use quire_table::execution::cancellable_rules::{mark_tasks, physical_until_cancelled, until_cancelled};
@@ -39,7 +40,6 @@ use quire_types::{Need, Rights, RightsTarget};
 
 use crate::SqlError;
 use crate::base::builtin::DATABASE;
-use crate::base::options::{EngineOptions, SessionOptions};
 use crate::node::admission::Admission;
 use crate::node::open_sessions::OpenSessions;
 use crate::planner::distributed::task_host::{TaskHost, around_cut};

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use quire_binder::Findings;
+use quire_settings::options::SessionOptions;
 use quire_syntax::parse;
 use quire_types::FIRST_DATABASE;
 
 use crate::SqlError;
-use crate::base::options::SessionOptions;
 use crate::planner::engine::Engine;
 use crate::session::engine::contexts::session_context;
 use crate::session::executable::Executable;

@@ -11,13 +11,13 @@ use parking_lot::Mutex;
 use quire_binder::Type;
 use quire_error::{Notice, sqlstate};
 use quire_kit::cancel;
+use quire_settings::options::SessionOptions;
+use quire_settings::settings::{Settings, SharedSettings};
 use quire_types::{FIRST_ROLE, FunctionDef, FunctionType, Need, Rights, RightsTarget, RoleId};
 use sqlparser::ast::Expr;
 
 use crate::SqlError;
-use crate::base::options::SessionOptions;
 use crate::base::row_value::RowValue;
-use crate::base::settings::{Settings, SharedSettings};
 use crate::dml::call_statement::{Procedure, called, evaluated_call};
 use crate::dml::response::Response;
 use crate::lower::domain_checks::DomainChecks;

@@ -12,10 +12,10 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use quire_client::{AdvisoryLock, ClientError, PastPoint, View};
 use quire_error::sqlstate;
+use quire_settings::as_of::{SNAPSHOT_LOCKS, imported, invalid_snapshot, setting};
 use quire_types::{Isolation, Lsn};
 
 use crate::SqlError;
-use crate::base::as_of::{SNAPSHOT_LOCKS, imported, invalid_snapshot, setting};
 use crate::base::errors::client_error;
 use crate::session::connection::Session;
 use crate::session::transactions::transaction_block::Block;

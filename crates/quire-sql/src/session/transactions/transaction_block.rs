@@ -2,10 +2,10 @@
 
 use std::sync::Weak;
 
+use quire_settings::settings::Settings;
 use quire_syntax::statements::{Command, PgStatement};
 use sqlparser::ast::{DiscardObject, Statement};
 
-use crate::base::settings::Settings;
 use crate::transaction::cursor_rows::CursorRows;
 use crate::transaction::state::Transaction;
 

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use quire_error::sqlstate;
+use quire_settings::named_role::NamedRole;
+use quire_settings::settings::InForce;
 use quire_types::{Access, AccessChange, CatalogChange, FIRST_ROLE, Grant, Need, Rights, RightsTarget, RoleId, TableId};
 
 use crate::SqlError;
-use crate::base::named_role::NamedRole;
-use crate::base::settings::InForce;
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
 

@@ -4,13 +4,13 @@
 //! `base/settings/start` for a login, and in `ddl/stored_settings` for what ALTER and CREATE store. Code that uses the value checks nothing.
 //! The role and the earlier point are checked again by each statement, because a membership may be revoked.
 
+use quire_settings::parameter::{Context, Parameter};
+use quire_settings::parameters::{parameter, superusers_parameter};
+use quire_settings::settings::start::has_effect;
+use quire_settings::stored_settings::Entry;
 use quire_types::Access;
 
 use crate::SqlError;
-use crate::base::parameter::{Context, Parameter};
-use crate::base::parameters::{parameter, superusers_parameter};
-use crate::base::settings::start::has_effect;
-use crate::base::stored_settings::Entry;
 use crate::transaction::access::earlier_rights::{history_denied, reads_history};
 use crate::transaction::access::identity::Identity;
 use crate::transaction::scope::ScopeCell;

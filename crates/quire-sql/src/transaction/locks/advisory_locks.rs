@@ -12,12 +12,12 @@ use parking_lot::Mutex;
 use quire_client::{AdvisoryLock, ClientError, LockOutcome, SessionLocks};
 use quire_error::sqlstate;
 use quire_kit::{cancel, clock};
+use quire_settings::settings::InForce;
 use quire_types::LockName;
 use tokio::sync::Notify;
 
 use crate::SqlError;
 use crate::base::errors::client_error;
-use crate::base::settings::InForce;
 use crate::transaction::locks::advisory_counts::{Counts, Level};
 use crate::transaction::locks::transaction_locks::{Locker, deadlock};
 

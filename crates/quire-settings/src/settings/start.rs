@@ -2,21 +2,20 @@
 
 use std::collections::BTreeMap;
 
-use quire_error::{Notice, sqlstate};
+use quire_error::{Notice, SqlError, sqlstate};
 use quire_types::{Catalog, DatabaseDef, ICEBERG_SETTING, RightsTarget};
 
 use super::Settings;
-use crate::SqlError;
-use crate::base::extension_parameters::is_of_extension;
-use crate::base::locale;
-use crate::base::options::SessionOptions;
-use crate::base::parameter::{Context, Parameter, Support};
-use crate::base::parameters::{PARAMETERS, parameter, superusers_parameter};
-use crate::base::stored_settings::{Entry, entries};
+use crate::extension_parameters::is_of_extension;
+use crate::locale;
+use crate::options::SessionOptions;
+use crate::parameter::{Context, Parameter, Support};
+use crate::parameters::{PARAMETERS, parameter, superusers_parameter};
+use crate::stored_settings::{Entry, entries};
 
 impl Settings {
     /// The defaults with these entries of a startup message. The caller checks the right to set them.
-    pub(crate) fn new(user: &str, startup: &[Entry]) -> Result<Settings, SqlError> {
+    pub fn new(user: &str, startup: &[Entry]) -> Result<Settings, SqlError> {
         let mut settings = Settings { user: user.to_string(), ..Settings::default() };
         for (name, value) in startup.iter().flat_map(assignments) {
             settings.set_at_start(&name, &value, Settings::set)?;
@@ -25,7 +24,7 @@ impl Settings {
     }
 
     /// The settings of ALTER DATABASE, then those of ALTER ROLE, then the client's. 42501 if the client sets a parameter without the right.
-    pub(crate) fn at_login(options: &SessionOptions, database: Option<&DatabaseDef>, catalog: &Catalog) -> Result<Settings, SqlError> {
+    pub fn at_login(options: &SessionOptions, database: Option<&DatabaseDef>, catalog: &Catalog) -> Result<Settings, SqlError> {
         let mut settings = Settings { user: options.user.clone(), ..Settings::default() };
         let is_superuser = options.is_superuser();
         if let Some(database) = database {
@@ -48,7 +47,7 @@ impl Settings {
     }
 
     /// The defaults with entries that roles and databases have stored.
-    pub(crate) fn of_stored(stored: &[Entry]) -> Result<Settings, SqlError> {
+    pub fn of_stored(stored: &[Entry]) -> Result<Settings, SqlError> {
         let mut settings = Settings::default();
         settings.start_with_stored(stored, false)?;
         Ok(settings.started())
@@ -69,7 +68,7 @@ impl Settings {
 
     /// Like [`Settings::set`], for a value that a role, a database or a function has stored. Earlier versions stored any value for the
     /// parameter of an extension: an invalid one gives a warning, so that the role still logs in and the function still runs.
-    pub(crate) fn set_stored(&mut self, name: &str, value: &str) -> Result<(), SqlError> {
+    pub fn set_stored(&mut self, name: &str, value: &str) -> Result<(), SqlError> {
         let told = self.notices.len();
         let outcome = self.set(name, value);
         if !is_of_extension(name) {
@@ -122,7 +121,7 @@ impl Settings {
 type Setter = fn(&mut Settings, &str, &str) -> Result<(), SqlError>;
 
 /// Whether a value of the parameter changes what Quire does.
-pub(crate) fn has_effect(parameter: &Parameter) -> bool {
+pub fn has_effect(parameter: &Parameter) -> bool {
     parameter.support == Support::Implemented
 }
 
@@ -137,7 +136,7 @@ fn unchecked(parameter: &Parameter) -> Notice {
 }
 
 /// The parameters that an entry of a startup message sets, with their values.
-pub(crate) fn assignments((name, value): &Entry) -> Vec<Entry> {
+pub fn assignments((name, value): &Entry) -> Vec<Entry> {
     match name.as_str() {
         "options" => startup_options(value),
         "user" | "database" | "replication" => vec![],

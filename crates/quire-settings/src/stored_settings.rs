@@ -5,20 +5,20 @@
 //! replaces the entry of the same name, and every earlier version can read it.
 
 /// A parameter's name and its value.
-pub(crate) type Entry = (String, String);
+pub type Entry = (String, String);
 
 /// Each entry once, with whether it is known that a superuser has stored it.
-pub(crate) fn entries(stored: &[Entry]) -> impl Iterator<Item = (&Entry, bool)> {
+pub fn entries(stored: &[Entry]) -> impl Iterator<Item = (&Entry, bool)> {
     stored.chunk_by(|one, next| one == next).map(|copies| (&copies[0], copies.len() > 1))
 }
 
 /// The entries as the catalogs show them.
-pub(crate) fn shown(stored: &[Entry]) -> Vec<String> {
+pub fn shown(stored: &[Entry]) -> Vec<String> {
     entries(stored).map(|((name, value), _)| format!("{name}={value}")).collect()
 }
 
 /// Stores an entry in the place of those of its name. `is_vouched`: it needs a superuser, and a superuser stores it.
-pub(crate) fn put(stored: &mut Vec<Entry>, entry: Entry, is_vouched: bool) {
+pub fn put(stored: &mut Vec<Entry>, entry: Entry, is_vouched: bool) {
     let place = stored.iter().position(|(name, _)| name.eq_ignore_ascii_case(&entry.0)).unwrap_or(stored.len());
     remove(stored, &entry.0);
     if is_vouched {
@@ -27,6 +27,6 @@ pub(crate) fn put(stored: &mut Vec<Entry>, entry: Entry, is_vouched: bool) {
     stored.insert(place, entry);
 }
 
-pub(crate) fn remove(stored: &mut Vec<Entry>, name: &str) {
+pub fn remove(stored: &mut Vec<Entry>, name: &str) {
     stored.retain(|(other, _)| !other.eq_ignore_ascii_case(name));
 }

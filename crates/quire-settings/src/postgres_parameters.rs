@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use crate::base::parameter::{Context, Kind, Parameter, Support, Unit};
+use crate::parameter::{Context, Kind, Parameter, Support, Unit};
 
 /// Values that replace PostgreSQL's default, which would claim something false about Quire or is not what SHOW prints.
 const VALUES: &[(&str, &str)] = &[
@@ -64,10 +64,10 @@ const UNLISTED_ROWS: &str = "seed|user|string|unavailable||||\nssl_renegotiation
 
 /// Parameters that `pg_settings` and SHOW ALL leave out. pg_dump sets `restrict_nonsystem_relation_kind` if `pg_settings` lists it, and
 /// PostgreSQL 15.0, the version that Quire reports, does not list it either.
-pub(super) const UNLISTED: &[&str] = &["restrict_nonsystem_relation_kind", "seed", "ssl_renegotiation_limit"];
+pub(crate) const UNLISTED: &[&str] = &["restrict_nonsystem_relation_kind", "seed", "ssl_renegotiation_limit"];
 
 /// All parameters of PostgreSQL, sorted by name. The table is read at its first use, which most sessions never make.
-pub(super) fn all() -> &'static [Parameter] {
+pub(crate) fn all() -> &'static [Parameter] {
     static ALL: LazyLock<Vec<Parameter>> = LazyLock::new(|| {
         let rows = include_str!("postgres_parameters.txt").lines().filter(|row| !row.starts_with('#')).chain(UNLISTED_ROWS.lines());
         let mut all: Vec<Parameter> = rows.map(|row| parse(row).expect("a test reads every row of the table")).collect();
@@ -78,7 +78,7 @@ pub(super) fn all() -> &'static [Parameter] {
 }
 
 /// The parameter with a name in lower case.
-pub(super) fn find(name: &str) -> Option<&'static Parameter> {
+pub(crate) fn find(name: &str) -> Option<&'static Parameter> {
     all().binary_search_by_key(&name, |parameter| parameter.name).ok().map(|at| &all()[at])
 }
 

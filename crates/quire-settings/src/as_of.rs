@@ -3,17 +3,15 @@
 use arrow::array::AsArray;
 use arrow::datatypes::{IntervalMonthDayNanoType, TimestampMicrosecondType};
 use quire_client::PastPoint;
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_types::{DatabaseId, LogTime, Lsn, SqlType};
 use quire_values::{DAY_MICROS, TimeContext, parse_text, write_timestamp_in};
-
-use crate::SqlError;
 
 /// Before a number that is no time.
 const LSN: &str = "lsn";
 
 /// The "database" of the locks that stand for exported snapshots. No database has this id, so no function of SQL can take such a lock.
-pub(crate) const SNAPSHOT_LOCKS: DatabaseId = DatabaseId(u32::MAX);
+pub const SNAPSHOT_LOCKS: DatabaseId = DatabaseId(u32::MAX);
 
 /// What the setting says, as it is kept: `lsn` and a number, or a time that is the same in every zone. Empty is now.
 pub(crate) fn normalized(text: &str, time_context: &TimeContext<'_>) -> Option<String> {
@@ -37,7 +35,7 @@ pub(crate) fn point(kept: &str) -> Option<PastPoint> {
 }
 
 /// The point of a clause AS OF: a value of the setting, or a negative interval that counts from `now`, in microseconds since 1970.
-pub(crate) fn of_clause(text: &str, time_context: &TimeContext<'_>, now: i64) -> Result<PastPoint, SqlError> {
+pub fn of_clause(text: &str, time_context: &TimeContext<'_>, now: i64) -> Result<PastPoint, SqlError> {
     let ago = || {
         let interval = parse_text(SqlType::Interval, text, time_context).ok()?.as_primitive_opt::<IntervalMonthDayNanoType>()?.value(0);
         let days = i64::from(interval.months) * 30 + i64::from(interval.days);
@@ -52,23 +50,23 @@ pub(crate) fn of_clause(text: &str, time_context: &TimeContext<'_>, now: i64) ->
 }
 
 /// What `pg_export_snapshot` calls the point.
-pub(crate) fn exported(lsn: Lsn) -> String {
+pub fn exported(lsn: Lsn) -> String {
     format!("{:08X}-{:08X}-1", lsn.0 >> 32, lsn.0 & u64::from(u32::MAX))
 }
 
 /// The LSN that such a name stands for; 22023 for another text.
-pub(crate) fn imported(name: &str) -> Result<Lsn, SqlError> {
+pub fn imported(name: &str) -> Result<Lsn, SqlError> {
     let lsn = u64::from_str_radix(&name.strip_suffix("-1").unwrap_or_default().replace('-', ""), 16).ok().map(Lsn);
     lsn.filter(|lsn| exported(*lsn) == name).ok_or_else(|| invalid_snapshot(name))
 }
 
 /// 22023.
-pub(crate) fn invalid_snapshot(name: &str) -> SqlError {
+pub fn invalid_snapshot(name: &str) -> SqlError {
     SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("invalid snapshot identifier: \"{name}\""))
 }
 
 /// The value of the setting for an LSN.
-pub(crate) fn setting(lsn: Lsn) -> String {
+pub fn setting(lsn: Lsn) -> String {
     format!("{LSN} {lsn}")
 }
 

@@ -6,29 +6,29 @@ use quire_types::RoleId;
 const SEPARATOR: char = '\0';
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct NamedRole {
-    pub(crate) name: String,
+pub struct NamedRole {
+    pub name: String,
     /// `None` until the name has been looked up.
-    pub(crate) id: Option<RoleId>,
+    pub id: Option<RoleId>,
 }
 
 impl NamedRole {
-    pub(crate) fn new(id: RoleId, name: String) -> NamedRole {
+    pub fn new(id: RoleId, name: String) -> NamedRole {
         NamedRole { name, id: Some(id) }
     }
 
-    pub(super) fn of_value(value: &str) -> NamedRole {
+    pub(crate) fn of_value(value: &str) -> NamedRole {
         let (name, id) = split_value(value);
         NamedRole { name: name.to_string(), id }
     }
 }
 
 /// The name and the id in a value of `role` or `session_authorization`.
-pub(super) fn split_value(value: &str) -> (&str, Option<RoleId>) {
+pub(crate) fn split_value(value: &str) -> (&str, Option<RoleId>) {
     value.split_once(SEPARATOR).map_or((value, None), |(name, id)| (name, id.parse().ok().map(RoleId)))
 }
 
 /// Adds an id to a value that has only a name. The id is a part of the value, so whatever restores the value restores the id too.
-pub(super) fn add_id(value: &mut String, id: RoleId) {
+pub(crate) fn add_id(value: &mut String, id: RoleId) {
     *value = format!("{}{SEPARATOR}{id}", split_value(value).0);
 }

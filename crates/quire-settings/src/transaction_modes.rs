@@ -3,30 +3,28 @@
 //! They are of the transaction, not of the session: they begin as `default_transaction_…`, end with it, and go back with a savepoint. The session
 //! shares them before each statement with the functions that read settings; what a function makes of them, the session takes up before the next one.
 
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_types::Isolation;
 
-use crate::SqlError;
-
 #[derive(Clone, Debug)]
-pub(crate) struct Modes {
-    pub(crate) isolation: Isolation,
+pub struct Modes {
+    pub isolation: Isolation,
     /// READ UNCOMMITTED was asked for, which is READ COMMITTED here.
-    pub(crate) uncommitted: bool,
-    pub(crate) read_only: bool,
+    pub uncommitted: bool,
+    pub read_only: bool,
     /// It never waits here, and is only told.
-    pub(crate) deferrable: bool,
+    pub deferrable: bool,
     /// `set_config` made it read-only.
     is_changed: bool,
 }
 
 impl Modes {
-    pub(crate) fn new(isolation: Isolation, uncommitted: bool, read_only: bool, deferrable: bool) -> Modes {
+    pub fn new(isolation: Isolation, uncommitted: bool, read_only: bool, deferrable: bool) -> Modes {
         Modes { isolation, uncommitted, read_only, deferrable, is_changed: false }
     }
 
     /// The value of one of them.
-    pub(crate) fn get(&self, name: &str) -> String {
+    pub fn get(&self, name: &str) -> String {
         let switch = |is_on: bool| if is_on { "on" } else { "off" };
         match (name, self.isolation) {
             ("transaction_read_only", _) => switch(self.read_only),
@@ -55,7 +53,7 @@ impl Modes {
     }
 
     /// Whether a function has made the transaction read-only.
-    pub(crate) fn makes_read_only(&self) -> bool {
+    pub fn makes_read_only(&self) -> bool {
         self.is_changed
     }
 }

@@ -8,7 +8,7 @@ use quire_client::Peer;
 use quire_link::Trust;
 use quire_types::{Access, FIRST_ROLE, RoleDef, StoredPassword};
 
-use crate::base::keepalive::Keepalive;
+use crate::keepalive::Keepalive;
 
 /// The group of compute nodes that name none, and of clients that choose none.
 pub const DEFAULT_GROUP: &str = "default";
@@ -42,16 +42,16 @@ pub struct EngineOptions {
 #[derive(Clone, Debug)]
 pub struct Login {
     /// `None` when there is none of that name.
-    pub(crate) role: Option<Arc<RoleDef>>,
+    pub role: Option<Arc<RoleDef>>,
     /// What it is a member of, itself included.
-    pub(crate) groups: Vec<String>,
+    pub groups: Vec<String>,
     /// The first role's password, if it has one: then others need one, too.
     pub(crate) first_password: Option<StoredPassword>,
 }
 
 impl Login {
     /// Of a name, in a catalog.
-    pub(crate) fn new(name: &str, access: &Access) -> Login {
+    pub fn new(name: &str, access: &Access) -> Login {
         let role = access.role_named(name).cloned();
         let is_member = |of: &&Arc<RoleDef>| role.as_ref().is_some_and(|role| access.leads_to(role.id, of.id, |_| true));
         Login {
@@ -150,7 +150,7 @@ pub struct SessionOptions {
 
 impl SessionOptions {
     /// Whether the role that logs in is a superuser. A session without a login is the first role's.
-    pub(crate) fn is_superuser(&self) -> bool {
+    pub fn is_superuser(&self) -> bool {
         self.login.as_ref().is_none_or(|login| login.role.as_ref().is_some_and(|role| role.superuser))
     }
 }

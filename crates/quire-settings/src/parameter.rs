@@ -1,23 +1,21 @@
 //! A run-time parameter: what values it takes, when it may be set, and how its values are shown.
 
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_syntax::option_values::truth;
 use quire_types::text_search::builtin_configurations;
 use quire_values::encodings::Encoding;
 
-use crate::SqlError;
-
-pub(super) const INT_MAX: i64 = i32::MAX as i64;
+pub(crate) const INT_MAX: i64 = i32::MAX as i64;
 
 /// A parameter that exists.
 pub struct Parameter {
     /// In small letters.
-    pub(crate) name: &'static str,
-    pub(crate) default: &'static str,
+    pub name: &'static str,
+    pub default: &'static str,
     /// Told to the client when it changes (ParameterStatus).
     pub(crate) reported: bool,
-    pub(crate) kind: Kind,
-    pub(crate) context: Context,
+    pub kind: Kind,
+    pub context: Context,
     /// What a value does in Quire.
     pub support: Support,
     /// What it does, in a sentence; for an ignored parameter, what it does in PostgreSQL, as the end of a sentence. Empty for the parameters
@@ -38,7 +36,7 @@ pub enum Support {
 
 /// When and by whom a parameter may be set, as in `pg_settings.context`.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Context {
+pub enum Context {
     Internal,
     Postmaster,
     Sighup,
@@ -49,7 +47,7 @@ pub(crate) enum Context {
 }
 
 impl Context {
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Context::Internal => "internal",
             Context::Postmaster => "postmaster",
@@ -61,14 +59,14 @@ impl Context {
         }
     }
 
-    pub(super) fn named(name: &str) -> Option<Context> {
+    pub(crate) fn named(name: &str) -> Option<Context> {
         use Context::{Backend, Internal, Postmaster, Sighup, Superuser, SuperuserBackend, User};
         [Internal, Postmaster, Sighup, SuperuserBackend, Backend, Superuser, User].into_iter().find(|context| context.name() == name)
     }
 }
 
 /// What values a parameter takes.
-pub(crate) enum Kind {
+pub enum Kind {
     /// Of printable characters, and not long: it comes back in logs and views.
     Name,
     /// Any text.
@@ -100,7 +98,7 @@ pub(crate) enum Kind {
 
 /// What a number counts.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Unit {
+pub enum Unit {
     None,
     Bytes,
     Kilobytes,
@@ -131,12 +129,12 @@ impl Parameter {
     }
 
     /// Whether it is a list, which SET takes with commas.
-    pub(crate) fn is_list(&self) -> bool {
+    pub fn is_list(&self) -> bool {
         matches!(self.kind, Kind::Schemas | Kind::DateStyle)
     }
 
     /// 55P02 if the parameter's context lets no session change it.
-    pub(crate) fn check_changeable(&self) -> Result<(), SqlError> {
+    pub fn check_changeable(&self) -> Result<(), SqlError> {
         let why = match self.context {
             Context::Superuser | Context::User => return Ok(()),
             Context::Internal => "cannot be changed",
@@ -149,7 +147,7 @@ impl Parameter {
 
     /// A value as it is kept: numbers in the parameter's unit, words as they are spelled here. 22023 for one that it does not take. Those that
     /// depend on the session (`datestyle`) are read there.
-    pub(crate) fn check(&self, value: &str) -> Result<String, SqlError> {
+    pub fn check(&self, value: &str) -> Result<String, SqlError> {
         let value = self.normalized(value)?;
         if self.support == Support::DefaultOnly && !value.eq_ignore_ascii_case(self.default) {
             let error = SqlError::new(
@@ -193,7 +191,7 @@ impl Parameter {
                 Err(self.invalid(value).with_hint(format!("Available values: {}.", allowed.join(", "))))
             }
             Kind::Encoding => self.encoding(value),
-            Kind::TimeZone => crate::base::time_zone::named(value.trim()).ok_or_else(|| self.invalid(value)),
+            Kind::TimeZone => crate::time_zone::named(value.trim()).ok_or_else(|| self.invalid(value)),
             Kind::Schemas => match names_in(value) {
                 Some(_) => Ok(value.to_string()),
                 None => Err(self.invalid(value).with_detail("List syntax is invalid.")),
@@ -252,7 +250,7 @@ impl Parameter {
     }
 
     /// A value that was checked, as SHOW prints it: numbers in their largest whole unit.
-    pub(crate) fn shown(&self, value: String) -> String {
+    pub fn shown(&self, value: String) -> String {
         let (Kind::Int(.., unit) | Kind::Real(.., unit)) = &self.kind else { return value };
         let Some(number) = value.parse::<f64>().ok().filter(|number| *number > 0.0 && !matches!(unit, Unit::Bare(_))) else { return value };
         let mut counts = unit.sizes().iter().map(|(name, size)| (name, number / size));
@@ -260,7 +258,7 @@ impl Parameter {
     }
 
     /// What it does, as `pg_settings` says it.
-    pub(crate) fn description(&self) -> String {
+    pub fn description(&self) -> String {
         match self.support {
             Support::Implemented => self.about.to_string(),
             Support::Ignored if self.about.is_empty() => "Has no effect in Quire.".to_string(),
@@ -303,7 +301,7 @@ impl Parameter {
     }
 
     /// As `pg_settings` calls it.
-    pub(crate) fn vartype(&self) -> &'static str {
+    pub fn vartype(&self) -> &'static str {
         match self.kind {
             Kind::Bool | Kind::Off(_) => "bool",
             Kind::Int(..) => "integer",
@@ -313,7 +311,7 @@ impl Parameter {
         }
     }
 
-    pub(crate) fn bounds(&self) -> Option<(String, String)> {
+    pub fn bounds(&self) -> Option<(String, String)> {
         match &self.kind {
             Kind::Int(min, max, _) => Some((min.to_string(), max.to_string())),
             Kind::Real(min, max, _) => Some((Real(*min).to_string(), Real(*max).to_string())),
@@ -322,7 +320,7 @@ impl Parameter {
     }
 
     /// What a bare number counts, as `pg_settings` names it.
-    pub(crate) fn unit(&self) -> Option<&'static str> {
+    pub fn unit(&self) -> Option<&'static str> {
         match &self.kind {
             Kind::Int(.., unit) | Kind::Real(.., unit) => Some(unit.name()).filter(|name| !name.is_empty()),
             _ => None,
@@ -348,7 +346,7 @@ fn number_is_fine(digits: &str) -> bool {
 }
 
 impl Unit {
-    pub(super) fn named(name: &str) -> Option<Unit> {
+    pub(crate) fn named(name: &str) -> Option<Unit> {
         use Unit::{Bytes, Kilobytes, Megabytes, Milliseconds, Minutes, Pages, Seconds};
         [Unit::None, Bytes, Kilobytes, Megabytes, Pages, Milliseconds, Seconds, Minutes].into_iter().find(|unit| unit.name() == name)
     }
@@ -435,4 +433,4 @@ pub(crate) fn names_in(list: &str) -> Option<Vec<String>> {
 }
 
 /// The parameter that names a configuration of text search.
-pub(crate) const TEXT_SEARCH_CONFIG: &str = "default_text_search_config";
+pub const TEXT_SEARCH_CONFIG: &str = "default_text_search_config";

@@ -1,11 +1,10 @@
 //! The run-time parameters that exist: those that Quire implements, and all others of PostgreSQL 15.
 
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_functions::functions::SERVER_VERSION;
 
-use crate::SqlError;
-use crate::base::parameter::{Context, INT_MAX, Kind, Parameter, Support, Unit};
-use crate::base::postgres_parameters;
+use crate::parameter::{Context, INT_MAX, Kind, Parameter, Support, Unit};
+use crate::postgres_parameters;
 
 const ISOLATION_LEVELS: &[&str] = &["serializable", "repeatable read", "read committed", "read uncommitted"];
 const MESSAGE_LEVELS: &[&str] = &["debug5", "debug4", "debug3", "debug2", "debug1", "log", "notice", "warning", "error"];
@@ -13,7 +12,7 @@ const SHARE: Kind = Kind::Real(0.0, 1.0, Unit::None);
 const TIMEOUT: Kind = Kind::Int(0, INT_MAX, Unit::Milliseconds);
 
 /// The parameters that Quire implements, or that differ from PostgreSQL's in their default, context or description. Sorted by name.
-pub(super) const PARAMETERS: &[Parameter] = &[
+pub(crate) const PARAMETERS: &[Parameter] = &[
     reported("application_name", "", Kind::Name, "Name of the client program, shown in pg_stat_activity."),
     p("bytea_output", "hex", Kind::OneOf(&["escape", "hex"]), "How bytea values are written as text."),
     p("check_function_bodies", "on", Kind::Bool, "Check the bodies of functions when they are created."),
@@ -236,7 +235,7 @@ const fn inert(name: &'static str, default: &'static str, kind: Kind, about: &'s
 }
 
 /// The parameters that `pg_settings` and SHOW ALL list, sorted by name.
-pub(crate) fn all() -> Vec<&'static Parameter> {
+pub fn all() -> Vec<&'static Parameter> {
     let others = postgres_parameters::all().iter().filter(|other| !postgres_parameters::UNLISTED.contains(&other.name));
     let mut all: Vec<&'static Parameter> = PARAMETERS.iter().chain(others).collect();
     // The sort is stable, so Quire's definition of a name comes first and stays.
@@ -246,14 +245,14 @@ pub(crate) fn all() -> Vec<&'static Parameter> {
 }
 
 /// By its name, in letters of any size.
-pub(crate) fn parameter(name: &str) -> Option<&'static Parameter> {
+pub fn parameter(name: &str) -> Option<&'static Parameter> {
     let name = name.to_lowercase();
     let name = if name == "time zone" { "timezone" } else { &name };
     PARAMETERS.iter().find(|p| p.name == name).or_else(|| postgres_parameters::find(name))
 }
 
 /// The parameter of that name, if only superusers may set it.
-pub(crate) fn superusers_parameter(name: &str) -> Option<&'static Parameter> {
+pub fn superusers_parameter(name: &str) -> Option<&'static Parameter> {
     parameter(name).filter(|parameter| matches!(parameter.context, Context::Superuser | Context::SuperuserBackend))
 }
 
@@ -266,7 +265,7 @@ pub(crate) fn unknown(name: &str) -> SqlError {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::{PARAMETERS, all, parameter};
-    use crate::base::parameter::names_in;
+    use crate::parameter::names_in;
 
     /// What SHOW gives after SET, or the SQLSTATE.
     fn set(name: &str, value: &str) -> String {

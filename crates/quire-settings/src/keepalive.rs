@@ -17,7 +17,7 @@ pub struct Keepalive {
 
 impl Keepalive {
     /// A parameter's value, as SHOW gives it.
-    pub(crate) fn value(&self, parameter: &str) -> Option<String> {
+    pub fn value(&self, parameter: &str) -> Option<String> {
         Some(match parameter {
             "tcp_keepalives_idle" => self.idle.as_secs().to_string(),
             "tcp_keepalives_interval" => self.interval.as_secs().to_string(),

@@ -34,15 +34,15 @@ const THRESHOLDS: [(&str, [&str; 2]); 3] = [
 
 /// The values of pg_trgm's thresholds. They are kept as bits, because they are part of the key of a cached plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct TrigramThresholds([u64; THRESHOLDS.len()]);
+pub struct TrigramThresholds([u64; THRESHOLDS.len()]);
 
 impl TrigramThresholds {
-    pub(super) fn new(value_of: impl Fn(&str) -> f64) -> TrigramThresholds {
+    pub(crate) fn new(value_of: impl Fn(&str) -> f64) -> TrigramThresholds {
         TrigramThresholds(THRESHOLDS.map(|(name, _)| value_of(name).to_bits()))
     }
 
     /// The least similarity for which an operator is true; `None` for an operator that has no threshold.
-    pub(crate) fn of_operator(self, operator: &str) -> Option<f64> {
+    pub fn of_operator(self, operator: &str) -> Option<f64> {
         THRESHOLDS.iter().position(|(_, operators)| operators.contains(&operator)).map(|at| f64::from_bits(self.0[at]))
     }
 }

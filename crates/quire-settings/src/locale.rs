@@ -3,16 +3,15 @@
 //! The locale is stored among the database's settings under names with a dot. Every release takes such names for a client's own parameters,
 //! so the stored format is the same with and without a locale.
 
+use quire_error::SqlError;
 use quire_types::{COLLATION_SETTING, Collation, DatabaseDef, ICU_LOCALE_SETTING};
-
-use crate::SqlError;
 
 /// The locale of a database that was made without one.
 const DEFAULT: &str = "C.UTF-8";
 
 /// What a locale decides.
 #[derive(Clone, Copy)]
-pub(crate) enum Category {
+pub enum Category {
     /// LC_COLLATE
     Collate,
     /// LC_CTYPE
@@ -20,10 +19,10 @@ pub(crate) enum Category {
 }
 
 impl Category {
-    pub(crate) const ALL: [Category; 2] = [Category::Collate, Category::Ctype];
+    pub const ALL: [Category; 2] = [Category::Collate, Category::Ctype];
 
     /// The name of the option of CREATE DATABASE, and of the run-time parameter.
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Category::Collate => "lc_collate",
             Category::Ctype => "lc_ctype",
@@ -38,12 +37,12 @@ impl Category {
     }
 
     /// The locale that a database reports.
-    pub(crate) fn of(self, database: &DatabaseDef) -> &str {
+    pub fn of(self, database: &DatabaseDef) -> &str {
         database.setting(self.stored_name()).unwrap_or(DEFAULT)
     }
 
     /// Gives a new database a locale. An unknown locale becomes the default one.
-    pub(crate) fn set(self, database: &mut DatabaseDef, locale: &str) {
+    pub fn set(self, database: &mut DatabaseDef, locale: &str) {
         let is_c = locale.eq_ignore_ascii_case("C") || locale.eq_ignore_ascii_case("POSIX");
         if is_c || language_tag(locale).is_some_and(|tag| !tag.is_empty()) {
             database.settings.push((self.stored_name().to_string(), if is_c { "C" } else { locale }.to_string()));
@@ -52,13 +51,13 @@ impl Category {
 }
 
 /// The language tag for a locale of libc, such as `de_DE.UTF-8`; empty for the order of bytes, and `None` for an unknown locale.
-pub(crate) fn language_tag(locale: &str) -> Option<String> {
+pub fn language_tag(locale: &str) -> Option<String> {
     let known = Collation::builtin(&locale.split(['.', '@']).next()?.replace('-', "_"))?;
     (!known.is_icu).then(|| known.locale.to_string())
 }
 
 /// The locale that the catalogs show for a built-in collation.
-pub(crate) fn of_builtin(collation: &Collation) -> String {
+pub fn of_builtin(collation: &Collation) -> String {
     match collation.builtin_name().filter(|_| !collation.is_icu) {
         None => collation.locale.to_string(),
         Some("ucs_basic") => "C".into(),
@@ -68,7 +67,7 @@ pub(crate) fn of_builtin(collation: &Collation) -> String {
 }
 
 /// Gives a new database the default collation of an ICU locale, or else that of its LC_COLLATE.
-pub(crate) fn set_collation(database: &mut DatabaseDef, icu_locale: Option<String>) -> Result<(), SqlError> {
+pub fn set_collation(database: &mut DatabaseDef, icu_locale: Option<String>) -> Result<(), SqlError> {
     let of_icu = icu_locale.as_deref().map(quire_values::collation::language_tag).transpose()?;
     let tag = of_icu.or_else(|| language_tag(Category::Collate.of(database))).filter(|tag| !tag.is_empty());
     database.settings.extend(tag.map(|tag| (COLLATION_SETTING.into(), tag)));
@@ -77,7 +76,7 @@ pub(crate) fn set_collation(database: &mut DatabaseDef, icu_locale: Option<Strin
 }
 
 /// Whether a name among a database's settings stands for its locale.
-pub(crate) fn is_stored_name(name: &str) -> bool {
+pub fn is_stored_name(name: &str) -> bool {
     Category::ALL
         .map(Category::stored_name)
         .into_iter()
@@ -86,6 +85,6 @@ pub(crate) fn is_stored_name(name: &str) -> bool {
 }
 
 /// What ALTER DATABASE … SET has set.
-pub(crate) fn other_settings(database: &DatabaseDef) -> impl Iterator<Item = &(String, String)> {
+pub fn other_settings(database: &DatabaseDef) -> impl Iterator<Item = &(String, String)> {
     database.settings.iter().filter(|(name, _)| !is_stored_name(name))
 }

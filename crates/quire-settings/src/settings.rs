@@ -1,6 +1,6 @@
 //! A session's run-time parameters: SET, SHOW, RESET, and what of them is in force.
 
-pub(crate) mod start;
+pub mod start;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use datafusion::config::ConfigNonZeroUsize;
 use quire_client::PastPoint;
-use quire_error::{Notice, sqlstate};
+use quire_error::{Notice, SqlError, sqlstate};
 use quire_kit::clock;
 use quire_optimizer::OptimizerOptions;
 use quire_scan::Pushdown;
@@ -19,21 +19,20 @@ use quire_types::{Access, DatabaseDef, FIRST_ROLE, ICEBERG_SETTING, Isolation, R
 use quire_values::encodings::Encoding;
 use quire_values::{BytesForm, IntervalForm, Style, TimeContext};
 
-use crate::SqlError;
-use crate::base::as_of;
-use crate::base::extension_parameters::{TrigramThresholds, is_of_extension};
-use crate::base::keepalive::Keepalive;
-use crate::base::locale::Category;
-use crate::base::named_role::{NamedRole, add_id, split_value};
-use crate::base::options::SessionOptions;
-use crate::base::parameter::{Kind, Parameter, Support, names_in};
-use crate::base::parameters::{PARAMETERS, all, parameter, unknown};
-use crate::base::time_zone;
-use crate::base::transaction_modes::Modes;
+use crate::as_of;
+use crate::extension_parameters::{TrigramThresholds, is_of_extension};
+use crate::keepalive::Keepalive;
+use crate::locale::Category;
+use crate::named_role::{NamedRole, add_id, split_value};
+use crate::options::SessionOptions;
+use crate::parameter::{Kind, Parameter, Support, names_in};
+use crate::parameters::{PARAMETERS, all, parameter, unknown};
+use crate::time_zone;
+use crate::transaction_modes::Modes;
 
 /// A session's parameters.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Settings {
+pub struct Settings {
     values: BTreeMap<&'static str, String>,
     /// What the startup message said: RESET goes back to it.
     begun: BTreeMap<&'static str, String>,
@@ -67,75 +66,75 @@ pub(crate) struct Settings {
 
 /// What every statement asks of the parameters.
 #[derive(Debug)]
-pub(crate) struct InForce {
-    pub(crate) planning: Arc<Planning>,
-    pub(crate) distribute: Distribute,
+pub struct InForce {
+    pub planning: Arc<Planning>,
+    pub distribute: Distribute,
     /// `statement_timeout`, when set.
-    pub(crate) statement_timeout: Option<Duration>,
+    pub statement_timeout: Option<Duration>,
     /// `lock_timeout`, when set.
-    pub(crate) lock_timeout: Option<Duration>,
-    pub(crate) deadlock_timeout: Duration,
-    pub(crate) temp_file_limit: Arc<TempFileLimit>,
+    pub lock_timeout: Option<Duration>,
+    pub deadlock_timeout: Duration,
+    pub temp_file_limit: Arc<TempFileLimit>,
     /// `idle_session_timeout`, when set, and `idle_in_transaction_session_timeout`.
-    pub(crate) idle_timeout: Option<Duration>,
-    pub(crate) idle_in_transaction_timeout: Option<Duration>,
+    pub idle_timeout: Option<Duration>,
+    pub idle_in_transaction_timeout: Option<Duration>,
     /// What a transaction begins as.
-    pub(crate) isolation: Isolation,
+    pub isolation: Isolation,
     /// READ UNCOMMITTED, which runs as READ COMMITTED.
-    pub(crate) uncommitted: bool,
-    pub(crate) read_only: bool,
+    pub uncommitted: bool,
+    pub read_only: bool,
     /// `quire.as_of`, when set.
-    pub(crate) as_of: Option<PastPoint>,
-    pub(crate) deferrable: bool,
-    pub(crate) keepalive: Keepalive,
+    pub as_of: Option<PastPoint>,
+    pub deferrable: bool,
+    pub keepalive: Keepalive,
     /// `client_encoding`; `None` where text goes over the wire as it is kept.
-    pub(crate) encoding: Option<Arc<Encoding>>,
+    pub encoding: Option<Arc<Encoding>>,
     /// Not with `plan_cache_mode = force_custom_plan`.
-    pub(crate) keeps_plans: bool,
+    pub keeps_plans: bool,
     /// `quire.row_programs`.
-    pub(crate) row_programs: bool,
+    pub row_programs: bool,
     /// Off: a statement whose rows policies would choose fails.
-    pub(crate) row_security: bool,
+    pub row_security: bool,
     /// `quire.ordered_sequences`.
-    pub(crate) ordered_sequences: bool,
+    pub ordered_sequences: bool,
     /// `session_replication_role` is `replica`.
-    pub(crate) is_replica: bool,
+    pub is_replica: bool,
     /// SET SESSION AUTHORIZATION, when it has changed the session's user.
-    pub(crate) session_authorization: Option<NamedRole>,
+    pub session_authorization: Option<NamedRole>,
     /// SET ROLE, when there is one.
-    pub(crate) role: Option<NamedRole>,
+    pub role: Option<NamedRole>,
     /// The role that runs a security-restricted operation.
-    pub(crate) owner: Option<RoleId>,
+    pub owner: Option<RoleId>,
     /// The role that `"$user"` stands for.
-    pub(crate) user: NamedRole,
+    pub user: NamedRole,
 }
 
 /// What plans depend on: one that was made for a session holds for others where this is the same.
 #[derive(Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Planning {
+pub struct Planning {
     /// As Arrow reads it.
-    pub(crate) time_zone: Arc<str>,
+    pub time_zone: Arc<str>,
     /// Constants are read and written while planning.
-    pub(crate) style: Style,
+    pub style: Style,
     /// Schemas of the search path, in order; `"$user"` stands for the role's name.
-    pub(crate) search_path: Arc<[String]>,
+    pub search_path: Arc<[String]>,
     /// `default_text_search_config`, as it was written.
-    pub(crate) text_search_config: Arc<str>,
-    pub(crate) optimizer: OptimizerOptions,
+    pub text_search_config: Arc<str>,
+    pub optimizer: OptimizerOptions,
     /// `quire.target_partitions`, when set.
-    pub(crate) target_partitions: Option<usize>,
+    pub target_partitions: Option<usize>,
     /// `quire.batch_rows`.
-    pub(crate) batch_rows: Option<ConfigNonZeroUsize>,
+    pub batch_rows: Option<ConfigNonZeroUsize>,
     /// `quire.hash_joins`.
-    pub(crate) hash_joins: bool,
+    pub hash_joins: bool,
     /// `quire.pushdown`.
-    pub(crate) pushdown: Pushdown,
-    pub(crate) trigram_thresholds: TrigramThresholds,
+    pub pushdown: Pushdown,
+    pub trigram_thresholds: TrigramThresholds,
 }
 
 /// The values of `quire.distribute`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Distribute {
+pub enum Distribute {
     Auto,
     Off,
     Always,
@@ -144,7 +143,7 @@ pub(crate) enum Distribute {
 /// The parameters of a session that moves to another node.
 #[derive(Default, serde::Serialize, serde::Deserialize)]
 #[serde(default)]
-pub(crate) struct SettingsState {
+pub struct SettingsState {
     values: BTreeMap<String, String>,
     begun: BTreeMap<String, String>,
     custom: BTreeMap<String, String>,
@@ -158,20 +157,20 @@ pub(crate) struct SettingsState {
 type RoleIds = [Option<RoleId>; IDENTITY.len()];
 
 /// The parameter that chooses a group of compute nodes.
-pub(crate) const GROUP: &str = "quire.group";
+pub const GROUP: &str = "quire.group";
 
 /// The parameter that follows those of [`IDENTITY`].
-pub(crate) const IS_SUPERUSER: &str = "is_superuser";
+pub const IS_SUPERUSER: &str = "is_superuser";
 
 /// Parameters that say who the session is.
-pub(crate) const IDENTITY: [&str; 2] = ["session_authorization", "role"];
+pub const IDENTITY: [&str; 2] = ["session_authorization", "role"];
 
 /// A session's parameters, where functions (`current_setting`, `set_config`) find them too.
-pub(crate) type SharedSettings = Arc<parking_lot::Mutex<Settings>>;
+pub type SharedSettings = Arc<parking_lot::Mutex<Settings>>;
 
 impl Settings {
     /// With the values that describe a session's socket, node and database.
-    pub(crate) fn of_session(self, options: &SessionOptions, database: &DatabaseDef) -> Settings {
+    pub fn of_session(self, options: &SessionOptions, database: &DatabaseDef) -> Settings {
         let on = if options.offers_tls { "on" } else { "off" };
         let node = [("ssl", on.to_string()), ("max_connections", options.connections_max.to_string()), (GROUP, options.group.clone())];
         let address = |at: &SocketAddr| [("listen_addresses", at.ip().to_canonical().to_string()), ("port", at.port().to_string())];
@@ -183,12 +182,12 @@ impl Settings {
     }
 
     /// A copy for a security-restricted operation, in which the current role is `owner` and cannot be changed.
-    pub(crate) fn restricted(&self, owner: NamedRole) -> Settings {
+    pub fn restricted(&self, owner: NamedRole) -> Settings {
         Settings { owner: Some(owner), notices: vec![], in_force: OnceLock::new(), ..self.clone() }
     }
 
     /// Gives an id to each role that the parameters of [`IDENTITY`] know only by its name, and notes which roles are superusers.
-    pub(crate) fn bind_roles(&mut self, access: &Access) {
+    pub fn bind_roles(&mut self, access: &Access) {
         for name in IDENTITY {
             for value in self.values.get_mut(name).into_iter().chain(self.begun.get_mut(name)) {
                 if let (role, None) = split_value(value)
@@ -209,14 +208,14 @@ impl Settings {
     }
 
     /// `is_superuser`. As in PostgreSQL, it describes the role of SET ROLE or else the session's user, also within a SECURITY DEFINER function.
-    pub(crate) fn is_superuser(&self) -> bool {
+    pub fn is_superuser(&self) -> bool {
         let InForce { role, session_authorization, .. } = self.in_force().as_ref();
         let id = role.as_ref().or(session_authorization.as_ref()).map_or(Some(self.login.unwrap_or(FIRST_ROLE.0)), |role| role.id);
         id.is_some_and(|id| id == FIRST_ROLE.0 || self.superusers.contains(&id))
     }
 
     /// The current role has been renamed.
-    pub(crate) fn note_rename(&mut self, role: NamedRole) {
+    pub fn note_rename(&mut self, role: NamedRole) {
         (self.renamed, self.in_force) = (Some(role), OnceLock::new());
     }
 
@@ -225,7 +224,7 @@ impl Settings {
     }
 
     /// The value, numbers in the parameter's unit.
-    pub(crate) fn get(&self, name: &str) -> Result<String, SqlError> {
+    pub fn get(&self, name: &str) -> Result<String, SqlError> {
         let Some(parameter) = parameter(name) else {
             return self.custom.get(&name.to_lowercase()).cloned().ok_or_else(|| unknown(name));
         };
@@ -240,7 +239,7 @@ impl Settings {
     }
 
     /// Whether the transaction under way may change nothing.
-    pub(crate) fn only_reads(&self) -> bool {
+    pub fn only_reads(&self) -> bool {
         self.in_force().as_of.is_some() || self.modes.as_ref().map_or(self.in_force().read_only, |modes| modes.read_only)
     }
 
@@ -253,13 +252,13 @@ impl Settings {
     }
 
     /// The value as SHOW prints it: numbers in their largest whole unit.
-    pub(crate) fn shown(&self, name: &str) -> Result<String, SqlError> {
+    pub fn shown(&self, name: &str) -> Result<String, SqlError> {
         let value = self.get(name)?;
         Ok(parameter(name).map_or_else(|| value.clone(), |parameter| parameter.shown(value.clone())))
     }
 
     /// What every statement asks for.
-    pub(crate) fn in_force(&self) -> &Arc<InForce> {
+    pub fn in_force(&self) -> &Arc<InForce> {
         self.in_force.get_or_init(|| {
             let planning = Planning {
                 time_zone: time_zone::arrow_name(&self.get("timezone").unwrap_or_default()).into(),
@@ -361,12 +360,12 @@ impl Settings {
     }
 
     /// Schemas of the search path, in order.
-    pub(crate) fn search_path(&self) -> Arc<[String]> {
+    pub fn search_path(&self) -> Arc<[String]> {
         self.in_force().planning.search_path.clone()
     }
 
     /// Whether `client_min_messages` lets a message through.
-    pub(crate) fn tells(&self, severity: &str) -> bool {
+    pub fn tells(&self, severity: &str) -> bool {
         const LEVELS: [&str; 4] = ["log", "notice", "warning", "error"];
         let rank = |level: &str| LEVELS.iter().position(|l| *l == level).unwrap_or(0);
         let least = self.get("client_min_messages").unwrap_or_default();
@@ -375,16 +374,16 @@ impl Settings {
     }
 
     /// What the transaction is that runs statements from now on; `None` for none.
-    pub(crate) fn share_modes(&mut self, modes: Option<Modes>) {
+    pub fn share_modes(&mut self, modes: Option<Modes>) {
         self.modes = modes;
     }
 
-    pub(crate) fn modes(&self) -> Option<&Modes> {
+    pub fn modes(&self) -> Option<&Modes> {
         self.modes.as_ref()
     }
 
     /// SET LOCAL: like [`Settings::set`], until [`Settings::end_local`].
-    pub(crate) fn set_local(&mut self, name: &str, value: &str) -> Result<(), SqlError> {
+    pub fn set_local(&mut self, name: &str, value: &str) -> Result<(), SqlError> {
         let key = parameter(name).map_or_else(|| name.to_lowercase(), |p| p.name.to_string());
         let before = match parameter(name) {
             Some(parameter) => self.values.get(parameter.name).cloned(),
@@ -397,7 +396,7 @@ impl Settings {
     }
 
     /// SET LOCAL name TO DEFAULT.
-    pub(crate) fn reset_local(&mut self, name: &str) -> Result<(), SqlError> {
+    pub fn reset_local(&mut self, name: &str) -> Result<(), SqlError> {
         let parameter = parameter(name).ok_or_else(|| unknown(name))?;
         let known = self.local.get(parameter.name).cloned();
         let before = self.values.get(parameter.name).cloned();
@@ -407,7 +406,7 @@ impl Settings {
     }
 
     /// The transaction is over: what SET LOCAL replaced comes back. A name that it made stays, and says nothing.
-    pub(crate) fn end_local(&mut self) {
+    pub fn end_local(&mut self) {
         for (key, before) in std::mem::take(&mut self.local) {
             match parameter(&key) {
                 Some(parameter) => self.put(parameter, before),
@@ -417,7 +416,7 @@ impl Settings {
     }
 
     /// A function that has run with a parameter of its own is over: that one is as it was.
-    pub(crate) fn take_back(&mut self, name: &str, before: &Settings) {
+    pub fn take_back(&mut self, name: &str, before: &Settings) {
         let key = parameter(name).map_or_else(|| name.to_lowercase(), |parameter| parameter.name.to_string());
         match (parameter(name), before.custom.get(&key)) {
             (Some(parameter), _) => self.put(parameter, before.values.get(parameter.name).cloned()),
@@ -430,11 +429,11 @@ impl Settings {
     }
 
     /// Whether all parameters have the same values.
-    pub(crate) fn sets_same(&self, other: &Settings) -> bool {
+    pub fn sets_same(&self, other: &Settings) -> bool {
         self.values == other.values && self.custom == other.custom
     }
 
-    pub(crate) fn state(&self) -> SettingsState {
+    pub fn state(&self) -> SettingsState {
         let owned = |values: &BTreeMap<&str, String>| {
             values.iter().map(|(name, value)| (name.to_string(), without_id(name, value).to_string())).collect()
         };
@@ -449,7 +448,7 @@ impl Settings {
     }
 
     /// Whether the parameters are still in this state.
-    pub(crate) fn is_in(&self, state: &SettingsState) -> bool {
+    pub fn is_in(&self, state: &SettingsState) -> bool {
         let values = self.values.iter().map(|(name, value)| (*name, without_id(name, value)));
         self.custom == state.custom
             && values.eq(state.values.iter().map(|(name, value)| (name.as_str(), value.as_str())))
@@ -457,7 +456,7 @@ impl Settings {
     }
 
     /// Takes the parameters that the session had on another node. 42704 for one that this version lacks.
-    pub(crate) fn adopt(&mut self, state: &SettingsState, is_superuser: bool) -> Result<(), SqlError> {
+    pub fn adopt(&mut self, state: &SettingsState, is_superuser: bool) -> Result<(), SqlError> {
         let at_login = std::mem::take(&mut self.begun);
         let known = |(name, value): (&String, &String)| Ok((parameter(name).ok_or_else(|| unknown(name))?.name, value.clone()));
         self.values = state.values.iter().map(known).collect::<Result<_, SqlError>>()?;
@@ -474,7 +473,7 @@ impl Settings {
     }
 
     /// ROLLBACK: everything as it was, with a ParameterStatus for what differs.
-    pub(crate) fn restore(&mut self, before: Settings) {
+    pub fn restore(&mut self, before: Settings) {
         for parameter in PARAMETERS.iter().filter(|parameter| parameter.reported) {
             if self.values.get(parameter.name) != before.values.get(parameter.name) {
                 self.note(parameter);
@@ -485,7 +484,7 @@ impl Settings {
     }
 
     /// Sets a parameter. 42704 for an unknown one, 22023 for a bad value, 55P02 for one that cannot be set.
-    pub(crate) fn set(&mut self, name: &str, value: &str) -> Result<(), SqlError> {
+    pub fn set(&mut self, name: &str, value: &str) -> Result<(), SqlError> {
         let Some(parameter) = parameter(name) else {
             let name = custom_name(name)?;
             if is_of_extension(&name) {
@@ -534,7 +533,7 @@ impl Settings {
     }
 
     /// Adds a notice, unless the statement has given it already: a statement may run again.
-    pub(crate) fn tell_once(&mut self, notice: Notice) {
+    pub fn tell_once(&mut self, notice: Notice) {
         if self.tells(notice.severity) && self.notices.iter().all(|told| told.message != notice.message) {
             self.notices.push(notice);
         }
@@ -542,7 +541,7 @@ impl Settings {
 
     /// Answers a role that may not set a parameter: 42501. For a parameter of an extension the answer is a warning, as in PostgreSQL before
     /// the extension is loaded, and the caller leaves the parameter as it is.
-    pub(crate) fn deny(&mut self, parameter: &Parameter) -> Result<(), SqlError> {
+    pub fn deny(&mut self, parameter: &Parameter) -> Result<(), SqlError> {
         let message = format!("permission denied to set parameter \"{}\"", parameter.name);
         if !is_of_extension(parameter.name) {
             return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, message));
@@ -552,20 +551,20 @@ impl Settings {
     }
 
     /// What a function has to say beside its result.
-    pub(crate) fn warn(&mut self, message: String) {
+    pub fn warn(&mut self, message: String) {
         if self.tells("WARNING") {
             self.notices.push(Notice { severity: "WARNING", code: sqlstate::WARNING, message, detail: None, hint: None });
         }
     }
 
     /// What RESET would make of it.
-    pub(crate) fn reset_value(&self, parameter: &Parameter) -> String {
+    pub fn reset_value(&self, parameter: &Parameter) -> String {
         let begun = self.begun.get(parameter.name).map(|value| without_id(parameter.name, value).to_string());
         begun.or_else(|| self.fixed(parameter.name)).unwrap_or_else(|| parameter.default.to_string())
     }
 
     /// RESET name, or everything for `None`: as it was when the session began.
-    pub(crate) fn reset(&mut self, name: Option<&str>) -> Result<(), SqlError> {
+    pub fn reset(&mut self, name: Option<&str>) -> Result<(), SqlError> {
         let Some(name) = name else {
             // Who it is, RESET ALL leaves as it is.
             let set = self.values.keys().chain(self.begun.keys()).filter(|name| !IDENTITY.contains(name));
@@ -616,28 +615,28 @@ impl Settings {
     }
 
     /// ParameterStatus messages for a new session.
-    pub(crate) fn reported(&self) -> Vec<(String, String)> {
+    pub fn reported(&self) -> Vec<(String, String)> {
         let reported = PARAMETERS.iter().filter(|p| p.reported);
         reported.filter_map(|p| Some((p.shown_name().to_string(), self.get(p.name).ok()?))).collect()
     }
 
     /// ParameterStatus messages that have become due.
-    pub(crate) fn take_changes(&mut self) -> Vec<(String, String)> {
+    pub fn take_changes(&mut self) -> Vec<(String, String)> {
         let changed = std::mem::take(&mut self.changed);
         changed.into_iter().filter_map(|name| Some((display_name(name), self.get(name).ok()?))).collect()
     }
 
-    pub(crate) fn take_notices(&mut self) -> Vec<Notice> {
+    pub fn take_notices(&mut self) -> Vec<Notice> {
         std::mem::take(&mut self.notices)
     }
 
     /// The parameters that users have made up, with their values.
-    pub(crate) fn custom(&self) -> &BTreeMap<String, String> {
+    pub fn custom(&self) -> &BTreeMap<String, String> {
         &self.custom
     }
 
     /// Every parameter, for SHOW ALL.
-    pub(crate) fn all(&self) -> Vec<(String, String)> {
+    pub fn all(&self) -> Vec<(String, String)> {
         all().iter().filter_map(|p| Some((p.shown_name().to_string(), self.shown(p.name).ok()?))).collect()
     }
 
@@ -702,7 +701,7 @@ pub(crate) fn isolation_of(name: &str) -> Isolation {
 }
 
 /// The name to show for one of the parameters; others keep theirs.
-pub(crate) fn display_name(name: &str) -> String {
+pub fn display_name(name: &str) -> String {
     parameter(name).map_or_else(|| name.to_string(), |p| p.shown_name().to_string())
 }
 
