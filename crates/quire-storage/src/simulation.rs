@@ -29,7 +29,7 @@ use crate::{RestoreError, RestoreOptions, RestoreTarget, Restored, StorageError,
 use crate::{durable_position, log_damage, rpc};
 
 pub use crate::environment::Port;
-pub use crate::raft::peer_connections::{Line, Reach};
+pub use crate::raft::peer_connections::{Connector, PeerChannel};
 
 /// The maximum size of a client's message to a storage node.
 pub const MESSAGE_BYTES_MAX: usize = rpc::MESSAGE_BYTES_MAX;
@@ -39,7 +39,7 @@ pub struct Machine {
     /// The port on which the node serves requests.
     pub port: Port,
     /// The factory for the node's connections to other nodes.
-    pub reach: Reach,
+    pub reach: Connector,
     pub objects: Objects,
     /// Returns the simulated disk's free and total bytes.
     pub disk_bytes: Box<dyn Fn() -> Option<(u64, u64)> + Send + Sync>,

@@ -21,7 +21,7 @@ use tonic::Status;
 
 use super::Group;
 use super::cluster::{Cluster, GroupIdentity};
-use super::peer_connections::Line;
+use super::peer_connections::PeerChannel;
 use super::watch::{Sender, Watch};
 
 /// The minimum size of an entry that is sent ahead. Smaller entries travel in the append itself, which takes 17 ms on a link of 60 MB/s.
@@ -37,7 +37,7 @@ const PART_BYTES: usize = 512 << 10;
 /// Sends large entries to the followers ahead of their appends, and tracks which follower has which.
 pub(crate) struct Ahead {
     cluster: Cluster,
-    others: Mutex<BTreeMap<u64, RaftClient<Line>>>,
+    others: Mutex<BTreeMap<u64, RaftClient<PeerChannel>>>,
     sent: Mutex<Vec<Arc<LargeEntry>>>,
 }
 
@@ -66,7 +66,7 @@ impl Ahead {
     }
 
     /// Registers another node with a dedicated connection for sending large entries ahead.
-    pub(crate) fn register_node(&self, node: u64, connect: impl FnOnce() -> Option<RaftClient<Line>>) {
+    pub(crate) fn register_node(&self, node: u64, connect: impl FnOnce() -> Option<RaftClient<PeerChannel>>) {
         let mut others = self.others.lock();
         if !others.contains_key(&node)
             && let Some(client) = connect()
@@ -106,7 +106,7 @@ impl Ahead {
         let _settled = arrivals.wait_until(settled).await;
     }
 
-    fn keep(&self, bytes: &Bytes, others: &BTreeMap<u64, RaftClient<Line>>) -> Option<Arc<LargeEntry>> {
+    fn keep(&self, bytes: &Bytes, others: &BTreeMap<u64, RaftClient<PeerChannel>>) -> Option<Arc<LargeEntry>> {
         let mut all = self.sent.lock();
         if others.is_empty() || all.iter().map(|sent| sent.bytes.len()).sum::<usize>() + bytes.len() > KEPT_BYTES_MAX {
             return None;
@@ -117,7 +117,7 @@ impl Ahead {
         Some(sent)
     }
 
-    async fn transfer_to(self: Arc<Self>, sent: Arc<LargeEntry>, node: u64, mut client: RaftClient<Line>) {
+    async fn transfer_to(self: Arc<Self>, sent: Arc<LargeEntry>, node: u64, mut client: RaftClient<PeerChannel>) {
         let name = Bytes::copy_from_slice(&sent.name.to_be_bytes());
         let length = sent.bytes.len();
         let parts = async {

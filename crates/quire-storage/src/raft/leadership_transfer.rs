@@ -10,7 +10,7 @@ use quire_kit::{Shutdown, clock};
 use quire_proto::v1;
 
 use super::Raft;
-use super::peer_connections::Reach;
+use super::peer_connections::Connector;
 use crate::replica::Replica;
 use crate::space::DiskMonitor;
 
@@ -32,7 +32,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Transfers leadership to a caught-up node that `is_fit` accepts. Returns whether another node took over.
 ///
 /// Once a successor is named this node takes no commits, and that cannot be undone. So it names no node that would have to catch up first.
-async fn hand_over(replica: &Replica, reach: &Reach, is_fit: fn(&v1::StatusReply) -> bool) -> bool {
+async fn hand_over(replica: &Replica, reach: &Connector, is_fit: fn(&v1::StatusReply) -> bool) -> bool {
     let raft = replica.raft();
     if !raft.is_leader() {
         return false;
@@ -65,7 +65,7 @@ async fn hand_over(replica: &Replica, reach: &Reach, is_fit: fn(&v1::StatusReply
 
 /// Waits until a node has all committed entries. Returns false at once if the node does not answer or is unfit, or if this node stops
 /// leading.
-async fn becomes_ready(raft: &Raft, reach: &Reach, (node, address): (u64, &str), is_fit: fn(&v1::StatusReply) -> bool) -> bool {
+async fn becomes_ready(raft: &Raft, reach: &Connector, (node, address): (u64, &str), is_fit: fn(&v1::StatusReply) -> bool) -> bool {
     while raft.is_leader() {
         let committed = raft.metrics().borrow_watched().last_applied.map(|id| id.index);
         let status = clock::timeout(ASK_TIMEOUT, reach.status(address)).await.ok().flatten();
@@ -92,13 +92,13 @@ async fn is_succeeded_within(raft: &Raft, patience: Duration) -> bool {
 }
 
 /// Waits for shutdown and then tries to transfer leadership. When this returns, the node may stop serving.
-pub(crate) async fn leave(replica: Arc<Replica>, reach: Reach, shutdown: Shutdown) {
+pub(crate) async fn leave(replica: Arc<Replica>, reach: Connector, shutdown: Shutdown) {
     shutdown.triggered().await;
     hand_over(&replica, &reach, |_| true).await;
 }
 
 /// Transfers leadership to a node with free space whenever this leader's disk is full. Runs until `shutdown`.
-pub(crate) async fn run_room_watch(replica: Arc<Replica>, reach: Reach, space: Arc<DiskMonitor>, shutdown: Shutdown) {
+pub(crate) async fn run_room_watch(replica: Arc<Replica>, reach: Connector, space: Arc<DiskMonitor>, shutdown: Shutdown) {
     let mut interval = LOOK_INTERVAL;
     loop {
         tokio::select! {

@@ -8,7 +8,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use quire_kit::{Shutdown, clock};
 use quire_log::Level;
 
-use super::peer_connections::Reach;
+use super::peer_connections::Connector;
 use crate::replica::Replica;
 
 /// The interval at which the leader asks the other nodes for their supported level during an upgrade.
@@ -17,7 +17,7 @@ const ASK_INTERVAL: Duration = Duration::from_secs(2);
 const ALONE_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Raises the level while this node leads, until it is the newest that this version knows.
-pub(crate) async fn run(replica: Arc<Replica>, reach: Reach, shutdown: Shutdown) {
+pub(crate) async fn run(replica: Arc<Replica>, reach: Connector, shutdown: Shutdown) {
     while replica.published().agreed().level() < Level::NEWEST {
         let interval = if is_alone(&replica) { ALONE_INTERVAL } else { ASK_INTERVAL };
         tokio::select! {
@@ -39,7 +39,7 @@ pub(crate) fn is_alone(replica: &Replica) -> bool {
 }
 
 /// Makes one attempt to raise the feature level, if this node leads and every node supports a higher level.
-pub(crate) async fn once(replica: &Replica, reach: &Reach) {
+pub(crate) async fn once(replica: &Replica, reach: &Connector) {
     if !replica.is_leader() {
         return;
     }

@@ -16,7 +16,7 @@ use quire_types::NodeId;
 use super::cluster::Cluster;
 use super::follower_lag::FollowerLag;
 use super::membership_change::MembershipChanger;
-use super::peer_connections::Reach;
+use super::peer_connections::Connector;
 use crate::replica::Replica;
 use crate::rpc::members;
 
@@ -32,7 +32,7 @@ pub(crate) struct Watch {
     pub(crate) replica: Arc<Replica>,
     pub(crate) cluster: Cluster,
     pub(crate) heard: Arc<FollowerLag>,
-    pub(crate) reach: Reach,
+    pub(crate) reach: Connector,
     pub(crate) changes: MembershipChanger,
 }
 

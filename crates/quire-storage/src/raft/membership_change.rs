@@ -18,7 +18,7 @@ use quire_log::Level;
 use quire_proto::v1;
 use tonic::{Code, Status};
 
-use super::peer_connections::Reach;
+use super::peer_connections::Connector;
 use crate::replica::{ProposeError, Replica, leader_of};
 use crate::rpc::members;
 
@@ -165,12 +165,12 @@ fn check_voters(group: &Group, voters: &BTreeSet<u64>, invited: &BTreeMap<u64, S
 #[derive(Clone)]
 pub(crate) struct MembershipChanger {
     replica: Arc<Replica>,
-    reach: Reach,
+    reach: Connector,
     turn: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl MembershipChanger {
-    pub(crate) fn new(replica: Arc<Replica>, reach: Reach) -> MembershipChanger {
+    pub(crate) fn new(replica: Arc<Replica>, reach: Connector) -> MembershipChanger {
         MembershipChanger { replica, reach, turn: Arc::default() }
     }
 

@@ -33,7 +33,7 @@ use super::cluster::Cluster;
 use super::codec::{Enveloped, decode, encode};
 use super::commit_notices;
 use super::large_entries::{Ahead, carried, carried_mut};
-use super::peer_connections::{Line, Reach};
+use super::peer_connections::{Connector, PeerChannel};
 use super::runtime::CALL_MAX;
 use super::snapshot::SnapshotBytes;
 use super::spare_followers::{self, Followers};
@@ -55,14 +55,14 @@ const KEPT_CALL_BYTES_MAX: usize = 1 << 20;
 #[derive(Clone)]
 pub(crate) struct Network {
     cluster: Cluster,
-    reach: Reach,
+    reach: Connector,
     published: Arc<Published>,
     ahead: Arc<Ahead>,
     followers: Arc<Followers>,
 }
 
 impl Network {
-    pub(crate) fn new(cluster: Cluster, reach: Reach, published: Arc<Published>) -> Network {
+    pub(crate) fn new(cluster: Cluster, reach: Connector, published: Arc<Published>) -> Network {
         Network { ahead: Ahead::new(cluster.clone()), cluster, reach, published, followers: Arc::default() }
     }
 
@@ -72,7 +72,7 @@ impl Network {
     }
 }
 
-fn connect(reach: &Reach, address: &str) -> Option<RaftClient<Line>> {
+fn connect(reach: &Connector, address: &str) -> Option<RaftClient<PeerChannel>> {
     let client = RaftClient::new(reach.connect(address)?);
     Some(client.max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX))
 }
@@ -105,7 +105,7 @@ pub(crate) struct Peer {
     node: u64,
     address: String,
     /// The gRPC client; `None` if the address is invalid.
-    client: Option<RaftClient<Line>>,
+    client: Option<RaftClient<PeerChannel>>,
     /// Whether the node answered the last call.
     reachable: AtomicBool,
     /// The source of the current encoding and list of voters.
@@ -129,7 +129,7 @@ enum Call {
 }
 
 impl Peer {
-    fn client(&self) -> Result<RaftClient<Line>, Unreachable<Group>> {
+    fn client(&self) -> Result<RaftClient<PeerChannel>, Unreachable<Group>> {
         let bad = || Unreachable::new(&io::Error::other(format!("{} is no address", self.address)));
         self.client.clone().ok_or_else(bad)
     }

@@ -21,20 +21,20 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A gRPC channel to one address, which connects on first use and reconnects after a failure.
-pub type Line = BoxCloneSyncService<Request<Body>, Response<Body>, Status>;
+pub type PeerChannel = BoxCloneSyncService<Request<Body>, Response<Body>, Status>;
 
 /// A factory for connections to the other storage nodes. Cheap to clone.
 #[derive(Clone)]
-pub struct Reach(Arc<dyn Fn(&str) -> Option<Line> + Send + Sync>);
+pub struct Connector(Arc<dyn Fn(&str) -> Option<PeerChannel> + Send + Sync>);
 
-impl Reach {
+impl Connector {
     /// Creates a connection factory from a function, such as a simulated network.
-    pub fn by(connect: impl Fn(&str) -> Option<Line> + Send + Sync + 'static) -> Reach {
-        Reach(Arc::new(connect))
+    pub fn by(connect: impl Fn(&str) -> Option<PeerChannel> + Send + Sync + 'static) -> Connector {
+        Connector(Arc::new(connect))
     }
 
-    pub(crate) fn over_network(trust: Option<Arc<Trust>>) -> Reach {
-        Reach::by(move |address| {
+    pub(crate) fn over_network(trust: Option<Arc<Trust>>) -> Connector {
+        Connector::by(move |address| {
             let endpoint = Endpoint::from_shared(format!("http://{address}")).ok()?;
             let endpoint = endpoint
                 .connect_timeout(CONNECT_TIMEOUT)
@@ -42,12 +42,12 @@ impl Reach {
                 .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
                 .keep_alive_timeout(KEEPALIVE_TIMEOUT)
                 .keep_alive_while_idle(true);
-            Some(Line::new(quire_link::dial(&endpoint, trust.clone()).map_err(|error| Status::from_error(error.into()))))
+            Some(PeerChannel::new(quire_link::dial(&endpoint, trust.clone()).map_err(|error| Status::from_error(error.into()))))
         })
     }
 
     /// Returns a channel to the address; `None` if the address is invalid.
-    pub(crate) fn connect(&self, address: &str) -> Option<Line> {
+    pub(crate) fn connect(&self, address: &str) -> Option<PeerChannel> {
         (self.0)(address)
     }
 

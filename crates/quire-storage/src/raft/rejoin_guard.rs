@@ -23,7 +23,7 @@ use tonic::Status;
 
 use super::Raft;
 use super::cluster::Cluster;
-use super::peer_connections::Reach;
+use super::peer_connections::Connector;
 use crate::archive::identity::Role;
 use crate::rpc::members;
 use crate::store::{Family, OrderedStore, StoreFailure, Write};
@@ -199,7 +199,7 @@ pub(crate) struct Joining {
     pub(crate) node: NodeId,
     /// The addresses of the group's nodes from the node's options.
     pub(crate) peers: BTreeMap<NodeId, String>,
-    pub(crate) reach: Reach,
+    pub(crate) reach: Connector,
     pub(crate) cluster: Cluster,
     /// Whether the node was a member and has since lost its log.
     pub(crate) had_log: bool,

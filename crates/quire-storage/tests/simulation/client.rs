@@ -11,7 +11,7 @@ use quire_proto::v1::lock_event::Event;
 use quire_proto::v1::lock_operation::Operation;
 use quire_proto::v1::locks_client::LocksClient;
 use quire_proto::v1::storage_client::StorageClient;
-use quire_storage::simulation::{Line, MESSAGE_BYTES_MAX};
+use quire_storage::simulation::{MESSAGE_BYTES_MAX, PeerChannel};
 use quire_types::{Commit, LockMode, LockName, Lsn, Outcome, TxnId};
 use tonic::{Code, Status, Streaming};
 
@@ -62,7 +62,7 @@ impl Client {
     /// Asks one node after the other; `None` when there was no answer in time.
     async fn ask<T, F, Fut>(&mut self, call: F) -> Option<T>
     where
-        F: Fn(Line) -> Fut,
+        F: Fn(PeerChannel) -> Fut,
         Fut: Future<Output = Result<T, Status>>,
     {
         let began = clock::now();
@@ -193,6 +193,6 @@ async fn next_event(events: &mut Streaming<v1::LockEvent>) -> Option<Event> {
     clock::timeout(ANSWER_MAX, events.message()).await.ok()?.ok()??.event
 }
 
-fn storage(line: Line) -> StorageClient<Line> {
+fn storage(line: PeerChannel) -> StorageClient<PeerChannel> {
     StorageClient::new(line).max_encoding_message_size(MESSAGE_BYTES_MAX).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }

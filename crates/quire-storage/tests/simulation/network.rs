@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use quire_kit::clock::{self, Instant};
 use quire_kit::simulation::Process;
 use quire_kit::{random, task};
-use quire_storage::simulation::{Line, Port, Reach};
+use quire_storage::simulation::{Connector, PeerChannel, Port};
 use quire_types::page_checksum;
 use tonic::body::Body;
 use tonic::service::Routes;
@@ -148,17 +148,17 @@ impl Network {
     }
 
     /// How a process reaches the others.
-    pub(super) fn reach(&self, from: Name) -> Reach {
+    pub(super) fn reach(&self, from: Name) -> Connector {
         let network = self.clone();
-        Reach::by(move |address| match address.parse::<SocketAddr>().ok()? {
+        Connector::by(move |address| match address.parse::<SocketAddr>().ok()? {
             SocketAddr::V4(address) => Some(network.line(from, address.ip().octets()[3])),
             SocketAddr::V6(_) => None,
         })
     }
 
-    pub(super) fn line(&self, from: Name, to: Name) -> Line {
+    pub(super) fn line(&self, from: Name, to: Name) -> PeerChannel {
         let network = self.clone();
-        Line::new(tower::service_fn(move |request| network.clone().call((from, to), request)))
+        PeerChannel::new(tower::service_fn(move |request| network.clone().call((from, to), request)))
     }
 
     async fn call(self, way: Way, request: Request<Body>) -> Result<Response<Body>, Status> {
