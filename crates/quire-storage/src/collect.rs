@@ -23,7 +23,7 @@ use crate::archive::ArchiveError;
 use crate::archive::names::ArchiveKeys;
 use crate::archive::past::HistoricalViews;
 use crate::archive::timelines::{Rights, Timelines};
-use crate::archive::upload::Archived;
+use crate::archive::upload::ArchiveStatus;
 use crate::publish;
 use crate::replica::Replica;
 use crate::retired::RetiredSegments;
@@ -71,7 +71,7 @@ pub(crate) struct Collector {
     /// committed.
     uploads: Arc<RwLock<()>>,
     /// The archive's progress. A restore may need segments that were retired after that point.
-    archived: Arc<Archived>,
+    archived: Arc<ArchiveStatus>,
     past: Arc<HistoricalViews>,
     /// The object store's records of the other logs that share it.
     timelines: Mutex<Timelines>,
@@ -121,7 +121,7 @@ impl Collector {
         retired: Arc<RetiredSegments>,
         options: KeepOptions,
         uploads: Arc<RwLock<()>>,
-        archived: Arc<Archived>,
+        archived: Arc<ArchiveStatus>,
         past: Arc<HistoricalViews>,
     ) -> Collector {
         Collector { replica, objects, retired, options, uploads, archived, past, timelines: Mutex::default() }

@@ -22,7 +22,7 @@ use tonic::service::Routes;
 use crate::archive::checkpoint::{Checkpointer, run_checkpointer};
 use crate::archive::identity::Identity;
 use crate::archive::past::HistoricalViews;
-use crate::archive::upload::{Archived, Uploader, run_uploader};
+use crate::archive::upload::{ArchiveStatus, Uploader, run_uploader};
 use crate::collect::{Collector, run_collector};
 use crate::compact::{Compactor, run_compactor};
 use crate::environment::NodeEnvironment;
@@ -153,7 +153,7 @@ impl StorageNode {
         raft.runtime_config().elect(gate.is_member());
         let replica = Arc::new(Replica::new(raft.clone(), store.clone(), published.clone(), ahead));
 
-        let archived = Arc::new(Archived::default());
+        let archived = Arc::new(ArchiveStatus::default());
         let uploads = Arc::new(tokio::sync::RwLock::new(()));
         let past = Arc::new(HistoricalViews::new(replica.clone(), store.clone(), objects.clone()));
         let guards = Guards {

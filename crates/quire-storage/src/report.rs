@@ -8,7 +8,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use quire_kit::{Shutdown, clock};
 use quire_types::{SegmentId, TableView, View};
 
-use crate::archive::upload::Archived;
+use crate::archive::upload::ArchiveStatus;
 use crate::compact::choose::{deleted_at_most, is_small};
 use crate::readers;
 use crate::replica::Replica;
@@ -80,7 +80,7 @@ pub(crate) async fn run_reporter(
     replica: Arc<Replica>,
     retired: Arc<RetiredSegments>,
     space: Arc<DiskMonitor>,
-    archived: Arc<Archived>,
+    archived: Arc<ArchiveStatus>,
     holds: Arc<Holds>,
     shutdown: Shutdown,
 ) {
@@ -94,7 +94,7 @@ pub(crate) async fn run_reporter(
     }
 }
 
-fn report(replica: &Replica, retired: &RetiredSegments, space: &DiskMonitor, archived: &Archived, holds: &Holds) {
+fn report(replica: &Replica, retired: &RetiredSegments, space: &DiskMonitor, archived: &ArchiveStatus, holds: &Holds) {
     let raft = replica.raft().metrics().borrow_watched().clone();
     let node = raft.id.to_string();
     let view = replica.view();

@@ -16,7 +16,7 @@ use quire_types::{Change, LogTime, Lsn, Term, View};
 use super::names::{ArchiveKeys, CheckpointName, Listing};
 use super::queue::rows_of;
 use super::segment_descriptions::SegmentDescriptions;
-use super::upload::Archived;
+use super::upload::ArchiveStatus;
 use super::{ArchiveError, encoding, names};
 use crate::raft::Horizon;
 use crate::raft::agreed::LogStatus;
@@ -43,7 +43,7 @@ pub(crate) struct Checkpointer {
     pub(crate) replica: Arc<Replica>,
     pub(crate) store: Arc<dyn OrderedStore>,
     pub(crate) objects: Objects,
-    pub(crate) archived: Arc<Archived>,
+    pub(crate) archived: Arc<ArchiveStatus>,
     /// How long segments replaced by compaction are retained, and so how far back a restore can go.
     pub(crate) history: Duration,
     /// The retired segments, with the readers of historical views that still need them.

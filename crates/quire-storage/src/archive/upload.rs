@@ -39,7 +39,7 @@ const BEHIND: Duration = Duration::from_secs(60);
 
 /// The archive's progress, for status reports and garbage collection.
 #[derive(Debug, Default)]
-pub(crate) struct Archived {
+pub(crate) struct ArchiveStatus {
     inner: Mutex<Progress>,
     /// The newest checkpoint that this node knows of.
     checkpoint: Mutex<Lsn>,
@@ -68,7 +68,7 @@ pub(crate) struct Progress {
     pub(crate) queued_bytes: u64,
 }
 
-impl Archived {
+impl ArchiveStatus {
     /// Returns the archive's progress, which is exact only on the leader.
     pub(crate) fn progress(&self) -> Progress {
         *self.inner.lock()
@@ -95,7 +95,7 @@ pub(crate) struct Uploader {
     pub(crate) store: Arc<dyn OrderedStore>,
     pub(crate) objects: Objects,
     pub(crate) space: Arc<DiskMonitor>,
-    pub(crate) archived: Arc<Archived>,
+    pub(crate) archived: Arc<ArchiveStatus>,
 }
 
 /// The uploader's state during one term as leader.

@@ -11,7 +11,7 @@ use quire_proto::v1;
 use tonic::{Request, Response, Status};
 
 use super::propose_status;
-use crate::archive::upload::Archived;
+use crate::archive::upload::ArchiveStatus;
 use crate::raft::membership_change::{ChangeError, MembershipChanger, MembershipRequest};
 use crate::raft::rejoin_guard::RejoinGate;
 use crate::replica::Replica;
@@ -30,7 +30,7 @@ pub(crate) struct AdminService {
     /// The monitor of free space on the log's disk.
     pub(crate) space: Arc<DiskMonitor>,
     /// The archive's progress.
-    pub(crate) archived: Arc<Archived>,
+    pub(crate) archived: Arc<ArchiveStatus>,
     pub(crate) gate: RejoinGate,
     pub(crate) changes: MembershipChanger,
     pub(crate) holds: Arc<Holds>,

@@ -10,7 +10,7 @@ use quire_types::Lsn;
 
 use crate::archive::ArchiveError;
 use crate::archive::timelines;
-use crate::archive::upload::Archived;
+use crate::archive::upload::ArchiveStatus;
 use crate::readers::{PUBLISHER_NAME, Reader};
 use crate::replica::Replica;
 use crate::retired::RetiredSegments;
@@ -19,7 +19,7 @@ use crate::retired::RetiredSegments;
 pub(crate) struct Holds {
     pub(crate) replica: Arc<Replica>,
     pub(crate) retired: Arc<RetiredSegments>,
-    pub(crate) archived: Arc<Archived>,
+    pub(crate) archived: Arc<ArchiveStatus>,
     pub(crate) objects: Objects,
     /// The configured time for which every point stays readable.
     pub(crate) window: Duration,
