@@ -22,7 +22,7 @@ use tokio::sync::{Mutex, RwLock};
 use crate::archive::ArchiveError;
 use crate::archive::names::ArchiveKeys;
 use crate::archive::past::HistoricalViews;
-use crate::archive::timelines::{Rights, Timelines};
+use crate::archive::timelines::{RemovalScope, Timelines};
 use crate::archive::upload::ArchiveStatus;
 use crate::publish;
 use crate::replica::Replica;
@@ -146,9 +146,9 @@ impl Collector {
         if due.is_empty() || !self.replica.is_leader() {
             return;
         }
-        let rights = self.rights(now).await.inspect_err(|error| tracing::info!(%error, "cannot remove segments yet")).ok();
-        let rights = match self.replica.linearize().await {
-            Ok(()) => rights,
+        let removal_scope = self.removal_scope(now).await.inspect_err(|error| tracing::info!(%error, "cannot remove segments yet")).ok();
+        let removal_scope = match self.replica.linearize().await {
+            Ok(()) => removal_scope,
             Err(_) => None,
         };
         // A clone of an earlier point can bring segments back. Take the view first: segments that it has lost by then are waiting again.
@@ -156,11 +156,11 @@ impl Collector {
         let mut due = due.into_iter().map(|retired| (retired.key.clone(), retired)).collect();
         self.retired.spare_waiting(&mut due);
         for retired in due.into_values() {
-            let Some(rights) = &rights else {
+            let Some(removal_scope) = &removal_scope else {
                 self.retired.put_back(retired);
                 continue;
             };
-            if !rights.may_remove(&retired.key) || named.contains(&retired.key) {
+            if !removal_scope.may_remove(&retired.key) || named.contains(&retired.key) {
                 continue;
             }
             match self.objects.delete(&retired.key).await {
@@ -181,11 +181,11 @@ impl Collector {
     }
 
     /// Reads from the object store which segments this log may delete.
-    async fn rights(&self, now: Duration) -> Result<Rights, ArchiveError> {
-        let Some(log) = self.replica.published().log_name() else { return Ok(Rights::default()) };
+    async fn removal_scope(&self, now: Duration) -> Result<RemovalScope, ArchiveError> {
+        let Some(log) = self.replica.published().log_name() else { return Ok(RemovalScope::default()) };
         let mut timelines = self.timelines.lock().await;
         timelines.read(&self.objects).await?;
-        Ok(timelines.rights(&log, now.saturating_sub(self.options.orphan_age)))
+        Ok(timelines.removal_scope(&log, now.saturating_sub(self.options.orphan_age)))
     }
 
     /// Removes the archives of logs that are gone. Returns whether a log that is not gone has segments that look like the first log's.
@@ -212,13 +212,16 @@ impl Collector {
     /// Deletes orphan segments and the objects of logs that are gone.
     async fn sweep(&self, now: Duration) -> Result<(), ArchiveError> {
         let is_shared = self.sweep_archives(now).await?;
-        let rights = self.rights(now).await?;
-        let rights = if is_shared { rights.without_first() } else { rights };
+        let removal_scope = self.removal_scope(now).await?;
+        let removal_scope = if is_shared { removal_scope.without_first() } else { removal_scope };
         let found = self.objects.list(SEGMENTS).await?;
         let (named_before, waiting) = (named(&self.replica.view()), self.retired.keys());
         let (age, objects) = (self.options.orphan_age, found.len());
         let is_orphan = move |o: &ObjectInfo| {
-            !named_before.contains(&o.key) && !waiting.contains(&o.key) && now.saturating_sub(o.modified) >= age && rights.may_sweep(&o.key)
+            !named_before.contains(&o.key)
+                && !waiting.contains(&o.key)
+                && now.saturating_sub(o.modified) >= age
+                && removal_scope.may_sweep(&o.key)
         };
         let orphans: Vec<ObjectInfo> = task::blocking(move || found.into_iter().filter(is_orphan).collect()).await;
         tracing::debug!(objects, orphans = orphans.len(), "swept the object store");

@@ -20,7 +20,7 @@ use crate::archive::ArchiveError;
 use crate::archive::clock_steps::{self, Step};
 use crate::archive::names::ArchiveKeys;
 use crate::archive::queue;
-use crate::archive::replay::{Follower, Replay, RestoreTarget, base, shown};
+use crate::archive::replay::{Replay, ReplayObserver, RestoreTarget, base, shown};
 use crate::archive::restore::RestoreError;
 use crate::raft::Horizon;
 use crate::replica::Replica;
@@ -42,13 +42,13 @@ pub(crate) struct HistoricalViews {
     replica: Arc<Replica>,
     store: Arc<dyn OrderedStore>,
     objects: Objects,
-    kept: Mutex<VecDeque<(Arc<Point>, Instant)>>,
+    kept: Mutex<VecDeque<(Arc<HistoricalView>, Instant)>>,
     /// Serializes the building of historical views, each of which takes as much memory as a restore.
     making: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// A historical view of the database at one LSN, with its delta rows.
-pub(crate) struct Point {
+pub(crate) struct HistoricalView {
     /// The LSN or time that was requested.
     target: RestoreTarget,
     pub(crate) view: Arc<View>,
@@ -77,7 +77,7 @@ impl From<RestoreError> for TimeTravelError {
     }
 }
 
-impl Point {
+impl HistoricalView {
     fn bytes(&self) -> usize {
         self.rows.values().map(Bytes::len).sum()
     }
@@ -89,7 +89,7 @@ impl HistoricalViews {
     }
 
     /// Returns the historical view at an LSN or time, within the part of the log that this node has applied.
-    pub(crate) async fn at(self: &Arc<Self>, target: RestoreTarget) -> Result<Arc<Point>, TimeTravelError> {
+    pub(crate) async fn at(self: &Arc<Self>, target: RestoreTarget) -> Result<Arc<HistoricalView>, TimeTravelError> {
         self.check(target)?;
         if let Some(point) = self.find(target) {
             return Ok(point);
@@ -103,12 +103,12 @@ impl HistoricalViews {
         making.await.map_err(|error| TimeTravelError::Archive(error.to_string()))?
     }
 
-    async fn make_and_keep(&self, target: RestoreTarget) -> Result<Arc<Point>, TimeTravelError> {
+    async fn make_and_keep(&self, target: RestoreTarget) -> Result<Arc<HistoricalView>, TimeTravelError> {
         if let Some(point) = self.find(target) {
             return Ok(point);
         }
         let began = clock::now();
-        let point = Arc::new(Point { target, ..self.make(Box::pin(self.resolve(target)).await?).await? });
+        let point = Arc::new(HistoricalView { target, ..self.make(Box::pin(self.resolve(target)).await?).await? });
         self.check(RestoreTarget::Lsn(point.view.lsn))?;
         tracing::debug!(
             lsn = point.view.lsn.0,
@@ -143,7 +143,7 @@ impl HistoricalViews {
         self.kept.lock().retain(|(_, used)| clock::since(*used) < UNUSED_MAX);
     }
 
-    fn find(&self, target: RestoreTarget) -> Option<Arc<Point>> {
+    fn find(&self, target: RestoreTarget) -> Option<Arc<HistoricalView>> {
         let mut kept = self.kept.lock();
         let found = kept.iter_mut().find(|(point, _)| point.target == target || RestoreTarget::Lsn(point.view.lsn) == target)?;
         found.1 = clock::now();
@@ -185,7 +185,7 @@ impl HistoricalViews {
         clock_steps::resolve(&self.objects, &log, to, &steps, queued).await
     }
 
-    async fn make(&self, target: RestoreTarget) -> Result<Point, TimeTravelError> {
+    async fn make(&self, target: RestoreTarget) -> Result<HistoricalView, TimeTravelError> {
         let mut attempt = 1;
         loop {
             match self.read(target).await {
@@ -197,7 +197,7 @@ impl HistoricalViews {
         }
     }
 
-    async fn read(&self, target: RestoreTarget) -> Result<Result<Point, TimeTravelError>, ArchiveError> {
+    async fn read(&self, target: RestoreTarget) -> Result<Result<HistoricalView, TimeTravelError>, ArchiveError> {
         let log = self.replica.published().log_name().unwrap_or_default();
         // Read the queue first: anything that has left it by then appears in the listing.
         let store = self.store.clone();
@@ -239,7 +239,7 @@ impl HistoricalViews {
             return Err(ArchiveError::Gap(view.lsn));
         }
         let rows = follower.named_by(&view);
-        Ok(Ok(Point { target, view: Arc::new(view), rows }))
+        Ok(Ok(HistoricalView { target, view: Arc::new(view), rows }))
     }
 }
 
@@ -258,7 +258,7 @@ struct Rows {
 /// The number of delta batches, beyond twice the count after the last pruning, that triggers another pruning.
 const PRUNED_ROWS: usize = 4096;
 
-impl Follower for Rows {
+impl ReplayObserver for Rows {
     fn follow(&mut self, view: &View, _: &[Change], rows: Vec<v1::DecidedRows>, _: usize) -> Result<(), RestoreError> {
         self.rows.extend(rows.into_iter().map(|rows| (queue::batch(&rows), rows.rows)));
         if self.rows.len() > 2 * self.pruned + PRUNED_ROWS {

@@ -47,14 +47,14 @@ impl RestoreTarget {
 }
 
 /// An observer of an archive replay, called for each LSN with the changes and the resulting view.
-pub(crate) trait Follower: Send + 'static {
+pub(crate) trait ReplayObserver: Send + 'static {
     fn follow(&mut self, view: &View, changes: &[Change], rows: Vec<v1::DecidedRows>, bytes: usize) -> Result<(), RestoreError>;
 }
 
 /// A replay observer that does nothing, for callers that need only the final view.
 pub(crate) struct NoObserver;
 
-impl Follower for NoObserver {
+impl ReplayObserver for NoObserver {
     fn follow(&mut self, _: &View, _: &[Change], _: Vec<v1::DecidedRows>, _: usize) -> Result<(), RestoreError> {
         Ok(())
     }
@@ -67,7 +67,7 @@ pub(crate) struct Replay<F> {
     pub(crate) follower: F,
 }
 
-impl<F: Follower> Replay<F> {
+impl<F: ReplayObserver> Replay<F> {
     /// Creates a replay that starts from an empty database.
     pub(crate) fn new(follower: F) -> Replay<F> {
         Replay { view: View::default(), at: LogTime(0), follower }

@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 
 use super::heartbeats::{self, Heartbeat};
 use super::names::{ArchiveKeys, Listing};
-use super::replay::{Follower, Replay, RestoreTarget, base, shown};
+use super::replay::{Replay, ReplayObserver, RestoreTarget, base, shown};
 use super::segment_descriptions::SegmentDescriptions;
 use super::timelines::{self, Timeline, Timelines};
 use super::{ArchiveError, checkpoint, clock_steps};
@@ -445,7 +445,7 @@ struct Writer {
     written_bytes: usize,
 }
 
-impl Follower for Writer {
+impl ReplayObserver for Writer {
     fn follow(&mut self, view: &View, changes: &[Change], rows: Vec<v1::DecidedRows>, bytes: usize) -> Result<(), RestoreError> {
         let before = if self.changes.0 == view.lsn { self.changes.1 } else { 0 };
         persist::change_writes(&mut self.index, view, before, changes, &mut self.writes);

@@ -66,7 +66,7 @@ pub(crate) struct Timelines {
 
 /// The set of segments that one log may delete from a shared object store.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Rights {
+pub(crate) struct RemovalScope {
     own: BTreeSet<Timeline>,
     /// Whether the log also owns the orphans of timeline 0, which no restored log wrote.
     owns_first: bool,
@@ -74,15 +74,15 @@ pub(crate) struct Rights {
     pinned: HashSet<String>,
 }
 
-impl Rights {
+impl RemovalScope {
     /// Whether this log may delete a segment that has left its manifest.
     pub(crate) fn may_remove(&self, key: &str) -> bool {
         Timeline::of_key(key).is_some_and(|of| self.own.contains(&of)) && !self.pinned.contains(key)
     }
 
     /// Returns this scope without the right to delete orphans of timeline 0.
-    pub(crate) fn without_first(self) -> Rights {
-        Rights { owns_first: false, ..self }
+    pub(crate) fn without_first(self) -> RemovalScope {
+        RemovalScope { owns_first: false, ..self }
     }
 
     /// Whether this log may delete an orphan segment, which is in no manifest that the log knows.
@@ -135,30 +135,30 @@ impl Timelines {
     }
 
     /// Computes which segments a log may delete. Only logs that were forgotten by the time `gone_by` count as gone.
-    pub(crate) fn rights(&self, log: &str, gone_by: Duration) -> Rights {
-        let mut rights = Rights::default();
+    pub(crate) fn removal_scope(&self, log: &str, gone_by: Duration) -> RemovalScope {
+        let mut removal_scope = RemovalScope::default();
         if self.forgotten.contains_key(log) {
-            return rights;
+            return removal_scope;
         }
         let is_gone = |log: &str| self.was_gone_by(log, gone_by);
         // Follow the chain of parents for as long as they are gone.
         let mut next = Some(log);
         while let Some(name) = next {
             let restored = self.restored.iter().find(|(_, restored)| restored.log == name);
-            rights.owns_first |= restored.is_none() && self.first.as_deref() == Some(name);
-            rights.own.insert(restored.map_or(Timeline::default(), |(number, _)| *number));
+            removal_scope.owns_first |= restored.is_none() && self.first.as_deref() == Some(name);
+            removal_scope.own.insert(restored.map_or(Timeline::default(), |(number, _)| *number));
             next = restored.map(|(_, restored)| restored.parent.as_str()).filter(|parent| is_gone(parent));
         }
         // A restored log that is gone may have no descendant to clean up after it.
-        rights.own.extend(self.restored.iter().filter(|(_, copy)| is_gone(&copy.log)).map(|(number, _)| *number));
+        removal_scope.own.extend(self.restored.iter().filter(|(_, copy)| is_gone(&copy.log)).map(|(number, _)| *number));
         let others = self.restored.values().filter(|other| other.log != log && !is_gone(&other.log));
-        rights.pinned = others.flat_map(|other| other.segments.iter().map(key_of)).collect();
-        rights
+        removal_scope.pinned = others.flat_map(|other| other.segments.iter().map(key_of)).collect();
+        removal_scope
     }
 }
 
 /// A live database that was restored from this log.
-pub(crate) struct Other {
+pub(crate) struct RestoredCopy {
     pub(crate) log: String,
     /// The LSN at which the other database was restored.
     pub(crate) lsn: Lsn,
@@ -169,7 +169,7 @@ pub(crate) struct Other {
 }
 
 /// Lists the live databases that were restored from a log.
-pub(crate) async fn others(objects: &Objects, log: &str) -> Result<Vec<Other>, ArchiveError> {
+pub(crate) async fn others(objects: &Objects, log: &str) -> Result<Vec<RestoredCopy>, ArchiveError> {
     let mut timelines = Timelines::default();
     timelines.read(objects).await?;
     let lives = |restored: &&v1::RestoredLog| restored.parent == log && !timelines.is_gone(&restored.log);
@@ -181,7 +181,7 @@ pub(crate) async fn others(objects: &Objects, log: &str) -> Result<Vec<Other>, A
     for (number, restored) in timelines.restored.iter().filter(|(_, restored)| lives(restored)) {
         let since = objects.head(&number.key()).await?.modified;
         let bytes = restored.segments.iter().filter_map(|name| sizes.get(&key_of(name))).sum();
-        others.push(Other { log: restored.log.clone(), lsn: Lsn(restored.parent_lsn), since, bytes });
+        others.push(RestoredCopy { log: restored.log.clone(), lsn: Lsn(restored.parent_lsn), since, bytes });
     }
     Ok(others)
 }
@@ -299,10 +299,10 @@ mod tests {
         view
     }
 
-    async fn rights(objects: &Objects, log: &str) -> Rights {
+    async fn removal_scope(objects: &Objects, log: &str) -> RemovalScope {
         let mut timelines = Timelines::default();
         timelines.read(objects).await.unwrap();
-        timelines.rights(log, Duration::MAX)
+        timelines.removal_scope(log, Duration::MAX)
     }
 
     #[tokio::test]
@@ -312,39 +312,39 @@ mod tests {
         for log in ["a", "stranger"] {
             assert_eq!(claim(&objects, log).await.unwrap().as_deref(), Some("a"));
         }
-        let (a, stranger) = (rights(&objects, "a").await, rights(&objects, "stranger").await);
+        let (a, stranger) = (removal_scope(&objects, "a").await, removal_scope(&objects, "stranger").await);
         assert!(a.may_remove(&key(1, 0)) && a.may_sweep(&key(1, 0)));
         assert!(stranger.may_remove(&key(1, 0)) && !stranger.may_sweep(&key(1, 0)), "it began here too, but later");
 
         assert_eq!(begin(&objects, "b", "a", &view(1, 0)).await.unwrap(), Timeline(1));
         assert!(has(&objects, "b", Timeline(1)).await.unwrap() && !has(&objects, "b", Timeline(2)).await.unwrap());
-        let (a, b) = (rights(&objects, "a").await, rights(&objects, "b").await);
+        let (a, b) = (removal_scope(&objects, "a").await, removal_scope(&objects, "b").await);
         assert!(!a.may_remove(&key(1, 0)), "b was restored with it");
         assert!(a.may_sweep(&key(2, 0)) && !a.may_sweep(&key(3, 1)));
         assert!(!b.may_remove(&key(1, 0)) && b.may_sweep(&key(3, 1)));
 
         assert_eq!(begin(&objects, "c", "a", &view(2, 0)).await.unwrap(), Timeline(2));
         forget(&objects, "a").await.unwrap();
-        let (a, b, c) = (rights(&objects, "a").await, rights(&objects, "b").await, rights(&objects, "c").await);
-        assert_eq!(a, Rights::default(), "should it live, it removes nothing");
+        let (a, b, c) = (removal_scope(&objects, "a").await, removal_scope(&objects, "b").await, removal_scope(&objects, "c").await);
+        assert_eq!(a, RemovalScope::default(), "should it live, it removes nothing");
         assert!(c.may_sweep(&key(2, 0)) && c.may_sweep(&key(4, 2)) && c.may_sweep(&key(5, 0)));
         assert!(!c.may_remove(&key(1, 0)) && !c.may_remove(&key(3, 1)), "b lives");
         assert!(!b.may_remove(&key(2, 0)) && b.may_sweep(&key(1, 0)) && !b.may_sweep(&key(4, 2)), "c lives");
 
         forget(&objects, "b").await.unwrap();
-        assert!(rights(&objects, "c").await.may_sweep(&key(1, 0)), "nobody else needs it");
-        assert!(rights(&objects, "c").await.may_sweep(&key(3, 1)), "b has no heir");
+        assert!(removal_scope(&objects, "c").await.may_sweep(&key(1, 0)), "nobody else needs it");
+        assert!(removal_scope(&objects, "c").await.may_sweep(&key(3, 1)), "b has no heir");
 
         let mut timelines = Timelines::default();
         timelines.read(&objects).await.unwrap();
-        assert!(!timelines.rights("c", Duration::ZERO).may_sweep(&key(5, 0)), "a was forgotten only a moment ago");
+        assert!(!timelines.removal_scope("c", Duration::ZERO).may_sweep(&key(5, 0)), "a was forgotten only a moment ago");
         assert!(timelines.may_remove_archive("c", "a", Duration::MAX) && !timelines.may_remove_archive("c", "a", Duration::ZERO));
         assert!(timelines.is_intruder("stranger", Duration::MAX) && !timelines.is_intruder("c", Duration::MAX));
 
         heartbeats::put(&objects, "a", quire_types::LogTime(1), Lsn(1)).await.unwrap();
-        assert!(!rights(&objects, "c").await.may_sweep(&key(5, 0)), "a has run since");
-        assert_eq!(rights(&objects, "a").await, Rights::default());
+        assert!(!removal_scope(&objects, "c").await.may_sweep(&key(5, 0)), "a has run since");
+        assert_eq!(removal_scope(&objects, "a").await, RemovalScope::default());
         forget(&objects, "a").await.unwrap();
-        assert!(rights(&objects, "c").await.may_sweep(&key(5, 0)));
+        assert!(removal_scope(&objects, "c").await.may_sweep(&key(5, 0)));
     }
 }
