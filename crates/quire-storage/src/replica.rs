@@ -19,7 +19,7 @@ use crate::leader_lease::LeaderLease;
 use crate::node::LEASED_ANSWER_AGE_MAX;
 use crate::persist::delta_key;
 use crate::raft::agreed::SharedLogStatus;
-use crate::raft::large_entries::Ahead;
+use crate::raft::large_entries::LargeEntrySender;
 use crate::raft::{Group, Horizon, Proposal, Raft};
 use crate::read_leases::{LEASE, ReadLeases};
 use crate::recent_notifications::{CommitNotifications, NotificationBuffer};
@@ -233,14 +233,14 @@ pub(crate) struct Replica {
     raft: Raft,
     pub(crate) store: Arc<dyn OrderedStore>,
     published: Arc<Published>,
-    ahead: Arc<Ahead>,
+    ahead: Arc<LargeEntrySender>,
     pub(crate) leases: ReadLeases,
     pub(crate) leader_lease: Arc<LeaderLease>,
     pub(crate) store_clock: StoreClock,
 }
 
 impl Replica {
-    pub(crate) fn new(raft: Raft, store: Arc<dyn OrderedStore>, published: Arc<Published>, ahead: Arc<Ahead>) -> Replica {
+    pub(crate) fn new(raft: Raft, store: Arc<dyn OrderedStore>, published: Arc<Published>, ahead: Arc<LargeEntrySender>) -> Replica {
         Replica {
             raft,
             store,

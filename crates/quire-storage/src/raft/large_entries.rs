@@ -35,7 +35,7 @@ const KEPT_FOR: Duration = Duration::from_secs(60);
 const PART_BYTES: usize = 512 << 10;
 
 /// Sends large entries to the followers ahead of their appends, and tracks which follower has which.
-pub(crate) struct Ahead {
+pub(crate) struct LargeEntrySender {
     cluster: Cluster,
     others: Mutex<BTreeMap<u64, RaftClient<PeerChannel>>>,
     sent: Mutex<Vec<Arc<LargeEntry>>>,
@@ -60,9 +60,9 @@ impl LargeEntry {
     }
 }
 
-impl Ahead {
-    pub(crate) fn new(cluster: Cluster) -> Arc<Ahead> {
-        Arc::new(Ahead { cluster, others: Mutex::default(), sent: Mutex::default() })
+impl LargeEntrySender {
+    pub(crate) fn new(cluster: Cluster) -> Arc<LargeEntrySender> {
+        Arc::new(LargeEntrySender { cluster, others: Mutex::default(), sent: Mutex::default() })
     }
 
     /// Registers another node with a dedicated connection for sending large entries ahead.

@@ -32,7 +32,7 @@ use super::Group;
 use super::cluster::Cluster;
 use super::codec::{Enveloped, decode, encode};
 use super::commit_notices;
-use super::large_entries::{Ahead, carried, carried_mut};
+use super::large_entries::{LargeEntrySender, carried, carried_mut};
 use super::peer_connections::{Connector, PeerChannel};
 use super::runtime::CALL_MAX;
 use super::snapshot::SnapshotBytes;
@@ -57,17 +57,17 @@ pub(crate) struct Network {
     cluster: Cluster,
     reach: Connector,
     published: Arc<Published>,
-    ahead: Arc<Ahead>,
+    ahead: Arc<LargeEntrySender>,
     followers: Arc<Followers>,
 }
 
 impl Network {
     pub(crate) fn new(cluster: Cluster, reach: Connector, published: Arc<Published>) -> Network {
-        Network { ahead: Ahead::new(cluster.clone()), cluster, reach, published, followers: Arc::default() }
+        Network { ahead: LargeEntrySender::new(cluster.clone()), cluster, reach, published, followers: Arc::default() }
     }
 
     /// Returns the sender of large entries that go ahead of their appends.
-    pub(crate) fn ahead(&self) -> Arc<Ahead> {
+    pub(crate) fn ahead(&self) -> Arc<LargeEntrySender> {
         self.ahead.clone()
     }
 }
@@ -110,7 +110,7 @@ pub(crate) struct Peer {
     reachable: AtomicBool,
     /// The source of the current encoding and list of voters.
     published: Arc<Published>,
-    ahead: Arc<Ahead>,
+    ahead: Arc<LargeEntrySender>,
     appends: KeptCall<v1::RaftMessage, v1::RaftMessage>,
     told: commit_notices::Told,
     followers: Arc<Followers>,
