@@ -55,7 +55,7 @@ struct PublishedView {
     view: Arc<View>,
     log_name: Option<String>,
     /// The effects of recent log entries, oldest first and without gaps.
-    recent: VecDeque<Arc<Told>>,
+    recent: VecDeque<Arc<AppliedEntry>>,
     recent_changes: usize,
     notified: NotificationBuffer,
 }
@@ -71,7 +71,7 @@ pub(crate) struct Members {
 }
 
 /// The changes of one applied log entry, as sent to compute nodes.
-pub(crate) struct Told {
+pub(crate) struct AppliedEntry {
     pub(crate) lsn: Lsn,
     pub(crate) changes: Vec<Change>,
     /// The delta rows of a small entry, as (table, first row id, encoded rows).
@@ -87,7 +87,7 @@ pub(crate) struct ViewUpdate {
     /// Whether the changes rebuild the whole view from an empty one.
     pub(crate) full: bool,
     /// The changes of each log entry, in order.
-    pub(crate) told: Vec<Arc<Told>>,
+    pub(crate) told: Vec<Arc<AppliedEntry>>,
     /// The view from which to list segments by id only, if the changes omit the segments.
     pub(crate) unsaid: Option<Arc<View>>,
 }
@@ -101,7 +101,7 @@ impl Published {
     }
 
     /// Publishes the view, changes and notifications of newly applied entries, and wakes waiters.
-    pub(crate) fn advance(&self, view: View, told: Vec<Told>, notified: Vec<CommitNotifications>) {
+    pub(crate) fn advance(&self, view: View, told: Vec<AppliedEntry>, notified: Vec<CommitNotifications>) {
         let mut shown = self.inner.lock();
         notified.into_iter().for_each(|told| shown.notified.add(told));
         for told in told {
@@ -185,7 +185,7 @@ impl Published {
         drop(shown);
         let unsaid = (names_only && self.agreed.level() >= Level::FIFTH).then(|| view.clone());
         let changes = if unsaid.is_some() { view.outline() } else { view.dump() };
-        Some(ViewUpdate { log_name: name, lsn, full: true, told: vec![Arc::new(Told { lsn, changes, rows: vec![] })], unsaid })
+        Some(ViewUpdate { log_name: name, lsn, full: true, told: vec![Arc::new(AppliedEntry { lsn, changes, rows: vec![] })], unsaid })
     }
 
     /// Returns the current LSN and the notifications committed after `lsn`, which are `None` if some may have been evicted.

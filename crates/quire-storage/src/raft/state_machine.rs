@@ -28,7 +28,7 @@ use crate::archive::queue;
 use crate::known_members::KnownGroup;
 use crate::persist;
 use crate::recent_notifications::CommitNotifications;
-use crate::replica::{Members, Published, RECENT_ENTRY_BYTES_MAX, Told};
+use crate::replica::{AppliedEntry, Members, Published, RECENT_ENTRY_BYTES_MAX};
 use crate::retired::{Retired, RetiredSegments};
 use crate::store::{self, Family, OrderedStore, Write};
 
@@ -355,7 +355,7 @@ impl StateMachine {
                 self.queued_bytes += bytes;
                 batch.writes.push(write);
             }
-            batch.told.push(Told { lsn, changes, rows });
+            batch.told.push(AppliedEntry { lsn, changes, rows });
             if !notifications.is_empty() {
                 batch.notified.push(CommitNotifications { lsn, notifications });
             }
@@ -431,7 +431,7 @@ struct Unknown(String);
 #[derive(Default)]
 struct Decided {
     writes: Vec<Write>,
-    told: Vec<Told>,
+    told: Vec<AppliedEntry>,
     notified: Vec<CommitNotifications>,
     changes_members: bool,
     /// Whether an entry did more than change rows, so that the batch must not be [written behind](OrderedStore::write_behind).

@@ -97,10 +97,10 @@ mod tests {
     use quire_types::{CatalogChange, CommentTarget, FIRST_DATABASE, Lsn, RowId, TableId};
 
     use super::*;
-    use crate::replica::Told;
+    use crate::replica::AppliedEntry;
 
     fn cut(changes: Vec<Change>) -> Vec<v1::SnapshotReply> {
-        let told = vec![Arc::new(Told { lsn: Lsn(7), changes, rows: vec![] })];
+        let told = vec![Arc::new(AppliedEntry { lsn: Lsn(7), changes, rows: vec![] })];
         of(ViewUpdate { log_name: "log".into(), lsn: Lsn(7), full: true, told, unsaid: None }, vec![v1::SnapshotRows::default()]).collect()
     }
 

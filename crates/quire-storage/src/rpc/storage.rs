@@ -19,7 +19,7 @@ use super::{descriptions, listen, propose_status, until_stopped};
 use crate::archive::past::{HistoricalViews, TimeTravelError};
 use crate::archive::replay::RestoreTarget;
 use crate::pressure::{self, PressureOptions};
-use crate::replica::{Replica, Told, ViewUpdate};
+use crate::replica::{AppliedEntry, Replica, ViewUpdate};
 use crate::retired::RetiredSegments;
 use crate::rpc::parts;
 use crate::space::DiskMonitor;
@@ -130,7 +130,7 @@ impl StorageService {
         self.guards.retired.readers.hold_also(reader(&request.reader)?, lsn);
         let full = !request.known_lsns.contains(&lsn.0);
         let changes = if full { point.view.dump() } else { vec![] };
-        Ok(Ok(ViewUpdate { log_name, lsn, full, told: vec![Arc::new(Told { lsn, changes, rows: vec![] })], unsaid: None }))
+        Ok(Ok(ViewUpdate { log_name, lsn, full, told: vec![Arc::new(AppliedEntry { lsn, changes, rows: vec![] })], unsaid: None }))
     }
 
     async fn look_up(&self, request: v1::TransactionOutcomeRequest) -> Result<Option<Outcome>, Status> {
