@@ -19,6 +19,7 @@ use crate::ddl::dropping::dependents::{drop_dependent_views, dropped, notice_cas
 use crate::ddl::relations::{NewView, is_temporary, new_view, table_of_query};
 use crate::dml::batches::insert::insert_query;
 use crate::dml::response::Response;
+use crate::dml::write_context::WriteContext;
 use crate::names::dependencies;
 use crate::names::materialized_views::query_of;
 use crate::names::resolver::Relation;
@@ -51,7 +52,7 @@ pub(crate) async fn create_materialized_view(
         return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "materialized views must not use temporary tables or views"));
     }
     let names: Vec<String> = create.columns.iter().map(|column| fold(&column.name)).collect();
-    let mut operation = cx.restricted()?;
+    let mut operation = Box::new(WriteContext::new(*cx.restricted()?));
     operation.allow(&[], transaction).await?;
     let made = Box::pin(table_of_query(&mut operation, &create.query, &names, schema, name, WHAT, transaction)).await;
     cx.end_restricted(&mut operation);
@@ -90,7 +91,7 @@ pub(crate) async fn refresh_view(cx: &mut StatementContext, asked: &Refresh, tra
         .with_hint("Create a unique index with no WHERE clause on one or more columns of the materialized view."));
     }
     cx.require(RightsTarget::Relation(table.id), Rights::OWNERSHIP, transaction)?;
-    let mut operation = cx.as_owner_of(table.id, transaction)?;
+    let mut operation = Box::new(WriteContext::new(*cx.as_owner_of(table.id, transaction)?));
     let filled = Box::pin(refill(&mut operation, &table, asked.has_data, transaction)).await;
     cx.end_restricted(&mut operation);
     filled?;
@@ -110,7 +111,7 @@ fn resume_after_query(cx: &StatementContext, transaction: &mut Transaction) -> R
 }
 
 /// Replaces the rows of a materialized view, in a context of its owner.
-async fn refill(cx: &mut StatementContext, table: &Arc<TableDef>, has_data: bool, transaction: &mut Transaction) -> Result<(), SqlError> {
+async fn refill(cx: &mut WriteContext, table: &Arc<TableDef>, has_data: bool, transaction: &mut Transaction) -> Result<(), SqlError> {
     cx.allow(&[], transaction).await?;
     cx.cell.permits.add_owned(table.id);
     let view = query_of(transaction.catalog(), table.id).cloned().ok_or_else(|| SqlError::internal("a materialized view has no query"))?;

@@ -28,15 +28,11 @@ use crate::ddl::views::alter_view;
 use crate::dml::constraints::set_constraints::set_constraints;
 use crate::dml::copy_statement::copy_from;
 use crate::dml::response::Response;
+use crate::dml::write_context::WriteContext;
 use crate::names::required_rights;
-use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-pub(crate) async fn run_pg(
-    cx: &mut StatementContext,
-    statement: &PgStatement,
-    transaction: &mut Transaction,
-) -> Result<Response, SqlError> {
+pub(crate) async fn run_pg(cx: &mut WriteContext, statement: &PgStatement, transaction: &mut Transaction) -> Result<Response, SqlError> {
     if let PgStatement::Access(access) = statement {
         return Box::pin(change_access(cx, access, transaction)).await;
     }

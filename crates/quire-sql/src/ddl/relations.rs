@@ -30,6 +30,7 @@ use crate::ddl::views;
 use crate::dml::batches::insert::insert_query;
 use crate::dml::modifying_ctes::changes_rows;
 use crate::dml::response::Response;
+use crate::dml::write_context::WriteContext;
 use crate::lower::definitions::if_meaningful;
 use crate::lower::environment::SessionEnvironment;
 use crate::lower::kernels::refuse_missing;
@@ -50,11 +51,7 @@ pub(crate) struct NewView {
     columns: Vec<(String, Type)>,
 }
 
-pub(crate) async fn create_table(
-    cx: &mut StatementContext,
-    create: CreateTable,
-    transaction: &mut Transaction,
-) -> Result<Response, SqlError> {
+pub(crate) async fn create_table(cx: &mut WriteContext, create: CreateTable, transaction: &mut Transaction) -> Result<Response, SqlError> {
     let path = cx.search_path();
     let resolver = cx.resolver(transaction, &path);
     let (schema, name) = split(&create.name)?;
@@ -116,7 +113,7 @@ pub(crate) async fn create_table(
 }
 
 async fn create_table_as(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     create: CreateTable,
     schema: SchemaId,
     name: String,
@@ -133,7 +130,7 @@ async fn create_table_as(
 
 /// A new table of a query's columns, with its rows, and how many they are.
 pub(crate) async fn table_of_query(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     source: &ast::Query,
     names: &[String],
     schema: SchemaId,

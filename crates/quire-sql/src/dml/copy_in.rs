@@ -15,6 +15,7 @@ use crate::dml::batches::functions_beside_writer::complete_beside_writer;
 use crate::dml::batches::insert_batches::insert_batches;
 use crate::dml::batches::row_sink::{RowSink, finish_rows};
 use crate::dml::column_defaults::complete_in;
+use crate::dml::write_context::WriteContext;
 use crate::node::progress::{Done, Progress, Work};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
@@ -127,7 +128,7 @@ impl CopyIn {
 
 /// Writes what has come. With triggers the rows are there, and nothing of them is written yet.
 pub(crate) async fn end_copy(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     table: &Arc<TableDef>,
     taken: TakenRows,
     transaction: &mut Transaction,

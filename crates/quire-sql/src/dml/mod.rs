@@ -19,3 +19,4 @@ pub(crate) mod rows;
 pub(crate) mod statement_end;
 pub(crate) mod table_cache;
 pub(crate) mod triggers;
+pub(crate) mod write_context;

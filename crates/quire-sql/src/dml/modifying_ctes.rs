@@ -25,6 +25,7 @@ use crate::dml::batches::merge::merge;
 use crate::dml::batches::update_delete::change_rows;
 use crate::dml::change_kinds::has_parts;
 use crate::dml::statement_end::{begin_parts, end_parts};
+use crate::dml::write_context::WriteContext;
 use crate::transaction::state::Transaction;
 
 /// A part of a statement, as EXPLAIN shows it.
@@ -61,11 +62,7 @@ pub(crate) fn heading(change: &Change) -> (&'static str, String) {
 }
 
 /// Runs a statement that [changes rows](changes_rows).
-pub(crate) async fn run_change(
-    cx: &mut StatementContext,
-    statement: Statement,
-    transaction: &mut Transaction,
-) -> Result<Response, SqlError> {
+pub(crate) async fn run_change(cx: &mut WriteContext, statement: Statement, transaction: &mut Transaction) -> Result<Response, SqlError> {
     let statement = match statement {
         Statement::Change(change) if change.with.is_empty() => {
             let written = Box::pin(run_table_change(cx, *change, transaction)).await?;
@@ -83,7 +80,7 @@ pub(crate) async fn run_change(
     Ok(response)
 }
 
-async fn run_parts(cx: &mut StatementContext, mut remaining: Remaining, transaction: &mut Transaction) -> Result<Response, SqlError> {
+async fn run_parts(cx: &mut WriteContext, mut remaining: Remaining, transaction: &mut Transaction) -> Result<Response, SqlError> {
     let (scope, mut plain, mut kept) = (cx.cell.get(), Vec::<Cte>::new(), vec![]);
     while let Some(part) = remaining.parts.pop_front() {
         let rows = match part.statement {
@@ -146,18 +143,14 @@ fn outline_part(cx: &StatementContext, change: &Change, before: &[Cte]) -> Resul
 }
 
 /// Makes a change that has no other change in its WITH.
-pub(crate) async fn run_table_change(
-    cx: &mut StatementContext,
-    change: Change,
-    transaction: &mut Transaction,
-) -> Result<Written, SqlError> {
+pub(crate) async fn run_table_change(cx: &mut WriteContext, change: Change, transaction: &mut Transaction) -> Result<Written, SqlError> {
     let _pin = transaction.pin_ids(None);
     Box::pin(change_found_rows(cx, change, Found::Nothing, transaction)).await
 }
 
 /// Likewise, where the change's query may have run already.
 pub(super) async fn change_found_rows(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     mut change: Change,
     found: Found,
     transaction: &mut Transaction,

@@ -23,6 +23,7 @@ use crate::dml::rows::named_rows::NamedRows;
 use crate::dml::rows::row_change::RowChange;
 use crate::dml::rows::row_run::Ran;
 use crate::dml::statement_end::{begin_parts, end_parts};
+use crate::dml::write_context::WriteContext;
 use crate::planner::binding::has_expression;
 use crate::planner::parameters::substitute_values_in;
 use crate::planner::statement_context::StatementContext;
@@ -49,7 +50,7 @@ enum Main {
 }
 
 impl PreparedChange {
-    pub(crate) fn new(cx: &StatementContext, statement: Statement) -> PreparedChange {
+    pub(crate) fn new(cx: &WriteContext, statement: Statement) -> PreparedChange {
         let (parts, main) = match &statement {
             Statement::Change(change) if change.with.is_empty() => {
                 (vec![], RowChange::new(cx, change).map(|change| Main::Change(Box::new(change))))
@@ -121,7 +122,7 @@ impl PreparedChange {
     /// Runs the statement in the context's scope.
     pub(crate) async fn run(
         &self,
-        cx: &mut StatementContext,
+        cx: &mut WriteContext,
         transaction: &mut Transaction,
         parameters: &[RowValue],
     ) -> Result<Response, SqlError> {
@@ -142,7 +143,7 @@ impl PreparedChange {
     async fn run_last(
         &self,
         change: &RowChange,
-        cx: &mut StatementContext,
+        cx: &mut WriteContext,
         transaction: &mut Transaction,
         inputs: Inputs<'_>,
     ) -> Result<Response, SqlError> {
@@ -161,7 +162,7 @@ impl PreparedChange {
     async fn run_parts(
         &self,
         main: &Main,
-        cx: &mut StatementContext,
+        cx: &mut WriteContext,
         transaction: &mut Transaction,
         parameters: &[RowValue],
     ) -> Result<Response, SqlError> {
@@ -196,7 +197,7 @@ impl PreparedChange {
 }
 
 /// `None` unless each change of a statement with WITH can be written as values.
-fn prepare_parts(cx: &StatementContext, statement: Statement) -> Option<(Vec<(RowChange, Vec<SqlType>)>, Main)> {
+fn prepare_parts(cx: &WriteContext, statement: Statement) -> Option<(Vec<(RowChange, Vec<SqlType>)>, Main)> {
     let (mut remaining, mut plain, mut parts) = (Remaining::of(statement), vec![], vec![]);
     while let Some(part) = remaining.parts.pop_front() {
         match part.statement {
@@ -218,7 +219,7 @@ fn prepare_parts(cx: &StatementContext, statement: Statement) -> Option<(Vec<(Ro
 
 /// Runs a prepared change over batches.
 async fn change_in_batches(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     change: &Change,
     found: Found,
     inputs: Inputs<'_>,

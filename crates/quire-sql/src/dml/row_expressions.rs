@@ -12,6 +12,7 @@ use crate::base::row_value::RowValue;
 use crate::dml::batches::varying_queries::{count_nodes, varies};
 use crate::dml::own_queries::{batch_of, columns_of, compile, compose_after, evaluate, select};
 use crate::dml::table_cache::prepared_for;
+use crate::dml::write_context::WriteContext;
 use crate::lower::definitions::BoundRow;
 use crate::planner::statement_context::StatementContext;
 use crate::program::expr::{Frame, RowExpr};
@@ -116,7 +117,7 @@ async fn selected(
 }
 
 /// A stored expression over one or more rows of a table side by side, and the places of the columns that it reads.
-struct Stored {
+pub(super) struct TriggerExpression {
     bound: BoundRow,
     reads: Vec<usize>,
     expr: Option<RowExpr>,
@@ -124,17 +125,23 @@ struct Stored {
 
 /// The values of an expression of a trigger, which is known by its text, over batches of the table's rows side by side.
 pub(super) fn stored_values(
-    cx: &StatementContext,
+    cx: &WriteContext,
     table: &TableDef,
     (text, ty): (&str, SqlType),
     bind: &dyn Fn() -> Result<BoundRow, SqlError>,
     sides: &[&RecordBatch],
 ) -> Result<ArrayRef, SqlError> {
-    let stored = prepared_for(cx, table, text, || {
-        let bound = bind()?;
-        Ok(Stored { reads: bound.reads(), expr: compile_over(cx, &bound.exprs[0], &bound.columns).ok(), bound })
-    })?;
-    let (Stored { bound, reads, expr }, rows, width) =
+    let stored = prepared_for(
+        cx,
+        table,
+        |cached| &mut cached.trigger_expressions,
+        text,
+        || {
+            let bound = bind()?;
+            Ok(TriggerExpression { reads: bound.reads(), expr: compile_over(cx, &bound.exprs[0], &bound.columns).ok(), bound })
+        },
+    )?;
+    let (TriggerExpression { bound, reads, expr }, rows, width) =
         (stored.as_ref(), sides.first().map_or(1, |rows| rows.num_rows()), table.columns.len());
     let Some(expr) = expr.as_ref().filter(|_| rows <= STORED_ROWS_MAX) else {
         let rows = batch_of(sides.iter().flat_map(|side| columns_of(side)).collect(), rows)?;

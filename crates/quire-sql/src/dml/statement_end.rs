@@ -3,13 +3,10 @@
 //! A statement that writes to one table does this at once. A statement with several parts (partitions, the changes of a WITH) queues
 //! it until the last part is written, so that constraints and triggers see the whole statement.
 
-use std::any::Any;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use arrow::record_batch::RecordBatch;
 use parking_lot::Mutex;
-use quire_types::{TableDef, TableId};
+use quire_types::TableDef;
 
 use crate::SqlError;
 use crate::dml::batches::table_writer::{Finished, TableWriter};
@@ -17,45 +14,34 @@ use crate::dml::constraints::key_effects::KeyEffects;
 use crate::dml::constraints::referential_actions::enforce_foreign_keys;
 use crate::dml::constraints::unique_keys::check_distinct;
 use crate::dml::triggers::firing::{Triggers, fire_after};
+use crate::dml::write_context::{EndQueue, UncheckedKeys, WriteContext};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::row_events::Operation;
 use crate::transaction::state::Transaction;
 
-/// The keys of new rows that are not checked yet, by the name of the unique key.
-pub(crate) type UncheckedKeys = BTreeMap<String, Vec<RecordBatch>>;
-
-#[derive(Default)]
-struct Queue {
-    unique_keys: BTreeMap<TableId, (Arc<TableDef>, UncheckedKeys)>,
-    /// With the command's name, for errors.
-    foreign_keys: Vec<(Arc<TableDef>, KeyEffects, String)>,
-    triggers: Vec<(Triggers, Vec<Operation>)>,
-}
-
 /// A statement with several parts, under way. It has no queue of its own where it is a part of another such statement.
 #[must_use]
-pub(crate) struct Parts(Option<Arc<Mutex<Queue>>>);
+pub(crate) struct Parts(Option<Arc<Mutex<EndQueue>>>);
 
 /// Queues the end of each change until [`end_parts`].
-pub(crate) fn begin_parts(cx: &mut StatementContext) -> Parts {
+pub(crate) fn begin_parts(cx: &mut WriteContext) -> Parts {
     if end_queue(cx).is_some() {
         return Parts(None);
     }
-    let queue: Arc<Mutex<Queue>> = Arc::default();
-    let erased: Arc<dyn Any + Send + Sync> = queue.clone();
-    cx.end_queue = Some(Arc::downgrade(&erased));
+    let queue: Arc<Mutex<EndQueue>> = Arc::default();
+    cx.end_queue = Some(Arc::downgrade(&queue));
     Parts(Some(queue))
 }
 
-fn end_queue(cx: &StatementContext) -> Option<Arc<Mutex<Queue>>> {
-    cx.end_queue.as_ref()?.upgrade()?.downcast().ok()
+fn end_queue(cx: &WriteContext) -> Option<Arc<Mutex<EndQueue>>> {
+    cx.end_queue.as_ref()?.upgrade()
 }
 
 /// Does what the parts have queued.
-pub(crate) async fn end_parts(cx: &mut StatementContext, parts: Parts, transaction: &mut Transaction) -> Result<(), SqlError> {
+pub(crate) async fn end_parts(cx: &mut WriteContext, parts: Parts, transaction: &mut Transaction) -> Result<(), SqlError> {
     let Some(queue) = parts.0 else { return Ok(()) };
     cx.end_queue = None;
-    let Queue { unique_keys, foreign_keys, triggers } = std::mem::take(&mut *queue.lock());
+    let EndQueue { unique_keys, foreign_keys, triggers } = std::mem::take(&mut *queue.lock());
     // EXPLAIN ANALYZE shows the statement's plan, not that of a foreign key's action.
     let plan = cx.work.plan.take();
     for (table, keys) in unique_keys.into_values() {
@@ -81,7 +67,7 @@ pub(crate) async fn end_parts(cx: &mut StatementContext, parts: Parts, transacti
 
 /// Checks unique keys of rows that the transaction has already; 23505.
 pub(crate) async fn end_unique_keys(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     table: &Arc<TableDef>,
     keys: UncheckedKeys,
     transaction: &mut Transaction,
@@ -111,7 +97,7 @@ async fn check_unique_keys(
 
 /// Enforces foreign keys and exclusion constraints for rows that the transaction has already.
 pub(crate) async fn end_foreign_keys(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     table: &Arc<TableDef>,
     effects: KeyEffects,
     what: &str,
@@ -127,7 +113,7 @@ pub(crate) async fn end_foreign_keys(
 
 /// Fires the AFTER triggers, of rows and of the statement.
 pub(crate) async fn end_triggers(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     triggers: Option<Triggers>,
     operations: &[Operation],
     transaction: &mut Transaction,
@@ -140,7 +126,7 @@ pub(crate) async fn end_triggers(
 
 /// Gives the transaction what a writer wrote, and does what foreign keys ask for.
 pub(crate) async fn finish_write(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     table: &Arc<TableDef>,
     writer: TableWriter,
     what: &str,

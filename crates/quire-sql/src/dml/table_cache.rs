@@ -1,35 +1,47 @@
-//! What a session has prepared of tables' definitions: constraints and defaults, triggers' conditions, foreign keys' actions.
+//! A session's cache of what it has compiled from tables' definitions: constraints and defaults, triggers' conditions, foreign keys' actions.
 
-use std::any::{Any, TypeId};
 use std::sync::Arc;
 
 use foldhash::HashMap;
-use parking_lot::Mutex;
 use quire_types::{TableDef, TableId};
 
 use crate::SqlError;
+use crate::dml::row_expressions::TriggerExpression;
+use crate::dml::rows::prepared_table::PreparedTable;
+use crate::dml::rows::row_change::RowChange;
+use crate::dml::write_context::WriteContext;
 use crate::planner::binding_context::BindingContext;
-use crate::planner::statement_context::StatementContext;
+use crate::program::prepared_query::PreparedQuery;
 
-/// A session writes few tables again and again. Entries of earlier definitions go when they are the least recently used.
+/// A session writes few tables again and again. Entries of earlier definitions are evicted when they are the least recently used.
 const ENTRIES_MAX: usize = 128;
 
+/// The binding context, the table and the table's version.
+type Key = (BindingContext, TableId, u64);
+
+/// Compiled objects of one kind, by name. A table has about one for each of its triggers or foreign keys.
+type Named<T> = Vec<(Box<str>, Arc<T>)>;
+
 #[derive(Default)]
-struct TableCache {
-    /// By the table and its version, and the kind of what is prepared.
-    entries: HashMap<(BindingContext, TableId, u64, TypeId), Entry>,
+pub(super) struct TableCache {
+    entries: HashMap<Key, CachedTable>,
     uses: u64,
 }
 
+/// The compiled objects of one version of a table.
 #[derive(Default)]
-struct Entry {
+pub(super) struct CachedTable {
     last_use: u64,
-    /// A table has one of these for each of its triggers or foreign keys at most.
-    named: Vec<(Box<str>, Arc<dyn Any + Send + Sync>)>,
+    pub(super) definition: Named<PreparedTable>,
+    pub(super) trigger_expressions: Named<TriggerExpression>,
+    /// Queries for the rows that reference given keys.
+    pub(super) key_queries: Named<PreparedQuery>,
+    /// The actions of foreign keys; `None` for an action that runs in batches only.
+    pub(super) key_actions: Named<Option<RowChange>>,
 }
 
 impl TableCache {
-    fn entry(&mut self, key: (BindingContext, TableId, u64, TypeId)) -> &mut Entry {
+    fn entry(&mut self, key: Key) -> &mut CachedTable {
         if self.entries.len() >= ENTRIES_MAX && !self.entries.contains_key(&key) {
             let oldest = self.entries.values().map(|entry| entry.last_use).min();
             self.entries.retain(|_, entry| Some(entry.last_use) != oldest);
@@ -41,22 +53,21 @@ impl TableCache {
     }
 }
 
-/// What `prepare` has made for a table under a name, with the present definitions, role and settings.
-pub(super) fn prepared_for<T: Any + Send + Sync>(
-    cx: &StatementContext,
+/// Returns the object that is cached for a table under a name, for the present definitions, role and settings. `kind` selects the list
+/// to search, and `prepare` compiles the object if it is missing.
+pub(super) fn prepared_for<T>(
+    cx: &WriteContext,
     table: &TableDef,
+    kind: fn(&mut CachedTable) -> &mut Named<T>,
     name: &str,
     prepare: impl FnOnce() -> Result<T, SqlError>,
 ) -> Result<Arc<T>, SqlError> {
-    let cache = cx.prepared_tables.get_or_init(|| Box::new(Mutex::<TableCache>::default()));
-    let cache = cache.downcast_ref::<Mutex<TableCache>>().expect("only this function fills the field");
-    let key = (cx.binding_context()?, table.id, table.version, TypeId::of::<T>());
-    let known =
-        cache.lock().entry(key).named.iter().find(|(known, _)| **known == *name).and_then(|(_, known)| known.clone().downcast().ok());
+    let key = (cx.binding_context()?, table.id, table.version);
+    let known = kind(cx.table_cache.lock().entry(key)).iter().find(|(known, _)| **known == *name).map(|(_, known)| known.clone());
     if let Some(known) = known {
         return Ok(known);
     }
     let prepared = Arc::new(prepare()?);
-    cache.lock().entry(key).named.push((name.into(), prepared.clone()));
+    kind(cx.table_cache.lock().entry(key)).push((name.into(), prepared.clone()));
     Ok(prepared)
 }

@@ -1,7 +1,6 @@
 //! What a statement of a session runs with, whatever kind it is: the node's engine, the planner's state, the snapshot, the settings.
 
-use std::any::Any;
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::Arc;
 
 use arrow::datatypes::{Field, Fields, Schema};
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
@@ -16,7 +15,6 @@ use quire_error::{Notice, sqlstate};
 use quire_settings::options::SessionOptions;
 use quire_settings::settings::{InForce, SharedSettings};
 use quire_table::execution::errors::datafusion_error;
-use quire_types::TableDef;
 use quire_values::TimeContext;
 
 use crate::SqlError;
@@ -43,8 +41,6 @@ pub(crate) struct StatementContext {
     pub(crate) cell: Arc<ScopeCell>,
     pub(crate) settings: SharedSettings,
     pub(crate) contexts: RecentContexts,
-    /// What `dml` has prepared for each table.
-    pub(crate) prepared_tables: OnceLock<Box<dyn Any + Send + Sync>>,
     /// What the planner was last told of the settings.
     pub(crate) applied: Option<Arc<InForce>>,
     /// For the client, before the statement's CommandComplete.
@@ -54,10 +50,6 @@ pub(crate) struct StatementContext {
     pub(crate) options: SessionOptions,
     /// The parameters of the statement under way.
     pub(crate) parameters: Arc<Parameters>,
-    /// Rows that the UPDATE under way has taken out of a partition, as that has them: they belong to others.
-    pub(crate) astray: Vec<(Arc<TableDef>, RecordBatch)>,
-    /// What the parts of the statement under way leave for its end. The statement owns the queue, whose type `dml::statement_end` has.
-    pub(crate) end_queue: Option<Weak<dyn Any + Send + Sync>>,
     /// Whether the statement runs in a transaction block.
     pub(crate) is_in_block: bool,
     /// How many functions have called each other for it to run.
@@ -82,14 +74,11 @@ impl StatementContext {
             cell,
             settings,
             contexts: RecentContexts::default(),
-            prepared_tables: OnceLock::new(),
             applied: None,
             notices: vec![],
             work: Running::default(),
             options,
             parameters: Arc::default(),
-            astray: vec![],
-            end_queue: None,
             is_in_block: false,
             depth: 0,
             callee: None,

@@ -28,6 +28,7 @@ use crate::base::cancel::{CancelHandle, Lifetime};
 use crate::base::result::OutputColumn;
 use crate::base::row_printer::{RowPrinter, are_small};
 use crate::dml::response::Response;
+use crate::dml::write_context::WriteContext;
 use crate::names::user_types;
 use crate::node::open_sessions::{self, Entered, OpenSession};
 use crate::node::statement_shape::{LastShapes, Shape};
@@ -48,7 +49,7 @@ use crate::transaction::temporary_tables::TempObjects;
 /// One connection's state.
 pub struct Session {
     /// What its statements run with.
-    pub(crate) statement: StatementContext,
+    pub(crate) statement: WriteContext,
     /// What ROLLBACK returns the settings to.
     pub(crate) settings_before_block: Option<Settings>,
     pub(crate) block: Block,
@@ -122,7 +123,7 @@ impl Session {
         let mut session = Session {
             locker: Locker::new(statement.engine.client.clone(), statement.settings.clone(), listed.shared()),
             advisory_locks: statement.cell.advisory_locks.share(),
-            statement,
+            statement: WriteContext::new(statement),
             settings_before_block: None,
             block: Block::None,
             chained: None,

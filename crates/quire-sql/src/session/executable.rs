@@ -18,6 +18,7 @@ use crate::base::row_value::RowValue;
 use crate::dml::modifying_ctes::changes_rows;
 use crate::dml::prepared_change::PreparedChange;
 use crate::dml::rows::named_rows::{NamedRows, RowNamer};
+use crate::dml::write_context::WriteContext;
 use crate::lower::environment::SessionEnvironment;
 use crate::planner::binding::{Bound, has_call};
 use crate::planner::binding_context::BindingContext;
@@ -62,7 +63,7 @@ enum Validity {
 impl Executable {
     /// Binds and prepares a statement in the current scope. After the binder's error, `reached` says how far the binder came.
     pub(super) fn bind(
-        cx: &StatementContext,
+        cx: &WriteContext,
         statement: &ast::Statement,
         parameters: &Parameters,
         reached: &mut Findings,
@@ -76,7 +77,7 @@ impl Executable {
 
     /// Prepares a statement that has been bound in this environment. 42501 if the session's role may not run it.
     pub(super) fn new(
-        cx: &StatementContext,
+        cx: &WriteContext,
         Bound { mut statement, findings }: Bound,
         parameters: &Parameters,
         env: &SessionEnvironment<'_>,
@@ -182,7 +183,7 @@ impl Executable {
 }
 
 impl Body {
-    fn new(cx: &StatementContext, statement: Statement, catalog: &Catalog) -> Body {
+    fn new(cx: &WriteContext, statement: Statement, catalog: &Catalog) -> Body {
         match (changes_rows(&statement), statement) {
             (false, Statement::Query(query)) => {
                 let (columns, query) = (output_columns(&query.columns, catalog), Box::new(PreparedQuery::new(cx, *query)));

@@ -23,6 +23,7 @@ use crate::ddl::tables::apply_alteration::carry_out;
 use crate::ddl::tables::partitions::{add_parent, attach_partition, detach_partition, remove_parent};
 use crate::ddl::tables::table_builder::deferrable;
 use crate::dml::response::Response;
+use crate::dml::write_context::WriteContext;
 use crate::names::resolver::Resolver;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
@@ -38,7 +39,7 @@ pub(crate) async fn alter_table_further(
 
 /// CREATE TABLE with EXCLUDE: the constraints are added to the new table.
 pub(crate) async fn create_table_excluding(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     table: &ExcludingTable,
     transaction: &mut Transaction,
 ) -> Result<Response, SqlError> {

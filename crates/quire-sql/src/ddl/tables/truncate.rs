@@ -12,6 +12,7 @@ use crate::ddl::sequences::restart_owned_sequences;
 use crate::dml::response::Response;
 use crate::dml::statement_end::end_triggers;
 use crate::dml::triggers::firing::{begin_triggers, triggers};
+use crate::dml::write_context::WriteContext;
 use crate::names::inherited::referenced_with;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::row_events::Operation;
@@ -76,7 +77,7 @@ pub(crate) fn run_truncate(cx: &mut StatementContext, truncate: &Truncate, trans
 
 /// TRUNCATE, with the triggers of the tables that it names.
 pub(crate) async fn truncate_tables(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     truncate: &Truncate,
     transaction: &mut Transaction,
 ) -> Result<Response, SqlError> {

@@ -10,6 +10,7 @@ use quire_types::{Catalog, KeyPart, TableDef, TriggerDef};
 use crate::SqlError;
 use crate::dml::triggers::firing::{Triggers, begin_triggers, triggers};
 use crate::dml::triggers::trigger_access::{TableAccess, table_access};
+use crate::dml::write_context::WriteContext;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::pinned_ids::IdPin;
 use crate::transaction::row_events::Operation;
@@ -75,7 +76,7 @@ pub(crate) struct Begun {
 
 /// Begins a change. `whole` is the mode of the statement of which the change is a part, if it is one: only row triggers fire then.
 pub(crate) async fn begin_change(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     intent: &Intent<'_>,
     whole: Option<WriteMode>,
     transaction: &mut Transaction,
@@ -89,7 +90,7 @@ pub(crate) async fn begin_change(
 }
 
 async fn begin_with_triggers(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     intent: &Intent<'_>,
     triggers: Option<Triggers>,
     transaction: &mut Transaction,

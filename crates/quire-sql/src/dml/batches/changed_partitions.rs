@@ -35,6 +35,7 @@ use crate::dml::change_kinds::{assignments, conflict_operations, merge_operation
 use crate::dml::own_queries::spelled_out;
 use crate::dml::returning::{Written, with_joined};
 use crate::dml::statement_end::{begin_parts, end_parts, end_triggers};
+use crate::dml::write_context::WriteContext;
 use crate::names::inherited::constraint_below;
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
@@ -43,7 +44,7 @@ use crate::transaction::state::Transaction;
 
 /// An INSERT with ON CONFLICT into a partitioned table: a row can only meet others of its partition.
 pub(super) async fn insert_on_conflict_in_parts(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     change: &Change,
     batches: Vec<RecordBatch>,
     transaction: &mut Transaction,
@@ -72,7 +73,7 @@ pub(super) async fn insert_on_conflict_in_parts(
 }
 
 /// An UPDATE or a DELETE.
-pub(crate) async fn change_parts(cx: &mut StatementContext, change: &Change, transaction: &mut Transaction) -> Result<Written, SqlError> {
+pub(crate) async fn change_parts(cx: &mut WriteContext, change: &Change, transaction: &mut Transaction) -> Result<Written, SqlError> {
     let (table, what, scope) = (change.table(), change.command(), cx.cell.get());
     let (operations, set) = assignments(change).map_or(([Operation::Delete], vec![]), |set| ([Operation::Update], set.columns.clone()));
     let concerned = Box::pin(tables_found(cx, change, transaction)).await?;
@@ -81,7 +82,7 @@ pub(crate) async fn change_parts(cx: &mut StatementContext, change: &Change, tra
     let Begun { triggers, mode } = begin_change(cx, &intent, None, transaction).await?;
     let mode = mode.moving_within(&table);
     let all_parts = begin_parts(cx);
-    cx.astray.clear();
+    cx.rows_changing_partition.clear();
     let (mut count, mut rows) = (0, vec![]);
     for part in &parts {
         let written =
@@ -99,7 +100,7 @@ pub(crate) async fn change_parts(cx: &mut StatementContext, change: &Change, tra
 
 /// A MERGE: rows of the source that meet some change them in each part; of the others, which meet none in any, new rows are made.
 pub(crate) async fn merge_parts(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     change: &Change,
     clauses: &[MergeClause],
     transaction: &mut Transaction,
@@ -112,7 +113,7 @@ pub(crate) async fn merge_parts(
     let Begun { triggers, mode } = begin_change(cx, &intent, None, transaction).await?;
     let mode = mode.moving_within(&table);
     let all_parts = begin_parts(cx);
-    cx.astray.clear();
+    cx.rows_changing_partition.clear();
     let mut count = 0;
     for part in parts.iter().filter(|_| !met.is_empty()) {
         let own = of_part(&of_clauses(&met), part, &catalog)?;
@@ -130,12 +131,12 @@ pub(crate) async fn merge_parts(
 
 /// Inserts the rows that the statement has taken out of their partitions.
 async fn put_where_they_belong(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     table: &Arc<TableDef>,
     statement: (&'static str, &WriteMode),
     transaction: &mut Transaction,
 ) -> Result<(), SqlError> {
-    for (part, batch) in std::mem::take(&mut cx.astray) {
+    for (part, batch) in std::mem::take(&mut cx.rows_changing_partition) {
         let batch = as_rows_of(&batch, &part, table)?;
         Box::pin(insert_in_parts(cx, table, vec![batch], statement, None, transaction)).await?;
     }

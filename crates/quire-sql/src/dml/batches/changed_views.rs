@@ -17,13 +17,13 @@ use crate::dml::constraints::row_checks::enforce_checks;
 use crate::dml::returning::{Written, with_joined};
 use crate::dml::statement_end::end_triggers;
 use crate::dml::triggers::firing::{before_rows, begin_triggers, chosen, triggers};
-use crate::planner::statement_context::StatementContext;
+use crate::dml::write_context::WriteContext;
 use crate::transaction::row_events::Operation;
 use crate::transaction::state::Transaction;
 
 /// New rows of a view, whose triggers put them where they belong. Gives those of which they say that it is done, as they left them.
 pub(crate) async fn insert_instead(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     view: &Arc<TableDef>,
     batches: Vec<RecordBatch>,
     transaction: &mut Transaction,
@@ -44,7 +44,7 @@ pub(crate) async fn insert_instead(
 
 /// Lets the triggers of a view do what an UPDATE, which sets these columns, or a DELETE would do to the rows that it found.
 pub(crate) async fn change_instead(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     change: &Change,
     set: Option<&[usize]>,
     mut found: BoxStream<'static, Result<RecordBatch, DataFusionError>>,

@@ -21,13 +21,13 @@ use crate::dml::column_defaults::{calling_defaults, complete, complete_in};
 use crate::dml::constraints::row_checks::enforce_checks;
 use crate::dml::returning::Written;
 use crate::dml::triggers::firing::has_triggers;
+use crate::dml::write_context::WriteContext;
 use crate::planner::query::{self, Query};
-use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
 /// Runs an INSERT. Rows that nothing else has to see go to the table as the query computes them.
 pub(crate) async fn run_insert(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     change: &Arc<Change>,
     insert: &Insert,
     found: Found,
@@ -64,7 +64,7 @@ pub(crate) async fn run_insert(
 
 /// Checks and writes rows that have all the table's columns.
 async fn put(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     change: &Arc<Change>,
     rows: Vec<RecordBatch>,
     transaction: &mut Transaction,
@@ -93,7 +93,7 @@ async fn put(
 
 /// Writes a query's rows; `targets` are the table positions of the query's columns.
 pub(crate) async fn insert_query(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     table: &Arc<TableDef>,
     targets: Vec<usize>,
     query: Query,

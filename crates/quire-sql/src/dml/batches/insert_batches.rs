@@ -16,13 +16,14 @@ use crate::dml::batches::table_change::{before_insert, end_change, table_change,
 use crate::dml::batches::upserted_rows::by_numbers;
 use crate::dml::constraints::row_checks::enforce_checks;
 use crate::dml::statement_end::{begin_parts, end_parts, end_triggers};
+use crate::dml::write_context::WriteContext;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::pending_write::slices;
 use crate::transaction::state::Transaction;
 
 /// Writes rows; gives them as triggers have left them. They have to pass the policies of `checked` in that form.
 pub(crate) async fn insert_batches(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     table: &Arc<TableDef>,
     batches: Vec<RecordBatch>,
     what: &'static str,
@@ -42,7 +43,7 @@ pub(crate) async fn insert_batches(
 
 /// Writes rows to a table that holds them itself; gives them as triggers have left them.
 pub(crate) async fn insert_rows(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     intent: &Intent<'_>,
     begun: Begun,
     batches: Vec<RecordBatch>,
@@ -71,7 +72,7 @@ type WrittenPart = (RecordBatch, UInt32Array);
 
 /// An INSERT or a COPY into a partitioned table; gives the rows as they were written, in their order.
 pub(crate) async fn insert_partitioned(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     table: &Arc<TableDef>,
     batches: Vec<RecordBatch>,
     what: &'static str,
@@ -91,7 +92,7 @@ pub(crate) async fn insert_partitioned(
 
 /// Inserts rows of a partitioned table for a statement that has begun: those that a MERGE adds, and those that move.
 pub(crate) async fn insert_in_parts(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     table: &Arc<TableDef>,
     batches: Vec<RecordBatch>,
     statement: (&'static str, &WriteMode),
@@ -103,7 +104,7 @@ pub(crate) async fn insert_in_parts(
 }
 
 async fn insert_spread(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     table: &Arc<TableDef>,
     spread: Vec<Spread>,
     (what, mode): (&'static str, &WriteMode),

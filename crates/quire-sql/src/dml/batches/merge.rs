@@ -24,6 +24,7 @@ use crate::dml::change_kinds::merge_operations;
 use crate::dml::constraints::row_checks::enforce_checks;
 use crate::dml::returning::Written;
 use crate::dml::triggers::firing::chosen;
+use crate::dml::write_context::WriteContext;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::pending_write::slices;
 use crate::transaction::row_events::Operation;
@@ -39,7 +40,7 @@ enum Step {
 
 /// Runs a MERGE. `whole` is the statement's mode if this is one of its parts.
 pub(crate) async fn merge(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     statement: &Arc<Change>,
     found: Found,
     whole: Option<WriteMode>,
@@ -108,7 +109,7 @@ fn merge_steps(cx: &StatementContext, table: &Arc<TableDef>, clauses: &[MergeCla
 
 /// Does what a clause says for its rows; how many it changed.
 async fn merge_rows(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     Merging { table, statement, change, for_partitions }: &mut Merging,
     (step, values): (&Step, Range<usize>),
     rows: &RecordBatch,

@@ -32,6 +32,7 @@ use crate::dml::constraints::exclusions::{excluded_rows, lock_excluded};
 use crate::dml::constraints::index_keys::unique_keys;
 use crate::dml::constraints::row_checks::enforce_checks;
 use crate::dml::constraints::unique_keys::present;
+use crate::dml::write_context::WriteContext;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::locks::row_locks::concurrent;
 use crate::transaction::pending_write::slices;
@@ -78,7 +79,7 @@ struct ConflictUpdate {
 /// Inserts rows, or does what the clause says about those that conflict. `whole` is the statement's mode if the target is a partition
 /// of the table that it names.
 pub(super) async fn insert_on_conflict(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     statement: &Arc<Change>,
     rows: Vec<RecordBatch>,
     whole: Option<WriteMode>,
@@ -122,7 +123,7 @@ pub(super) async fn insert_on_conflict(
 
 /// Inserts the rows that conflict with none, and does what the clause says about the others. `given` are the rows' numbers.
 async fn upsert_rows(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     upsert: &mut Upsert,
     update: Option<&ConflictUpdate>,
     (rows, given): (&RecordBatch, &[u64]),
@@ -167,7 +168,7 @@ async fn upsert_rows(
 }
 
 /// Whether the transaction has other rows in the table than the statement sees.
-fn is_changed_by_earlier_part(cx: &StatementContext, table: &TableDef, transaction: &Transaction) -> bool {
+fn is_changed_by_earlier_part(cx: &WriteContext, table: &TableDef, transaction: &Transaction) -> bool {
     let extent = |scope: Scope| {
         let Some(own) = scope.own.get(&table.id) else { return (0, 0, 0, 0) };
         (own.used_up, own.batches.rows(), own.segments.len(), own.deleted.len())
@@ -177,7 +178,7 @@ fn is_changed_by_earlier_part(cx: &StatementContext, table: &TableDef, transacti
 
 /// The positions of the new rows that conflict with the table as the earlier parts have left it. DO UPDATE changes the rows that they meet.
 async fn meet_after_parts(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     upsert: &mut Upsert,
     (update, locks): (Option<&ConflictUpdate>, &UpsertLocks),
     (rows, given): (&RecordBatch, &[u64]),
@@ -265,7 +266,7 @@ async fn conflicts_now(cx: &mut StatementContext, upsert: &Upsert, row: &RecordB
 
 /// Updates the rows that new ones meet, or `only` the new ones at these positions. Gives the positions of those new rows.
 async fn update_met(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     Upsert { statement, change, written, .. }: &mut Upsert,
     (ConflictUpdate { key, columns }, locks): (&ConflictUpdate, &UpsertLocks),
     (rows, given): (&RecordBatch, &[u64]),

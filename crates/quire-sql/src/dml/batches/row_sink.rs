@@ -11,6 +11,7 @@ use crate::dml::batches::partition_rows::spread_over_partitions;
 use crate::dml::batches::table_writer::TableWriter;
 use crate::dml::batches::writer_setup::writer;
 use crate::dml::statement_end::finish_write;
+use crate::dml::write_context::WriteContext;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
@@ -83,7 +84,7 @@ pub(crate) async fn row_sink(
 }
 
 /// Gives the transaction what has come; how many rows it was.
-pub(crate) async fn finish_rows(cx: &mut StatementContext, sink: RowSink, transaction: &mut Transaction) -> Result<u64, SqlError> {
+pub(crate) async fn finish_rows(cx: &mut WriteContext, sink: RowSink, transaction: &mut Transaction) -> Result<u64, SqlError> {
     let mut rows = 0;
     for (table, writer) in sink.writers {
         rows += finish_write(cx, &table, writer, &sink.what, transaction).await?;

@@ -24,8 +24,9 @@ use crate::dml::batches::table_writer::{TableWriter, WriteTarget};
 use crate::dml::batches::writer_setup::writer;
 use crate::dml::change_errors::{in_use, modified_by_trigger};
 use crate::dml::generated_columns::stored_positions;
-use crate::dml::statement_end::{UncheckedKeys, end_foreign_keys, end_triggers, end_unique_keys, finish_write};
+use crate::dml::statement_end::{end_foreign_keys, end_triggers, end_unique_keys, finish_write};
 use crate::dml::triggers::firing::{Triggers, before_rows, chosen};
+use crate::dml::write_context::{UncheckedKeys, WriteContext};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::row_events::Operation;
 use crate::transaction::state::Transaction;
@@ -183,7 +184,7 @@ pub(crate) async fn table_change(
 
 /// Fires the BEFORE ROW triggers: which rows stay, and the new versions of those. `None` where there is no such trigger.
 async fn fire_before(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     change: &TableChange,
     operation: Operation,
     (old, new): (Option<&RecordBatch>, Option<&RecordBatch>),
@@ -206,7 +207,7 @@ async fn fire_before(
 
 /// New rows as BEFORE triggers leave them, and which of the given rows those are.
 pub(crate) async fn before_insert(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     change: &TableChange,
     rows: RecordBatch,
     transaction: &mut Transaction,
@@ -237,7 +238,7 @@ pub(crate) async fn write_new(
 
 /// Rows that were [taken](TableChange::take) as BEFORE triggers leave them, and which of the given rows those are.
 pub(crate) async fn before_change(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     change: &mut TableChange,
     mut rows: ChangedRows,
     transaction: &mut Transaction,
@@ -269,7 +270,7 @@ pub(crate) async fn before_change(
 /// Writes rows that have passed [`before_change`]. Gives the new versions, or the deleted rows. There is no new
 /// version of a row that moves to a partition whose trigger skips it.
 pub(crate) async fn write_changed(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     change: &mut TableChange,
     rows: ChangedRows,
     transaction: &mut Transaction,
@@ -303,7 +304,7 @@ pub(crate) async fn write_changed(
 
 /// Writes updated rows of which some move. To row triggers a move is a deletion here and an insertion there.
 async fn write_moving(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     change: &mut TableChange,
     rows: ChangedRows,
     moving: &BooleanArray,
@@ -319,7 +320,7 @@ async fn write_moving(
         change.note(Operation::Delete, Some(&chosen(&rows.before, moving)?), None)?;
         check_beside_writer(cx, &mut change.writer, &kept, transaction).await?;
         change.writer.push(kept).await?;
-        cx.astray.push((change.table.clone(), chosen(after, moving)?));
+        cx.rows_changing_partition.push((change.table.clone(), chosen(after, moving)?));
         return Ok(after.clone());
     };
     change.note(Operation::Delete, Some(&rows.before), None)?;
@@ -337,7 +338,7 @@ async fn write_moving(
 
 /// Ends the change: the transaction has its rows, constraints hold, and AFTER triggers have run or are queued.
 pub(crate) async fn end_change(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     change: TableChange,
     operations: &[Operation],
     transaction: &mut Transaction,

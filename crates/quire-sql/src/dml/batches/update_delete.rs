@@ -21,14 +21,14 @@ use crate::dml::change_kinds::assignments;
 use crate::dml::constraints::row_checks::enforce_checks;
 use crate::dml::returning::{Written, with_joined};
 use crate::dml::triggers::firing::chosen;
-use crate::planner::statement_context::StatementContext;
+use crate::dml::write_context::WriteContext;
 use crate::transaction::pending_write::slices;
 use crate::transaction::row_events::Operation;
 use crate::transaction::state::Transaction;
 
 /// Runs an UPDATE or a DELETE of one table's own rows. `whole` is the statement's mode if the table is a part of the one that it names.
 pub(crate) async fn change_rows(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     change: Arc<Change>,
     found: Found,
     whole: Option<WriteMode>,
@@ -44,7 +44,7 @@ pub(crate) async fn change_rows(
 
 /// Deletes the rows that were found (row ids, the table's columns, values), or sets these columns of them to the values.
 async fn change_found(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     statement: &Arc<Change>,
     set: Option<&[usize]>,
     mut found: Batches,

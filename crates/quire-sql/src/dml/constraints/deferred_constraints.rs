@@ -21,6 +21,7 @@ use crate::dml::constraints::foreign_keys::{kept_keys, parent_key, pointing_row,
 use crate::dml::constraints::key_effects::distinct;
 use crate::dml::constraints::unique_keys::check_distinct;
 use crate::dml::triggers::firing::fire_deferred;
+use crate::dml::write_context::WriteContext;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::deferred_checks::{Key, Waiting};
 use crate::transaction::locks::key_locks::{KEY_LOCKS_MAX, key_names};
@@ -30,7 +31,7 @@ use crate::transaction::state::Transaction;
 const AHEAD_KEYS_MAX: usize = 256;
 
 /// Fires the triggers that have waited, and does the checks: of all constraints, or of these.
-pub(crate) async fn check_deferred(cx: &mut StatementContext, keys: Option<&[Key]>, transaction: &mut Transaction) -> Result<(), SqlError> {
+pub(crate) async fn check_deferred(cx: &mut WriteContext, keys: Option<&[Key]>, transaction: &mut Transaction) -> Result<(), SqlError> {
     loop {
         // What they change may fire others.
         let fired = transaction.deferred.take_fired(keys);
@@ -78,7 +79,7 @@ async fn lock_referenced_ahead(cx: &StatementContext, due: &[(Key, Waiting)], tr
 
 /// Checks a constraint for the keys that have waited.
 pub(super) async fn check_waiting(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     (table, name): &Key,
     waiting: Waiting,
     transaction: &mut Transaction,

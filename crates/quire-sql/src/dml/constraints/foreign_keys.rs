@@ -25,6 +25,7 @@ use crate::dml::constraints::key_effects::{Outgoing, distinct, foreign_key_viola
 use crate::dml::constraints::referencing_rows::{first_referenced, stage_keys};
 use crate::dml::own_queries::{compose, id_and_columns, own_rows, select};
 use crate::dml::triggers::firing::FIRE_DEFERRED;
+use crate::dml::write_context::WriteContext;
 use crate::names::inherited::holders;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::deferred_checks::Waiting;
@@ -36,7 +37,7 @@ use crate::transaction::state::Transaction;
 
 /// New rows point at keys: they must be there, and stay there until the commit.
 pub(super) async fn point(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     table: &Arc<TableDef>,
     outgoing: Outgoing,
     what: &str,
@@ -118,7 +119,7 @@ pub(crate) fn referenced_table(id: TableId, transaction: &Transaction) -> Result
 
 /// 23503 when a row of the child points at one of the keys.
 pub(crate) async fn refuse_referenced(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     (table, referenced): (&Arc<TableDef>, &[ColumnId]),
     keys: &RecordBatch,
     (child, name): (&Arc<TableDef>, &String),
@@ -172,7 +173,7 @@ async fn lock_referencing(
 
 /// One of the keys at which a row of the table points, as the transaction has it now.
 pub(crate) async fn pointing_row(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     child: &Arc<TableDef>,
     columns: &[ColumnId],
     keys: &RecordBatch,

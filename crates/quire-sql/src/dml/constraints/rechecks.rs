@@ -18,13 +18,14 @@ use crate::dml::constraints::deferred_constraints::check_waiting;
 use crate::dml::constraints::index_keys::unique_keys;
 use crate::dml::constraints::unique_keys::check_distinct;
 use crate::dml::own_queries::{compose, id_and_columns, own_rows, select};
+use crate::dml::write_context::WriteContext;
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::deferred_checks::Waiting;
 use crate::transaction::state::Transaction;
 
 /// 23505, 23503 or 23P01 if what others have committed meanwhile violates a constraint together with the transaction's rows.
-pub(crate) async fn recheck_keys(cx: &mut StatementContext, transaction: &mut Transaction) -> Result<(), SqlError> {
+pub(crate) async fn recheck_keys(cx: &mut WriteContext, transaction: &mut Transaction) -> Result<(), SqlError> {
     metrics::counter!("quire_sql_key_rechecks_total").increment(1);
     let locks = transaction.locks().clone();
     // From here on the transaction waits for nobody who could be waiting to commit.

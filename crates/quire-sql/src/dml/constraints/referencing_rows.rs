@@ -19,6 +19,7 @@ use crate::dml::own_queries::{
     select, stage, stored_rows,
 };
 use crate::dml::table_cache::prepared_for;
+use crate::dml::write_context::WriteContext;
 use crate::planner::statement_context::StatementContext;
 use crate::program::prepared_query::{Inputs, PreparedQuery, STAGED};
 use crate::transaction::ephemeral_relations::EphemeralRelation;
@@ -82,13 +83,19 @@ pub(super) fn stage_keys(
 }
 
 /// The number of a staged key that a row of the child references.
-pub(super) async fn first_referenced(cx: &mut StatementContext, mut keys: StagedKeys) -> Result<Option<usize>, SqlError> {
+pub(super) async fn first_referenced(cx: &mut WriteContext, mut keys: StagedKeys) -> Result<Option<usize>, SqlError> {
     if let Some(listed) = keys.listed.take_if(|listed| listed.num_rows() <= PREPARED_KEYS_MAX) {
-        let query = prepared_for(cx, &keys.child, &keys.shape(), || {
-            let mut query = compose(cx, |binder| keys.referenced(binder))?;
-            query.walk_mut(&mut redirecting(&Source::Ephemeral(keys.rows.number), &Source::Ephemeral(STAGED)));
-            Ok(PreparedQuery::new(cx, query))
-        })?;
+        let query = prepared_for(
+            cx,
+            &keys.child,
+            |cached| &mut cached.key_queries,
+            &keys.shape(),
+            || {
+                let mut query = compose(cx, |binder| keys.referenced(binder))?;
+                query.walk_mut(&mut redirecting(&Source::Ephemeral(keys.rows.number), &Source::Ephemeral(STAGED)));
+                Ok(PreparedQuery::new(cx, query))
+            },
+        )?;
         let mut reading = Transaction::reading(&cx.cell.get());
         if let Some(found) =
             query.try_values(cx, &mut reading, Inputs { parameters: &[], rows_max: Some(1), staged: &[&keys.batches] }).await?

@@ -25,6 +25,7 @@ use crate::dml::rows::row_run::Ran;
 use crate::dml::table_cache::prepared_for;
 use crate::dml::triggers::firing::{FIRE_DEFERRED, triggers};
 use crate::dml::triggers::trigger_access::{TableAccess, table_access};
+use crate::dml::write_context::WriteContext;
 use crate::planner::statement_context::StatementContext;
 use crate::program::prepared_query::{Inputs, STAGED};
 use crate::transaction::access::identity::ActingAs;
@@ -36,7 +37,7 @@ use crate::transaction::state::Transaction;
 ///
 /// An action is a change of its own that may lead here again. The boxed future ends the compiler's proof that all of that is `Send`.
 pub(crate) fn enforce_foreign_keys<'a>(
-    cx: &'a mut StatementContext,
+    cx: &'a mut WriteContext,
     table: &'a Arc<TableDef>,
     effects: KeyEffects,
     what: &'a str,
@@ -46,7 +47,7 @@ pub(crate) fn enforce_foreign_keys<'a>(
 }
 
 async fn enforce(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     table: &Arc<TableDef>,
     effects: KeyEffects,
     what: &str,
@@ -70,7 +71,7 @@ async fn enforce(
 
 /// Keys that foreign keys may point at are gone: what points there goes along, is changed, or stands in the way.
 async fn take_away(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     table: &Arc<TableDef>,
     incoming: &Incoming,
     gone: &Gone,
@@ -161,7 +162,7 @@ fn follows_each_key(
 
 /// Runs an action once for each key that rows point at, and then once for all other keys: a trigger may have added rows for those.
 async fn follow_each_key(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     child: &Arc<TableDef>,
     columns: &[ColumnId],
     action: &KeyAction,
@@ -187,7 +188,7 @@ async fn follow_each_key(
 
 /// CASCADE, SET NULL, SET DEFAULT: a statement of its own on the child, which runs as the child's owner.
 async fn follow(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     child: &Arc<TableDef>,
     columns: &[ColumnId],
     action: &KeyAction,
@@ -204,18 +205,24 @@ async fn follow(
 
 /// Runs a foreign key's action for the rows that reference the staged keys.
 pub(super) async fn run_action(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     mut keys: StagedKeys,
     action: &KeyAction,
     transaction: &mut Transaction,
 ) -> Result<(), SqlError> {
     let (mut found, _pin) = (Found::Nothing, transaction.pin_ids(Some(keys.child.id)));
     if let Some(listed) = keys.listed.take_if(|listed| listed.num_rows() <= PREPARED_KEYS_MAX) {
-        let prepared = prepared_for(cx, &keys.child, &format!("{} {action:?}", keys.shape()), || {
-            let mut change = compose(cx, |binder| keys.action(binder, action))?;
-            change.walk_mut(&mut redirecting(&Source::Ephemeral(keys.rows.number), &Source::Ephemeral(STAGED)));
-            Ok(RowChange::new(cx, &change))
-        })?;
+        let prepared = prepared_for(
+            cx,
+            &keys.child,
+            |cached| &mut cached.key_actions,
+            &format!("{} {action:?}", keys.shape()),
+            || {
+                let mut change = compose(cx, |binder| keys.action(binder, action))?;
+                change.walk_mut(&mut redirecting(&Source::Ephemeral(keys.rows.number), &Source::Ephemeral(STAGED)));
+                Ok(RowChange::new(cx, &change))
+            },
+        )?;
         if let Some(change) = prepared.as_ref() {
             match Box::pin(change.run(cx, transaction, Inputs { parameters: &[], rows_max: None, staged: &[&keys.batches] })).await? {
                 Ran::Done(..) => return Ok(()),

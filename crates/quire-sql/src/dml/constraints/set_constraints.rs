@@ -9,13 +9,13 @@ use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
 use crate::dml::constraints::deferred_constraints::check_deferred;
 use crate::dml::response::Response;
-use crate::planner::statement_context::StatementContext;
+use crate::dml::write_context::WriteContext;
 use crate::transaction::deferred_checks::Key;
 use crate::transaction::state::Transaction;
 
 /// SET CONSTRAINTS … DEFERRED, or IMMEDIATE, which makes up for the checks.
 pub(crate) async fn set_constraints(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     names: Option<&[ObjectName]>,
     deferred: bool,
     transaction: &mut Transaction,

@@ -22,6 +22,7 @@ use crate::dml::generated_columns::stored_expression;
 use crate::dml::own_queries::unnamed_column;
 use crate::dml::row_expressions::{compile_over, value_of};
 use crate::dml::table_cache::prepared_for;
+use crate::dml::write_context::WriteContext;
 use crate::lower::definitions::{BoundRow, bind_default, bind_over};
 use crate::lower::domain_checks::DomainChecks;
 use crate::lower::environment::SessionEnvironment;
@@ -63,8 +64,8 @@ pub(crate) struct Reference {
 }
 
 /// `None` for a table that is written in batches only. If its definition is wrong, the writer of batches says so.
-pub(crate) fn prepared_table(cx: &StatementContext, table: &Arc<TableDef>) -> Option<Arc<PreparedTable>> {
-    prepared_for(cx, table, "", || PreparedTable::new(cx, table)).ok()
+pub(crate) fn prepared_table(cx: &WriteContext, table: &Arc<TableDef>) -> Option<Arc<PreparedTable>> {
+    prepared_for(cx, table, |cached| &mut cached.definition, "", || PreparedTable::new(cx, table)).ok()
 }
 
 impl PreparedTable {

@@ -17,6 +17,7 @@ use crate::dml::row_expressions::{Computed, compile_over};
 use crate::dml::rows::prepared_table::{PreparedTable, prepared_table};
 use crate::dml::triggers::firing::{Triggers, has_triggers};
 use crate::dml::triggers::trigger_access::{TableAccess, table_access};
+use crate::dml::write_context::WriteContext;
 use crate::planner::statement_context::StatementContext;
 use crate::program::expr::RowExpr;
 use crate::program::prepared_query::PreparedQuery;
@@ -79,7 +80,7 @@ pub(crate) struct UpsertUpdate {
 
 impl RowChange {
     /// `None` for a change that is written in batches only.
-    pub(crate) fn new(cx: &StatementContext, change: &Change) -> Option<RowChange> {
+    pub(crate) fn new(cx: &WriteContext, change: &Change) -> Option<RowChange> {
         let (Source::Table(target), catalog) = (&change.target.source, cx.cell.catalog()) else { return None };
         let (def, (operations, set)) = (&target.def.0, operations_of(change));
         let is_supported = match &change.action {

@@ -26,6 +26,7 @@ use crate::dml::rows::row_change::{RowChange, RowSource, Step};
 use crate::dml::rows::row_writer::{OldRow, RowWriter, operation_of};
 use crate::dml::statement_end::{begin_parts, end_parts};
 use crate::dml::triggers::firing::replicates;
+use crate::dml::write_context::WriteContext;
 use crate::planner::statement_context::StatementContext;
 use crate::program::prepared_query::Inputs;
 use crate::transaction::locks::row_locks::{FoundKeys, FoundRows, concurrent};
@@ -46,7 +47,7 @@ pub(crate) enum Ran {
 /// A run under way.
 pub(crate) struct Run<'a> {
     pub(crate) plan: &'a RowChange,
-    pub(crate) cx: &'a mut StatementContext,
+    pub(crate) cx: &'a mut WriteContext,
     pub(crate) transaction: &'a mut Transaction,
     pub(crate) parameters: &'a [RowValue],
     pub(crate) writer: RowWriter<'a>,
@@ -57,7 +58,7 @@ pub(crate) struct Run<'a> {
 
 impl RowChange {
     /// Runs the change in the context's scope. The caller has pinned the ids of the table's own rows.
-    pub(crate) async fn run(&self, cx: &mut StatementContext, transaction: &mut Transaction, inputs: Inputs<'_>) -> Result<Ran, SqlError> {
+    pub(crate) async fn run(&self, cx: &mut WriteContext, transaction: &mut Transaction, inputs: Inputs<'_>) -> Result<Ran, SqlError> {
         let (scope, def, what) = (cx.cell.get(), &self.table.def, self.change.command());
         if !self.may_run(cx, &scope) {
             return Ok(Ran::Left(Found::Nothing));

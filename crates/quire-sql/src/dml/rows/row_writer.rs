@@ -20,6 +20,7 @@ use crate::planner::statement_context::StatementContext;
 use crate::dml::batches::changed_rows::table_rows;
 use crate::dml::change_errors::in_use;
 use crate::dml::statement_end::{end_foreign_keys, end_triggers};
+use crate::dml::write_context::WriteContext;
 use crate::transaction::pending_write::PILED_BYTES_MAX;
 use crate::transaction::pinned_ids::IdPin;
 use crate::transaction::row_events::{Operation, RowEvents};
@@ -87,7 +88,7 @@ impl<'a> RowWriter<'a> {
     /// Fires the BEFORE ROW triggers, which see all earlier rows and may change the new one. False if one of them skips the row.
     pub(crate) async fn fire_before(
         &mut self,
-        cx: &mut StatementContext,
+        cx: &mut WriteContext,
         transaction: &mut Transaction,
         old: Option<&[RowValue]>,
         new: Option<&mut Vec<RowValue>>,
@@ -309,7 +310,7 @@ impl<'a> RowWriter<'a> {
     /// Enforces the constraints that [`RowWriter::check_keys`] has left, and fires or queues the AFTER triggers.
     pub(crate) async fn end(
         &mut self,
-        cx: &mut StatementContext,
+        cx: &mut WriteContext,
         transaction: &mut Transaction,
         operations: &[Operation],
     ) -> Result<(), SqlError> {

@@ -20,6 +20,7 @@ use crate::SqlError;
 use crate::dml::generated_columns::stored_columns;
 use crate::dml::own_queries::compose;
 use crate::dml::row_expressions::stored_values;
+use crate::dml::write_context::WriteContext;
 use crate::lower::definitions::{BoundRow, trigger_condition};
 use crate::planner::function_service::FiredTrigger;
 use crate::planner::statement_context::StatementContext;
@@ -220,7 +221,7 @@ pub(crate) fn triggers(
 
 /// Those FOR EACH STATEMENT before it.
 pub(crate) async fn begin_triggers(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     triggers: Option<&Triggers>,
     operations: &[Operation],
     transaction: &mut Transaction,
@@ -236,7 +237,7 @@ pub(crate) async fn begin_triggers(
 
 /// Those FOR EACH ROW before rows are written, or instead of that: which of the rows are, and as what.
 pub(crate) async fn before_rows(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     triggers: &Triggers,
     operation: Operation,
     (old, new): (Option<RecordBatch>, Option<RecordBatch>),
@@ -261,7 +262,7 @@ pub(crate) async fn before_rows(
 
 /// Fires one trigger after the other for all the rows. Generated columns are left to the caller.
 pub(crate) async fn before_each(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     triggers: &Triggers,
     mut events: RowEvents,
     transaction: &mut Transaction,
@@ -285,7 +286,7 @@ pub(crate) async fn before_each(
 
 /// Those after it, of rows and of the statement. The transaction has its rows.
 pub(crate) async fn fire_after(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     mut triggers: Triggers,
     operations: &[Operation],
     transaction: &mut Transaction,
@@ -327,7 +328,7 @@ pub(crate) async fn fire_after(
 
 /// Fires a trigger that has waited for the end of the transaction.
 pub(crate) async fn fire_deferred(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     trigger: &Arc<TriggerDef>,
     events: &RowEvents,
     transaction: &mut Transaction,
@@ -339,14 +340,14 @@ pub(crate) async fn fire_deferred(
 }
 
 /// The rows for which a trigger's condition holds; `None` where it has none.
-fn wanted(cx: &StatementContext, trigger: &TriggerDef, table: &TableDef, events: &RowEvents) -> Result<Option<BooleanArray>, SqlError> {
+fn wanted(cx: &WriteContext, trigger: &TriggerDef, table: &TableDef, events: &RowEvents) -> Result<Option<BooleanArray>, SqlError> {
     trigger.condition.as_ref().map(|condition| holds(cx, condition, table, events.old.as_ref(), events.new.as_ref())).transpose()
 }
 
 /// Calls a trigger's function for the rows for which its condition holds; for the statement where there are none. Of one that sees rows first:
 /// which of them stay, and as what.
 async fn fire(
-    cx: &mut StatementContext,
+    cx: &mut WriteContext,
     table: &Arc<TableDef>,
     trigger: &Arc<TriggerDef>,
     events: &RowEvents,
@@ -383,7 +384,7 @@ async fn fire(
 
 /// The rows for which WHEN holds. A condition reads no row that its event lacks, so any row can stand in for that.
 fn holds(
-    cx: &StatementContext,
+    cx: &WriteContext,
     condition: &str,
     table: &TableDef,
     old: Option<&RecordBatch>,
@@ -397,7 +398,7 @@ fn holds(
 
 /// Functions of PostgreSQL's own.
 fn builtin_trigger(
-    cx: &StatementContext,
+    cx: &WriteContext,
     name: &str,
     trigger: &TriggerDef,
     table: &Arc<TableDef>,

@@ -8,6 +8,7 @@ use quire_syntax::parse;
 use quire_types::FIRST_DATABASE;
 
 use crate::SqlError;
+use crate::dml::write_context::WriteContext;
 use crate::planner::engine::Engine;
 use crate::session::engine::contexts::session_context;
 use crate::session::executable::Executable;
@@ -19,7 +20,7 @@ const STATEMENTS: &str = "
 
 pub(crate) fn warm_up(engine: &Arc<Engine>) -> Result<(), SqlError> {
     let options = SessionOptions { database: FIRST_DATABASE.1.to_string(), ..SessionOptions::default() };
-    let mut context = session_context(engine.clone(), options, Arc::default())?;
+    let mut context = WriteContext::new(session_context(engine.clone(), options, Arc::default())?);
     context.applied = Some(context.in_force());
     for statement in parse::parse(STATEMENTS)? {
         Executable::bind(&context, &statement, &context.parameters, &mut Findings::default())?;

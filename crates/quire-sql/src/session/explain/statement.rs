@@ -251,7 +251,8 @@ impl Session {
     }
 
     fn plan_that_ran(&mut self) -> Part {
-        match (&self.statement.work.plan, self.statement.work.analyzed.take().and_then(|mut nodes| nodes.pop())) {
+        let work = &mut self.statement.work;
+        match (&work.plan, work.analyzed.take().and_then(|mut nodes| nodes.pop())) {
             (Some(plan), _) => Part::Plan { plan: shown_plan(plan), ran: true },
             (None, Some(node)) => Part::Program(Box::new(node)),
             (None, None) => Part::Remark(NO_PLAN),

@@ -71,7 +71,7 @@ impl NestedSessions for FunctionSessions {
 
     fn restricted_context(&self, caller: &StatementContext, settings: SharedSettings) -> Result<Box<StatementContext>, SqlError> {
         let statement = nested_context(caller.engine.clone(), caller.options.clone(), settings, &caller.cell)?;
-        Ok(Box::new(Session::below(statement, caller.depth + 1)?.statement))
+        Ok(Box::new(Session::below(statement, caller.depth + 1)?.statement.into_statement()))
     }
 }
 
@@ -119,7 +119,7 @@ impl ReadOnlyRunner for ReadOnlySessions {
 impl Session {
     /// Gives the session's expressions a pool of sessions for read-only functions.
     pub(crate) fn attach_read_only_runner(&self) {
-        let StatementContext { engine, cell, options, settings, depth, .. } = &self.statement;
+        let StatementContext { engine, cell, options, settings, depth, .. } = &*self.statement;
         cell.calls.set_read_only_runner(Arc::new(ReadOnlySessions {
             engine: Arc::downgrade(engine),
             caller: Arc::downgrade(cell),

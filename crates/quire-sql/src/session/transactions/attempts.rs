@@ -71,7 +71,7 @@ impl Session {
             metrics::counter!("quire_sql_statement_restarts_total").increment(1);
             self.statement.notices.truncate(notices);
             self.advisory_locks.undo(advisory);
-            self.statement.astray.clear();
+            self.statement.rows_changing_partition.clear();
             if let Some(settings) = settings {
                 self.statement.settings.lock().restore(*settings);
             }
