@@ -36,9 +36,9 @@ pub(super) fn joined(requests: impl Stream<Item = Request> + Send + Unpin + 'sta
 
 /// The commit index last sent to a follower, and when it was sent.
 #[derive(Default)]
-pub(super) struct Told(Option<(LogIdOf<Group>, Instant)>);
+pub(super) struct LastNotice(Option<(LogIdOf<Group>, Instant)>);
 
-impl Told {
+impl LastNotice {
     /// Repeats the previous commit index while it is recent, so that the follower applies several appends at once. Changes only requests
     /// with uncommitted entries, whose commit triggers another notice.
     pub(super) fn hold_back(&mut self, request: &mut Request, now: Instant) {
@@ -93,7 +93,7 @@ mod tests {
 
     #[test]
     fn a_notice_is_held_back_only_briefly_and_when_another_follows() {
-        let (mut last, start) = (Told::default(), clock::now());
+        let (mut last, start) = (LastNotice::default(), clock::now());
         for (committed, entries, waits, said) in [(1, 1, 0, 1), (2, 1, 0, 1), (3, 1, 1, 3), (4, 0, 1, 4)] {
             let mut request = request(committed, entries);
             last.hold_back(&mut request, start + HELD_MAX * waits);

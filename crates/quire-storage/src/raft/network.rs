@@ -91,7 +91,7 @@ impl RaftNetworkFactory<Group> for Network {
             published: self.published.clone(),
             ahead: self.ahead.clone(),
             appends: KeptCall::default(),
-            told: commit_notices::Told::default(),
+            told: commit_notices::LastNotice::default(),
             followers: self.followers.clone(),
             next_pause: Arc::default(),
             has_appended: false,
@@ -112,7 +112,7 @@ pub(crate) struct Peer {
     published: Arc<Published>,
     ahead: Arc<LargeEntrySender>,
     appends: KeptCall<v1::RaftMessage, v1::RaftMessage>,
-    told: commit_notices::Told,
+    told: commit_notices::LastNotice,
     followers: Arc<Followers>,
     next_pause: spare_followers::NextPause,
     /// Whether this connection has carried entries. False for the connection that carries heartbeats.
