@@ -225,8 +225,8 @@ impl StateMachine {
         &mut self,
         payload: EntryPayload<Proposal, u64, BasicNode>,
         log_id: LogIdOf<Group>,
-        batch: &mut Decided,
-    ) -> Result<Reply, Unknown> {
+        batch: &mut ApplyBatch,
+    ) -> Result<Reply, UnreadableEntry> {
         batch.is_urgent |= !matches!(payload, EntryPayload::Normal(Proposal::Timed { .. }));
         let reply = match payload {
             EntryPayload::Blank => vec![],
@@ -263,9 +263,9 @@ impl StateMachine {
         Ok(Reply(reply))
     }
 
-    fn raise(&mut self, to: Level, version: String) -> Result<(), Unknown> {
+    fn raise(&mut self, to: Level, version: String) -> Result<(), UnreadableEntry> {
         if to > Level::NEWEST {
-            return Err(Unknown(format!("it raises the level to {to}, which version {version} knows")));
+            return Err(UnreadableEntry(format!("it raises the level to {to}, which version {version} knows")));
         }
         if to > self.applied.level {
             if self.applied.level < Level::THIRD && to >= Level::THIRD {
@@ -286,7 +286,7 @@ impl StateMachine {
         Ok(())
     }
 
-    fn forget_archived(&mut self, through: Lsn, gap: bool, batch: &mut Decided) {
+    fn forget_archived(&mut self, through: Lsn, gap: bool, batch: &mut ApplyBatch) {
         let through = through.min(self.state.view().lsn);
         batch.writes.push(queue::clear(through));
         self.applied.archived = self.applied.archived.max(through);
@@ -296,7 +296,7 @@ impl StateMachine {
     }
 
     /// Advances the horizon, so that the leader may delete what only earlier LSNs need.
-    fn advance_horizon(&mut self, horizon: Horizon, batch: &mut Decided) {
+    fn advance_horizon(&mut self, horizon: Horizon, batch: &mut ApplyBatch) {
         let horizon = Horizon { lsn: horizon.lsn.min(self.state.view().lsn), ..horizon };
         self.index.manifests.give_up(horizon.lsn, &mut batch.writes);
         if horizon.lsn > self.applied.horizon.lsn {
@@ -308,17 +308,17 @@ impl StateMachine {
     }
 
     /// Applies all of the encoded entries, or none if this version cannot decode one of them.
-    fn decide_all(&mut self, entries: Vec<Bytes>, at: LogTime, batch: &mut Decided) -> Result<Vec<Outcome>, Unknown> {
+    fn decide_all(&mut self, entries: Vec<Bytes>, at: LogTime, batch: &mut ApplyBatch) -> Result<Vec<Outcome>, UnreadableEntry> {
         let decode = |bytes: Bytes| {
             let length = bytes.len();
-            decode_entry(bytes).map(|entry| (length, entry)).map_err(|malformed| Unknown(malformed.to_string()))
+            decode_entry(bytes).map(|entry| (length, entry)).map_err(|malformed| UnreadableEntry(malformed.to_string()))
         };
-        let entries = entries.into_iter().map(decode).collect::<Result<Vec<_>, Unknown>>()?;
+        let entries = entries.into_iter().map(decode).collect::<Result<Vec<_>, UnreadableEntry>>()?;
         self.applied.at = self.applied.at.max(at);
         Ok(entries.into_iter().map(|(bytes, entry)| self.decide_entry(bytes, entry, batch)).collect())
     }
 
-    fn decide_entry(&mut self, bytes: usize, mut entry: LogEntry, batch: &mut Decided) -> Outcome {
+    fn decide_entry(&mut self, bytes: usize, mut entry: LogEntry, batch: &mut ApplyBatch) -> Outcome {
         let notifications = match &mut entry {
             LogEntry::Commit(commit) => std::mem::take(&mut commit.notifications),
             LogEntry::Seal(_) | LogEntry::Compact(_) => vec![],
@@ -369,8 +369,8 @@ impl StateMachine {
     }
 
     /// Persists a batch of applied entries atomically, and publishes the new view.
-    fn record(&mut self, batch: Decided) -> Result<(), io::Error> {
-        let Decided { mut writes, told, notified, changes_members, is_urgent } = batch;
+    fn record(&mut self, batch: ApplyBatch) -> Result<(), io::Error> {
+        let ApplyBatch { mut writes, told, notified, changes_members, is_urgent } = batch;
         while let Some(retired) = self.retired.front()
             && clock::since(retired.since) > self.retention
             && self.is_archived(retired.lsn)
@@ -425,11 +425,11 @@ impl StateMachine {
 }
 
 /// The error for a log entry that this version cannot read. The node must stop, since skipping the entry would make it diverge.
-struct Unknown(String);
+struct UnreadableEntry(String);
 
 /// The effects of applied entries that are not yet persisted and published.
 #[derive(Default)]
-struct Decided {
+struct ApplyBatch {
     writes: Vec<Write>,
     told: Vec<AppliedEntry>,
     notified: Vec<CommitNotifications>,
@@ -452,7 +452,7 @@ impl RaftStateMachine<Group> for StateMachine {
     {
         let mut entries = entries.ready_chunks(APPLIED_TOGETHER_MAX);
         while let Some(together) = entries.next().await {
-            let mut batch = Decided::default();
+            let mut batch = ApplyBatch::default();
             let mut replies = vec![];
             let mut failed = None;
             for next in together {
@@ -477,7 +477,7 @@ impl RaftStateMachine<Group> for StateMachine {
                 });
                 match reply {
                     Ok(reply) => replies.push((responder, reply)),
-                    Err(Unknown(reason)) => {
+                    Err(UnreadableEntry(reason)) => {
                         tracing::error!(
                             %log_id,
                             reason,
