@@ -8,6 +8,7 @@ pub(crate) mod fold;
 pub(crate) mod long_constant;
 pub(crate) mod missing;
 pub(crate) mod native;
+pub(super) mod numeric_columns;
 pub(crate) mod overloads;
 pub(crate) mod prepared;
 pub(crate) mod result_limits;

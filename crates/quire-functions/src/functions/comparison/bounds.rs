@@ -12,9 +12,9 @@ use quire_values::exact::{Cut, Decimal, Sign};
 use quire_values::{DAY_MICROS, map_elements};
 
 use crate::functions::base::native::{Call, sql_error};
+use crate::functions::base::numeric_columns::Numerics;
 use crate::functions::base::overloads::{Function, Kind, form};
 use crate::functions::casts::representations::PINNED;
-use crate::functions::numbers::exact::Numerics;
 
 /// The greatest value of the result's type that is not greater than the argument.
 pub const FLOOR_BOUND: &str = "quire_floor_bound";

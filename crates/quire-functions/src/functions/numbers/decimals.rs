@@ -9,8 +9,8 @@ use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::ScalarUDF;
 use quire_values::exact::{Cut, Short};
 
-use super::exact::Numerics;
 use crate::functions::base::native::{Call, plain};
+use crate::functions::base::numeric_columns::Numerics;
 use crate::functions::base::overloads::{Function, Gives, Kind, form};
 
 /// `quire_with_scale(decimal, scale)`: the numeric that has the decimal's value and shows this scale.
