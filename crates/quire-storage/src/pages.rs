@@ -120,7 +120,7 @@ impl PageStore {
 /// A page source that reads from the object store, batching concurrent requests for the same object.
 struct ObjectPages {
     objects: Objects,
-    gathering: Arc<Mutex<HashMap<Object, Gathering>>>,
+    gathering: Arc<Mutex<HashMap<Object, PendingReads>>>,
 }
 
 /// The table, segment id and term that make up a segment object's key.
@@ -128,7 +128,7 @@ type Object = (TableId, SegmentId, Term);
 
 /// The pending page reads of one object, and the number of batches reading it.
 #[derive(Default)]
-struct Gathering {
+struct PendingReads {
     wanted: Vec<PendingRead>,
     batches: usize,
 }
@@ -160,7 +160,7 @@ impl PageSource for ObjectPages {
 /// A task that serves the pending page reads of one object until none is left.
 struct Batch {
     objects: Objects,
-    gathering: Arc<Mutex<HashMap<Object, Gathering>>>,
+    gathering: Arc<Mutex<HashMap<Object, PendingReads>>>,
     object: Object,
     counted: bool,
 }
@@ -187,7 +187,7 @@ impl Batch {
         }
     }
 
-    fn leave(gathering: &mut HashMap<Object, Gathering>, object: Object) {
+    fn leave(gathering: &mut HashMap<Object, PendingReads>, object: Object) {
         if let Some(entry) = gathering.get_mut(&object) {
             entry.batches -= 1;
             if entry.batches == 0 {

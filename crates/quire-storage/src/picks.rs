@@ -53,13 +53,13 @@ pub(crate) struct Picker {
     open: Semaphore,
     /// Bounds the threads that decode strips from the cache.
     decoders: Semaphore,
-    opened: MemoryCache<SegmentId, Opened>,
+    opened: MemoryCache<SegmentId, OpenSegment>,
     dictionaries: Dictionaries,
 }
 
 type Dictionaries = Arc<MemoryCache<PageId, StripDictionary>>;
 
-struct Opened {
+struct OpenSegment {
     footer: Footer,
     directory: Option<Directory>,
     bytes: usize,
@@ -68,7 +68,7 @@ struct Opened {
 /// The strips and dictionaries that a pick request reads from one segment.
 struct Plan {
     segment: Arc<SegmentMeta>,
-    opened: Arc<Opened>,
+    opened: Arc<OpenSegment>,
     rows: usize,
     /// The strip reads for each requested column; `None` if the segment lacks the column.
     columns: Vec<Option<Vec<Pick>>>,
@@ -153,7 +153,7 @@ impl Picker {
             store,
             open: Semaphore::new(OPEN_MAX),
             decoders: Semaphore::new(OPEN_MAX),
-            opened: MemoryCache::new(OPENED_BYTES_MAX, |opened: &Opened| opened.bytes),
+            opened: MemoryCache::new(OPENED_BYTES_MAX, |opened: &OpenSegment| opened.bytes),
             dictionaries: Arc::new(MemoryCache::new(DICTIONARIES_BYTES_MAX, StripDictionary::bytes)),
         }
     }
@@ -214,13 +214,13 @@ impl Picker {
         Ok(plan)
     }
 
-    async fn open(&self, segment: &SegmentMeta) -> Result<Arc<Opened>, PickError> {
+    async fn open(&self, segment: &SegmentMeta) -> Result<Arc<OpenSegment>, PickError> {
         let footer = Footer::parse(segment)?;
         let directory = match footer.directory(segment) {
             Some(read) => Some(self.store.read_part(read).await?.0),
             None => None,
         };
         let bytes = FOOTER_GROWTH * segment.footer.len() + directory.as_ref().map_or(0, Bytes::len);
-        Ok(self.opened.insert(segment.id, Opened { footer, directory: directory.map(Directory::new).transpose()?, bytes }))
+        Ok(self.opened.insert(segment.id, OpenSegment { footer, directory: directory.map(Directory::new).transpose()?, bytes }))
     }
 }
