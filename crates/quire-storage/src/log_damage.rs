@@ -21,7 +21,7 @@ const SET_ASIDE: &str = "log.damaged";
 const PAGE: &str = "docs/operating/log-damaged.md";
 
 /// An opened log store that is intact or new.
-pub(crate) struct Opened {
+pub(crate) struct OpenedLog {
     pub(crate) store: Arc<RocksStore>,
     /// Completes when the store has been closed again.
     pub(crate) closed: oneshot::Receiver<()>,
@@ -30,7 +30,7 @@ pub(crate) struct Opened {
 }
 
 /// Opens the log in a node's data directory. `alone` means that the group has only this node.
-pub(crate) fn open(data_dir: &Path, alone: bool) -> Result<Opened, String> {
+pub(crate) fn open(data_dir: &Path, alone: bool) -> Result<OpenedLog, String> {
     let (dir, set_aside) = (data_dir.join(LOG), data_dir.join(SET_ASIDE));
     let opened = match alone {
         // Check twice: if another process has the log open, a file that it is removing looks like damage. The directory's lock then reports
@@ -55,7 +55,7 @@ pub(crate) fn open(data_dir: &Path, alone: bool) -> Result<Opened, String> {
         opened => opened,
     }
     .map_err(|error| error.to_string())?;
-    Ok(Opened { store, closed, replaces: set_aside.exists().then_some(set_aside) })
+    Ok(OpenedLog { store, closed, replaces: set_aside.exists().then_some(set_aside) })
 }
 
 /// Formats the one-line startup error for a damaged log in a single-node group.
@@ -110,7 +110,7 @@ mod tests {
         dir
     }
 
-    fn entries(opened: &Opened) -> usize {
+    fn entries(opened: &OpenedLog) -> usize {
         opened.store.scan(Family::Log, &[], None, usize::MAX).unwrap().len()
     }
 

@@ -26,7 +26,7 @@ use crate::archive::upload::{ArchiveStatus, Uploader, run_uploader};
 use crate::collect::{Collector, run_collector};
 use crate::compact::{Compactor, run_compactor};
 use crate::environment::NodeEnvironment;
-use crate::log_damage::{self, Opened};
+use crate::log_damage::{self, OpenedLog};
 use crate::pages::PageStore;
 use crate::picks::Picker;
 use crate::publish::Publisher;
@@ -114,7 +114,7 @@ impl StorageNode {
         let dir_error = |reason: String| StorageError::DataDir { dir: options.data_dir.display().to_string(), reason };
         std::fs::create_dir_all(&options.data_dir).map_err(|e| dir_error(e.to_string()))?;
         format::check(&options.data_dir).map_err(dir_error)?;
-        let Opened { store, closed: store_closed, replaces } =
+        let OpenedLog { store, closed: store_closed, replaces } =
             log_damage::open(&options.data_dir, is_alone(&options)).map_err(dir_error)?;
         let store: Arc<dyn OrderedStore> = store;
         let published = Arc::new(Published::default());
