@@ -250,7 +250,7 @@ impl StorageNode {
         let store_watch =
             StoreWatch { node: options.node_id, replica: replica.clone(), check: store_check.clone(), objects: objects.clone() };
         let collector = Collector::new(replica.clone(), objects, retired.clone(), options.keep.clone(), uploads, archived.clone(), past);
-        let watch = members::Watch {
+        let watch = members::MembershipTask {
             node: options.node_id,
             peers: options.peers.clone(),
             replica: replica.clone(),

@@ -25,7 +25,7 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The state of the background task that maintains the group's membership.
-pub(crate) struct Watch {
+pub(crate) struct MembershipTask {
     pub(crate) node: NodeId,
     /// The members that this node was started with, including itself.
     pub(crate) peers: BTreeMap<NodeId, String>,
@@ -37,7 +37,7 @@ pub(crate) struct Watch {
 }
 
 /// Maintains the group's membership until `shutdown`, and triggers the shutdown if this node was removed.
-pub(crate) async fn run(watch: Watch, shutdown: Shutdown) {
+pub(crate) async fn run(watch: MembershipTask, shutdown: Shutdown) {
     watch.compare_address();
     loop {
         tokio::select! {
@@ -56,7 +56,7 @@ pub(crate) async fn run(watch: Watch, shutdown: Shutdown) {
     }
 }
 
-impl Watch {
+impl MembershipTask {
     /// Warns if the group knows this node by a different address than its options give, since the others dial the group's address.
     fn compare_address(&self) {
         let members = self.replica.published().members().addresses;
