@@ -107,7 +107,7 @@ pub(crate) async fn run_compactor(compactor: Arc<Compactor>, shutdown: Shutdown)
             biased;
             // a compaction given up in the middle leaves an orphan at worst
             () = shutdown.triggered() => return,
-            () = Box::pin(compactor.look()) => {}
+            () = Box::pin(compactor.run_round()) => {}
         }
     }
 }
@@ -127,7 +127,7 @@ impl Compactor {
     }
 
     /// Runs compaction jobs until none is left, one job per table in turn.
-    async fn look(&self) {
+    async fn run_round(&self) {
         let mut busy = true;
         while busy && self.replica.is_leader() {
             busy = false;

@@ -162,7 +162,7 @@ impl Publisher {
         let publishing = async {
             let mut databases = BTreeMap::new();
             loop {
-                self.look(&mut databases, &files).await;
+                self.run_round(&mut databases, &files).await;
                 clock::sleep(TICK).await;
             }
         };
@@ -179,7 +179,7 @@ impl Publisher {
         self.held.lock().iter().for_each(|lsn| self.retired.readers.hold(PUBLISHER, PUBLISHER_NAME, *lsn));
     }
 
-    async fn look(&self, databases: &mut BTreeMap<DatabaseId, Database>, files: &Files) {
+    async fn run_round(&self, databases: &mut BTreeMap<DatabaseId, Database>, files: &Files) {
         let (view, began) = (self.replica.view(), clock::now());
         let published: Vec<DatabaseId> =
             view.catalog.databases.values().filter(|database| database.is_published()).map(|database| database.id).collect();

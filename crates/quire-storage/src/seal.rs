@@ -118,7 +118,7 @@ pub(crate) struct Sealer {
     objects: Objects,
     options: SealOptions,
     /// The sealer's per-table state. Its lock also allows only one seal at a time.
-    watch: tokio::sync::Mutex<Watch>,
+    watch: tokio::sync::Mutex<DeltaTracker>,
 }
 
 /// Seals until `shutdown`. Runs on every node, acts on the leader.
@@ -133,7 +133,7 @@ pub(crate) async fn run_sealer(sealer: Arc<Sealer>, shutdown: Shutdown) {
             biased;
             // a seal given up in the middle leaves an orphan at worst
             () = shutdown.triggered() => return,
-            () = Box::pin(sealer.look()) => {}
+            () = Box::pin(sealer.run_round()) => {}
         }
     }
 }
@@ -159,7 +159,7 @@ impl Sealer {
     }
 
     /// Seals every table whose delta has reached a threshold.
-    async fn look(&self) {
+    async fn run_round(&self) {
         let mut watch = self.watch.lock().await;
         let view = self.replica.view();
         watch.notice(view.tables.iter().map(|(id, rows)| (*id, rows.as_ref())), clock::now());
@@ -277,7 +277,7 @@ fn choose(delta: impl Iterator<Item = DeltaMeta>) -> Vec<DeltaMeta> {
 
 /// The sealer's record of delta ages and failures for each table.
 #[derive(Default)]
-struct Watch {
+struct DeltaTracker {
     tables: HashMap<TableId, DeltaAge>,
     /// The (table, version) pairs whose column mismatch has already been logged.
     complained: HashSet<(TableId, u64)>,
@@ -297,7 +297,7 @@ struct DeltaAge {
 /// The maximum number of age marks per table. One is added per tick while rows arrive, until they are sealed.
 const MARKS_MAX: usize = 4096;
 
-impl Watch {
+impl DeltaTracker {
     /// Updates the age marks from the tables' current deltas.
     fn notice<'a>(&mut self, tables: impl Iterator<Item = (TableId, &'a TableView)>, now: Instant) {
         let mut before = std::mem::take(&mut self.tables);

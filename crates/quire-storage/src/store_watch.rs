@@ -126,7 +126,7 @@ pub(crate) async fn run(watch: StoreWatch, shutdown: Shutdown) {
         let mut progress = Progress::default();
         watch.publish();
         loop {
-            let wait = Box::pin(watch.look(&mut progress)).await;
+            let wait = Box::pin(watch.run_round(&mut progress)).await;
             clock::sleep(wait).await;
         }
     };
@@ -139,7 +139,7 @@ pub(crate) async fn run(watch: StoreWatch, shutdown: Shutdown) {
 
 impl StoreWatch {
     /// Runs the object store tasks that are due, and returns the delay until the next round.
-    async fn look(&self, progress: &mut Progress) -> Duration {
+    async fn run_round(&self, progress: &mut Progress) -> Duration {
         let Some(log) = self.replica.published().log_name() else { return LOOK_INTERVAL };
         let leads = self.replica.is_leader();
         if !self.check.check(&log, if leads { Role::Leader } else { Role::Follower }).await {

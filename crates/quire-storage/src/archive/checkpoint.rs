@@ -80,7 +80,7 @@ pub(crate) async fn run_checkpointer(checkpointer: Checkpointer, shutdown: Shutd
         tokio::select! {
             biased;
             () = shutdown.triggered() => return,
-            result = Box::pin(checkpointer.look(&mut last)) => wait = match result {
+            result = Box::pin(checkpointer.run_round(&mut last)) => wait = match result {
                 Ok(()) => LOOK_INTERVAL,
                 Err(error) => {
                     tracing::info!(%error, "cannot write a checkpoint into the archive yet");
@@ -92,7 +92,7 @@ pub(crate) async fn run_checkpointer(checkpointer: Checkpointer, shutdown: Shutd
 }
 
 impl Checkpointer {
-    async fn look(&self, last: &mut Option<LastCheckpoint>) -> Result<(), ArchiveError> {
+    async fn run_round(&self, last: &mut Option<LastCheckpoint>) -> Result<(), ArchiveError> {
         let (agreed, term) = (self.replica.published().agreed(), self.replica.term());
         let log = self.replica.published().log_name().filter(|_| self.replica.is_leader() && agreed.level() >= Level::THIRD);
         let Some(log) = log else {

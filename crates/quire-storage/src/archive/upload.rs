@@ -126,7 +126,7 @@ pub(crate) async fn run_uploader(uploader: Uploader, shutdown: Shutdown) {
         tokio::select! {
             biased;
             () = shutdown.triggered() => return,
-            () = Box::pin(uploader.look(&mut leading)) => {}
+            () = Box::pin(uploader.run_round(&mut leading)) => {}
             never = uploader.keep_measuring() => match never {},
         }
         wait = LOOK_INTERVAL.saturating_sub(clock::since(began)).max(LOOK_INTERVAL_MIN);
@@ -134,7 +134,7 @@ pub(crate) async fn run_uploader(uploader: Uploader, shutdown: Shutdown) {
 }
 
 impl Uploader {
-    async fn look(&self, leading: &mut Option<UploaderState>) {
+    async fn run_round(&self, leading: &mut Option<UploaderState>) {
         let (agreed, term) = (self.replica.published().agreed(), self.replica.term());
         let log = self.replica.published().log_name().filter(|_| self.replica.is_leader() && agreed.level() >= Level::THIRD);
         let Some(log) = log else {

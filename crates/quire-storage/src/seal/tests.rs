@@ -147,18 +147,18 @@ fn a_seal_takes_about_one_segment() {
 #[test]
 fn age_begins_when_a_row_is_first_seen() {
     let table = TableId(1);
-    let mut watch = Watch::default();
+    let mut watch = DeltaTracker::default();
     let start = clock::now();
     let at = |seconds| start + Duration::from_secs(seconds);
-    let mut look = |seconds, rows: &TableView| {
+    let mut run_round = |seconds, rows: &TableView| {
         watch.notice(std::iter::once((table, rows)), at(seconds));
         watch.age(table).map(|age| age.as_secs())
     };
-    assert_eq!(look(0, &view(&[])), None);
-    assert_eq!(look(10, &view(&[(0, 5, 1)])), Some(0));
-    assert_eq!(look(30, &view(&[(0, 5, 1), (5, 5, 1)])), Some(20));
+    assert_eq!(run_round(0, &view(&[])), None);
+    assert_eq!(run_round(10, &view(&[(0, 5, 1)])), Some(0));
+    assert_eq!(run_round(30, &view(&[(0, 5, 1), (5, 5, 1)])), Some(20));
     // the first batch was sealed: the second is as old as when it was first seen
-    assert_eq!(look(40, &view(&[(5, 5, 1)])), Some(10));
-    assert_eq!(look(50, &view(&[])), None);
-    assert_eq!(look(60, &view(&[(10, 1, 1)])), Some(0));
+    assert_eq!(run_round(40, &view(&[(5, 5, 1)])), Some(10));
+    assert_eq!(run_round(50, &view(&[])), None);
+    assert_eq!(run_round(60, &view(&[(10, 1, 1)])), Some(0));
 }
