@@ -16,7 +16,7 @@ use quire_types::{ColumnDef, ColumnId, ROW_ID_COLUMN, RowId, RowIds, RowSet, Seg
 use super::{PublishError, Round, unreadable};
 
 /// The Iceberg data file and position delete file of one segment.
-pub(super) struct Published {
+pub(super) struct PublishedSegment {
     /// The columns for which the segment has values, with their stored types and decimal scales.
     columns: Vec<(ColumnId, SqlType, Option<i8>)>,
     pub(super) data: Arc<DataFile>,
@@ -39,7 +39,7 @@ pub(super) fn with_values<'a>(segment: &'a SegmentMeta, columns: &'a [ColumnDef]
     columns.iter().filter(|column| column.missing.is_some() || segment.column_ordinal(column.id).is_some())
 }
 
-impl Published {
+impl PublishedSegment {
     pub(super) fn fits(&self, segment: &SegmentMeta, columns: &[ColumnDef], scales: &Scales) -> bool {
         with_values(segment, columns).all(|column| self.columns.contains(&(column.id, column.ty, scales.get(&column.id).copied())))
     }
@@ -51,7 +51,7 @@ impl Published {
         segment: &Arc<SegmentMeta>,
         columns: &[ColumnDef],
         scales: &Scales,
-    ) -> Result<Published, PublishError> {
+    ) -> Result<PublishedSegment, PublishError> {
         let (reader, columns) = (Reader::new(round, segment)?, with_values(segment, columns).cloned().collect::<Vec<_>>());
         let suspects: Vec<ColumnDef> = columns.iter().filter(|column| may_be_misread(segment, column)).cloned().collect();
         let is_copy = !reader.footer.has_field_ids()
@@ -66,7 +66,7 @@ impl Published {
             ),
         };
         let (data, misread) = (Arc::new(data.with_statistics(segment, &columns)), reader.misread(&suspects).await?);
-        Ok(Published {
+        Ok(PublishedSegment {
             columns: columns.iter().map(|column| (column.id, column.ty, scales.get(&column.id).copied())).collect(),
             data,
             is_copy,

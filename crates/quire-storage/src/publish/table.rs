@@ -13,7 +13,7 @@ use quire_types::{ColumnDef, ColumnId, Lsn, Publication, RowSet, SegmentId, Tabl
 use serde_json::Value;
 
 use super::numerics::Measurement;
-use super::segment::Published;
+use super::segment::PublishedSegment;
 use super::{PublishError, Round, unreadable};
 use crate::seal;
 
@@ -34,7 +34,7 @@ pub(super) struct Table {
     contents: Arc<Contents>,
     snapshots: Vec<Snapshot>,
     /// The segments already prepared for the next Iceberg snapshot.
-    segments: HashMap<SegmentId, Published>,
+    segments: HashMap<SegmentId, PublishedSegment>,
     measurements: HashMap<SegmentId, Measurement>,
     scales: Scales,
     /// The deleted rows already accounted for in `segments`.
@@ -136,7 +136,7 @@ impl Table {
         let Delta { file: delta, mut misread, scales } = delta(round, def, rows, sizes, self.scales.clone()).await?;
         self.scales = scales;
         self.prepare_segments(round, rows, &columns).await?;
-        let segments: Vec<&Published> = rows.segments.iter().map(|segment| &self.segments[&segment.id]).collect();
+        let segments: Vec<&PublishedSegment> = rows.segments.iter().map(|segment| &self.segments[&segment.id]).collect();
         misread.extend(
             segments
                 .iter()
@@ -195,7 +195,7 @@ impl Table {
         let known: HashSet<SegmentId> = self.segments.keys().copied().collect();
         for segment in rows.segments.iter() {
             if !known.contains(&segment.id) {
-                self.segments.insert(segment.id, Published::new(round, table, segment, columns, &self.scales).await?);
+                self.segments.insert(segment.id, PublishedSegment::new(round, table, segment, columns, &self.scales).await?);
             }
         }
         let deletes: Vec<_> =
