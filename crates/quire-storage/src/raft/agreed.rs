@@ -7,7 +7,7 @@ use quire_log::Level;
 use quire_types::{LogTime, Lsn, Term};
 
 use super::Horizon;
-use super::codec::Form;
+use super::codec::RaftEncoding;
 
 /// A shared handle to the log's level, time, horizon and archive position, which the state machine updates.
 #[derive(Clone, Debug, Default)]
@@ -46,7 +46,7 @@ impl SharedLogStatus {
     }
 
     /// Returns the encoding for Raft's records and messages at the current level.
-    pub(crate) fn form(&self) -> Form {
-        Form::at(self.level())
+    pub(crate) fn form(&self) -> RaftEncoding {
+        RaftEncoding::at(self.level())
     }
 }

@@ -18,23 +18,23 @@ const MESSAGE_PACK_FIRST: u8 = 128;
 
 /// The encoding of a Raft record or message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Form {
+pub(crate) enum RaftEncoding {
     /// openraft's own types as MessagePack, used at level 1.
     MessagePack,
     /// Quire's protobuf messages, used from level 2 on.
     Envelope,
 }
 
-impl Form {
+impl RaftEncoding {
     /// Returns the encoding that all nodes of a group at this level can read.
-    pub(crate) fn at(level: Level) -> Form {
-        if level >= Level::SECOND { Form::Envelope } else { Form::MessagePack }
+    pub(crate) fn at(level: Level) -> RaftEncoding {
+        if level >= Level::SECOND { RaftEncoding::Envelope } else { RaftEncoding::MessagePack }
     }
 
-    pub(crate) fn of(bytes: &[u8]) -> Result<Form, io::Error> {
+    pub(crate) fn of(bytes: &[u8]) -> Result<RaftEncoding, io::Error> {
         match bytes.first().copied() {
-            Some(ENVELOPE) => Ok(Form::Envelope),
-            Some(MESSAGE_PACK_FIRST..) => Ok(Form::MessagePack),
+            Some(ENVELOPE) => Ok(RaftEncoding::Envelope),
+            Some(MESSAGE_PACK_FIRST..) => Ok(RaftEncoding::MessagePack),
             Some(other) => Err(invalid(format!("it is in form {other}, which only a later version of Quire reads"))),
             None => Err(invalid("it is empty")),
         }
@@ -50,10 +50,10 @@ pub(crate) trait Enveloped: Serialize + DeserializeOwned {
     fn from_message(message: Self::Message) -> Result<Self, Malformed>;
 }
 
-pub(crate) fn encode<T: Enveloped>(form: Form, value: &T) -> Result<Bytes, io::Error> {
+pub(crate) fn encode<T: Enveloped>(form: RaftEncoding, value: &T) -> Result<Bytes, io::Error> {
     match form {
-        Form::MessagePack => to_message_pack(value),
-        Form::Envelope => {
+        RaftEncoding::MessagePack => to_message_pack(value),
+        RaftEncoding::Envelope => {
             let message = value.to_message();
             let mut bytes = BytesMut::with_capacity(1 + message.encoded_len());
             bytes.put_u8(ENVELOPE);
@@ -65,9 +65,9 @@ pub(crate) fn encode<T: Enveloped>(form: Form, value: &T) -> Result<Bytes, io::E
 
 /// Decodes a Raft record or message in either encoding. Large fields share the input buffer.
 pub(crate) fn decode<T: Enveloped>(bytes: &Bytes) -> Result<T, io::Error> {
-    match Form::of(bytes)? {
-        Form::MessagePack => from_message_pack(bytes),
-        Form::Envelope => T::from_message(T::Message::decode(bytes.slice(1..)).map_err(invalid)?).map_err(invalid),
+    match RaftEncoding::of(bytes)? {
+        RaftEncoding::MessagePack => from_message_pack(bytes),
+        RaftEncoding::Envelope => T::from_message(T::Message::decode(bytes.slice(1..)).map_err(invalid)?).map_err(invalid),
     }
 }
 
@@ -106,9 +106,9 @@ mod tests {
     use crate::raft::{Group, Horizon, Proposal};
 
     fn check<T: Enveloped + Debug>(value: T) {
-        for form in [Form::MessagePack, Form::Envelope] {
+        for form in [RaftEncoding::MessagePack, RaftEncoding::Envelope] {
             let bytes = encode(form, &value).unwrap();
-            assert_eq!(Form::of(&bytes).unwrap(), form);
+            assert_eq!(RaftEncoding::of(&bytes).unwrap(), form);
             assert_eq!(format!("{:?}", decode::<T>(&bytes).unwrap()), format!("{value:?}"));
         }
     }
@@ -171,7 +171,7 @@ mod tests {
         let expected: EntryOf<Group> =
             Entry { log_id: id(5), payload: EntryPayload::Normal(Proposal::Entries(vec![Bytes::from_static(b"hi")])) };
         assert_eq!(decode::<EntryOf<Group>>(&Bytes::from_static(old)).unwrap(), expected);
-        assert_eq!(encode(Form::MessagePack, &expected).unwrap(), old.as_slice());
+        assert_eq!(encode(RaftEncoding::MessagePack, &expected).unwrap(), old.as_slice());
     }
 
     #[test]

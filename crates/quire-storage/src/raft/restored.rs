@@ -11,7 +11,7 @@ use quire_log::Level;
 use quire_objects::Objects;
 use quire_types::{LogTime, Lsn, NodeId, Term};
 
-use super::codec::{Form, decode, encode};
+use super::codec::{RaftEncoding, decode, encode};
 use super::log_store::{PURGED, VOTE};
 use super::rejoin_guard::MEMBER;
 use super::state_machine::{APPLIED, Applied};
@@ -38,7 +38,7 @@ pub(crate) fn mark(log: &str, before: Term, lsn: Lsn, at: LogTime) -> Result<[Wr
         horizon: Horizon { lsn, at },
         ..Applied::default()
     };
-    Ok([put(APPLIED, encode(Form::Envelope, &applied)?), put(RESTORED, Bytes::from_static(b"1"))])
+    Ok([put(APPLIED, encode(RaftEncoding::Envelope, &applied)?), put(RESTORED, Bytes::from_static(b"1"))])
 }
 
 fn put(key: &[u8], value: Bytes) -> Write {
@@ -79,7 +79,7 @@ fn complete(store: &dyn OrderedStore, applied: Applied, peers: &BTreeMap<NodeId,
     let members = Membership::new(vec![nodes.keys().copied().collect::<BTreeSet<_>>()], nodes);
     let members = members.map_err(|error| std::io::Error::other(error.to_string()))?;
     let applied = Applied { membership: StoredMembershipOf::<Group>::new(Some(last), members), ..applied };
-    let form = Form::Envelope;
+    let form = RaftEncoding::Envelope;
     store.write(vec![
         put(APPLIED, encode(form, &applied)?),
         put(PURGED, encode(form, &last)?),

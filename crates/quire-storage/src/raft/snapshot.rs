@@ -21,7 +21,7 @@ use openraft::type_config::alias::SnapshotOf;
 use quire_kit::{random, task};
 
 use super::Group;
-use super::codec::{Form, decode, encode, from_message_pack, to_message_pack};
+use super::codec::{RaftEncoding, decode, encode, from_message_pack, to_message_pack};
 use super::state_machine::{APPLIED, Applied};
 use crate::store::{Family, OrderedStore, Pair};
 
@@ -47,9 +47,9 @@ impl RaftSnapshotBuilder<Group> for Builder {
         let applied = records.iter().find(|(key, _)| key == APPLIED).map(|(_, value)| decode::<Applied>(value));
         let applied = applied.transpose()?.unwrap_or_default();
         let mut head = BytesMut::new();
-        match Form::at(applied.level) {
-            Form::MessagePack => put_field(&mut head, &to_message_pack(&applied.log_name)?),
-            form @ Form::Envelope => put_field(&mut head, &encode(form, &applied)?),
+        match RaftEncoding::at(applied.level) {
+            RaftEncoding::MessagePack => put_field(&mut head, &to_message_pack(&applied.log_name)?),
+            form @ RaftEncoding::Envelope => put_field(&mut head, &encode(form, &applied)?),
         }
         let pairs = batches.map(|batch| batch.map_err(io::Error::from).and_then(|(family, pairs)| pack(family, &pairs)));
         let meta = SnapshotMeta { last_log_id: applied.last, last_membership: applied.membership };
@@ -84,9 +84,9 @@ impl Reader {
     pub(super) async fn begin(bytes: SnapshotBytes) -> io::Result<(Applied, Reader)> {
         let mut reader = Reader { bytes, buffer: BytesMut::new() };
         let head = reader.field().await?;
-        let applied = match Form::of(&head)? {
-            Form::MessagePack => Applied { log_name: from_message_pack(&head)?, ..Applied::default() },
-            Form::Envelope => decode(&head)?,
+        let applied = match RaftEncoding::of(&head)? {
+            RaftEncoding::MessagePack => Applied { log_name: from_message_pack(&head)?, ..Applied::default() },
+            RaftEncoding::Envelope => decode(&head)?,
         };
         Ok((applied, reader))
     }

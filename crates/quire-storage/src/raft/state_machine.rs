@@ -20,7 +20,7 @@ use quire_types::{LogEntry, LogTime, Lsn, NodeId, Outcome, RowId, TableId, Term,
 use serde::{Deserialize, Serialize};
 
 use super::agreed::LogStatus;
-use super::codec::{Enveloped, Form, decode, encode};
+use super::codec::{Enveloped, RaftEncoding, decode, encode};
 use super::envelope::{stored_members, to_stored_members};
 use super::snapshot::{Builder, Reader, SnapshotBytes};
 use super::{Group, Horizon, Proposal, Reply};
@@ -379,7 +379,7 @@ impl StateMachine {
             writes.push(persist::clear_delta(retired.table, retired.below));
             self.retired.pop_front();
         }
-        writes.push(Write::Put(Family::Meta, APPLIED.to_vec(), encode(Form::at(self.applied.level), &self.applied)?));
+        writes.push(Write::Put(Family::Meta, APPLIED.to_vec(), encode(RaftEncoding::at(self.applied.level), &self.applied)?));
         if is_urgent {
             self.store.write(store::in_order(writes))?;
             self.published.name(self.applied.log_name.clone());
@@ -419,7 +419,7 @@ impl StateMachine {
         }
         last.append(&mut ahead);
         last.push(queue::clear(applied.archived));
-        last.push(Write::Put(Family::Meta, APPLIED.to_vec(), encode(Form::at(applied.level), applied)?));
+        last.push(Write::Put(Family::Meta, APPLIED.to_vec(), encode(RaftEncoding::at(applied.level), applied)?));
         Ok(task::blocking(move || store.write(last).and_then(|()| store.sync())).await?)
     }
 }

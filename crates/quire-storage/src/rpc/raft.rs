@@ -15,7 +15,7 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use super::until_stopped;
 use crate::leader_lease::LeaderLease;
 use crate::raft::cluster::{Cluster, GroupIdentity};
-use crate::raft::codec::{Enveloped, Form, decode, encode};
+use crate::raft::codec::{Enveloped, RaftEncoding, decode, encode};
 use crate::raft::envelope::SnapshotHead;
 use crate::raft::follower_lag::FollowerLag;
 use crate::raft::large_entries::{LargeEntryBuffer, carried_mut};
@@ -47,7 +47,7 @@ pub(crate) struct RaftService {
 }
 
 impl RaftService {
-    async fn take_entries(&self, request: AppendEntriesRequest<Group>, form: Form) -> Result<Response<v1::RaftMessage>, Status> {
+    async fn take_entries(&self, request: AppendEntriesRequest<Group>, form: RaftEncoding) -> Result<Response<v1::RaftMessage>, Status> {
         self.gate.admit_entries(request.vote.leader_id.term)?;
         let committed = request.leader_commit.map(|id| id.index);
         let answer = self.raft.append_entries(request).await.map_err(stopped)?;
@@ -59,16 +59,16 @@ impl RaftService {
     }
 
     /// Validates and decodes a Raft message. Also returns the encoding to use for the reply.
-    fn open<T: Enveloped>(&self, message: v1::RaftMessage) -> Result<(T, Form), Status> {
+    fn open<T: Enveloped>(&self, message: v1::RaftMessage) -> Result<(T, RaftEncoding), Status> {
         self.cluster.check(GroupIdentity { cluster: message.cluster, log: message.log })?;
         if message.to != 0 && message.to != *self.raft.node_id() {
             return Err(Status::failed_precondition(format!("this is node {}, not node {}", self.raft.node_id(), message.to)));
         }
-        let opened = Form::of(&message.payload).and_then(|form| Ok((decode(&message.payload)?, form)));
+        let opened = RaftEncoding::of(&message.payload).and_then(|form| Ok((decode(&message.payload)?, form)));
         opened.map_err(|e| Status::invalid_argument(e.to_string()))
     }
 
-    fn close<T: Enveloped>(&self, answer: &T, form: Form) -> Result<Response<v1::RaftMessage>, Status> {
+    fn close<T: Enveloped>(&self, answer: &T, form: RaftEncoding) -> Result<Response<v1::RaftMessage>, Status> {
         let payload = encode(form, answer).map_err(|e| Status::internal(e.to_string()))?;
         Ok(Response::new(self.cluster.message(0, payload)))
     }
@@ -116,7 +116,7 @@ impl v1::raft_server::Raft for RaftService {
     async fn append_ahead(&self, request: Request<v1::RaftMessage>) -> Result<Response<v1::RaftMessage>, Status> {
         let mut message = request.into_inner();
         let left_out = std::mem::take(&mut message.ahead);
-        let (mut request, form): (AppendEntriesRequest<Group>, Form) = self.open(message)?;
+        let (mut request, form): (AppendEntriesRequest<Group>, RaftEncoding) = self.open(message)?;
         for place in &left_out {
             let bytes = self.arrived.get(name(&place.name)?).ok_or_else(|| Status::not_found("what went ahead is not here"))?;
             let entry = request.entries.get_mut(place.entry as usize).map(carried_mut);
@@ -149,7 +149,7 @@ impl v1::raft_server::Raft for RaftService {
 
     async fn install_snapshot(&self, request: Request<Streaming<v1::SnapshotPart>>) -> Result<Response<v1::RaftMessage>, Status> {
         let mut parts = request.into_inner();
-        let mut header: Option<(SnapshotHead, Form)> = None;
+        let mut header: Option<(SnapshotHead, RaftEncoding)> = None;
         let unwritable = |error: std::io::Error| Status::resource_exhausted(format!("cannot spool the snapshot: {error}"));
         let mut spool = Spool::create(self.space.dir()).map_err(unwritable)?;
         let mut continues = false;

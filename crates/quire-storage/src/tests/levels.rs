@@ -18,7 +18,7 @@ use tonic::transport::server::TcpIncoming;
 use super::*;
 use crate::StorageError;
 use crate::persist::LoadError;
-use crate::raft::codec::{self, Form};
+use crate::raft::codec::{self, RaftEncoding};
 use crate::raft::state_machine::StateMachine;
 use crate::raft::{Group, Proposal};
 use crate::readers::Readers;
@@ -184,7 +184,7 @@ async fn a_node_that_meets_a_later_entry_stops_for_good() {
         leader_commit: Some(later.log_id()),
         entries: vec![later],
     };
-    let payload = codec::encode(Form::Envelope, &append).unwrap();
+    let payload = codec::encode(RaftEncoding::Envelope, &append).unwrap();
     let message = v1::RaftMessage { cluster: format!("1={}", members[0].address()), payload, ..Default::default() };
     let mut leader = v1::raft_client::RaftClient::connect(format!("http://{}", members[0].address())).await.unwrap();
     // It may be gone before it has answered.
@@ -237,12 +237,12 @@ impl Earlier {
 }
 
 /// In which form the entries are that a stopped member has in its log, and whether they have times.
-fn forms(member: &Member) -> Vec<(Form, bool)> {
+fn forms(member: &Member) -> Vec<(RaftEncoding, bool)> {
     let (store, _) = RocksStore::open(&member.options.data_dir.join("log")).unwrap();
     let entries = store.scan(Family::Log, &[], None, usize::MAX).unwrap();
     let read = |bytes: Bytes| {
         let entry: EntryOf<Group> = codec::decode(&bytes).unwrap();
-        (Form::of(&bytes).unwrap(), matches!(entry.payload, EntryPayload::Normal(Proposal::Timed { .. })))
+        (RaftEncoding::of(&bytes).unwrap(), matches!(entry.payload, EntryPayload::Normal(Proposal::Timed { .. })))
     };
     entries.into_iter().map(|(_, bytes)| read(bytes)).collect()
 }
@@ -261,7 +261,7 @@ async fn a_group_stays_at_the_level_that_all_know_and_rises_with_the_last() {
         assert_eq!(status(member).await.level, 1);
         member.stop().await;
         // An earlier version could go on here.
-        assert!(forms(member).iter().all(|form| *form == (Form::MessagePack, false)));
+        assert!(forms(member).iter().all(|form| *form == (RaftEncoding::MessagePack, false)));
     }
     for member in &mut members {
         member.start().await;
@@ -280,7 +280,7 @@ async fn a_group_stays_at_the_level_that_all_know_and_rises_with_the_last() {
     for member in &mut members {
         member.stop().await;
         let forms = forms(member);
-        assert!(forms.first() == Some(&(Form::MessagePack, false)) && forms.contains(&(Form::Envelope, true)), "{forms:?}");
+        assert!(forms.first() == Some(&(RaftEncoding::MessagePack, false)) && forms.contains(&(RaftEncoding::Envelope, true)), "{forms:?}");
         member.start().await;
     }
     assert_eq!(commit(&members, &log, insert(3)).await, Outcome::Committed(Lsn(3)), "and after a restart");
