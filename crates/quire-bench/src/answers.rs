@@ -1,27 +1,27 @@
-//! Whether an answer is right: the reference answers at scales 0.01, 0.1 and 1, made by another engine from the same
-//! rows (`answers/README.md` says how), and what counts as equal.
+//! Checks the results of TPC-H queries against reference answers at scales 0.01, 0.1 and 1. Another engine has computed the references from
+//! the same rows; `answers/README.md` says how.
 //!
-//! Rows are compared as a multiset, since ORDER BY leaves ties open; then each row's sort keys with those of the next.
-//! Everything is compared exactly (integers, strings, dates, sums of decimals) up to trailing zeros and the blanks that
-//! pad a char(n), but for the averages and ratios, whose number of digits is the server's choice.
+//! Rows are compared as a multiset, since ORDER BY leaves ties open, and each row's sort keys are compared with those of the next row.
+//! Values must be exactly equal, apart from trailing zeros and the blanks that pad a char(n). Only averages and ratios are approximate,
+//! since the server chooses their number of digits.
 
 use std::cmp::Ordering;
 
 use crate::queries::{Direction, Query};
 use crate::server::TextRows;
 
-/// Allowed in an average or a ratio: a server may stop its division at six digits, or do it in double precision. The
-/// specification would allow 1 % (clause 2.1.3.5).
+/// The absolute error allowed in an average or a ratio: a server may divide to six digits, or in double precision. The specification would
+/// allow 1 % (clause 2.1.3.5).
 const APPROXIMATE_ABSOLUTE: f64 = 2e-6;
-/// As above, for large values in double precision.
+/// The relative error allowed in a large average or ratio that was computed in double precision.
 const APPROXIMATE_RELATIVE: f64 = 1e-9;
 
-/// What became of an answer.
+/// The result of comparing a query's answer with the reference.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Right,
     Wrong(String),
-    /// There is no reference at this scale.
+    /// The answer was not checked, because there is no reference at this scale.
     Unchecked,
 }
 
@@ -37,7 +37,7 @@ macro_rules! references {
 /// The reference answers by scale and query.
 static REFERENCES: [(f64, [&str; 22]); 3] = [(0.01, references!("0.01")), (0.1, references!("0.1")), (1.0, references!("1"))];
 
-/// Compares an answer with the reference.
+/// Compares the rows that a TPC-H query returned with the reference answer at this scale.
 pub(crate) fn check(query: &Query, scale: f64, rows: &TextRows) -> Verdict {
     let Some((_, answers)) = REFERENCES.iter().find(|(of, _)| *of == scale) else { return Verdict::Unchecked };
     match Reference::parse(answers[usize::from(query.number) - 1]).compare(query, rows) {
@@ -46,7 +46,7 @@ pub(crate) fn check(query: &Query, scale: f64, rows: &TextRows) -> Verdict {
     }
 }
 
-/// A reference file: the columns' names, then all rows, or for a long answer their number and hash.
+/// A parsed reference answer: its number of columns, and either all rows or, for a long answer, their count and hash.
 #[derive(Debug)]
 struct Reference {
     columns: usize,
@@ -60,7 +60,8 @@ enum ReferenceRows {
 }
 
 impl Reference {
-    /// Fields are separated by `|`, which no value holds; NULL is `\N`. A damaged file cannot be: the tests read them all.
+    /// Parses a reference file. Fields are separated by `|`, which no value contains. Panics on a damaged file, which the tests rule out by
+    /// reading all of them.
     fn parse(text: &str) -> Reference {
         let mut lines = text.lines();
         let columns = lines.next().map_or(0, |names| names.split('|').count());
@@ -110,7 +111,8 @@ fn same_count(theirs: usize, ours: usize) -> Result<(), String> {
     if theirs == ours { Ok(()) } else { Err(format!("{ours} rows instead of {theirs}")) }
 }
 
-/// A cell as it is compared: NULL is `\N`, no blanks at the end, no zeros at the end of a fraction.
+/// Normalizes a value for comparison: marks NULL as in COPY's text format, and removes trailing blanks and the trailing zeros of a
+/// fraction.
 fn canonical(cell: Option<&str>) -> String {
     let Some(text) = cell else { return "\\N".to_owned() };
     let text = text.trim_end_matches(' ');
@@ -124,7 +126,7 @@ fn canonical(cell: Option<&str>) -> String {
     if number == "-0" { "0".to_owned() } else { number.to_owned() }
 }
 
-/// Orders rows by the cells that must be equal, then by those that need not quite.
+/// Orders two rows by their exact columns, then by their approximate columns.
 fn exact_first(query: &Query, a: &[String], b: &[String]) -> Ordering {
     let exact = |row: &[String]| {
         let cells = row.iter().enumerate().filter(|(column, _)| !query.approximate.contains(column));
@@ -147,7 +149,7 @@ fn same_cell(query: &Query, column: usize, our: &str, their: &str) -> bool {
     }
 }
 
-/// Whether each row stands where ORDER BY allows. Strings compare by byte: the keys are words of one case.
+/// Checks that the rows obey the query's ORDER BY. Strings are compared by byte, which is enough since the keys are words of one case.
 fn in_order(query: &Query, rows: &[Vec<String>]) -> Result<(), String> {
     for (index, pair) in rows.windows(2).enumerate() {
         let order = query.sort.iter().map(|(column, direction)| {
@@ -168,7 +170,7 @@ fn compare_cells(a: &str, b: &str) -> Ordering {
     }
 }
 
-/// FNV-1a: simple enough to be the same in the script that makes the references.
+/// Computes the 64-bit FNV-1a hash, which is simple enough to repeat in the script that makes the references.
 fn fnv1a(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3))
 }

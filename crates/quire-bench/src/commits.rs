@@ -1,6 +1,8 @@
-//! `bench commits`: single-row transactions per second and their latency at several numbers of clients, beside the
-//! machine's own rate of durable appends. A server that acknowledges only what is on disk cannot be much faster than
-//! the disk with one client; with many it is, if it lets commits share a flush.
+//! `bench commits`: measures the rate and latency of single-row transactions at several numbers of clients, beside the machine's own rate
+//! of durable appends.
+//!
+//! A server that acknowledges only durable commits cannot be much faster than the disk with one client. With many clients it can, if
+//! commits share a flush.
 
 use std::fs::OpenOptions;
 use std::io::Write as _;
@@ -19,13 +21,13 @@ use tokio_postgres::Client;
 use crate::machine::Machine;
 use crate::server::{Target, execute, explain, fetch_one};
 
-/// What one append of the fsync probe writes: a page of most disks, about a log record of one commit.
+/// The bytes of one append in the fsync probe: a page of most disks, and about the log record of one commit.
 const APPEND_BYTES: usize = 4096;
-/// Latencies above this are recorded as this.
+/// The highest latency that the histogram records; higher ones are clamped to it.
 const LATENCY_US_MAX: u64 = 60_000_000;
 const TABLE: &str = "quire_bench_commits";
 
-/// `commits`' settings.
+/// The flags of `quire bench commits`.
 #[derive(Debug, clap::Args)]
 pub struct CommitsArgs {
     #[command(flatten)]
@@ -44,9 +46,9 @@ pub struct CommitsArgs {
     json: Option<PathBuf>,
 }
 
-/// Measures and prints; ends with an error when an acknowledged row is missing afterwards.
+/// Runs the benchmark of single-row commits and prints its results. Fails if an acknowledged row is missing afterwards.
 pub fn main_commits(args: CommitsArgs) -> BoxFuture<'static, anyhow::Result<ExitCode>> {
-    // Boxed here, so that this crate compiles all that it calls, and not the caller's once more.
+    // Boxed, so that the future's code is compiled in this crate and not again in the caller's.
     Box::pin(run_commits(args))
 }
 
@@ -118,7 +120,7 @@ fn record(histogram: &mut Histogram<u64>, since: Instant) {
     histogram.saturating_record(u64::try_from(since.elapsed().as_micros()).unwrap_or(LATENCY_US_MAX).max(1));
 }
 
-/// Appends and flushes, one after the other.
+/// Measures the latency of appending a page to a file in `dir` and calling fdatasync, repeatedly for `duration`.
 fn fsync_rate(dir: &Path, duration: Duration) -> anyhow::Result<Histogram<u64>> {
     let path = dir.join(format!(".quire-bench-fsync-{}", std::process::id()));
     let mut file = OpenOptions::new()
@@ -141,7 +143,8 @@ fn fsync_rate(dir: &Path, duration: Duration) -> anyhow::Result<Histogram<u64>> 
     result.map(|()| histogram).with_context(|| format!("cannot append to {}", path.display()))
 }
 
-/// Each client inserts by its own connection as fast as it is answered.
+/// Inserts single rows over `clients` connections for `duration`, each as fast as the server answers. Returns the latencies and the elapsed
+/// time.
 async fn commit_rate(target: &Target, clients: u16, duration: Duration) -> anyhow::Result<(Histogram<u64>, Duration)> {
     let connections = futures::future::try_join_all((0..clients).map(|_| target.connect())).await?;
     let started = now();

@@ -1,4 +1,4 @@
-//! Rows of the eight tables, made by `tpchgen` and written as COPY text or CSV, in chunks.
+//! Generates the rows of the eight TPC-H tables with `tpchgen`, and formats them in chunks as COPY text or CSV.
 
 use std::fmt::Display;
 use std::fs;
@@ -21,28 +21,29 @@ use tpchgen::text::TextPool;
 use crate::schema::Table;
 use crate::sets::{RefreshSet, SCALE_MIN, Sets, parse_sets};
 
-/// Bytes after which a chunk is handed on: large enough that messages cost nothing, small enough to overlap with sending.
+/// The size at which a chunk of generated rows is emitted: large enough that messages cost little, small enough that generating overlaps
+/// with sending.
 const CHUNK_BYTES: usize = 1 << 20;
-/// The longest row is below this, so a chunk's buffer never grows.
+/// An upper bound on the length of a generated row, so that a chunk's buffer never grows.
 const ROW_BYTES_MAX: usize = 1024;
 
-/// Some whole rows.
+/// A buffer of formatted rows, and their number.
 #[derive(Debug)]
 pub(crate) struct Chunk {
     pub(crate) bytes: Bytes,
     pub(crate) rows: u64,
 }
 
-/// How rows are written.
+/// The text format of generated rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Format {
     /// COPY's text format: tabs between fields, backslash escapes.
     Text,
-    /// Commas between fields; quotes only where they are needed.
+    /// CSV: commas between fields, and quotes only where they are needed.
     Csv,
 }
 
-/// One of `parts` ranges of a table's rows, counted from 1.
+/// One of `parts` equal ranges of a table's rows. `part` counts from 1.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Part {
     pub(crate) part: i32,
@@ -53,7 +54,7 @@ impl Part {
     pub(crate) const WHOLE: Part = Part { part: 1, parts: 1 };
 }
 
-/// `generate`'s settings.
+/// The flags of `quire tpch generate`.
 #[derive(Debug, clap::Args)]
 pub struct GenerateArgs {
     /// Scale: 1 is about 1 GB; fractions are fine
@@ -126,7 +127,7 @@ fn generate_sets(scale: f64, sets: Sets, dir: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What `make` gives, behind the line that names the table's columns: rows and bytes.
+/// Writes a CSV file with the table's header line and the chunks that `make` produces. Returns the number of rows and bytes.
 fn write_file(table: Table, path: &Path, make: impl FnOnce(&mut dyn FnMut(Chunk) -> ControlFlow<()>)) -> std::io::Result<(u64, usize)> {
     let mut file = fs::File::create(path)?;
     let header = format!("{}\n", table.header());
@@ -146,17 +147,17 @@ fn write_file(table: Table, path: &Path, make: impl FnOnce(&mut dyn FnMut(Chunk)
     result.map(|()| (rows, bytes))
 }
 
-/// Makes the text that all comments are cut from, which takes most of a second and is nothing of the server's.
+/// Builds the text pool from which `tpchgen` cuts all comments. This takes most of a second, which must not count as the server's time.
 pub(crate) fn prepare() {
     TextPool::get_or_init_default();
 }
 
-/// Makes one part of a table and gives its chunks to `out`, in order, until that says stop. All parts of a table, one
-/// after the other, are the same bytes as the whole.
+/// Generates one part of a table and passes its chunks to `out` in order, until `out` returns `Break`. All parts together are the same
+/// bytes as the whole table.
 pub(crate) fn generate(table: Table, scale: f64, part: Part, format: Format, out: &mut dyn FnMut(Chunk) -> ControlFlow<()>) {
     let Part { part, parts } = part;
     let mut rows = Rows::new(format, out);
-    // the receiver has gone when a row's end says Break: nobody wants the rest
+    // `Break` means that the receiver has gone and needs no more rows.
     let _ = match table {
         Table::Region => RegionGenerator::new(scale, part, parts).iter().try_for_each(|row| {
             rows.int(row.r_regionkey);
@@ -215,14 +216,13 @@ pub(crate) fn generate(table: Table, scale: f64, part: Part, format: Format, out
         Table::Orders => OrderGenerator::new(scale, part, parts).iter().try_for_each(|row| rows.order(&row)),
         Table::LineItem => LineItemGenerator::new(scale, part, parts).iter().try_for_each(|row| rows.line_item(&row)),
     };
-    // the same holds for the last rows
     let _ = rows.flush();
 }
 
-/// What a refresh set inserts into orders or lineitem, as CSV.
+/// Generates the rows that a refresh set inserts into orders or lineitem, as CSV.
 fn generate_new(table: Table, set: RefreshSet, out: &mut dyn FnMut(Chunk) -> ControlFlow<()>) {
     let mut rows = Rows::new(Format::Csv, out);
-    // as above, nobody wants the rest
+    // `Break` means that the receiver needs no more rows.
     let _ = set.new_orders().try_for_each(|(order, lines)| match table {
         Table::LineItem => lines.iter().try_for_each(|line| rows.line_item(line)),
         _ => rows.order(&order),
@@ -230,7 +230,7 @@ fn generate_new(table: Table, set: RefreshSet, out: &mut dyn FnMut(Chunk) -> Con
     let _ = rows.flush();
 }
 
-/// The dates as text, by their index: making one from its number costs more than all the rest of a field.
+/// The text of every TPC-H date, by its index. Formatting a date would cost more than all other work on a field.
 static DATES: LazyLock<Vec<[u8; 10]>> = LazyLock::new(|| {
     let (first, last) = (tpchgen::dates::MIN_GENERATE_DATE, tpchgen::dates::MIN_GENERATE_DATE + tpchgen::dates::TOTAL_DATE_RANGE);
     (first..last)
@@ -238,7 +238,7 @@ static DATES: LazyLock<Vec<[u8; 10]>> = LazyLock::new(|| {
         .collect()
 });
 
-/// Rows being written. Each field puts the delimiter behind itself; the end of the row turns the last one into a newline.
+/// A writer that formats fields into chunks of rows. Each field appends a delimiter; the end of a row replaces the last one with a newline.
 struct Rows<'a> {
     buffer: Vec<u8>,
     rows: u64,
@@ -329,7 +329,7 @@ impl<'a> Rows<'a> {
         self.buffer.push(self.delimiter);
     }
 
-    /// A field that knows only how to show itself.
+    /// Appends a field through its `Display` implementation.
     fn shown(&mut self, value: &dyn Display) {
         use std::fmt::Write as _;
         let mut shown = std::mem::take(&mut self.shown);

@@ -1,13 +1,13 @@
-//! The benchmarks, as a stranger with a Postgres URL: they speak only the wire protocol, so they cannot cheat, and the
-//! same run can be made against PostgreSQL or any other server that speaks it.
+//! Benchmarks that need only a Postgres URL. They use only the wire protocol, so they cannot cheat, and they run against PostgreSQL or any
+//! other compatible server too.
 //!
-//! TPC-H, top down: [`main_tpch`] → `generate` (rows as COPY text) → `load` (COPY … FROM STDIN) → `run` (the 22 queries,
-//! each answer checked by `answers`) → `report` (one HTML page from one or more JSON files); `refresh` (RF1 and RF2, of the
-//! rows in `sets`) writes beside them. [`main_commits`] measures single-row commits beside the machine's own fsync rate.
+//! For TPC-H, [`main_tpch`] dispatches to `generate` (rows as COPY text), `load` (COPY … FROM STDIN), `run` (the 22 queries, checked by
+//! `answers`), `report` (one HTML page from JSON files) and `refresh` (RF1 and RF2, with the rows of `sets`). [`main_commits`] measures
+//! single-row commits beside the machine's own fsync rate.
 //!
-//! Never here: another crate of Quire than the kit, or a function that a user of the server could not call.
+//! This crate uses no other crate of Quire than quire-kit, and no function that a user of the server could not call.
 #![forbid(unsafe_code)]
-// `quire_kit::say` and `note` do not panic when their reader has gone.
+// Unlike `println!`, `quire_kit::say` and `note` do not panic on a closed pipe.
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
 mod server;
@@ -41,15 +41,15 @@ pub use report::ReportArgs;
 pub use run::RunArgs;
 pub use server::Target;
 
-/// `tpch …`: load the data, run the 22 queries and the refresh functions, draw the report.
+/// The arguments of `quire tpch`.
 #[derive(Debug, clap::Args)]
 pub struct TpchArgs {
-    /// What to do.
+    /// The step of the benchmark to run.
     #[command(subcommand)]
     pub command: TpchCommand,
 }
 
-/// The steps of a TPC-H run.
+/// The subcommands of `quire tpch`.
 #[derive(Debug, clap::Subcommand)]
 pub enum TpchCommand {
     /// Create the eight tables and load them through COPY … FROM STDIN
@@ -64,9 +64,9 @@ pub enum TpchCommand {
     Generate(GenerateArgs),
 }
 
-/// Runs one step; the exit code is a failure when a query failed or its answer is wrong.
+/// Runs a subcommand of `quire tpch`. The exit code is a failure if a query fails or its answer is wrong.
 pub fn main_tpch(args: TpchArgs) -> futures::future::BoxFuture<'static, anyhow::Result<ExitCode>> {
-    // Boxed here, so that this crate compiles all that it calls, and not the caller's once more.
+    // Boxed, so that the future's code is compiled in this crate and not again in the caller's.
     Box::pin(run_tpch(args))
 }
 

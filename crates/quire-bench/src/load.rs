@@ -1,4 +1,4 @@
-//! `tpch load`: makes the tables and streams the rows through COPY … FROM STDIN, making them while others are sent.
+//! `tpch load`: creates the tables and streams their rows through COPY … FROM STDIN, generating rows while earlier ones are sent.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -23,14 +23,14 @@ use crate::record::{LoadRecord, Record, TableRecord};
 use crate::schema::Table;
 use crate::server::{Target, execute, explain, fetch_one};
 
-/// Chunks made but not yet sent, per connection: enough that neither side waits for the other's hiccups.
+/// The chunks that each connection buffers between generating and sending: enough to hide short stalls of either side.
 const CHUNKS_AHEAD: usize = 8;
-/// What is read from a file at once.
+/// The bytes of one read from a data file.
 const READ_BYTES: usize = 1 << 20;
-/// Tables below this are loaded in one piece: a second COPY would cost more than it saves.
+/// The size below which a table is loaded by a single COPY: a second one would cost more than it saves.
 const SPLIT_BYTES_MIN: u64 = 16 << 20;
 
-/// `load`'s settings.
+/// The flags of `quire tpch load`.
 #[derive(Debug, clap::Args)]
 pub struct LoadArgs {
     #[command(flatten)]
@@ -109,7 +109,7 @@ pub(crate) async fn load(args: LoadArgs) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// A server's name from its version: "PostgreSQL 15.3 on …" → "PostgreSQL 15.3".
+/// Shortens the result of `SELECT version()` to a name: "PostgreSQL 15.3 on …" becomes "PostgreSQL 15.3".
 pub(crate) fn short_name(version: &str) -> String {
     match version.split_once(" on ") {
         Some((name, _)) => name.split(" (").next().unwrap_or(name).to_owned(),
@@ -124,7 +124,7 @@ fn source_shown(args: &LoadArgs) -> String {
     }
 }
 
-/// Makes the tables, or says which are in the way.
+/// Creates the eight TPC-H tables. Existing ones are dropped if `replace` is set, and are an error otherwise.
 async fn make_tables(client: &Client, replace: bool, foreign_keys: bool) -> anyhow::Result<()> {
     let names: Vec<String> = Table::ALL.iter().map(|table| format!("'{}'", table.name())).collect();
     let sql = format!(
@@ -144,7 +144,7 @@ async fn make_tables(client: &Client, replace: bool, foreign_keys: bool) -> anyh
     Ok(())
 }
 
-/// One table, cut into what each connection takes at a time.
+/// The plan for loading one table: its rows divided into pieces, each for one COPY.
 #[derive(Debug)]
 struct Pieces {
     table: Table,
@@ -154,7 +154,7 @@ struct Pieces {
     pieces: VecDeque<Piece>,
 }
 
-/// What one COPY sends.
+/// The rows that one COPY sends: a generated part of a table, or a range of a file.
 #[derive(Debug)]
 enum Piece {
     Generated {
@@ -162,7 +162,7 @@ enum Piece {
         scale: f64,
         part: Part,
     },
-    /// Bytes `start..end` of a file, whole lines.
+    /// The bytes `start..end` of a data file, which are whole lines.
     File {
         path: PathBuf,
         start: u64,
@@ -215,7 +215,7 @@ fn plan_file(table: Table, dir: &Path, connections: u16) -> anyhow::Result<Piece
     Ok(Pieces { table, bytes_expected: length - header, rows_expected: None, copy_options, pieces })
 }
 
-/// Whether the first line names the columns.
+/// Whether the first line of a CSV file is the list of the table's column names.
 fn has_header(path: &Path, table: Table) -> anyhow::Result<bool> {
     let first = table.header();
     let mut bytes = vec![0; first.len()];
@@ -223,7 +223,7 @@ fn has_header(path: &Path, table: Table) -> anyhow::Result<bool> {
     Ok(bytes[..read].eq_ignore_ascii_case(first.as_bytes()))
 }
 
-/// Where the line that holds position `from` ends (behind its newline).
+/// Returns the offset just after the first newline at or after `from`, or `None` if the next 64 KiB have none.
 fn line_end(file: &mut File, from: u64) -> anyhow::Result<Option<u64>> {
     file.seek(SeekFrom::Start(from))?;
     let mut bytes = vec![0; 64 << 10];
@@ -231,7 +231,7 @@ fn line_end(file: &mut File, from: u64) -> anyhow::Result<Option<u64>> {
     Ok(bytes[..read].iter().position(|byte| *byte == b'\n').map(|at| from + at as u64 + 1))
 }
 
-/// Loads one table over all connections; each takes the next piece when it has sent one.
+/// Loads one table over all connections. Each connection takes the next piece when it has sent one.
 async fn load_table(clients: &[Client], pieces: Pieces, progress: &Arc<Progress>) -> anyhow::Result<TableRecord> {
     let name = pieces.table.name();
     let sql = format!("COPY {name} FROM STDIN{}", pieces.copy_options);
@@ -256,7 +256,7 @@ async fn load_pieces(client: &Client, sql: &str, queue: &Mutex<VecDeque<Piece>>,
     }
 }
 
-/// One COPY: a thread makes chunks, this task sends them.
+/// Sends one piece by COPY while a blocking thread produces its chunks. Returns the number of rows and bytes.
 async fn load_piece(client: &Client, sql: &str, piece: Piece, progress: &Progress) -> anyhow::Result<(u64, u64)> {
     let (sender, mut chunks) = mpsc::channel(CHUNKS_AHEAD);
     let maker = quire_kit::task::spawn("make rows", quire_kit::task::blocking(move || make(piece, sender)));
@@ -273,7 +273,7 @@ async fn load_piece(client: &Client, sql: &str, piece: Piece, progress: &Progres
         }
         progress.add(chunk_rows, length);
     }
-    // an unfinished file must not be committed: dropping the sink makes the server forget the COPY
+    // A partly read file must not be committed: on an error the sink is dropped, which aborts the COPY.
     maker.await??;
     let acknowledged = sink.as_mut().finish().await.map_err(explain)?;
     ensure!(acknowledged == rows, "{rows} rows were sent, the server acknowledged {acknowledged}");
@@ -296,7 +296,8 @@ fn make(piece: Piece, chunks: mpsc::Sender<Chunk>) -> anyhow::Result<()> {
     }
 }
 
-/// Reads part of a file. A .tbl line ends in a delimiter that COPY would take for one more field: it is cut off.
+/// Reads a range of a file in chunks. The delimiter at the end of each line of a .tbl file is removed, since COPY would take it for one
+/// more field.
 fn read_file(path: &Path, start: u64, end: u64, out: &mut dyn FnMut(Chunk) -> ControlFlow<()>) -> anyhow::Result<()> {
     let mut file = File::open(path)?;
     file.seek(SeekFrom::Start(start))?;
@@ -313,7 +314,7 @@ fn read_file(path: &Path, start: u64, end: u64, out: &mut dyn FnMut(Chunk) -> Co
             break;
         }
         if trim {
-            // the newline that decides about a last '|' may be in the next read; at the file's end it goes, too
+            // A last '|' is held back, since the newline after it may be in the next read. At the end of the file it is dropped.
             kept_back = data.last() == Some(&b'|');
             data.truncate(data.len() - usize::from(kept_back));
             data = without_last_delimiters(&data);

@@ -1,24 +1,24 @@
-//! The machine a measurement was made on, for its report.
+//! Describes the machine on which a benchmark runs, for its report.
 
 use std::fs;
 
 use serde::{Deserialize, Serialize};
 
-/// What a reader needs to judge a figure.
+/// The processor, memory and operating system of the machine that ran a benchmark.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Machine {
     /// The processor's name.
     pub(crate) cpu: String,
-    /// Threads the bench may use.
+    /// The number of hardware threads that the benchmark may use.
     pub(crate) cpus: usize,
     /// Memory, in bytes; 0 when unknown.
     pub(crate) memory_bytes: u64,
-    /// Kernel and architecture.
+    /// The operating system, kernel release and architecture.
     pub(crate) system: String,
 }
 
 impl Machine {
-    /// This machine, as far as /proc tells; elsewhere the fields stay empty.
+    /// Describes this machine from /proc. On systems without /proc some fields stay empty.
     pub(crate) fn this() -> Machine {
         let read = |path| fs::read_to_string(path).unwrap_or_default();
         let field = |text: &str, name: &str| {
@@ -36,7 +36,7 @@ impl Machine {
         }
     }
 
-    /// In one line.
+    /// Formats the machine's description as one line.
     pub(crate) fn shown(&self) -> String {
         format!("{} × {}, {:.0} GB memory, {}", self.cpus, self.cpu, self.memory_bytes as f64 / 1e9, self.system)
     }

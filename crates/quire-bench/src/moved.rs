@@ -1,6 +1,6 @@
-//! Bytes that a query moved, by the server's own account: differences of counters on its metrics port.
+//! Measures the bytes that a query transfers, as differences of counters on the server's metrics port.
 //!
-//! Only a Quire server has these counters; any other is measured without.
+//! Only Quire has these counters; other servers are measured without them.
 
 use std::time::Duration;
 
@@ -11,24 +11,25 @@ use tokio::net::TcpStream;
 
 use crate::record::MovedRecord;
 
-/// A server that has not answered by then is not there.
+/// The timeout of a request for the server's metrics.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// Pages that a query asked for in advance may still be on their way when it has its last row: figures count when they stay the same
-/// for so long.
+/// The time for which the transfer counters must stay unchanged before they are used. Prefetched pages may still be in flight after a
+/// query's last row.
 const SETTLE: Duration = Duration::from_millis(50);
-/// Something else moves bytes if they do not; then the figures are as they are.
+/// The longest wait for the transfer counters to stop changing. After it, other work is taken to move bytes, and the counters are used as
+/// they are.
 const SETTLE_MAX: Duration = Duration::from_secs(5);
 
-/// Where one process of the server says its figures.
+/// The URL of the metrics of one server process.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct MetricsUrl {
-    /// `host:port`.
+    /// The `host:port` of the metrics endpoint.
     host: String,
     path: String,
 }
 
 impl MetricsUrl {
-    /// `http://host:port` or `http://host:port/path`; without a path it is `/metrics`.
+    /// Parses `http://host:port` or `http://host:port/path`. The default path is `/metrics`.
     pub(crate) fn parse(text: &str) -> Result<MetricsUrl, String> {
         let rest = text.strip_prefix("http://").ok_or("expected http://host:port/metrics")?;
         let (host, path) = rest.split_once('/').map_or((rest, ""), |(host, path)| (host, path));
@@ -42,7 +43,7 @@ impl MetricsUrl {
     async fn read(&self) -> anyhow::Result<String> {
         let exchange = async {
             let mut stream = TcpStream::connect(&self.host).await?;
-            // By HTTP 1.0 the answer is not in chunks and ends with the connection.
+            // With HTTP 1.0 the response is not chunked, and ends with the connection.
             let request = format!("GET {} HTTP/1.0\r\nHost: {}\r\n\r\n", self.path, self.host);
             stream.write_all(request.as_bytes()).await?;
             let mut answer = Vec::new();
@@ -61,7 +62,7 @@ impl MetricsUrl {
     }
 }
 
-/// The server's counters, summed over its processes.
+/// The server's counters of transferred pages and bytes, summed over its processes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Counted {
     storage_bytes: u64,
@@ -70,7 +71,7 @@ pub(crate) struct Counted {
 }
 
 impl Counted {
-    /// As they are when nothing is on its way any more.
+    /// Reads the transfer counters once they have stopped changing.
     pub(crate) async fn of(urls: &[MetricsUrl]) -> anyhow::Result<Counted> {
         let started = now();
         let mut counted = Counted::read(urls).await?;
@@ -98,7 +99,7 @@ impl Counted {
         self.object_bytes += sum(metrics, "quire_objects_bytes_total", &["direction=\"in\""]);
     }
 
-    /// What was counted after `before`. A process that was started anew began at 0.
+    /// Returns the bytes and pages transferred since `before`. A counter that a restart has reset counts as 0.
     pub(crate) fn since(&self, before: &Counted) -> MovedRecord {
         MovedRecord {
             storage_bytes: self.storage_bytes.saturating_sub(before.storage_bytes),
@@ -108,7 +109,8 @@ impl Counted {
     }
 }
 
-/// The sum of a counter over its series that have all these labels; 0 when there is none, since a counter appears when it first counts.
+/// Sums a counter over its series that have all these labels. Returns 0 if there is none, since a counter appears only with its first
+/// increment.
 fn sum(metrics: &str, name: &str, labels: &[&str]) -> u64 {
     let series = metrics.lines().filter_map(|line| {
         let rest = line.strip_prefix(name).filter(|rest| rest.starts_with(['{', ' ']))?;

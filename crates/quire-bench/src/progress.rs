@@ -1,4 +1,4 @@
-//! What the user sees while data flows: one bar over all tables on a terminal, one plain line per table elsewhere.
+//! Shows the progress of a load: one bar for all tables on a terminal, and otherwise one line for each table.
 
 use std::io::IsTerminal as _;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,7 +9,7 @@ use quire_kit::clock::{Instant, now};
 
 use crate::record::TableRecord;
 
-/// Bytes and rows so far.
+/// The progress display of a load, with the rows and bytes sent so far.
 #[derive(Debug)]
 pub(crate) struct Progress {
     bar: ProgressBar,
@@ -20,7 +20,7 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    /// `bytes_expected` may be a guess: [`Progress::table_done`] puts it right.
+    /// Creates the progress bar of a load. `bytes_expected` may be an estimate, which [`Progress::table_done`] corrects.
     pub(crate) fn new(bytes_expected: u64) -> Progress {
         let plain = !std::io::stderr().is_terminal();
         let target = if plain { ProgressDrawTarget::hidden() } else { ProgressDrawTarget::stderr() };
@@ -33,12 +33,12 @@ impl Progress {
         Progress { bar, plain, started: now(), rows: AtomicU64::new(0), bytes: AtomicU64::new(0) }
     }
 
-    /// The next table begins.
+    /// Shows the name of the table that is being loaded.
     pub(crate) fn table(&self, name: &'static str) {
         self.bar.set_prefix(name);
     }
 
-    /// Some rows were sent.
+    /// Adds rows and bytes that were sent to the progress bar.
     pub(crate) fn add(&self, rows: u64, bytes: u64) {
         let rows = self.rows.fetch_add(rows, Ordering::Relaxed) + rows;
         let bytes = self.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
@@ -47,7 +47,7 @@ impl Progress {
         self.bar.set_message(format!("{} rows  {rate:.0} MB/s", HumanCount(rows)));
     }
 
-    /// The server has acknowledged the table; `expected` bytes of it were in the bar's length.
+    /// Prints the result of a loaded table, and replaces its `expected` bytes in the bar's length with the actual number.
     pub(crate) fn table_done(&self, table: &TableRecord, expected: u64) {
         let length = self.bar.length().unwrap_or(0);
         self.bar.set_length((length + table.bytes).saturating_sub(expected));
@@ -62,7 +62,7 @@ impl Progress {
         self.line(&line);
     }
 
-    /// A line above the bar.
+    /// Prints a line above the progress bar.
     pub(crate) fn line(&self, line: &str) {
         if self.plain {
             quire_kit::note!("{line}");
@@ -71,13 +71,13 @@ impl Progress {
         }
     }
 
-    /// Takes the bar away.
+    /// Removes the progress bar from the terminal.
     pub(crate) fn finish(&self) {
         self.bar.finish_and_clear();
     }
 }
 
-/// MB/s.
+/// Returns the throughput in MB/s.
 pub(crate) fn rate(bytes: u64, seconds: f64) -> f64 {
     bytes as f64 / 1e6 / seconds.max(1e-6)
 }

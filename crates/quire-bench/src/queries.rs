@@ -1,6 +1,6 @@
 //! The 22 queries with the specification's validation parameters (clause 2.4), as one statement each.
 
-/// Which way a sort key goes.
+/// The direction of a sort key: ascending or descending.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Direction {
     Up,
@@ -8,19 +8,20 @@ pub(crate) enum Direction {
 }
 use Direction::{Down, Up};
 
-/// One query and what its answer promises.
+/// A TPC-H query, with what is needed to check its answer.
 #[derive(Debug)]
 pub(crate) struct Query {
     pub(crate) number: u8,
     template: &'static str,
-    /// Columns that are averages or ratios: how many digits a division yields is the server's affair.
+    /// The indexes of result columns that are averages or ratios. They are compared with a tolerance, since servers divide to different
+    /// precision.
     pub(crate) approximate: &'static [usize],
-    /// ORDER BY, as columns of the answer.
+    /// The query's ORDER BY, as indexes of result columns with their directions.
     pub(crate) sort: &'static [(usize, Direction)],
 }
 
 impl Query {
-    /// The statement at `scale`: query 11's fraction is 0.0001 / scale (clause 2.4.11.3).
+    /// Returns the query's SQL at this scale. Only query 11 depends on it: its fraction is 0.0001 / scale (clause 2.4.11.3).
     pub(crate) fn sql(&self, scale: f64) -> String {
         let fraction = format!("{:.14}", 0.0001 / scale);
         self.template.replace("{fraction}", fraction.trim_end_matches('0'))
@@ -33,7 +34,7 @@ macro_rules! query {
     };
 }
 
-/// All of them, in order.
+/// The 22 TPC-H queries, in order.
 pub(crate) static QUERIES: [Query; 22] = [
     query!(1, "q01.sql", [6, 7, 8], [(0, Up), (1, Up)]),
     query!(2, "q02.sql", [], [(0, Down), (2, Up), (1, Up), (3, Up)]),

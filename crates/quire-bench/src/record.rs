@@ -1,4 +1,4 @@
-//! A measurement as JSON: what `load` and `run` write and `report` reads. `benches/peers.py` writes the same.
+//! The JSON format of a measurement, which `load` and `run` write and `report` reads. `benches/peers.py` writes the same format.
 
 use std::fs;
 use std::path::Path;
@@ -11,22 +11,22 @@ use crate::machine::Machine;
 /// One measurement of one server.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Record {
-    /// What the report calls this server.
+    /// The server's name in the report.
     pub(crate) name: String,
-    /// When it was made: seconds since 1970, UTC.
+    /// The time of the measurement, in seconds since 1970.
     pub(crate) at_unix_seconds: u64,
-    /// Where the bench ran.
+    /// The machine on which the benchmark client ran.
     pub(crate) machine: Machine,
-    /// What the server says it is: `select version()`.
+    /// The server's answer to `SELECT version()`.
     pub(crate) server: String,
-    /// The bench's own version.
+    /// The name and version of the benchmark program.
     pub(crate) bench: String,
-    /// The scale factor.
+    /// The TPC-H scale factor.
     pub(crate) scale: f64,
-    /// The load, if this was one.
+    /// The results of the load, if this is a measurement of `tpch load`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) load: Option<LoadRecord>,
-    /// The queries, if this was a run.
+    /// The results of the queries, if this is a measurement of `tpch run`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) run: Option<RunRecord>,
 }
@@ -45,14 +45,14 @@ impl Record {
         }
     }
 
-    /// Writes the record to a file.
+    /// Writes the measurement to a file as JSON.
     pub(crate) fn save(&self, path: &Path) -> anyhow::Result<()> {
         let mut json = serde_json::to_string_pretty(self)?;
         json.push('\n');
         fs::write(path, json).with_context(|| format!("cannot write {}", path.display()))
     }
 
-    /// The records in a file: one, or an array of them.
+    /// Reads a JSON file that contains one measurement or an array of them.
     pub(crate) fn read(path: &Path) -> anyhow::Result<Vec<Record>> {
         #[derive(Deserialize)]
         #[serde(untagged)]
@@ -69,26 +69,26 @@ impl Record {
     }
 }
 
-/// How the load went.
+/// The times and sizes of a TPC-H load.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct LoadRecord {
-    /// From the first row of the first table to the last acknowledgement.
+    /// The duration of the load, from the first row of the first table to the last acknowledgement.
     pub(crate) seconds: f64,
-    /// ANALYZE of all tables, afterwards.
+    /// The duration of ANALYZE of all tables after the load.
     pub(crate) analyze_seconds: f64,
-    /// The data as it was sent.
+    /// The size of the loaded data, as the text that was sent.
     pub(crate) bytes: u64,
-    /// All rows.
+    /// The number of rows loaded into all tables.
     pub(crate) rows: u64,
-    /// Where the rows came from.
+    /// A description of where the rows came from: generated, or CSV files.
     pub(crate) source: String,
-    /// Connections that loaded at once.
+    /// The number of connections that loaded in parallel.
     pub(crate) connections: usize,
-    /// In the order of loading.
+    /// The result of each table, in the order of loading.
     pub(crate) tables: Vec<TableRecord>,
 }
 
-/// How the load of one table went.
+/// The rows, bytes and duration of the load of one table.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct TableRecord {
     pub(crate) table: String,
@@ -97,62 +97,62 @@ pub(crate) struct TableRecord {
     pub(crate) seconds: f64,
 }
 
-/// How the queries went.
+/// The times and answers of a run of the TPC-H queries.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct RunRecord {
-    /// Runs of each query that do not count, and that do.
+    /// The number of untimed warm-up executions of each query.
     pub(crate) warmup: usize,
     pub(crate) repeats: usize,
     /// Sum of the medians of the queries that succeeded.
     pub(crate) sum_ms: f64,
-    /// Geometric mean of the same.
+    /// The geometric mean of the median times of the queries that succeeded.
     pub(crate) geomean_ms: f64,
     pub(crate) queries: Vec<QueryRecord>,
 }
 
 impl RunRecord {
-    /// What the first executions moved in all; `None` when that was not asked for.
+    /// Sums the transfers of each query's first execution. Returns `None` if metrics were not read.
     pub(crate) fn first_moved(&self) -> Option<MovedRecord> {
         self.queries.iter().filter_map(|query| query.first_moved).reduce(MovedRecord::plus)
     }
 
-    /// The same of all that followed them.
+    /// Sums the transfers of all executions after each query's first. Returns `None` if metrics were not read.
     pub(crate) fn later_moved(&self) -> Option<MovedRecord> {
         self.queries.iter().filter_map(|query| query.later_moved).reduce(MovedRecord::plus)
     }
 }
 
-/// How one query went.
+/// The times and the answer of one TPC-H query.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct QueryRecord {
     pub(crate) query: u8,
-    /// The very first execution, warm-up or not.
+    /// The time of the query's first execution, even if that was a warm-up.
     pub(crate) first_ms: Option<f64>,
-    /// Of the executions that count.
+    /// The median time of the query's executions after the warm-up.
     pub(crate) median_ms: Option<f64>,
-    /// The executions that count, in order.
+    /// The times of the query's executions after the warm-up, in order.
     pub(crate) times_ms: Vec<f64>,
-    /// Rows of the answer.
+    /// The number of rows that the query returned.
     pub(crate) rows: u64,
-    /// What the very first execution moved, and all that followed it together; only where the server's metrics were read.
+    /// The bytes that the query's first execution transferred. Present only if the server's metrics were read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) first_moved: Option<MovedRecord>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) later_moved: Option<MovedRecord>,
     pub(crate) answer: AnswerRecord,
-    /// Why it failed, or what is wrong with the answer.
+    /// The query's error, or the difference between its answer and the reference.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) problem: Option<String>,
 }
 
-/// What was moved for a query, by the counters of the server.
+/// The pages and bytes that were transferred for a query, according to the server's counters.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct MovedRecord {
-    /// Encoded bytes of pages from storage nodes to compute nodes.
+    /// The encoded bytes of pages that storage nodes sent to compute nodes.
     pub(crate) storage_bytes: u64,
-    /// Those pages.
+    /// The number of pages that storage nodes sent to compute nodes.
     pub(crate) storage_pages: u64,
-    /// Bytes from the object store to storage nodes, as far as their metrics were read.
+    /// The bytes read from the object store by the storage nodes whose metrics were read.
     pub(crate) object_bytes: u64,
 }
 
@@ -166,15 +166,15 @@ impl MovedRecord {
     }
 }
 
-/// What became of an answer.
+/// The outcome of a query in a measurement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum AnswerRecord {
-    /// It equals the reference.
+    /// The answer equals the reference.
     Right,
-    /// It differs from the reference.
+    /// The answer differs from the reference.
     Wrong,
-    /// There is no reference at this scale.
+    /// The answer was not checked, because there is no reference at this scale.
     Unchecked,
     /// The query failed or took too long.
     Failed,
@@ -191,7 +191,7 @@ impl AnswerRecord {
     }
 }
 
-/// The middle one, or the mean of the two in the middle; `None` of nothing.
+/// Returns the median, or `None` for an empty slice.
 pub(crate) fn median(times: &[f64]) -> Option<f64> {
     let mut sorted = times.to_vec();
     sorted.sort_by(f64::total_cmp);

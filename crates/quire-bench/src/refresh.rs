@@ -1,8 +1,8 @@
-//! `tpch refresh`: the refresh functions (clauses 2.6 and 2.7), set by set, to be run beside the queries or alone. RF1 inserts new orders
-//! with their lines, RF2 deletes old ones with theirs: a thousandth of the base each, so the database keeps its size.
+//! `tpch refresh`: runs the refresh functions (clauses 2.6 and 2.7) set by set, beside the queries or alone. RF1 inserts new orders with
+//! their lines, and RF2 deletes old ones. Each changes a thousandth of the initial data, so the database keeps its size.
 //!
-//! An order and its lines come and go in one transaction, as the specification wants it. A transaction that could not be
-//! serialized (40001) is run again; any other error ends the run. A set runs once: its keys are taken after RF1 and gone after RF2.
+//! An order and its lines are changed in one transaction, as the specification requires. A serialization failure (40001) is retried; any
+//! other error ends the run. A set can run only once: its keys exist after RF1 and are gone after RF2.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -23,16 +23,18 @@ use crate::run::scale_of;
 use crate::server::{Target, execute, explain, fetch_one};
 use crate::sets::{BASE_KEYS, KEY_PERIOD, NewOrder, RefreshSet, SCALE_MIN, Sets, parse_sets};
 
-/// Orders of one transaction: a whole set at scale 1, and with their lines some 7,500 rows, which a server holds until it commits.
+/// The orders in one refresh transaction: a whole set at scale 1. With their lines they are about 7,500 rows, which a server holds until
+/// the commit.
 const TRANSACTION_ORDERS: usize = 1500;
-/// Rows of one INSERT: enough that the way there costs nothing, few enough for any server's parser.
+/// The rows of one INSERT: enough to make the round trip negligible, and few enough for any server's parser.
 const INSERT_ROWS: usize = 500;
-/// Tries of one transaction. With the waits in between they take some seconds, longer than two refreshes stay in each other's way.
+/// The most attempts of one refresh transaction. With their backoff they take some seconds, longer than two refreshes conflict with each
+/// other.
 const TRIES_MAX: u64 = 20;
 const RETRY_FIRST: Duration = Duration::from_millis(10);
 const RETRY_MAX: Duration = Duration::from_secs(1);
 
-/// `refresh`'s settings.
+/// The flags of `quire tpch refresh`.
 #[derive(Debug, clap::Args)]
 pub struct RefreshArgs {
     #[command(flatten)]
@@ -54,7 +56,7 @@ pub struct RefreshArgs {
     json: Option<PathBuf>,
 }
 
-/// A refresh function.
+/// One of the two TPC-H refresh functions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Function {
     /// New orders
@@ -97,25 +99,25 @@ struct RefreshRecord {
     sets: Vec<SetRecord>,
 }
 
-/// How one set went.
+/// The rows, times and retries of one refresh set.
 #[derive(Debug, Default, Serialize)]
 struct SetRecord {
     set: u16,
     rf1: Rows,
     rf2: Rows,
-    /// From the first BEGIN to the answer to the last COMMIT, without making the statements.
+    /// The duration of RF1, from the first BEGIN to the answer to the last COMMIT. Building the statements is not included.
     #[serde(skip_serializing_if = "Option::is_none")]
     rf1_ms: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     rf2_ms: Option<f64>,
-    /// In the place of the two when they are one transaction.
+    /// The duration of RF1 and RF2 together, if they run in one transaction.
     #[serde(skip_serializing_if = "Option::is_none")]
     both_ms: Option<f64>,
-    /// Transactions that had to be run again, each time.
+    /// The number of retries after serialization failures.
     retries: u64,
 }
 
-/// Rows inserted or deleted.
+/// The numbers of orders and line items that a refresh function inserted or deleted.
 #[derive(Debug, Default, Clone, Copy, Serialize)]
 struct Rows {
     orders: u64,
@@ -126,7 +128,7 @@ async fn refresh_set(client: &Client, scale: f64, number: u16, args: &RefreshArg
     let set = RefreshSet::new(scale, number);
     let (mut new_orders, old_keys) = (set.new_orders(), set.old_keys());
     let mut record = SetRecord { set: number, ..SetRecord::default() };
-    // there are as many new orders as old ones, so the pieces of the one are those of the other
+    // A set has as many new orders as old ones, so both are divided into the same pieces.
     let pieces = || old_keys.chunks(TRANSACTION_ORDERS);
     if args.one_transaction {
         for old in pieces() {
@@ -159,7 +161,7 @@ async fn refresh_set(client: &Client, scale: f64, number: u16, args: &RefreshArg
 struct Statement {
     step: Step,
     sql: String,
-    /// Rows that it must insert or delete, where that is known.
+    /// The number of rows that the statement must insert or delete, if it is known.
     rows: Option<u64>,
 }
 
@@ -171,7 +173,7 @@ enum Step {
     OldOrders,
 }
 
-/// RF1 of some orders: each before its lines, for the foreign key.
+/// Builds the INSERT statements of RF1. Orders come before their lines, because of the foreign key.
 fn inserts(new: &[NewOrder]) -> Vec<Statement> {
     let orders: Vec<String> = new.iter().map(|(order, _)| order_values(order)).collect();
     let lines: Vec<String> = new.iter().flat_map(|(_, lines)| lines).map(line_values).collect();
@@ -184,7 +186,8 @@ fn inserts(new: &[NewOrder]) -> Vec<Statement> {
     orders.chain(lines).collect()
 }
 
-/// RF2 of some orders, whose keys follow each other in the base: each after its lines. New orders have keys in between, which stay.
+/// Builds the DELETE statements of RF2 for consecutive keys of the initial data, lines before orders. New orders with keys in between are
+/// not deleted.
 fn deletes(keys: &[i64]) -> Vec<Statement> {
     let (Some(first), Some(last)) = (keys.first(), keys.last()) else { return vec![] };
     let delete = |step, table: &str, key: &str, rows| {
@@ -217,12 +220,13 @@ fn line_values(line: &LineItem<'_>) -> String {
     )
 }
 
-/// A string as it stands between quotes.
+/// Escapes a string for a SQL literal by doubling its single quotes.
 fn escaped(text: &str) -> String {
     text.replace('\'', "''")
 }
 
-/// Runs one transaction until it commits, notes what it did, and gives the time of it all in milliseconds.
+/// Runs statements in a transaction, with retries after serialization failures, and adds their rows to `record`. Returns the total time in
+/// milliseconds.
 async fn transact(client: &Client, statements: &[Statement], record: &mut SetRecord) -> anyhow::Result<f64> {
     let started = now();
     let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
@@ -237,7 +241,7 @@ async fn transact(client: &Client, statements: &[Statement], record: &mut SetRec
             Err(error) => match error.downcast::<tokio_postgres::Error>() {
                 Ok(error) if error.code() == Some(&SqlState::T_R_SERIALIZATION_FAILURE) => {
                     record.retries += 1;
-                    // nothing to roll back is fine: it was COMMIT that failed
+                    // The ROLLBACK is harmless if it was COMMIT that failed.
                     execute(client, "ROLLBACK").await?;
                     backoff.wait().await;
                 }
@@ -249,7 +253,7 @@ async fn transact(client: &Client, statements: &[Statement], record: &mut SetRec
     bail!("a transaction could not be serialized in {TRIES_MAX} tries")
 }
 
-/// One try: the rows of each statement, or why it did not commit. The driver's errors are as they came.
+/// Runs statements in one transaction, once, and returns the row count of each. Errors of the driver are passed on unchanged.
 async fn attempt(client: &Client, statements: &[Statement]) -> anyhow::Result<Vec<u64>> {
     let mut done = Vec::with_capacity(statements.len());
     client.batch_execute("BEGIN").await?;

@@ -10,10 +10,10 @@ use anyhow::{Context, ensure};
 use crate::progress::rate;
 use crate::record::{AnswerRecord, MovedRecord, QueryRecord, Record};
 
-/// More bars than this beside each other cannot be told apart.
+/// The most runs in one report: more bars side by side cannot be told apart.
 const RECORDS_MAX: usize = 8;
 
-/// `report`'s settings.
+/// The flags of `quire tpch report`.
 #[derive(Debug, clap::Args)]
 pub struct ReportArgs {
     /// Measurements, of one or more servers
@@ -34,7 +34,7 @@ pub(crate) fn report(args: ReportArgs) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Draws the page.
+/// Writes the HTML report of some measurements. Fails if they differ in scale or are too many for one chart.
 pub(crate) fn save(records: &[Record], path: &Path) -> anyhow::Result<()> {
     ensure!(!records.is_empty(), "there is no measurement in these files");
     let scales = distinct(records.iter().map(|record| record.scale.to_string()));
@@ -71,7 +71,7 @@ fn distinct(values: impl Iterator<Item = String>) -> Vec<String> {
     kept
 }
 
-/// The figures that one reads first.
+/// Renders the tiles at the top of the report: load time, query time and right answers of each server.
 fn summary(records: &[Record]) -> String {
     let mut html = String::from("<div class=tiles>\n");
     for record in records {
@@ -100,7 +100,8 @@ fn legend(runs: &[&Record]) -> String {
     html
 }
 
-/// Bars from left to right, a group per query: on a narrow screen they only become shorter.
+/// Renders the median times as an SVG chart with a group of bars for each query. The bars are horizontal, so a narrow screen only shortens
+/// them.
 fn chart(runs: &[&Record]) -> String {
     const WIDTH: f64 = 640.0;
     const LEFT: f64 = 36.0;
@@ -247,7 +248,7 @@ fn find(record: &Record, number: u8) -> Option<&QueryRecord> {
     queries(record).iter().find(|query| query.query == number)
 }
 
-/// Whether the server's metrics were read: then each query has what it moved from storage.
+/// Whether a measurement includes the bytes that its queries transferred from storage.
 fn is_counted(record: &Record) -> bool {
     queries(record).iter().any(|query| query.first_moved.is_some())
 }
@@ -271,7 +272,7 @@ fn shown_ms(ms: Option<f64>) -> String {
     }
 }
 
-/// A moment as "2026-05-04 03:02", by the civil-from-days rule of H. Hinnant.
+/// Formats a Unix time as "2026-05-04 03:02" in UTC, by H. Hinnant's civil-from-days algorithm.
 fn utc(unix_seconds: u64) -> String {
     let (days, minutes) = (unix_seconds / 86_400 + 719_468, unix_seconds % 86_400 / 60);
     let (era, day_of_era) = (days / 146_097, days % 146_097);
@@ -288,7 +289,7 @@ fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
 
-/// The start of the page. The colours are distinct for the colour-blind too, on a light and on a dark ground.
+/// The start of the HTML report, with its styles. The colours are distinct for colour-blind readers too, on light and dark backgrounds.
 const HEAD: &str = include_str!("report_head.html");
 
 #[cfg(test)]

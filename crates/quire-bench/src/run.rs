@@ -1,4 +1,4 @@
-//! `tpch run`: the 22 queries, timed from sending the statement to the last row, each answer checked.
+//! `tpch run`: runs the 22 queries, times each from sending the statement to the last row, and checks each answer.
 
 use std::io::IsTerminal as _;
 use std::ops::Range;
@@ -22,7 +22,7 @@ use crate::server::{Target, TextRows, execute, fetch, fetch_one};
 /// How long a cancelled query may take to end before its connection is given up.
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// `run`'s settings.
+/// The flags of `quire tpch run`.
 #[derive(Debug, clap::Args)]
 pub struct RunArgs {
     #[command(flatten)]
@@ -65,7 +65,7 @@ pub(crate) async fn run(args: RunArgs) -> anyhow::Result<ExitCode> {
     if args.one_snapshot {
         execute(&client, "BEGIN ISOLATION LEVEL REPEATABLE READ").await?;
     }
-    // the first statement of the transaction, if it is one: it takes the snapshot
+    // With --one-snapshot this is the transaction's first query, which takes the snapshot.
     let scale = scale_of(&client, args.scale).await?;
     quire_kit::say!("TPC-H at scale {scale} in {} on {version}", args.target.shown());
 
@@ -120,7 +120,7 @@ pub(crate) async fn run(args: RunArgs) -> anyhow::Result<ExitCode> {
     Ok(if wrong + failed > 0 { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 
-/// The scale of the data in the tables; it must be the one that was asked for.
+/// Derives the scale factor from the number of customers. Fails if it differs from `asked`, or if no data is loaded.
 pub(crate) async fn scale_of(client: &Client, asked: Option<f64>) -> anyhow::Result<f64> {
     let count = fetch_one(client, "SELECT count(*) FROM customer").await.context("has the data been loaded (tpch load)?")?;
     let customers: u64 = count.context("count(*) gave no row")?.parse().context("count(*) is not a number")?;
@@ -134,20 +134,21 @@ pub(crate) async fn scale_of(client: &Client, asked: Option<f64>) -> anyhow::Res
 
 struct Runner {
     target: Target,
-    /// Gone after a query that failed.
+    /// The connection for the next query. It is dropped after a query fails.
     client: Option<Client>,
-    /// The client has the transaction of all queries, so no other takes its place.
+    /// Whether all queries run in one transaction, so that a lost connection cannot be replaced.
     one_snapshot: bool,
     scale: f64,
     warmup: usize,
     repeats: usize,
     timeout: Duration,
-    /// Where the server counts what it moves; empty when that is not asked for.
+    /// The URLs of the server's metrics. Empty if transferred bytes are not measured.
     metrics: Vec<MetricsUrl>,
 }
 
 impl Runner {
-    /// All runs of one query, and what they moved. Only metrics that cannot be read are an error.
+    /// Runs all executions of one query and measures the bytes they transfer. Fails only if the metrics cannot be read; a failed query is
+    /// recorded in the result.
     async fn measured(&mut self, query: &Query) -> anyhow::Result<QueryRecord> {
         if self.metrics.is_empty() {
             return Ok(self.measure(query, 0..self.warmup + self.repeats).await);
@@ -167,7 +168,7 @@ impl Runner {
         Ok(QueryRecord { first_ms: first.first_ms, times_ms, median_ms, first_moved, later_moved, ..result })
     }
 
-    /// Some of the runs of one query, the first one being number 0; the first problem ends them.
+    /// Times and checks the executions of a query with the numbers in `attempts`, counted from 0. Stops at the first error or wrong answer.
     async fn measure(&mut self, query: &Query, attempts: Range<usize>) -> QueryRecord {
         let mut result = QueryRecord {
             query: query.number,
@@ -224,7 +225,7 @@ impl Runner {
             Err(_) => {
                 let cancelled = timeout(CANCEL_TIMEOUT, async {
                     cancel.cancel_query(NoTls).await?;
-                    // the query's own error, if it ends
+                    // Waits for the query to end; its error is expected.
                     let _ = running.await;
                     Ok::<(), tokio_postgres::Error>(())
                 });
@@ -237,7 +238,7 @@ impl Runner {
         };
         drop(running);
         if result.is_ok() {
-            // after an error the connection may be ending: the next query opens its own
+            // After an error the connection may be closing, so the next query opens a new one.
             self.client = Some(client);
         }
         result
@@ -292,7 +293,8 @@ fn grid(run: &RunRecord) -> Grid {
     grid
 }
 
-/// From storage at first, from the object store at first, and from storage afterwards.
+/// Formats three table cells: the first execution's bytes from storage and from the object store, and the later executions' bytes from
+/// storage.
 fn moved_cells(first: Option<MovedRecord>, later: Option<MovedRecord>) -> [String; 3] {
     let shown = |moved: Option<u64>| moved.map_or_else(|| "-".to_owned(), megabytes);
     [shown(first.map(|m| m.storage_bytes)), shown(first.map(|m| m.object_bytes)), shown(later.map(|m| m.storage_bytes))]

@@ -1,6 +1,6 @@
 //! The eight tables: names, columns, keys and sizes as the TPC-H specification (clauses 1.3 and 1.4) gives them.
 
-/// One table.
+/// One of the eight TPC-H tables.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Table {
     Region,
@@ -14,7 +14,7 @@ pub(crate) enum Table {
 }
 
 impl Table {
-    /// All of them, parents before children, so that foreign keys hold at every moment of a load.
+    /// All TPC-H tables, referenced tables first, so that foreign keys hold at every moment of a load.
     pub(crate) const ALL: [Table; 8] =
         [Table::Region, Table::Nation, Table::Supplier, Table::Part, Table::PartSupp, Table::Customer, Table::Orders, Table::LineItem];
 
@@ -31,7 +31,7 @@ impl Table {
         }
     }
 
-    /// Rows at `scale`. For lineitem it is the expected number: an order has 1 to 7 lines.
+    /// Returns the table's number of rows at this scale. For lineitem it is an estimate, since an order has 1 to 7 lines.
     pub(crate) fn rows_expected(self, scale: f64) -> u64 {
         let scaled = |base: f64| (base * scale) as u64;
         match self {
@@ -46,7 +46,7 @@ impl Table {
         }
     }
 
-    /// Bytes of one row as COPY text, on average: what the progress bar expects.
+    /// Returns the average size of the table's rows as COPY text, for the progress bar.
     pub(crate) fn row_bytes(self) -> u64 {
         match self {
             Table::Region => 77,
@@ -60,7 +60,7 @@ impl Table {
         }
     }
 
-    /// The statement that makes the table.
+    /// Returns the table's CREATE TABLE statement.
     pub(crate) fn create_sql(self, foreign_keys: bool) -> String {
         let mut lines: Vec<&str> = self.columns().to_vec();
         lines.push(self.primary_key());
@@ -148,7 +148,7 @@ impl Table {
         }
     }
 
-    /// The columns' names, joined by commas: the first line of a CSV file.
+    /// Returns the table's column names joined by commas: the first line of a CSV file.
     pub(crate) fn header(self) -> String {
         let names: Vec<&str> = self.columns().iter().map(|column| column.split(' ').next().unwrap_or(column)).collect();
         names.join(",")

@@ -1,4 +1,4 @@
-//! The server under test: a URL and what it says about itself.
+//! Connects to the server under test and runs statements on it.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use tokio_postgres::{Client, Config, NoTls, SimpleQueryMessage};
 /// How long to wait for a connection: a server that is starting answers within seconds.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Where the server is.
+/// The Postgres URL of the server under test.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Target {
     /// postgres://user:password@host:port/database
@@ -17,7 +17,7 @@ pub struct Target {
 }
 
 impl Target {
-    /// Opens a connection; its background task ends with the client.
+    /// Opens a connection to the server under test. The connection's background task ends when the client is dropped.
     pub(crate) async fn connect(&self) -> anyhow::Result<Client> {
         let mut config: Config = self.url.parse().context("--url is not a Postgres URL")?;
         if config.get_connect_timeout().is_none() {
@@ -29,7 +29,7 @@ impl Target {
         let (client, connection) =
             config.connect(NoTls).await.map_err(explain).with_context(|| format!("cannot connect to {}", self.shown()))?;
         quire_kit::task::spawn("bench connection", async move {
-            // the statement that was under way gets the same error, and says it
+            // The running statement gets the same error and reports it.
             if let Err(error) = connection.await {
                 tracing::debug!(%error, "connection ended");
             }
@@ -37,7 +37,7 @@ impl Target {
         Ok(client)
     }
 
-    /// The URL without its password, for messages and reports.
+    /// Returns the server's URL without its password, for messages and reports.
     pub(crate) fn shown(&self) -> String {
         let Some((scheme, rest)) = self.url.split_once("://") else { return "the server".to_owned() };
         match rest.rsplit_once('@') {
@@ -47,7 +47,7 @@ impl Target {
     }
 }
 
-/// The result of one query as the server printed it: NULL is `None`.
+/// The rows of a query's result as text. NULL is `None`.
 pub(crate) type TextRows = Vec<Vec<Option<String>>>;
 
 /// Runs one statement by the simple protocol and fetches every row as text.
@@ -61,17 +61,17 @@ pub(crate) async fn fetch(client: &Client, sql: &str) -> anyhow::Result<TextRows
     Ok(rows)
 }
 
-/// The first cell of the first row, if there is one and it is not NULL.
+/// Runs a query and returns the first value of its first row, or `None` if there is no row or the value is NULL.
 pub(crate) async fn fetch_one(client: &Client, sql: &str) -> anyhow::Result<Option<String>> {
     Ok(fetch(client, sql).await?.into_iter().next().and_then(|row| row.into_iter().next()).flatten())
 }
 
-/// Runs statements whose results do not matter.
+/// Runs SQL statements and discards their results.
 pub(crate) async fn execute(client: &Client, sql: &str) -> anyhow::Result<()> {
     client.batch_execute(sql).await.map_err(explain)
 }
 
-/// The server's own words about an error, with its SQLSTATE, detail, place and hint; else the driver's.
+/// Converts a driver error into a message with the server's SQLSTATE, detail, context and hint, if the error came from the server.
 pub(crate) fn explain(error: tokio_postgres::Error) -> anyhow::Error {
     let Some(server) = error.as_db_error() else {
         return match std::error::Error::source(&error) {

@@ -1,27 +1,27 @@
-//! Refresh sets: what RF1 inserts and RF2 deletes (clauses 2.6 and 2.7), the same for the same scale and number for ever.
+//! Refresh sets: the rows that RF1 inserts and RF2 deletes (clauses 2.6 and 2.7). A scale and a set's number always give the same rows.
 //!
-//! They are made as `dbgen -U` makes them. `tpchgen` has no generator for them, but its parts do not end with the table: the rows of
-//! a part behind the last one are those that would come next, with values of the same distributions and totals that are right. Set n
-//! takes the n-th thousandth behind the base for its new orders, and the n-th thousandth of the base, by key, is what it deletes.
+//! The sets are made as `dbgen -U` makes them. `tpchgen` has no generator for them, but it can generate parts beyond the end of a table,
+//! with the same distributions and correct totals. Set n takes its new orders from the n-th thousandth after the base (the initial data),
+//! and deletes the n-th thousandth of the base by key.
 //!
-//! The base uses the first 8 of every 32 keys (clause 4.2.3). A new order has the key of an order that its set deletes, and 8 more: so no
-//! new key is one of the base or of another set, and new rows lie among the old ones rather than at the end.
+//! The base uses the first 8 of every 32 keys (clause 4.2.3). A new order's key is that of an order which its set deletes, plus 8. So no
+//! new key collides with the base or another set, and new rows lie among the old ones rather than at the end.
 
 use std::iter::Peekable;
 use std::ops::RangeInclusive;
 
 use tpchgen::generators::{LineItem, LineItemGenerator, LineItemGeneratorIterator, Order, OrderGenerator, OrderGeneratorIterator};
 
-/// After so many sets no order of the base is left to delete.
+/// The number of refresh sets. After the last one, no order of the initial data is left to delete.
 pub(crate) const SETS_MAX: u16 = 1000;
-/// Below this scale a set has no orders.
+/// The smallest scale factor: below it a refresh set would have no orders.
 pub(crate) const SCALE_MIN: f64 = 0.001;
-/// Keys of the base, of every 32: the others are free for new orders.
+/// The order keys that the initial data uses of every 32. The others are free for new orders.
 pub(crate) const BASE_KEYS: i64 = 8;
-/// Base keys and free ones repeat after so many.
+/// The period after which the pattern of used and free order keys repeats.
 pub(crate) const KEY_PERIOD: i64 = 32;
 
-/// Some sets one after the other.
+/// An inclusive range of numbers of refresh sets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Sets {
     first: u16,
@@ -34,7 +34,7 @@ impl Sets {
     }
 }
 
-/// Sets from the command line: `7`, or `1-20`.
+/// Parses a range of refresh sets from the command line: `7`, or `1-20`.
 pub(crate) fn parse_sets(text: &str) -> Result<Sets, String> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     match (first.parse::<u16>(), last.parse::<u16>()) {
@@ -43,14 +43,14 @@ pub(crate) fn parse_sets(text: &str) -> Result<Sets, String> {
     }
 }
 
-/// One set of the data at one scale.
+/// One refresh set, identified by its number and the scale factor.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RefreshSet {
     scale: f64,
     number: u16,
 }
 
-/// An order and its lines.
+/// An order that RF1 inserts, with its line items.
 pub(crate) type NewOrder = (Order<'static>, Vec<LineItem<'static>>);
 
 impl RefreshSet {
@@ -60,7 +60,7 @@ impl RefreshSet {
         RefreshSet { scale, number }
     }
 
-    /// How many orders it inserts, and deletes: a thousandth of the base.
+    /// Returns the number of orders that the refresh set inserts, and also deletes: a thousandth of the initial orders.
     pub(crate) fn orders(self) -> i64 {
         self.base() / i64::from(SETS_MAX)
     }
@@ -69,18 +69,18 @@ impl RefreshSet {
         OrderGenerator::calculate_row_count(self.scale, 1, 1)
     }
 
-    /// Which orders of the base it deletes, counted from 1.
+    /// Returns the positions of the orders that the refresh set deletes, counted from 1 in the initial data.
     fn places(self) -> RangeInclusive<i64> {
         let first = self.orders() * i64::from(self.number - 1) + 1;
         first..=first + self.orders() - 1
     }
 
-    /// The keys that RF2 deletes, in order.
+    /// Returns the keys of the orders that RF2 deletes, in ascending order.
     pub(crate) fn old_keys(self) -> Vec<i64> {
         self.places().map(OrderGenerator::make_order_key).collect()
     }
 
-    /// What RF1 inserts, by key.
+    /// Returns the orders that RF1 inserts, with their lines, in the order of their keys.
     pub(crate) fn new_orders(self) -> NewOrders {
         let parts_of_base = (self.base() + self.orders() - 1) / self.orders();
         let part = i32::try_from(parts_of_base).expect("at the smallest scale they are at most 2000") + i32::from(self.number);
@@ -93,7 +93,7 @@ impl RefreshSet {
     }
 }
 
-/// See [`RefreshSet::new_orders`].
+/// An iterator over the orders that a refresh set inserts, with their lines.
 #[derive(Debug)]
 pub(crate) struct NewOrders {
     places: RangeInclusive<i64>,

@@ -63,7 +63,7 @@ fn cells_are_canonical() {
     assert_eq!(canonical(None), "\\N");
 }
 
-/// The official answers, which came with the specification and are rounded to two digits, must be ours as far as they go.
+/// The references must agree with the specification's official answers, which are rounded to two digits.
 #[test]
 fn the_references_at_scale_1_agree_with_the_official_answers() {
     for query in &QUERIES {
