@@ -283,8 +283,8 @@ fn catalog_objection(catalog: &Catalog, change: &CatalogChange, level: Level) ->
         CatalogChange::ReplaceTable(table) => match catalog.tables.get(&table.id) {
             Some(old) if old.version + 1 == table.version => {
                 let renamed = old.name != table.name || old.schema != table.schema;
-                let objection = if renamed { name_objection(table.schema, &table.name) } else { None };
-                objection.or_else(|| index_objection(table))
+                let rejected = if renamed { name_objection(table.schema, &table.name) } else { None };
+                rejected.or_else(|| index_objection(table))
             }
             _ => Some(Outcome::SchemaConflict { table: table.id }),
         },

@@ -210,7 +210,7 @@ fn whole(number: &str) -> Option<i64> {
 struct Keys(Vec<(String, Found)>);
 
 enum Found {
-    Wanted(usize),
+    Column(usize),
     Within(Keys),
 }
 
@@ -219,7 +219,7 @@ impl Keys {
         let Some((key, rest)) = path.split_first() else { return };
         let key = format!("\"{key}\"");
         if rest.is_empty() {
-            return self.0.push((key, Found::Wanted(at)));
+            return self.0.push((key, Found::Column(at)));
         }
         let known = self.0.iter().position(|(name, found)| *name == key && matches!(found, Found::Within(_)));
         let known = known.unwrap_or_else(|| {
@@ -255,7 +255,7 @@ impl Keys {
                 None => return,
                 Some((name, found)) if name == key => {
                     match found {
-                        Found::Wanted(at) => give(*at, value),
+                        Found::Column(at) => give(*at, value),
                         Found::Within(keys) => keys.find(value, give),
                     }
                     wanted.next();

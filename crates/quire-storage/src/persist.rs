@@ -159,7 +159,7 @@ pub(crate) fn may_retire_segments(entry: &LogEntry) -> bool {
 }
 
 /// Returns the segments that these changes to the view `before` removed from their last manifest.
-pub(crate) fn retired_segments(changes: &[Change], before: &View, after: &Index) -> Vec<Arc<SegmentMeta>> {
+pub(crate) fn retired_segments(changes: &[Change], before: &View, after: &StoreIndex) -> Vec<Arc<SegmentMeta>> {
     let all = |table: &TableId| before.tables.get(table).map(|rows| rows.segments.to_vec()).unwrap_or_default();
     let of = |change: &Change| match change {
         Change::SegmentRemoved { table, segment } => all(table).into_iter().filter(|s| s.id == *segment).collect(),
@@ -173,13 +173,13 @@ pub(crate) fn retired_segments(changes: &[Change], before: &View, after: &Index)
 
 /// In-memory bookkeeping about the persisted state, so that updates need not read the store.
 #[derive(Debug, Default, PartialEq)]
-pub(crate) struct Index {
+pub(crate) struct StoreIndex {
     pub(crate) manifests: Manifests,
     /// The chunks of each table's delete set that changed since they were last written whole.
     dirty: HashMap<TableId, BTreeSet<u64>>,
 }
 
-impl Index {
+impl StoreIndex {
     /// Sets the feature level whose format later writes use.
     pub(crate) fn raise(&mut self, level: Level) {
         self.manifests.level = level;
@@ -244,7 +244,7 @@ fn chunk_write(table: TableId, chunk: u64, deleted: &RowSet) -> Write {
 }
 
 /// Appends the store writes for an applied entry, and returns the entry's changes. `view` is the view after the entry.
-pub(crate) fn writes(index: &mut Index, view: &View, applied: Applied, out: &mut Vec<Write>) -> Vec<Change> {
+pub(crate) fn writes(index: &mut StoreIndex, view: &View, applied: Applied, out: &mut Vec<Write>) -> Vec<Change> {
     let Applied { changes, records, delta, .. } = applied;
     change_writes(index, view, 0, &changes, out);
     out.extend(records.into_iter().map(record_write));
@@ -253,7 +253,7 @@ pub(crate) fn writes(index: &mut Index, view: &View, applied: Applied, out: &mut
 }
 
 /// Appends the store writes for changes that led to `view`. `before` is the number of the same entry's changes already written.
-pub(crate) fn change_writes(index: &mut Index, view: &View, before: u64, changes: &[Change], out: &mut Vec<Write>) {
+pub(crate) fn change_writes(index: &mut StoreIndex, view: &View, before: u64, changes: &[Change], out: &mut Vec<Write>) {
     for (ordinal, change) in (before..).zip(changes) {
         index.change(view.lsn, ordinal, change, view, out);
     }
@@ -456,10 +456,10 @@ fn record_write(record: Record) -> Write {
 }
 
 /// The state that the store holds; a new one when it holds none.
-pub(crate) fn load(store: &dyn OrderedStore) -> Result<(State, Index), LoadError> {
+pub(crate) fn load(store: &dyn OrderedStore) -> Result<(State, StoreIndex), LoadError> {
     let mut changes: Vec<Change> = vec![];
     let mut records = vec![];
-    let (mut index, mut loading) = (Index::default(), ManifestLoader::default());
+    let (mut index, mut loading) = (StoreIndex::default(), ManifestLoader::default());
     let damaged = |_| LoadError::Damaged("state");
     for (key, value) in store.scan(Family::State, &[], None, usize::MAX)? {
         let record = v1::StateRecord::decode(value).map_err(|_| LoadError::Damaged("state record"))?;

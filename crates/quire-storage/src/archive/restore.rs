@@ -22,7 +22,7 @@ use super::segment_descriptions::SegmentDescriptions;
 use super::timelines::{self, Timeline, Timelines};
 use super::{ArchiveError, checkpoint, clock_steps};
 use crate::format;
-use crate::persist::{self, Index};
+use crate::persist::{self, StoreIndex};
 use crate::raft::restored;
 use crate::store::{Family, OrderedStore, RocksStore, StoreFailure, Write};
 
@@ -261,7 +261,7 @@ async fn replay(archive: &Archive, data_dir: &Path, asked: RestoreTarget) -> Res
     let base = base(objects, listing, listing.first_change(), target).await?;
     std::fs::create_dir_all(data_dir).map_err(|error| unwritable(data_dir, error))?;
     let (store, closed) = RocksStore::open(&data_dir.join(UNFINISHED)).map_err(|error| unwritable(data_dir, error))?;
-    let mut index = Index::default();
+    let mut index = StoreIndex::default();
     index.raise(Level::NEWEST);
     let replay = Replay::new(Writer { store, index, changes: (Lsn(0), 0), writes: vec![], written_bytes: 0 });
     let replay = Box::pin(replay.begin(objects, log, base.as_ref())).await?;
@@ -438,7 +438,7 @@ pub(crate) fn key_of(segment: &SegmentMeta) -> String {
 /// A replay observer that persists the changes in a new data directory.
 struct Writer {
     store: Arc<dyn OrderedStore>,
-    index: Index,
+    index: StoreIndex,
     /// The current LSN and the number of its changes written so far. A checkpoint's changes arrive in several parts.
     changes: (Lsn, u64),
     writes: Vec<Write>,

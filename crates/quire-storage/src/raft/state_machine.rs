@@ -151,7 +151,7 @@ const PAGE: &str = "docs/operating/newer-entry.md";
 pub(crate) struct StateMachine {
     store: Arc<dyn OrderedStore>,
     state: State,
-    index: persist::Index,
+    index: persist::StoreIndex,
     applied: Applied,
     published: Arc<Published>,
     /// Sealed or dropped delta rows that are retained for older snapshots, oldest first.

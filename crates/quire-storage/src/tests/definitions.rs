@@ -8,7 +8,7 @@ use quire_types::{
     View,
 };
 
-use crate::persist::{self, Index};
+use crate::persist::{self, StoreIndex};
 use crate::store::{OrderedStore, RocksStore};
 
 const T: TableId = TableId(20_000);
@@ -138,7 +138,7 @@ fn what_is_written_of_schemas_under_other_names_is_what_is_read_again() {
 fn each_is_read_again(commits: impl IntoIterator<Item = Vec<CatalogChange>>) -> Vec<Arc<Catalog>> {
     let dir = tempfile::tempdir().unwrap();
     let (store, _closed) = RocksStore::open(dir.path()).unwrap();
-    let (mut state, mut index) = (State::new(), Index::default());
+    let (mut state, mut index) = (State::new(), StoreIndex::default());
     let mut catalogs = vec![];
     for (txn, catalog) in (1..).zip(commits) {
         let commit = Commit {

@@ -17,7 +17,7 @@ use quire_types::{
 use super::two_columns::{Rows, T, read, table};
 use crate::compact::choose::{self, DeleteCount, DeleteCounts, Job};
 use crate::compact::merge::{self, Merged};
-use crate::persist::{self, Index};
+use crate::persist::{self, StoreIndex};
 use crate::seal::rows;
 use crate::store::{OrderedStore, RocksStore};
 
@@ -61,7 +61,7 @@ fn any_step() -> impl Strategy<Value = Step> {
 
 struct World {
     state: State,
-    index: Index,
+    index: StoreIndex,
     store: Arc<dyn OrderedStore>,
     /// Never removed: garbage collection is not what is tested.
     objects: HashMap<SegmentId, Bytes>,
@@ -77,7 +77,7 @@ impl World {
         let (store, _) = RocksStore::open(dir).unwrap();
         let mut world = World {
             state: State::new(),
-            index: Index::default(),
+            index: StoreIndex::default(),
             store,
             objects: HashMap::new(),
             deltas: HashMap::new(),
