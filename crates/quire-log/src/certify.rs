@@ -15,7 +15,7 @@ use crate::window::{Key, claim, read_claim};
 
 impl State {
     /// Certifies a commit. Returns `None` if it may commit, otherwise the failure outcome.
-    pub(crate) fn objection(&self, commit: &Commit) -> Option<Outcome> {
+    pub(crate) fn certify(&self, commit: &Commit) -> Option<Outcome> {
         if commit.lacks_locks {
             return Some(Outcome::LacksLocks);
         }
@@ -34,7 +34,7 @@ impl State {
         if let Some(need) = commit.needs.iter().find(|need| !before.allows(need) && !catalog.allows(need)) {
             return Some(Outcome::Denied(before.denial(need)));
         }
-        if let Some(outcome) = self.reads_objection(commit, catalog) {
+        if let Some(outcome) = self.certify_reads(commit, catalog) {
             return Some(outcome);
         }
         let mut seen = BTreeSet::new();
@@ -42,7 +42,7 @@ impl State {
             if !seen.insert(write.table) {
                 return Some(Outcome::Refused(format!("table {} is written twice", write.table)));
             }
-            malformed(write).or_else(|| self.write_objection(commit, write, catalog))
+            malformed(write).or_else(|| self.certify_write(commit, write, catalog))
         })
     }
 
@@ -54,7 +54,7 @@ impl State {
         let mut catalog = self.view().catalog.as_ref().clone();
         let mut databases = BTreeSet::new();
         for change in &commit.catalog {
-            if let Some(outcome) = catalog_objection(&catalog, change, self.level) {
+            if let Some(outcome) = certify_catalog_change(&catalog, change, self.level) {
                 return Err(outcome);
             }
             databases.extend(redefined_database(&catalog, change));
@@ -67,7 +67,7 @@ impl State {
         broken.map_or(Ok(Some(catalog)), |why| Err(Outcome::CatalogConflict(why)))
     }
 
-    fn write_objection(&self, commit: &Commit, write: &TableWrite, catalog: &Catalog) -> Option<Outcome> {
+    fn certify_write(&self, commit: &Commit, write: &TableWrite, catalog: &Catalog) -> Option<Outcome> {
         let table = write.table;
         match catalog.tables.get(&table) {
             Some(def) if def.accepts_writes_of(write.version) || write.only_references() && def.accepts_reads_of(write.version) => {}
@@ -75,7 +75,7 @@ impl State {
         }
         if let Some(share) = &write.share {
             let is_truncated = commit.writes.iter().any(|other| other.truncate && other.table == share.from);
-            return self.share_objection(write, share, catalog.tables.contains_key(&share.from) && !is_truncated);
+            return self.certify_share(write, share, catalog.tables.contains_key(&share.from) && !is_truncated);
         }
         // A table that this commit creates has no history to conflict with.
         let rows = self.view().tables.get(&table)?;
@@ -83,16 +83,16 @@ impl State {
         if write.truncate && is_written {
             return Some(Outcome::SchemaConflict { table });
         }
-        if let Some(outcome) = self.delete_objection(commit, write, rows) {
+        if let Some(outcome) = self.certify_deletes(commit, write, rows) {
             return Some(outcome);
         }
         if write.unwritten && is_written {
             return Some(Outcome::KeyConflict { table, constraint: None });
         }
-        self.key_objection(commit, write).or_else(|| self.key_read_objection(commit, write))
+        self.certify_keys(commit, write).or_else(|| self.certify_key_reads(commit, write))
     }
 
-    fn delete_objection(&self, commit: &Commit, write: &TableWrite, rows: &TableView) -> Option<Outcome> {
+    fn certify_deletes(&self, commit: &Commit, write: &TableWrite, rows: &TableView) -> Option<Outcome> {
         let (table, set) = (write.table, &write.deleted_set);
         let of_set = || [Some(&rows.deleted), self.purged.of(table)].into_iter().flatten().filter_map(|gone| gone.first_common(set)).min();
         if let Some(row) = self.first_gone(table, rows, &write.deletes).or_else(of_set) {
@@ -108,7 +108,7 @@ impl State {
         }
         // A delete conflicts with another commit's row lock, including FOR SHARE.
         let checked = (commit.snapshot, &write.checked_at.deletes);
-        self.lock_objection(checked, table, &write.deletes, true).or_else(|| self.set_lock_objection(checked, table, set))
+        self.certify_lock(checked, table, &write.deletes, true).or_else(|| self.certify_set_lock(checked, table, set))
     }
 
     /// Returns the first of the ascending `ids` whose row is deleted or recently purged. See [`crate::record::TableLsns::purged`] for older
@@ -117,7 +117,7 @@ impl State {
         [Some(&rows.deleted), self.purged.of(table)].into_iter().flatten().filter_map(|gone| gone.first_among(ids)).min()
     }
 
-    fn key_objection(&self, commit: &Commit, write: &TableWrite) -> Option<Outcome> {
+    fn certify_keys(&self, commit: &Commit, write: &TableWrite) -> Option<Outcome> {
         let (table, at) = (write.table, &write.checked_at);
         let all_keys = write.all_keys.then(|| at.all_keys.unwrap_or(commit.snapshot));
         let keys = || with_lsns(&write.keys, &at.keys, commit.snapshot);
@@ -136,7 +136,7 @@ impl State {
 
     /// Checks that the keys which the commit's foreign keys reference have not been written since they were checked. Returns the conflict,
     /// if any.
-    fn key_read_objection(&self, commit: &Commit, write: &TableWrite) -> Option<Outcome> {
+    fn certify_key_reads(&self, commit: &Commit, write: &TableWrite) -> Option<Outcome> {
         let (table, at) = (write.table, &write.checked_at);
         let all_keys = write.all_key_reads.then(|| at.all_key_reads.unwrap_or(commit.snapshot));
         let keys = || with_lsns(&write.key_reads, &at.key_reads, commit.snapshot);
@@ -220,18 +220,18 @@ fn malformed(write: &TableWrite) -> Option<Outcome> {
 }
 
 /// Returns the conflict that prevents a catalog change, if any. The messages are PostgreSQL's, for a client that gives up retrying.
-fn catalog_objection(catalog: &Catalog, change: &CatalogChange, level: Level) -> Option<Outcome> {
+fn certify_catalog_change(catalog: &Catalog, change: &CatalogChange, level: Level) -> Option<Outcome> {
     let conflict = |why: String| Some(Outcome::CatalogConflict(why));
     let id_taken = |id: &TableId| catalog.id_taken(*id);
     // A new relation, or an old one under a new name.
-    let name_objection = |schema: SchemaId, name: &str| {
+    let certify_name = |schema: SchemaId, name: &str| {
         if !catalog.schemas.contains_key(&schema) {
             return conflict(format!("schema {schema} does not exist"));
         }
         if catalog.name_taken(schema, name) { conflict(format!("relation \"{name}\" already exists")) } else { None }
     };
     // Indexes share the namespace of relations, including the indexes of constraints.
-    let index_objection = |table: &TableDef| {
+    let certify_indexes = |table: &TableDef| {
         let taken = |name: &str| name == table.name || catalog.name_taken_beside(table.id, table.schema, name);
         let (_, name, _) = table.indexes().find(|(_, name, _)| taken(name))?;
         conflict(format!("relation \"{name}\" already exists"))
@@ -278,13 +278,13 @@ fn catalog_objection(catalog: &Catalog, change: &CatalogChange, level: Level) ->
             if id_taken(&table.id) || catalog.name_taken(table.schema, &table.name) {
                 return conflict(format!("relation \"{}\" already exists", table.name));
             }
-            index_objection(table)
+            certify_indexes(table)
         }
         CatalogChange::ReplaceTable(table) => match catalog.tables.get(&table.id) {
             Some(old) if old.version + 1 == table.version => {
                 let renamed = old.name != table.name || old.schema != table.schema;
-                let rejected = if renamed { name_objection(table.schema, &table.name) } else { None };
-                rejected.or_else(|| index_objection(table))
+                let rejected = if renamed { certify_name(table.schema, &table.name) } else { None };
+                rejected.or_else(|| certify_indexes(table))
             }
             _ => Some(Outcome::SchemaConflict { table: table.id }),
         },
@@ -313,11 +313,11 @@ fn catalog_objection(catalog: &Catalog, change: &CatalogChange, level: Level) ->
         CatalogChange::CreateSequence(sequence) if id_taken(&sequence.id) => {
             conflict(format!("relation \"{}\" already exists", sequence.name))
         }
-        CatalogChange::CreateSequence(sequence) => name_objection(sequence.schema, &sequence.name),
+        CatalogChange::CreateSequence(sequence) => certify_name(sequence.schema, &sequence.name),
         CatalogChange::ReplaceSequence { sequence, from } => match catalog.sequences.get(&sequence.id) {
             Some(old) if old.epoch + 1 == sequence.epoch && old.position == *from => {
                 let renamed = old.name != sequence.name || old.schema != sequence.schema;
-                if renamed { name_objection(sequence.schema, &sequence.name) } else { None }
+                if renamed { certify_name(sequence.schema, &sequence.name) } else { None }
             }
             _ => conflict(format!("sequence \"{}\" was changed by another transaction", sequence.name)),
         },
@@ -336,7 +336,7 @@ fn catalog_objection(catalog: &Catalog, change: &CatalogChange, level: Level) ->
             conflict("what a comment is about does not exist any more".to_string())
         }
         CatalogChange::SetComment { .. } => None,
-        CatalogChange::Access(change) => access_objection(catalog, change).map(Outcome::CatalogConflict),
+        CatalogChange::Access(change) => certify_access_change(catalog, change).map(Outcome::CatalogConflict),
         CatalogChange::Extension { database, name, was, now } => {
             if catalog.extensions.get(&(*database, name.clone())) != was.as_ref() {
                 conflict(format!("extension \"{name}\" was changed by another transaction"))
@@ -345,19 +345,19 @@ fn catalog_objection(catalog: &Catalog, change: &CatalogChange, level: Level) ->
                 missing.and_then(|schema| conflict(format!("schema {schema} does not exist")))
             }
         }
-        CatalogChange::TextObject(change) => text_object_objection(catalog, change).map(Outcome::CatalogConflict),
-        CatalogChange::Type(change) => type_objection(catalog, change).map(Outcome::CatalogConflict),
-        CatalogChange::Function(change) => function_objection(catalog, change).map(Outcome::CatalogConflict),
+        CatalogChange::TextObject(change) => certify_text_object_change(catalog, change).map(Outcome::CatalogConflict),
+        CatalogChange::Type(change) => certify_type_change(catalog, change).map(Outcome::CatalogConflict),
+        CatalogChange::Function(change) => certify_function_change(catalog, change).map(Outcome::CatalogConflict),
         CatalogChange::Trigger(TriggerChange { now: Some(trigger), .. }) if level >= Level::EIGHTH && !id_taken(&trigger.table) => {
             conflict(format!("what trigger {} needs is gone", trigger.name))
         }
-        CatalogChange::Trigger(change) => trigger_objection(catalog, change).map(Outcome::CatalogConflict),
-        CatalogChange::Database(change) => database_objection(catalog, change, level).map(Outcome::CatalogConflict),
+        CatalogChange::Trigger(change) => certify_trigger_change(catalog, change).map(Outcome::CatalogConflict),
+        CatalogChange::Database(change) => certify_database_change(catalog, change, level).map(Outcome::CatalogConflict),
     }
 }
 
 /// Returns the message of the conflict that prevents a database change, if any.
-fn database_objection(catalog: &Catalog, change: &DatabaseChange, level: Level) -> Option<String> {
+fn certify_database_change(catalog: &Catalog, change: &DatabaseChange, level: Level) -> Option<String> {
     let id = change.id()?;
     if catalog.databases.get(&id) != change.was.as_ref() {
         return Some("a database was changed by another transaction".to_string());
@@ -375,7 +375,7 @@ fn database_objection(catalog: &Catalog, change: &DatabaseChange, level: Level) 
 }
 
 /// Returns the message of the conflict that prevents a type change, if any.
-fn type_objection(catalog: &Catalog, change: &TypeChange) -> Option<String> {
+fn certify_type_change(catalog: &Catalog, change: &TypeChange) -> Option<String> {
     let current = change.id().and_then(|id| catalog.types.get(id));
     if current != change.was.as_ref() {
         return Some("a type was changed by another transaction".to_string());
@@ -389,7 +389,7 @@ fn type_objection(catalog: &Catalog, change: &TypeChange) -> Option<String> {
 }
 
 /// Returns the message of the conflict that prevents a change of a collation or text search object, if any.
-fn text_object_objection(catalog: &Catalog, change: &TextObjectChange) -> Option<String> {
+fn certify_text_object_change(catalog: &Catalog, change: &TextObjectChange) -> Option<String> {
     let object = change.now.as_ref().or(change.was.as_ref())?;
     let named = format!("{} \"{}\"", object.kind().name(), object.name);
     if catalog.text_objects.get(&change.key()?) != change.was.as_ref() {
@@ -408,7 +408,7 @@ fn text_object_objection(catalog: &Catalog, change: &TextObjectChange) -> Option
 }
 
 /// Returns the message of the conflict that prevents a function change, if any.
-fn function_objection(catalog: &Catalog, change: &FunctionChange) -> Option<String> {
+fn certify_function_change(catalog: &Catalog, change: &FunctionChange) -> Option<String> {
     let current = change.id().and_then(|id| catalog.functions.get(id));
     if current != change.was.as_ref() {
         return Some("a function was changed by another transaction".to_string());
@@ -422,7 +422,7 @@ fn function_objection(catalog: &Catalog, change: &FunctionChange) -> Option<Stri
 }
 
 /// Returns the message of the conflict that prevents a trigger change, if any.
-fn trigger_objection(catalog: &Catalog, change: &TriggerChange) -> Option<String> {
+fn certify_trigger_change(catalog: &Catalog, change: &TriggerChange) -> Option<String> {
     let known = change.trigger().and_then(|trigger| catalog.triggers_on(trigger.table).find(|known| known.id == trigger.id));
     if known != change.was.as_ref() {
         return Some("a trigger was changed by another transaction".to_string());
@@ -434,7 +434,7 @@ fn trigger_objection(catalog: &Catalog, change: &TriggerChange) -> Option<String
 
 /// Returns the message of the conflict that prevents a change of roles or privileges, if any. Each change records its old value, so
 /// concurrent changes cannot overwrite each other.
-fn access_objection(catalog: &Catalog, change: &AccessChange) -> Option<String> {
+fn certify_access_change(catalog: &Catalog, change: &AccessChange) -> Option<String> {
     let access = &catalog.access;
     if !access.is_as_it_was(change) {
         return Some("roles or rights were changed by another transaction".to_string());

@@ -8,17 +8,17 @@ use crate::State;
 
 impl State {
     /// Certifies a commit's reads and row locks. Returns the failure outcome, if any.
-    pub(crate) fn reads_objection(&self, commit: &Commit, catalog: &Catalog) -> Option<Outcome> {
+    pub(crate) fn certify_reads(&self, commit: &Commit, catalog: &Catalog) -> Option<Outcome> {
         let mut seen = BTreeSet::new();
         commit.reads.iter().find_map(|read| {
             if !seen.insert(read.table) {
                 return Some(Outcome::Refused(format!("table {} is read twice", read.table)));
             }
-            malformed(read).or_else(|| self.read_objection(commit.snapshot, read, catalog))
+            malformed(read).or_else(|| self.certify_read(commit.snapshot, read, catalog))
         })
     }
 
-    fn read_objection(&self, snapshot: Lsn, read: &TableRead, catalog: &Catalog) -> Option<Outcome> {
+    fn certify_read(&self, snapshot: Lsn, read: &TableRead, catalog: &Catalog) -> Option<Outcome> {
         let table = read.table;
         let Some(rows) = self.view().tables.get(&table) else {
             // A table that this commit creates has no history; any other missing table was dropped.
@@ -44,13 +44,13 @@ impl State {
         if named().next().is_some() && snapshot < self.table_lsns(table).purged {
             return Some(Outcome::SnapshotTooOld);
         }
-        self.absence_objection(snapshot, read)
-            .or_else(|| self.lock_objection((snapshot, &read.checked_at), table, &read.locked, true))
-            .or_else(|| self.lock_objection((snapshot, &read.checked_at), table, &read.shared, false))
+        self.certify_absence(snapshot, read)
+            .or_else(|| self.certify_lock((snapshot, &read.checked_at), table, &read.locked, true))
+            .or_else(|| self.certify_lock((snapshot, &read.checked_at), table, &read.shared, false))
     }
 
     /// Checks that keys which the transaction found absent have not been inserted since. Returns the conflict, if any.
-    fn absence_objection(&self, snapshot: Lsn, read: &TableRead) -> Option<Outcome> {
+    fn certify_absence(&self, snapshot: Lsn, read: &TableRead) -> Option<Outcome> {
         let table = read.table;
         let lsns = self.table_lsns(table);
         if read.absent.is_empty() || lsns.insert <= snapshot {
@@ -69,7 +69,7 @@ impl State {
 
     /// Returns a conflict if another commit locked one of `rows` after it was checked: in any mode if `against_shared`, otherwise FOR
     /// UPDATE.
-    pub(crate) fn lock_objection(
+    pub(crate) fn certify_lock(
         &self,
         (snapshot, checked_at): (Lsn, &RowsCheckedAt),
         table: TableId,
@@ -88,12 +88,7 @@ impl State {
 
     /// Returns a conflict if another commit locked one of `rows` after it was checked. Walks the retained locks, since a bitmap has far
     /// more rows.
-    pub(crate) fn set_lock_objection(
-        &self,
-        (snapshot, checked_at): (Lsn, &RowsCheckedAt),
-        table: TableId,
-        rows: &RowSet,
-    ) -> Option<Outcome> {
+    pub(crate) fn certify_set_lock(&self, (snapshot, checked_at): (Lsn, &RowsCheckedAt), table: TableId, rows: &RowSet) -> Option<Outcome> {
         if rows.is_empty() {
             return None;
         }

@@ -166,7 +166,7 @@ impl State {
             return Applied { outcome: first, changes: vec![], records: vec![], delta: vec![] };
         }
         let txn_id = commit.txn_id;
-        let mut applied = match self.objection(&commit) {
+        let mut applied = match self.certify(&commit) {
             Some(outcome) => Applied { outcome, changes: vec![], records: vec![], delta: vec![] },
             None => self.commit(commit),
         };
