@@ -24,7 +24,7 @@ use quire_types::{ColumnId, PageRead, SegmentMeta, SqlType, range_column};
 use crate::encode::{FORMAT, FORMAT_KEY};
 use crate::members::{MEMBERS_KEY, Member, read};
 use crate::packed::{NarrowNumbers, PART_ROWS, of_dictionary, pack, repeat_enough};
-use crate::place::{DIRECTORY, Place};
+use crate::place::{CheckedRange, DIRECTORY};
 use crate::run::{RUNS_KEY, RunPlace};
 use crate::strips::STRIPS_KEY;
 use crate::{SegmentError, interval, lists};
@@ -37,7 +37,7 @@ pub struct Footer {
     dictionaries: ArrowReaderMetadata,
     sorted_by: Vec<ColumnId>,
     members: Vec<Member>,
-    directory: Option<Place>,
+    directory: Option<CheckedRange>,
     pub(crate) runs: Vec<RunPlace>,
 }
 
@@ -60,7 +60,8 @@ impl Footer {
                 ArrowReaderMetadata::try_new(metadata.clone(), ArrowReaderOptions::new().with_schema(Arc::new(Schema::new(fields))))
             };
             let (reader, dictionaries) = (reader(&in_memory)?, reader(&by_number)?);
-            let place = |text: &str| Place::parse(text).ok_or_else(|| SegmentError::Inconsistent(format!("{STRIPS_KEY} is {text:?}")));
+            let place =
+                |text: &str| CheckedRange::parse(text).ok_or_else(|| SegmentError::Inconsistent(format!("{STRIPS_KEY} is {text:?}")));
             Ok(Footer {
                 reader,
                 dictionaries,

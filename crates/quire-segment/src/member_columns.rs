@@ -5,7 +5,7 @@ use parquet::file::metadata::KeyValue;
 use quire_types::{ColumnId, SqlType, TableDef};
 
 use crate::members::{FIRST_MEMBER, MEMBERS_KEY, Member, written};
-use crate::shred::{Shredder, Taken};
+use crate::shred::{ShreddedValues, Shredder};
 
 /// The shredded columns of all of a segment's `jsonb` columns.
 pub(crate) struct MemberColumns {
@@ -44,9 +44,9 @@ impl MemberColumns {
     }
 
     /// Extracts the shredded columns' values for the next row group.
-    pub(crate) fn take(&mut self, rows: &RecordBatch) -> Vec<Taken> {
+    pub(crate) fn take(&mut self, rows: &RecordBatch) -> Vec<ShreddedValues> {
         let documents = |at: &usize| rows.column(*at).as_string_view();
-        let taken: Vec<Taken> = self.shredders.iter().flat_map(|(at, shredder)| shredder.take(documents(at))).collect();
+        let taken: Vec<ShreddedValues> = self.shredders.iter().flat_map(|(at, shredder)| shredder.take(documents(at))).collect();
         for (member, taken) in self.members.iter_mut().zip(&taken) {
             member.told.push(taken.told);
         }

@@ -18,24 +18,24 @@ pub fn is_run_block(page: PageId) -> bool {
 
 /// The offset, length and checksum of a byte range in a segment file.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Place {
+pub(crate) struct CheckedRange {
     pub(crate) offset: u64,
     pub(crate) length: u32,
     pub(crate) checksum: u64,
 }
 
-impl Place {
+impl CheckedRange {
     /// The size of a serialized byte range location.
     pub(crate) const BYTES: usize = 20;
 
-    pub(crate) fn of(offset: u64, bytes: &[u8]) -> Place {
-        Place { offset, length: bytes.len() as u32, checksum: page_checksum(bytes) }
+    pub(crate) fn of(offset: u64, bytes: &[u8]) -> CheckedRange {
+        CheckedRange { offset, length: bytes.len() as u32, checksum: page_checksum(bytes) }
     }
 
     /// Parses a byte range's location from its `Display` form.
-    pub(crate) fn parse(text: &str) -> Option<Place> {
+    pub(crate) fn parse(text: &str) -> Option<CheckedRange> {
         let [offset, length, checksum] = text.split(' ').collect::<Vec<_>>()[..] else { return None };
-        Some(Place { offset: offset.parse().ok()?, length: length.parse().ok()?, checksum: checksum.parse().ok()? })
+        Some(CheckedRange { offset: offset.parse().ok()?, length: length.parse().ok()?, checksum: checksum.parse().ok()? })
     }
 
     pub(crate) fn write(self, out: &mut Vec<u8>) {
@@ -44,21 +44,21 @@ impl Place {
         out.put_u64_le(self.checksum);
     }
 
-    /// Deserializes a byte range's location from at least [`Place::BYTES`] bytes.
-    pub(crate) fn read(mut bytes: &[u8]) -> Place {
-        Place { length: bytes.get_u32_le(), offset: bytes.get_u64_le(), checksum: bytes.get_u64_le() }
+    /// Deserializes a byte range's location from at least [`CheckedRange::BYTES`] bytes.
+    pub(crate) fn read(mut bytes: &[u8]) -> CheckedRange {
+        CheckedRange { length: bytes.get_u32_le(), offset: bytes.get_u64_le(), checksum: bytes.get_u64_le() }
     }
 
     /// Returns the page read request for this byte range.
     #[inline]
     pub(crate) fn as_page(self, segment: &SegmentMeta, row_group: u32, column: ColumnId) -> PageRead {
-        let Place { offset, length, checksum } = self;
+        let CheckedRange { offset, length, checksum } = self;
         let page = PageId { segment: segment.id, row_group, column };
         PageRead { page, table: segment.table, term: segment.term, offset, length, checksum }
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for CheckedRange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {} {}", self.offset, self.length, self.checksum)
     }

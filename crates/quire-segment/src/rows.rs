@@ -34,19 +34,19 @@ const JOINED_MAX: usize = 1024;
 
 thread_local! {
     /// The schemas in which this thread has last encoded rows, each with its header.
-    static WRITTEN: RefCell<VecDeque<(Shape, Vec<u8>)>> = const { RefCell::new(VecDeque::new()) };
+    static WRITTEN: RefCell<VecDeque<(RowSchema, Vec<u8>)>> = const { RefCell::new(VecDeque::new()) };
 }
 
 /// A schema of delta rows, with its fixed message layout for small batches if it has one.
 #[derive(Debug)]
-struct Shape {
+struct RowSchema {
     schema: SchemaRef,
     layout: Option<Layout>,
 }
 
-impl Shape {
-    fn of(schema: SchemaRef) -> Shape {
-        Shape { layout: Layout::of(&schema), schema }
+impl RowSchema {
+    fn of(schema: SchemaRef) -> RowSchema {
+        RowSchema { layout: Layout::of(&schema), schema }
     }
 }
 
@@ -57,7 +57,7 @@ pub fn encode_rows(rows: &RecordBatch) -> Result<Bytes, SegmentError> {
         let known = written.iter().position(|(shape, _)| Arc::ptr_eq(&shape.schema, rows.schema_ref()));
         if known.is_none() {
             written.truncate(WRITTEN_MAX - 1);
-            written.push_front((Shape::of(rows.schema()), encode_header(rows.schema_ref())?));
+            written.push_front((RowSchema::of(rows.schema()), encode_header(rows.schema_ref())?));
         }
         let (shape, header) = &written[known.unwrap_or(0)];
         match shape.layout.as_ref().and_then(|layout| encode_few(header, layout, rows)) {
@@ -119,7 +119,7 @@ fn encode_header(schema: &Schema) -> Result<Vec<u8>, SegmentError> {
 /// Decodes delta rows, caching their schemas, which most batches share.
 #[derive(Debug, Default)]
 pub struct RowDecoder {
-    schemas: Mutex<HashMap<Bytes, Arc<Shape>, foldhash::fast::RandomState>>,
+    schemas: Mutex<HashMap<Bytes, Arc<RowSchema>, foldhash::fast::RandomState>>,
 }
 
 impl RowDecoder {
@@ -149,13 +149,13 @@ impl RowDecoder {
         Ok(batches)
     }
 
-    fn shape(&self, header: &[u8]) -> Result<Arc<Shape>, SegmentError> {
+    fn shape(&self, header: &[u8]) -> Result<Arc<RowSchema>, SegmentError> {
         let mut schemas = self.schemas.lock();
         if let Some(shape) = schemas.get(header) {
             return Ok(shape.clone());
         }
         let header = Bytes::copy_from_slice(header);
-        let shape = Arc::new(Shape::of(Arc::new(schema_of(header.clone())?)));
+        let shape = Arc::new(RowSchema::of(Arc::new(schema_of(header.clone())?)));
         if schemas.len() >= SCHEMAS_MAX {
             schemas.clear();
         }
@@ -184,7 +184,7 @@ impl Parts<'_> {
     }
 }
 
-impl Shape {
+impl RowSchema {
     fn recognize<'a>(&self, parts: &Parts<'a>) -> Option<Message<'a>> {
         self.layout.as_ref()?.recognize(parts.message, parts.body)
     }

@@ -34,7 +34,7 @@ const DIGITS_MAX: u8 = 18;
 
 /// A JSON path that is extracted into its own column, with the type of its values.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Wanted {
+pub(crate) struct ShreddedPath {
     pub(crate) path: Vec<String>,
     pub(crate) kind: Kind,
     pub(crate) ty: SqlType,
@@ -44,12 +44,12 @@ pub(crate) struct Wanted {
 
 /// Extracts the values of recurring JSON paths from documents.
 pub(crate) struct Shredder {
-    pub(crate) wanted: Vec<Wanted>,
+    pub(crate) wanted: Vec<ShreddedPath>,
     keys: Keys,
 }
 
 /// The values extracted for one JSON path from one row group, with their bounds.
-pub(crate) struct Taken {
+pub(crate) struct ShreddedValues {
     pub(crate) values: ArrayRef,
     pub(crate) bounds: (Option<Datum>, Option<Datum>),
     pub(crate) told: Told,
@@ -63,7 +63,7 @@ impl Shredder {
         if rows >= ROWS_MIN {
             let sampled = SAMPLE_ROWS.min(SAMPLE_BYTES / (bytes / rows).max(1)).max(1);
             let step = rows / sampled;
-            let mut seen = Seen::default();
+            let mut seen = PathStatistics::default();
             for row in (0..sampled).map(|at| at * step + spread(at) % step).filter(|row| documents.is_valid(*row)) {
                 seen.note(documents.value(row), 0);
             }
@@ -78,7 +78,7 @@ impl Shredder {
         Shredder::taking(wanted.into_iter().map(|(_, wanted)| wanted).collect())
     }
 
-    fn taking(wanted: Vec<Wanted>) -> Shredder {
+    fn taking(wanted: Vec<ShreddedPath>) -> Shredder {
         let mut keys = Keys::default();
         for (at, wanted) in wanted.iter().enumerate() {
             keys.add(&wanted.path, at);
@@ -88,12 +88,12 @@ impl Shredder {
     }
 
     /// Returns the shredder without the paths that `unwanted` matches.
-    pub(crate) fn without(self, unwanted: impl Fn(&Wanted) -> bool) -> Shredder {
+    pub(crate) fn without(self, unwanted: impl Fn(&ShreddedPath) -> bool) -> Shredder {
         Shredder::taking(self.wanted.into_iter().filter(|wanted| !unwanted(wanted)).collect())
     }
 
     /// Extracts the values of each shredded path from a row group's documents.
-    pub(crate) fn take(&self, documents: &StringViewArray) -> Vec<Taken> {
+    pub(crate) fn take(&self, documents: &StringViewArray) -> Vec<ShreddedValues> {
         let are_objects = documents.null_count() == 0 && documents.iter().flatten().all(|document| kind(document) == Kind::Object);
         let told = if are_objects { Told::Keys } else { Told::Values };
         let mut columns: Vec<Column> = self.wanted.iter().map(|wanted| Column::new(wanted, told, documents.len())).collect();
@@ -112,8 +112,8 @@ fn spread(at: usize) -> usize {
 
 /// Statistics of the values that sampled documents have at one JSON path.
 #[derive(Default)]
-struct Seen<'a> {
-    members: BTreeMap<&'a str, Seen<'a>>,
+struct PathStatistics<'a> {
+    members: BTreeMap<&'a str, PathStatistics<'a>>,
     kind: Option<Kind>,
     /// Whether the path has values of several JSON types, or arrays.
     is_mixed: bool,
@@ -124,7 +124,7 @@ struct Seen<'a> {
     scales: Option<(usize, usize)>,
 }
 
-impl<'a> Seen<'a> {
+impl<'a> PathStatistics<'a> {
     fn note(&mut self, value: &'a str, depth: usize) {
         let kind = kind(value);
         if kind == Kind::Null {
@@ -152,13 +152,13 @@ impl<'a> Seen<'a> {
     }
 
     /// Appends the shreddable paths that at least `least` documents have, each with its count.
-    fn recurring(&self, least: usize, path: &mut Vec<String>, wanted: &mut Vec<(usize, Wanted)>) {
+    fn recurring(&self, least: usize, path: &mut Vec<String>, wanted: &mut Vec<(usize, ShreddedPath)>) {
         for (key, seen) in self.members.iter().filter(|(_, seen)| seen.count >= least) {
             path.push(plain(key).into_owned());
             seen.recurring(least, path, wanted);
             if let Some((kind, ty)) = seen.column() {
                 let repeats = kind == Kind::String && seen.texts.len() * ROWS_PER_ENTRY <= seen.count;
-                wanted.push((seen.count, Wanted { path: path.clone(), kind, ty, repeats }));
+                wanted.push((seen.count, ShreddedPath { path: path.clone(), kind, ty, repeats }));
             }
             path.pop();
         }
@@ -207,9 +207,9 @@ fn whole(number: &str) -> Option<i64> {
 
 /// A trie of the quoted keys that lead to shredded paths, in `jsonb` key order.
 #[derive(Default)]
-struct Keys(Vec<(String, Found)>);
+struct Keys(Vec<(String, KeyTarget)>);
 
-enum Found {
+enum KeyTarget {
     Column(usize),
     Within(Keys),
 }
@@ -219,14 +219,14 @@ impl Keys {
         let Some((key, rest)) = path.split_first() else { return };
         let key = format!("\"{key}\"");
         if rest.is_empty() {
-            return self.0.push((key, Found::Column(at)));
+            return self.0.push((key, KeyTarget::Column(at)));
         }
-        let known = self.0.iter().position(|(name, found)| *name == key && matches!(found, Found::Within(_)));
+        let known = self.0.iter().position(|(name, found)| *name == key && matches!(found, KeyTarget::Within(_)));
         let known = known.unwrap_or_else(|| {
-            self.0.push((key, Found::Within(Keys::default())));
+            self.0.push((key, KeyTarget::Within(Keys::default())));
             self.0.len() - 1
         });
-        if let Found::Within(keys) = &mut self.0[known].1 {
+        if let KeyTarget::Within(keys) = &mut self.0[known].1 {
             keys.add(rest, at);
         }
     }
@@ -234,7 +234,7 @@ impl Keys {
     fn sort(&mut self) {
         self.0.sort_by(|(one, _), (other, _)| (one.len(), one).cmp(&(other.len(), other)));
         for (_, found) in &mut self.0 {
-            if let Found::Within(keys) = found {
+            if let KeyTarget::Within(keys) = found {
                 keys.sort();
             }
         }
@@ -255,8 +255,8 @@ impl Keys {
                 None => return,
                 Some((name, found)) if name == key => {
                     match found {
-                        Found::Column(at) => give(*at, value),
-                        Found::Within(keys) => keys.find(value, give),
+                        KeyTarget::Column(at) => give(*at, value),
+                        KeyTarget::Within(keys) => keys.find(value, give),
                     }
                     wanted.next();
                 }
@@ -282,7 +282,7 @@ enum Values {
 }
 
 impl Column {
-    fn new(wanted: &Wanted, told: Told, rows: usize) -> Column {
+    fn new(wanted: &ShreddedPath, told: Told, rows: usize) -> Column {
         let values = match (wanted.kind, wanted.ty) {
             (Kind::Number, SqlType::Text) => Values::Figures(StringViewBuilder::with_capacity(rows), Range::default()),
             (_, SqlType::Text) => Values::Texts(StringViewBuilder::with_capacity(rows)),
@@ -331,9 +331,9 @@ impl Column {
         }
     }
 
-    fn finish(mut self, rows: usize) -> Taken {
+    fn finish(mut self, rows: usize) -> ShreddedValues {
         if self.told == Told::Nothing {
-            return Taken { values: new_null_array(&self.ty.arrow(), rows), bounds: (None, None), told: self.told };
+            return ShreddedValues { values: new_null_array(&self.ty.arrow(), rows), bounds: (None, None), told: self.told };
         }
         self.fill(rows);
         let (values, of_figures): (ArrayRef, _) = match self.values {
@@ -343,7 +343,7 @@ impl Column {
             Values::Figures(mut figures, range) => (Arc::new(figures.finish()), Some(range.bounds())),
         };
         let bounds = of_figures.unwrap_or_else(|| bounds(&values, self.ty));
-        Taken { values, bounds, told: self.told }
+        ShreddedValues { values, bounds, told: self.told }
     }
 }
 

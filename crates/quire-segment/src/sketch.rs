@@ -20,13 +20,13 @@ const LG_LATELY: u32 = 11;
 
 /// A cache of recently seen values, to skip duplicate sketch updates. An update costs ten times a lookup here, and most columns repeat a
 /// few thousand values.
-struct Lately {
+struct RecentValues {
     values: Vec<Option<u64>>,
 }
 
-impl Lately {
-    fn new() -> Lately {
-        Lately { values: vec![None; 1 << LG_LATELY] }
+impl RecentValues {
+    fn new() -> RecentValues {
+        RecentValues { values: vec![None; 1 << LG_LATELY] }
     }
 
     /// Whether a value or its hash is absent from the cache. Inserts it, evicting another value.
@@ -58,7 +58,7 @@ pub(crate) fn sketch_of_parts(parts: &[&ArrayRef]) -> Bytes {
             DataType::Float32 => add::<Float32Type>(&mut sketch, array, |v| i64::from(v.to_bits())),
             DataType::Float64 => add::<Float64Type>(&mut sketch, array, |v| v.to_bits() as i64),
             DataType::Utf8View => {
-                let (mut lately, hasher) = (Lately::new(), foldhash::fast::FixedState::default());
+                let (mut lately, hasher) = (RecentValues::new(), foldhash::fast::FixedState::default());
                 for value in array.as_string_view().iter().flatten() {
                     if lately.is_new(hasher.hash_one(value)) {
                         sketch.update(value);
@@ -77,7 +77,7 @@ pub(crate) fn sketch_of_parts(parts: &[&ArrayRef]) -> Bytes {
 }
 
 fn add_bytes<'a>(sketch: &mut HllSketch, values: impl Iterator<Item = &'a [u8]>) {
-    let (mut lately, hasher) = (Lately::new(), foldhash::fast::FixedState::default());
+    let (mut lately, hasher) = (RecentValues::new(), foldhash::fast::FixedState::default());
     for value in values {
         if lately.is_new(hasher.hash_one(value)) {
             sketch.update(value);
@@ -87,7 +87,7 @@ fn add_bytes<'a>(sketch: &mut HllSketch, values: impl Iterator<Item = &'a [u8]>)
 
 fn add<T: ArrowPrimitiveType>(sketch: &mut HllSketch, array: &ArrayRef, key: impl Fn(T::Native) -> i64) {
     let values = array.as_primitive::<T>();
-    let mut lately = Lately::new();
+    let mut lately = RecentValues::new();
     for (i, value) in values.values().iter().enumerate() {
         let value = key(*value);
         if values.is_valid(i) && lately.is_new(value as u64) {

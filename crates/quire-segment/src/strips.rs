@@ -12,7 +12,7 @@ use parquet::column::writer::ColumnCloseResult;
 use parquet::file::metadata::{KeyValue, RowGroupMetaData};
 use quire_types::{ColumnId, PageRead, SegmentMeta, SqlType, TableDef, compact};
 
-use crate::place::{FIRST_STRIP, Place};
+use crate::place::{CheckedRange, FIRST_STRIP};
 use crate::{RowDecoder, SegmentError, encode_rows};
 
 /// The Parquet metadata key that locates the directory of strips.
@@ -24,7 +24,7 @@ pub const WHOLE_BYTES_MAX: u32 = 256 << 10;
 /// The distance in rows between marks: sampled sort keys in the strip directory, starting at the first row of each row group.
 pub const MARK_ROWS: usize = 1024;
 const COUNT_BYTES: usize = 8;
-const ENTRY_BYTES: usize = 12 + Place::BYTES;
+const ENTRY_BYTES: usize = 12 + CheckedRange::BYTES;
 
 /// The flag in a directory entry's ordinal that marks a page's dictionary; the next flag marks the strips that need it. Released versions
 /// find neither kind of entry.
@@ -67,7 +67,7 @@ struct Entry {
     row_group: u32,
     ordinal: u32,
     first_row: u32,
-    place: Place,
+    place: CheckedRange,
 }
 
 impl Entry {
@@ -81,7 +81,7 @@ impl Entry {
     fn read(bytes: &[u8; ENTRY_BYTES]) -> Entry {
         let mut bytes = bytes.as_slice();
         let [row_group, ordinal, first_row] = std::array::from_fn(|_| bytes.get_u32_le());
-        Entry { row_group, ordinal, first_row, place: Place::read(bytes) }
+        Entry { row_group, ordinal, first_row, place: CheckedRange::read(bytes) }
     }
 }
 
@@ -109,7 +109,7 @@ impl DirectoryWriter {
             row_group: row_group as u32,
             ordinal: ordinal as u32 | kind,
             first_row: first_row as u32,
-            place: Place { offset: offset as u64, length: length as u32, checksum: 0 },
+            place: CheckedRange { offset: offset as u64, length: length as u32, checksum: 0 },
         };
         // The data pages lie one after the other at the end of the chunk, behind its dictionary.
         let lengths = || index.page_locations().iter().map(|strip| i64::from(strip.compressed_page_size));
@@ -140,14 +140,14 @@ impl DirectoryWriter {
         for entry in self.entries {
             let offset = row_groups[entry.row_group as usize].column((entry.ordinal & !(DICTIONARY | CODED)) as usize).byte_range().0
                 + entry.place.offset;
-            let place = Place::of(offset, &file[offset as usize..][..entry.place.length as usize]);
+            let place = CheckedRange::of(offset, &file[offset as usize..][..entry.place.length as usize]);
             Entry { place, ..entry }.write(&mut out);
         }
         let marked: Vec<usize> = sorted_by.iter().copied().take_while(|&position| is_marked(rows.column(position).data_type())).collect();
         if !marked.is_empty() {
             out.put_slice(&encode_rows(&marks(row_groups, table, rows, &marked)?)?);
         }
-        let place = Place::of(file.len() as u64, &out);
+        let place = CheckedRange::of(file.len() as u64, &out);
         Ok(Some((out, KeyValue::new(STRIPS_KEY.to_string(), place.to_string()))))
     }
 }

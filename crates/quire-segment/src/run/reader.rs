@@ -9,7 +9,7 @@ use quire_types::{ColumnId, PageId, PageRead, SegmentMeta, page_checksum};
 
 use super::block::{self, Block};
 use super::malformed;
-use crate::place::{FIRST_LEAF, Place, ROOT};
+use crate::place::{CheckedRange, FIRST_LEAF, ROOT};
 use crate::{Footer, SegmentError};
 
 /// The Parquet metadata key that lists a segment's index runs and their locations.
@@ -71,7 +71,7 @@ impl EncodedRun {
     /// Returns the run's footer entry, given that the run is written at offset `start`.
     pub(crate) fn place(&self, start: u64) -> Result<RunPlace, SegmentError> {
         let root = root_range(&self.bytes)?;
-        Ok(RunPlace { id: self.id, start, root: Place::of(start + root.start as u64, &self.bytes[root]) })
+        Ok(RunPlace { id: self.id, start, root: CheckedRange::of(start + root.start as u64, &self.bytes[root]) })
     }
 }
 
@@ -96,7 +96,7 @@ fn slice(run: &Buffer, range: Range<usize>) -> Result<Buffer, SegmentError> {
 pub(crate) struct RunPlace {
     id: RunId,
     start: u64,
-    root: Place,
+    root: CheckedRange,
 }
 
 impl RunPlace {
@@ -105,7 +105,7 @@ impl RunPlace {
         let parse = |run: &str| {
             let (id, rest) = run.split_once(' ')?;
             let (start, root) = rest.split_once(' ')?;
-            Some(RunPlace { id: RunId(id.parse().ok()?), start: start.parse().ok()?, root: Place::parse(root)? })
+            Some(RunPlace { id: RunId(id.parse().ok()?), start: start.parse().ok()?, root: CheckedRange::parse(root)? })
         };
         text.split(';').map(parse).collect::<Option<_>>().ok_or_else(|| SegmentError::Inconsistent(format!("{RUNS_KEY} is {text:?}")))
     }

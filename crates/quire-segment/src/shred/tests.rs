@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use quire_types::json::{Kind, Told, kind, members, plain};
 use quire_types::{Datum, SqlType};
 
-use super::{Shredder, Taken, Wanted};
+use super::{ShreddedPath, ShreddedValues, Shredder};
 
 fn documents(document: impl Fn(usize) -> Option<String>) -> StringViewArray {
     (0..4000).map(document).collect()
@@ -19,7 +19,7 @@ fn found(documents: &StringViewArray) -> Vec<(String, Kind, SqlType, bool)> {
 }
 
 /// A value as `->>` gives it.
-fn text(taken: &Taken, row: usize) -> Option<String> {
+fn text(taken: &ShreddedValues, row: usize) -> Option<String> {
     let values = &taken.values;
     values.is_valid(row).then(|| match values.data_type() {
         ty if *ty == SqlType::Text.arrow() => values.as_string_view().value(row).to_string(),
@@ -131,7 +131,7 @@ proptest! {
         let wanted = [("a", Kind::Number, number), ("b", Kind::Number, SqlType::Text), ("dd", Kind::String, SqlType::Text), ("b.a", Kind::Number, number)];
         // One path cannot lead through another's value.
         for wanted in [&wanted[..3], &wanted[3..]] {
-            let wanted = wanted.iter().map(|(path, kind, ty)| Wanted { path: path.split('.').map(String::from).collect(), kind: *kind, ty: *ty, repeats: false });
+            let wanted = wanted.iter().map(|(path, kind, ty)| ShreddedPath { path: path.split('.').map(String::from).collect(), kind: *kind, ty: *ty, repeats: false });
             let shredder = Shredder::taking(wanted.collect());
             let taken = shredder.take(&documents.iter().map(Option::as_deref).collect());
             for (wanted, taken) in shredder.wanted.iter().zip(&taken) {
