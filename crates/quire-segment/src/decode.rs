@@ -67,8 +67,8 @@ impl Footer {
                 dictionaries,
                 sorted_by: sorted_by(&metadata, segment),
                 members: members(&metadata, segment)?,
-                directory: said(&metadata, STRIPS_KEY).map(place).transpose()?,
-                runs: said(&metadata, RUNS_KEY).map_or(Ok(vec![]), RunPlace::parse_all)?,
+                directory: footer_value(&metadata, STRIPS_KEY).map(place).transpose()?,
+                runs: footer_value(&metadata, RUNS_KEY).map_or(Ok(vec![]), RunPlace::parse_all)?,
             })
         };
         guarded("footer", parse)
@@ -98,13 +98,13 @@ impl Footer {
 }
 
 /// Returns the value of a key in the Parquet file's key-value metadata.
-fn said<'a>(metadata: &'a ParquetMetaData, key: &str) -> Option<&'a str> {
+fn footer_value<'a>(metadata: &'a ParquetMetaData, key: &str) -> Option<&'a str> {
     let pair = metadata.file_metadata().key_value_metadata().into_iter().flatten().find(|pair| pair.key == key);
     pair.and_then(|pair| pair.value.as_deref())
 }
 
 fn members(metadata: &ParquetMetaData, segment: &SegmentMeta) -> Result<Vec<Member>, SegmentError> {
-    let members = said(metadata, MEMBERS_KEY).map_or(Ok(vec![]), read)?;
+    let members = footer_value(metadata, MEMBERS_KEY).map_or(Ok(vec![]), read)?;
     let is_there = |member: &Member| segment.column_ordinal(member.column).is_some() && member.told.len() == segment.row_groups.len();
     if !members.iter().all(is_there) {
         return Err(SegmentError::Inconsistent(format!("footer and manifest of segment {} disagree", segment.id)));
@@ -114,7 +114,7 @@ fn members(metadata: &ParquetMetaData, segment: &SegmentMeta) -> Result<Vec<Memb
 
 /// Rejects a segment of a later format, whose columns may mean something else.
 fn check_format(metadata: &ParquetMetaData, segment: &SegmentMeta) -> Result<(), SegmentError> {
-    let Some(format) = said(metadata, FORMAT_KEY) else { return Ok(()) };
+    let Some(format) = footer_value(metadata, FORMAT_KEY) else { return Ok(()) };
     match format.parse::<u32>() {
         Ok(format) if format <= FORMAT => Ok(()),
         _ => Err(SegmentError::Newer { segment: segment.id, format: format.to_string() }),
