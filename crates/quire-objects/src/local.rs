@@ -46,7 +46,7 @@ impl Local {
     }
 
     /// Opens a directory store without accessing it. The directory is created by the first put.
-    pub(crate) fn open_unseen(path: &str) -> Result<Local, ObjectError> {
+    pub(crate) fn open_unchecked(path: &str) -> Result<Local, ObjectError> {
         Ok(Local::at(root(path)?))
     }
 

@@ -76,8 +76,8 @@ impl Objects {
     }
 
     /// Opens an object store without accessing it, for a store that may be unavailable at the moment.
-    pub fn open_unseen(url: &str) -> Result<Objects, ObjectError> {
-        Objects::with(url, Local::open_unseen)
+    pub fn open_unchecked(url: &str) -> Result<Objects, ObjectError> {
+        Objects::with(url, Local::open_unchecked)
     }
 
     fn with(url: &str, open_local: fn(&str) -> Result<Local, ObjectError>) -> Result<Objects, ObjectError> {

@@ -19,7 +19,7 @@ use crate::credentials::{CredentialsFile, Environment};
 use crate::error::ObjectError;
 use crate::objects::{ObjectInfo, PutOutcome};
 use crate::s3_delete::S3Delete;
-use crate::timeouts::{Brought, Failure, POOLED_REQUEST_TIMEOUT, Way, first_answer, first_answer_to_put};
+use crate::timeouts::{BytesReceived, ConnectionKind, Failure, POOLED_REQUEST_TIMEOUT, first_answer, first_answer_to_put};
 
 /// The largest gap between two ranges that are read in one request. 256 KiB cost 2 ms of a 1 Gbit/s link; a request costs 10 to 50 ms.
 pub(crate) const GAP_BYTES_MAX: u64 = 256 << 10;
@@ -104,10 +104,10 @@ impl Remote {
         Remote { store: store.clone(), over_new_connections: store, s3_delete: None, prefix: Path::default() }
     }
 
-    fn store(&self, way: Way) -> Arc<dyn ObjectStore> {
+    fn store(&self, way: ConnectionKind) -> Arc<dyn ObjectStore> {
         match way {
-            Way::Usual => self.store.clone(),
-            Way::New => self.over_new_connections.clone(),
+            ConnectionKind::Usual => self.store.clone(),
+            ConnectionKind::New => self.over_new_connections.clone(),
         }
     }
 
@@ -141,7 +141,7 @@ impl Remote {
 
     /// Sends a conditional put, repeating it while it hangs, and returns the store's first answer.
     async fn create(&self, key: &str, bytes: &Bytes) -> Result<Result<(), object_store::Error>, ObjectError> {
-        let put = |way: Way| {
+        let put = |way: ConnectionKind| {
             let (store, path, bytes) = (self.store(way), self.path(key), bytes.clone());
             let put = async move {
                 match store.put_opts(&path, bytes.into(), PutOptions { mode: PutMode::Create, ..PutOptions::default() }).await {
@@ -162,8 +162,8 @@ impl Remote {
     /// Reads `range` in one request, and returns the `parts` within it.
     pub(crate) async fn get_parts(&self, key: &str, range: Range<u64>, parts: &[Range<u64>]) -> Result<Vec<Bytes>, ObjectError> {
         match self.read_parts(key, range.clone(), parts).await {
-            Ok(Filling { at, filled }) if at >= range.end => Ok(filled.into_iter().map(Bytes::from).collect()),
-            Ok(Filling { at, .. }) => Err(ObjectError::TooShort { key: key.to_string(), length: at, end: range.end }),
+            Ok(PartBuffers { at, filled }) if at >= range.end => Ok(filled.into_iter().map(Bytes::from).collect()),
+            Ok(PartBuffers { at, .. }) => Err(ObjectError::TooShort { key: key.to_string(), length: at, end: range.end }),
             Err(failure) => {
                 // a range past the end has no variant of its own; the object's length tells
                 let (was_answered, failure) = (matches!(failure, Failure::Store(_)), failure.of(key));
@@ -180,11 +180,11 @@ impl Remote {
         }
     }
 
-    async fn read_parts(&self, key: &str, range: Range<u64>, parts: &[Range<u64>]) -> Result<Filling, Failure> {
-        let read = |way: Way, brought: Brought| {
+    async fn read_parts(&self, key: &str, range: Range<u64>, parts: &[Range<u64>]) -> Result<PartBuffers, Failure> {
+        let read = |way: ConnectionKind, brought: BytesReceived| {
             let (store, path, range) = (self.store(way), self.path(key), range.clone());
             let read = async move {
-                let mut filling = Filling::new(range.start, parts);
+                let mut filling = PartBuffers::new(range.start, parts);
                 let options = GetOptions { range: Some(range.into()), ..GetOptions::default() };
                 let mut chunks = store.get_opts(&path, options).await?.into_stream();
                 while let Some(chunk) = chunks.try_next().await? {
@@ -199,7 +199,7 @@ impl Remote {
     }
 
     pub(crate) async fn head(&self, key: &str) -> Result<ObjectInfo, ObjectError> {
-        let head = |way: Way, _: Brought| {
+        let head = |way: ConnectionKind, _: BytesReceived| {
             let (store, path) = (self.store(way), self.path(key));
             async move { store.head(&path).await }.boxed()
         };
@@ -242,14 +242,14 @@ impl Remote {
 
 /// Buffers for parts of an object, filled as the response streams in. Each byte is copied once, and no part retains other bytes of the
 /// response.
-struct Filling {
+struct PartBuffers {
     at: u64,
     filled: Vec<Vec<u8>>,
 }
 
-impl Filling {
-    fn new(at: u64, parts: &[Range<u64>]) -> Filling {
-        Filling { at, filled: parts.iter().map(|part| Vec::with_capacity((part.end - part.start) as usize)).collect() }
+impl PartBuffers {
+    fn new(at: u64, parts: &[Range<u64>]) -> PartBuffers {
+        PartBuffers { at, filled: parts.iter().map(|part| Vec::with_capacity((part.end - part.start) as usize)).collect() }
     }
 
     fn take(&mut self, chunk: &[u8], parts: &[Range<u64>]) {
@@ -289,7 +289,7 @@ mod tests {
         let object: Vec<u8> = (0..100).collect();
         let parts = [10..20, 15..40, 40..41, 60..90];
         for size in [1, 7, 25, 90] {
-            let mut filling = Filling::new(10, &parts);
+            let mut filling = PartBuffers::new(10, &parts);
             object[10..90].chunks(size).for_each(|chunk| filling.take(chunk, &parts));
             assert_eq!(filling.at, 90);
             for (part, filled) in parts.iter().zip(&filling.filled) {

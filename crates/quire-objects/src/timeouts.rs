@@ -25,7 +25,7 @@ const _: () = assert!(POOLED_BYTES_MAX / TRANSFER_BYTES_PER_SECOND_MIN < POOLED_
 
 /// Whether a request uses a pooled connection or a new one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Way {
+pub(crate) enum ConnectionKind {
     /// A connection from the HTTP client's pool.
     Usual,
     /// A new connection. Only this module limits the time of such a request.
@@ -34,9 +34,9 @@ pub(crate) enum Way {
 
 /// A shared counter of the bytes that a request has received so far.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Brought(Arc<AtomicU64>);
+pub(crate) struct BytesReceived(Arc<AtomicU64>);
 
-impl Brought {
+impl BytesReceived {
     pub(crate) fn add(&self, bytes: usize) {
         self.0.fetch_add(bytes as u64, Ordering::Relaxed);
     }
@@ -62,14 +62,14 @@ impl Failure {
 
 struct Attempt<'a, T> {
     answer: BoxFuture<'a, Result<T, object_store::Error>>,
-    brought: Brought,
+    brought: BytesReceived,
     /// The number of bytes received at the last progress check.
     seen: u64,
 }
 
 impl<'a, T> Attempt<'a, T> {
-    fn begin(ask: &impl Fn(Way, Brought) -> BoxFuture<'a, Result<T, object_store::Error>>, way: Way) -> Self {
-        let brought = Brought::default();
+    fn begin(ask: &impl Fn(ConnectionKind, BytesReceived) -> BoxFuture<'a, Result<T, object_store::Error>>, way: ConnectionKind) -> Self {
+        let brought = BytesReceived::default();
         Attempt { answer: ask(way, brought.clone()), brought, seen: 0 }
     }
 
@@ -84,7 +84,7 @@ impl<'a, T> Attempt<'a, T> {
 /// once: the first and the latest. `bytes` is the answer's expected size.
 pub(crate) async fn first_answer<'a, T>(
     bytes: u64,
-    ask: impl Fn(Way, Brought) -> BoxFuture<'a, Result<T, object_store::Error>>,
+    ask: impl Fn(ConnectionKind, BytesReceived) -> BoxFuture<'a, Result<T, object_store::Error>>,
 ) -> Result<T, Failure> {
     ask_again_after(SILENCE_MAX, bytes, ask).await
 }
@@ -93,7 +93,7 @@ pub(crate) async fn first_answer<'a, T>(
 /// has written.
 pub(crate) async fn first_answer_to_put<'a, T>(
     bytes: u64,
-    ask: impl Fn(Way) -> BoxFuture<'a, Result<T, object_store::Error>>,
+    ask: impl Fn(ConnectionKind) -> BoxFuture<'a, Result<T, object_store::Error>>,
 ) -> Result<T, Failure> {
     // The store says nothing until it has all bytes of a put.
     ask_again_after(SILENCE_MAX + transfer_time(bytes), bytes, move |way, _| ask(way)).await
@@ -107,10 +107,10 @@ fn transfer_time(bytes: u64) -> Duration {
 async fn ask_again_after<'a, T>(
     silence_max: Duration,
     bytes: u64,
-    ask: impl Fn(Way, Brought) -> BoxFuture<'a, Result<T, object_store::Error>>,
+    ask: impl Fn(ConnectionKind, BytesReceived) -> BoxFuture<'a, Result<T, object_store::Error>>,
 ) -> Result<T, Failure> {
     let began = clock::now();
-    let mut attempts = vec![Attempt::begin(&ask, if bytes <= POOLED_BYTES_MAX { Way::Usual } else { Way::New })];
+    let mut attempts = vec![Attempt::begin(&ask, if bytes <= POOLED_BYTES_MAX { ConnectionKind::Usual } else { ConnectionKind::New })];
     loop {
         let silence = clock::sleep(silence_max);
         tokio::select! {
@@ -133,7 +133,7 @@ async fn ask_again_after<'a, T>(
                     return Err(Failure::TimedOut(waited));
                 }
                 attempts.truncate(1);
-                attempts.push(Attempt::begin(&ask, Way::New));
+                attempts.push(Attempt::begin(&ask, ConnectionKind::New));
             }
         }
     }

@@ -49,7 +49,7 @@ fn objects(options: &StorageOptions) -> Result<Objects, ObjectError> {
     }
     // Do not create a directory in place of a missing one. The node's identity check reports it.
     let opened = Objects::open_existing(&options.object_store).and_then(|_| Objects::open(&options.object_store));
-    opened.or_else(|_| Objects::open_unseen(&options.object_store))
+    opened.or_else(|_| Objects::open_unchecked(&options.object_store))
 }
 
 type Served = Result<(), tonic::transport::Error>;
