@@ -30,7 +30,7 @@ impl<T: Clone + Send + Sync + 'static> Flights<T> {
             match under_way.get(&page) {
                 Some(flight) => flight.clone(),
                 None => {
-                    let landed = Landed { page, under_way: self.under_way.clone() };
+                    let landed = FlightGuard { page, under_way: self.under_way.clone() };
                     let work = work();
                     let task = task::spawn("page", async move {
                         let _landed = landed;
@@ -47,12 +47,12 @@ impl<T: Clone + Send + Sync + 'static> Flights<T> {
 }
 
 /// A guard that removes a page from the in-flight map when its work ends in any way.
-struct Landed<T: Clone> {
+struct FlightGuard<T: Clone> {
     page: PageId,
     under_way: Arc<Mutex<HashMap<PageId, Shared<BoxFuture<'static, Option<T>>>>>>,
 }
 
-impl<T: Clone> Drop for Landed<T> {
+impl<T: Clone> Drop for FlightGuard<T> {
     fn drop(&mut self) {
         self.under_way.lock().remove(&self.page);
     }

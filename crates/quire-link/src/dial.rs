@@ -63,7 +63,7 @@ async fn encrypted(uri: Uri, trust: Arc<Trust>, purpose: Purpose) -> io::Result<
     let name = ServerName::try_from(host(&uri).to_string()).map_err(io::Error::other)?;
     let connector = TlsConnector::from(trust.configs().await.clients[purpose as usize].clone());
     connector.connect(name, stream).await.inspect_err(|error| {
-        if is_tls_error(error) && trust.may_tell() {
+        if is_tls_error(error) && trust.may_log_rejection() {
             let other = if purpose == Purpose::Storage { "storage" } else { "compute" };
             tracing::warn!(%uri, %error, page = "docs/operating/ports.md", "a {other} node and this node do not accept each other's certificates");
         }

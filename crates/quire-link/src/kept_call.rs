@@ -16,10 +16,10 @@ const EARLIER_VERSION_FOR: Duration = Duration::from_secs(60);
 ///
 /// The node must answer the first request of a call, and may end the call without an error only between two requests.
 #[derive(Debug)]
-pub struct KeptCall<Q, A>(Mutex<Kept<Q, A>>);
+pub struct ReusableCall<Q, A>(Mutex<CallState<Q, A>>);
 
 #[derive(Debug)]
-enum Kept<Q, A> {
+enum CallState<Q, A> {
     Nothing,
     /// An idle open call with no unanswered request. It is taken while in use, and not put back if its answer is abandoned.
     Open(Box<OpenCall<Q, A>>),
@@ -28,7 +28,7 @@ enum Kept<Q, A> {
     },
 }
 
-/// A streaming call that is in use. It ends unless it is returned with [`KeptCall::keep`].
+/// A streaming call that is in use. It ends unless it is returned with [`ReusableCall::keep`].
 #[derive(Debug)]
 pub struct OpenCall<Q, A> {
     /// The call's request channel, which holds at most one request.
@@ -36,13 +36,13 @@ pub struct OpenCall<Q, A> {
     replies: Streaming<A>,
 }
 
-impl<Q, A> Default for KeptCall<Q, A> {
+impl<Q, A> Default for ReusableCall<Q, A> {
     fn default() -> Self {
-        KeptCall(Mutex::new(Kept::Nothing))
+        ReusableCall(Mutex::new(CallState::Nothing))
     }
 }
 
-impl<Q: Clone, A> KeptCall<Q, A> {
+impl<Q: Clone, A> ReusableCall<Q, A> {
     /// Sends a request over the persistent call and returns the answer. `None` if the node's version lacks this call, and so has not
     /// handled the request.
     pub async fn ask<F>(&self, request: &Q, open: impl FnOnce(UnboundedReceiverStream<Q>) -> F) -> Result<Option<A>, Status>
@@ -63,20 +63,20 @@ impl<Q: Clone, A> KeptCall<Q, A> {
     where
         F: Future<Output = Result<Response<Streaming<A>>, Status>>,
     {
-        let kept = std::mem::replace(&mut *self.0.lock(), Kept::Nothing);
+        let kept = std::mem::replace(&mut *self.0.lock(), CallState::Nothing);
         match kept {
-            Kept::Open(mut call) => {
+            CallState::Open(mut call) => {
                 // Do not send on a call that broke while idle, so that the caller need not fear that the request took effect.
                 let is_sent = call.replies.message().now_or_never().is_none() && call.requests.send(request.clone()).is_ok();
                 if is_sent && let Some(answer) = call.replies.message().await? {
                     return Ok(Some((answer, call)));
                 }
             }
-            Kept::EarlierVersion { until } if clock::now() < until => {
-                *self.0.lock() = Kept::EarlierVersion { until };
+            CallState::EarlierVersion { until } if clock::now() < until => {
+                *self.0.lock() = CallState::EarlierVersion { until };
                 return Ok(None);
             }
-            Kept::EarlierVersion { .. } | Kept::Nothing => {}
+            CallState::EarlierVersion { .. } | CallState::Nothing => {}
         }
         let (requests, sent) = mpsc::unbounded_channel();
         requests.send(request.clone()).map_err(|_| ended())?;
@@ -84,7 +84,7 @@ impl<Q: Clone, A> KeptCall<Q, A> {
             Ok(replies) => Box::new(OpenCall { requests, replies: replies.into_inner() }),
             // With certificates, a node rejects an unknown call as not permitted.
             Err(status) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => {
-                *self.0.lock() = Kept::EarlierVersion { until: clock::now() + EARLIER_VERSION_FOR };
+                *self.0.lock() = CallState::EarlierVersion { until: clock::now() + EARLIER_VERSION_FOR };
                 return Ok(None);
             }
             Err(status) => return Err(status),
@@ -94,7 +94,7 @@ impl<Q: Clone, A> KeptCall<Q, A> {
 
     /// Returns a call for reuse, after its last answer has been read completely.
     pub fn keep(&self, call: Box<OpenCall<Q, A>>) {
-        *self.0.lock() = Kept::Open(call);
+        *self.0.lock() = CallState::Open(call);
     }
 }
 

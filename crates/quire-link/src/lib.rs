@@ -18,7 +18,7 @@ mod dial;
 pub use dial::{Duplex, connect_session, dial, dial_peer};
 
 mod kept_call;
-pub use kept_call::{KeptCall, OpenCall};
+pub use kept_call::{OpenCall, ReusableCall};
 
 mod listen;
 pub use listen::{Caller, Connection, incoming};

@@ -78,13 +78,13 @@ pub fn incoming(listener: TcpListener, trust: Option<Arc<Trust>>) -> Pin<Box<dyn
                 Ok((stream, peer)) => {
                     let (trust, accepted) = (trust.clone(), accepted.clone());
                     task::spawn("storage handshake", async move {
-                        match clock::timeout(HANDSHAKE, shake(stream, &trust)).await {
+                        match clock::timeout(HANDSHAKE, handshake(stream, &trust)).await {
                             // Sending fails only if the server has stopped.
                             Ok(Ok(connection)) => drop(accepted.send(Ok(connection)).await),
-                            Ok(Err(error)) if is_refusal(&error) && trust.may_tell() => {
+                            Ok(Err(error)) if is_refusal(&error) && trust.may_log_rejection() => {
                                 tracing::info!(%peer, %error, "a node was not let in")
                             }
-                            Err(_) if trust.may_tell() => tracing::info!(%peer, "a TLS handshake took too long"),
+                            Err(_) if trust.may_log_rejection() => tracing::info!(%peer, "a TLS handshake took too long"),
                             Ok(Err(_)) | Err(_) => {}
                         }
                     });
@@ -99,7 +99,7 @@ pub fn incoming(listener: TcpListener, trust: Option<Arc<Trust>>) -> Pin<Box<dyn
     ReceiverStream::new(connections).boxed()
 }
 
-async fn shake(stream: TcpStream, trust: &Arc<Trust>) -> io::Result<Connection> {
+async fn handshake(stream: TcpStream, trust: &Arc<Trust>) -> io::Result<Connection> {
     stream.set_nodelay(true)?;
     if unencrypted::is_unencrypted(&stream).await? {
         if let Err(error) = unencrypted::refuse(stream).await {

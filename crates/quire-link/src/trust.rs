@@ -98,7 +98,7 @@ impl Trust {
     }
 
     /// Whether a rejected certificate may be logged now. Nodes retry many times a second, so this allows one line in ten seconds.
-    pub(crate) fn may_tell(&self) -> bool {
+    pub(crate) fn may_log_rejection(&self) -> bool {
         let (now, mut told) = (clock::now(), self.told.lock());
         let is_due = told.is_none_or(|before| now.duration_since(before) >= TELL_EVERY);
         if is_due {

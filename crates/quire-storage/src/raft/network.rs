@@ -21,7 +21,7 @@ use openraft::raft::{
 };
 use openraft::type_config::alias::{SnapshotOf, VoteOf};
 use quire_kit::clock;
-use quire_link::KeptCall;
+use quire_link::ReusableCall;
 use quire_proto::v1;
 use quire_proto::v1::raft_client::RaftClient;
 use quire_proto::v1::snapshot_part::Part;
@@ -90,7 +90,7 @@ impl RaftNetworkFactory<Group> for Network {
             reachable: AtomicBool::new(true),
             published: self.published.clone(),
             ahead: self.ahead.clone(),
-            appends: KeptCall::default(),
+            appends: ReusableCall::default(),
             told: commit_notices::LastNotice::default(),
             followers: self.followers.clone(),
             next_pause: Arc::default(),
@@ -111,7 +111,7 @@ pub(crate) struct Peer {
     /// The source of the current encoding and list of voters.
     published: Arc<Published>,
     ahead: Arc<LargeEntrySender>,
-    appends: KeptCall<v1::RaftMessage, v1::RaftMessage>,
+    appends: ReusableCall<v1::RaftMessage, v1::RaftMessage>,
     told: commit_notices::LastNotice,
     followers: Arc<Followers>,
     next_pause: spare_followers::NextPause,
