@@ -182,7 +182,7 @@ impl Archive {
     /// Replays all archived changes without a checkpoint, and returns the final LSN.
     pub fn replay(&self) -> BoxFuture<'_, Result<Lsn, RestoreError>> {
         Box::pin(async {
-            Ok(Replay::new(NoObserver).go_on(&self.objects, &self.log, &self.listing, RestoreTarget::Newest).await?.view.lsn)
+            Ok(Replay::new(NoObserver).advance(&self.objects, &self.log, &self.listing, RestoreTarget::Newest).await?.view.lsn)
         })
     }
 }

@@ -213,7 +213,7 @@ impl HistoricalViews {
         let replay = async {
             let base = if newest.is_some() { newest } else { base(&self.objects, &listing, first, target).await? };
             let replay = Replay::new(Rows::default()).begin(&self.objects, &log, base.as_ref()).await?;
-            replay.go_on(&self.objects, &log, &listing, target).await
+            replay.advance(&self.objects, &log, &listing, target).await
         };
         let mut replay = match Box::pin(replay).await {
             Ok(replay) => replay,

@@ -102,7 +102,7 @@ impl<F: ReplayObserver> Replay<F> {
     }
 
     /// Replays the archived changes after the current view, up to the target. Fails at a hole in the archive.
-    pub(crate) async fn go_on(
+    pub(crate) async fn advance(
         mut self,
         objects: &Objects,
         log: &str,

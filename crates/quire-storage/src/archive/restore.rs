@@ -265,7 +265,7 @@ async fn replay(archive: &Archive, data_dir: &Path, asked: RestoreTarget) -> Res
     index.raise(Level::NEWEST);
     let replay = Replay::new(Writer { store, index, changes: (Lsn(0), 0), writes: vec![], written_bytes: 0 });
     let replay = Box::pin(replay.begin(objects, log, base.as_ref())).await?;
-    let Replay { view, at, follower: writer } = Box::pin(replay.go_on(objects, log, listing, target)).await?;
+    let Replay { view, at, follower: writer } = Box::pin(replay.advance(objects, log, listing, target)).await?;
     check_target(target, &view, at)?;
     if let RestoreTarget::Time(to) = asked {
         check_reached(archive, to, view.lsn, at).await?;

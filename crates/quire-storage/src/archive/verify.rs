@@ -139,7 +139,7 @@ async fn read(
     let begun = Replay::new(NoObserver).begin(objects, log, from).await?;
     let (begins, first_at) = (begun.view.clone(), begun.at);
     let first = begins.lsn;
-    let (end, hole) = match begun.go_on(objects, log, listing, to).await {
+    let (end, hole) = match begun.advance(objects, log, listing, to).await {
         Ok(end) => {
             let missing = match to {
                 RestoreTarget::Lsn(to) if end.view.lsn != to => {
@@ -151,7 +151,7 @@ async fn read(
         }
         Err(hole @ RestoreError::Hole { after, .. }) => {
             let begun = Replay::new(NoObserver).begin(objects, log, from).await?;
-            (begun.go_on(objects, log, listing, RestoreTarget::Lsn(after)).await?, Some(hole.to_string()))
+            (begun.advance(objects, log, listing, RestoreTarget::Lsn(after)).await?, Some(hole.to_string()))
         }
         Err(error) => return Err(error),
     };

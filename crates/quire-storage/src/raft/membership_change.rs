@@ -176,7 +176,7 @@ impl MembershipChanger {
 
     /// Advances a membership change as far as possible without waiting. Returns the new nodes that are not ready yet; empty when the change
     /// is complete.
-    pub(crate) async fn go_on(&self, wish: &MembershipRequest) -> Result<BTreeMap<u64, LearnerLag>, ChangeError> {
+    pub(crate) async fn advance(&self, wish: &MembershipRequest) -> Result<BTreeMap<u64, LearnerLag>, ChangeError> {
         let Ok(_turn) = self.turn.try_lock() else { return Err(ChangeError::Busy("the members are being changed".into())) };
         self.replica.check_leads()?;
         let in_force = self.replica.published().agreed().level();
