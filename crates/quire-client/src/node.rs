@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use quire_link::{KeptCall, Trust};
+use quire_link::{ReusableCall, Trust};
 use quire_proto::v1;
 use quire_proto::v1::admin_client::AdminClient;
 use quire_proto::v1::directory_client::DirectoryClient;
@@ -45,8 +45,8 @@ pub(crate) struct Node {
     control: OnceLock<Result<Channel, String>>,
     /// Pages, deltas, uploads.
     bulk: OnceLock<Result<Channel, String>>,
-    pub(crate) snapshots: KeptCall<v1::SnapshotRequest, v1::SnapshotReply>,
-    pub(crate) commits: KeptCall<v1::CommitRequest, v1::CommitReply>,
+    pub(crate) snapshots: ReusableCall<v1::SnapshotRequest, v1::SnapshotReply>,
+    pub(crate) commits: ReusableCall<v1::CommitRequest, v1::CommitReply>,
 }
 
 impl Node {
@@ -57,8 +57,8 @@ impl Node {
             trust,
             control: OnceLock::new(),
             bulk: OnceLock::new(),
-            snapshots: KeptCall::default(),
-            commits: KeptCall::default(),
+            snapshots: ReusableCall::default(),
+            commits: ReusableCall::default(),
         }
     }
 
