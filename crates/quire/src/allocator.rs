@@ -24,7 +24,7 @@ const OPTIONS: [(&str, &str); 3] = [("MIMALLOC_PURGE_DELAY", "10000"), ("MIMALLO
 
 /// Executes the program again in the same process, with the allocator options that the environment lacks. Continues without them if `exec`
 /// fails.
-pub(crate) fn with_options() {
+pub(crate) fn restart_with_options() {
     let missing: Vec<_> = OPTIONS.into_iter().filter(|(name, _)| std::env::var_os(name).is_none()).collect();
     if missing.is_empty() {
         return;
@@ -39,20 +39,20 @@ pub(crate) fn with_options() {
 
 /// The interval at which a short-lived thread makes mimalloc purge expired memory. mimalloc purges only when a thread ends or needs more
 /// memory, so an idle node would keep all of it.
-const LOOKED_FOR_EVERY: Duration = Duration::from_secs(10);
+const PURGE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Starts threads that return freed memory to the kernel: after its purge delay even in an idle process, and at once while the process is
 /// larger than `bound`.
 ///
 /// Freed memory does not fit every later allocation: statements of different kinds left seven times what any one of them used.
-pub(crate) fn give_back(bound: ByteSize) {
+pub(crate) fn start_purging(bound: ByteSize) {
     let keeps_bound = move || {
-        let Err(error) = keep_near(bound.as_u64());
+        let Err(error) = purge_above(bound.as_u64());
         tracing::warn!(%error, "the memory of the process is not known: what was freed goes back to the system only after some time");
     };
     let looks = || {
         loop {
-            thread::sleep(LOOKED_FOR_EVERY);
+            thread::sleep(PURGE_INTERVAL);
             // The thread must allocate, or the allocator would not know of it.
             let ended = thread::Builder::new().name("give memory back".into()).spawn(|| drop(black_box(vec![0u8])));
             if ended.is_ok_and(|thread| thread.join().is_err()) {
@@ -67,25 +67,25 @@ pub(crate) fn give_back(bound: ByteSize) {
 }
 
 /// The interval between two measurements of resident memory. A thread touches about 50 MB in this time.
-const MEASURED_EVERY: Duration = Duration::from_millis(50);
+const MEASURE_INTERVAL: Duration = Duration::from_millis(50);
 /// While memory in use stays above the bound, freed memory is purged again once the process has grown by the bound divided by this number.
 const GROWTH: u64 = 16;
 /// The most measurements above the memory bound between two purges of freed memory.
 const MEASURES_MAX: u32 = 20;
 
 /// Purges freed memory whenever the process has more than `bound` resident bytes. Returns only if the resident size cannot be read.
-fn keep_near(bound: u64) -> io::Result<Infallible> {
+fn purge_above(bound: u64) -> io::Result<Infallible> {
     // The resident bytes after the last purge, and the measurements above the bound since then.
     let (mut left, mut measures) = (0, 0);
     loop {
-        thread::sleep(MEASURED_EVERY);
+        thread::sleep(MEASURE_INTERVAL);
         let now = resident_bytes()?;
         if now <= bound {
             continue;
         }
         measures += 1;
         if now > left + bound / GROWTH || measures == MEASURES_MAX {
-            give_back_now();
+            purge_now();
             (left, measures) = (resident_bytes()?, 0);
         }
     }
@@ -93,7 +93,7 @@ fn keep_near(bound: u64) -> io::Result<Infallible> {
 
 /// Makes mimalloc return all freed memory to the kernel, by requesting more than the address space holds. mimalloc purges everything before
 /// it fails an allocation, and offers no other way to do so without `unsafe`.
-fn give_back_now() {
+fn purge_now() {
     let mut too_much = Vec::<u8>::new();
     let _refused = too_much.try_reserve_exact(black_box(1 << 60));
     black_box(too_much);

@@ -100,7 +100,7 @@ pub(crate) struct Dev {
     #[command(flatten)]
     pub(crate) seal: Seal,
     #[command(flatten)]
-    pub(crate) upkeep: Upkeep,
+    pub(crate) upkeep: StorageLimits,
     #[command(flatten)]
     pub(crate) memory: ComputeMemory,
     #[command(flatten)]
@@ -147,7 +147,7 @@ pub(crate) struct Storage {
     #[command(flatten)]
     pub(crate) seal: Seal,
     #[command(flatten)]
-    pub(crate) upkeep: Upkeep,
+    pub(crate) upkeep: StorageLimits,
     /// For tests: the share of requests for locks after which the leader forgets the transaction's locks
     #[arg(long, hide = true, value_name = "PERCENT", default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=100))]
     pub(crate) forget_locks: u8,
@@ -169,7 +169,7 @@ pub(crate) struct Seal {
 
 /// The flags that decide how long storage retains old data, and when it slows commits down.
 #[derive(Clone, Copy, Debug, Args)]
-pub(crate) struct Upkeep {
+pub(crate) struct StorageLimits {
     /// How long old snapshots stay readable
     #[arg(long, env = "QUIRE_RETENTION", value_name = "TIME", default_value = "10m", value_parser = duration)]
     pub(crate) retention: Duration,

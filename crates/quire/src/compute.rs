@@ -36,7 +36,7 @@ pub(crate) enum Role {
 /// Runs `quire compute` until SIGINT or SIGTERM.
 pub(crate) fn run(args: Compute) -> anyhow::Result<ExitCode> {
     telemetry::init_logging();
-    allocator::give_back(args.memory.limit());
+    allocator::start_purging(args.memory.limit());
 
     let role = Role::Compute { group: args.group, cache_dir: args.cache_dir, cache_disk_bytes: args.cache_disk.as_u64() };
     life::ComputeThreads::start()?.run(serve(args.member, role, args.memory))
@@ -94,7 +94,7 @@ pub(crate) struct ComputeNode {
     engine: Arc<Engine>,
     console: Option<http::Console>,
     stop: Stop,
-    door: task::JoinHandle<()>,
+    serving_task: task::JoinHandle<()>,
 }
 
 /// Starts a compute node or a proxy. The node listens when this function returns, even if storage is not reachable yet.
@@ -107,7 +107,7 @@ pub(crate) async fn start(options: NodeOptions, signals: Signals) -> anyhow::Res
         Role::Compute { group, cache_dir, cache_disk_bytes } => (group, cache_dir, cache_disk_bytes, None, Duration::ZERO),
         Role::Proxy(proxy, linger) => (String::new(), None, 0, Some(proxy), linger),
     };
-    let node = described(peer, group, address, peer_address);
+    let node = describe_node(peer, group, address, peer_address);
     let options = EngineOptions {
         large_queries_max: memory.max_large_queries.map_or(life::processors().max(2), |places| places as usize),
         storage,
@@ -140,7 +140,7 @@ pub(crate) async fn start(options: NodeOptions, signals: Signals) -> anyhow::Res
     let console =
         pages.into_iter().chain(catalog).reduce(|pages, catalog| pages.merge(catalog)).map(|routes| http::Console { routes, access });
     let (reporting, steps) = (engine.clone(), stop.clone());
-    let door = task::spawn("postgres port", async move {
+    let serving_task = task::spawn("postgres port", async move {
         let stopping = stop_in_steps(&reporting, &steps, signals, linger, serving.drain_timeout);
         let serving = async {
             server.serve(listener, relayed).await;
@@ -155,7 +155,7 @@ pub(crate) async fn start(options: NodeOptions, signals: Signals) -> anyhow::Res
         }
         reporting.leave().await;
     });
-    Ok(ComputeNode { engine, console, stop, door })
+    Ok(ComputeNode { engine, console, stop, serving_task })
 }
 
 /// Opens the peer port. Without a given address it takes a free port: on loopback if all storage nodes are there, and otherwise on all
@@ -180,7 +180,7 @@ fn reachable(listener: SocketAddr) -> SocketAddr {
 }
 
 /// Builds the description of this node that it reports to the other compute nodes and proxies.
-fn described(peer: PeerPort, group: String, address: SocketAddr, peer_address: SocketAddr) -> Peer {
+fn describe_node(peer: PeerPort, group: String, address: SocketAddr, peer_address: SocketAddr) -> Peer {
     let machine = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_else(|_| address.ip().to_string());
     let listened = if peer_address.ip().is_unspecified() { format!(":{}", peer_address.port()) } else { peer_address.to_string() };
     Peer {
@@ -212,7 +212,7 @@ async fn stop_in_steps(engine: &Engine, stop: &Stop, signals: Signals, linger: D
 
 impl ComputeNode {
     /// Returns a readiness check that passes while the node reaches storage and is not stopping.
-    pub(crate) fn readiness(&self) -> http::Ready {
+    pub(crate) fn readiness(&self) -> http::ReadinessCheck {
         let (engine, close) = (self.engine.clone(), self.stop.close.clone());
         http::ready(move || {
             let (engine, is_closed) = (engine.clone(), close.is_triggered());
@@ -232,7 +232,7 @@ impl ComputeNode {
 
     /// Waits until the node has stopped after a signal, then closes its engine.
     pub(crate) async fn stopped(self) -> anyhow::Result<()> {
-        self.door.await.context("the Postgres port failed")?;
+        self.serving_task.await.context("the Postgres port failed")?;
         self.engine.close().await;
         Ok(())
     }

@@ -17,7 +17,7 @@ use quire_types::NodeId;
 
 use crate::cli::{Dev, PeerPort, Switch};
 use crate::compute::{self, ComputeNode, NodeOptions, Role, access};
-use crate::storage::Supervised;
+use crate::storage::SupervisedNode;
 use crate::{allocator, http, life, ports, storage};
 use addresses::{Addresses, PortRequest};
 use group::Group;
@@ -28,7 +28,7 @@ mod group;
 /// Runs `quire dev` until SIGINT or SIGTERM.
 pub(crate) fn run(args: Dev) -> anyhow::Result<ExitCode> {
     telemetry::init_logging();
-    allocator::give_back(args.memory.limit());
+    allocator::start_purging(args.memory.limit());
     allocator::touch(args.memory.touched());
     let storage_side = life::half_runtime("storage")?;
     let result = life::ComputeThreads::start()?.run(serve(args, storage_side.handle()));
@@ -44,7 +44,7 @@ async fn serve(args: Dev, storage_side: &tokio::runtime::Handle) -> anyhow::Resu
     std::fs::create_dir_all(&args.data_dir).with_context(|| format!("cannot make the data directory {}", args.data_dir.display()))?;
     let data_dir = args.data_dir.canonicalize()?;
     let _lock = lock(&data_dir)?;
-    adopt(&data_dir).context("cannot take over the restored data directory")?;
+    adopt_restored_directory(&data_dir).context("cannot take over the restored data directory")?;
 
     // Compute nodes stop first, because their open transactions need storage.
     let stop_storage = Shutdown::new();
@@ -57,7 +57,7 @@ async fn serve(args: Dev, storage_side: &tokio::runtime::Handle) -> anyhow::Resu
         ports::is_free,
     )?;
     for options in storage_options(&args, first.storage, &data_dir, &group.nodes)? {
-        let starting = storage_side.spawn(Supervised::start(options, stop_storage.clone()));
+        let starting = storage_side.spawn(SupervisedNode::start(options, stop_storage.clone()));
         let started = starting.await.context("a storage node failed to start")?;
         storage_nodes.push(started.map_err(|error| with_port_advice(error, &group, first.storage))?);
     }
@@ -70,13 +70,13 @@ async fn serve(args: Dev, storage_side: &tokio::runtime::Handle) -> anyhow::Resu
         let options = NodeOptions { listen, storage, trust: None, peer, role, memory: args.memory, serving: args.serving, access };
         compute_nodes.push(compute::start(options, signals.clone()).await?);
     }
-    let parts = storage_nodes.iter().map(Supervised::readiness).chain(compute_nodes.iter().map(ComputeNode::readiness));
+    let parts = storage_nodes.iter().map(SupervisedNode::readiness).chain(compute_nodes.iter().map(ComputeNode::readiness));
     // The process is not ready before all nodes have joined: an operator's change of members would collide with this one and end the
     // process.
     let is_joined = Arc::new(AtomicBool::new(false));
     let console = compute_nodes.first().and_then(ComputeNode::console);
     http::serve(first.http, metrics, parts.chain([joining(is_joined.clone())]).collect(), console, stop_storage.clone()).await?;
-    let run = |node: Supervised| storage_side.spawn(run_storage(node, data_dir.clone(), stop_compute.clone()));
+    let run = |node: SupervisedNode| storage_side.spawn(run_storage(node, data_dir.clone(), stop_compute.clone()));
     let running: Vec<_> = storage_nodes.into_iter().map(run).collect();
     let joined = group::join(&group.nodes, &addresses, &stop_compute).await;
     match &joined {
@@ -127,7 +127,7 @@ fn with_port_advice(error: StorageError, group: &Group, first_address: SocketAdd
 }
 
 /// Returns a readiness check that fails until all storage nodes have joined the group as voters.
-fn joining(is_joined: Arc<AtomicBool>) -> http::Ready {
+fn joining(is_joined: Arc<AtomicBool>) -> http::ReadinessCheck {
     http::ready(move || {
         std::future::ready(if is_joined.load(Ordering::Acquire) {
             Ok(())
@@ -139,7 +139,7 @@ fn joining(is_joined: Arc<AtomicBool>) -> http::Ready {
 
 /// Runs a storage node of `quire dev` until it stops. The cluster continues without a node that was removed. Any other failure stops the
 /// whole process, since the other nodes run the same version and would fail too.
-async fn run_storage(node: Supervised, data_dir: PathBuf, stop: Shutdown) -> Result<(), StorageError> {
+async fn run_storage(node: SupervisedNode, data_dir: PathBuf, stop: Shutdown) -> Result<(), StorageError> {
     match node.run().await {
         Err(StorageError::Removed(node)) => {
             match group::set_aside(&data_dir, node) {
@@ -154,7 +154,7 @@ async fn run_storage(node: Supervised, data_dir: PathBuf, stop: Shutdown) -> Res
 
 /// Moves a data directory that `quire restore` has written to `storage-1`, where `quire dev` expects its first node. Completes a move that
 /// a crash has interrupted.
-fn adopt(data_dir: &Path) -> std::io::Result<()> {
+fn adopt_restored_directory(data_dir: &Path) -> std::io::Result<()> {
     let (first, unfinished) = (data_dir.join("storage-1"), data_dir.join("storage-1.restored"));
     let parts = ["log", "format"].map(|part| (data_dir.join(part), unfinished.join(part)));
     if first.exists() || !(unfinished.exists() || parts.iter().all(|(from, _)| from.exists())) {

@@ -31,10 +31,10 @@ const READY_TIMEOUT: Duration = Duration::from_secs(3);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An asynchronous readiness check of one part of the process. Its error is the reason why that part cannot serve.
-pub(crate) type Ready = Arc<dyn Fn() -> Pin<Box<dyn Future<Output = Result<(), String>> + Send>> + Send + Sync>;
+pub(crate) type ReadinessCheck = Arc<dyn Fn() -> Pin<Box<dyn Future<Output = Result<(), String>> + Send>> + Send + Sync>;
 
-/// Wraps an asynchronous closure as a [`Ready`] check.
-pub(crate) fn ready<F, R>(check: F) -> Ready
+/// Wraps an asynchronous closure as a [`ReadinessCheck`] check.
+pub(crate) fn ready<F, R>(check: F) -> ReadinessCheck
 where
     F: Fn() -> R + Send + Sync + 'static,
     R: Future<Output = Result<(), String>> + Send + 'static,
@@ -45,7 +45,7 @@ where
 #[derive(Clone)]
 struct Port {
     metrics: PrometheusHandle,
-    parts: Arc<Vec<Ready>>,
+    parts: Arc<Vec<ReadinessCheck>>,
 }
 
 /// Installs the metrics recorder and starts its upkeep task. Call it once in a process, before any metric is recorded.
@@ -65,7 +65,7 @@ pub(crate) fn collect_metrics() -> anyhow::Result<PrometheusHandle> {
 pub(crate) async fn serve(
     address: SocketAddr,
     metrics: PrometheusHandle,
-    parts: Vec<Ready>,
+    parts: Vec<ReadinessCheck>,
     console: Option<Console>,
     shutdown: Shutdown,
 ) -> anyhow::Result<()> {

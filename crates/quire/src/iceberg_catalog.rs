@@ -48,7 +48,7 @@ struct Request {
 }
 
 /// A table that the Iceberg catalog lists: one row of the query [`TABLES`].
-struct Listed {
+struct ListedTable {
     schema: String,
     name: String,
     id: TableId,
@@ -57,11 +57,11 @@ struct Listed {
 }
 
 /// An error response of the Iceberg catalog: the HTTP status, the name of Iceberg's exception, and a message.
-struct Refusal(StatusCode, &'static str, String);
+struct ErrorResponse(StatusCode, &'static str, String);
 
 /// Returns the HTTP routes of the Iceberg REST catalog, below `/iceberg`.
 pub(crate) fn routes(server: Server, engine: Arc<Engine>, access: Arc<Access>) -> Router {
-    let read_only = || async { Refusal(StatusCode::FORBIDDEN, "ForbiddenException", "this catalog is read-only".into()) };
+    let read_only = || async { ErrorResponse(StatusCode::FORBIDDEN, "ForbiddenException", "this catalog is read-only".into()) };
     let no_database = || async { bad_request("the catalog of a database is at /iceberg/DATABASE") };
     Router::new()
         .route("/iceberg/{database}/v1/oauth/tokens", post(token))
@@ -93,11 +93,11 @@ async fn token(request: Request, body: Bytes) -> Response {
             Json(json!({ "access_token": token, "token_type": "bearer", "expires_in": seconds, "issued_token_type": issued }))
                 .into_response()
         }
-        Err(Refusal(status, _, message)) => refused(status, "invalid_client", message),
+        Err(ErrorResponse(status, _, message)) => refused(status, "invalid_client", message),
     }
 }
 
-async fn config(request: Request, Query(query): Query<HashMap<String, String>>) -> Result<Json<Value>, Refusal> {
+async fn config(request: Request, Query(query): Query<HashMap<String, String>>) -> Result<Json<Value>, ErrorResponse> {
     let (setting, database) = (request.rows("SHOW quire.iceberg").await?, &request.path["database"]);
     if query.get("warehouse").is_some_and(|warehouse| !warehouse.is_empty() && warehouse != database) {
         return Err(bad_request(format!("this catalog's warehouse is \"{database}\"")));
@@ -108,32 +108,32 @@ async fn config(request: Request, Query(query): Query<HashMap<String, String>>) 
     Ok(Json(json!({ "defaults": {}, "overrides": {}, "endpoints": ENDPOINTS })))
 }
 
-async fn namespaces(request: Request, Query(query): Query<HashMap<String, String>>) -> Result<Json<Value>, Refusal> {
+async fn namespaces(request: Request, Query(query): Query<HashMap<String, String>>) -> Result<Json<Value>, ErrorResponse> {
     let is_top = query.get("parent").is_none_or(String::is_empty);
     let schemas: BTreeSet<[String; 1]> = request.listed().await?.into_iter().filter(|_| is_top).map(|table| [table.schema]).collect();
     Ok(Json(json!({ "namespaces": schemas })))
 }
 
-async fn namespace(method: Method, request: Request) -> Result<Response, Refusal> {
+async fn namespace(method: Method, request: Request) -> Result<Response, ErrorResponse> {
     request.of_namespace().await?;
     Ok(found(&method, json!({ "namespace": [request.path["namespace"]], "properties": {} })))
 }
 
-async fn tables(request: Request) -> Result<Json<Value>, Refusal> {
+async fn tables(request: Request) -> Result<Json<Value>, ErrorResponse> {
     let tables = request.of_namespace().await?.into_iter().filter(|table| !table.is_left_out);
     let identifiers: Value = tables.map(|table| json!({ "namespace": [table.schema], "name": table.name })).collect();
     Ok(Json(json!({ "identifiers": identifiers })))
 }
 
-async fn table(method: Method, State(catalog): State<Catalog>, request: Request) -> Result<Response, Refusal> {
+async fn table(method: Method, State(catalog): State<Catalog>, request: Request) -> Result<Response, ErrorResponse> {
     let (schema, name) = (&request.path["namespace"], &request.path["table"]);
-    let missing = |why: String| Refusal(StatusCode::NOT_FOUND, "NoSuchTableException", why);
+    let missing = |why: String| ErrorResponse(StatusCode::NOT_FOUND, "NoSuchTableException", why);
     let table = request.listed().await?.into_iter().find(|table| table.schema == *schema && table.name == *name);
     let table = table.ok_or_else(|| missing(format!("table {schema}.{name} does not exist, or this role may not read it")))?;
     if table.is_left_out {
         return Err(missing(format!("{schema}.{name}: left out is {}", table.why)));
     }
-    let unavailable = |why: String| Refusal(StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailableException", why);
+    let unavailable = |why: String| ErrorResponse(StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailableException", why);
     let published = catalog.engine.publication(table.id).await.map_err(Failure::from)?.filter(|published| !published.location.is_empty());
     let published = published.ok_or_else(|| unavailable(format!("table {schema}.{name} is not published yet")))?;
     let metadata: Value = serde_json::from_str(&published.metadata).map_err(|error| unavailable(error.to_string()))?;
@@ -144,18 +144,18 @@ fn found(method: &Method, body: Value) -> Response {
     if method == Method::HEAD { StatusCode::NO_CONTENT.into_response() } else { Json(body).into_response() }
 }
 
-fn bad_request(why: impl ToString) -> Refusal {
-    Refusal(StatusCode::BAD_REQUEST, "BadRequestException", why.to_string())
+fn bad_request(why: impl ToString) -> ErrorResponse {
+    ErrorResponse(StatusCode::BAD_REQUEST, "BadRequestException", why.to_string())
 }
 
-fn unauthorized(why: &str) -> Refusal {
-    Refusal(StatusCode::UNAUTHORIZED, "NotAuthorizedException", why.into())
+fn unauthorized(why: &str) -> ErrorResponse {
+    ErrorResponse(StatusCode::UNAUTHORIZED, "NotAuthorizedException", why.into())
 }
 
 impl FromRequestParts<Catalog> for Request {
-    type Rejection = Refusal;
+    type Rejection = ErrorResponse;
 
-    async fn from_request_parts(parts: &mut Parts, catalog: &Catalog) -> Result<Request, Refusal> {
+    async fn from_request_parts(parts: &mut Parts, catalog: &Catalog) -> Result<Request, ErrorResponse> {
         let ConnectInfo(Client(browser)) = parts.extract().await.map_err(bad_request)?;
         let Path(path) = parts.extract().await.map_err(bad_request)?;
         if catalog.access.https().is_some() && !browser.is_encrypted && !browser.from.ip().to_canonical().is_loopback() {
@@ -179,12 +179,12 @@ impl Request {
         pair.split_once(':').map(|(user, password)| (user.into(), password.into()))
     }
 
-    async fn with_password(&self, user: String, password: String) -> Result<Visitor, Refusal> {
+    async fn with_password(&self, user: String, password: String) -> Result<Visitor, ErrorResponse> {
         let login = [user, password, self.path["database"].clone()];
         Ok(self.catalog.server.log_in(self.browser, login, is_local(self.browser, &self.headers)).await?)
     }
 
-    async fn visitor(&self) -> Result<Visitor, Refusal> {
+    async fn visitor(&self) -> Result<Visitor, ErrorResponse> {
         let (Catalog { server, engine, access }, is_local) = (&self.catalog, is_local(self.browser, &self.headers));
         // PyIceberg sends the token "None" when it has no credentials.
         match (self.authorization("bearer").filter(|token| *token != "None"), self.basic()) {
@@ -197,29 +197,30 @@ impl Request {
         }
     }
 
-    async fn rows(&self, sql: &str) -> Result<Vec<Vec<Option<String>>>, Refusal> {
+    async fn rows(&self, sql: &str) -> Result<Vec<Vec<Option<String>>>, ErrorResponse> {
         let mut outcome = self.catalog.server.run(&self.visitor().await?, self.browser, sql, None).await?;
         Ok(outcome.error.map_or_else(|| Ok(outcome.results.pop().unwrap_or_default().rows), Err)?)
     }
 
-    async fn listed(&self) -> Result<Vec<Listed>, Refusal> {
+    async fn listed(&self) -> Result<Vec<ListedTable>, ErrorResponse> {
         let listed = |row: Vec<Option<String>>| {
             let [schema, name, id, state, why] = <[Option<String>; 5]>::try_from(row).ok()?.map(Option::unwrap_or_default);
-            Some(Listed { schema, name, id: TableId(id.parse().ok()?), is_left_out: state == "left out", why })
+            Some(ListedTable { schema, name, id: TableId(id.parse().ok()?), is_left_out: state == "left out", why })
         };
         Ok(self.rows(TABLES).await?.into_iter().filter_map(listed).collect())
     }
 
-    async fn of_namespace(&self) -> Result<Vec<Listed>, Refusal> {
+    async fn of_namespace(&self) -> Result<Vec<ListedTable>, ErrorResponse> {
         let (mut tables, schema) = (self.listed().await?, &self.path["namespace"]);
         tables.retain(|table| table.schema == *schema);
-        let missing = || Refusal(StatusCode::NOT_FOUND, "NoSuchNamespaceException", format!("this role may read no table in {schema}"));
+        let missing =
+            || ErrorResponse(StatusCode::NOT_FOUND, "NoSuchNamespaceException", format!("this role may read no table in {schema}"));
         Some(tables).filter(|tables| !tables.is_empty()).ok_or_else(missing)
     }
 }
 
-impl From<Failure> for Refusal {
-    fn from(failure: Failure) -> Refusal {
+impl From<Failure> for ErrorResponse {
+    fn from(failure: Failure) -> ErrorResponse {
         let status = status_of(&failure.code);
         let exception = match status {
             StatusCode::UNAUTHORIZED => "NotAuthorizedException",
@@ -227,13 +228,13 @@ impl From<Failure> for Refusal {
             StatusCode::BAD_REQUEST => "BadRequestException",
             _ => "ServiceUnavailableException",
         };
-        Refusal(status, exception, failure.message)
+        ErrorResponse(status, exception, failure.message)
     }
 }
 
-impl IntoResponse for Refusal {
+impl IntoResponse for ErrorResponse {
     fn into_response(self) -> Response {
-        let Refusal(status, exception, message) = self;
+        let ErrorResponse(status, exception, message) = self;
         (status, Json(json!({ "error": { "message": message, "type": exception, "code": status.as_u16() } }))).into_response()
     }
 }

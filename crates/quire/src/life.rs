@@ -9,7 +9,7 @@ use quire_kit::{Shutdown, task, telemetry, threads};
 use thread_priority::{ThreadPriority, ThreadPriorityValue, set_current_thread_priority};
 use tokio::runtime::{Builder, Runtime};
 
-const THREADS_END_IN: Duration = Duration::from_secs(1);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 /// The threads that run statements, in addition to two for each processor. A statement can occupy one thread for each of its partitions
 /// while it computes without yielding; the spare threads serve other statements.
 const SPARE_THREADS: usize = 16;
@@ -78,16 +78,16 @@ fn runtime_with(name: &'static str, change: impl Fn(&mut Builder) -> &mut Builde
         .with_context(|| format!("cannot start the {name} threads"))
 }
 
-/// Shuts a runtime down and waits for its threads, at most for [`THREADS_END_IN`] if a query is still computing.
+/// Shuts a runtime down and waits for its threads, at most for [`SHUTDOWN_TIMEOUT`] if a query is still computing.
 ///
 /// The wait matters: glibc's `pthread_detach` reads a thread's memory after it has released the thread, and a thread that ends at that
 /// moment frees the memory.
 pub(crate) fn end(runtime: Runtime) {
-    runtime.shutdown_timeout(THREADS_END_IN);
+    runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
 }
 
 /// Starts logging and a runtime, and runs a command that ends by itself, such as `quire load`.
-pub(crate) fn short(work: impl Future<Output = anyhow::Result<ExitCode>>) -> anyhow::Result<ExitCode> {
+pub(crate) fn run_command(work: impl Future<Output = anyhow::Result<ExitCode>>) -> anyhow::Result<ExitCode> {
     telemetry::init_logging();
     runtime("quire")?.block_on(work)
 }

@@ -52,24 +52,24 @@ fn main() -> ExitCode {
         Err(config::Failure::File(error)) => return failed(&error),
     };
     if matches!(cli.command, Command::Dev(_) | Command::Storage(_) | Command::Compute(_) | Command::Proxy(_)) {
-        open_files::allow_all();
-        allocator::with_options();
+        open_files::raise_limit();
+        allocator::restart_with_options();
     }
     let result = match cli.command {
-        Command::Demo(args) => life::short(demo::run(args)),
+        Command::Demo(args) => life::run_command(demo::run(args)),
         Command::Dev(args) => dev::run(args),
         Command::Storage(args) => storage::run(args),
         Command::Compute(args) => compute::run(args),
         Command::Proxy(args) => proxy::run(args),
-        Command::Restore(args) => life::short(restore::run(args)),
-        Command::Load(args) => life::short(quire_import::main_load(args)),
-        Command::Migrate(args) => life::short(quire_import::main_migrate(args)),
-        Command::Tpch(args) => life::short(quire_bench::main_tpch(args)),
-        Command::Bench(cli::Bench::Commits(args)) => life::short(quire_bench::main_commits(args)),
-        Command::Admin(cli::Admin::Status(args)) => life::short(admin::status(args)),
-        Command::Admin(cli::Admin::Members(args)) => life::short(members::run(args)),
-        Command::Admin(cli::Admin::Verify(args)) => life::short(restore::verify(args)),
-        Command::Admin(cli::Admin::Forget(args)) => life::short(restore::forget(args)),
+        Command::Restore(args) => life::run_command(restore::run(args)),
+        Command::Load(args) => life::run_command(quire_import::main_load(args)),
+        Command::Migrate(args) => life::run_command(quire_import::main_migrate(args)),
+        Command::Tpch(args) => life::run_command(quire_bench::main_tpch(args)),
+        Command::Bench(cli::Bench::Commits(args)) => life::run_command(quire_bench::main_commits(args)),
+        Command::Admin(cli::Admin::Status(args)) => life::run_command(admin::status(args)),
+        Command::Admin(cli::Admin::Members(args)) => life::run_command(members::run(args)),
+        Command::Admin(cli::Admin::Verify(args)) => life::run_command(restore::verify(args)),
+        Command::Admin(cli::Admin::Forget(args)) => life::run_command(restore::forget(args)),
         Command::Admin(cli::Admin::Certs(args)) => certs::make(&args),
         Command::Generate(what) => generate::run(&what),
     };

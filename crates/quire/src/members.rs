@@ -20,7 +20,7 @@ const ASK_INTERVAL: Duration = Duration::from_millis(200);
 /// The interval between two progress messages about new storage nodes.
 const SAY_INTERVAL: Duration = Duration::from_secs(2);
 /// The longest wait for a new leader after a change of members. An election takes less.
-const SUCCESSION_MAX: Duration = Duration::from_secs(5);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time after which a change of members fails if a new storage node does not answer.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
@@ -57,7 +57,7 @@ pub(crate) async fn run(args: Members) -> anyhow::Result<ExitCode> {
 
 /// Waits a few seconds at most until a member of the group is its leader. A leader that was removed hands over only after it has answered.
 async fn wait_for_leader(client: &StorageClient) {
-    let end = clock::now() + SUCCESSION_MAX;
+    let end = clock::now() + ELECTION_TIMEOUT;
     let leads =
         |status: &NodeStatus| status.leader == Some(status.node_id) && status.members.iter().any(|member| member.node_id == status.node_id);
     while clock::now() < end {

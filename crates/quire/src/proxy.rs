@@ -21,7 +21,7 @@ const MEMORY: ByteSize = ByteSize::mib(256);
 /// Runs `quire proxy` until SIGINT or SIGTERM.
 pub(crate) fn run(args: Proxy) -> anyhow::Result<ExitCode> {
     telemetry::init_logging();
-    allocator::give_back(MEMORY);
+    allocator::start_purging(MEMORY);
     let role = Role::Proxy(ProxyOptions { wake_timeout: args.wake_timeout, scaling: scaling(&args)? }, args.linger);
     let memory = ComputeMemory {
         cache_memory: None,

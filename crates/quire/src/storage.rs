@@ -11,21 +11,21 @@ use bytesize::ByteSize;
 use quire_kit::{Backoff, Shutdown, telemetry};
 use quire_storage::{CompactOptions, KeepOptions, PressureOptions, SealOptions, StorageError, StorageNode, StorageOptions};
 
-use crate::cli::{Seal, Storage, Upkeep};
+use crate::cli::{Seal, Storage, StorageLimits};
 use crate::{allocator, certs, http, life};
 
 /// The first delay before a storage node whose log has failed is restarted.
 const RESTART_FIRST: Duration = Duration::from_millis(500);
 const RESTART_MAX: Duration = Duration::from_secs(15);
 /// The exit code of a storage node that was removed from its group. The systemd unit does not restart after this code.
-const REMOVED: u8 = 4;
+const EXIT_REMOVED: u8 = 4;
 /// The process size above which a storage node returns freed memory to the kernel at once: half of a small machine's memory.
-const KEPT_MAX: ByteSize = ByteSize::gib(2);
+const PURGE_ABOVE: ByteSize = ByteSize::gib(2);
 
 /// Runs `quire storage` until SIGINT or SIGTERM.
 pub(crate) fn run(args: Storage) -> anyhow::Result<ExitCode> {
     telemetry::init_logging();
-    allocator::give_back(KEPT_MAX.max(args.touch_memory));
+    allocator::start_purging(PURGE_ABOVE.max(args.touch_memory));
     allocator::touch(args.touch_memory);
     life::runtime("storage")?.block_on(serve(args))
 }
@@ -37,7 +37,7 @@ async fn serve(args: Storage) -> anyhow::Result<ExitCode> {
     let http_address = args.http;
     let options = options(args)?;
     let certificate = options.trust.clone().map(|trust| certs::expiry::watch(trust, shutdown.clone()));
-    let node = Supervised::start(options, shutdown.clone()).await?;
+    let node = SupervisedNode::start(options, shutdown.clone()).await?;
     tracing::info!(address = %node.address, "storage node is listening");
     if let Some(address) = http_address {
         http::serve(address, metrics, certificate.into_iter().chain([node.readiness()]).collect(), None, shutdown).await?;
@@ -45,7 +45,7 @@ async fn serve(args: Storage) -> anyhow::Result<ExitCode> {
     match node.run().await {
         Err(error @ StorageError::Removed(_)) => {
             quire_kit::note!("quire: {error}");
-            Ok(ExitCode::from(REMOVED))
+            Ok(ExitCode::from(EXIT_REMOVED))
         }
         ended => Ok(ended.map(|()| ExitCode::SUCCESS)?),
     }
@@ -55,7 +55,7 @@ async fn serve(args: Storage) -> anyhow::Result<ExitCode> {
 type Readiness = Box<dyn Fn() -> Result<(), &'static str> + Send>;
 
 /// A storage node that is restarted whenever its log fails, most likely on a full disk, until shutdown.
-pub(crate) struct Supervised {
+pub(crate) struct SupervisedNode {
     pub(crate) address: SocketAddr,
     options: StorageOptions,
     shutdown: Shutdown,
@@ -63,16 +63,16 @@ pub(crate) struct Supervised {
     ready: Arc<Mutex<Readiness>>,
 }
 
-impl Supervised {
+impl SupervisedNode {
     /// Starts the storage node, which listens when this function returns.
-    pub(crate) async fn start(options: StorageOptions, shutdown: Shutdown) -> Result<Supervised, StorageError> {
+    pub(crate) async fn start(options: StorageOptions, shutdown: Shutdown) -> Result<SupervisedNode, StorageError> {
         let node = StorageNode::start(options.clone(), shutdown.clone()).await?;
         let ready: Readiness = Box::new(node.readiness());
-        Ok(Supervised { address: node.local_addr(), options, shutdown, node, ready: Arc::new(Mutex::new(ready)) })
+        Ok(SupervisedNode { address: node.local_addr(), options, shutdown, node, ready: Arc::new(Mutex::new(ready)) })
     }
 
     /// Returns a readiness check that follows the storage node across restarts.
-    pub(crate) fn readiness(&self) -> http::Ready {
+    pub(crate) fn readiness(&self) -> http::ReadinessCheck {
         let ready = self.ready.clone();
         http::ready(move || {
             let readiness = (ready.lock().unwrap_or_else(PoisonError::into_inner))();
@@ -83,7 +83,7 @@ impl Supervised {
     /// Runs the storage node and restarts it after failures of its log. Returns after shutdown, or with an error that a restart would not
     /// cure.
     pub(crate) async fn run(self) -> Result<(), StorageError> {
-        let Supervised { options, shutdown, mut node, ready, .. } = self;
+        let SupervisedNode { options, shutdown, mut node, ready, .. } = self;
         let mut backoff = Backoff::new(RESTART_FIRST, RESTART_MAX);
         loop {
             if let Err(error) = node.stopped().await {
@@ -120,11 +120,11 @@ pub(crate) fn seal_options(seal: Seal) -> SealOptions {
     SealOptions { rows_max: seal.seal_rows, age_max: seal.seal_age, tick, parts: seal.seal_parts.into(), ..usual }
 }
 
-pub(crate) fn keep_options(upkeep: Upkeep) -> KeepOptions {
+pub(crate) fn keep_options(upkeep: StorageLimits) -> KeepOptions {
     KeepOptions { retention: upkeep.retention, history: upkeep.history, orphan_age: upkeep.orphan_age }
 }
 
-pub(crate) fn pressure_options(upkeep: Upkeep) -> PressureOptions {
+pub(crate) fn pressure_options(upkeep: StorageLimits) -> PressureOptions {
     PressureOptions {
         delta_rows_max: upkeep.delta_rows_max,
         delta_bytes_max: upkeep.delta_size_max.as_u64(),

@@ -17,7 +17,7 @@ const LOG_EVERY: Duration = Duration::from_secs(3600);
 
 /// Checks the node's certificate periodically until shutdown, and returns a readiness check that fails after its expiry. Open connections
 /// still work then, but new ones fail.
-pub(crate) fn watch(trust: Arc<Trust>, shutdown: Shutdown) -> http::Ready {
+pub(crate) fn watch(trust: Arc<Trust>, shutdown: Shutdown) -> http::ReadinessCheck {
     let expiry = Arc::new(Expiry { trust, logged: Mutex::default() });
     let periodic = expiry.clone();
     task::spawn("certificate expiry", async move {

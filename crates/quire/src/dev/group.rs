@@ -17,7 +17,7 @@ use quire_types::NodeId;
 use crate::{members, ports};
 
 /// The longest wait for a single node of an earlier version to raise the log's level, which it must do before other nodes can join.
-const RAISE_MAX: Duration = Duration::from_secs(30);
+const LEVEL_RAISE_TIMEOUT: Duration = Duration::from_secs(30);
 const ASK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Returns the name of a storage node's directory within the data directory.
@@ -115,7 +115,7 @@ async fn add_missing(nodes: &[NodeId], addresses: &[String]) -> anyhow::Result<(
     if wish.add.is_empty() {
         return Ok(());
     }
-    let end = clock::now() + RAISE_MAX;
+    let end = clock::now() + LEVEL_RAISE_TIMEOUT;
     while matches!(client.change_members(&wish).await, Err(ClientError::NotYet { .. })) && clock::now() < end {
         clock::sleep(ASK_INTERVAL).await;
     }
