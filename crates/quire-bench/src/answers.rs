@@ -154,7 +154,7 @@ fn in_order(query: &Query, rows: &[Vec<String>]) -> Result<(), String> {
     for (index, pair) in rows.windows(2).enumerate() {
         let order = query.sort.iter().map(|(column, direction)| {
             let order = compare_cells(&pair[0][*column], &pair[1][*column]);
-            if *direction == Direction::Down { order.reverse() } else { order }
+            if *direction == Direction::Descending { order.reverse() } else { order }
         });
         if order.into_iter().find(|order| order.is_ne()) == Some(Ordering::Greater) {
             return Err(format!("row {} comes before row {} against ORDER BY: {}", index + 1, index + 2, pair[0].join("|")));

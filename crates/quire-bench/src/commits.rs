@@ -19,7 +19,7 @@ use serde::Serialize;
 use tokio_postgres::Client;
 
 use crate::machine::Machine;
-use crate::server::{Target, execute, explain, fetch_one};
+use crate::server::{Target, describe_error, execute, fetch_one};
 
 /// The bytes of one append in the fsync probe: a page of most disks, and about the log record of one commit.
 const APPEND_BYTES: usize = 4096;
@@ -61,12 +61,12 @@ async fn run_commits(args: CommitsArgs) -> anyhow::Result<ExitCode> {
 
     execute(&client, &format!("DROP TABLE IF EXISTS {TABLE}")).await?;
     execute(&client, &format!("CREATE TABLE {TABLE} (client integer NOT NULL, number bigint NOT NULL, filler text NOT NULL)")).await?;
-    let mut measured = vec![Measured::of("fdatasync of 4 KiB, this machine", 1, &fsync, duration)];
+    let mut measured = vec![Measurement::of("fdatasync of 4 KiB, this machine", 1, &fsync, duration)];
     let mut acknowledged = 0;
     for clients in &args.clients {
         let (histogram, elapsed) = commit_rate(&args.target, *clients, duration).await?;
         acknowledged += histogram.len();
-        measured.push(Measured::of("INSERT of one row", *clients, &histogram, elapsed));
+        measured.push(Measurement::of("INSERT of one row", *clients, &histogram, elapsed));
     }
     let rows = fetch_one(&client, &format!("SELECT count(*) FROM {TABLE}")).await?.unwrap_or_default();
     ensure!(rows == acknowledged.to_string(), "{acknowledged} commits were acknowledged, but the table has {rows} rows");
@@ -85,11 +85,11 @@ async fn run_commits(args: CommitsArgs) -> anyhow::Result<ExitCode> {
 struct CommitsRecord {
     machine: Machine,
     server: String,
-    measured: Vec<Measured>,
+    measured: Vec<Measurement>,
 }
 
 #[derive(Debug, Serialize)]
-struct Measured {
+struct Measurement {
     what: &'static str,
     clients: u16,
     per_second: f64,
@@ -98,10 +98,10 @@ struct Measured {
     max_ms: f64,
 }
 
-impl Measured {
-    fn of(what: &'static str, clients: u16, latencies_us: &Histogram<u64>, elapsed: Duration) -> Measured {
+impl Measurement {
+    fn of(what: &'static str, clients: u16, latencies_us: &Histogram<u64>, elapsed: Duration) -> Measurement {
         let ms = |quantile| latencies_us.value_at_quantile(quantile) as f64 / 1e3;
-        Measured {
+        Measurement {
             what,
             clients,
             per_second: latencies_us.len() as f64 / elapsed.as_secs_f64(),
@@ -157,13 +157,14 @@ async fn commit_rate(target: &Target, clients: u16, duration: Duration) -> anyho
 }
 
 async fn insert_until(client: &Client, index: i32, end: Instant) -> anyhow::Result<Histogram<u64>> {
-    let insert = client.prepare(&format!("INSERT INTO {TABLE} (client, number, filler) VALUES ($1, $2, $3)")).await.map_err(explain)?;
+    let insert =
+        client.prepare(&format!("INSERT INTO {TABLE} (client, number, filler) VALUES ($1, $2, $3)")).await.map_err(describe_error)?;
     let filler = "one row of about a hundred bytes, as an order or an event of a small application would be";
     let mut histogram = histogram();
     let mut number = 0_i64;
     while now() < end {
         let started = now();
-        let rows = client.execute(&insert, &[&index, &number, &filler]).await.map_err(explain)?;
+        let rows = client.execute(&insert, &[&index, &number, &filler]).await.map_err(describe_error)?;
         ensure!(rows == 1, "an INSERT of one row reported {rows}");
         record(&mut histogram, started);
         number += 1;
@@ -171,7 +172,7 @@ async fn insert_until(client: &Client, index: i32, end: Instant) -> anyhow::Resu
     Ok(histogram)
 }
 
-fn grid(measured: &[Measured]) -> Grid {
+fn grid(measured: &[Measurement]) -> Grid {
     let mut grid = Grid::new();
     grid.load_preset(presets::ASCII_MARKDOWN).set_header(["what", "clients", "per second", "p50 ms", "p99 ms", "max ms"]);
     for one in measured {

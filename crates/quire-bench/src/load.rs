@@ -21,7 +21,7 @@ use crate::generate::{self, Chunk, Format, Part, parse_scale};
 use crate::progress::{Progress, rate};
 use crate::record::{LoadRecord, Record, TableRecord};
 use crate::schema::Table;
-use crate::server::{Target, execute, explain, fetch_one};
+use crate::server::{Target, describe_error, execute, fetch_one};
 
 /// The chunks that each connection buffers between generating and sending: enough to hide short stalls of either side.
 const CHUNKS_AHEAD: usize = 8;
@@ -146,7 +146,7 @@ async fn make_tables(client: &Client, replace: bool, foreign_keys: bool) -> anyh
 
 /// The plan for loading one table: its rows divided into pieces, each for one COPY.
 #[derive(Debug)]
-struct Pieces {
+struct TableLoadPlan {
     table: Table,
     bytes_expected: u64,
     rows_expected: Option<u64>,
@@ -170,7 +170,7 @@ enum Piece {
     },
 }
 
-fn plan(args: &LoadArgs) -> anyhow::Result<Vec<Pieces>> {
+fn plan(args: &LoadArgs) -> anyhow::Result<Vec<TableLoadPlan>> {
     Table::ALL
         .into_iter()
         .map(|table| match &args.from_csv {
@@ -180,11 +180,11 @@ fn plan(args: &LoadArgs) -> anyhow::Result<Vec<Pieces>> {
         .collect()
 }
 
-fn plan_generated(table: Table, scale: f64, connections: u16) -> Pieces {
+fn plan_generated(table: Table, scale: f64, connections: u16) -> TableLoadPlan {
     let rows = table.rows_expected(scale);
     let bytes_expected = rows * table.row_bytes();
     let parts = if bytes_expected < SPLIT_BYTES_MIN { 1 } else { i32::from(connections) };
-    Pieces {
+    TableLoadPlan {
         table,
         bytes_expected,
         // the number of an order's lines is random
@@ -194,7 +194,7 @@ fn plan_generated(table: Table, scale: f64, connections: u16) -> Pieces {
     }
 }
 
-fn plan_file(table: Table, dir: &Path, connections: u16) -> anyhow::Result<Pieces> {
+fn plan_file(table: Table, dir: &Path, connections: u16) -> anyhow::Result<TableLoadPlan> {
     let csv = dir.join(format!("{}.csv", table.name()));
     let tbl = dir.join(format!("{}.tbl", table.name()));
     let (path, copy_options) = if csv.exists() { (csv, " (FORMAT csv)") } else { (tbl, " (FORMAT text, DELIMITER '|')") };
@@ -212,7 +212,7 @@ fn plan_file(table: Table, dir: &Path, connections: u16) -> anyhow::Result<Piece
     }
     cuts.push(length);
     let pieces = cuts.windows(2).map(|cut| Piece::File { path: path.clone(), start: cut[0], end: cut[1] }).collect();
-    Ok(Pieces { table, bytes_expected: length - header, rows_expected: None, copy_options, pieces })
+    Ok(TableLoadPlan { table, bytes_expected: length - header, rows_expected: None, copy_options, pieces })
 }
 
 /// Whether the first line of a CSV file is the list of the table's column names.
@@ -232,7 +232,7 @@ fn line_end(file: &mut File, from: u64) -> anyhow::Result<Option<u64>> {
 }
 
 /// Loads one table over all connections. Each connection takes the next piece when it has sent one.
-async fn load_table(clients: &[Client], pieces: Pieces, progress: &Arc<Progress>) -> anyhow::Result<TableRecord> {
+async fn load_table(clients: &[Client], pieces: TableLoadPlan, progress: &Arc<Progress>) -> anyhow::Result<TableRecord> {
     let name = pieces.table.name();
     let sql = format!("COPY {name} FROM STDIN{}", pieces.copy_options);
     let started = now();
@@ -260,7 +260,7 @@ async fn load_pieces(client: &Client, sql: &str, queue: &Mutex<VecDeque<Piece>>,
 async fn load_piece(client: &Client, sql: &str, piece: Piece, progress: &Progress) -> anyhow::Result<(u64, u64)> {
     let (sender, mut chunks) = mpsc::channel(CHUNKS_AHEAD);
     let maker = quire_kit::task::spawn("make rows", quire_kit::task::blocking(move || make(piece, sender)));
-    let sink: CopyInSink<Bytes> = client.copy_in(sql).await.map_err(explain)?;
+    let sink: CopyInSink<Bytes> = client.copy_in(sql).await.map_err(describe_error)?;
     let mut sink = pin!(sink);
     let (mut rows, mut bytes) = (0, 0);
     while let Some(chunk) = chunks.recv().await {
@@ -269,13 +269,13 @@ async fn load_piece(client: &Client, sql: &str, piece: Piece, progress: &Progres
         bytes += data.len() as u64;
         let length = data.len() as u64;
         if let Err(error) = sink.send(data).await {
-            return Err(explain(error));
+            return Err(describe_error(error));
         }
         progress.add(chunk_rows, length);
     }
     // A partly read file must not be committed: on an error the sink is dropped, which aborts the COPY.
     maker.await??;
-    let acknowledged = sink.as_mut().finish().await.map_err(explain)?;
+    let acknowledged = sink.as_mut().finish().await.map_err(describe_error)?;
     ensure!(acknowledged == rows, "{rows} rows were sent, the server acknowledged {acknowledged}");
     Ok((acknowledged, bytes))
 }

@@ -64,20 +64,20 @@ impl MetricsUrl {
 
 /// The server's counters of transferred pages and bytes, summed over its processes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Counted {
+pub(crate) struct TransferCounters {
     storage_bytes: u64,
     storage_pages: u64,
     object_bytes: u64,
 }
 
-impl Counted {
+impl TransferCounters {
     /// Reads the transfer counters once they have stopped changing.
-    pub(crate) async fn of(urls: &[MetricsUrl]) -> anyhow::Result<Counted> {
+    pub(crate) async fn of(urls: &[MetricsUrl]) -> anyhow::Result<TransferCounters> {
         let started = now();
-        let mut counted = Counted::read(urls).await?;
+        let mut counted = TransferCounters::read(urls).await?;
         loop {
             sleep(SETTLE).await;
-            let later = Counted::read(urls).await?;
+            let later = TransferCounters::read(urls).await?;
             if later == counted || started.elapsed() > SETTLE_MAX {
                 return Ok(later);
             }
@@ -85,8 +85,8 @@ impl Counted {
         }
     }
 
-    async fn read(urls: &[MetricsUrl]) -> anyhow::Result<Counted> {
-        let mut counted = Counted::default();
+    async fn read(urls: &[MetricsUrl]) -> anyhow::Result<TransferCounters> {
+        let mut counted = TransferCounters::default();
         for url in urls {
             counted.add(&url.read().await?);
         }
@@ -100,7 +100,7 @@ impl Counted {
     }
 
     /// Returns the bytes and pages transferred since `before`. A counter that a restart has reset counts as 0.
-    pub(crate) fn since(&self, before: &Counted) -> MovedRecord {
+    pub(crate) fn since(&self, before: &TransferCounters) -> MovedRecord {
         MovedRecord {
             storage_bytes: self.storage_bytes.saturating_sub(before.storage_bytes),
             storage_pages: self.storage_pages.saturating_sub(before.storage_pages),
@@ -123,7 +123,7 @@ fn sum(metrics: &str, name: &str, labels: &[&str]) -> u64 {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use super::{Counted, MetricsUrl};
+    use super::{MetricsUrl, TransferCounters};
     use crate::record::MovedRecord;
 
     const METRICS: &str = "# TYPE quire_cache_pages_total counter
@@ -138,7 +138,7 @@ quire_objects_bytes_total{direction=\"out\"} 9
 
     #[test]
     fn counters_are_summed_and_subtracted() {
-        let (mut before, mut after) = (Counted::default(), Counted::default());
+        let (mut before, mut after) = (TransferCounters::default(), TransferCounters::default());
         before.add(METRICS);
         for _ in 0..3 {
             after.add(METRICS);

@@ -3,10 +3,10 @@
 /// The direction of a sort key: ascending or descending.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Direction {
-    Up,
-    Down,
+    Ascending,
+    Descending,
 }
-use Direction::{Down, Up};
+use Direction::{Ascending, Descending};
 
 /// A TPC-H query, with what is needed to check its answer.
 #[derive(Debug)]
@@ -36,28 +36,28 @@ macro_rules! query {
 
 /// The 22 TPC-H queries, in order.
 pub(crate) static QUERIES: [Query; 22] = [
-    query!(1, "q01.sql", [6, 7, 8], [(0, Up), (1, Up)]),
-    query!(2, "q02.sql", [], [(0, Down), (2, Up), (1, Up), (3, Up)]),
-    query!(3, "q03.sql", [], [(1, Down), (2, Up)]),
-    query!(4, "q04.sql", [], [(0, Up)]),
-    query!(5, "q05.sql", [], [(1, Down)]),
+    query!(1, "q01.sql", [6, 7, 8], [(0, Ascending), (1, Ascending)]),
+    query!(2, "q02.sql", [], [(0, Descending), (2, Ascending), (1, Ascending), (3, Ascending)]),
+    query!(3, "q03.sql", [], [(1, Descending), (2, Ascending)]),
+    query!(4, "q04.sql", [], [(0, Ascending)]),
+    query!(5, "q05.sql", [], [(1, Descending)]),
     query!(6, "q06.sql", [], []),
-    query!(7, "q07.sql", [], [(0, Up), (1, Up), (2, Up)]),
-    query!(8, "q08.sql", [1], [(0, Up)]),
-    query!(9, "q09.sql", [], [(0, Up), (1, Down)]),
-    query!(10, "q10.sql", [], [(2, Down)]),
-    query!(11, "q11.sql", [], [(1, Down)]),
-    query!(12, "q12.sql", [], [(0, Up)]),
-    query!(13, "q13.sql", [], [(1, Down), (0, Down)]),
+    query!(7, "q07.sql", [], [(0, Ascending), (1, Ascending), (2, Ascending)]),
+    query!(8, "q08.sql", [1], [(0, Ascending)]),
+    query!(9, "q09.sql", [], [(0, Ascending), (1, Descending)]),
+    query!(10, "q10.sql", [], [(2, Descending)]),
+    query!(11, "q11.sql", [], [(1, Descending)]),
+    query!(12, "q12.sql", [], [(0, Ascending)]),
+    query!(13, "q13.sql", [], [(1, Descending), (0, Descending)]),
     query!(14, "q14.sql", [0], []),
-    query!(15, "q15.sql", [], [(0, Up)]),
-    query!(16, "q16.sql", [], [(3, Down), (0, Up), (1, Up), (2, Up)]),
+    query!(15, "q15.sql", [], [(0, Ascending)]),
+    query!(16, "q16.sql", [], [(3, Descending), (0, Ascending), (1, Ascending), (2, Ascending)]),
     query!(17, "q17.sql", [0], []),
-    query!(18, "q18.sql", [], [(4, Down), (3, Up)]),
+    query!(18, "q18.sql", [], [(4, Descending), (3, Ascending)]),
     query!(19, "q19.sql", [], []),
-    query!(20, "q20.sql", [], [(0, Up)]),
-    query!(21, "q21.sql", [], [(1, Down), (0, Up)]),
-    query!(22, "q22.sql", [], [(0, Up)]),
+    query!(20, "q20.sql", [], [(0, Ascending)]),
+    query!(21, "q21.sql", [], [(1, Descending), (0, Ascending)]),
+    query!(22, "q22.sql", [], [(0, Ascending)]),
 ];
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ use tpchgen::generators::{LineItem, Order};
 use crate::generate::{self, parse_scale};
 use crate::machine::Machine;
 use crate::run::scale_of;
-use crate::server::{Target, execute, explain, fetch_one};
+use crate::server::{Target, describe_error, execute, fetch_one};
 use crate::sets::{BASE_KEYS, KEY_PERIOD, NewOrder, RefreshSet, SCALE_MIN, Sets, parse_sets};
 
 /// The orders in one refresh transaction: a whole set at scale 1. With their lines they are about 7,500 rows, which a server holds until
@@ -245,7 +245,7 @@ async fn transact(client: &Client, statements: &[Statement], record: &mut SetRec
                     execute(client, "ROLLBACK").await?;
                     backoff.wait().await;
                 }
-                Ok(error) => return Err(explain(error)),
+                Ok(error) => return Err(describe_error(error)),
                 Err(error) => return Err(error),
             },
         }

@@ -14,7 +14,7 @@ use tokio_postgres::{Client, NoTls};
 use crate::answers::{self, Verdict};
 use crate::generate::parse_scale;
 use crate::load::short_name;
-use crate::moved::{Counted, MetricsUrl};
+use crate::moved::{MetricsUrl, TransferCounters};
 use crate::queries::{QUERIES, Query};
 use crate::record::{AnswerRecord, MovedRecord, QueryRecord, Record, RunRecord, median};
 use crate::server::{Target, TextRows, execute, fetch, fetch_one};
@@ -153,14 +153,14 @@ impl Runner {
         if self.metrics.is_empty() {
             return Ok(self.measure(query, 0..self.warmup + self.repeats).await);
         }
-        let before = Counted::of(&self.metrics).await?;
+        let before = TransferCounters::of(&self.metrics).await?;
         let first = self.measure(query, 0..1).await;
-        let between = Counted::of(&self.metrics).await?;
+        let between = TransferCounters::of(&self.metrics).await?;
         let mut result = first.clone();
         let mut later_moved = None;
         if first.problem.is_none() && self.warmup + self.repeats > 1 {
             result = self.measure(query, 1..self.warmup + self.repeats).await;
-            later_moved = Some(Counted::of(&self.metrics).await?.since(&between));
+            later_moved = Some(TransferCounters::of(&self.metrics).await?.since(&between));
         }
         let times_ms: Vec<f64> = if later_moved.is_some() { [first.times_ms, result.times_ms].concat() } else { result.times_ms };
         let median_ms = if result.answer == AnswerRecord::Failed { None } else { median(&times_ms) };

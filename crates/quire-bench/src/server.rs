@@ -27,7 +27,7 @@ impl Target {
             config.application_name("quire-bench");
         }
         let (client, connection) =
-            config.connect(NoTls).await.map_err(explain).with_context(|| format!("cannot connect to {}", self.shown()))?;
+            config.connect(NoTls).await.map_err(describe_error).with_context(|| format!("cannot connect to {}", self.shown()))?;
         quire_kit::task::spawn("bench connection", async move {
             // The running statement gets the same error and reports it.
             if let Err(error) = connection.await {
@@ -53,7 +53,7 @@ pub(crate) type TextRows = Vec<Vec<Option<String>>>;
 /// Runs one statement by the simple protocol and fetches every row as text.
 pub(crate) async fn fetch(client: &Client, sql: &str) -> anyhow::Result<TextRows> {
     let mut rows = Vec::new();
-    for message in client.simple_query(sql).await.map_err(explain)? {
+    for message in client.simple_query(sql).await.map_err(describe_error)? {
         if let SimpleQueryMessage::Row(row) = message {
             rows.push((0..row.len()).map(|column| row.get(column).map(str::to_owned)).collect());
         }
@@ -68,11 +68,11 @@ pub(crate) async fn fetch_one(client: &Client, sql: &str) -> anyhow::Result<Opti
 
 /// Runs SQL statements and discards their results.
 pub(crate) async fn execute(client: &Client, sql: &str) -> anyhow::Result<()> {
-    client.batch_execute(sql).await.map_err(explain)
+    client.batch_execute(sql).await.map_err(describe_error)
 }
 
 /// Converts a driver error into a message with the server's SQLSTATE, detail, context and hint, if the error came from the server.
-pub(crate) fn explain(error: tokio_postgres::Error) -> anyhow::Error {
+pub(crate) fn describe_error(error: tokio_postgres::Error) -> anyhow::Error {
     let Some(server) = error.as_db_error() else {
         return match std::error::Error::source(&error) {
             Some(source) => anyhow!("{error}: {source}"),
