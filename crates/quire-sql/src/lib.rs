@@ -15,7 +15,6 @@ mod postgres;
 mod program;
 
 mod names;
-mod node;
 mod transaction;
 
 mod lower;
@@ -27,24 +26,24 @@ mod pg_catalog;
 
 mod session;
 
-pub use base::cancel::CancelHandle;
 pub use base::password;
 pub use base::result::{CHANGED_RESULT, CopyOut, OutputColumn, Rows, ValueResult};
 pub use base::row_printer::RowPrinter;
 pub use base::row_value::RowValue;
 pub use base::wire_type::WireType;
-pub use base::work::Work;
 pub use dml::copy_in::CopyIn;
 pub use dml::response::Response;
 pub use lower::kernels::missing_functions;
-pub use node::notifications::Inbox;
-pub use node::open_sessions::terminated;
 pub use planner::engine::Engine;
 pub use planner::engine::peers::RelayedSession;
 pub use quire_copy::CopyPart;
 pub use quire_copy::READ_PARQUET;
 pub use quire_copy::read_parquet;
 pub use quire_error::Notice;
+pub use quire_node::cancel::CancelHandle;
+pub use quire_node::notifications::Inbox;
+pub use quire_node::open_sessions::terminated;
+pub use quire_node::work::Work;
 pub use quire_settings::keepalive::Keepalive;
 pub use quire_settings::options::{DEFAULT_GROUP, Encryption, EngineOptions, Login, SessionOptions};
 pub use quire_settings::parameter::{Parameter, Support};

@@ -1,7 +1,6 @@
 //! Errors, settings, cancelling, and the types of what a statement gives. Uses no other room.
 
 pub(crate) mod builtin;
-pub(crate) mod cancel;
 pub(crate) mod constants;
 pub(crate) mod errors;
 pub(crate) mod oids;
@@ -13,4 +12,3 @@ pub(crate) mod row_value;
 pub(crate) mod value_rows;
 pub(crate) mod wire_type;
 pub(crate) mod wire_values;
-pub(crate) mod work;

@@ -9,11 +9,11 @@ use futures::stream::{BoxStream, StreamExt};
 use quire_binder::tree::Column;
 use quire_copy::CopyPart;
 use quire_error::sqlstate;
+use quire_node::cancel::Lifetime;
 use quire_types::{Catalog, ColumnDef, ColumnId, SqlType, TypeId};
 use quire_values::{Style, TimeContext, ValueError, coerce, named};
 
 use crate::SqlError;
-use crate::base::cancel::Lifetime;
 use crate::base::row_value::RowValue;
 use crate::base::value_rows::ValueRows;
 use crate::base::wire_type::WireType;

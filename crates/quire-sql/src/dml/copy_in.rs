@@ -7,6 +7,7 @@ use arrow::compute::filter_record_batch;
 use arrow::record_batch::RecordBatch;
 use datafusion::physical_expr::PhysicalExpr;
 use quire_copy::{CopyDecoder, CopyError};
+use quire_node::progress::{Done, Progress, Work};
 use quire_table::execution::errors::datafusion_error;
 use quire_types::TableDef;
 
@@ -16,7 +17,6 @@ use crate::dml::batches::insert_batches::insert_batches;
 use crate::dml::batches::row_sink::{RowSink, finish_rows};
 use crate::dml::column_defaults::complete_in;
 use crate::dml::write_context::WriteContext;
-use crate::node::progress::{Done, Progress, Work};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 

@@ -12,6 +12,7 @@ use quire_binder::updatable::has_instead;
 use quire_binder::{Binder, Clause, Options};
 use quire_copy::{CopyDecoder, CopyEncoder, CopyFormat, CopyOptions, Header};
 use quire_error::sqlstate;
+use quire_node::progress::{Done, Progress, Work};
 use quire_syntax::identifiers::{fold, split};
 use quire_syntax::parse::parse;
 use quire_syntax::statements::copy::{Copied, CopyOption, CopyStatement, CopyValue};
@@ -28,7 +29,6 @@ use crate::dml::own_queries::{compile, spelled_out};
 use crate::dml::response::Response;
 use crate::dml::triggers::firing::has_triggers;
 use crate::lower::environment::SessionEnvironment;
-use crate::node::progress::{Done, Progress, Work};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 

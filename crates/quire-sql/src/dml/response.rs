@@ -5,9 +5,9 @@ use std::sync::Arc;
 use arrow::datatypes::Schema;
 use arrow::record_batch::RecordBatch;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use quire_node::cancel::Lifetime;
 use quire_table::execution::guarded_operators::are_small;
 
-use crate::base::cancel::Lifetime;
 use crate::base::result::{CopyOut, Rows, ValueResult, output_columns};
 use crate::dml::returning::Written;
 use crate::planner::statement_context::StatementContext;

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use datafusion::common::ScalarValue;
+use quire_node::cluster::SeenSession;
+use quire_node::open_sessions::OpenSession;
+use quire_node::progress::Work;
 use quire_settings::locale::Category;
 use quire_settings::parameter::{Kind, Parameter};
 use quire_settings::parameters;
 use quire_types::{Catalog, DatabaseDef, PUBLIC, RightsTarget, RoleId, TEMPLATE_DATABASE, TableDef, ViewDef};
 
 use crate::names::materialized_views::{owner, plain_tables, plain_views};
-use crate::node::cluster::SeenSession;
-use crate::node::open_sessions::OpenSession;
-use crate::node::progress::Work;
 use crate::pg_catalog::objects::indexes;
 use crate::pg_catalog::rows::{Row, int, oid, oids, text, texts, truth};
 use crate::pg_catalog::visible_catalog::Seen;

@@ -4,8 +4,8 @@ use arrow::datatypes::IntervalMonthDayNano;
 use chrono::{DateTime, Offset, TimeZone};
 use chrono_tz::{OffsetComponents, TZ_VARIANTS, Tz};
 use datafusion::common::ScalarValue;
+use quire_node::open_sessions::now;
 
-use crate::node::open_sessions::now;
 use crate::pg_catalog::rows::{Row, text, truth};
 
 pub(super) fn rows() -> Vec<Row> {

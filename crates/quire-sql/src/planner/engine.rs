@@ -11,14 +11,14 @@ use datafusion::execution::runtime_env::RuntimeEnv;
 use quire_client::{Peers, StorageClient};
 use quire_error::sqlstate;
 use quire_functions::functions::Functions;
+use quire_node::admission::Admission;
+use quire_node::notifications::Listeners;
+use quire_node::open_sessions::OpenSessions;
 use quire_table::execution::held_rows::HeldRows;
 use quire_table::page_reader::PageColumns;
 use quire_types::{Catalog, DatabaseDef};
 
 use crate::SqlError;
-use crate::node::admission::Admission;
-use crate::node::notifications::Listeners;
-use crate::node::open_sessions::OpenSessions;
 use crate::planner::function_service::NestedSessions;
 use crate::planner::plan_cache::Plans;
 use crate::transaction::databases::DatabaseViews;

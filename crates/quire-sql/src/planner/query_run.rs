@@ -25,14 +25,14 @@ use futures::{StreamExt, TryStreamExt, stream};
 use quire_distributed::local_plan;
 use quire_error::sqlstate;
 use quire_kit::{clock, threads};
+use quire_node::admission::{Admission, Presence, Ticket};
+use quire_node::open_sessions::OpenSession;
 use quire_optimizer::contains_expression;
 use quire_table::execution::guarded_operators::union_order;
 use quire_table::execution::task_context::{task_context, with_runtime};
 use quire_table::scan_exec::begin_scans;
 
 use crate::SqlError;
-use crate::node::admission::{Admission, Presence, Ticket};
-use crate::node::open_sessions::OpenSession;
 use crate::planner::query_size::is_large;
 use crate::planner::subqueries::per_row_subqueries;
 use crate::transaction::scope::ScopeCell;

@@ -1,4 +1,4 @@
-//! Which queries are large, and so wait for [admission](crate::node::admission).
+//! Which queries are large, and so wait for [admission](quire_node::admission).
 
 use std::sync::Arc;
 

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use datafusion::physical_plan::ExecutionPlan;
+use quire_node::work::Work;
 use quire_table::scan_exec::SCAN_NAME;
 
-use crate::base::work::Work;
 use crate::planner::plan_node::PlanNode;
 
 /// Where the figures are while a statement runs. The plan counts; whoever logs reads it when the rows have been sent.

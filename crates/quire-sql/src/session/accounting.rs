@@ -2,11 +2,12 @@
 
 use std::sync::atomic::Ordering;
 
+use quire_node::open_sessions;
+use quire_node::profiles::{Profile, SLOW_MILLISECONDS};
+use quire_node::statement_totals::Total;
+use quire_node::work::Work;
+
 use crate::SqlError;
-use crate::base::work::Work;
-use crate::node::open_sessions;
-use crate::node::profiles::{Profile, SLOW_MILLISECONDS};
-use crate::node::statement_totals::Total;
 use crate::session::connection::Session;
 
 impl Session {

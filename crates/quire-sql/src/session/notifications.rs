@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use quire_error::sqlstate;
+use quire_node::notifications::{Before, Inbox, Said};
 use quire_syntax::identifiers::fold;
 use quire_types::{Lsn, Notification};
 use sqlparser::ast::{Ident, Statement};
@@ -10,7 +11,6 @@ use sqlparser::ast::{Ident, Statement};
 use crate::SqlError;
 use crate::base::errors::client_error;
 use crate::dml::response::Response;
-use crate::node::notifications::{Before, Inbox, Said};
 use crate::pg_catalog::functions::session_functions::notification;
 use crate::session::connection::Session;
 use crate::transaction::state::Transaction;

@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use quire_binder::Type;
+use quire_node::statement_shape::Shape;
 use quire_syntax::outline::StatementKind;
 use quire_syntax::parse::Parsed;
 use quire_syntax::source_text::SourceText;
@@ -15,7 +16,6 @@ use crate::base::result::OutputColumn;
 use crate::base::row_value::RowValue;
 use crate::base::wire_type::WireType;
 use crate::ddl::locks::lock_waits::is_of_rows;
-use crate::node::statement_shape::Shape;
 use crate::planner::binding_context::BindingContext;
 use crate::planner::parameters::Parameters;
 use crate::planner::statement_context::StatementContext;

@@ -7,6 +7,7 @@ use quire_binder::text_objects::TextNames;
 use quire_error::sqlstate;
 use quire_functions::functions::InStyle;
 use quire_kit::clock;
+use quire_node::open_sessions::State;
 use quire_settings::keepalive::Keepalive;
 use quire_settings::parameter::{Parameter, TEXT_SEARCH_CONFIG};
 use quire_settings::parameters::{self, parameter};
@@ -24,7 +25,6 @@ use sqlparser::ast::{
 
 use crate::SqlError;
 use crate::dml::response::Response;
-use crate::node::open_sessions::State;
 use crate::planner::query_run;
 use crate::session::connection::Session;
 use crate::session::show;

@@ -9,9 +9,8 @@ use std::time::Duration;
 
 use quire_client::StorageClient;
 use quire_kit::clock;
+use quire_node::open_sessions::{self, Doing, OpenSessions};
 use quire_types::Lsn;
-
-use crate::node::open_sessions::{self, Doing, OpenSessions};
 
 /// Storage keeps what it was told for a minute, and everything for longer than this.
 const SAY_INTERVAL: Duration = Duration::from_secs(5);

@@ -10,6 +10,10 @@ use datafusion::execution::SessionState;
 use parking_lot::{Mutex, RwLock};
 use quire_client::{PastPoint, View};
 use quire_functions::functions::{InTypes, Moments};
+use quire_node::cluster::{Answer, Question};
+use quire_node::notifications::Inbox;
+use quire_node::open_sessions::{OpenSession, OpenSessions};
+use quire_node::progress::Progress;
 use quire_settings::options::SessionOptions;
 use quire_settings::settings::SharedSettings;
 use quire_table::page_reader::{PageColumns, widen};
@@ -20,10 +24,6 @@ use quire_types::{Catalog, DatabaseId, FIRST_DATABASE, Notification, RoleId, Tab
 
 use crate::SqlError;
 use crate::names::user_function::Calls;
-use crate::node::cluster::{Answer, Question};
-use crate::node::notifications::Inbox;
-use crate::node::open_sessions::{OpenSession, OpenSessions};
-use crate::node::progress::Progress;
 use crate::transaction::ephemeral_relations::EphemeralRelations;
 use crate::transaction::locks::advisory_locks::AdvisoryLocks;
 use crate::transaction::locks::transaction_locks::Locks;

@@ -6,6 +6,7 @@
 
 use quire_binder::Clause;
 use quire_error::sqlstate;
+use quire_node::progress::{Progress, Work};
 use quire_syntax::identifiers::{fold, not_a, relation_exists, split};
 use quire_syntax::marks::{self, collation_and_class};
 use quire_syntax::statements::exclusions::Exclusion;
@@ -36,7 +37,6 @@ use crate::lower::definitions::collation_of;
 use crate::names::dependencies;
 use crate::names::inherited::constraint_below;
 use crate::names::resolver::{Relation, Resolver};
-use crate::node::progress::{Progress, Work};
 use crate::planner::statement_context::StatementContext;
 use crate::postgres::operator_classes::{OperatorClass, class_named, default_class, method_name, method_oid};
 use crate::transaction::state::Transaction;

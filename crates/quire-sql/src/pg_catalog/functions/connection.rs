@@ -7,11 +7,11 @@ use arrow::array::{ArrayRef, Int32Array};
 use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::prelude::SessionContext;
+use quire_node::cluster::SeenSession;
 use quire_types::SqlType;
 use quire_values::TimeContext;
 
 use crate::SqlError;
-use crate::node::cluster::SeenSession;
 use crate::pg_catalog::functions::udf::{Body, register_all, repeat, wrong_argument};
 use crate::pg_catalog::rows::{Row, int, text, truth};
 use crate::pg_catalog::server::{may_watch, moment};

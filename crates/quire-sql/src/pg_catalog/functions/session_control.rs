@@ -18,13 +18,12 @@ use datafusion::logical_expr::{ColumnarValue, ReturnFieldArgs, ScalarFunctionArg
 use datafusion::prelude::SessionContext;
 use quire_error::sqlstate;
 use quire_kit::{cancel, clock, task};
+use quire_node::cluster::{Question, SeenSession};
+use quire_node::open_sessions::{Wait, now};
 use quire_types::SqlType;
 
 use crate::SqlError;
 use crate::pg_catalog::functions::udf::{argument, nothing, register_function, wrong_argument};
-
-use crate::node::cluster::{Question, SeenSession};
-use crate::node::open_sessions::{Wait, now};
 use crate::transaction::scope::ScopeCell;
 
 /// How often one who waits on a thread of its own looks whether its statement is still wanted, and for what it waits.

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use datafusion::common::ScalarValue;
 use quire_client::{LoadSample, MemberStatus, Peer, PeerLoad, StorageClient};
+use quire_node::cluster::{Question, SeenSession};
+use quire_node::profiles::Profile;
+use quire_node::statement_totals::{Total, merged};
 use quire_types::{Catalog, DatabaseId, RoleId, TableDef};
 
 use crate::SqlError;
 use crate::base::errors::client_error;
-use crate::node::cluster::{Question, SeenSession};
-use crate::node::profiles::Profile;
-use crate::node::statement_totals::{Total, merged};
 use crate::pg_catalog::access;
 use crate::pg_catalog::functions::connection;
 use crate::pg_catalog::monitoring::hidden_rows::databases_with_hidden_rows;

@@ -9,11 +9,11 @@ use datafusion::common::ScalarValue;
 use datafusion::prelude::SessionContext;
 use quire_error::sqlstate;
 use quire_kit::task;
+use quire_node::cluster::Question;
+use quire_node::statement_totals::Total;
 use quire_types::RoleId;
 
 use crate::SqlError;
-use crate::node::cluster::Question;
-use crate::node::statement_totals::Total;
 use crate::pg_catalog::functions::udf::{register_function, repeat, wrong_argument};
 use crate::pg_catalog::rows::{Row, figure, int, oid, text, truth};
 use crate::pg_catalog::server::sees_statements_of;

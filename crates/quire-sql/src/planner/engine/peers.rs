@@ -7,13 +7,13 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_client::{PeerLoad, Peers};
 use quire_kit::Shutdown;
+use quire_node::cluster::Question;
+use quire_node::open_sessions::{self, OpenSessions, State};
+use quire_node::statement_totals::Total;
 use quire_types::{Publication, TableId};
 
 use crate::SqlError;
 use crate::base::errors::client_error;
-use crate::node::cluster::Question;
-use crate::node::open_sessions::{self, OpenSessions, State};
-use crate::node::statement_totals::Total;
 use crate::planner::engine::Engine;
 
 /// A statement that has run for less may be a health check. If it is none, it counts as work when it ends.

@@ -22,6 +22,8 @@ use quire_distributed::Node;
 use quire_error::sqlstate;
 use quire_functions::functions::Functions;
 use quire_kit::{task, threads};
+use quire_node::admission::Admission;
+use quire_node::open_sessions::OpenSessions;
 use quire_optimizer::OptimizerOptions;
 use quire_settings::options::{EngineOptions, SessionOptions};
 use quire_table::aggregations::Aggregations;
@@ -40,8 +42,6 @@ use quire_types::{Need, Rights, RightsTarget};
 
 use crate::SqlError;
 use crate::base::builtin::DATABASE;
-use crate::node::admission::Admission;
-use crate::node::open_sessions::OpenSessions;
 use crate::planner::distributed::task_host::{TaskHost, around_cut};
 use crate::planner::engine::Engine;
 use crate::planner::passes::pipeline;

@@ -7,6 +7,7 @@ use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_error::sqlstate;
+use quire_node::open_sessions;
 use quire_plpgsql::{
     Computed, Conflict, Direction, Error, Host, Mention, Notice, Outcome, Part, Prepared, Query, RowSource, Severity, Sql, Value,
 };
@@ -18,7 +19,6 @@ use crate::SqlError;
 use crate::base::row_value::RowValue;
 use crate::dml::call_statement::{bind_call, call_in};
 use crate::dml::response::Response;
-use crate::node::open_sessions;
 use crate::planner::binding_context::BindingContext;
 use crate::session::connection::Session;
 use crate::session::prepared::{Job, KeptStatement};

@@ -6,6 +6,7 @@ use futures::FutureExt;
 use quire_client::IfLocked;
 use quire_error::sqlstate;
 use quire_kit::clock;
+use quire_node::open_sessions::Wait;
 use quire_types::Outcome;
 
 use crate::SqlError;
@@ -13,7 +14,6 @@ use crate::base::errors::is_retryable;
 use crate::dml::prepared_change::PreparedChange;
 use crate::dml::response::Response;
 use crate::dml::rows::named_rows::NamedRows;
-use crate::node::open_sessions::Wait;
 use crate::session::connection::Session;
 use crate::session::executable::Executable;
 use crate::session::prepared::Job;

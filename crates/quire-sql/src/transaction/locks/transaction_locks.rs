@@ -14,12 +14,12 @@ use parking_lot::{Mutex, MutexGuard};
 use quire_client::{IfLocked, ListedLock, LockError, LockSession, Patience, StorageClient, Taken, TransactionLocks, View, WantedLock};
 use quire_error::sqlstate;
 use quire_kit::clock::{self, Instant};
+use quire_node::open_sessions::{OpenSession, Wait, Waiting};
 use quire_settings::settings::SharedSettings;
 use quire_types::{LockMode, LockName, Lsn, RowSet, TableId};
 
 use crate::SqlError;
 use crate::base::errors::client_error;
-use crate::node::open_sessions::{OpenSession, Wait, Waiting};
 use crate::transaction::locks::drawn_keys::DrawnKeys;
 use crate::transaction::locks::locked_rows::LockedRows;
 use crate::transaction::locks::postponed_locks::{BackOff, Postponed, PostponedRequest, unwinding};

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use quire_kit::clock::{self, Instant};
 use tokio::sync::Notify;
 
-use crate::node::open_sessions::{OpenSession, Wait};
+use crate::open_sessions::{OpenSession, Wait};
 
 /// A query whose rows nobody has fetched for so long leaves its place.
 const REST_MAX: Duration = Duration::from_secs(1);
@@ -23,7 +23,7 @@ const REST_WITH_MEMORY_MAX: Duration = Duration::from_secs(10);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 /// The queue of a node.
-pub(crate) struct Admission {
+pub struct Admission {
     places: usize,
     memory: Arc<dyn MemoryPool>,
     queue: Mutex<Queue>,
@@ -64,43 +64,43 @@ impl Applicant {
 }
 
 /// A place in the queue, and then among the running queries, until it is dropped.
-pub(crate) struct Ticket {
+pub struct Ticket {
     admission: Arc<Admission>,
     applicant: Arc<Applicant>,
 }
 
 /// Counts a query of any size as running, until it is dropped.
-pub(crate) struct Presence {
+pub struct Presence {
     admission: Arc<Admission>,
     number: u64,
     began_alone: bool,
 }
 
 impl Admission {
-    pub(crate) fn new(places: usize, memory: Arc<dyn MemoryPool>) -> Admission {
+    pub fn new(places: usize, memory: Arc<dyn MemoryPool>) -> Admission {
         let queue = Queue::default();
         queue.show();
         Admission { places, memory, queue: Mutex::new(queue), changed: Notify::new(), begun: 0.into(), ended: 0.into() }
     }
 
     /// How many large queries have been admitted, and how many wait.
-    pub(crate) fn counts(&self) -> (usize, usize) {
+    pub fn counts(&self) -> (usize, usize) {
         let queue = self.queue.lock();
         (queue.running.len(), queue.waiting.len())
     }
 
-    pub(crate) fn presence(self: &Arc<Self>) -> Presence {
+    pub fn presence(self: &Arc<Self>) -> Presence {
         let number = self.begun.fetch_add(1, Ordering::Relaxed);
         Presence { admission: self.clone(), number, began_alone: self.ended.load(Ordering::Relaxed) >= number }
     }
 
     /// A place, if one is free and nobody waits.
-    pub(crate) fn try_admit(self: &Arc<Self>, session: Option<Arc<OpenSession>>) -> Option<Ticket> {
+    pub fn try_admit(self: &Arc<Self>, session: Option<Arc<OpenSession>>) -> Option<Ticket> {
         Some(self.enqueue(session, false)).filter(Ticket::enter)
     }
 
     /// Waits for a place. A query that is to run alone has had its turn before, so it goes to the front.
-    pub(crate) async fn admit(self: &Arc<Self>, session: Option<Arc<OpenSession>>, is_alone: bool) -> Ticket {
+    pub async fn admit(self: &Arc<Self>, session: Option<Arc<OpenSession>>, is_alone: bool) -> Ticket {
         let (ticket, began) = (self.enqueue(session.clone(), is_alone), clock::now());
         let mut shown = None;
         loop {
@@ -126,7 +126,7 @@ impl Admission {
     }
 
     /// Half of the memory that queries may have.
-    pub(crate) fn half_memory(&self) -> usize {
+    pub fn half_memory(&self) -> usize {
         match self.memory.memory_limit() {
             MemoryLimit::Finite(limit) => limit / 2,
             MemoryLimit::Infinite | MemoryLimit::Unknown => usize::MAX,
@@ -164,12 +164,12 @@ impl Ticket {
     }
 
     /// Says whether the query waits for somebody to ask for its next rows.
-    pub(crate) fn note_rest(&self, rests: bool) {
+    pub fn note_rest(&self, rests: bool) {
         *self.applicant.rests_since.lock() = rests.then(clock::now);
     }
 
     /// Whether a large query of another session computes now.
-    pub(crate) fn has_company(&self) -> bool {
+    pub fn has_company(&self) -> bool {
         let is_other = |other: &Arc<Applicant>| !Arc::ptr_eq(other, &self.applicant) && !other.shares_session(&self.applicant);
         self.admission.queue.lock().running.iter().any(|other| is_other(other) && other.computes(REST_MAX))
     }
@@ -187,7 +187,7 @@ impl Drop for Ticket {
 
 impl Presence {
     /// Whether another query has run at any time beside this one.
-    pub(crate) fn had_company(&self) -> bool {
+    pub fn had_company(&self) -> bool {
         !self.began_alone || self.admission.begun.load(Ordering::Relaxed) != self.number + 1
     }
 }

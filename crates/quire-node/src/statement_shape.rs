@@ -13,16 +13,16 @@ const SHAPES_MAX: usize = 8;
 
 /// The same for statements that differ in constants only.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Shape {
+pub struct Shape {
     /// The same on every node, and after a restart.
-    pub(crate) id: i64,
+    pub id: i64,
     /// With `$1` for the first constant, and so on.
-    pub(crate) text: Arc<str>,
+    pub text: Arc<str>,
 }
 
 impl Shape {
     /// Of a text that parses.
-    pub(crate) fn of(sql: &str) -> Shape {
+    pub fn of(sql: &str) -> Shape {
         let room = || String::with_capacity(sql.len().min(TEXT_BYTES_MAX));
         let mut shape = Writer { text: room(), unhashed: room(), hash: Xxh3::new(), constants: 0, blank: false };
         let mut rest = sql;
@@ -39,13 +39,13 @@ impl Shape {
 
 /// The shapes of a session's last statements. Those that are prepared come again, and their shapes need not be found again.
 #[derive(Default)]
-pub(crate) struct LastShapes {
+pub struct LastShapes {
     /// The latest first.
     known: Vec<(Remembered, Shape)>,
 }
 
 impl LastShapes {
-    pub(crate) fn note(&mut self, text: &SourceText) {
+    pub fn note(&mut self, text: &SourceText) {
         match self.known.iter().position(|(known, _)| known.is(text)) {
             Some(place) => self.known[..=place].rotate_right(1),
             None => {
@@ -55,7 +55,7 @@ impl LastShapes {
         }
     }
 
-    pub(crate) fn latest(&self) -> Option<&Shape> {
+    pub fn latest(&self) -> Option<&Shape> {
         self.known.first().map(|(_, shape)| shape)
     }
 }

@@ -13,13 +13,13 @@ use quire_settings::options::Encryption;
 use quire_types::{Access, DatabaseId, RoleId};
 use serde::{Deserialize, Serialize};
 
-use crate::node::open_sessions::{OpenSession, OpenSessions};
-use crate::node::profiles::Profile;
-use crate::node::statement_totals::Total;
+use crate::open_sessions::{OpenSession, OpenSessions};
+use crate::profiles::Profile;
+use crate::statement_totals::Total;
 
 /// The asking node has checked the rights of the role that asks.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum Question {
+pub enum Question {
     /// All sessions, or the one with this pid.
     Sessions(Option<i32>),
     /// `pg_cancel_backend`.
@@ -36,42 +36,42 @@ pub(crate) enum Question {
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Answer {
-    pub(crate) sessions: Vec<SeenSession>,
-    pub(crate) totals: Vec<Total>,
-    pub(crate) profiles: Vec<Profile>,
+pub struct Answer {
+    pub sessions: Vec<SeenSession>,
+    pub totals: Vec<Total>,
+    pub profiles: Vec<Profile>,
 }
 
 /// A session at one moment. Times are microseconds since 1970.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct SeenSession {
-    pub(crate) pid: i32,
-    pub(crate) node: String,
-    pub(crate) group: String,
+pub struct SeenSession {
+    pub pid: i32,
+    pub node: String,
+    pub group: String,
     /// Read it by [`SeenSession::role`].
     role: Option<RoleId>,
     /// The role's name at the login.
-    pub(crate) user: String,
-    pub(crate) database: String,
-    pub(crate) application: String,
-    pub(crate) client: Option<SocketAddr>,
-    pub(crate) encryption: Option<Encryption>,
-    pub(crate) proxy: Option<String>,
-    pub(crate) pinned_by: Option<String>,
-    pub(crate) began: i64,
-    pub(crate) transaction_began: Option<i64>,
-    pub(crate) statement_began: Option<i64>,
-    pub(crate) state: String,
-    pub(crate) state_since: i64,
+    pub user: String,
+    pub database: String,
+    pub application: String,
+    pub client: Option<SocketAddr>,
+    pub encryption: Option<Encryption>,
+    pub proxy: Option<String>,
+    pub pinned_by: Option<String>,
+    pub began: i64,
+    pub transaction_began: Option<i64>,
+    pub statement_began: Option<i64>,
+    pub state: String,
+    pub state_since: i64,
     /// `wait_event_type` and `wait_event`.
-    pub(crate) wait: Option<(String, String)>,
-    pub(crate) text: String,
+    pub wait: Option<(String, String)>,
+    pub text: String,
 }
 
 impl SeenSession {
     /// The role that has logged in. A node of an earlier version tells only its name: `None` if no role has that name now.
-    pub(crate) fn role(&self, access: &Access) -> Option<RoleId> {
+    pub fn role(&self, access: &Access) -> Option<RoleId> {
         self.role.or_else(|| Some(access.role_named(&self.user)?.id))
     }
 
@@ -102,7 +102,7 @@ impl SeenSession {
 
 impl OpenSessions {
     /// This node's answer.
-    pub(crate) fn answer(&self, question: &Question) -> Answer {
+    pub fn answer(&self, question: &Question) -> Answer {
         let mut answer = Answer::default();
         match question {
             Question::Sessions(pid) => {
@@ -126,7 +126,7 @@ impl OpenSessions {
     }
 
     /// The answers of all nodes as one. `warn` gets a sentence for each node that does not answer.
-    pub(crate) async fn ask_all(&self, question: &Question, warn: impl Fn(String)) -> Answer {
+    pub async fn ask_all(&self, question: &Question, warn: impl Fn(String)) -> Answer {
         let mut all = self.answer(question);
         let Some(peers) = &self.peers else { return all };
         let (own, nodes) = (peers.own().id, peers.all().await);

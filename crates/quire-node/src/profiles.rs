@@ -11,44 +11,44 @@ use quire_types::{DatabaseId, RoleId};
 use serde::{Deserialize, Serialize};
 
 /// A query that takes less is not worth the microseconds that its profile takes.
-pub(crate) const SLOW_MILLISECONDS: f64 = 100.0;
+pub const SLOW_MILLISECONDS: f64 = 100.0;
 const PROFILES_MAX: usize = 100;
 /// Operators of a profile: more than a person reads. Parsers of JSON take about 128 levels, and an operator is two.
 const OPERATORS_MAX: usize = 500;
 const DEPTH_MAX: usize = 60;
 
 #[derive(Default)]
-pub(crate) struct Profiles(Mutex<VecDeque<Profile>>);
+pub struct Profiles(Mutex<VecDeque<Profile>>);
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Profile {
-    pub(crate) id: i64,
-    pub(crate) node: String,
-    pub(crate) pid: i32,
-    pub(crate) database: DatabaseId,
-    pub(crate) role: RoleId,
-    pub(crate) shape_id: i64,
+pub struct Profile {
+    pub id: i64,
+    pub node: String,
+    pub pid: i32,
+    pub database: DatabaseId,
+    pub role: RoleId,
+    pub shape_id: i64,
     /// Without its constants.
-    pub(crate) text: String,
+    pub text: String,
     /// Microseconds since 1970.
-    pub(crate) ended: i64,
-    pub(crate) milliseconds: f64,
-    pub(crate) queued_milliseconds: f64,
-    pub(crate) rows: u64,
+    pub ended: i64,
+    pub milliseconds: f64,
+    pub queued_milliseconds: f64,
+    pub rows: u64,
     /// Known of large queries only.
-    pub(crate) peak_bytes: Option<u64>,
-    pub(crate) spilled_bytes: u64,
-    pub(crate) bytes_memory: u64,
-    pub(crate) bytes_disk: u64,
-    pub(crate) bytes_remote: u64,
+    pub peak_bytes: Option<u64>,
+    pub spilled_bytes: u64,
+    pub bytes_memory: u64,
+    pub bytes_disk: u64,
+    pub bytes_remote: u64,
     /// An [`Operator`] as JSON.
-    pub(crate) plan: String,
+    pub plan: String,
 }
 
 impl Profile {
     /// The profile for a role from which rows are hidden: the operators' names and tables, and the figures that the client saw anyway.
-    pub(crate) fn without_figures(self) -> Profile {
+    pub fn without_figures(self) -> Profile {
         // A plan that cannot be read is shown as an empty one.
         let root: Operator = serde_json::from_str(&self.plan).unwrap_or_default();
         let plan = serde_json::to_string(&root).expect("an operator is plain data");
@@ -103,7 +103,7 @@ impl Operator {
 
 impl Profiles {
     /// Adds a profile, with an id and with the plan that has run.
-    pub(crate) fn add(&self, profile: Profile, plan: &Arc<dyn ExecutionPlan>) {
+    pub fn add(&self, profile: Profile, plan: &Arc<dyn ExecutionPlan>) {
         let root = Operator::of(plan, 0, &mut { OPERATORS_MAX });
         let plan = serde_json::to_string(&root).expect("an operator is plain data");
         // JavaScript counts exactly up to 2 to the 53rd.
@@ -113,7 +113,7 @@ impl Profiles {
         profiles.push_front(Profile { id, plan, spilled_bytes: root.all_spilled_bytes(), ..profile });
     }
 
-    pub(crate) fn all(&self) -> Vec<Profile> {
+    pub fn all(&self) -> Vec<Profile> {
         self.0.lock().iter().cloned().collect()
     }
 }

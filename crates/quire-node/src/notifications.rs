@@ -9,12 +9,10 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quire_client::{Listening, Missed, StorageClient};
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_kit::{clock, threads};
 use quire_types::{DatabaseId, Lsn, Notification};
 use tokio::sync::{Notify, watch};
-
-use crate::SqlError;
 
 /// Notifications that wait for one client, in bytes. One that takes none for so long ends, instead of the node.
 const WAITING_BYTES_MAX: usize = 64 << 20;
@@ -23,7 +21,7 @@ const OWN_MAX: Duration = Duration::from_secs(1);
 
 /// What a transaction says of channels.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Said {
+pub enum Said {
     /// LISTEN
     Listen(String),
     /// UNLISTEN
@@ -34,7 +32,7 @@ pub(crate) enum Said {
 
 /// The sessions of a compute node that listen.
 #[derive(Default)]
-pub(crate) struct Listeners {
+pub struct Listeners {
     state: Mutex<Listened>,
     /// What was told up to here has been put into inboxes.
     heard: watch::Sender<Lsn>,
@@ -49,7 +47,7 @@ struct Listened {
 
 impl Listeners {
     /// From the client's last snapshot on, this session is told what it listens to.
-    pub(crate) fn enter(self: &Arc<Self>, client: &StorageClient, inbox: &Arc<Inbox>) -> Result<(), Missed> {
+    pub fn enter(self: &Arc<Self>, client: &StorageClient, inbox: &Arc<Inbox>) -> Result<(), Missed> {
         let mut state = self.state.lock();
         if !state.is_open {
             let listening = client.listening()?;
@@ -82,7 +80,7 @@ impl Listeners {
     }
 
     /// Completes when what a commit has told is in the inboxes, or has taken too long.
-    pub(crate) async fn heard(&self, lsn: Lsn) {
+    pub async fn heard(&self, lsn: Lsn) {
         let mut heard = self.heard.subscribe();
         let _late = clock::timeout(OWN_MAX, heard.wait_for(|heard| *heard >= lsn)).await;
     }
@@ -126,7 +124,7 @@ impl Waiting {
 }
 
 /// The channels as they were before a transaction that says something of them.
-pub(crate) struct Before(BTreeMap<String, Lsn>);
+pub struct Before(BTreeMap<String, Lsn>);
 
 impl Inbox {
     /// Completes when there is something for the client.
@@ -155,22 +153,22 @@ impl Inbox {
         }
     }
 
-    pub(crate) fn listens(&self) -> bool {
+    pub fn listens(&self) -> bool {
         !self.state.lock().channels.is_empty()
     }
 
     /// Channels, by their names.
-    pub(crate) fn channels(&self) -> Vec<String> {
+    pub fn channels(&self) -> Vec<String> {
         self.state.lock().channels.keys().cloned().collect()
     }
 
-    pub(crate) fn listens_to_any(&self, told: &[Notification]) -> bool {
+    pub fn listens_to_any(&self, told: &[Notification]) -> bool {
         let state = self.state.lock();
         told.iter().any(|told| state.channels.contains_key(&told.channel))
     }
 
     /// The transaction that says this is about to commit. What it tells itself, and others after `since`, is for its new channels, too.
-    pub(crate) fn begin(&self, database: DatabaseId, said: &[Said], since: Lsn) -> Before {
+    pub fn begin(&self, database: DatabaseId, said: &[Said], since: Lsn) -> Before {
         let mut state = self.state.lock();
         state.database = database;
         let before = Before(state.channels.clone());
@@ -184,7 +182,7 @@ impl Inbox {
     }
 
     /// It has committed, or has not.
-    pub(crate) fn settle(&self, before: Before, said: &[Said], committed: bool) {
+    pub fn settle(&self, before: Before, said: &[Said], committed: bool) {
         let mut state = self.state.lock();
         let Before(mut channels) = before;
         for said in said.iter().filter(|_| committed) {
@@ -205,7 +203,7 @@ impl Inbox {
     }
 
     /// UNLISTEN * of a session that is in no transaction.
-    pub(crate) fn unlisten_all(&self) {
+    pub fn unlisten_all(&self) {
         let mut state = self.state.lock();
         state.channels.clear();
         state.tidy();

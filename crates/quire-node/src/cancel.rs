@@ -12,13 +12,11 @@ use std::time::Duration;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_kit::cancel::{self, Cancel};
 use quire_kit::clock::Instant;
 use quire_kit::task::JoinHandle;
 use quire_kit::{Shutdown, clock, threads};
-
-use crate::SqlError;
 
 /// For so long a statement that is stopped waits for what becomes of its transaction.
 const OUTCOME_PATIENCE: Duration = Duration::from_millis(900);
@@ -45,7 +43,7 @@ impl CancelHandle {
     }
 
     /// Stops that, and not the statement.
-    pub(crate) fn interrupt(&self) {
+    pub fn interrupt(&self) {
         self.request.lock().trigger();
     }
 
@@ -55,14 +53,14 @@ impl CancelHandle {
     }
 
     /// The running statement's transaction is on its way to the log, from where nothing calls it back.
-    pub(crate) fn committing(&self) -> Committing {
+    pub fn committing(&self) -> Committing {
         let stop = self.running.lock().clone();
         stop.0.commits.store(true, Ordering::Relaxed);
         Committing(stop)
     }
 
     /// Begins the next statement.
-    pub(crate) fn renew(&self, timeout: Option<Duration>) -> Lifetime {
+    pub fn renew(&self, timeout: Option<Duration>) -> Lifetime {
         let stop = Stop::default();
         *self.running.lock() = stop.clone();
         Lifetime { _time_out: timeout.map(|timeout| TimeOut::new(&self.timer, clock::now() + timeout, &stop)), stop }
@@ -84,7 +82,7 @@ struct Listened {
 }
 
 /// While this lives, what a statement was stopped for does not say what became of its transaction.
-pub(crate) struct Committing(Stop);
+pub struct Committing(Stop);
 
 impl Drop for Committing {
     fn drop(&mut self) {
@@ -203,14 +201,14 @@ impl Drop for TimeOut {
 
 /// For how long a statement may run: until it has ended, is stopped, or is out of time.
 #[derive(Default)]
-pub(crate) struct Lifetime {
+pub struct Lifetime {
     stop: Stop,
     _time_out: Option<TimeOut>,
 }
 
 impl Lifetime {
     /// The work, or why it was to stop.
-    pub(crate) async fn run<T>(&self, work: impl Future<Output = Result<T, SqlError>>) -> Result<T, SqlError> {
+    pub async fn run<T>(&self, work: impl Future<Output = Result<T, SqlError>>) -> Result<T, SqlError> {
         let mut work = pin!(self.stop.0.cancel.during(work));
         let done = tokio::select! {
             biased;
@@ -231,7 +229,7 @@ impl Lifetime {
     }
 
     /// What a stream gives, made on the threads for statements unless it is at hand; it ends with an error when the statement is stopped.
-    pub(crate) fn give<T: Send + 'static>(
+    pub fn give<T: Send + 'static>(
         self,
         items: BoxStream<'static, Result<T, SqlError>>,
         is_at_hand: bool,

@@ -13,7 +13,7 @@ use std::time::Duration;
 use datafusion::physical_plan::ExecutionPlan;
 use parking_lot::Mutex;
 use quire_client::{Peers, is_same_secret};
-use quire_error::sqlstate;
+use quire_error::{SqlError, sqlstate};
 use quire_kit::{Shutdown, clock};
 use quire_settings::options::{Encryption, SessionOptions};
 use quire_settings::settings::SharedSettings;
@@ -21,11 +21,10 @@ use quire_syntax::source_text::SourceText;
 use quire_types::{Lsn, RoleId};
 use tokio::sync::Notify;
 
-use crate::SqlError;
-use crate::base::cancel::{CancelHandle, unknown_outcome};
-use crate::node::profiles::Profiles;
-use crate::node::progress::Progress;
-use crate::node::statement_totals::StatementTotals;
+use crate::cancel::{CancelHandle, unknown_outcome};
+use crate::profiles::Profiles;
+use crate::progress::Progress;
+use crate::statement_totals::StatementTotals;
 
 /// Bytes of a statement's text that are shown: PostgreSQL's `track_activity_query_size` of 1 KiB, in which a zero ends the text.
 const SHOWN_BYTES_MAX: usize = 1023;
@@ -36,40 +35,40 @@ const COMMIT_PATIENCE: Duration = Duration::from_secs(1);
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 
 /// All of them, by their process ids.
-pub(crate) struct OpenSessions {
+pub struct OpenSessions {
     /// When the node started.
-    pub(crate) since: i64,
+    pub since: i64,
     by_pid: Mutex<BTreeMap<i32, Arc<OpenSession>>>,
     /// On a proxy: the signals that end the sessions which it relays.
-    pub(crate) relayed: Mutex<BTreeMap<i32, Shutdown>>,
+    pub relayed: Mutex<BTreeMap<i32, Shutdown>>,
     /// What their statements have cost, and those of sessions that have ended.
-    pub(crate) statements: StatementTotals,
-    pub(crate) profiles: Profiles,
-    pub(crate) counters: Counters,
+    pub statements: StatementTotals,
+    pub profiles: Profiles,
+    pub counters: Counters,
     /// The node's name.
-    pub(crate) node: String,
+    pub node: String,
     /// The other nodes; the template that sessions are cloned from has none.
-    pub(crate) peers: Option<Arc<Peers>>,
+    pub peers: Option<Arc<Peers>>,
 }
 
 /// What the node's statements have come to since its start.
 #[derive(Default)]
-pub(crate) struct Counters {
-    pub(crate) statements: AtomicU64,
-    pub(crate) errors: AtomicU64,
-    pub(crate) microseconds: AtomicU64,
+pub struct Counters {
+    pub statements: AtomicU64,
+    pub errors: AtomicU64,
+    pub microseconds: AtomicU64,
     /// When the last statement ended that was no health check.
-    pub(crate) last_work: AtomicI64,
+    pub last_work: AtomicI64,
 }
 
 /// What the queries of a session's statement have cost beside their plans' own figures.
 #[derive(Default)]
-pub(crate) struct Costs {
-    pub(crate) queued: Duration,
+pub struct Costs {
+    pub queued: Duration,
     /// The most memory that one large query held.
-    pub(crate) peak_bytes: usize,
+    pub peak_bytes: usize,
     /// The plan of a query that had to run again.
-    pub(crate) plan: Option<Arc<dyn ExecutionPlan>>,
+    pub plan: Option<Arc<dyn ExecutionPlan>>,
 }
 
 impl Default for OpenSessions {
@@ -79,53 +78,53 @@ impl Default for OpenSessions {
 }
 
 impl OpenSessions {
-    pub(crate) fn among(peers: Option<Arc<Peers>>) -> OpenSessions {
+    pub fn among(peers: Option<Arc<Peers>>) -> OpenSessions {
         let node = peers.as_ref().map(|peers| peers.own().name).unwrap_or_default();
         let (by_pid, relayed, statements, profiles, counters) = Default::default();
         OpenSessions { since: now(), by_pid, relayed, statements, profiles, counters, node, peers }
     }
 
     /// Adds one, for as long as what this gives is there.
-    pub(crate) fn enter(self: &Arc<Self>, session: OpenSession) -> Entered {
+    pub fn enter(self: &Arc<Self>, session: OpenSession) -> Entered {
         let session = Arc::new(session);
         self.by_pid.lock().insert(session.pid, session.clone());
         Entered { all: self.clone(), session }
     }
 
     /// One that is not on the list: it is a part of one that is.
-    pub(crate) fn beside(self: &Arc<Self>, session: OpenSession) -> Entered {
+    pub fn beside(self: &Arc<Self>, session: OpenSession) -> Entered {
         Entered { all: self.clone(), session: Arc::new(session) }
     }
 
-    pub(crate) fn find(&self, pid: i32) -> Option<Arc<OpenSession>> {
+    pub fn find(&self, pid: i32) -> Option<Arc<OpenSession>> {
         self.by_pid.lock().get(&pid).cloned()
     }
 
     /// As they are now.
-    pub(crate) fn all(&self) -> Vec<Arc<OpenSession>> {
+    pub fn all(&self) -> Vec<Arc<OpenSession>> {
         self.by_pid.lock().values().cloned().collect()
     }
 }
 
 /// One of them, as others see it.
-pub(crate) struct OpenSession {
-    pub(crate) pid: i32,
+pub struct OpenSession {
+    pub pid: i32,
     /// The role that has logged in, and the name that it had then.
-    pub(crate) role: Option<RoleId>,
-    pub(crate) user: String,
-    pub(crate) database: String,
-    pub(crate) client: Option<SocketAddr>,
+    pub role: Option<RoleId>,
+    pub user: String,
+    pub database: String,
+    pub client: Option<SocketAddr>,
     /// The address that the client has connected to.
-    pub(crate) local: Option<SocketAddr>,
-    pub(crate) encryption: Option<Encryption>,
+    pub local: Option<SocketAddr>,
+    pub encryption: Option<Encryption>,
     /// In microseconds since 1970, as all times here.
-    pub(crate) began: i64,
-    pub(crate) group: String,
-    pub(crate) proxy: Option<String>,
-    pub(crate) is_monitor: bool,
-    pub(crate) costs: Mutex<Costs>,
+    pub began: i64,
+    pub group: String,
+    pub proxy: Option<String>,
+    pub is_monitor: bool,
+    pub costs: Mutex<Costs>,
     /// Tells of each cancel, also while no statement runs.
-    pub(crate) cancels: Notify,
+    pub cancels: Notify,
     secret: Vec<u8>,
     /// What keeps it on this node, beside a transaction.
     pin: Mutex<Option<&'static str>>,
@@ -140,7 +139,7 @@ pub(crate) struct OpenSession {
 
 /// What a session waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Wait {
+pub enum Wait {
     Client,
     AdvisoryLock,
     /// The transaction that has locked a row or a key.
@@ -155,7 +154,7 @@ pub(crate) enum Wait {
 
 impl Wait {
     /// PostgreSQL's `wait_event_type` and `wait_event` for the like.
-    pub(crate) fn names(self) -> (&'static str, &'static str) {
+    pub fn names(self) -> (&'static str, &'static str) {
         match self {
             Wait::Client => ("Client", "ClientRead"),
             Wait::AdvisoryLock => ("Lock", "advisory"),
@@ -169,7 +168,7 @@ impl Wait {
 }
 
 /// A session waits for as long as this is there.
-pub(crate) struct Waiting(Arc<OpenSession>);
+pub struct Waiting(Arc<OpenSession>);
 
 impl Drop for Waiting {
     fn drop(&mut self) {
@@ -179,23 +178,23 @@ impl Drop for Waiting {
 
 /// What a session does, or did last.
 #[derive(Clone, Default)]
-pub(crate) struct Doing {
-    pub(crate) state: State,
+pub struct Doing {
+    pub state: State,
     /// When it came to that.
-    pub(crate) since: i64,
+    pub since: i64,
     text: SourceText,
-    pub(crate) statement_began: Option<i64>,
+    pub statement_began: Option<i64>,
     /// `None` outside of transactions.
-    pub(crate) transaction_began: Option<i64>,
+    pub transaction_began: Option<i64>,
     /// When the oldest of its cursors was declared. Those WITH HOLD outlive their transaction.
     cursors_since: Option<i64>,
     /// The earliest point of the database that it reads as it was.
-    pub(crate) as_of: Option<Lsn>,
+    pub as_of: Option<Lsn>,
 }
 
 /// Whether a session works or waits for its client.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum State {
+pub enum State {
     #[default]
     Idle,
     Active,
@@ -205,7 +204,7 @@ pub(crate) enum State {
 
 impl State {
     /// Its name in `pg_stat_activity`.
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             State::Idle => "idle",
             State::Active => "active",
@@ -217,12 +216,12 @@ impl State {
 
 impl Doing {
     /// Since when it may need what was committed; `None` while it has nothing to read.
-    pub(crate) fn reads_since(&self) -> Option<i64> {
+    pub fn reads_since(&self) -> Option<i64> {
         self.transaction_began.into_iter().chain(self.cursors_since).min()
     }
 
     /// The text of its last statement, as far as that is shown.
-    pub(crate) fn text(&self) -> &str {
+    pub fn text(&self) -> &str {
         beginning(&self.text)
     }
 }
@@ -233,12 +232,12 @@ fn beginning(text: &str) -> &str {
 }
 
 /// Now, in microseconds since 1970.
-pub(crate) fn now() -> i64 {
+pub fn now() -> i64 {
     i64::try_from(clock::wall().as_micros()).unwrap_or(i64::MAX)
 }
 
 impl OpenSession {
-    pub(crate) fn new(options: &SessionOptions, settings: SharedSettings, cancel: CancelHandle) -> OpenSession {
+    pub fn new(options: &SessionOptions, settings: SharedSettings, cancel: CancelHandle) -> OpenSession {
         let began = now();
         OpenSession {
             pid: options.backend_pid,
@@ -266,7 +265,7 @@ impl OpenSession {
     }
 
     /// It runs a statement from now on: in a transaction that begins with it, unless it is in a block.
-    pub(crate) fn runs(&self, text: &SourceText, now: i64, is_in_block: bool) {
+    pub fn runs(&self, text: &SourceText, now: i64, is_in_block: bool) {
         // A statement that was cancelled may not have noticed yet, on its thread.
         *self.waits_for.lock() = None;
         let text = match text.len() {
@@ -280,13 +279,13 @@ impl OpenSession {
     }
 
     /// It reads the database as it was, until it rests.
-    pub(crate) fn reads_as_of(&self, lsn: Lsn) {
+    pub fn reads_as_of(&self, lsn: Lsn) {
         let mut doing = self.doing.lock();
         doing.as_of = Some(doing.as_of.map_or(lsn, |earliest| earliest.min(lsn)));
     }
 
     /// It waits for its client from now on, with cursors that were declared since then.
-    pub(crate) fn rests(&self, state: State, cursors_since: Option<i64>) {
+    pub fn rests(&self, state: State, cursors_since: Option<i64>) {
         let now = now();
         let mut doing = self.doing.lock();
         doing.cursors_since = cursors_since;
@@ -297,18 +296,18 @@ impl OpenSession {
         doing.as_of = doing.as_of.filter(|_| doing.reads_since().is_some());
     }
 
-    pub(crate) fn doing(&self) -> Doing {
+    pub fn doing(&self) -> Doing {
         self.doing.lock().clone()
     }
 
     /// Says what its statement waits for.
-    pub(crate) fn waits_for(self: Arc<Self>, wait: Wait) -> Waiting {
+    pub fn waits_for(self: Arc<Self>, wait: Wait) -> Waiting {
         *self.waits_for.lock() = Some(wait);
         Waiting(self)
     }
 
     /// `None` while it works.
-    pub(crate) fn wait(&self) -> Option<Wait> {
+    pub fn wait(&self) -> Option<Wait> {
         if self.doing.lock().state != State::Active {
             return Some(Wait::Client);
         }
@@ -316,11 +315,11 @@ impl OpenSession {
     }
 
     /// Shows how far its statement has come.
-    pub(crate) fn show(&self, progress: &Arc<Progress>) {
+    pub fn show(&self, progress: &Arc<Progress>) {
         *self.progress.lock() = Arc::downgrade(progress);
     }
 
-    pub(crate) fn progress(&self) -> Option<Arc<Progress>> {
+    pub fn progress(&self) -> Option<Arc<Progress>> {
         self.progress.lock().upgrade()
     }
 
@@ -329,21 +328,21 @@ impl OpenSession {
     }
 
     /// The running statement, if any, ends with 57014.
-    pub(crate) fn cancel(&self) {
+    pub fn cancel(&self) {
         self.cancel.cancel();
         self.cancels.notify_waiters();
     }
 
-    pub(crate) fn has_secret(&self, secret: &[u8]) -> bool {
+    pub fn has_secret(&self, secret: &[u8]) -> bool {
         is_same_secret(&self.secret, secret)
     }
 
-    pub(crate) fn pin(&self, pin: Option<&'static str>) {
+    pub fn pin(&self, pin: Option<&'static str>) {
         *self.pin.lock() = pin;
     }
 
     /// Why it cannot move to another node now.
-    pub(crate) fn pinned_by(&self) -> Option<&'static str> {
+    pub fn pinned_by(&self) -> Option<&'static str> {
         if self.proxy.is_none() {
             return Some("direct connection");
         }
@@ -352,14 +351,14 @@ impl OpenSession {
     }
 
     /// It ends, whatever it does.
-    pub(crate) fn end(&self) {
+    pub fn end(&self) {
         self.is_to_end.trigger();
         // A COPY that waits for its client listens to nothing else.
         self.cancel.interrupt();
     }
 
     /// Completes when it is to end, with what its client is told. A commit that is on its way comes first, and there is time to tell of it.
-    pub(crate) async fn is_to_end(&self) -> SqlError {
+    pub async fn is_to_end(&self) -> SqlError {
         self.is_to_end.triggered().await;
         let began = clock::now();
         let mut commits = self.cancel.commits();
@@ -380,19 +379,19 @@ pub fn terminated() -> SqlError {
 }
 
 /// A session's place in the list.
-pub(crate) struct Entered {
+pub struct Entered {
     all: Arc<OpenSessions>,
     session: Arc<OpenSession>,
 }
 
 impl Entered {
     /// For who outlives the session.
-    pub(crate) fn shared(&self) -> Arc<OpenSession> {
+    pub fn shared(&self) -> Arc<OpenSession> {
         self.session.clone()
     }
 
     /// Takes it off the list.
-    pub(crate) fn leave(&self) {
+    pub fn leave(&self) {
         let mut by_pid = self.all.by_pid.lock();
         if by_pid.get(&self.session.pid).is_some_and(|listed| Arc::ptr_eq(listed, &self.session)) {
             by_pid.remove(&self.session.pid);
@@ -425,7 +424,7 @@ mod tests {
 
     fn session(pid: i32) -> OpenSession {
         let options = SessionOptions { backend_pid: pid, peer: "127.0.0.1:4000".into(), ..SessionOptions::default() };
-        OpenSession::new(&options, Arc::default(), crate::CancelHandle::default())
+        OpenSession::new(&options, Arc::default(), crate::cancel::CancelHandle::default())
     }
 
     #[test]

@@ -8,8 +8,8 @@ use quire_error::sqlstate;
 use quire_types::{DatabaseId, RoleId};
 use serde::{Deserialize, Serialize};
 
-use crate::base::work::Work;
-use crate::node::statement_shape::Shape;
+use crate::statement_shape::Shape;
+use crate::work::Work;
 
 /// Totals that are kept, as by PostgreSQL's `pg_stat_statements.max`.
 const TOTALS_MAX: usize = 5_000;
@@ -21,44 +21,44 @@ type Who = (DatabaseId, RoleId);
 
 /// All of a node.
 #[derive(Default)]
-pub(crate) struct StatementTotals {
+pub struct StatementTotals {
     by_shape: Mutex<HashMap<(Who, i64), Total>>,
 }
 
 /// All statements of one shape that ran in one database as one role.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Total {
-    pub(crate) database: DatabaseId,
-    pub(crate) role: RoleId,
-    pub(crate) shape_id: i64,
-    pub(crate) text: String,
+pub struct Total {
+    pub database: DatabaseId,
+    pub role: RoleId,
+    pub shape_id: i64,
+    pub text: String,
     /// Those that have succeeded. Rows, times and pages are theirs.
-    pub(crate) calls: u64,
-    pub(crate) errors: u64,
+    pub calls: u64,
+    pub errors: u64,
     /// Of the errors, those with 40001.
-    pub(crate) serialization_failures: u64,
+    pub serialization_failures: u64,
     /// Milliseconds in the queue of large queries.
-    pub(crate) queued: f64,
-    pub(crate) rows: u64,
+    pub queued: f64,
+    pub rows: u64,
     /// Milliseconds.
-    pub(crate) sum: f64,
-    pub(crate) min: f64,
-    pub(crate) max: f64,
-    pub(crate) mean: f64,
+    pub sum: f64,
+    pub min: f64,
+    pub max: f64,
+    pub mean: f64,
     /// The sum of the squares of the differences from the mean (Welford's).
     squares: f64,
-    pub(crate) pages_memory: u64,
-    pub(crate) pages_read: u64,
+    pub pages_memory: u64,
+    pub pages_read: u64,
 }
 
 impl Total {
     /// The standard deviation of their times.
-    pub(crate) fn deviation(&self) -> f64 {
+    pub fn deviation(&self) -> f64 {
         (self.squares / self.calls.max(1) as f64).sqrt()
     }
 
-    pub(crate) fn add_failure(&mut self, code: &str) {
+    pub fn add_failure(&mut self, code: &str) {
         self.errors += 1;
         self.serialization_failures += u64::from(code == sqlstate::SERIALIZATION_FAILURE);
     }
@@ -83,7 +83,7 @@ impl Total {
     }
 
     /// Adds a statement that has succeeded.
-    pub(crate) fn add(&mut self, milliseconds: f64, rows: u64, work: &Work) {
+    pub fn add(&mut self, milliseconds: f64, rows: u64, work: &Work) {
         self.calls += 1;
         self.rows += rows;
         self.sum += milliseconds;
@@ -98,7 +98,7 @@ impl Total {
 }
 
 /// The totals of several nodes, one for each shape, database and role.
-pub(crate) fn merged(totals: Vec<Total>) -> Vec<Total> {
+pub fn merged(totals: Vec<Total>) -> Vec<Total> {
     let mut by_shape: HashMap<(Who, i64), Total> = HashMap::new();
     for total in totals {
         by_shape.entry(((total.database, total.role), total.shape_id)).and_modify(|known| known.merge(&total)).or_insert(total);
@@ -108,7 +108,7 @@ pub(crate) fn merged(totals: Vec<Total>) -> Vec<Total> {
 
 impl StatementTotals {
     /// Takes over the totals of a node that has stopped.
-    pub(crate) fn merge(&self, totals: Vec<Total>) {
+    pub fn merge(&self, totals: Vec<Total>) {
         for other in totals {
             self.add((other.database, other.role), &Shape { id: other.shape_id, text: other.text.as_str().into() }, |total| {
                 total.merge(&other)
@@ -117,7 +117,7 @@ impl StatementTotals {
     }
 
     /// Adds to the total of a shape.
-    pub(crate) fn add(&self, who: Who, shape: &Shape, add: impl FnOnce(&mut Total)) {
+    pub fn add(&self, who: Who, shape: &Shape, add: impl FnOnce(&mut Total)) {
         let mut totals = self.by_shape.lock();
         if let Some(total) = totals.get_mut(&(who, shape.id)) {
             return add(total);
@@ -140,12 +140,12 @@ impl StatementTotals {
     }
 
     /// As they are now.
-    pub(crate) fn all(&self) -> Vec<Total> {
+    pub fn all(&self) -> Vec<Total> {
         self.by_shape.lock().values().cloned().collect()
     }
 
     /// Begins anew: for all, or for those that are given.
-    pub(crate) fn reset(&self, database: Option<DatabaseId>, role: Option<RoleId>, shape: Option<i64>) {
+    pub fn reset(&self, database: Option<DatabaseId>, role: Option<RoleId>, shape: Option<i64>) {
         let is_meant = |total: &Total| {
             database.is_none_or(|database| database == total.database)
                 && role.is_none_or(|role| role == total.role)
@@ -160,8 +160,8 @@ mod tests {
     use quire_types::{FIRST_DATABASE, RoleId};
 
     use super::{StatementTotals, TOTALS_DROPPED, TOTALS_MAX};
-    use crate::base::work::Work;
-    use crate::node::statement_shape::Shape;
+    use crate::statement_shape::Shape;
+    use crate::work::Work;
 
     #[test]
     fn the_rarest_make_room() {

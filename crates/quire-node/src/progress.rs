@@ -9,7 +9,7 @@ use quire_types::TableId;
 
 /// What is under way.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Work {
+pub enum Work {
     CopyFrom,
     CopyTo,
     CreateIndex,
@@ -17,7 +17,7 @@ pub(crate) enum Work {
 }
 
 impl Work {
-    pub(crate) fn command(self) -> &'static str {
+    pub fn command(self) -> &'static str {
         match self {
             Work::CopyFrom => "COPY FROM",
             Work::CopyTo => "COPY TO",
@@ -28,42 +28,42 @@ impl Work {
 }
 
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Done {
-    pub(crate) bytes: u64,
-    pub(crate) rows: u64,
+pub struct Done {
+    pub bytes: u64,
+    pub rows: u64,
     /// By the WHERE of a COPY.
-    pub(crate) rows_excluded: u64,
+    pub rows_excluded: u64,
 }
 
 /// It is shown for as long as who does the work keeps it.
-pub(crate) struct Progress {
-    pub(crate) work: Work,
+pub struct Progress {
+    pub work: Work,
     /// `None` for a COPY of a query.
-    pub(crate) table: Option<TableId>,
+    pub table: Option<TableId>,
     /// 0 when nobody knows.
-    pub(crate) rows_expected: u64,
+    pub rows_expected: u64,
     done: Mutex<Done>,
     /// The query whose scans count the rows, where the work is that.
     query: Mutex<Option<Arc<dyn ExecutionPlan>>>,
 }
 
 impl Progress {
-    pub(crate) fn new(work: Work, table: Option<TableId>, rows_expected: u64) -> Arc<Progress> {
+    pub fn new(work: Work, table: Option<TableId>, rows_expected: u64) -> Arc<Progress> {
         Arc::new(Progress { work, table, rows_expected, done: Mutex::default(), query: Mutex::default() })
     }
 
-    pub(crate) fn add(&self, more: Done) {
+    pub fn add(&self, more: Done) {
         let mut done = self.done.lock();
         *done =
             Done { bytes: done.bytes + more.bytes, rows: done.rows + more.rows, rows_excluded: done.rows_excluded + more.rows_excluded };
     }
 
     /// From now on the rows that a query has looked at are those that are done.
-    pub(crate) fn follow(&self, query: Arc<dyn ExecutionPlan>) {
+    pub fn follow(&self, query: Arc<dyn ExecutionPlan>) {
         *self.query.lock() = Some(query);
     }
 
-    pub(crate) fn done(&self) -> Done {
+    pub fn done(&self) -> Done {
         let done = *self.done.lock();
         Done { rows: self.query.lock().as_ref().map_or(done.rows, rows_scanned), ..done }
     }
