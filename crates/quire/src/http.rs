@@ -33,7 +33,7 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// An asynchronous readiness check of one part of the process. Its error is the reason why that part cannot serve.
 pub(crate) type ReadinessCheck = Arc<dyn Fn() -> Pin<Box<dyn Future<Output = Result<(), String>> + Send>> + Send + Sync>;
 
-/// Wraps an asynchronous closure as a [`ReadinessCheck`] check.
+/// Wraps an asynchronous closure as a [`ReadinessCheck`].
 pub(crate) fn ready<F, R>(check: F) -> ReadinessCheck
 where
     F: Fn() -> R + Send + Sync + 'static,
