@@ -2,7 +2,7 @@
 //!
 //! sqlparser parses many dialects into one syntax tree, and the code that runs a statement looks only at the fields that it needs. This
 //! check runs once, right after parsing, and names every field and every variant. An upgrade of sqlparser that adds a field does not
-//! compile until the field is handled here, and a new variant is rejected. `tests/tidy.rs` keeps rest patterns and accepting catch-all arms
+//! compile until the field is handled here, and a new variant is rejected. `tests/tidy` keeps rest patterns and accepting catch-all arms
 //! out of this folder.
 //!
 //! A field bound to `_` is implemented, is rejected by the code that runs the statement, or is only a choice of spelling.

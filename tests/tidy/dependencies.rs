@@ -1,0 +1,277 @@
+//! Which crate may use which other crates and libraries.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context, Result, ensure};
+
+use crate::repository::{Package, code, files, has_word, none, packages, root};
+
+/// Our crates from the lowest floor up: each with its floor and the crates of ours that it may use. `quire-types` is open
+/// to all and not listed. `docs/internals/architecture.md` has the same table in words.
+const FLOORS: &[(&str, u8, &[&str])] = &[
+    ("quire-types", 0, &[]),
+    ("quire-kit", 0, &[]),
+    ("quire-proto", 1, &[]),
+    ("quire-log", 1, &[]),
+    ("quire-link", 1, &["quire-kit"]),
+    ("quire-segment", 1, &[]),
+    ("quire-objects", 1, &["quire-kit"]),
+    ("quire-cache", 1, &["quire-kit"]),
+    ("quire-bench", 1, &["quire-kit"]),
+    ("quire-import", 1, &["quire-kit"]),
+    ("quire-vector", 1, &[]),
+    ("quire-error", 1, &["quire-kit"]),
+    ("quire-walk", 1, &[]),
+    ("quire-test-sql", 1, &[]),
+    ("quire-iceberg", 2, &["quire-segment"]),
+    ("quire-scan", 2, &["quire-kit", "quire-segment", "quire-vector"]),
+    ("quire-operators", 2, &["quire-kit", "quire-segment", "quire-vector", "quire-walk", "quire-test-sql"]),
+    ("quire-optimizer", 2, &["quire-test-sql", "quire-walk"]),
+    ("quire-values", 2, &["quire-error", "quire-kit"]),
+    ("quire-client", 2, &["quire-kit", "quire-link", "quire-proto"]),
+    (
+        "quire-storage",
+        2,
+        &[
+            "quire-kit",
+            "quire-link",
+            "quire-proto",
+            "quire-log",
+            "quire-segment",
+            "quire-objects",
+            "quire-cache",
+            "quire-scan",
+            "quire-iceberg",
+        ],
+    ),
+    ("quire-plpgsql", 3, &["quire-error", "quire-values"]),
+    ("quire-functions", 3, &["quire-error", "quire-kit", "quire-values"]),
+    ("quire-syntax", 3, &["quire-error", "quire-kit", "quire-values"]),
+    ("quire-binder", 4, &["quire-error", "quire-kit", "quire-syntax"]),
+    (
+        "quire-distributed",
+        4,
+        &[
+            "quire-error",
+            "quire-kit",
+            "quire-walk",
+            "quire-client",
+            "quire-values",
+            "quire-functions",
+            "quire-optimizer",
+            "quire-operators",
+        ],
+    ),
+    (
+        "quire-table",
+        5,
+        &[
+            "quire-error",
+            "quire-kit",
+            "quire-values",
+            "quire-functions",
+            "quire-binder",
+            "quire-walk",
+            "quire-client",
+            "quire-cache",
+            "quire-segment",
+            "quire-scan",
+            "quire-operators",
+            "quire-optimizer",
+            "quire-distributed",
+        ],
+    ),
+    ("quire-copy", 6, &["quire-error", "quire-kit", "quire-values", "quire-functions", "quire-table"]),
+    (
+        "quire-sql",
+        7,
+        &[
+            "quire-binder",
+            "quire-error",
+            "quire-distributed",
+            "quire-kit",
+            "quire-link",
+            "quire-values",
+            "quire-functions",
+            "quire-walk",
+            "quire-plpgsql",
+            "quire-optimizer",
+            "quire-operators",
+            "quire-scan",
+            "quire-client",
+            "quire-cache",
+            "quire-segment",
+            "quire-syntax",
+            "quire-copy",
+            "quire-table",
+        ],
+    ),
+    ("quire-pg", 8, &["quire-error", "quire-kit", "quire-link", "quire-client", "quire-sql", "quire-values"]),
+    (
+        "quire",
+        9,
+        &[
+            "quire-kit",
+            "quire-link",
+            "quire-import",
+            "quire-error",
+            "quire-bench",
+            "quire-cache",
+            "quire-objects",
+            "quire-client",
+            "quire-storage",
+            "quire-sql",
+            "quire-pg",
+        ],
+    ),
+    ("quire-tests", 10, &["quire-kit"]),
+];
+
+/// (crate, what it never reaches, be it through others): only the wire joins the halves.
+const NEVER_REACHES: &[(&str, &[&str])] = &[
+    ("quire-pg", &["quire-storage", "quire-log", "quire-objects"]),
+    ("quire-sql", &["quire-storage", "quire-log", "quire-objects"]),
+    ("quire-distributed", &["quire-storage", "quire-log", "quire-objects"]),
+    ("quire-client", &["quire-storage", "quire-log", "quire-objects"]),
+    ("quire-storage", &["quire-sql", "quire-pg", "quire-client"]),
+    ("quire-scan", &["quire-client", "quire-storage", "quire-cache"]),
+];
+
+/// (dependency, the crates that may name it).
+const NAMED_ONLY_IN: &[(&str, &[&str])] = &[
+    (
+        "datafusion",
+        &["quire-test-sql", "quire-sql", "quire-walk", "quire-functions", "quire-optimizer", "quire-operators", "quire-distributed"],
+    ),
+    ("sqlparser", &["quire-test-sql", "quire-syntax", "quire-binder", "quire-sql"]),
+    ("openraft", &["quire-storage"]),
+    ("rocksdb", &["quire-storage"]),
+    ("object_store", &["quire-objects", "quire-import"]),
+    ("foyer", &["quire-cache", "quire-sql"]),
+    ("pgwire", &["quire-pg"]),
+    ("parquet", &["quire-segment", "quire-iceberg", "quire-sql", "quire-import"]),
+    ("rand", &["quire-kit"]),
+    ("tonic", &["quire-proto", "quire-link", "quire-client", "quire-storage", "quire-distributed"]),
+    ("prost", &["quire-proto", "quire-client", "quire-storage", "quire-distributed"]),
+    ("anyhow", &["quire", "quire-import", "quire-bench", "quire-tests"]),
+];
+
+/// Crates that may use DataFusion's smaller crates (expressions, pruning).
+const DATAFUSION_PARTS: &[&str] = &["quire-sql", "quire-scan", "quire-segment", "quire-distributed"];
+
+/// Crates that compile without DataFusion, their tests too.
+const WITHOUT_DATAFUSION: &[&str] = &["quire-values", "quire-syntax", "quire-plpgsql"];
+
+#[test]
+fn a_crate_uses_only_crates_on_lower_floors() -> Result<()> {
+    let packages = packages()?;
+    let mut breaches = Vec::new();
+    for name in packages.keys() {
+        if !FLOORS.iter().any(|(known, ..)| known == name) {
+            breaches.push(format!(
+                "{name} is on no floor: put it into the table of tests/tidy/dependencies.rs and docs/internals/architecture.md"
+            ));
+        }
+    }
+    for (name, floor, may_use) in FLOORS {
+        let package = packages.get(*name).with_context(|| format!("{name} is gone"))?;
+        if *name != "quire-tests" && package.directory != root().join("crates").join(name) {
+            breaches.push(format!("{name} is not in crates/{name}"));
+        }
+        for used in may_use.iter() {
+            let lower =
+                FLOORS.iter().find(|(n, ..)| n == used).is_some_and(|(_, f, _)| f < floor || (*name == "quire-storage" && f == floor));
+            if !lower {
+                breaches.push(format!("{name} may not be allowed to use {used}, which is on no lower floor"));
+            }
+        }
+        for used in package.uses.iter().filter(|u| packages.contains_key(*u) && *u != "quire-types") {
+            if !may_use.contains(&used.as_str()) {
+                breaches.push(format!("{name} uses {used}"));
+            }
+        }
+    }
+    none(&breaches)
+}
+
+/// A package of the workspace, the packages of the workspace that it uses directly or through others, and the libraries that these name.
+fn reached_from(packages: &BTreeMap<String, Package>, name: &str) -> BTreeSet<String> {
+    let mut reached = BTreeSet::from([name.to_string()]);
+    let mut open = vec![name.to_string()];
+    while let Some(next) = open.pop() {
+        for used in packages.get(&next).into_iter().flat_map(|p| &p.uses) {
+            if reached.insert(used.clone()) {
+                open.push(used.clone());
+            }
+        }
+    }
+    reached
+}
+
+#[test]
+fn values_and_syntax_compile_without_datafusion() -> Result<()> {
+    let packages = packages()?;
+    let mut breaches = Vec::new();
+    for name in WITHOUT_DATAFUSION {
+        ensure!(packages.contains_key(*name), "{name} is gone");
+        let reached = reached_from(&packages, name);
+        breaches.extend(reached.iter().filter(|used| used.starts_with("datafusion")).map(|used| format!("{name} reaches {used}")));
+    }
+    none(&breaches)
+}
+
+#[test]
+fn only_the_wire_joins_the_halves() -> Result<()> {
+    let packages = packages()?;
+    let mut breaches = Vec::new();
+    for (name, never) in NEVER_REACHES {
+        let reached = reached_from(&packages, name);
+        breaches.extend(never.iter().filter(|n| reached.contains(**n)).map(|n| format!("{name} reaches {n}")));
+    }
+    none(&breaches)
+}
+
+#[test]
+fn a_library_is_named_only_where_it_is_at_home() -> Result<()> {
+    let mut breaches = Vec::new();
+    for (name, package) in packages()? {
+        for used in &package.uses {
+            let home = NAMED_ONLY_IN.iter().find(|(library, _)| library == used).map(|(_, home)| *home);
+            let home = home.or_else(|| used.starts_with("datafusion-").then_some(DATAFUSION_PARTS));
+            if home.is_some_and(|home| !home.contains(&name.as_str())) {
+                breaches.push(format!("{name} uses {used}"));
+            }
+        }
+    }
+    none(&breaches)
+}
+
+/// DataFusion re-exports sqlparser, which would let a crate use the parser without naming it in its manifest.
+#[test]
+fn sqlparser_is_not_reached_through_datafusion() -> Result<()> {
+    let mut breaches = Vec::new();
+    for (path, text) in files()?.iter().filter(|(path, _)| path.starts_with("crates/") && path.ends_with(".rs")) {
+        let is_detour = |line: &str| has_word(line, "datafusion::sql") || line.contains("::sqlparser");
+        breaches.extend(code(text).filter(|(_, line)| is_detour(line)).map(|(number, _)| format!("{path}:{number}")));
+    }
+    none(&breaches)
+}
+
+#[test]
+fn protobuf_types_stop_in_client_and_in_the_edges_of_storage() -> Result<()> {
+    // Beside the rpc module: Raft's transport and its snapshots, what the state machine and the archive write down, and the wiring of the services.
+    let edges = ["rpc/", "rpc.rs", "raft/", "persist", "archive/", "node.rs", "replica.rs", "tests"]
+        .map(|edge| format!("crates/quire-storage/src/{edge}"));
+    let mut breaches = Vec::new();
+    for (path, text) in files()?.iter().filter(|(path, _)| path.starts_with("crates/") && path.ends_with(".rs")) {
+        let at_home =
+            ["crates/quire-proto/", "crates/quire-client/", "crates/quire-storage/tests/"].iter().any(|home| path.starts_with(home));
+        // Plans travel between compute nodes in DataFusion's messages, which two files read and write.
+        let has_plans = ["calls.rs", "codec.rs"].iter().any(|file| path.strip_prefix("crates/quire-distributed/src/") == Some(file));
+        if !at_home && !edges.iter().any(|edge| path.starts_with(edge)) {
+            let named = code(text).filter(|(_, line)| has_word(line, "quire_proto") || has_word(line, "prost") && !has_plans);
+            breaches.extend(named.map(|(number, _)| format!("{path}:{number}")));
+        }
+    }
+    none(&breaches)
+}

@@ -1,0 +1,7 @@
+//! The repository's own rules, which neither the compiler nor clippy checks.
+
+mod dependencies;
+mod documents;
+mod modules;
+mod repository;
+mod source;

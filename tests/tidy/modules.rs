@@ -1,0 +1,196 @@
+//! Which modules of a crate may use each other, and where a type's methods are defined.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context, Result, ensure};
+
+use crate::repository::{code, files, none};
+
+/// The folders of quire-sql from the lowest up, each with those that it may use beside itself.
+const FOLDERS: &[(&str, &[&str])] = &[
+    ("base", &[]),
+    ("postgres", &["base"]),
+    ("names", &["postgres", "base"]),
+    ("execution", &["base"]),
+    ("table", &["execution", "base"]),
+    ("transaction", &["table", "execution", "names", "postgres", "base"]),
+    ("lower", &["transaction", "table", "execution", "names", "postgres", "base"]),
+    ("planner", &["lower", "transaction", "table", "execution", "names", "postgres", "base"]),
+    ("program", &["planner", "lower", "transaction", "table", "execution", "names", "postgres", "base"]),
+    ("pg_catalog", &["planner", "lower", "transaction", "table", "execution", "names", "postgres", "base"]),
+    ("dml", &["pg_catalog", "program", "planner", "lower", "transaction", "table", "execution", "names", "postgres", "base"]),
+    ("ddl", &["dml", "pg_catalog", "program", "planner", "lower", "transaction", "table", "execution", "names", "postgres", "base"]),
+    (
+        "session",
+        &["ddl", "dml", "pg_catalog", "program", "planner", "lower", "transaction", "table", "execution", "names", "postgres", "base"],
+    ),
+];
+
+/// The modules in quire-functions' `functions`, from the lowest up. Each may use only those before it.
+const KERNEL_MODULES: &[&str] = &[
+    "base",
+    "addresses",
+    "binary",
+    "geometry",
+    "numbers",
+    "casts",
+    "datetime",
+    "comparison",
+    "text",
+    "arrays",
+    "json",
+    "rows",
+    "ranges",
+    "extensions",
+    "aggregates",
+    "sets",
+    "term_conditions",
+    "variadic",
+];
+
+/// Files of a crate that may use each other in one circle: whoever reads one of them needs the others.
+const CIRCLE_MAX: usize = 10;
+
+#[test]
+fn a_folder_of_quire_sql_uses_only_those_below_it() -> Result<()> {
+    let inside = "crates/quire-sql/src/";
+    let mut breaches = Vec::new();
+    for (path, text) in files()?.iter().filter(|(path, _)| path.starts_with(inside) && path.ends_with(".rs")) {
+        let Some((folder, _)) = path[inside.len()..].split_once('/') else { continue };
+        let Some((_, may_use)) = FOLDERS.iter().find(|(known, _)| *known == folder) else {
+            breaches.push(format!("{path} is in no folder that tests/tidy/modules.rs knows"));
+            continue;
+        };
+        for (number, line) in code(text) {
+            for (at, word) in line.match_indices("crate::") {
+                let used: String = line[at + word.len()..].chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect();
+                let is_folder = FOLDERS.iter().any(|(known, _)| *known == used);
+                if is_folder && used != folder && !may_use.contains(&used.as_str()) {
+                    breaches.push(format!("{path}:{number}: {folder} uses {used}"));
+                }
+            }
+        }
+    }
+    none(&breaches)
+}
+
+/// A name that `functions` re-exports would hide which module is used, so only `variadic`, which looks up other kernels, may use one.
+#[test]
+fn a_module_of_kernels_uses_only_those_below_it() -> Result<()> {
+    let floor = |module: &str| KERNEL_MODULES.iter().position(|known| *known == module);
+    let mut breaches = Vec::new();
+    let mut uses = 0;
+    for (path, text) in &files()? {
+        let Some(module) = path.strip_prefix("crates/quire-functions/src/").and_then(|path| path.strip_suffix(".rs")) else { continue };
+        let own: Vec<&str> = module.strip_suffix("/mod").unwrap_or(module).split('/').collect();
+        let ["functions", user, ..] = own[..] else { continue };
+        let own_floor = floor(user).with_context(|| format!("{path} is in no module that tests/tidy/modules.rs knows"))?;
+        let product = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or(text);
+        for named in named_modules(product, &own) {
+            let is_below = match &named[..] {
+                [top, used, ..] if top == "functions" => floor(used).map_or(user == "variadic", |used| used <= own_floor),
+                _ => false,
+            };
+            uses += 1;
+            if !is_below {
+                breaches.push(format!("{path}: {user} uses {}", named.join("::")));
+            }
+        }
+    }
+    ensure!(uses > 0, "the kernels have moved");
+    none(&breaches)
+}
+
+/// The modules that a text names below `crate`, `super` or `self`, each as far as it is written: `use crate::a::{b::c, d}` names a::b::c and a::d.
+fn named_modules(text: &str, own: &[&str]) -> Vec<Vec<String>> {
+    let mut named = vec![];
+    let code: String = code(text).map(|(_, line)| format!("{line}\n")).collect();
+    for (root, up) in [("crate::", own.len()), ("super::", 1), ("self::", 0)] {
+        for (at, _) in code.match_indices(root) {
+            let inside = code[..at].chars().next_back().is_some_and(|before| before.is_alphanumeric() || "_:".contains(before));
+            if !inside {
+                let base = own[..own.len().saturating_sub(up)].iter().map(ToString::to_string).collect();
+                named_below(&code[at + root.len()..], base, &mut named);
+            }
+        }
+    }
+    named
+}
+
+/// Takes a path, or a group of them; gives what comes after it.
+fn named_below<'a>(mut text: &'a str, mut base: Vec<String>, named: &mut Vec<Vec<String>>) -> &'a str {
+    loop {
+        text = text.trim_start();
+        if let Some(group) = text.strip_prefix('{') {
+            text = group;
+            while !text.trim_start().starts_with('}') && !text.is_empty() {
+                text = named_below(text, base.clone(), named);
+                // ` as other`, and the comma
+                text = text.find([',', '}']).map_or("", |end| text[end..].strip_prefix(',').unwrap_or(&text[end..]));
+            }
+            return text.trim_start().strip_prefix('}').unwrap_or(text);
+        }
+        let end = text.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(text.len());
+        if end == 0 {
+            named.push(base);
+            return text;
+        }
+        base.push(text[..end].to_string());
+        match text[end..].strip_prefix("::") {
+            Some(rest) => text = rest,
+            None => {
+                named.push(base);
+                return &text[end..];
+            }
+        }
+    }
+}
+
+/// A reader of one file of such a circle is sent to all others.
+#[test]
+fn few_files_need_each_other() -> Result<()> {
+    check_circles("crates/quire-sql/src/")?;
+    check_circles("crates/quire-values/src/")?;
+    check_circles("crates/quire-functions/src/")
+}
+
+fn check_circles(inside: &str) -> Result<()> {
+    let files = files()?;
+    let mut modules: BTreeMap<Vec<&str>, &str> = BTreeMap::new();
+    for (path, text) in &files {
+        let module = path.strip_prefix(inside).and_then(|path| path.strip_suffix(".rs"));
+        if let Some(module) = module.filter(|module| !module.ends_with("tests") && *module != "lib") {
+            // Tests may use what they like.
+            let product = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or(text);
+            modules.insert(module.strip_suffix("/mod").unwrap_or(module).split('/').collect(), product);
+        }
+    }
+    let all: Vec<&Vec<&str>> = modules.keys().collect();
+    let mut uses: Vec<BTreeSet<usize>> = vec![];
+    for (own, text) in &modules {
+        let found = named_modules(text, own).into_iter().filter_map(|named| {
+            let named: Vec<&str> = named.iter().map(String::as_str).collect();
+            (1..=named.len()).rev().find_map(|length| all.binary_search(&&named[..length].to_vec()).ok())
+        });
+        uses.push(found.collect());
+    }
+    ensure!(uses.iter().map(BTreeSet::len).sum::<usize>() > 2 * all.len(), "the files name hardly any others");
+    let reached = |from: usize| {
+        let (mut reached, mut open) = (BTreeSet::new(), vec![from]);
+        while let Some(next) = open.pop() {
+            open.extend(uses[next].iter().filter(|used| reached.insert(**used)));
+        }
+        reached
+    };
+    let reached: Vec<BTreeSet<usize>> = (0..all.len()).map(reached).collect();
+    let mut largest = vec![];
+    for (file, others) in reached.iter().enumerate() {
+        let circle: Vec<String> =
+            others.iter().filter(|other| reached[**other].contains(&file)).map(|other| all[*other].join("/")).collect();
+        if circle.len() > largest.len() {
+            largest = circle;
+        }
+    }
+    ensure!(largest.len() <= CIRCLE_MAX, "{} files need each other: {}", largest.len(), largest.join(", "));
+    Ok(())
+}
