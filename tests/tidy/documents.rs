@@ -2,13 +2,53 @@
 
 use anyhow::{Context, Result, ensure};
 
-use crate::repository::{files, none, root};
+use crate::repository::{files, has_word, none, root};
 
 /// Where this machine's paths would show.
 const PRIVATE_PATHS: &[&str] = &[concat!("/wor", "k/"), concat!("/roo", "t/")];
 
 /// A container's own directories are not this machine's.
 const PRIVATE_PATHS_ALLOWED: &[&str] = &["deploy/Dockerfile"];
+
+/// Openings that make a doc comment depend on the comment before it, or leave it without a subject.
+const DEPENDENT_OPENINGS: &[&str] = &["Likewise", "The same", "Of ", "And ", "As ", "For who"];
+
+/// Words that stand where a comment should name the caller, the client, the session or the transaction.
+const VAGUE_SUBJECTS: &[&str] = &["whoever", "somebody"];
+
+#[test]
+fn a_doc_comment_can_be_read_alone() -> Result<()> {
+    let mut breaches = vec![];
+    for (path, text) in files()?.iter().filter(|(path, _)| path.starts_with("crates/") && path.ends_with(".rs")) {
+        breaches.extend(
+            unclear_doc_comments(text).into_iter().map(|(number, words)| format!("{path}:{number}: \"{words}\": name the subject")),
+        );
+    }
+    none(&breaches)
+}
+
+#[test]
+fn an_unclear_doc_comment_is_found() {
+    let text =
+        "/// Of a table.\nfn a() {}\n/// Offsets of rows.\n/// As in PostgreSQL. Somebody waits.\n// Whoever waits.\n    //! Likewise.";
+    assert_eq!(unclear_doc_comments(text), [(1, "Of "), (4, "somebody"), (6, "Likewise")]);
+}
+
+/// The lines of doc comments that have a dependent opening or a vague subject, each with the words that were found.
+fn unclear_doc_comments(text: &str) -> Vec<(usize, &'static str)> {
+    let (mut found, mut continues) = (vec![], false);
+    for (line, number) in text.lines().map(str::trim_start).zip(1..) {
+        let comment = line.strip_prefix("///").or_else(|| line.strip_prefix("//!")).map(str::trim_start);
+        if let Some(comment) = comment {
+            let openings = DEPENDENT_OPENINGS.iter().filter(|opening| !continues && comment.starts_with(**opening));
+            let lowercase = comment.to_lowercase();
+            let subjects = VAGUE_SUBJECTS.iter().filter(|word| has_word(&lowercase, word));
+            found.extend(openings.chain(subjects).map(|words| (number, *words)));
+        }
+        continues = comment.is_some();
+    }
+    found
+}
 
 #[test]
 fn lines_have_no_tabs_before_and_no_blanks_after_them() -> Result<()> {

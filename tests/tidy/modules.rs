@@ -1,6 +1,7 @@
 //! Which modules of a crate may use each other, and where a type's methods are defined.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 
@@ -193,4 +194,81 @@ fn check_circles(inside: &str) -> Result<()> {
     }
     ensure!(largest.len() <= CIRCLE_MAX, "{} files need each other: {}", largest.len(), largest.join(", "));
     Ok(())
+}
+
+/// The methods of a type that are defined elsewhere are called without an import, so the checks of folders and circles would miss them.
+#[test]
+fn an_inherent_impl_is_in_the_folder_of_its_type() -> Result<()> {
+    let sources: Vec<_> = files()?.into_iter().filter(|(path, _)| path.ends_with(".rs")).collect();
+    ensure!(sources.iter().any(|(_, text)| !inherent_impls(text).is_empty()), "no `impl` was found");
+    none(&misplaced_impls(&sources))
+}
+
+#[test]
+fn a_misplaced_impl_is_found() {
+    let sources = [
+        ("crates/a/src/plan/node.rs", "pub(crate) struct Node<T>(T);\nimpl<T> Node<T> {}"),
+        ("crates/a/src/plan/rules/push.rs", "impl Node<u8> {}"),
+        ("crates/a/src/planner/run.rs", "impl<F: Fn() -> u8> plan::Node<F>\nwhere\n    F: for<'a> From<&'a u8>,\n{\n}"),
+        ("crates/a/src/lib.rs", "impl<T> Display\n    for Node<T> {}\nimpl Node<u16> {}"),
+        ("crates/b/src/lib.rs", "enum Node {}\nimpl Node {}"),
+    ];
+    let breaches = misplaced_impls(&sources.map(|(path, text)| (path.to_string(), text.to_string())));
+    let places: Vec<&str> = breaches.iter().filter_map(|breach| breach.split(": ").next()).collect();
+    assert_eq!(places, ["crates/a/src/planner/run.rs:1", "crates/a/src/lib.rs:3"]);
+}
+
+/// Lists the inherent `impl` blocks that are neither in the folder that defines their type nor below it.
+///
+/// Types are known by their names within a package. A type that a macro or a build script defines has no folder, and passes.
+fn misplaced_impls(sources: &[(String, String)]) -> Vec<String> {
+    let mut folders: BTreeMap<(&str, &str), Vec<&Path>> = BTreeMap::new();
+    for (path, text) in sources {
+        for name in code(text).filter_map(|(_, line)| defined_type(line)) {
+            folders.entry((package_of(path), name)).or_default().extend(Path::new(path).parent());
+        }
+    }
+    let mut breaches = vec![];
+    for (path, text) in sources {
+        for (number, name) in inherent_impls(text) {
+            let Some(folders) = folders.get(&(package_of(path), name.as_str())) else { continue };
+            if !folders.iter().any(|folder| Path::new(path).starts_with(folder)) {
+                breaches.push(format!("{path}:{number}: move `impl {name}` into {}, or write functions", folders[0].display()));
+            }
+        }
+    }
+    breaches
+}
+
+/// The name of the directory of the package that contains a file.
+fn package_of(path: &str) -> &str {
+    path.strip_prefix("crates/").unwrap_or(path).split('/').next().unwrap_or(path)
+}
+
+/// The name of the type or trait whose definition begins in a line.
+fn defined_type(line: &str) -> Option<&str> {
+    let mut words = line.split_whitespace().skip_while(|word| word.starts_with("pub") || word.ends_with(')'));
+    let is_definition = matches!(words.next()?, "struct" | "enum" | "union" | "trait");
+    words.next().filter(|_| is_definition)?.split(|c: char| !c.is_alphanumeric() && c != '_').next()
+}
+
+/// The line and the type's name of each `impl` block without a trait.
+fn inherent_impls(text: &str) -> Vec<(usize, String)> {
+    let lines: Vec<&str> = code(text).map(|(_, line)| line.trim()).collect();
+    let mut impls = vec![];
+    for (at, _) in lines.iter().enumerate().filter(|(_, line)| line.starts_with("impl ") || line.starts_with("impl<")) {
+        let length = lines[at..].iter().position(|line| line.contains('{')).map_or(1, |last| last + 1);
+        let header = lines[at..at + length].join(" ").replace("->", "");
+        let mut depth = 0;
+        let is_outside_generics = |c: &char| {
+            depth += i32::from(*c == '<') - i32::from(*c == '>');
+            depth == 0 && *c != '>'
+        };
+        let header: String = header.chars().take_while(|c| *c != '{').filter(is_outside_generics).collect();
+        let words: Vec<&str> = header.split_whitespace().take_while(|word| *word != "where").filter(|word| *word != "dyn").collect();
+        if let ["impl", path] = words[..] {
+            impls.extend(path.rsplit("::").next().map(|name| (at + 1, name.to_string())));
+        }
+    }
+    impls
 }
